@@ -28,6 +28,7 @@ from bench import injected_faults
 from flame.config import Condition, World
 from flame.launch.processes import fleet
 from flame.runtime.replay import recorded_steps
+from flame.telemetry.reader import Telemetry
 from flame.telemetry.rundir import RunDir
 from parity.evidence import Pair, Run
 from parity.explainer.explain import explain
@@ -219,12 +220,7 @@ class Study:
 
 def records(run: Path, kind: str) -> list[dict[str, Any]]:
     """Return the records of a kind, in the order in which they were written."""
-    found = [
-        orjson.loads(line)["record"]
-        for file in (run / "telemetry").glob("*.jsonl")
-        for line in file.read_bytes().splitlines()
-    ]
-    return [record for record in found if record["kind"] == kind]
+    return [line["record"] for line in Telemetry(run / "telemetry").lines(kind)]
 
 
 def assigned_id(sim: Path, node: str, cycle: int) -> int:

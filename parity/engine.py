@@ -142,7 +142,7 @@ def check(
     notes = _admit(evidence, options)
     gather(evidence, ladder)
     notes += [
-        f"{run.side}: incomplete last line ignored in {name}"
+        f"{run.side}: incomplete end ignored in {name}"
         for run in evidence.runs
         for name in sorted(run.dir.telemetry.torn)
     ]

@@ -37,6 +37,7 @@ from flame.runtime.transport.envelope import Envelope, EnvelopeError
 from flame.runtime.transport.invitation import BadInvitation, Invitation
 from flame.runtime.transport.seal import read_key
 from flame.telemetry.checksums import forget_checksums
+from flame.telemetry.reader import parts_of
 from flame.telemetry.rundir import RunDir
 
 THETA = Tensor("float64", (3,), bytes(24))
@@ -123,7 +124,11 @@ def _readers_of_files(folder: Path) -> dict[str, Reader]:
     condition = flame.Condition(task="toy", trainers=3, goal=2, stop={"cycles": 3})
     run = flame.run(condition, runs=folder).path
     forget_checksums(run)  # they would name every change
-    [telemetry], [steps] = (run / "telemetry").glob("*.jsonl"), (run / "journal").glob("*.jsonl")
+    [blocks], [steps] = (run / "telemetry").glob("*.blocks"), (run / "journal").glob("*.jsonl")
+    lines = folder / "lines.jsonl"
+    lines.write_bytes(
+        b"".join(orjson.dumps(each) + b"\n" for each in RunDir(run).telemetry.lines())
+    )
     [pack] = (run / "blobs").glob("*.pack")
     experiments = folder / "experiments.yaml"
     experiments.write_bytes(EXPERIMENTS)
@@ -143,6 +148,9 @@ def _readers_of_files(folder: Path) -> dict[str, Reader]:
         seen = RunDir(run)
         return seen.condition, seen.world, seen.verdict, seen.name, seen.libraries, seen.run_fp
 
+    def records(file: Path) -> object:
+        return [(part.frames(["agg_round"]), part.lines(["comm"])) for part in [*parts_of(file)]]
+
     digests = list(Blobs(run / "blobs")._where)
 
     def blobs() -> object:
@@ -152,9 +160,8 @@ def _readers_of_files(folder: Path) -> dict[str, Reader]:
     return {
         "condition.json": of(run / "condition.json", look, TelemetryError),
         "verdict.json": of(run / "verdict.json", look, TelemetryError),
-        "telemetry": of(
-            telemetry, lambda: RunDir(run).telemetry.frame("agg_round"), TelemetryError
-        ),
+        "blocks": of(blocks, partial(records, blocks), TelemetryError),
+        "lines": of(lines, partial(records, lines), TelemetryError),
         "journal": of(steps, lambda: list(journal.read(steps)[1]), CorruptFile),
         "blobs": of(pack, blobs, CorruptFile),
         "experiments.yaml": of(experiments, lambda: load(experiments), ConfigError),

@@ -229,21 +229,13 @@ def _simulate(
     books = open_books(path, "sim", "1", condition, world, learner.facts, place=place)
     try:
         watcher = _Watcher(ui, condition.stop.wall_s, asked)
-        verdict = _run_simulation(
-            path,
-            books,
-            condition,
-            world,
-            learner,
-            watcher,
-            checkpoint.state if checkpoint else None,
-        )
+        kept = checkpoint.state if checkpoint else None
+        with closing(books):
+            verdict = _run_simulation(path, books, condition, world, learner, watcher, kept)
     except Exception as error:  # write the reason into the run's directory
         (path / "logs").mkdir(exist_ok=True)
         (path / "logs" / "sim.log").write_text("".join(format_exception(error)))
         verdict = Verdict("CRASH", f"{type(error).__name__}: {error}")
-    finally:
-        books.close()
     write_verdict(path, verdict)
     return verdict
 

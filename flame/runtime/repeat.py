@@ -7,7 +7,6 @@ recorded. Every record that the state machines emit must equal the one in the ru
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from pathlib import Path
 from typing import Any
 
 import orjson
@@ -18,12 +17,14 @@ from flame.core.events import ComputeDone, Event, StopAsked, TimerKey
 from flame.core.machine import IllegalEvent, Machine
 from flame.core.messages import AGGREGATOR
 from flame.core.time import in_seconds
+from flame.errors import TelemetryError
 from flame.runtime.books.blobs import CorruptFile
 from flame.runtime.books.journal import NoJournal, add_requests, is_input
 from flame.runtime.compute.executors import Finished, Ticket
 from flame.runtime.compute.latency import Latency
 from flame.runtime.sim import Simulation
 from flame.telemetry.records import LEVELS, AggEval, AggRound, Level, Record
+from flame.telemetry.writer import Line
 
 MEASURED = ("phases", "wall_s")
 """Fields that differ from run to run."""
@@ -61,7 +62,7 @@ def repeat(
     machines: Mapping[str, Machine],
     recorded: Iterator[Recorded],
     read_event: Callable[[Any], Event],
-    telemetry: Path,
+    telemetry: Iterator[Line],
     level: Level,
     latency: Latency,
     *,
@@ -90,7 +91,7 @@ def repeat(
             going = simulation.advance()
         journal.finish()
         records.finish()
-    except (Divergence, CorruptFile):
+    except (Divergence, CorruptFile, TelemetryError):
         raise
     except Exception as error:  # a user's policy may raise anything, as it did in the run
         failure = error
@@ -218,8 +219,8 @@ class _Journal(NoJournal):
 class _Telemetry:
     """Compares the records with the run's telemetry, in order."""
 
-    def __init__(self, path: Path, level: Level, journal: _Journal) -> None:
-        self._lines, self._journal = _lines(path), journal
+    def __init__(self, lines: Iterator[Line], level: Level, journal: _Journal) -> None:
+        self._lines, self._journal = _comparable(lines), journal
         self._levels = LEVELS[: LEVELS.index(level) + 1]
 
     def takes(self, level: Level) -> bool:
@@ -244,16 +245,12 @@ class _Telemetry:
     def close(self) -> None: ...
 
 
-def _lines(path: Path) -> Iterator[Recorded]:
+def _comparable(lines: Iterator[Line]) -> Iterator[Recorded]:
     """Yield the records of the simulation, with node and times."""
-    with path.open("rb") as file:
-        for text in file:
-            if not text.endswith(b"\n"):
-                return
-            line = orjson.loads(text)
-            if line["record"]["kind"] not in OF_LAUNCHER:
-                where = {name: line[name] for name in ("node", "t_ns", "stamp_ns")}
-                yield where | _without_measured(line["record"])
+    for line in lines:
+        if line["record"]["kind"] not in OF_LAUNCHER:
+            where = {name: line[name] for name in ("node", "t_ns", "stamp_ns")}
+            yield where | _without_measured(line["record"])
 
 
 def _difference(mine: Recorded, recorded: Recorded) -> str:

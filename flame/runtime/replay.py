@@ -131,7 +131,7 @@ def steps(
         machines,
         recorded,
         event_of,
-        run / "telemetry" / path.name,
+        RunDir(run).telemetry.lines(),
         header["level"],
         latency,
         until=until,

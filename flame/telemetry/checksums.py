@@ -20,6 +20,7 @@ FILES = (
     "verdict.json",
     "model.safetensors",
     "telemetry/*.jsonl",
+    "telemetry/*.blocks",
     "telemetry/compacted/*",
     "journal/*.jsonl",
 )

@@ -8,12 +8,13 @@
 - Missing values are null, never 0.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, fields, is_dataclass
 from functools import cache
 from types import NoneType, UnionType
 from typing import Any, Literal, Union, get_args, get_origin, get_type_hints
 
+import orjson
 import polars as pl
 
 from flame.core.progress import Progress
@@ -55,12 +56,14 @@ class Column:
 
     path: where a line has its value, such as `record`, `at`, `cycle`.
     former: the field's name in earlier versions.
+    is_json: whether it has a dict as JSON text.
     """
 
     name: str
     dtype: pl.DataType
     path: tuple[str, ...]
     former: str | None = None
+    is_json: bool = False
 
     @property
     def former_name(self) -> str | None:
@@ -101,6 +104,22 @@ def schema(kind: str) -> dict[str, pl.DataType]:
     return {column.name: column.dtype for column in columns(kind)}
 
 
+def complete(kind: str, stored: pl.LazyFrame) -> pl.LazyFrame:
+    """Give a frame of an earlier version today's columns. Those that it lacks are null."""
+    wanted = schema(kind)
+    if stored.collect_schema() == wanted:
+        return stored
+    former = {each.former_name: each.name for each in columns(kind) if each.former_name}
+    stored = stored.rename(former, strict=False)
+    missing = dict.fromkeys(wanted.keys() - stored.collect_schema().keys())
+    return stored.with_columns(**missing).select(pl.col(n).cast(to) for n, to in wanted.items())
+
+
+def json_texts(values: Iterable[Any]) -> list[str | None]:
+    """Return the values of a column that has dicts."""
+    return [None if value is None else orjson.dumps(value).decode() for value in values]
+
+
 @cache
 def nested(kind: str) -> dict[str, pl.DataType]:
     """Return the type of a line of this kind."""
@@ -121,9 +140,9 @@ def _own(record: type) -> Iterator[Column]:
     for field in fields(record):
         if field.name not in ("at", "kind"):
             name = f"own_{field.name}" if field.name in ordinals else field.name
-            yield Column(
-                name, _dtype(hints[field.name]), ("record", field.name), FORMER.get(field.name)
-            )
+            hint, path = hints[field.name], ("record", field.name)
+            is_json = get_origin(_arms(hint)[0]) is dict
+            yield Column(name, _dtype(hint), path, FORMER.get(field.name), is_json)
 
 
 def _arms(annotation: Any) -> list[Any]:

@@ -4,9 +4,9 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Literal
 
-import orjson
 import polars as pl
 
+from flame.telemetry.columns import json_texts
 from flame.telemetry.rundir import RunDir
 
 
@@ -34,13 +34,5 @@ def flat(frame: pl.DataFrame) -> pl.DataFrame:
     """Convert lists and structures to JSON text."""
     nested = [name for name, dtype in frame.schema.items() if dtype.is_nested()]
     return frame.with_columns(
-        pl.Series(
-            name,
-            [
-                None if value is None else orjson.dumps(value).decode()
-                for value in frame[name].to_list()
-            ],
-            pl.String,
-        )
-        for name in nested
+        pl.Series(name, json_texts(frame[name].to_list()), pl.String) for name in nested
     )

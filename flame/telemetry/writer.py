@@ -1,21 +1,21 @@
-"""Writes telemetry, one append-only JSONL file per process.
+"""Writes telemetry, one append-only file per process.
 
-If the process is killed, only the last line can be incomplete, and readers drop it. A simulation
-writes its lines in large parts. Readers of a running one get them after a cycle, but not more often
-than every FLUSH_S.
+A real process writes each record at once, as a line of JSON: others may act on its messages after
+it was killed. Only its last line can be incomplete, and readers drop it. A simulation writes blocks
+instead (`flame.telemetry.blocks`).
 """
 
 import os
 from dataclasses import dataclass
 from pathlib import Path
-from time import monotonic
-from typing import Protocol
+from typing import Any, Protocol
 
 import orjson
 
 from flame.telemetry.records import LEVELS, VERSION, Level, Record
 
-FLUSH_S = 0.25
+Line = dict[str, Any]
+"""A record with its envelope, as plain data."""
 
 
 class Sink(Protocol):
@@ -67,26 +67,27 @@ class Writer:
         path.parent.mkdir(parents=True, exist_ok=True)
         if place is not None:
             os.truncate(path, place.size)
-        self._file = path.open("ab", buffering=0 if clock == "wall" else 1 << 16)
+        self._file = path.open("ab")
         self._run, self._incarnation, self._clock = run, incarnation, clock
         self._levels = set(LEVELS[: LEVELS.index(level) + 1])
         self._seq = dict(place.seq) if place else {}
-        self._flushed = 0.0
 
     def place(self) -> TelemetryPlace:
         """Write everything to disk and return the position."""
-        self._file.flush()
+        self.flush()
         os.fsync(self._file.fileno())
         return TelemetryPlace(self._file.tell(), dict(self._seq))
 
     def write(self, node: str, t_ns: int, stamp_ns: int | None, record: Record) -> None:
-        """Append a line, unless the run's level excludes the record.
+        """Append a record, unless the run's level excludes it.
 
         Raises OSError if the disk fails.
         """
-        if record.level not in self._levels:
-            return
-        seq = self._seq[node] = self._seq.get(node, -1) + 1
+        if record.level in self._levels:
+            seq = self._seq[node] = self._seq.get(node, -1) + 1
+            self._append(record, node, seq, t_ns, stamp_ns)
+
+    def _append(self, record: Record, node: str, seq: int, t_ns: int, stamp_ns: int | None) -> None:
         line = {
             "v": VERSION,
             "run": self._run,
@@ -99,12 +100,16 @@ class Writer:
             "record": record,
         }
         self._file.write(orjson.dumps(line, option=orjson.OPT_APPEND_NEWLINE))
-        if record.kind in ("agg_round", "agg_eval") and monotonic() - self._flushed > FLUSH_S:
-            self._file.flush()
-            self._flushed = monotonic()
+        self.flush()
+
+    def flush(self) -> None:
+        """Make all records visible to readers."""
+        self._file.flush()
 
     def takes(self, level: Level) -> bool:
         return level in self._levels
 
     def close(self) -> None:
-        self._file.close()
+        if not self._file.closed:
+            with self._file:
+                self.flush()

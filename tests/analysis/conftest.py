@@ -1,6 +1,6 @@
 """Fixtures with small simulated runs, and a reader of their raw records."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -65,9 +65,4 @@ def away(simulate: Callable[..., RunDir]) -> LearningRun:
 
 def records(path: Path, kind: str) -> list[dict[str, Any]]:
     """Return the records of a kind from the telemetry files, as plain JSON."""
-
-    def lines() -> Iterator[dict[str, Any]]:
-        for file in sorted((path / "telemetry").glob("*.jsonl")):
-            yield from (orjson.loads(line)["record"] for line in file.read_bytes().splitlines())
-
-    return [record for record in lines() if record["kind"] == kind]
+    return [line["record"] for line in RunDir(path).telemetry.lines(kind)]

@@ -4,13 +4,13 @@ import re
 from pathlib import Path
 from typing import Any
 
-import orjson
 import pytest
 from pydantic import ValidationError
 
 from flame.config import Condition, World
 from flame.config.condition import Wan
 from flame.runtime.replay import replay
+from flame.telemetry.reader import Telemetry
 
 from .digests import condition, sequence, simulate
 
@@ -102,12 +102,9 @@ def run(folder: Path, of: Condition, world: World | None = None) -> tuple[Any, .
 def kinds(folder: Path) -> dict[tuple[str, str], int]:
     """Return the bytes by direction and kind of payload."""
     found: dict[tuple[str, str], int] = {}
-    for path in (folder / "telemetry").glob("*.jsonl"):
-        for row in map(orjson.loads, path.read_bytes().splitlines()):
-            record = row["record"] if isinstance(row["record"], dict) else row
-            if record.get("kind", row["record"]) == "comm":
-                key = record["direction"], record["payload"]
-                found[key] = found.get(key, 0) + record["message_bytes"]
+    for record in Telemetry(folder / "telemetry").frame("comm").iter_rows(named=True):
+        key = record["direction"], record["payload"]
+        found[key] = found.get(key, 0) + record["message_bytes"]
     return found
 
 

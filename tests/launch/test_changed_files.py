@@ -97,6 +97,8 @@ FOREIGN = [
     ("journal/sim-1.jsonl", '{"header": {"schema": "x"}}', "replay"),
     ("telemetry/compacted/manifest.json", "{}", "check plot"),
     ("telemetry/compacted/manifest.json", "null", "check plot"),
+    ("telemetry/compacted/agg_round.parquet", "PAR1", "check plot"),
+    ("telemetry/sim-1.blocks", "FLB9", "check replay plot"),
     (NAME, '{"files": 7, "crc32": 1790921346}', "check replay plot"),
     (NAME, '{"files": {"verdict.json": 1}, "crc32": 3494361398}', "check replay plot"),
 ]
@@ -126,9 +128,9 @@ def test_a_lost_file_is_named(flame: Any, run: Path) -> None:
 
 
 def test_records_that_were_deleted_after_the_export_to_parquet_are_no_error(run: Path) -> None:
-    for file in (run / "telemetry").glob("*.jsonl"):
+    for file in (run / "telemetry").glob("*.blocks"):
         file.unlink()
-    assert intact(run, "telemetry/*.jsonl") == []
+    assert intact(run, "telemetry/*.blocks") == []
     assert RunDir(run).telemetry.frame("agg_round").height == 5
 
 

@@ -13,7 +13,6 @@ from random import Random
 from time import monotonic, sleep
 from typing import Any
 
-import orjson
 import pytest
 
 import flame
@@ -22,6 +21,7 @@ from flame.launch.run import resume
 from flame.runtime.books import journal
 from flame.runtime.books.checkpoint import Checkpoint, NoCheckpoint
 from flame.runtime.replay import replay
+from flame.telemetry.reader import Telemetry
 from flame.telemetry.rundir import RunDir
 
 PLAIN: dict[str, Any] = {
@@ -99,10 +99,7 @@ def books(path: Path) -> tuple[list[Any], bytes]:
 
     Measured values and the run's name are left out.
     """
-    lines = [
-        orjson.loads(line)
-        for line in (path / "telemetry" / "sim-1.jsonl").read_bytes().splitlines()
-    ]
+    lines = Telemetry(path / "telemetry").lines()
     told = [
         [line[name] for name in ("seq", "node", "t_ns", "stamp_ns")]
         + [each for each in line["record"].items() if each[0] not in MEASURED]
@@ -132,8 +129,8 @@ def cut_short(condition: Condition, world: World, runs: Path, at: int) -> Path:
     with dying(at):
         done = flame.run(condition, world, runs=runs)
     assert (done.verdict, done.reason) == ("CRASH", "Killed: ")
-    for folder, torn in (("journal", b'{"step":{"seq":'), ("telemetry", b'{"v":1,"run"')):
-        with (done.path / folder / "sim-1.jsonl").open("ab") as file:
+    for name, torn in (("journal/sim-1.jsonl", b'{"step":'), ("telemetry/sim-1.blocks", b"FLB1")):
+        with (done.path / name).open("ab") as file:
             file.write(torn)
     return done.path
 

@@ -54,8 +54,8 @@ def launch(launchers: list[subprocess.Popen[bytes]], folder: Path, mode: str) ->
     )
     until = monotonic() + PATIENCE_S
     while monotonic() < until:
-        for lines in folder.glob("runs/*/telemetry/*.jsonl"):
-            if b'"agg_round"' in lines.read_bytes():
+        for lines in folder.glob("runs/*/telemetry/*.*"):
+            if b"agg_round" in lines.read_bytes():
                 return lines.parent.parent
         sleep(0.05)
     raise AssertionError(f"no cycle has closed within {PATIENCE_S:.0f} s")

@@ -126,7 +126,7 @@ def test_a_sweep_has_no_score_of_a_run_without_telemetry(
 def test_corrupt_telemetry_gives_one_message(flame: Any, pair: Any, tmp_path: Path) -> None:
     shutil.rmtree(pair[0] / "telemetry" / "compacted")
     (pair[0] / CHECKSUMS).unlink()
-    (pair[0] / "telemetry" / "sim-1.jsonl").write_bytes(b"garbage\n")
+    (pair[0] / "telemetry" / "sim-1.blocks").write_bytes(b"garbage\n")
     run = str(pair[0])
     fork = ["resume", run, "--fork-at", "2", "--set", "goal=1"]
     for command in (["export", "csv", run, "--out", "out"], ["export", "trace", run], fork):

@@ -7,6 +7,7 @@ from typing import Any
 import orjson
 
 from flame.telemetry.checksums import NAME as CHECKSUMS
+from flame.telemetry.reader import files_of, parts_of
 from flame.telemetry.records import Record
 from flame.telemetry.rundir import RunDir
 from tests.determinism.digests import journal, write_steps
@@ -24,10 +25,11 @@ class Edit:
         (run.path / CHECKSUMS).unlink(missing_ok=True)
 
     def lines(self, change: Callable[[list[Line]], list[Line]]) -> None:
-        """Rewrite each telemetry file by `change`."""
-        for file in sorted((self.path / "telemetry").glob("*.jsonl")):
-            lines = [orjson.loads(text) for text in file.read_bytes().splitlines()]
-            file.write_bytes(
+        """Rewrite each telemetry file by `change`. Blocks become lines, which can hold anything."""
+        for file in files_of(self.path / "telemetry"):
+            lines = [line for part in parts_of(file) for line in part.lines()]
+            file.unlink()
+            file.with_suffix(".jsonl").write_bytes(
                 b"".join(
                     orjson.dumps(line, option=orjson.OPT_APPEND_NEWLINE) for line in change(lines)
                 )

@@ -171,7 +171,7 @@ def test_an_incomplete_last_line_is_ignored_and_shortens_the_window(
     assert main(_paths(good)) == 1
     out, err = capsys.readouterr()
     assert "Traceback" not in out + err
-    assert "sim: incomplete last line ignored in aggregator-1.jsonl" in out
+    assert "sim: incomplete end ignored in aggregator-1.jsonl" in out
     assert "window: bins 0-" in out
 
 

@@ -290,7 +290,7 @@ def test_the_real_run_comes_first(good: RunPair) -> None:
 def test_an_incomplete_last_line_is_noted(good: RunPair, judge: Judge) -> None:
     file = good.real.path / "telemetry" / "w0-1.jsonl"
     file.write_bytes(file.read_bytes()[:-9])
-    assert judge(good).notes == ["real: incomplete last line ignored in w0-1.jsonl"]
+    assert judge(good).notes == ["real: incomplete end ignored in w0-1.jsonl"]
 
 
 # ---- the window

@@ -6,7 +6,6 @@ import orjson
 import polars as pl
 import pytest
 
-from flame.portal import tail
 from flame.portal.history import History, UnknownNodeError, concerns
 from flame.portal.records import ROOT, Record, tiers_of
 from flame.telemetry.records import Fault
@@ -48,7 +47,7 @@ def test_a_growing_run_gives_the_same_records(
     run = write_run(tmp_path, asynchronous(), "real")
     whole = all_of(run)
     assert [record["seq"] for record in whole] == list(range(1, len(whole) + 1))
-    monkeypatch.setattr(tail, "PART_BYTES", 700)
+    monkeypatch.setattr("flame.telemetry.lines.PART_BYTES", 700)
     assert all_of(RunDir(run.path)) == whole
 
     growing = write_run(tmp_path / "growing", asynchronous(), "real")

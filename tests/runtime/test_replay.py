@@ -23,6 +23,7 @@ from flame.runtime.replay import NodeReplay, recorded_steps, replay, steps
 from flame.telemetry.checksums import NAME as CHECKSUMS
 from flame.telemetry.rundir import RunDir
 from tests.determinism.digests import CONDITIONS, condition, journal, simulate, write_steps
+from tests.parity.edits import Edit
 from tests.stage import numbers
 
 SMALL: dict[str, Any] = {"stop": {"cycles": 4}}
@@ -369,14 +370,14 @@ class TestRepeatedSimulation:
         done = flame.run(of, runs=tmp_path).path
         assert differences(done) == {}
         (done / CHECKSUMS).unlink()
-        path = done / folder / "sim-1.jsonl"
-        path.write_bytes(b"".join(path.read_bytes().splitlines(keepends=True)[:5]))
-        assert "but its files end here" in differences(done)["aggregator"]
+        (path,) = (done / folder).glob("sim-1.*")
+        path.write_bytes(path.read_bytes()[: path.stat().st_size // 2])
+        (difference,) = differences(done).values()
+        assert "but its files end here" in difference
 
     def test_a_changed_record_is_found(self, tmp_path: Path) -> None:
         folder = run(tmp_path, every_step=False)
-        path = folder / "telemetry" / "sim-1.jsonl"
-        path.write_bytes(path.read_bytes().replace(b'"reason":"goal"', b'"reason":"gaol"', 1))
+        Edit(RunDir(folder)).set("agg_round", reason="gaol")
         said = '`reason` of the record `agg_round` is "goal", recorded "gaol"'
         assert said in differences(folder)["aggregator"]
 

@@ -8,7 +8,6 @@ import pytest
 
 from flame.core.progress import Progress
 from flame.errors import TelemetryError
-from flame.telemetry import reader
 from flame.telemetry.columns import KINDS
 from flame.telemetry.reader import COMPACTED, Telemetry, compact
 from flame.telemetry.records import (
@@ -100,7 +99,7 @@ def test_a_field_that_is_absent_is_null(tmp_path: Path) -> None:
 
 
 def test_rows_are_packed_in_chunks(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(reader, "CHUNK_BYTES", 500)
+    monkeypatch.setattr("flame.telemetry.lines.PART_BYTES", 500)
     frame = Telemetry(write(tmp_path, *[TaskSend(number, "t", 0) for number in range(10)])).frame(
         "task_send"
     )
@@ -112,11 +111,11 @@ def test_several_kinds_are_read_in_one_pass(
 ) -> None:
     telemetry = Telemetry(write(tmp_path, SEND, Fault("x", "n", "d")))
     telemetry.load("task_send", "fault")
-    monkeypatch.setattr(Telemetry, "_lines", None)
+    monkeypatch.setattr(Telemetry, "_parts", None)
     assert telemetry.frame("fault").height == telemetry.frame("task_send").height == 1
 
 
-@pytest.mark.parametrize("torn", [1, 5, 60])
+@pytest.mark.parametrize("torn", [0, 1, 5, 60])
 def test_an_incomplete_last_line_is_ignored(tmp_path: Path, torn: int) -> None:
     path = write(tmp_path, SEND, SEND)
     file = path / "a.jsonl"
@@ -124,13 +123,6 @@ def test_an_incomplete_last_line_is_ignored(tmp_path: Path, torn: int) -> None:
     telemetry = Telemetry(path)
     assert telemetry.frame("task_send").height == 1
     assert telemetry.torn == {"a.jsonl"}
-
-
-def test_a_last_line_that_lacks_only_its_newline_is_kept(tmp_path: Path) -> None:
-    path = write(tmp_path, SEND, SEND)
-    file = path / "a.jsonl"
-    file.write_bytes(file.read_bytes()[:-1])
-    assert Telemetry(path).frame("task_send").height == 2
 
 
 @pytest.mark.parametrize(
@@ -177,7 +169,7 @@ def test_compaction_keeps_every_frame(tmp_path: Path, monkeypatch: pytest.Monkey
     run = write_run(tmp_path, condition(), "real")
     lines = {kind: run.telemetry.frame(kind) for kind in KINDS}
     compact(run.path)
-    monkeypatch.setattr(Telemetry, "_lines", None)
+    monkeypatch.setattr(Telemetry, "_parts", None)
     packed = Telemetry(run.path / "telemetry")
     for kind, frame in lines.items():
         assert packed.frame(kind).equals(frame)
@@ -211,7 +203,6 @@ def test_a_compaction_of_an_older_schema_has_nulls_where_fields_were_added(tmp_p
     pl.read_parquet(folder / "task_send.parquet").drop("stamp_ns").write_parquet(
         folder / "task_send.parquet"
     )
-    (folder / "fault.parquet").unlink()
     assert Telemetry(path).frame("task_send")["stamp_ns"].to_list() == [None]
     assert Telemetry(path).frame("fault").height == 0
 
@@ -247,5 +238,5 @@ def test_renamed_fields_are_read(tmp_path: Path) -> None:
 def test_the_manifest_names_its_files(tmp_path: Path) -> None:
     path = write(tmp_path, SEND)
     manifest = orjson.loads((compact(tmp_path) / "manifest.json").read_bytes())
-    assert manifest == {"v": 1, "bytes": {"a.jsonl": (path / "a.jsonl").stat().st_size}}
+    assert manifest == {"v": 1, "sizes": {"a.jsonl": (path / "a.jsonl").stat().st_size}}
     assert (path / COMPACTED / "task_send.parquet").is_file()

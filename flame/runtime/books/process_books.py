@@ -2,7 +2,7 @@
 
 condition.json                              once, before anything starts
 journal/<process>-<incarnation>.jsonl
-telemetry/<process>-<incarnation>.jsonl
+telemetry/<process>-<incarnation>.jsonl     of a simulation: .blocks
 blobs/<process>-<incarnation>.pack
 verdict.json                                once, at the end
 """
@@ -31,6 +31,7 @@ from flame.roles.aggregator import Aggregator
 from flame.runtime.books.blobs import Pack
 from flame.runtime.books.journal import Header, Inputs, Journal, JournalPlace, NoJournal
 from flame.tasks.task import Facts
+from flame.telemetry.blocks import BlockWriter
 from flame.telemetry.records import RunMeta
 from flame.telemetry.rundir import Parent, Verdict
 from flame.telemetry.writer import TelemetryPlace, Writer
@@ -78,13 +79,12 @@ def open_books(
 
     Raises OSError if the disk fails.
     """
-    clock = "virtual" if world.kind == "sim" else "wall"
-    name = f"{process}-{incarnation}"
-    sink = Writer(
-        run / "telemetry" / f"{name}.jsonl",
+    simulated, name = world.kind == "sim", f"{process}-{incarnation}"
+    sink = (BlockWriter if simulated else Writer)(
+        run / "telemetry" / f"{name}.{'blocks' if simulated else 'jsonl'}",
         run.name,
         incarnation,
-        clock,
+        "virtual" if simulated else "wall",
         world.level,
         place.telemetry if place else None,
     )
@@ -94,7 +94,6 @@ def open_books(
         )
     if not world.journal:
         return Books(NoJournal(place.journal.seq if place else 0), sink)
-    simulated = world.kind == "sim"
     kind = Inputs if simulated else Journal
     pack = None
     if world.blobs == "all":
