@@ -11,7 +11,7 @@ Converting it back is exact.
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache
-from math import isfinite, prod
+from math import prod, sqrt
 from typing import Self
 
 import numpy as np
@@ -86,13 +86,15 @@ class Layout:
 
 def array(tensor: Tensor) -> NDArray[np.generic]:
     """Return a read-only view of a tensor, without copying. bfloat16 is returned as its bits."""
-    dtype = "uint16" if tensor.dtype == "bfloat16" else tensor.dtype
-    return np.frombuffer(tensor.data, dtype=dtype).reshape(tensor.shape)
+    return vector(tensor)
 
 
 def vector(tensor: Tensor) -> Vector:
     """Return the same view as `array`, typed as a floating-point vector."""
-    return array(tensor)  # type: ignore[return-value]
+    if tensor.view is None:
+        dtype = "uint16" if tensor.dtype == "bfloat16" else tensor.dtype
+        tensor.view = np.ndarray(tensor.shape, dtype, tensor.data)
+    return tensor.view  # type: ignore[no-any-return]
 
 
 def tensor(values: NDArray[np.generic]) -> Tensor:
@@ -147,13 +149,13 @@ def ordered_sum(vectors: Sequence[Vector]) -> NDArray[np.float64]:
 
 def mean(values: Vector) -> float:
     """Return the mean, summed in float64."""
-    return float(np.add.reduce(values, dtype=np.float64) / len(values))
+    return float(np.add.reduce(values, 0, np.float64) / len(values))
 
 
 def norm(values: Vector) -> float:
     """Return the Euclidean norm, summed in float64."""
     wide = values.astype(np.float64)
-    return float(np.sqrt(np.add.reduce(wide * wide)))
+    return sqrt(np.add.reduce(wide * wide))
 
 
 def clip_norm(values: Vector, most: float) -> Vector:
@@ -165,11 +167,8 @@ def clip_norm(values: Vector, most: float) -> Vector:
 
 
 def finite(values: Vector) -> bool:
-    """Whether there is no NaN and no infinity.
-
-    The sum is checked first, since it is finite only if all values are.
-    """
-    return isfinite(np.add.reduce(values)) or bool(np.isfinite(values).all())
+    """Whether there is no NaN and no infinity."""
+    return bool(np.count_nonzero(np.isfinite(values)) == values.size)
 
 
 # ---- bfloat16

@@ -13,7 +13,6 @@ devices. There are four sources, in seconds, all divided by `delays.factor`:
 
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
-from itertools import cycle
 from math import ceil
 from statistics import median
 
@@ -58,15 +57,19 @@ def unit_delays(condition: Condition) -> Mapping[str, float]:
     """
     source, nodes = condition.delays, condition.nodes
     if source.values is not None:
-        return dict(zip(nodes, cycle([each / source.factor for each in source.values])))
+        return Lazy(nodes, partial(_in_turn, nodes, source.values, source.factor))
     if source.registry is not None:
         read = delays(source.registry, nodes, source.reuse)
-        return dict(zip(nodes, [delay / source.factor for delay in read], strict=True))
+        return Lazy(nodes, partial(_in_turn, nodes, read, source.factor))
     if source.ai_benchmark is not None:
         measured = scores(source.ai_benchmark.path, source.ai_benchmark.score)
         typical = source.ai_benchmark.reference_s * median(measured)
         return Lazy(nodes, partial(_by_score, measured, typical, source.factor))
     return Lazy(nodes, partial(_draw, source.lognormal or Lognormal(), source.factor))
+
+
+def _in_turn(nodes: Sequence[str], values: Sequence[float], factor: float, node: str) -> float:
+    return values[nodes.index(node) % len(values)] / factor
 
 
 def _draw(law: Lognormal, factor: float, node: str) -> float:

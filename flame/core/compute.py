@@ -13,7 +13,7 @@ Scored = Literal["personal", "shared"]
 """Which model is scored: the trainer's own, or the shared one."""
 
 
-@dataclass(slots=True)
+@dataclass
 class Work:
     """The work of one trainer.
 
@@ -31,7 +31,7 @@ class Work:
     kind: Literal["work"] = "work"
 
 
-@dataclass(slots=True)
+@dataclass
 class Worked:
     """The result of a trainer's work.
 
@@ -62,7 +62,7 @@ class Worked:
     kind: Literal["worked"] = "worked"
 
 
-@dataclass(slots=True)
+@dataclass
 class Evaluate:
     """Request the loss and scores of a model on the evaluation rows."""
 
@@ -71,7 +71,7 @@ class Evaluate:
     kind: Literal["evaluate"] = "evaluate"
 
 
-@dataclass(slots=True)
+@dataclass
 class Evaluated:
     """The result of an evaluation on `samples` rows.
 
@@ -86,7 +86,7 @@ class Evaluated:
     kind: Literal["evaluated"] = "evaluated"
 
 
-@dataclass(slots=True)
+@dataclass
 class Ask:
     """Request the losses of trainers at one model, for a selector.
 
@@ -101,7 +101,7 @@ class Ask:
     kind: Literal["ask"] = "ask"
 
 
-@dataclass(slots=True)
+@dataclass
 class ClientLoss:
     """The loss of one trainer. loss: mean; utility: Oort's U, as if it had trained on all
     samples.
@@ -112,7 +112,7 @@ class ClientLoss:
     utility: float
 
 
-@dataclass(slots=True)
+@dataclass
 class Asked:
     """The losses of the trainers that were asked."""
 

@@ -8,7 +8,7 @@ from flame.core.events import TimerKey
 from flame.core.messages import Message
 
 
-@dataclass(slots=True)
+@dataclass
 class Send:
     """Send `msg` to node `to`."""
 
@@ -17,7 +17,7 @@ class Send:
     kind: Literal["send"] = "send"
 
 
-@dataclass(slots=True)
+@dataclass
 class SetTimer:
     """Answer with TimerFired(key) when `now` has reached `at`."""
 
@@ -26,7 +26,7 @@ class SetTimer:
     kind: Literal["set_timer"] = "set_timer"
 
 
-@dataclass(slots=True)
+@dataclass
 class CancelTimer:
     """Cancel the timer `key`."""
 
@@ -34,7 +34,7 @@ class CancelTimer:
     kind: Literal["cancel_timer"] = "cancel_timer"
 
 
-@dataclass(slots=True)
+@dataclass
 class Compute:
     """Run `request`. The answer is ComputeDone(job), at `not_before` at the earliest."""
 
@@ -44,7 +44,7 @@ class Compute:
     kind: Literal["compute"] = "compute"
 
 
-@dataclass(slots=True)
+@dataclass
 class Emit:
     """Write a record of `flame.telemetry.records` to the telemetry."""
 
@@ -52,7 +52,7 @@ class Emit:
     kind: Literal["emit"] = "emit"
 
 
-@dataclass(slots=True)
+@dataclass
 class Stop:
     """This state machine has ended. verdict: COMPLETED, CONVERGED, ...."""
 

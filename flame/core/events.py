@@ -13,14 +13,14 @@ TimerKey = tuple[int, int, str, int]
 """(stamp, rank, node, id): a timer is identified by its row in the inbox."""
 
 
-@dataclass(slots=True)
+@dataclass
 class Started:
     """All trainers are there; stamp 0."""
 
     kind: Literal["started"] = "started"
 
 
-@dataclass(slots=True)
+@dataclass
 class StopAsked:
     """The run was asked to end (Ctrl-C, a limit on wall time): an intrusion."""
 
@@ -29,7 +29,7 @@ class StopAsked:
     kind: Literal["stop_asked"] = "stop_asked"
 
 
-@dataclass(slots=True)
+@dataclass
 class PeerDown:
     """A trainer is lost, as its worker has failed too often: an intrusion."""
 
@@ -38,7 +38,7 @@ class PeerDown:
     kind: Literal["peer_down"] = "peer_down"
 
 
-@dataclass(slots=True)
+@dataclass
 class PeerUp:
     """A trainer that was lost is there again: an intrusion."""
 
@@ -46,7 +46,7 @@ class PeerUp:
     kind: Literal["peer_up"] = "peer_up"
 
 
-@dataclass(slots=True)
+@dataclass
 class Received:
     """A message arrived."""
 
@@ -55,7 +55,7 @@ class Received:
     kind: Literal["received"] = "received"
 
 
-@dataclass(slots=True)
+@dataclass
 class TimerFired:
     """A timer has reached its time."""
 
@@ -63,7 +63,7 @@ class TimerFired:
     kind: Literal["timer_fired"] = "timer_fired"
 
 
-@dataclass(slots=True)
+@dataclass
 class ComputeDone:
     """A computation is finished, and its `not_before` has come. overrun: it took longer than
     that.
@@ -75,7 +75,7 @@ class ComputeDone:
     kind: Literal["compute_done"] = "compute_done"
 
 
-@dataclass(slots=True)
+@dataclass
 class ComputeFailed:
     """A computation failed twice."""
 
@@ -84,7 +84,7 @@ class ComputeFailed:
     kind: Literal["compute_failed"] = "compute_failed"
 
 
-@dataclass(slots=True)
+@dataclass
 class Remembered:
     """The memory that answer `job` left in an earlier incarnation of this trainer."""
 

@@ -13,7 +13,7 @@ from flame.core.tensor import Tensor
 AGGREGATOR = "aggregator"
 
 
-@dataclass(slots=True)
+@dataclass
 class Payload:
     """Tensors in a message.
 
@@ -29,10 +29,10 @@ class Payload:
     @property
     def nbytes(self) -> int:
         """Size of the tensors' data, without encoding overhead."""
-        return sum(tensor.nbytes for tensor in self.tensors.values())
+        return sum([tensor.nbytes for tensor in self.tensors.values()])
 
 
-@dataclass(slots=True)
+@dataclass
 class Assign:
     """One piece of work for one trainer.
 
@@ -57,7 +57,7 @@ class Assign:
     kind: Literal["assign"] = "assign"
 
 
-@dataclass(slots=True)
+@dataclass
 class Update:
     """The answer to an assignment. It repeats the assignment's id, version, bin and iteration.
 
@@ -78,7 +78,7 @@ class Update:
     kind: Literal["update"] = "update"
 
 
-@dataclass(slots=True)
+@dataclass
 class Weights:
     """Full weights for a trainer that has none, as it was restarted."""
 
@@ -87,7 +87,7 @@ class Weights:
     kind: Literal["weights"] = "weights"
 
 
-@dataclass(slots=True)
+@dataclass
 class Presence:
     """A trainer is there. init, data, code: digests that must match the aggregator's."""
 
@@ -100,7 +100,7 @@ class Presence:
     kind: Literal["presence"] = "presence"
 
 
-@dataclass(slots=True)
+@dataclass
 class Heartbeat:
     """The main loop of a worker is running.
 
@@ -115,7 +115,7 @@ class Heartbeat:
     kind: Literal["heartbeat"] = "heartbeat"
 
 
-@dataclass(slots=True)
+@dataclass
 class End:
     """The run is over."""
 

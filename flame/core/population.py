@@ -13,7 +13,8 @@ class Names(Sequence[str]):
     """t0, t1, ...: zero-padded, so that they sort by number. None is stored."""
 
     def __init__(self, count: int) -> None:
-        self._numbers, self._width = range(count), len(str(count - 1))
+        self._numbers, self._form = range(count), f"t%0{len(str(count - 1))}d"
+        self._last = self._form % (count - 1) if count else ""
 
     def __len__(self) -> int:
         return len(self._numbers)
@@ -24,15 +25,16 @@ class Names(Sequence[str]):
     def __getitem__(self, place: slice) -> list[str]: ...
     def __getitem__(self, place: int | slice) -> str | list[str]:
         if isinstance(place, slice):
-            return [f"t{number:0{self._width}}" for number in self._numbers[place]]
-        return f"t{self._numbers[place]:0{self._width}}"
+            return [self._form % number for number in self._numbers[place]]
+        return self._form % self._numbers[place]
 
     def __iter__(self) -> Iterator[str]:
         return iter(self[:])
 
     def __contains__(self, name: object) -> bool:
-        digits = name[1:] if isinstance(name, str) and name[:1] == "t" else ""
-        return digits.isdecimal() and int(digits) in self._numbers and self[int(digits)] == name
+        if not isinstance(name, str) or len(name) != len(self._last):
+            return False
+        return "t" < name <= self._last and name.isascii() and name[1:].isdecimal()
 
     def index(self, name: str, start: int = 0, stop: int | None = None) -> int:
         """Return the place of a name, in O(1)."""
@@ -59,11 +61,12 @@ class Lazy(Mapping[str, T]):
         self._added: dict[str, None] = {}
 
     def __getitem__(self, name: str) -> T:
-        if name not in self._made:
+        found = self._made.get(name)
+        if found is None:
             if name not in self._names:
                 raise KeyError(name)
-            self._made[name] = self._make(name)
-        return self._made[name]
+            found = self._made[name] = self._make(name)
+        return found
 
     def add(self, name: str, value: T) -> None:
         """Add a name with its value."""
@@ -89,6 +92,9 @@ class Same(Mapping[str, T]):
         if name not in self._names:
             raise KeyError(name)
         return self._value
+
+    def __contains__(self, name: object) -> bool:
+        return name in self._names
 
     def __iter__(self) -> Iterator[str]:
         return iter(self._names)

@@ -17,10 +17,6 @@ class Profile:
     samples: int = 0
     pass_ns: int = 0
 
-    def duration(self, size: float = 1.0) -> int:
-        """Return the duration of `size` units of work, in ns."""
-        return round(self.delay_ns * size)
-
     def evaluation(self, rows: int | None) -> int:
         """Return the duration of evaluating so many samples, in ns; None for all."""
         return (

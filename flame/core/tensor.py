@@ -7,6 +7,7 @@ NumPy arrays without copying.
 from collections.abc import Mapping
 from hashlib import blake2b
 from math import prod
+from typing import Any
 
 ITEM_BYTES = {
     "float64": 8,
@@ -26,11 +27,12 @@ class Tensor:
     dtype: a key of `ITEM_BYTES`.
     shape: size of each axis.
     data: little-endian, C order.
+    view: the same bytes as an array, once `flame.vectors.array` has made it.
 
-    Raises ValueError if the three don't match.
+    Raises ValueError if dtype, shape and data don't match.
     """
 
-    __slots__ = ("_digest", "data", "dtype", "shape")
+    __slots__ = ("_digest", "data", "dtype", "nbytes", "shape", "view")
 
     def __init__(self, dtype: str, shape: tuple[int, ...], data: bytes | memoryview) -> None:
         if dtype not in ITEM_BYTES:
@@ -45,13 +47,9 @@ class Tensor:
                 f"tensor {dtype}{list(shape)} needs {prod(shape) * ITEM_BYTES[dtype]} bytes, got"
                 f" {view.nbytes}"
             )
-        self.dtype, self.shape, self.data = dtype, shape, data
+        self.dtype, self.shape, self.data, self.nbytes = dtype, shape, data, view.nbytes
+        self.view: Any = None
         self._digest: str | None = None
-
-    @property
-    def nbytes(self) -> int:
-        """Size of the data."""
-        return prod(self.shape) * ITEM_BYTES[self.dtype]
 
     @property
     def digest(self) -> str:

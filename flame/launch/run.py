@@ -254,7 +254,7 @@ def _run_simulation(
     with closing(_executor(condition, world, learner)) as executor:
         simulation = Simulation(
             aggregator,
-            kept.trainers if kept else trainers(condition, facts, level),
+            kept.trainers if kept else trainers(condition, facts, level, aggregator.roster.devices),
             executor,
             books.journal,
             books.sink,

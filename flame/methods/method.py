@@ -32,7 +32,7 @@ Bag = Mapping[str, NDArray[Any]]
 """Arrays by name."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Given:
     """The input of a trainer's work.
 
@@ -57,7 +57,7 @@ class Given:
     first: Bag = field(default_factory=dict)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Answer:
     """The result of a trainer's work.
 
@@ -139,7 +139,7 @@ NUMBER = Spec("float64", (1,), exact=True)
 """A single number, such as a loss or a count."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Key:
     """What identifies a piece of work. Trainer and server derive its seed from this."""
 

@@ -55,21 +55,20 @@ class Uploads:
         coded: dict[str, Any] = {}
         for name, each in sent.items():
             coded |= self.up.encode(each, self.layout) if name == "delta" else {name: each}
-        typed = {
-            name: tensor(np.asarray(each, self.specs[name].dtype)) for name, each in coded.items()
-        }
-        return {
-            name: each if self.specs[name].exact else travelling(each, self.wire)
-            for name, each in typed.items()
-        }
+        for name, each in coded.items():
+            spec = self.specs[name]
+            typed = tensor(np.asarray(each, spec.dtype))
+            coded[name] = typed if spec.exact else travelling(typed, self.wire)
+        return coded
 
     def unpack(self, sent: Mapping[str, Tensor]) -> Bag:
         """Return the arrays of an upload in the precision used for computing."""
-        arrays = {
-            name: vector(from_bfloat16(each, self.layout.dtype)) for name, each in sent.items()
-        }
+        dtype = self.layout.dtype
+        arrays = {name: vector(from_bfloat16(each, dtype)) for name, each in sent.items()}
+        if not self._is_compressed:
+            return arrays
         coded = {name: arrays.pop(name) for name in self.coded}
-        return {"delta": self.up.decode(coded, self.layout)} | arrays if coded else arrays
+        return {"delta": self.up.decode(coded, self.layout)} | arrays
 
     def add_unsent(self, sent: Bag, kept: Mapping[str, Tensor]) -> Bag:
         """Add what compression left out of earlier uploads. kept: the trainer's memory."""
@@ -95,16 +94,19 @@ class Uploads:
         specs = self.specs
         if sent.keys() != specs.keys():
             return f"has the arrays {sorted(sent)} instead of {sorted(specs)}"
-        odd = next((name for name, spec in specs.items() if not self._fits(spec, sent[name])), None)
-        if odd is not None:
-            return (
-                f"has {sent[odd]} as its `{odd}` instead of"
-                f" {self._dtype(specs[odd])}{list(specs[odd].shape)}"
-            )
-        coded = {name: vector(sent[name]) for name in self.coded}
-        return (self.up.fault(coded, self.layout) if coded else None) or self.method.fault(
-            self.unpack(sent), seed, self.layout
-        )
+        for name, spec in specs.items():
+            if not self._fits(spec, sent[name]):
+                wanted = f"{self._dtype(spec)}{list(spec.shape)}"
+                return f"has {sent[name]} as its `{name}` instead of {wanted}"
+        if self._is_compressed:
+            fault = self.up.fault({name: vector(sent[name]) for name in self.coded}, self.layout)
+            if fault is not None:
+                return fault
+        return self.method.fault(self.unpack(sent), seed, self.layout)
+
+    @cached_property
+    def _is_compressed(self) -> bool:
+        return bool(self.coded) and self.up != WHOLE
 
     def _dtype(self, spec: Spec) -> str:
         return "bfloat16" if self.wire == "bf16" and not spec.exact else spec.dtype

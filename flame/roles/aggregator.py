@@ -305,7 +305,7 @@ class Aggregator:
         delta, sent = self._intake.take(row, update, vector(self.model.weights["theta"]))
         sound = finite(delta) and all(finite(each) for each in sent.values() if each is not delta)
         self._broken = set() if sound else self._broken | {row.node}
-        if len(self._broken) >= min(self.cycle.slots, self.condition.trainers):
+        if not sound and len(self._broken) >= min(self.cycle.slots, self.condition.trainers):
             who, last = ", ".join(sorted(self._broken)), f"the last is assign {update.id}, {at}"
             self._stop("DIVERGED", f"no update of {who} was finite; {last}")
             return

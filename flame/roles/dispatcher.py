@@ -62,6 +62,7 @@ class Dispatcher:
         self._detailed = detailed
         self._abandon_ns = condition.availability.abandon_ns
         self._up_ns = condition.wan.up(up_bytes)
+        self._legs_by_size: dict[int, Legs] = {}
         self._selections = 0
         self._wake: Key | None = None
         self._wakes = 0
@@ -74,6 +75,8 @@ class Dispatcher:
         effects: list[Effect] = []
         self._roster.advance(stamp)
         answers, self._losses = self._losses, {}
+        if self._free_slots() <= 0:
+            return effects
         while not self._asking and (want := self._free_slots()) > 0 and self._roster.free:
             view = self._view(stamp, answers)
             question = None if answers else self._policies.question(view, want)
@@ -108,6 +111,7 @@ class Dispatcher:
             stamp,
             roster.stays,
             answers,
+            roster.table,
         )
 
     def _ask(self, question: Question, stamp: int, payload: Payload, effects: list[Effect]) -> None:
@@ -158,7 +162,7 @@ class Dispatcher:
 
     def _can_answer(self, node: str, stamp: int, payload: Payload) -> bool:
         """Whether the trainer can ever answer an assignment of `stamp`. If not, it is retired."""
-        if self._roster.due(node, stamp, self._legs(payload)) is not None:
+        if self._roster.can_answer(node, stamp, self._legs(payload)):
             return True
         self._roster.retire(node)
         return False
@@ -192,7 +196,10 @@ class Dispatcher:
             self._set_timer((stamp + self._abandon_ns, TIMER, node, row.id), effects)
 
     def _legs(self, payload: Payload) -> Legs:
-        return Legs(self._condition.wan.down(payload.nbytes), self._up_ns)
+        size = payload.nbytes
+        if size not in self._legs_by_size:
+            self._legs_by_size[size] = Legs(self._condition.wan.down(size), self._up_ns)
+        return self._legs_by_size[size]
 
     def _emit_dispatch(self, row: Row, effects: list[Effect]) -> None:
         delay, at = self._roster.members[row.node].duration + sum(row.legs), self._cycle.progress

@@ -58,11 +58,11 @@ class Inbox:
         """Add a row. Raises ValueError if it is there already, or if its stamp is before the
         frontier.
         """
-        if key[1:] in self._due:
-            raise ValueError(f"row {key[1:]} is already expected")
+        if (handle := key[1:]) in self._due:
+            raise ValueError(f"row {handle} is already expected")
         if key[0] < self.frontier:
             raise ValueError(f"row {key} is before the frontier {self.frontier}")
-        self._due[key[1:]] = key
+        self._due[handle] = key
         if not self._stamps_on_arrival:
             heappush(self._heap, key)
 
@@ -91,13 +91,13 @@ class Inbox:
 
     def release(self) -> tuple[Key, Any] | None:
         """Remove and return the first row and its content; None if it hasn't arrived."""
-        key = self.first()
-        if key is None or key[1:] not in self._arrived:
+        key = self.first() if self._arrived else None
+        if key is None or (handle := key[1:]) not in self._arrived:
             return None
         heappop(self._heap)
-        del self._due[key[1:]]
+        del self._due[handle]
         self.frontier = max(self.frontier, key[0])
-        return key, self._arrived.pop(key[1:])
+        return key, self._arrived.pop(handle)
 
     def first(self) -> Key | None:
         """Return the key of the first row, which all others wait for."""
@@ -107,4 +107,4 @@ class Inbox:
 
     def can_advance(self) -> bool:
         """Whether any row is left besides the time limit."""
-        return any(rank != STOP for rank, _, _ in self._due)
+        return len(self._due) > 1 or any(rank != STOP for rank, _, _ in self._due)

@@ -43,4 +43,7 @@ class Intake:
 
     def seed(self, row: Row) -> int:
         """Return the seed of the work of a row."""
-        return self._method.seed(Key(self._seed, row.node, row.version, row.bin, row.draw, row.id))
+        if row.seed is None:
+            key = Key(self._seed, row.node, row.version, row.bin, row.draw, row.id)
+            row.seed = self._method.seed(key)
+        return row.seed

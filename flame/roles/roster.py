@@ -33,7 +33,7 @@ from flame.core.population import Lazy, Names
 from flame.core.profile import Profile
 from flame.core.progress import Progress
 from flame.core.trace import Trace
-from flame.policies.select.view import ACCURACIES
+from flame.policies.select.view import ACCURACIES, Table
 from flame.roles.belief import Belief
 
 
@@ -56,6 +56,7 @@ class Row:
     stamp, due, legs: in ns.
     draw: how many assignments of this (version, bin) the trainer had before.
     owed: its slot was given up, but the update may still come.
+    seed: of its work, once it was needed.
     """
 
     id: int
@@ -70,6 +71,7 @@ class Row:
     payload: str
     legs: Legs = NO_LEGS
     owed: bool = False
+    seed: int | None = None
 
 
 @dataclass(slots=True)
@@ -114,7 +116,7 @@ class Member:
     @property
     def duration(self) -> int:
         """Modelled duration of one unit of work, in ns."""
-        return self.profile.duration()
+        return self.profile.delay_ns
 
 
 class FreeNodes(Sequence[str]):
@@ -138,7 +140,7 @@ class FreeNodes(Sequence[str]):
     def __getitem__(self, place: slice) -> list[str]: ...
     def __getitem__(self, place: int | slice) -> str | list[str]:
         found = range(self._size)[place]
-        return [self._at(each) for each in found] if isinstance(found, range) else self._at(found)
+        return [*map(self._at, found)] if isinstance(found, range) else self._at(found)
 
     def _at(self, place: int) -> str:
         return self._moved.get(place) or self._nodes[place]
@@ -166,11 +168,12 @@ class FreeNodes(Sequence[str]):
 
     def remove(self, node: str) -> None:
         """Remove a trainer; the last one moves to its index. Raises KeyError if it isn't there."""
-        if node not in self:
-            raise KeyError(node)
-        place = self._places.get(node)
+        try:
+            place = self._places[node] if node in self._places else self._nodes.index(node)
+        except ValueError:
+            place = None
         if place is None:
-            place = self._nodes.index(node)
+            raise KeyError(node)
         self._size -= 1
         self._put(self._at(self._size), place)
         self._places[node] = None
@@ -216,11 +219,21 @@ class Roster:
         self.devices, self._traces = devices, traces or {}
         self._belief = belief or Belief("none", {})
         self._next_id = 1
+        self._table: Table | None = None
+        self._changed: dict[str, None] = {}
 
     @property
     def histories(self) -> Mapping[str, Member]:
         """Read-only view of the members."""
         return MappingProxyType(self.members)
+
+    def table(self) -> Table:
+        """Return the members as columns. Only the first call, and one after a join, take O(N)."""
+        if self._table is None or len(self._table.names) < len(self.members):
+            self._table = Table(self.members, self.free)
+        self._table.update(self._changed)
+        self._changed.clear()
+        return self._table
 
     def begin(self, nodes: Names, later: Collection[str] = ()) -> None:
         """Add the trainers that are there from the start: all but those that join `later`."""
@@ -255,6 +268,7 @@ class Roster:
             if member.idle and believed != member.believed:
                 (self.free.add if believed else self.free.remove)(node)
             member.believed = believed
+            self._changed[node] = None
 
     def next_free(self, stamp: int) -> int | None:
         """Return when the first idle trainer that is away will be believed available; None if
@@ -315,6 +329,10 @@ class Roster:
         trace = self._traces.get(node)
         leaves = done if trace is None else trace.next_available(done)
         return None if leaves is None else leaves + legs.up
+
+    def can_answer(self, node: str, stamp: int, legs: Legs) -> bool:
+        """Whether the update to an assignment sent at `stamp` ever arrives."""
+        return node not in self._traces or self.due(node, stamp, legs) is not None
 
     def expected(self) -> int:
         """Return when the last open row would be due if no trainer were ever away.
@@ -427,4 +445,6 @@ class Roster:
         self._note(how, row.node)
 
     def _note(self, what: str, node: str) -> None:
-        self.ledger = blake2b(self.ledger + what.encode() + node.encode(), digest_size=8).digest()
+        self.ledger = blake2b(self.ledger + (what + node).encode(), digest_size=8).digest()
+        if self._table is not None:
+            self._changed[node] = None

@@ -32,10 +32,18 @@ from flame.vectors import Layout
 Tensors = dict[str, Tensor]
 
 
-def trainers(condition: Condition, facts: Facts, level: Level = "full") -> Mapping[str, "Trainer"]:
-    """Return all trainers of a run. Each is created when it is first used."""
-    devices = profiles(condition, facts.samples)
-    return Lazy(facts.samples, partial(_trainer, condition, devices, facts.layout, level))
+def trainers(
+    condition: Condition,
+    facts: Facts,
+    level: Level = "full",
+    devices: Mapping[str, Profile] | None = None,
+) -> Mapping[str, "Trainer"]:
+    """Return all trainers of a run. Each is created when it is first used.
+
+    devices: their profiles, if the process has them already.
+    """
+    devices = devices or profiles(condition, facts.samples)
+    return Lazy(devices, partial(_trainer, condition, devices, facts.layout, level))
 
 
 def _trainer(
@@ -201,7 +209,7 @@ class Trainer:
             assign.version,
             assign.bin,
             assign.iteration,
-            self.profile.duration(),
+            self.profile.delay_ns,
             done.overrun,
             result.passes,
             result.probes,

@@ -38,7 +38,7 @@ from flame.core.messages import AGGREGATOR, Assign, Message, Update
 from flame.roles.aggregator import Aggregator
 from flame.roles.trainer import Trainer
 from flame.runtime.books.journal import Journal, NoJournal
-from flame.runtime.compute.executors import Executor, Ticket
+from flame.runtime.compute.executors import Executor, Finished, Ticket
 from flame.runtime.compute.latency import Latency, NoLatency
 from flame.runtime.observe import add_location, comm_record
 from flame.runtime.transport import codec
@@ -113,7 +113,7 @@ class State:
 class Simulation:
     """One simulated run.
 
-    keep: is called before each entry with the model version and a function that returns the state.
+    keep: is called before the clock moves, with the model version and a function for the state.
     latency: delays beyond the modelled ones.
     wire_roundtrip: encode and decode every message.
     ties: shuffles entries for the same time.
@@ -152,7 +152,7 @@ class Simulation:
         self._counts_bytes = sink.takes("full")
         self._ended: Stop | None = None
         self._started = 0.0
-        self._phases: dict[str, float] = {}
+        self._finished = Finished(None, None, 0.0)
         self._coded: dict[tuple[str, int], dict[str, float]] = {}
 
     @property
@@ -178,9 +178,17 @@ class Simulation:
         """Handle the next entry. Returns False if the run has ended."""
         if self._ended is not None or not (self._heap or self._soon):
             return False
+        if self._soon and not (self._heap and self._heap[0] < (self._now, LAST)):
+            self._handle(*self._soon.popleft())
+            return True
+        asked = self._watcher.stop_asked() if self._watcher is not None else None
         if self._keep is not None:
             self._keep(self._aggregator.cycle.progress.model_version, self.state)
-        self._handle(*self._next())
+        if asked is not None:
+            self._step(AGGREGATOR, asked)
+            return True
+        self._now, _, _, node, entry = heappop(self._heap)
+        self._handle(node, entry)
         return True
 
     def state(self) -> State:
@@ -223,13 +231,6 @@ class Simulation:
             self._journal.seq,
         )
 
-    def _next(self) -> tuple[str, Event | Job]:
-        """Return the next entry, and move the clock there."""
-        if self._soon and not (self._heap and self._heap[0] < (self._now, LAST)):
-            return self._soon.popleft()
-        self._now, _, _, node, entry = heappop(self._heap)
-        return node, entry
-
     def _handle(self, node: str, entry: Event | Job) -> None:
         if self._cancelled and isinstance(entry, TimerFired) and entry.key in self._cancelled:
             self._cancelled.discard(entry.key)
@@ -239,9 +240,6 @@ class Simulation:
         if late is not None:
             self._write(AGGREGATOR, late)
         self._step(node, event)
-        asked = self._watcher.stop_asked() if self._watcher is not None else None
-        if asked is not None and self._ended is None:
-            self._step(AGGREGATOR, asked)
 
     def _step(self, node: str, event: Event) -> None:
         machine = self._aggregator if node == AGGREGATOR else self._trainers[node]
@@ -252,7 +250,7 @@ class Simulation:
             raise add_location(error, node, self._journal.seq - 1, self._now, "virtual") from None
         self._journal.append(node, self._now, event, machine.released, effects)
         for effect in self._encode_messages(node, effects) if self._wire_roundtrip else effects:
-            self._do(node, effect)
+            ON_EFFECT[type(effect)](self, node, effect)
 
     def _encode_messages(self, node: str, effects: Sequence[Effect]) -> list[Effect]:
         """Encode and decode the messages in these effects, before any record about them is
@@ -275,9 +273,6 @@ class Simulation:
         elif isinstance(msg, Update):
             self._coded.setdefault((node, msg.id), {})["encode"] = encoded - started
         return msg
-
-    def _do(self, node: str, effect: Effect) -> None:
-        ON_EFFECT[type(effect)](self, node, effect)
 
     def _emit(self, node: str, effect: Emit) -> None:
         self._write(node, effect.record)
@@ -313,8 +308,7 @@ class Simulation:
             self._step(AGGREGATOR, StopAsked(effect.reason, effect.verdict))
 
     def _answer(self, job: Job) -> Event:
-        finished = (job.ticket or self._executor.submit(job.task)).wait()
-        self._phases = finished.phases
+        finished = self._finished = (job.ticket or self._executor.submit(job.task)).wait()
         if finished.result is None:
             return ComputeFailed(job.number, finished.error or "no result")
         return ComputeDone(job.number, finished.result)
@@ -329,15 +323,15 @@ class Simulation:
         self._serial += 1
 
     def _write(self, node: str, record: Any) -> None:
-        if not self._sink.takes(record.level):
-            return
-        if isinstance(record, AggRound):
+        kind = type(record)
+        if kind is AggRound:
             record = replace(record, vclock_ns=self._now, wall_s=perf_counter() - self._started)
             self._saw(record)
-        elif isinstance(record, AggEval):
+        elif kind is AggEval:
             self._saw(record)
-        elif isinstance(record, TrainerRound):
-            record = replace(record, phases=self._phases | self._coded.pop((node, record.id), {}))
+        elif kind is TrainerRound:
+            record = TrainerRound(*vars(record).values())  # the journal's copy has no measurements
+            record.phases = self._finished.phases | self._coded.pop((node, record.id), {})
         stamp = self._aggregator.inbox.frontier if node == AGGREGATOR else None
         self._sink.write(node, self._now, stamp, record)
 

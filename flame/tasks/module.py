@@ -6,10 +6,10 @@ buffers don't change. The user's functions are tried on two samples, to find mis
 starts.
 """
 
-from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from copy import deepcopy
+from functools import lru_cache
 from hashlib import blake2b
 from typing import Any
 
@@ -17,9 +17,8 @@ import numpy as np
 import torch
 from numpy.typing import NDArray
 from torch import Tensor, nn
-from torch.func import functional_call, grad, jvp, vmap
+from torch.func import functional_call, jvp, vmap
 from torch.nn.modules.dropout import _DropoutNd
-from torch.utils.data import default_collate
 
 from flame.core import tensor as core
 from flame.core.compute import Evaluated
@@ -28,9 +27,9 @@ from flame.errors import ConfigError
 from flame.policies.partition import deal
 from flame.tasks.generators import keep_generators
 from flame.tasks.norms import norms_among
-from flame.tasks.samples import Inputs, arguments, arrays, inputs_and_labels, take
+from flame.tasks.samples import Inputs, arguments, arrays, inputs_and_labels, take, take_rows
 from flame.tasks.scores import accuracy_and_recall
-from flame.tasks.task import Facts, OpenTask, Rows, Setting, Wanted
+from flame.tasks.task import Facts, OpenTask, Rows, Setting
 from flame.vectors import Layout, Vector, mean, tensor, vector
 
 EVAL_BATCH = 1024
@@ -102,28 +101,10 @@ class OpenModule(OpenTask):
         return self._parts[client]
 
     def objective(self, rows: Rows, *, training: bool = False) -> "Batch":
-        chosen = torch.from_numpy(rows)
-        return Batch(self, take(self._x, chosen), self._y[chosen], training)
+        return Batch(self, take(self._x, rows), take_rows(self._y, rows), training)
 
-    def gradients(self, wanted: Sequence[Wanted]) -> list[tuple[Vector, Vector]]:
-        """Compute the gradients of batches of equal size in one call."""
-        places = defaultdict[Any, list[int]](list)
-        for place, each in enumerate(wanted):
-            places[each.objective.shapes].append(place)  # type: ignore[attr-defined]
-        found = dict[int, tuple[Vector, Vector]]()
-        for some in places.values():
-            found |= zip(some, self._stacked([wanted[place] for place in some]), strict=True)
-        return [found[place] for place in range(len(wanted))]
-
-    def _stacked(self, wanted: Sequence[Wanted]) -> Iterator[tuple[Vector, Vector]]:
-        def mean_loss(theta: Tensor, x: Inputs, y: Tensor) -> tuple[Tensor, Tensor]:
-            losses = self.losses(x, y, theta)
-            return losses.mean(), losses.detach()
-
-        theta = torch.from_numpy(np.stack([each.theta for each in wanted]))
-        samples = default_collate([each.objective.samples for each in wanted])  # type: ignore[attr-defined]
-        gradients, losses = vmap(grad(mean_loss, has_aux=True))(theta, *samples)
-        return zip(losses.numpy(), gradients.numpy(), strict=True)
+    def stack(self, rows: Rows, *, training: bool = False) -> "Batches":
+        return Batches(self, take(self._x, rows), take_rows(self._y, rows), training)
 
     def evaluate(self, weights: Mapping[str, core.Tensor]) -> Evaluated:
         if "buffers" in weights:
@@ -195,8 +176,20 @@ class OpenModule(OpenTask):
         if theta is None:
             seen = self._task.augment(x) if self._module.training else x
             return self._task.loss(self._module_of(seen), y)  # type: ignore[no-any-return]
-        values = {name: theta[part].view(shape) for name, part, shape in self.facts.layout.slices()}
+        parts = theta.split_with_sizes([each.numel() for each in self._trained.values()])
+        named = zip(self._trained.items(), parts, strict=True)
+        values = {name: part.view(own.shape) for (name, own), part in named}
         return self._task.loss(functional_call(self._module, values, *arguments(x)), y)  # type: ignore[no-any-return]
+
+    @torch.no_grad()
+    def slopes(self, x: Inputs, y: Tensor, theta: Tensor, probes: Tensor) -> tuple[Tensor, Tensor]:
+        """Return losses (b,) and slopes (P, b), in one pass with the tangents of all probes."""
+
+        def along(v: Tensor) -> tuple[Any, ...]:
+            return jvp(lambda values: self.losses(x, y, values), (theta,), (v,))
+
+        losses, slopes = vmap(along, out_dims=(None, 0))(probes.to(theta.dtype))  # type: ignore[arg-type]
+        return losses, slopes
 
     def predict(self, x: Inputs) -> Tensor:
         """Return the most likely classes (b,), with the loaded parameters."""
@@ -301,7 +294,7 @@ class OpenModule(OpenTask):
                     torch.stack([y.argmin(), y.argmax()])
                     if y.dim() == 1
                     else torch.arange(len(y))[:2]
-                )
+                ).numpy()
                 score = self._try_on(part, take(x, tried), y[tried])
         return score
 
@@ -372,15 +365,6 @@ class Batch:
     def __init__(self, task: OpenModule, x: Inputs, y: Tensor, training: bool) -> None:
         self._task, self._x, self._y, self._training = task, x, y, training
 
-    @property
-    def samples(self) -> tuple[Inputs, Tensor]:
-        return self._x, self._y
-
-    @property
-    def shapes(self) -> tuple[Any, ...]:
-        """Equal for batches that can be stacked."""
-        return tuple(each.shape for each in (*arrays(self._x), self._y))
-
     def losses(self, theta: Vector) -> Vector:
         self._task.load(theta, training=self._training)
         with torch.no_grad():
@@ -396,26 +380,41 @@ class Batch:
     def gradient(self, theta: Vector, *, recompute: bool = False) -> tuple[Vector, Vector]:
         parameters = self._task.load(theta, training=self._training)
         losses = self._task.losses(self._x, self._y)
-        # The weight of each loss in the mean, which avoids a node for the mean in the graph.
-        shares = losses.new_full(losses.shape, 1 / len(losses))
+        shares = _shares(losses.shape, losses.dtype)
         gradients = torch.autograd.grad(losses, parameters, shares, materialize_grads=True)
-        return losses.detach().numpy(), torch.cat([each.reshape(-1) for each in gradients]).numpy()
+        return losses.detach().numpy(), torch.cat([each.flatten() for each in gradients]).numpy()
 
     def jvp(self, theta: Vector, probes: NDArray[np.float64]) -> tuple[Vector, Vector]:
-        """Compute losses and slopes in one pass with the tangents of all probes."""
         self._task.load(theta, training=False)
-        at = torch.tensor(theta)
-        along = torch.from_numpy(probes).to(at.dtype)
-
-        def slope(v: Tensor) -> tuple[Tensor, Tensor]:
-            losses, slopes = jvp(
-                lambda values: self._task.losses(self._x, self._y, values), (at,), (v,)
-            )[:2]
-            return losses, slopes
-
-        with torch.no_grad():
-            losses, slopes = vmap(slope, out_dims=(None, 0))(along)  # type: ignore[arg-type]
+        at, along = torch.tensor(theta), torch.from_numpy(probes)
+        losses, slopes = self._task.slopes(self._x, self._y, at, along)
         return losses.numpy(), slopes.numpy()
+
+
+class Batches:
+    """The objectives of several trainers, computed in one call."""
+
+    def __init__(self, task: OpenModule, x: Inputs, y: Tensor, training: bool) -> None:
+        self._task, self._x, self._y, self._training = task, x, y, training
+
+    def gradient(self, theta: Vector) -> tuple[Vector, Vector]:
+        self._task.load(theta[0], training=self._training)
+        at = torch.from_numpy(theta).requires_grad_()
+        losses = vmap(self._task.losses)(self._x, self._y, at)
+        (gradients,) = torch.autograd.grad(losses, at, _shares(losses.shape, losses.dtype))
+        return losses.detach().numpy(), gradients.numpy()
+
+    def jvp(self, theta: Vector, probes: NDArray[np.float64]) -> tuple[Vector, Vector]:
+        self._task.load(theta[0], training=False)
+        at, along = torch.from_numpy(theta), torch.from_numpy(probes)
+        losses, slopes = vmap(self._task.slopes)(self._x, self._y, at, along)
+        return losses.numpy(), slopes.numpy()
+
+
+@lru_cache(64)
+def _shares(shape: torch.Size, dtype: torch.dtype) -> Tensor:
+    """Return the weight of each loss in the mean, which avoids a node for the mean in the graph."""
+    return torch.full(shape, 1 / shape[-1], dtype=dtype)
 
 
 # ---- defaults of a task

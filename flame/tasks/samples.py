@@ -53,7 +53,16 @@ def _as_images(x: Tensor) -> Tensor:
 
 
 def take(x: Inputs, rows: Any) -> Inputs:
-    return {name: each[rows] for name, each in x.items()} if isinstance(x, dict) else x[rows]
+    if isinstance(x, dict):
+        return {name: take_rows(each, rows) for name, each in x.items()}
+    return take_rows(x, rows)
+
+
+def take_rows(values: Tensor, rows: Any) -> Tensor:
+    """Return `values[rows]`. For a few rows torch's own indexing takes three times as long."""
+    if isinstance(rows, np.ndarray) and rows.ndim == 1:
+        return values.index_select(0, torch.from_numpy(rows))
+    return values[rows]
 
 
 def arrays(x: Inputs) -> Iterator[Tensor]:

@@ -8,7 +8,7 @@ as functions of theta, a flat vector. So methods needn't know torch, and tasks n
 from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, NamedTuple, Protocol
+from typing import Any, Protocol
 
 import numpy as np
 from numpy.typing import NDArray
@@ -96,11 +96,16 @@ class Objective(Protocol):
         ...
 
 
-class Wanted(NamedTuple):
-    """A gradient to compute: of `objective` at theta (p,)."""
+class Stack(Protocol):
+    """The objectives of n trainers. Arguments and results have a first axis of n."""
 
-    objective: Objective
-    theta: Vector
+    def jvp(self, theta: Vector, probes: NDArray[np.float64]) -> tuple[Vector, Vector]:
+        """Return the losses (n, b), and their slopes (n, P, b) along the probes (n, P, p)."""
+        ...
+
+    def gradient(self, theta: Vector) -> tuple[Vector, Vector]:
+        """Return the losses (n, b) at theta (n, p), and the gradients (n, p) of their means."""
+        ...
 
 
 class OpenTask(ABC):
@@ -110,9 +115,7 @@ class OpenTask(ABC):
 
     facts: Facts
     stacks: bool = False
-    """Whether `gradients` computes them together. Then a gradient may depend on nothing but theta
-    and the samples.
-    """
+    """Whether `stack` works. Then a gradient may depend on nothing but theta and the samples."""
     notes: tuple[str, ...] = ()
     """What was asked for and can't be done (a cache with nothing to keep, ...), a line each."""
 
@@ -130,9 +133,9 @@ class OpenTask(ABC):
     def evaluate(self, weights: Mapping[str, Tensor]) -> Evaluated:
         """Return loss and metrics of a model on the evaluation samples."""
 
-    def gradients(self, wanted: Sequence[Wanted]) -> list[tuple[Vector, Vector]]:
-        """Return what `Objective.gradient` returns for each. A task may compute them together."""
-        return [each.objective.gradient(each.theta) for each in wanted]
+    def stack(self, rows: Rows, *, training: bool = False) -> Stack:
+        """Return the objectives of n trainers on their samples (n, b)."""
+        raise NotImplementedError("this task computes one trainer at a time")
 
     def held_out(self, client: str) -> Rows:
         """Return the samples that a trainer keeps aside (`flame.tasks.held_out`); by default

@@ -60,15 +60,14 @@ class SoftmaxRegression:
         """The logits are linear in theta, so their tangents are the logits of v."""
         logits = self.logits(theta)
         residual = self._residual(logits)
-        slopes = np.stack([np.add.reduce(residual * self.logits(v), axis=1) for v in probes])
-        return _cross_entropy(logits, self.y), slopes
+        slopes = [np.add.reduce(residual * self.logits(v), -1) for v in probes.swapaxes(0, -2)]
+        return _cross_entropy(logits, self.y), np.stack(slopes, -2)
 
     def gradient(self, theta: Vector, *, recompute: bool = False) -> tuple[Array, Array]:
         logits = self.logits(theta)
-        residual = self._residual(logits) / len(self.y)
-        gradient = np.concatenate(
-            [np.einsum("bc,bf->cf", residual, self.x).ravel(), np.add.reduce(residual, axis=0)]
-        )
+        residual = self._residual(logits) / self.y.shape[-1]
+        weight = np.einsum("...bc,...bf->...cf", residual, self.x).reshape(*theta.shape[:-1], -1)
+        gradient = np.concatenate([weight, np.add.reduce(residual, -2)], -1)
         return _cross_entropy(logits, self.y), gradient
 
     def hits(self, theta: Vector) -> NDArray[np.bool_]:
@@ -77,19 +76,22 @@ class SoftmaxRegression:
 
     def logits(self, theta: Vector) -> Array:
         """Return the logits (b, classes)."""
-        weight, bias = theta[: -self.classes].reshape(self.classes, -1), theta[-self.classes :]
-        logits: Array = np.einsum("bf,cf->bc", self.x, weight) + bias
+        weight = theta[..., : -self.classes].reshape(*theta.shape[:-1], self.classes, -1)
+        bias = theta[..., None, -self.classes :]
+        logits: Array = np.einsum("...bf,...cf->...bc", self.x, weight) + bias
         return logits
 
     def _residual(self, logits: Array) -> Array:
         """Return softmax(logits) minus the one-hot labels, (b, classes)."""
-        residual = np.exp(logits - _log_sum(logits)[:, None])
-        residual[np.arange(len(self.y)), self.y] -= 1
+        residual = np.exp(logits - _log_sum(logits)[..., None])
+        residual[_one_hot(logits, self.y)] -= 1
         return residual
 
 
 class ToyData(OpenTask):
     """The artificial data, split among the trainers."""
+
+    stacks = True
 
     def __init__(self, toy: Toy, setting: Setting) -> None:
         self._toy, self._seed = toy, setting.seed
@@ -131,6 +133,8 @@ class ToyData(OpenTask):
     def objective(self, rows: Rows, *, training: bool = False) -> SoftmaxRegression:
         return SoftmaxRegression(self._x[rows], self._y[rows], self._toy.classes)
 
+    stack = objective  # `SoftmaxRegression` takes a first axis of trainers
+
     def evaluate(self, weights: Mapping[str, Tensor]) -> Evaluated:
         logits = self._test.logits(vector(weights["theta"]))
         return scores(
@@ -166,10 +170,14 @@ class ToyData(OpenTask):
 
 
 def _log_sum(logits: Array) -> Array:
-    top = logits.max(axis=1)
-    log_sum: Array = top + np.log(np.add.reduce(np.exp(logits - top[:, None]), axis=1))
+    top = logits.max(axis=-1)
+    log_sum: Array = top + np.log(np.add.reduce(np.exp(logits - top[..., None]), axis=-1))
     return log_sum
 
 
 def _cross_entropy(logits: Array, labels: Labels) -> Array:
-    return _log_sum(logits) - logits[np.arange(len(labels)), labels]
+    return _log_sum(logits) - logits[_one_hot(logits, labels)].reshape(labels.shape)
+
+
+def _one_hot(logits: Array, labels: Labels) -> NDArray[np.bool_]:
+    return np.equal(labels[..., None], np.arange(logits.shape[-1]))

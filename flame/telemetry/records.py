@@ -21,7 +21,7 @@ Level = Literal["full", "commits", "summary"]
 LEVELS: tuple[Level, ...] = ("summary", "commits", "full")
 
 
-@dataclass(slots=True)
+@dataclass
 class RunMeta:
     """What is run, and by which code. The first record of each process.
 
@@ -50,7 +50,7 @@ class RunMeta:
     kind: Literal["run_meta"] = "run_meta"
 
 
-@dataclass(slots=True)
+@dataclass
 class RunEnd:
     """How the run ended. The aggregator's last record."""
 
@@ -64,7 +64,7 @@ class RunEnd:
     kind: Literal["run_end"] = "run_end"
 
 
-@dataclass(slots=True)
+@dataclass
 class Score:
     """Why a trainer was selected: score = (utility + uncertainty) x penalty, or only the penalty
     for `explore`.
@@ -81,7 +81,7 @@ class Score:
     """System penalty; 1 up to the preferred duration."""
 
 
-@dataclass(slots=True)
+@dataclass
 class Selection:
     """One selection of trainers.
 
@@ -107,7 +107,7 @@ class Selection:
     kind: Literal["selection"] = "selection"
 
 
-@dataclass(slots=True)
+@dataclass
 class Dispatch:
     """One assignment.
 
@@ -129,7 +129,7 @@ class Dispatch:
     kind: Literal["dispatch"] = "dispatch"
 
 
-@dataclass(slots=True)
+@dataclass
 class Withheld:
     """An update that is delayed because its trainer is away when the work is done.
 
@@ -145,7 +145,7 @@ class Withheld:
     kind: Literal["withheld"] = "withheld"
 
 
-@dataclass(slots=True)
+@dataclass
 class Abandoned:
     """A slot that was given up `age_ns` of stamp time after the dispatch. The update may still
     come.
@@ -160,7 +160,7 @@ class Abandoned:
     kind: Literal["abandoned"] = "abandoned"
 
 
-@dataclass(slots=True)
+@dataclass
 class TaskRecv:
     """A trainer received an assignment."""
 
@@ -175,7 +175,7 @@ class TaskRecv:
     kind: Literal["task_recv"] = "task_recv"
 
 
-@dataclass(slots=True)
+@dataclass
 class TaskSend:
     """A trainer sent its update. stamp_ns is the due time of its assignment."""
 
@@ -186,7 +186,7 @@ class TaskSend:
     kind: Literal["task_send"] = "task_send"
 
 
-@dataclass(slots=True)
+@dataclass
 class TrainerRound:
     """One finished piece of work of a trainer.
 
@@ -222,7 +222,7 @@ class TrainerRound:
     kind: Literal["trainer_round"] = "trainer_round"
 
 
-@dataclass(slots=True)
+@dataclass
 class Accepted:
     """One released update, accepted or rejected.
 
@@ -257,7 +257,7 @@ class Accepted:
     kind: Literal["accepted"] = "accepted"
 
 
-@dataclass(slots=True)
+@dataclass
 class Contributor:
     """One update of a closed cycle."""
 
@@ -269,7 +269,7 @@ class Contributor:
     rate: float
 
 
-@dataclass(slots=True)
+@dataclass
 class AggRound:
     """One closed cycle. goal, concurrency: K and C of this cycle."""
 
@@ -321,7 +321,7 @@ class AggRound:
     kind: Literal["agg_round"] = "agg_round"
 
 
-@dataclass(slots=True)
+@dataclass
 class AggEval:
     """One evaluation of a model version.
 
@@ -340,7 +340,7 @@ class AggEval:
     kind: Literal["agg_eval"] = "agg_eval"
 
 
-@dataclass(slots=True)
+@dataclass
 class Comm:
     """Size of one message, recorded once, by its sender (filled by the driver).
 
@@ -358,7 +358,7 @@ class Comm:
     kind: Literal["comm"] = "comm"
 
 
-@dataclass(slots=True)
+@dataclass
 class Lateness:
     """How late an update arrived (negative: early), and how long it waited for its turn. Only in
     real runs, and in simulations with measured latencies.
@@ -372,7 +372,7 @@ class Lateness:
     kind: Literal["lateness"] = "lateness"
 
 
-@dataclass(slots=True)
+@dataclass
 class Peer:
     """A trainer joined or left, planned or not."""
 
@@ -384,7 +384,7 @@ class Peer:
     kind: Literal["peer"] = "peer"
 
 
-@dataclass(slots=True)
+@dataclass
 class Intrusion:
     """An event from outside the model. From this cycle on, runs aren't compared exactly.
 
@@ -398,7 +398,7 @@ class Intrusion:
     kind: Literal["intrusion"] = "intrusion"
 
 
-@dataclass(slots=True)
+@dataclass
 class Fault:
     """A problem that was handled: a restart, a lost connection, a refused message."""
 
@@ -409,7 +409,7 @@ class Fault:
     kind: Literal["fault"] = "fault"
 
 
-@dataclass(slots=True)
+@dataclass
 class Spread:
     """Minimum, mean and maximum of `n` samples."""
 
@@ -419,7 +419,7 @@ class Spread:
     n: int
 
 
-@dataclass(slots=True)
+@dataclass
 class Resource:
     """CPU and memory of this process since its last report."""
 
@@ -430,7 +430,7 @@ class Resource:
     kind: Literal["resource"] = "resource"
 
 
-@dataclass(slots=True)
+@dataclass
 class StepTiming:
     """Measured seconds of a phase of the run, such as `prefix` or `loop`.
 

@@ -2,7 +2,6 @@
 
 from flame.core.events import Started
 from flame.core.machine import IllegalEvent
-from flame.core.profile import Profile
 from flame.core.progress import Progress
 
 
@@ -25,14 +24,6 @@ def test_an_illegal_event_names_machine_state_and_event() -> None:
 
 def test_an_illegal_event_can_be_a_sentence() -> None:
     assert str(IllegalEvent(Kettle(), "two lids")) == "kettle `k1` (cold) got two lids"  # type: ignore[arg-type]
-
-
-def test_a_duration_is_the_delay_times_the_size() -> None:
-    profile = Profile("t0", 1_500_000_001)
-    assert profile.duration() == 1_500_000_001
-    assert profile.duration(2) == 3_000_000_002
-    assert profile.duration(0.5) == 750_000_000  # rounded, to even at a half
-    assert isinstance(profile.duration(0.3), int)
 
 
 def test_progress_has_a_short_text() -> None:

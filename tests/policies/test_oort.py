@@ -20,7 +20,14 @@ from flame.core.progress import Progress
 from flame.core.rng import derive
 from flame.policies.select import AsyncOort, FedBuff, Oort, Random, SelectView
 from flame.policies.select.draw import draw_names
-from flame.policies.select.oort import PreferredDuration, State, bounds_of, preferred_duration
+from flame.policies.select.oort import (
+    How,
+    PreferredDuration,
+    Rated,
+    State,
+    bounds_of,
+    preferred_duration,
+)
 from flame.policies.select.pacer import Pacer, Pacing, advance_pacer, after_selection
 from flame.roles.aggregator import Aggregator
 from flame.roles.trainer import trainers
@@ -31,6 +38,8 @@ from flame.runtime.replay import replay
 from flame.runtime.sim import Simulation
 from flame.telemetry.records import Score, Selection
 from flame.telemetry.writer import NoTelemetry
+from tests.determinism import study
+from tests.determinism.conditions import random_condition
 from tests.determinism.digests import condition, digest, simulate
 from tests.determinism.trace import Trace, difference, faults_of_slots
 
@@ -72,7 +81,12 @@ def scores(
     policy: Oort, nodes: dict[str, Node], cycle: int = 0, preferred: float = inf
 ) -> dict[str, Score]:
     """Return the scores of the explored trainers."""
-    return policy.rate_nodes(view(nodes, cycle=cycle), preferred)[0]
+    return by_name(policy.rate_nodes(view(nodes, cycle=cycle), preferred)[0], "exploit")
+
+
+def by_name(rated: Rated, how: How) -> dict[str, Score]:
+    records = [rated.record(at, how) for at in range(len(rated.score))]
+    return {each.trainer: each for each in records}
 
 
 class TestScore:
@@ -138,7 +152,8 @@ class TestScore:
         assert scores(Oort(), nodes, preferred=inf)["a"].penalty == 1.0
 
     def test_the_unexplored_have_an_initial_reward_and_the_penalty(self) -> None:
-        known, fresh = Oort().rate_nodes(view({"a": Node(20), "b": Node(10), "c": seen(1.0)}), 10.0)
+        rated = Oort().rate_nodes(view({"a": Node(20), "b": Node(10), "c": seen(1.0)}), 10.0)
+        known, fresh = by_name(rated[0], "exploit"), by_name(rated[1], "explore")
         assert list(known) == ["c"]
         assert fresh == {
             "a": Score("a", "explore", 0.25, None, None, 0.25),
@@ -812,3 +827,11 @@ class TestRun:
         trace = self.trace(condition("gated", select="oort", trainers=8))
         assert trace.verdict == "COMPLETED"
         assert list(faults_of_slots(trace)) == []
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_the_kept_table_selects_like_a_new_one(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    of = random_condition(seed).model_copy(update={"select": AsyncOort(blacklist=4)})
+    kept = study.simulate(of)
+    monkeypatch.setattr("flame.roles.roster.Roster.table", None)
+    assert (kept.error, difference(kept, study.simulate(of))) == (None, None)

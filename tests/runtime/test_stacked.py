@@ -10,9 +10,10 @@ from torch import nn
 
 import flame
 from flame.core.compute import Work, Worked
+from flame.runtime.compute import executors
 from flame.runtime.compute.learner import Learner
 from flame.runtime.compute.stacked import Stacked, run_together, why_alone
-from flame.vectors import vector
+from flame.vectors import tensor, vector
 
 
 class Mlp(flame.Task):
@@ -113,10 +114,8 @@ def test_randomness_and_buffers_are_computed_alone(task: Any, together: bool, ti
 def test_a_stack_takes_one_call(monkeypatch: pytest.MonkeyPatch) -> None:
     of = learner({"type": "local_sgd", "steps": 3})
     calls: list[int] = []
-    inner = of.task.gradients
-    monkeypatch.setattr(
-        of.task, "gradients", lambda wanted: calls.append(len(wanted)) or inner(wanted)
-    )
+    inner = of.task.stack
+    monkeypatch.setattr(of.task, "stack", lambda rows, **_: calls.append(len(rows)) or inner(rows))
     executor = Stacked(of)
     tickets = [executor.submit(work) for work in works(of)]
     assert [ticket.wait().error for ticket in reversed(tickets)] == [None] * 8
@@ -139,3 +138,35 @@ def test_a_simulation_gives_the_same_model(tmp_path: Path, norm: bool) -> None:
         for executor in (None, "stacked")
     ]
     assert digests[0].to_list() == digests[1].to_list()
+
+
+JVP = {"type": "forward_gradient", "estimator": "jvp", "perturb": {"type": "mean_of", "probes": 3}}
+
+
+@pytest.mark.parametrize("task", ["toy", f"{__name__}:Mlp"])
+@pytest.mark.parametrize("method", [JVP, "scaffold"], ids=["slopes", "gradients"])
+def test_nothing_is_computed_alone(task: str, method: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    of = Learner(flame.Condition(task=task, method=method, stop={"commits": 1}))
+    thetas = np.random.default_rng(0).normal(0, 0.1, (10, of.facts.layout.size))
+    each = works(of)
+    for work, theta in zip(each, thetas.astype(of.facts.layout.dtype), strict=True):
+        work.given["theta"] = tensor(theta)
+    alone: Any = [*map(of.run, each)]
+    monkeypatch.setattr(of.task, "objective", None)
+    together: Any = run_together(of, each)
+    for one, two in zip(together, alone, strict=True):
+        assert vector(one.sent["delta"]) == pytest.approx(vector(two.sent["delta"]), abs=1e-5)
+    assert task != "toy" or together == alone
+
+
+@pytest.mark.parametrize(("short_s", "small", "done"), [(60, 99, 8), (0, 99, 1), (60, 9, 1)])
+def test_only_short_work_on_small_models_is_done_ahead(
+    short_s: float, small: int, done: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(executors, "SHORT_S", short_s)
+    monkeypatch.setattr(executors, "SMALL", small)
+    of = learner("local_sgd")
+    tickets: Any = [*map(executors.Inline(of).submit, works(of))]
+    tickets[3].wait()
+    assert sum(each.finished is not None for each in tickets) == done
+    assert [each.wait().result for each in tickets] == [*map(of.run, works(of))]

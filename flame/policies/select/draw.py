@@ -5,11 +5,12 @@ ln(u) / weight win. This has the distribution of `numpy.random.choice(..., repla
 but the result doesn't depend on the order of the names.
 """
 
-from collections.abc import Mapping
-from heapq import nlargest
-from math import log
+from collections.abc import Mapping, Sequence
 
-from flame.core.rng import derive
+import numpy as np
+
+from flame.core.rng import derive_each
+from flame.vectors import Vector
 
 MIN_WEIGHT = 1e-12
 """Weight used for zero weights: such names are drawn last."""
@@ -17,9 +18,22 @@ MIN_WEIGHT = 1e-12
 
 def draw_names(weights: Mapping[str, float], size: int, seed: int, *path: int | str) -> list[str]:
     """Return up to `size` names, drawn by weight, in the order of the draw."""
+    names, values = [*weights], np.array([*weights.values()], np.float64)
+    return [names[place] for place in draw_places(names, values, size, seed, *path)]
 
-    def race(name: str) -> tuple[float, str]:
-        uniform = (derive(seed, *path, name) + 1) / (2**64 + 1)
-        return log(uniform) / max(weights[name], MIN_WEIGHT), name
 
-    return nlargest(size, weights, key=race)
+def draw_places(
+    names: Sequence[str], weights: Vector, size: int, seed: int, *path: int | str
+) -> list[int]:
+    """Return the places of the names that `draw_names` draws. weights: (n,)."""
+    if size <= 0 or not names:
+        return []
+    uniform = (np.frombuffer(derive_each(names, seed, *path), ">u8") + 1.0) / 2.0**64
+    races = np.log(uniform) / np.maximum(weights, MIN_WEIGHT)
+    best: list[int] = np.flatnonzero(races >= nth_largest(races, size)).tolist()
+    return sorted(best, key=lambda place: (races[place], names[place]), reverse=True)[:size]
+
+
+def nth_largest(values: Vector, n: int) -> float:
+    """Return the n-th largest value, counted from 1; the smallest if there are fewer."""
+    return float(np.sort(values)[max(0, len(values) - n)])

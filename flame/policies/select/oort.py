@@ -30,23 +30,24 @@ original raises an IndexError). A negative cut-off isn't widened. epsilon return
 trainer joins. Draws depend on names, not on the order in which trainers are stored.
 
 Variants: FedScale uses `clip` 0.9 and `cut_off` 0.05, the `flame` fork 0.95 and 0.95. A selection
-looks at every free trainer, so it costs O(n log n).
+scores every free trainer, in columns. Most of its time goes into one hash for each that may win.
 """
 
 from collections.abc import Mapping
-from dataclasses import replace
-from heapq import nlargest
-from math import inf, log, sqrt
+from math import inf, log
 from typing import Annotated, Literal, NamedTuple
 
+import numpy as np
+from numpy.typing import NDArray
 from pydantic import Field, NonNegativeFloat, NonNegativeInt, PositiveFloat, PositiveInt
 
 from flame.core.rng import derive
 from flame.policies.policy import Policy
-from flame.policies.select.draw import draw_names
+from flame.policies.select.draw import draw_places, nth_largest
 from flame.policies.select.pacer import Pacer, Pacing, advance_pacer, after_selection
-from flame.policies.select.view import SelectView, TrainerHistory
+from flame.policies.select.view import SelectView, Table, TrainerHistory
 from flame.telemetry.records import Score
+from flame.vectors import Vector
 
 Share = Annotated[float, Field(ge=0, le=1)]
 
@@ -73,6 +74,38 @@ class Bounds(NamedTuple):
     least: float
     clip: float
     range: float
+
+
+How = Literal["exploit", "explore", "fill"]
+
+
+class Rated(NamedTuple):
+    """The scores (n,) of n trainers and their terms, as in `Score`. places: in the table."""
+
+    table: Table
+    places: NDArray[np.intp]
+    score: Vector
+    utility: Vector | None
+    uncertainty: Vector | None
+    penalty: Vector
+
+    def record(self, at: int, how: How) -> Score:
+        """Return the score of one of the n."""
+        terms = (self.utility, self.uncertainty)
+        utility, uncertainty = (None if each is None else float(each[at]) for each in terms)
+        node = self.table.names[self.places[at]]
+        return Score(
+            node, how, float(self.score[at]), utility, uncertainty, float(self.penalty[at])
+        )
+
+    def draw(
+        self, pool: NDArray[np.bool_], weights: Vector, size: int, view: SelectView, how: How
+    ) -> list[Score]:
+        """Draw `size` of the trainers for which `pool` (n,) is true, by their weights (n,)."""
+        among = np.flatnonzero(pool)
+        names = self.table.names[self.places[among]].tolist()
+        drawn = draw_places(names, weights[among], size, view.seed, "select", view.ordinal, how)
+        return [self.record(among[place], how) for place in drawn]
 
 
 class Scored(Policy):
@@ -119,75 +152,61 @@ class Scored(Policy):
     def scores(self, state: State) -> list[Score] | None:
         return list(state.scores)
 
-    def rate_nodes(
-        self, view: SelectView, preferred: float
-    ) -> tuple[dict[str, Score], dict[str, Score]]:
+    def rate_nodes(self, view: SelectView, preferred: float) -> tuple[Rated, Rated]:
         """Score the free trainers that aren't excluded: the explored, and the unexplored ones.
 
         preferred: T in ns.
         """
-        barred = barred_nodes(view.nodes, self.blacklist, self.blacklist_share)
-        histories = {node: view.nodes[node] for node in view.free if node not in barred}
-        bounds = bounds_of(
-            [each.utility for each in histories.values() if each.count and each.utility > 0],
-            self.clip,
+        table = view.table()
+        free = table.free.copy()
+        free[barred_places(table, self.blacklist, self.blacklist_share)] = False
+        known, fresh = (np.flatnonzero(free & each) for each in (table.count > 0, table.count == 0))
+        slow, penalty = np.flatnonzero(table.duration > preferred), np.ones(len(free))
+        penalty[slow] = (preferred / table.duration[slow]) ** self.penalty
+        reported = table.utility[known]
+        bounds = bounds_of(reported[reported > 0], self.clip)
+        utility = (np.minimum(reported, bounds.clip) - bounds.least) / bounds.range
+        uncertainty = np.sqrt(0.1 * log(view.progress.cycle + 1) / (table.last[known] + 1))
+        score = (utility + uncertainty) * penalty[known]
+        return (
+            Rated(table, known, score, utility, uncertainty, penalty[known]),
+            Rated(table, fresh, penalty[fresh], None, None, penalty[fresh]),
         )
-        known, fresh = dict[str, Score](), dict[str, Score]()
-        for node, each in histories.items():
-            penalty = (
-                (preferred / each.duration) ** self.penalty if each.duration > preferred else 1.0
-            )
-            if each.count:
-                utility = (min(each.utility, bounds.clip) - bounds.least) / bounds.range
-                uncertainty = sqrt(0.1 * log(view.progress.cycle + 1) / (each.last + 1))
-                known[node] = Score(
-                    node,
-                    "exploit",
-                    (utility + uncertainty) * penalty,
-                    utility,
-                    uncertainty,
-                    penalty,
-                )
-            else:
-                fresh[node] = Score(node, "explore", penalty, None, None, penalty)
-        return known, fresh
 
     def share(self, view: SelectView) -> float:
         """Return epsilon, the fraction of the selection used for exploration."""
         decayed = self.epsilon * self.epsilon_decay ** (view.progress.cycle + 1)
         return max(decayed, self.epsilon_min) if view.unexplored else 0.0
 
-    def _exploit(self, known: Mapping[str, Score], want: int, view: SelectView) -> list[Score]:
+    def _exploit(self, known: Rated, want: int, view: SelectView) -> list[Score]:
         exact = want * (1.0 - self.share(view))
         extra = (
             derive(view.seed, "select", view.ordinal, "round") / 2**64
             if self.rounding == "fair"
             else 0.0
         )
-        size = min(int(exact + extra), want, len(known))
-        pool = above_cut_off(known, size, self.cut_off)
-        return [
-            known[node]
-            for node in draw_names(pool, size, view.seed, "select", view.ordinal, "exploit")
-        ]
+        size = min(int(exact + extra), want, len(known.score))
+        if not size:
+            return []
+        edge = nth_largest(known.score, size + 1)
+        pool = known.score >= min(edge, edge * self.cut_off)
+        return known.draw(pool, known.score, size, view, "exploit")
 
-    def _explore(self, fresh: Mapping[str, Score], want: int, view: SelectView) -> list[Score]:
-        size = min(want, len(fresh))
-        pool = best_with_ties(fresh, max(size, int(self.window * size)))
-        return [
-            fresh[node]
-            for node in draw_names(pool, size, view.seed, "select", view.ordinal, "explore")
-        ]
+    def _explore(self, fresh: Rated, want: int, view: SelectView) -> list[Score]:
+        size = min(want, len(fresh.score))
+        if not size:
+            return []
+        pool = fresh.score >= nth_largest(fresh.score, max(size, int(self.window * size)))
+        return fresh.draw(pool, fresh.score, size, view, "explore")
 
     def _fill(
-        self, known: Mapping[str, Score], exploited: list[Score], want: int, view: SelectView
+        self, known: Rated, exploited: list[Score], want: int, view: SelectView
     ) -> list[Score]:
+        if not want:
+            return []
         taken = frozenset(score.trainer for score in exploited)
-        left = {node: 1.0 for node in known if node not in taken}
-        return [
-            replace(known[node], how="fill")
-            for node in draw_names(left, want, view.seed, "select", view.ordinal, "fill")
-        ]
+        pool = np.array([node not in taken for node in known.table.names[known.places]], np.bool_)
+        return known.draw(pool, np.ones(len(pool)), want, view, "fill")
 
 
 class Oort(Scored):
@@ -211,9 +230,9 @@ def preferred_duration(
     )
 
 
-def bounds_of(utilities: list[float], clip: float) -> Bounds:
+def bounds_of(utilities: Vector, clip: float) -> Bounds:
     """Return the bounds, given the positive utilities."""
-    ordered = sorted(utilities) or [0.0]
+    ordered = np.sort(utilities) if len(utilities) else np.zeros(1)
     least = 0.999 * ordered[0]
     return Bounds(least, ordered[_place(len(ordered), clip)], max(ordered[-1] - least, 1e-4))
 
@@ -222,31 +241,8 @@ def _place(size: int, share: float) -> int:
     return min(int(size * share), size - 1)
 
 
-def above_cut_off(known: Mapping[str, Score], size: int, cut_off: float) -> dict[str, float]:
-    """Return the scores that reach `cut_off` x the best score outside the top `size`."""
-    if not size:
-        return {}
-    edge = nlargest(size + 1, (score.score for score in known.values()))[-1]
-    lowest = min(edge, edge * cut_off)
-    return {node: score.score for node, score in known.items() if score.score >= lowest}
-
-
-def best_with_ties(fresh: Mapping[str, Score], size: int) -> dict[str, float]:
-    """Return the best `size` scores, and all that are equal to the last of them."""
-    if not size:
-        return {}
-    edge = nlargest(size, (score.score for score in fresh.values()))[-1]
-    return {node: score.score for node, score in fresh.items() if score.score >= edge}
-
-
-def barred_nodes(
-    nodes: Mapping[str, TrainerHistory], most: int | None, share: float
-) -> frozenset[str]:
+def barred_places(table: Table, most: int | None, share: float) -> list[int]:
     """Return the trainers with more than `most` accepted updates, limited to a share of all."""
-    if most is None:
-        return frozenset()
-    over = sorted(
-        (node for node, each in nodes.items() if each.count > most),
-        key=lambda node: (-nodes[node].count, node),
-    )
-    return frozenset(over[: int(share * len(nodes))])
+    over: list[int] = [] if most is None else np.flatnonzero(table.count > most).tolist()
+    over.sort(key=lambda place: (-table.count[place], table.names[place]))
+    return over[: int(share * len(table.names))]

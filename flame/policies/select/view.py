@@ -1,9 +1,11 @@
 """The interface of a selector: a read-only view of the trainers."""
 
 from abc import abstractmethod
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Protocol
+
+import numpy as np
 
 from flame.core.compute import ClientLoss
 from flame.core.progress import Progress
@@ -48,6 +50,30 @@ class TrainerHistory(Protocol):
         """
 
 
+class Table:
+    """Arrays (N,) with an entry for each trainer that ever joined. Selectors only read them.
+
+    names, free: its name, and whether it can be selected.
+    utility, last, count, duration: as in `TrainerHistory`.
+    """
+
+    def __init__(self, nodes: Mapping[str, TrainerHistory], free: Container[str]) -> None:
+        self._nodes, self._free = nodes, free
+        self._places = {node: place for place, node in enumerate(nodes)}
+        self.names = np.array([*self._places], object)
+        self.duration = np.array([each.duration for each in nodes.values()], np.int64)
+        self.free, self.utility = np.zeros(len(nodes), np.bool_), np.zeros(len(nodes))
+        self.last, self.count = np.zeros(len(nodes), np.int64), np.zeros(len(nodes), np.int64)
+        self.update(self._places)
+
+    def update(self, changed: Iterable[str]) -> None:
+        """Read the entries of these trainers again."""
+        for node in changed:
+            place, each = self._places[node], self._nodes[node]
+            self.free[place], self.utility[place] = node in self._free, each.utility
+            self.last[place], self.count[place] = each.last, each.count
+
+
 def always(node: str, start: int, end: int) -> bool:
     """Default for `SelectView.stays`: no trainer is ever away."""
     return True
@@ -66,6 +92,7 @@ class SelectView:
     stays: whether a trainer is available from one stamp to another, by its trace. Looking into the
         future is a perfect forecast, so use it only to model one.
     answers: of the trainers that were asked for this selection (`Asks`); some may have left since.
+    kept_table: returns a `table` that is kept up to date, so that none has to be made.
     """
 
     free: Sequence[str]
@@ -77,6 +104,11 @@ class SelectView:
     stamp: int = 0
     stays: Callable[[str, int, int], bool] = always
     answers: Mapping[str, ClientLoss] = field(default_factory=dict)
+    kept_table: Callable[[], Table] | None = None
+
+    def table(self) -> Table:
+        """Return `nodes` and `free` as columns, for a selector that looks at every trainer."""
+        return self.kept_table() if self.kept_table else Table(self.nodes, frozenset(self.free))
 
 
 class SelectRule(Protocol):

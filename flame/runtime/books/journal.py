@@ -28,9 +28,10 @@ from flame.runtime.books.blobs import CorruptFile, Pack
 from flame.telemetry.records import Level
 from flame.vectors import Layout
 
-SCHEMA = 8
+SCHEMA = 9
 """Version of header and steps.
 
+9: a simulation is stopped only when its clock would move.
 8: numbers of samples instead of devices; trainers join without events. 7: simulations write inputs
 only. 6: tensors are in packs. 5: answers have the accuracy on samples that the trainer keeps aside.
 4: `data_id` became `bin`; updates have an accuracy, profiles a number of samples.
@@ -183,15 +184,18 @@ class Journal:
         self._file.close()
 
 
+_INPUTS = frozenset({ComputeDone, ComputeFailed, StopAsked})
+
+
 def is_input(event: Event) -> bool:
     """Whether an event of a simulation comes from outside."""
-    return isinstance(event, ComputeDone | ComputeFailed | StopAsked)
+    return type(event) in _INPUTS
 
 
 def add_requests(asked: bytes, effects: Sequence[Effect] | None) -> bytes:
     """Add the requests of a step to the running hash of all requested computations."""
     for effect in effects or ():
-        if isinstance(effect, Compute):
+        if type(effect) is Compute:
             asked = blake2b(asked + dump(effect), digest_size=8).digest()
     return asked
 

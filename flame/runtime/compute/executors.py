@@ -4,7 +4,7 @@ Tasks are pure functions, and each worker runs torch with a single thread. So ne
 the tasks nor the process can change a result. A failed task is tried once more; a second failure is
 returned as the result.
 
-  Inline         runs a task when its result is read, in the caller's thread (debugging, surrogate)
+  Inline         runs a task when its result is read, and with it other short ones that wait
   Pool           runs tasks ahead of the virtual clock, in several processes
   Ray            does so on the hosts of a cluster (`flame.runtime.compute.cluster`)
   Stacked        runs the tasks of many trainers together (`flame.runtime.compute.stacked`)
@@ -14,7 +14,7 @@ returned as the result.
 import os
 import signal
 import sys
-from collections import Counter
+from collections import Counter, OrderedDict
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future, ProcessPoolExecutor
 from contextlib import contextmanager
@@ -26,7 +26,7 @@ from threading import Condition, Thread
 from time import monotonic_ns, perf_counter, sleep
 from typing import Any, Protocol
 
-from flame.core.compute import Request, Result
+from flame.core.compute import Request, Result, Work
 from flame.runtime.compute.learner import Learner
 
 
@@ -87,26 +87,65 @@ def attempt(learner: Learner, task: Request) -> Finished:
     raise AssertionError("unreachable")
 
 
-class _Lazy:
-    __slots__ = ("_learner", "_task")
+MOST = 256
+"""Largest number of pieces of work that are computed at one go."""
+SHORT_S, SMALL = 0.003, 1 << 14
+"""Work is done ahead only if it is this short, and if the model has at most so many parameters:
+the results wait in memory.
+"""
 
-    def __init__(self, learner: Learner, task: Request) -> None:
-        self._learner, self._task = learner, task
+
+class Deferred:
+    """A task that runs in this process, at the latest when its result is read."""
+
+    __slots__ = ("_executor", "finished", "task")
+
+    def __init__(self, executor: "Inline", task: Request) -> None:
+        self._executor, self.task = executor, task
+        self.finished: Finished | None = None
 
     def wait(self) -> Finished:
-        return attempt(self._learner, self._task)
+        if self.finished is None:
+            self._executor.finish(self)
+        assert self.finished is not None
+        return self.finished
 
 
 class Inline:
-    """Runs each task when its result is read."""
+    """Runs tasks in the caller's thread.
+
+    Short pieces of work are run in a row. Taking turns with the simulation would push the code of
+    both out of the processor's caches, which nearly doubles the time.
+    """
 
     def __init__(self, learner: Learner) -> None:
         self._learner = learner
+        self._waiting = OrderedDict[Deferred, None]()
         self._tasks = 0
 
     def submit(self, task: Request) -> Ticket:
         self._tasks += 1
-        return _Lazy(self._learner, task)
+        deferred = Deferred(self, task)
+        if isinstance(task, Work):
+            self._waiting[deferred] = None
+        return deferred
+
+    def finish(self, needed: Deferred) -> None:
+        """Compute a task, and maybe others that wait."""
+        if needed in self._waiting:
+            self._waiting.move_to_end(needed, last=False)
+            count = min(MOST, len(self._waiting))
+            self._work(self._waiting.popitem(last=False)[0] for _ in range(count))
+        else:
+            needed.finished = attempt(self._learner, needed.task)
+
+    def _work(self, waiting: Iterator[Deferred]) -> None:
+        """Compute the first piece of work, and each further one that is taken from `waiting`."""
+        is_small = self._learner.facts.layout.size <= SMALL
+        for each in waiting:
+            each.finished = attempt(self._learner, each.task)
+            if each.finished.seconds > SHORT_S or not is_small:
+                return
 
     def counts(self) -> dict[str, int]:
         return {"tasks": self._tasks, **self._learner.counts()}

@@ -10,7 +10,8 @@ import sys
 from collections.abc import Mapping
 from copy import copy
 from dataclasses import replace
-from functools import cached_property, partial
+from functools import partial
+from math import sqrt
 from pathlib import Path
 from traceback import extract_tb
 from typing import Any
@@ -78,6 +79,8 @@ class Learner:
         if condition.start_from is not None:
             facts = replace(facts, init=read_weights(Path(condition.start_from), facts))
         self.facts: Facts = replace(facts, bins=method.bins(min(facts.samples.values())))
+        self._first = self._arrays(facts.init)
+        self._unit_delays = unit_delays(condition)
         payload, buffers = condition.payload, facts.init.get("buffers")
         self._uploads = Uploads(method, facts.layout, payload.wire_dtype, buffers, payload.up)
         if "buffers" in self._uploads.specs and isinstance(condition.aggregate, DpMean):
@@ -95,10 +98,6 @@ class Learner:
             if [*outside(condition)]:
                 self._try_user_code()
             method.check(self.task, condition.nodes[0])
-
-    @cached_property
-    def _unit_delays(self) -> Mapping[str, float]:
-        return unit_delays(self._condition)
 
     @property
     def notes(self) -> tuple[str, ...]:
@@ -179,7 +178,7 @@ class Learner:
             arrays,
             memory,
             self._unit_delays[work.node],
-            {name: vector(each) for name, each in self.facts.init.items()},
+            self._first,
         )
         _seed(work.seed)
         answer = self._condition.method.work(task, given)
@@ -191,7 +190,7 @@ class Learner:
     def _pack_answer(self, answer: Answer, before: Mapping[str, Tensor]) -> Worked:
         """Create the reply. before: what the trainer remembered at the start."""
         losses, samples = answer.losses.astype(np.float64), answer.samples or len(answer.losses)
-        utility = samples * float(np.sqrt(mean(losses * losses)))
+        utility = samples * sqrt(mean(losses * losses))
         length = norm(answer.sent["delta"]) if answer.norm is None else answer.norm
         sent = self._uploads.add_unsent(answer.sent, before)
         packed = self._uploads.pack(sent)

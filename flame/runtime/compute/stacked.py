@@ -1,18 +1,20 @@
 """Computes the work of many trainers at once, for models so small that a call takes longer than its
 arithmetic.
 
-Each piece of work runs in a greenlet. Where it needs a gradient it pauses. When all have paused or
-ended, the task computes the gradients in one call (`OpenTask.gradients`), and all go on. So this
+Each piece of work runs in a greenlet. Where it needs a gradient or slopes it pauses. When all have
+paused or ended, the task computes them in one call (`OpenTask.stack`), and all go on. So this
 works with every method, and no method knows of it.
 
 Sums over a stack may round differently. So an exact simulation first compares the bits of a cohort
 (`why_alone`).
 """
 
-from collections.abc import Sequence
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
 from copy import copy
+from functools import cached_property, partial
 from time import perf_counter
-from typing import Any
+from typing import Any, NamedTuple
 
 import numpy as np
 from greenlet import getcurrent, greenlet
@@ -20,41 +22,22 @@ from numpy.typing import NDArray
 
 from flame.config.condition import Condition
 from flame.core.compute import Request, Result, Work
-from flame.runtime.compute.executors import Finished, Ticket, attempt
+from flame.runtime.compute.executors import MOST, Deferred, Finished, Inline, attempt
 from flame.runtime.compute.learner import Learner
-from flame.tasks.task import Objective, Wanted
-from flame.vectors import Vector
-
-MOST = 256
-"""Largest number of trainers in a stack, which limits the memory."""
+from flame.tasks.task import Objective, OpenTask, Rows
+from flame.vectors import Vector, tensor, vector
 
 
-class Stacked:
+class Stacked(Inline):
     """Runs all waiting pieces of work together when the first result is read."""
 
-    def __init__(self, learner: Learner) -> None:
-        self._learner = learner
-        self._waiting: dict[int, _Part] = {}
-        self._tasks = self._stacks = 0
+    _stacks = 0
 
-    def submit(self, task: Request) -> Ticket:
-        self._tasks += 1
-        part = _Part(self, self._tasks, task)
-        if isinstance(task, Work):
-            self._waiting[part.number] = part
-        return part
-
-    def finish(self, part: "_Part") -> Finished:
-        """Compute a part, and others that wait."""
-        if self._waiting.pop(part.number, None) is None:
-            return attempt(self._learner, part.task)
+    def _work(self, waiting: Iterator[Deferred]) -> None:
         self._stacks += 1
-        others = [self._waiting.pop(number) for number in [*self._waiting][: MOST - 1]]
-        parts = [part, *others]
+        parts = [*waiting]
         for each, finished in zip(parts, self._run([each.task for each in parts]), strict=True):
             each.finished = finished
-        assert part.finished is not None
-        return part.finished
 
     def _run(self, works: Sequence[Request]) -> list[Finished]:
         started = perf_counter()
@@ -66,63 +49,78 @@ class Stacked:
         return [Finished(result, None, seconds) for result in results]
 
     def counts(self) -> dict[str, int]:
-        return {"tasks": self._tasks, "stacks": self._stacks, **self._learner.counts()}
-
-    def close(self) -> None: ...
+        return super().counts() | {"stacks": self._stacks}
 
 
-class _Part:
-    __slots__ = ("_executor", "finished", "number", "task")
+class _Wanted(NamedTuple):
+    """What a paused piece of work needs: slopes along the probes, or without any the gradient."""
 
-    def __init__(self, executor: Stacked, number: int, task: Request) -> None:
-        self._executor, self.number, self.task = executor, number, task
-        self.finished: Finished | None = None
-
-    def wait(self) -> Finished:
-        return self.finished or self._executor.finish(self)
+    rows: Rows
+    training: bool
+    theta: Vector
+    probes: NDArray[np.float64] | None
 
 
 def run_together(learner: Learner, works: Sequence[Request]) -> list[Result]:
     """Return the result of each piece of work. Raises what the user's code raises."""
     task, pausing = learner.task, copy(learner)
     pausing.task = copy(task)
-    vars(pausing.task)["objective"] = lambda rows, *, training=False: _Pausing(
-        task.objective(rows, training=training)
-    )
-    running = {number: greenlet(pausing.run) for number in range(len(works))}
-    reached = {number: running[number].switch(work) for number, work in enumerate(works)}
-    results: dict[int, Result] = {}
-    while reached:
-        results |= {number: each for number, each in reached.items() if running[number].dead}
-        paused = [number for number in reached if not running[number].dead]
-        gradients = task.gradients([reached[number] for number in paused]) if paused else ()
-        reached = {
-            number: running[number].switch(gradient)
-            for number, gradient in zip(paused, gradients, strict=True)
-        }
-    return [results[number] for number in range(len(works))]
+    vars(pausing.task)["objective"] = partial(_Pausing, task)
+    running = [greenlet(pausing.run) for _ in works]
+    reached = [each.switch(work) for each, work in zip(running, works, strict=True)]
+    while groups := _alike(reached):
+        for places in groups:
+            answers = _compute(task, [reached[place] for place in places])
+            for place, answer in zip(places, answers, strict=True):
+                reached[place] = running[place].switch(answer)
+    return reached
+
+
+def _alike(reached: Sequence[Result | _Wanted]) -> list[list[int]]:
+    """Return the places of the paused pieces of work, in groups that can be stacked."""
+    groups = defaultdict[Any, list[int]](list)
+    for place, each in enumerate(reached):
+        if isinstance(each, _Wanted):
+            probes = None if each.probes is None else len(each.probes)
+            groups[len(each.rows), each.training, probes].append(place)
+    return [*groups.values()]
+
+
+def _compute(task: OpenTask, wanted: Sequence[_Wanted]) -> Iterator[tuple[Vector, Vector]]:
+    rows, training, thetas, probes = zip(*wanted, strict=True)
+    stack, theta = task.stack(np.array(rows), training=training[0]), np.array(thetas)
+    found = stack.gradient(theta) if probes[0] is None else stack.jvp(theta, np.array(probes))
+    return zip(*found, strict=True)
 
 
 class _Pausing:
-    """An objective that leaves its gradients to `run_together`."""
+    """An objective that leaves its gradients and slopes to `run_together`."""
 
-    def __init__(self, objective: Objective) -> None:
-        self._objective = objective
+    def __init__(self, task: OpenTask, rows: Rows, *, training: bool = False) -> None:
+        self._task, self._rows, self._training = task, rows, training
+
+    @cached_property
+    def _alone(self) -> Objective:
+        return self._task.objective(self._rows, training=self._training)
 
     def losses(self, theta: Vector) -> Vector:
-        return self._objective.losses(theta)
+        return self._alone.losses(theta)
 
     def jvp(self, theta: Vector, probes: NDArray[np.float64]) -> tuple[Vector, Vector]:
-        return self._objective.jvp(theta, probes)
+        return self._pause(theta, probes)
 
     def gradient(self, theta: Vector, *, recompute: bool = False) -> tuple[Vector, Vector]:
-        if recompute:
-            return self._objective.gradient(theta, recompute=True)
-        answer: tuple[Vector, Vector] = getcurrent().parent.switch(Wanted(self._objective, theta))
-        return answer
+        return self._alone.gradient(theta, recompute=True) if recompute else self._pause(theta)
 
     def hits(self, theta: Vector) -> NDArray[np.bool_]:
-        return self._objective.hits(theta)
+        return self._alone.hits(theta)
+
+    def _pause(
+        self, theta: Vector, probes: NDArray[np.float64] | None = None
+    ) -> tuple[Vector, Vector]:
+        wanted = _Wanted(self._rows, self._training, theta, probes)
+        answer: tuple[Vector, Vector] = getcurrent().parent.switch(wanted)
+        return answer
 
 
 def why_alone(condition: Condition, learner: Learner) -> str | None:
@@ -131,10 +129,19 @@ def why_alone(condition: Condition, learner: Learner) -> str | None:
     In the exact tier a whole cohort must get the same bits, together and alone.
     """
     if not learner.task.stacks:
-        return "this needs a `flame.Task` without dropout, augmented inputs and batch norm"
-    given: dict[str, Any] = dict(learner.facts.init)
+        return (
+            "this needs the toy, or a `flame.Task` without dropout, augmented inputs and batch norm"
+        )
+    # Zeros, as the first weights of the toy are, would hide every difference in rounding.
+    first = vector(learner.facts.init["theta"])
+    noise = np.random.default_rng(0).normal(0, 0.01, first.shape).astype(first.dtype)
+    given = {**learner.facts.init, "theta": tensor(first + noise)}
     nodes = condition.nodes[: min(condition.concurrency, MOST)]
     works = [Work(node, 0, 0, number, given) for number, node in enumerate(nodes)]
-    if condition.tier == "exact" and run_together(learner, works) != [*map(learner.run, works)]:
+    try:
+        together = run_together(learner, works)
+    except Exception as error:  # user code may raise anything
+        return f"this model fails in a stack: {type(error).__name__}: {error}"
+    if condition.tier == "exact" and together != [*map(learner.run, works)]:
         return "this model gets other bits in a stack, which only the fidelity tier allows"
     return None

@@ -70,7 +70,8 @@ def encode(msg: Message) -> bytes:
 
 def size(msg: Message) -> int:
     """Return len(encode(msg)) without copying tensors."""
-    return sum(map(len, pieces(msg)))
+    filled = [each.nbytes + -each.nbytes % ALIGNMENT for each in tensors_of(msg).values()]
+    return _PREFIX.size + len(_head(msg)) + sum(filled)
 
 
 def decode(data: Buffer) -> Message:
@@ -120,10 +121,14 @@ def _int_of(text: Any) -> int:
     return int(text)
 
 
+def _entry(name: str, dtype: str, shape: tuple[int, ...]) -> tuple[str, str, tuple[int, ...]]:
+    if len(shape) > 1:  # the length of a vector is that of its bytes
+        check_shape(name, shape)
+    return name, dtype, shape
+
+
 def _layout_of(payload: Payload) -> dict[str, Any]:
-    for name, tensor in payload.tensors.items():
-        check_shape(name, tensor.shape)
-    tensors = [(name, tensor.dtype, tensor.shape) for name, tensor in payload.tensors.items()]
+    tensors = [_entry(name, each.dtype, each.shape) for name, each in payload.tensors.items()]
     plain = {"kind": payload.kind, "tensors": tensors}
     return plain if payload.base is None else plain | {"base": payload.base}
 
@@ -144,8 +149,8 @@ def _form(name: str, kind: Any) -> Callable[[Any], Any] | None:
     return forms.get(kind)
 
 
-_FORMS: dict[type, list[tuple[str, Callable[[Any], Any] | None]]] = {
-    kind: [(field.name, _form(field.name, field.type)) for field in fields(kind)]
+_FORMS: dict[type, list[tuple[str, Callable[[Any], Any]]]] = {
+    kind: [(field.name, form) for field in fields(kind) if (form := _form(field.name, field.type))]
     for kind in get_args(Message)
 }
 _FIELDS = {
@@ -164,12 +169,10 @@ def _head(msg: Message) -> bytes:
             f"`{type(msg).__name__}` isn't a message; known: {', '.join(sorted(_FIELDS))}"
         )
     try:
-        head = orjson.dumps(
-            {
-                name: getattr(msg, name) if form is None else form(getattr(msg, name))
-                for name, form in forms
-            }
-        )
+        plain = vars(msg).copy()
+        for name, form in forms:
+            plain[name] = form(plain[name])
+        head = orjson.dumps(plain)
     except (TypeError, ValueError, struct.error, AttributeError) as error:
         raise CodecError(f"this {msg.kind} can't be encoded: {error}") from error
     head += b" " * (-(_PREFIX.size + len(head)) % ALIGNMENT)
