@@ -1,6 +1,6 @@
 """Runs a pair on two simulated hosts, and compares it.
 
-    python -m bench.two_hosts [RUN_SET] [--baseline NAME] [--clock-ahead 3600]
+    python -m bench.two_hosts [RUN_SET] [--baseline NAME] [--clock-ahead 3600] [--plans N]
 
     host a   10.77.0.1   mosquitto with TLS and passwords, the launcher, the aggregator, worker w0
     host b   10.77.0.2   worker w1, its monotonic clock an hour ahead, its own run folder
@@ -8,6 +8,9 @@
 Each host is a Linux namespace with its own network stack and monotonic clock. The files of worker
 w1 are copied to host a before the comparison. A worker with a wrong password also tries to join,
 and must be refused. Needs root, iproute2 and mosquitto.
+
+`--plans N` runs N pairs, each with a random plan of faults, which is part of every other condition.
+In each, the link between the hosts also goes down for a second.
 """
 
 import argparse
@@ -20,10 +23,13 @@ import tempfile
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
+from random import Random
 from time import monotonic, sleep
 
+from flame.core.population import Names
 from flame.runtime.transport.access import PASSWORD
 from flame.runtime.transport.seal import KEY
+from tests.determinism.plans import random_plan
 from tests.pairs.hosts import USERS, configured
 
 A, B, PORT, USER = "10.77.0.1", "10.77.0.2", 8883, "alice"
@@ -130,7 +136,35 @@ def main() -> int:
     parser.add_argument("run_set", nargs="?", default="toy")
     parser.add_argument("--baseline", default="async_goal")
     parser.add_argument("--clock-ahead", type=int, default=3600, metavar="S")
+    parser.add_argument("--plans", type=int, default=0, metavar="N")
     asked = parser.parse_args()
+    if not asked.plans:
+        return run_pair(asked, None)
+    failed = [seed for seed in range(asked.plans) if run_pair(asked, seed)]
+    print(f"{asked.plans - len(failed)} of {asked.plans} pairs agree; failed: {failed or '-'}")
+    return bool(failed)
+
+
+def fault_flags(seed: int, file: Path) -> list[str]:
+    """Return the flags for the plan with this number, for ten trainers."""
+    plan = random_plan(seed, Names(10), seconds=3.0).model_dump_json()
+    file.write_text(plan)
+    given = ["--faults", str(file)] if seed % 2 else ["--set", f"faults={plan}"]
+    return [*given, "--set", "limits={resend_s: 0.3, heartbeat_s: 0.15}"]
+
+
+def unplug(host: str, run: Path, seed: int) -> None:
+    """Take the link of host b down for a second, soon after the run has begun."""
+    until = monotonic() + PATIENCE_S
+    while not (run / "checkpoint").exists() and monotonic() < until:
+        sleep(0.05)
+    for pause, state in ((Random(seed).random(), "down"), (1.0, "up")):
+        sleep(pause)
+        sh("ip", "-n", host, "link", "set", "fb", state)
+
+
+def run_pair(asked: argparse.Namespace, plan: int | None) -> int:
+    """Run one pair, with the plan of faults that has this number. Returns the exit code."""
     environment = os.environ | {
         "COLUMNS": "500",
         PASSWORD: USERS[USER],
@@ -166,6 +200,7 @@ def main() -> int:
                 "--yes",
                 "--no-parity",
                 *access,
+                *(() if plan is None else fault_flags(plan, Path(made) / "plan.yaml")),
             )
             log = Path(made) / "log"
             with log.open("w") as told:
@@ -186,6 +221,8 @@ def main() -> int:
                 cwd=there,
                 env=environment,
             )
+            if plan is not None:
+                unplug(two, here / "runs" / name, plan)
             codes = launcher.wait(PATIENCE_S), worker.wait(PATIENCE_S)
         for part in ("telemetry", "journal", "blobs"):
             shutil.copytree(

@@ -5,6 +5,7 @@ from .launch.pair import Pair as Pair
 from .launch.pair import pair as pair
 from .launch.run import Run as Run
 from .launch.run import run as run
+from .launch.twin import twin as twin
 from .methods import Answer as Answer
 from .methods import Backprop as Backprop
 from .methods import DiLoCo as DiLoCo

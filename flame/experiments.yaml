@@ -328,6 +328,29 @@ run_sets:
       async_goal: {concurrency: 8, server_opt: {lr: 0.1}}
     seeds: [1]
 
+  faulty:
+    about: the toy with lost, doubled and late messages, a partition and two crashes
+    task: toy
+    trainers: 10
+    goal: 5
+    concurrency: 8
+    delays: {values: [0.1, 0.12, 0.16, 0.2, 0.3]}
+    faults:
+      lost: 0.03
+      doubled: 0.1
+      late: 0.1
+      late_s: 0.3
+      retry_s: 0.5
+      partitions: [{who: w0, at_s: 1, for_s: 0.5}]
+      crashes: [{who: t3, at_s: 2}, {who: aggregator, at_s: 4}]
+    limits: {resend_s: 0.5, heartbeat_s: 0.25}
+    eval: {rows: 256}
+    stop: {cycles: 24}
+    baselines: [async_goal]
+    override:
+      async_goal: {server_opt: {lr: 0.1}}
+    seeds: [1]
+
   quick:
     about: FwdLLM on Reuters news, MiniLM biases and head, ten clients; the pair of `make demo`
     task: {type: text, data: r8, trainable: {type: bitfit, last_layers: 2}}

@@ -32,6 +32,7 @@ from parity.rung import (
     DIAG,
     DIST,
     LOGICAL,
+    PHYSICAL,
     Finding,
     Measure,
     Role,
@@ -147,6 +148,15 @@ def check(
         for name in sorted(run.dir.telemetry.torn)
     ]
     window = window_of(evidence, options.max_bin)
+    if (
+        window.cut
+        and evidence.exact
+        and not pair.sim.world.unplanned
+        and evidence.real.frame("intrusion")["change"].count()
+    ):
+        notes.append(
+            f"the real run lost trainers; to compare all of it: flame twin {pair.real.path}"
+        )
     results: dict[str, Result] = {}
     for rung in track(ladder.rungs, "comparing", len(ladder.rungs)):
         results[rung.id] = _try(
@@ -243,6 +253,8 @@ def attempt(rung: Rung, pair: Pair, window: Window) -> Result:
         return Result(rung, tier, "BLOCKED", Finding(None), what)
     try:
         absent = pair.lacking(rung.needs, rung.reads)
+        if rung.domain == PHYSICAL and pair.is_held_up:
+            absent = "faults have held up the real run"
         settled = rung.unless(pair) if rung.unless else None
         finding = settled or (skipped(absent) if absent else rung.check(pair, window))
     except TelemetryError:

@@ -7,11 +7,12 @@ Two runs may end at different points, so only their common beginning is compared
   one.
 
 The window also ends at the first intrusion (something from outside that changed a run, such as
-Ctrl-C or a lost worker), and at `--max-bin`. The report says what was left out, and why.
+Ctrl-C or a lost worker) unless the simulation repeats it, and at `--max-bin`. The report says what
+was left out, and why.
 """
 
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from functools import cached_property
 from typing import Any, Literal, TypeVar
 
@@ -163,6 +164,12 @@ class Pair:
         """`exact` or `fidelity`."""
         return "exact" if self.exact else "fidelity"
 
+    @property
+    def is_held_up(self) -> bool:
+        """Whether the real run waited for restarts and repetitions that take no simulated time."""
+        planned = self.real.dir.world.faults or (self.exact and self.condition.faults)
+        return bool(planned or self.sim.dir.world.unplanned)
+
     def lacking(self, needs: tuple[str, ...], reads: tuple[str, ...] = ()) -> str | None:
         """Return why the first missing field is missing; None if all are there.
 
@@ -279,11 +286,15 @@ def _intrusion(pair: Pair) -> tuple[int, str | None]:
 
 
 def _intrusions(pair: Pair) -> Iterator[tuple[int, Side, str]]:
-    for run in pair.runs:
-        for cycle, what in (
-            run.frame("intrusion").select("cycle", "what").drop_nulls("cycle").iter_rows()
-        ):
-            yield cycle, run.side, what
+    """Yield the intrusions, except for the losses and returns of trainers that a twin repeats."""
+    real, sim = (
+        run.frame("intrusion", "cycle", "what", "change").drop_nulls("cycle").rows()
+        for run in pair.runs
+    )
+    repeated = [asdict(each) for each in pair.sim.dir.world.unplanned]
+    is_twin = repeated == [change for *_, change in real if change is not None]
+    for side, rows in zip(SIDES, (real, sim), strict=True):
+        yield from ((cycle, side, what) for cycle, what, change in rows if not (is_twin and change))
 
 
 def kinds_of(needs: tuple[str, ...]) -> set[str]:

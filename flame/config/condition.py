@@ -24,6 +24,7 @@ from pydantic import (
 from flame.config.changes import Change, conditions_by_cycle
 from flame.config.delays import Delays
 from flame.config.errors import explain
+from flame.config.faults import Faults
 from flame.config.layers import OF_FILE
 from flame.config.old_words import modern
 from flame.config.privacy import leak
@@ -216,6 +217,7 @@ class Condition(Frozen):
         default_factory=_method_default("delays", {"values": (1.0,)}), validate_default=True
     )
     wan: Wan = Wan()
+    faults: Faults = Faults()
     population: Population = Population()
     availability: Availability = Availability()
     awareness: Literal["none", "oracular", "notified"] = "none"
@@ -297,7 +299,7 @@ class Condition(Frozen):
                 "`eval.blocks` delays assignments in stamp time, but in arrival order stamps are"
                 " measured; set `eval.blocks: false`"
             )
-        misfit = self.sizes.misfit(self.start, n)
+        misfit = self.sizes.misfit(self.start, n) or self.faults.misfit(self.nodes)
         if misfit is not None:
             raise ValueError(misfit)
         largest = max(sizes.goal for sizes in self.possible_sizes)

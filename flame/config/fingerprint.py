@@ -24,6 +24,7 @@ SHARED = (
     "goal",
     "delays",
     "wan",
+    "faults",
     "population",
     "availability",
     "commit_order",
@@ -46,14 +47,20 @@ def seedless_fp(condition: Condition) -> str:
 
 def _deciding(condition: Condition) -> dict[str, Any]:
     """Return everything but the limits, of which only the one that can end a run is included."""
-    return condition.model_dump(mode="json", exclude={"limits"}) | {
+    return condition.model_dump(mode="json", exclude={"limits", *_unused(condition)}) | {
         "max_rejects": condition.max_rejects(condition.concurrency)
     }
 
 
 def condition_fp(condition: Condition) -> str:
     """Return twelve hex digits for the fields that compared baselines share."""
-    return _digest(condition.model_dump(mode="json", include=set(SHARED)) | _files(condition))
+    shared = condition.model_dump(mode="json", include=set(SHARED) - _unused(condition))
+    return _digest(shared | _files(condition))
+
+
+def _unused(condition: Condition) -> set[str]:
+    """Return fields to leave out, so that runs from before they existed keep their fingerprint."""
+    return set() if condition.faults else {"faults"}
 
 
 def _files(condition: Condition) -> dict[str, dict[str, str]]:

@@ -1,6 +1,6 @@
 """How a run is carried out.
 
-In the exact tier, nothing here may change a decision or a bit of the model.
+In the exact tier, nothing here but `unplanned` may change a decision or a bit of the model.
 """
 
 import re
@@ -8,6 +8,8 @@ from typing import Annotated, Literal, Self
 
 from pydantic import AfterValidator, Field, NonNegativeInt, PositiveFloat, model_validator
 
+from flame.config.faults import Faults
+from flame.core.events import PeerChange
 from flame.errors import nearest
 from flame.policies.policy import Frozen
 
@@ -57,8 +59,9 @@ class World(Frozen):
     broker_ca: certificate authority of the broker, for TLS.
     workers: number of processes that host the trainers (real).
     remote: number of workers that join from other hosts (`flame worker`).
-    faults: mean number of seconds after which a process of a real run is killed on purpose; None
-        for never.
+    faults: a plan that a real run suffers on purpose, or the mean number of seconds after which
+        one of its processes is killed.
+    unplanned: trainers that a real run lost and got back, for its twin (`flame.twin`).
     pool: number of compute processes (sim); 0 to compute in the main process.
     executor: `stacked` to compute the gradients of many trainers in one call, which helps small
         models; `ray` for the Ray cluster of this host, `ray://HOST` for that of another one; or
@@ -81,7 +84,8 @@ class World(Frozen):
     workers: NonNegativeInt = 2
     remote: NonNegativeInt = 0
     pin: bool = False
-    faults: PositiveFloat | None = None
+    faults: PositiveFloat | Faults | None = None
+    unplanned: tuple[PeerChange, ...] = ()
     pool: NonNegativeInt = 0
     executor: Annotated[str, Field(pattern=rf"^([\w.]+:\w+|stacked|{RAY})$")] | None = None
     gpus: Annotated[float, Field(ge=0)] = 0.0

@@ -46,6 +46,16 @@ class PeerUp:
     kind: Literal["peer_up"] = "peer_up"
 
 
+@dataclass(frozen=True)
+class PeerChange:
+    """A trainer was lost or came back, after the aggregator had released so many rows."""
+
+    released: int
+    node: str
+    up: bool
+    why: str
+
+
 @dataclass
 class Received:
     """A message arrived."""

@@ -5,6 +5,7 @@ each ended.
 """
 
 from collections.abc import Iterator
+from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -20,6 +21,8 @@ from flame.launch.results import follow
 from flame.launch.run import Run, run
 from flame.launch.screen.consoles import table
 from flame.launch.screen.progress import GOOD, progress, span
+from flame.launch.twin import twin, unplanned
+from flame.telemetry.rundir import RunDir
 
 if TYPE_CHECKING:
     from parity.engine import Report
@@ -82,7 +85,7 @@ def carry_out(plan: Plan, out: Console, err: Console, after: frozenset[str] = fr
     for pair in _conduct(plan, err):
         pairs.append(pair)
         if len(pair.ends) == 2 and "parity" in after:
-            _judge(pair, out)
+            _judge(pair, out, err)
     if pairs:
         out.print(closing_table(pairs, out))
     left = len(plan.resolved) * len(plan.worlds) - sum(len(pair.ends) for pair in pairs)
@@ -122,7 +125,7 @@ def _one(plan: Plan, condition: Condition, world: World, err: Console) -> Outcom
     return end
 
 
-def _judge(pair: Pair, out: Console) -> None:
+def _judge(pair: Pair, out: Console, err: Console) -> None:
     """Compare two runs, print the report, and write it to both as parity.json.
 
     An error in the comparison doesn't stop the other runs.
@@ -132,16 +135,26 @@ def _judge(pair: Pair, out: Console) -> None:
         pair.why = "not compared: a run is missing"
         return
     try:
-        pair.report = _compare(runs[0].path, runs[1].path, out)
+        if unplanned(RunDir(runs[1].path)):
+            err.print(Text("  the real run lost trainers, so it is simulated again without them"))
+            pair.report = compare_with_twin(runs[1].path, pair.ends[0].world, out, err)
+        else:
+            pair.report = _compare(runs[0].path, runs[1].path, out)
     except Exception as error:
         pair.why = f"not compared: {type(error).__name__}: {error}"
         out.print(Text(pair.why, "bold red"))
 
 
+def compare_with_twin(real: Path, world: World | None, out: Console, err: Console) -> "Report":
+    """Simulate the twin of a real run, and print their comparison. Raises ConfigError."""
+    with closing(progress(RunDir(real).condition.stop, err)) as shown:
+        simulated = twin(real, world, shown)
+    return _compare(simulated.path, real, out)
+
+
 def _compare(one: Path, other: Path, out: Console) -> "Report":
     import orjson
 
-    from flame.telemetry.rundir import RunDir
     from parity.engine import Options, check, pair_of
     from parity.reports.brief import render
     from parity.reports.document import document

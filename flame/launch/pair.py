@@ -6,7 +6,9 @@ from typing import TYPE_CHECKING, Any
 
 from flame.config.condition import Condition
 from flame.config.world import World
+from flame.launch.processes.faults import plan_of
 from flame.launch.run import Run, run
+from flame.launch.twin import twin, unplanned
 from flame.telemetry.rundir import RunDir
 
 if TYPE_CHECKING:
@@ -52,6 +54,8 @@ class Pair:
 def pair(condition: Condition, *, runs: Path | str = "runs", **real: Any) -> Pair:
     """Run `condition` simulated, then for real, and compare the runs.
 
+    If the real run loses trainers, it is compared with its `twin`.
+
     real: fields of the real `World`, such as `workers=4`.
 
     Raises ConfigError if something is missing, before anything starts.
@@ -60,5 +64,8 @@ def pair(condition: Condition, *, runs: Path | str = "runs", **real: Any) -> Pai
     from parity.rungs import LADDER
 
     worlds = World(kind="sim"), World(kind="real", **real)
+    plan_of(condition, worlds[1])
     simulated, done = (run(condition, world, runs=runs) for world in worlds)
+    if unplanned(RunDir(done.path)):
+        simulated = twin(done.path)
     return Pair(simulated, done, check(pair_of(RunDir(done.path), RunDir(simulated.path)), LADDER))

@@ -28,7 +28,7 @@ from flame.launch.folder.asking import StopRequest, listening
 from flame.launch.folder.explaining import explained
 from flame.launch.preflight.measure import attempt, place_processes
 from flame.launch.preflight.placement import report
-from flame.launch.processes.faults import Faults
+from flame.launch.processes.faults import kills_of, plan_of
 from flame.launch.processes.fleet import Fleet, StartError
 from flame.launch.processes.hosting import Spec
 from flame.launch.processes.watch import LastSeen, Watch
@@ -138,6 +138,7 @@ def run(
     ui = ui or Ui()
     latency_of(world)
     Access.of(world)
+    plan_of(condition, world)
     if world.executor is not None:
         executor_class(world.executor, world.gpus)
     learner = attempt(condition, prefix_cache=world.prefix_cache, device=world.device)
@@ -250,7 +251,7 @@ def _run_simulation(
     kept: State | None,
 ) -> Verdict:
     facts, level = learner.facts, world.level
-    aggregator = kept.aggregator if kept else Aggregator(condition, facts, level)
+    aggregator = kept.aggregator if kept else Aggregator(condition, facts, level, world.unplanned)
     with closing(_executor(condition, world, learner)) as executor:
         simulation = Simulation(
             aggregator,
@@ -325,9 +326,10 @@ def _run_for_real(
     lives: how many incarnations its workers already had, if it is resumed.
     """
     keys = {name: new_key() for name in world.names}
-    faults = Faults(world.faults, condition.limits.respawns, condition.seed)
+    done_s = in_seconds(Checkpoint.read(path).state.pending.now) if lives else 0.0
+    kills = [each for each in kills_of(condition, world) if each[0] >= done_s]
     for left in reversed(range(condition.limits.respawns + 1)):
-        seen = _run_processes(path, condition, world, ui, asked, keys, faults, lives)
+        seen = _run_processes(path, condition, world, ui, asked, keys, kills, lives)
         if not seen.lost or not left or asked.why is not None:
             break
         try:
@@ -351,7 +353,7 @@ def _run_processes(
     ui: Ui,
     asked: StopRequest,
     keys: Mapping[str, bytes],
-    faults: Faults,
+    kills: list[tuple[float, str]],
     lives: int,
 ) -> LastSeen:
     """Start broker and processes, and watch them until the end."""
@@ -383,7 +385,7 @@ def _run_processes(
         write_atomically(
             path / "launcher.json", {"pid": os.getpid(), "group": fleet.group, "broker": broker.pid}
         )
-        return Watch(fleet, broker, path, condition, ui, asked, faults).until_end()
+        return Watch(fleet, broker, path, condition, ui, asked, kills).until_end()
     except (BrokerError, StartError) as error:
         return LastSeen("INTERRUPTED" if asked.why else "CRASH", asked.why or str(error), None)
     finally:

@@ -325,6 +325,7 @@ class Derivation:
                 self._free(trainer, number, line["stamp_ns"] or round(self.now * 1e9), "lost")
         lost = LOST.match(record["what"])
         if lost is None:
+            self.lost.pop((record.get("change") or {}).get("node", ""), None)
             yield from self._event(line, ROOT, "intrusion", record["what"])
             return
         self.lost[lost["node"]] = lost["why"]

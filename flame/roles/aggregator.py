@@ -18,7 +18,8 @@ takes. The driver detects lost trainers and reports them as `PeerDown`, which vo
 as `PeerUp` if they come back.
 """
 
-from collections.abc import Callable
+from collections import deque
+from collections.abc import Callable, Sequence
 from typing import Any
 
 from flame.config.availability import traces
@@ -30,6 +31,7 @@ from flame.core.events import (
     ComputeDone,
     ComputeFailed,
     Event,
+    PeerChange,
     PeerDown,
     PeerUp,
     Received,
@@ -87,9 +89,16 @@ class Aggregator:
     """Holds the model, assigns work, accepts updates and commits them.
 
     level: telemetry level; records above it aren't created.
+    unplanned: what happened to the trainers of another run, to repeat it at the same points.
     """
 
-    def __init__(self, condition: Condition, facts: Facts, level: Level = "full") -> None:
+    def __init__(
+        self,
+        condition: Condition,
+        facts: Facts,
+        level: Level = "full",
+        unplanned: Sequence[PeerChange] = (),
+    ) -> None:
         self.condition = condition
         self._detailed = level == "full"
         self.model = Model(condition, facts.init, facts.layout)
@@ -111,6 +120,7 @@ class Aggregator:
             detailed=self._detailed,
         )
         self.released: list[Key] = []
+        self._releases, self._unplanned = 0, deque(unplanned)
         self.accepts = self.rejects = self.voids = 0
         self._since_close = 0
         self._broken: set[str] = set()
@@ -204,7 +214,8 @@ class Aggregator:
     def _on_peer_down(self, event: PeerDown) -> None:
         """Void the open row of a lost trainer, and its join if that was still planned."""
         row = self._leave(event.node) if self.phase == RUNNING else None
-        self._intrude(f"lost `{event.node}`: {event.why}", [row.id] if row else [])
+        change = PeerChange(self._releases, event.node, False, event.why)
+        self._intrude(f"lost `{event.node}`: {event.why}", [row.id] if row else [], change)
         joining = self.inbox.key((JOIN, event.node, 0))
         if joining is not None:
             self.inbox.void(joining[1:])
@@ -213,27 +224,40 @@ class Aggregator:
             self._decide()
 
     def _on_peer_up(self, event: PeerUp) -> None:
-        """Take back a lost trainer."""
-        if self.phase == RUNNING and self.roster.come_back(event.node, self.inbox.frontier):
-            self._intrude(f"`{event.node}` is back", [])
+        """Take back a lost trainer, unless it has left as planned in the meantime."""
+        node, leaves = event.node, self.condition.population.leaves
+        if self.phase != RUNNING or (node in leaves and self.inbox.key((FAULT, node, 0)) is None):
+            return
+        if self.roster.come_back(node, self.inbox.frontier):
+            self._intrude(f"`{node}` is back", [], PeerChange(self._releases, node, True, ""))
             self._decide()
+
+    def _repeat(self, change: PeerChange) -> None:
+        if change.up:
+            self._on_peer_up(PeerUp(change.node))
+        else:
+            self._on_peer_down(PeerDown(change.node, change.why))
 
     def _on_stop_asked(self, event: StopAsked) -> None:
         self._intrude(event.why, [])
         self._stop(event.verdict, event.why)
 
-    def _intrude(self, what: str, voided: list[int]) -> None:
-        self._emit(Intrusion(self.cycle.progress, what, voided))
+    def _intrude(self, what: str, voided: list[int], change: PeerChange | None = None) -> None:
+        self._emit(Intrusion(self.cycle.progress, what, voided, change))
 
     # ---- released rows
 
     def _drain(self) -> None:
         while self.phase in (RUNNING, CLOSING):
+            if self._unplanned and self._unplanned[0].released == self._releases:
+                self._repeat(self._unplanned.popleft())
+                continue
             row = self.inbox.release()
             if row is None:
                 break
             key, content = row
             self.released.append(key)
+            self._releases += 1
             ON_RELEASE[key[1]](self, key, content)
             if self.phase == RUNNING:
                 self._decide()

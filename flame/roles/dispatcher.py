@@ -9,7 +9,7 @@ believed to return. If none returns, there is no such row, and the aggregator fi
 stuck.
 
 When an assignment is sent, the due time of its update is known: modelled duration plus network
-delays down and up. The size of an upload follows from the condition.
+delays down and up, and planned faults. The size of an upload follows from the condition.
 
 A selector may first ask trainers for their losses (`flame.policies.select.asks`). No slot is filled
 until the answer, an inbox row, is released.
@@ -21,6 +21,7 @@ The trainer stays busy, and its update may still come.
 from collections.abc import Callable, Mapping
 
 from flame.config.condition import Condition
+from flame.config.faults import FaultModel
 from flame.core.compute import Ask, Asked, ClientLoss
 from flame.core.effects import CancelTimer, Compute, Effect, Emit, Send, SetTimer
 from flame.core.messages import Assign, Payload
@@ -62,7 +63,8 @@ class Dispatcher:
         self._detailed = detailed
         self._abandon_ns = condition.availability.abandon_ns
         self._up_ns = condition.wan.up(up_bytes)
-        self._legs_by_size: dict[int, Legs] = {}
+        plan = condition.faults
+        self._faults = FaultModel(plan, condition.nodes, condition.seed) if plan else None
         self._selections = 0
         self._wake: Key | None = None
         self._wakes = 0
@@ -84,10 +86,9 @@ class Dispatcher:
                 self._ask(question, stamp, outgoing(None), effects)
                 break
             chosen = self._choose(view, want, effects)
-            payloads = {node: outgoing(self._roster.members[node].held) for node in chosen}
-            answering = [node for node in chosen if self._can_answer(node, stamp, payloads[node])]
-            for node in answering:
-                self._dispatch(node, now, stamp, payloads[node], effects)
+            answering = self._answering(chosen, stamp, outgoing)
+            for node, payload, legs in answering:
+                self._dispatch(node, now, stamp, payload, legs, effects)
             if len(answering) == len(chosen) and (len(chosen) == want or not answers):
                 break
             answers = {}
@@ -160,19 +161,24 @@ class Dispatcher:
             effects.append(Emit(record))
         return chosen
 
-    def _can_answer(self, node: str, stamp: int, payload: Payload) -> bool:
-        """Whether the trainer can ever answer an assignment of `stamp`. If not, it is retired."""
-        if self._roster.can_answer(node, stamp, self._legs(payload)):
-            return True
-        self._roster.retire(node)
-        return False
+    def _answering(
+        self, chosen: list[str], stamp: int, outgoing: Outgoing
+    ) -> list[tuple[str, Payload, Legs]]:
+        """Return the trainers that can ever answer an assignment of `stamp`; retire the others."""
+        found: list[tuple[str, Payload, Legs]] = []
+        for node in chosen:
+            payload = outgoing(self._roster.members[node].held)
+            legs = self._legs(node, self._roster.next_id + len(found), stamp, payload)
+            if self._roster.can_answer(node, stamp, legs):
+                found.append((node, payload, legs))
+            else:
+                self._roster.retire(node)
+        return found
 
     def _dispatch(
-        self, node: str, now: int, stamp: int, payload: Payload, effects: list[Effect]
+        self, node: str, now: int, stamp: int, payload: Payload, legs: Legs, effects: list[Effect]
     ) -> None:
-        row = self._roster.dispatch(
-            node, stamp, self._cycle.progress, payload.kind, self._legs(payload)
-        )
+        row = self._roster.dispatch(node, stamp, self._cycle.progress, payload.kind, legs)
         self._inbox.expect((row.due, UPDATE, node, row.id))
         taken = self._roster.members[node].taken
         assign = Assign(
@@ -195,11 +201,16 @@ class Dispatcher:
         if self._abandon_ns is not None:
             self._set_timer((stamp + self._abandon_ns, TIMER, node, row.id), effects)
 
-    def _legs(self, payload: Payload) -> Legs:
-        size = payload.nbytes
-        if size not in self._legs_by_size:
-            self._legs_by_size[size] = Legs(self._condition.wan.down(size), self._up_ns)
-        return self._legs_by_size[size]
+    def _legs(self, node: str, assign: int, stamp: int, payload: Payload) -> Legs:
+        """Return what network and faults add before the work, and after it."""
+        down, faults = self._condition.wan.down(payload.nbytes), self._faults
+        if faults is None:
+            return Legs(down, self._up_ns)
+        arrives = faults.arrival("down", node, assign, stamp) + down
+        down = faults.last_start(node, arrives, self._roster.members[node].duration) - stamp
+        leaves = self._roster.due(node, stamp, Legs(down, 0))
+        held = 0 if leaves is None else faults.arrival("up", node, assign, leaves) - leaves
+        return Legs(down, held + self._up_ns)
 
     def _emit_dispatch(self, row: Row, effects: list[Effect]) -> None:
         delay, at = self._roster.members[row.node].duration + sum(row.legs), self._cycle.progress

@@ -218,7 +218,7 @@ class Roster:
         self.ledger = b""
         self.devices, self._traces = devices, traces or {}
         self._belief = belief or Belief("none", {})
-        self._next_id = 1
+        self.next_id = 1
         self._table: Table | None = None
         self._changed: dict[str, None] = {}
 
@@ -310,7 +310,7 @@ class Roster:
             return False
         member.gone, member.joined = False, stamp
         self.unexplored += member.count == 0
-        if member.believed:
+        if member.believed and member.idle:
             self.free.add(node)
         self._note("join", node)
         return True
@@ -372,7 +372,7 @@ class Roster:
         member.draws = member.draws + 1 if member.drawn_for == bin_of_version else 0
         member.drawn_for = bin_of_version
         row = Row(
-            self._next_id,
+            self.next_id,
             node,
             stamp,
             due,
@@ -384,7 +384,7 @@ class Roster:
             payload,
             legs,
         )
-        self._next_id += 1
+        self.next_id += 1
         if payload != "none":
             member.held = progress.model_version
         member.row = self.open[row.id] = row

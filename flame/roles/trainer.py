@@ -1,7 +1,8 @@
 """The trainer: receives one assignment at a time, computes, and sends one update.
 
     idle --Assign--> busy --ComputeDone--> idle
-         --Weights-> idle                       (a restarted trainer gets its weights back)
+                     busy --PeerDown-----> idle (it was lost, and its work with it)
+    idle --Weights-> idle                       (a restarted trainer gets its weights back)
 
 The update is sent when it is due, however long the computation took: `not_before` on the Compute
 effect holds the result back. So neither an emulated device nor an emulated network needs a sleep.
@@ -18,7 +19,15 @@ from flame.config.condition import Condition
 from flame.config.devices import profiles
 from flame.core.compute import Work, Worked
 from flame.core.effects import Compute, Effect, Emit, Send, Stop
-from flame.core.events import ComputeDone, ComputeFailed, Event, Received, Remembered, TimerKey
+from flame.core.events import (
+    ComputeDone,
+    ComputeFailed,
+    Event,
+    PeerDown,
+    Received,
+    Remembered,
+    TimerKey,
+)
 from flame.core.machine import IllegalEvent
 from flame.core.messages import AGGREGATOR, Assign, End, Payload, Update, Weights
 from flame.core.population import Lazy
@@ -63,6 +72,7 @@ class Trainer:
         "_assign",
         "_condition",
         "_detailed",
+        "_dropped",
         "_layout",
         "_memory",
         "_passes",
@@ -84,7 +94,7 @@ class Trainer:
         self._version: int | None = None
         self._weights: Tensors = {}
         self._memory: dict[int, Tensors] = {}
-        self._passes = 0
+        self._passes = self._dropped = 0
         self._stopped = False
 
     def describe(self) -> str:
@@ -109,6 +119,12 @@ class Trainer:
                 return []
             case Remembered():
                 self._memory[event.job] = event.kept
+                return []
+            case PeerDown():
+                self._dropped = self._assign.id if self._assign else self._dropped
+                self._assign = None
+                return []
+            case ComputeDone() | ComputeFailed() if 0 < event.job <= self._dropped:
                 return []
             case ComputeFailed():
                 return self._end(

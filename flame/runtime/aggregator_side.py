@@ -322,7 +322,7 @@ class AggregatorSide:
 
     def beat(self, driver: Driver) -> None:
         """Send overdue assignments again, and report silent workers."""
-        self._report(Alive())
+        self._report(Alive(driver.now))
         if not self._connected:
             return
         for worker, invitation in self._absent.items():  # somebody may have replaced the last one

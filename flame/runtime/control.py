@@ -97,7 +97,9 @@ class Stalled:
 
 @dataclass(slots=True)
 class Alive:
-    """Aggregator to launcher: its main loop is running."""
+    """Aggregator to launcher: its main loop is running. now: 0 before the start."""
+
+    now: int = 0
 
 
 @dataclass(slots=True)

@@ -14,6 +14,7 @@ What differs between the aggregator's process and a worker's is in its `Side`.
 from collections import Counter
 from collections.abc import Callable
 from dataclasses import replace
+from functools import partial
 from heapq import heappop, heappush
 from queue import Empty, SimpleQueue
 from time import monotonic_ns
@@ -31,6 +32,7 @@ from flame.runtime.compute.meter import Meter
 from flame.runtime.control import Order
 from flame.runtime.jobs import Job, Pending
 from flame.runtime.observe import add_location, comm_record
+from flame.runtime.transport.faulty import FaultyNetwork
 from flame.runtime.transport.mqtt import (
     Connected,
     Delayed,
@@ -114,7 +116,9 @@ class Driver:
         journal: Journal | NoJournal,
         sink: Sink,
         heartbeat: int,
+        network: FaultyNetwork | None = None,
     ) -> None:
+        self._network = network or FaultyNetwork()
         self.machines, self.side, self.transport, self.sink = machines, side, transport, sink
         self.journal, self.compute = journal, compute
         self.ended: Stop | None = None
@@ -233,6 +237,9 @@ class Driver:
         self._decoded = monotonic_ns() - started
         if isinstance(opened, Refused):
             self.refuse(opened.worker, opened.why)
+        elif opened is not None and opened.kind == "message":
+            deliver = partial(self.side.received, self, opened)
+            self._network.carry(self, opened.src, opened.message, deliver)
         elif opened is not None:
             self.side.received(self, opened)
 
@@ -315,7 +322,7 @@ class Driver:
             record is not None
         ):  # written first, so that a crash in between can't leave uncounted traffic
             self.note(replace(record, payload="resend") if again else record, node=src)
-        self.transport.send(to, src, msg)
+        self._network.carry(self, to, msg, partial(self.transport.send, to, src, msg))
 
     def refuse(self, src: str, why: str) -> None:
         """Record a refused message."""

@@ -22,7 +22,7 @@ from flame.config.condition import Condition
 from flame.config.latency import Law
 from flame.core.compute import Evaluated, Worked
 from flame.core.effects import Effect
-from flame.core.events import Event, TimerKey
+from flame.core.events import Event, PeerChange, TimerKey
 from flame.core.machine import IllegalEvent, Machine
 from flame.core.messages import AGGREGATOR, Update
 from flame.core.population import Lazy
@@ -116,7 +116,7 @@ def steps(
     with path.open("rb") as file:
         count = sum(1 for _ in file)
     recorded, blobs = iter(track(recorded, "replaying steps", count)), Blobs(run / "blobs")
-    machines = _machines(condition, header, blobs)
+    machines = _machines(condition, header, blobs, RunDir(run).world.unplanned)
 
     def event_of(plain: Any) -> Event:
         return EVENTS.validate_python(_with_tensors(plain, blobs.get))
@@ -220,7 +220,9 @@ def _layout(plain: dict[str, Any]) -> Layout:
     )
 
 
-def _machines(condition: Condition, header: dict[str, Any], blobs: Blobs) -> Mapping[str, Machine]:
+def _machines(
+    condition: Condition, header: dict[str, Any], blobs: Blobs, unplanned: Sequence[PeerChange]
+) -> Mapping[str, Machine]:
     """Return the state machines of a run, each created at its first step."""
     init = {name: blobs.get(digest) for name, digest in header["init"].items()}
     samples = dict(zip(condition.nodes, header["samples"], strict=True))
@@ -229,7 +231,9 @@ def _machines(condition: Condition, header: dict[str, Any], blobs: Blobs) -> Map
     return Lazy(
         {AGGREGATOR, *others},
         lambda node: (
-            Aggregator(condition, facts, header["level"]) if node == AGGREGATOR else others[node]
+            Aggregator(condition, facts, header["level"], unplanned)
+            if node == AGGREGATOR
+            else others[node]
         ),
     )
 

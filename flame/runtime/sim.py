@@ -27,6 +27,7 @@ from flame.core.events import (
     ComputeDone,
     ComputeFailed,
     Event,
+    PeerDown,
     Received,
     Started,
     StopAsked,
@@ -42,7 +43,7 @@ from flame.runtime.compute.executors import Executor, Finished, Ticket
 from flame.runtime.compute.latency import Latency, NoLatency
 from flame.runtime.observe import add_location, comm_record
 from flame.runtime.transport import codec
-from flame.telemetry.records import AggEval, AggRound, TrainerRound
+from flame.telemetry.records import AggEval, AggRound, Intrusion, TrainerRound
 from flame.telemetry.writer import Sink
 
 GC_THRESHOLD = (50_000, 20, 50)
@@ -332,6 +333,8 @@ class Simulation:
         elif kind is TrainerRound:
             record = TrainerRound(*vars(record).values())  # the journal's copy has no measurements
             record.phases = self._finished.phases | self._coded.pop((node, record.id), {})
+        elif kind is Intrusion and record.voided:  # for real, the work died with its process
+            self._push(self._now, record.change.node, PeerDown(record.change.node, record.what))
         stamp = self._aggregator.inbox.frontier if node == AGGREGATOR else None
         self._sink.write(node, self._now, stamp, record)
 

@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from typing import ClassVar, Literal
 
 from flame.core.compute import Scored
+from flame.core.events import PeerChange
 from flame.core.progress import Progress
 
 VERSION = 1
@@ -111,7 +112,7 @@ class Selection:
 class Dispatch:
     """One assignment.
 
-    delay_ns: modelled duration and network delays; up_ns: the part for the upload.
+    delay_ns: modelled duration, network delays and faults; up_ns: the part for the upload.
     in_flight: slots in use, including this one.
     """
 
@@ -386,15 +387,17 @@ class Peer:
 
 @dataclass
 class Intrusion:
-    """An event from outside the model. From this cycle on, runs aren't compared exactly.
+    """An event from outside the model. A pair is compared up to the first that only one run has.
 
     voided: ids of assignments that were given up.
+    change: which trainer was lost or came back; None for other events.
     """
 
     level: ClassVar[Level] = "summary"
     at: Progress
     what: str
     voided: list[int]
+    change: PeerChange | None = None
     kind: Literal["intrusion"] = "intrusion"
 
 

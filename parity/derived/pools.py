@@ -15,7 +15,7 @@ import numpy as np
 import polars as pl
 from numpy.typing import NDArray
 
-from parity.derived.ledger import NEVER, ledger_of
+from parity.derived.ledger import ledger_of
 from parity.derived.presence import available_at, traces_of
 from parity.evidence import Run, Window
 
@@ -126,24 +126,21 @@ def _with_stamps(run: Run, frame: pl.DataFrame) -> pl.DataFrame:
 
 def _moves(run: Run) -> pl.DataFrame:
     """Return each change of a trainer, in order: seq, node, and whether it is free from then on."""
-    comings, rows = _comings(run), run.derived(ledger_of).rows
-    gone = comings.filter(~pl.col("free")).unique("node", keep="last").select("node", gone="seq")
-    taken = rows.select("seq", node="trainer", free=pl.lit(False))
-    ended = (
-        rows.drop_nulls("end_seq")
-        .select(seq="end_seq", node="trainer")
-        .join(gone, on="node", how="left")
-    )
-    back = ended.filter(pl.col("seq") < pl.col("gone").fill_null(NEVER)).select(
-        "seq", "node", free=pl.lit(True)
-    )
-    return pl.concat([comings, taken, back]).sort("seq", "node", "free")
+    rows = run.derived(ledger_of).rows
+    changes = [
+        _comings(run).rename({"free": "present"}),
+        rows.select("seq", node="trainer", idle=False),
+        rows.drop_nulls("end_seq").select(seq="end_seq", node="trainer", idle=True),
+    ]
+    holds = pl.col("present", "idle").forward_fill().over("node").fill_null(True)
+    ordered = pl.concat(changes, how="diagonal").sort("seq", maintain_order=True)
+    return ordered.select("seq", "node", free=pl.all_horizontal(holds))
 
 
 def _comings(run: Run) -> pl.DataFrame:
     """Return changes that no assignment causes: seq, node, free.
 
-    These are planned joins and departures, and trainers that were chosen but got no assignment.
+    These are joins and departures, and trainers that were chosen but got no assignment.
     """
     planned = (
         run.frame("peer")
@@ -151,6 +148,7 @@ def _comings(run: Run) -> pl.DataFrame:
         .select("node", seq="_seq", free="up")
         .select("seq", "node", "free")
     )
+    unplanned = run.frame("intrusion", "_seq", "change").drop_nulls().unnest("change")
     chosen = run.frame("selection", "_seq", "chosen").sort("_seq").with_columns(number="_seq")
     assigns = run.frame("dispatch", "_seq", "trainer").sort("_seq")
     answered = assigns.join_asof(chosen.select("_seq", "number"), on="_seq").select(
@@ -165,6 +163,7 @@ def _comings(run: Run) -> pl.DataFrame:
     return pl.concat(
         [
             planned,
+            unplanned.select(seq="_seq", node="node", free="up"),
             silent.select("node", seq="number", free=pl.lit(False)).select("seq", "node", "free"),
         ]
     )

@@ -56,11 +56,13 @@ class View:
     logical: leave out everything that depends on the clock.
     evals: include evaluations.
     kinds: kinds of records that both runs wrote.
+    twins: one run repeats the losses of the other, so they are no rows.
     """
 
     logical: bool
     evals: bool
     kinds: frozenset[str]
+    twins: bool = False
 
     @classmethod
     def of(cls, pair: Pair, logical: bool = False) -> "View":
@@ -75,6 +77,7 @@ class View:
             logical or not pair.exact,
             pair.exact,
             frozenset(kinds if pair.exact else kinds - {"agg_eval"}),
+            any(run.dir.world.unplanned for run in pair.runs),
         )
 
     def bare(self, value: Any) -> Any:
@@ -231,11 +234,13 @@ class _Steps:
             for each in effects
             if _emits(each, "accepted")
         }
-        if event["kind"] in ("peer_down", "stop_asked"):
+        if event["kind"] == "stop_asked" or (event["kind"] == "peer_down" and not self._view.twins):
             why = event["why"]
             found.rows.append(
                 Row((now, INTRUSION, event.get("node", ""), 0), why, self._cycle, number, now)
             )
+        elif event["kind"] in ("peer_down", "peer_up"):  # in a twin, a part of the step before
+            found.marks.pop(len(found.rows), None)
         for stamp, rank, node, row in step["released"]:
             if rank != EVAL or self._view.evals:
                 content = self._arrived.pop((rank, node, row), "")
@@ -310,7 +315,8 @@ def _numbered_rows(run: Run, view: View) -> Iterable[tuple[int, Row]]:
             Row((each["stamp_ns"], TIMER, each["trainer"], each["id"]), "", each["cycle"]),
         )
     for each in run.frame("intrusion").iter_rows(named=True):
-        yield each["_seq"], Row((each["_t_ns"], INTRUSION, "", 0), each["what"], each["cycle"])
+        if not (view.twins and each["change"]):
+            yield each["_seq"], Row((each["_t_ns"], INTRUSION, "", 0), each["what"], each["cycle"])
     for each in run.frame("agg_eval").iter_rows(named=True) if view.evals else ():
         content = view.digest({name: each[name] for name in ("loss", "score")})
         yield (

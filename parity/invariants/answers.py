@@ -29,10 +29,11 @@ def check_alternation(run: Run) -> CheckResult:
         for kind in ("task_recv", "task_send")
     ]
     frame = pl.concat(both).sort("trainer", "_incarnation", "_seq")
+    voided = {task for some in run.frame("intrusion")["voided"].drop_nulls() for task in some}
     faults, open_id = [], dict[tuple[str, str], int | None]()
     for trainer, life, _, task, kind in frame.iter_rows():
         expected = open_id.get((trainer, life))
-        if kind == "task_recv" and expected is not None:
+        if kind == "task_recv" and expected is not None and expected not in voided:
             faults.append(f"`{trainer}` received id {task} before it had answered {expected}")
         if kind == "task_send" and expected != task:
             faults.append(

@@ -141,6 +141,8 @@ def trainer_speed(pair: Pair, window: Window) -> Finding:
 
     Trainers that only one run dispatched are left out.
     """
+    if pair.condition.faults and not pair.exact:
+        return skipped("in arrival order, faults delay other assignments in each run")
     real, sim = (_durations(run, window) for run in pair.runs)
     common = sorted(real.keys() & sim.keys())
     if not common:

@@ -20,6 +20,7 @@ from flame.core.messages import AGGREGATOR, End, Heartbeat, Message, Presence
 from flame.core.time import seconds
 from flame.runtime.compute.executors import attempt
 from flame.runtime.transport import codec
+from flame.runtime.transport.faulty import FaultyNetwork
 from flame.runtime.transport.mqtt import Inbound
 
 if TYPE_CHECKING:
@@ -47,6 +48,7 @@ class Process:
         self.waited = 0
         self._cancelled: set[TimerKey] = set()
         self.ended: Stop | None = None
+        self._faulty = world.faulty if name == AGGREGATOR else FaultyNetwork()
         self.journal = world.trace
         self.compute, self.transport = Computing(self), Wire(self)
 
@@ -122,11 +124,15 @@ class Process:
         """Encode and send one message."""
         self.world.counts[f"{'again' if again else 'sent'} {msg.kind}"] += 1
         there = to if to == AGGREGATOR else self.world.host_of[to]
-        self.world.carry(
-            self,
-            there,
-            inbound("message", src, to, self.incarnation, [codec.decode(codec.encode(msg))]),
-        )
+        sent = inbound("message", src, to, self.incarnation, [codec.decode(codec.encode(msg))])
+        self._faulty.carry(self, to, msg, lambda: self.world.carry(self, there, sent))
+
+    def receive(self, got: Inbound) -> None:
+        """Pass what has arrived to the side."""
+        if got.kind == "message":
+            self._faulty.carry(self, got.src, got.message, lambda: self.side.received(self, got))
+        else:
+            self.side.received(self, got)
 
 
 class Computing:
@@ -198,8 +204,12 @@ class Wire:
     def repeat_tensors(self) -> None:
         """Do nothing: every message has its tensors."""
 
-    def beat(self, heartbeat: Heartbeat) -> None:
-        self._carry("beat", [heartbeat])
+    def beat(self, heartbeat: Heartbeat, to: str = AGGREGATOR) -> None:
+        if to == AGGREGATOR:
+            self._carry("beat", [heartbeat])
+
+    def invite(self, worker: str, invitation: bytes) -> None:
+        """Do nothing: workers join by themselves."""
 
     def end(self, end: End) -> None:
         """Do nothing: the world notices the end by itself."""

@@ -21,21 +21,24 @@ from __future__ import annotations
 import random
 from collections import Counter
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from heapq import heappop, heappush
 from unittest.mock import patch
 
 from flame.config.condition import Condition
+from flame.config.faults import FaultModel, Faults
 from flame.core.messages import AGGREGATOR, End, Presence
 from flame.core.profile import Profile
-from flame.core.time import MILLISECOND, SECOND
+from flame.core.time import MILLISECOND, SECOND, seconds
 from flame.roles.aggregator import Aggregator
 from flame.roles.trainer import trainers
 from flame.runtime import aggregator_side
 from flame.runtime.aggregator_side import AggregatorSide
 from flame.runtime.compute.learner import Learner
 from flame.runtime.control import Order, Report, Silent, WorkerLost, WorkerRestarted
+from flame.runtime.transport.faulty import FaultyNetwork
+from flame.runtime.transport.invitation import Invitation
 from flame.runtime.transport.mqtt import Inbound
 from flame.runtime.worker_side import WorkerSide
 
@@ -62,6 +65,8 @@ class Network:
     most: largest number of faults in a run.
     respawns: how often a worker is restarted; None for no limit. Losing a worker for good is an
         intrusion.
+    returns: whether a lost worker joins again later, as one on another host can.
+    plan: faults besides the random ones. A crash of the aggregator only cuts all connections.
     """
 
     legs: tuple[int, ...] = (1, 5, 5, 20, 200, 1500)
@@ -86,9 +91,13 @@ class Network:
     every: int = 8000
     most: int = 4
     respawns: int | None = None
+    returns: bool = False
+    plan: Faults = field(default_factory=Faults)
 
 
 ROUGH = Network()
+CALM = Network(legs=(0,), loss=0, duplicates=0, most=0)
+LOSING = Network(faults=("crash",), every=2000, respawns=0, returns=True)
 
 
 class World:
@@ -108,17 +117,19 @@ class World:
         self._released_at = self.wall
         self._restarts: Counter[str] = Counter()
         self.hosts = _deal(condition.nodes, self.rng.randint(1, MAX_WORKERS))
+        model = FaultModel(network.plan, condition.nodes, condition.seed)
+        self.faulty = FaultyNetwork(model if network.plan else None)
         self.host_of = {node: worker for worker, nodes in self.hosts.items() for node in nodes}
 
-    def run(self) -> Trace:
+    def run(self, check: Callable[[Aggregator], None] = lambda aggregator: None) -> Trace:
         """Run to the end, or until nothing is released any more.
 
-        Exceptions are stored in the trace.
+        check: is called after everything that happens. Exceptions are stored in the trace.
         """
         with patch.object(aggregator_side, "monotonic_ns", self._clock):
             try:
                 self._start()
-                self._loop()
+                self._loop(check)
                 self._end()
             except (
                 Exception
@@ -135,10 +146,14 @@ class World:
         side = AggregatorSide(
             machine, _presence(AGGREGATOR, "1", Profile(AGGREGATOR, 0)), self.hosts, self._reported
         )
+        if self.network.returns:
+            side._invitations = dict.fromkeys(self.hosts, Invitation("run", {}, {}, "", "", ""))
         self.processes[AGGREGATOR] = Process(self, AGGREGATOR, "1", {AGGREGATOR: machine}, side)
         self.processes[AGGREGATOR].start()
         for worker in self.hosts:
             self.at(self.wall + self.upto((0, 5000)), None, partial(self._spawn, worker))
+        for crash in self.network.plan.crashes:
+            self.at(self.wall + seconds(crash.at_s), None, partial(self._crash, crash.who))
         for _ in range(self.network.most):
             self.at(
                 self.wall + self.upto((2 * self.network.every * self.network.most,)),
@@ -157,7 +172,7 @@ class World:
         self.processes[worker] = process = Process(self, worker, incarnation, machines, side)
         process.start()
 
-    def _loop(self) -> None:
+    def _loop(self, check: Callable[[Aggregator], None]) -> None:
         aggregator = self.processes[AGGREGATOR]
         for _ in range(MAX_CALLS):
             if aggregator.ended is not None or self.wall - self._released_at > PATIENCE:
@@ -170,6 +185,7 @@ class World:
                 process.enter(call)
             if len(self.trace.released) > released:
                 self._released_at = self.wall
+            check(aggregator.machines[AGGREGATOR])
             self._look_for_crashes()
 
     def _look_for_crashes(self) -> None:
@@ -235,7 +251,7 @@ class World:
         if process is None or not process.alive:
             self.counts["to nobody"] += 1
         elif self.wall >= process.offline_until:
-            process.enter(lambda: process.side.received(process, message))
+            process.enter(lambda: process.receive(message))
         elif message.kind not in ("presence", "gone") and self.happens(
             0.5
         ):  # these two are retained
@@ -271,6 +287,14 @@ class World:
             case "broker":
                 for process in self.processes.values():
                     self._cut(process)
+
+    def _crash(self, who: str) -> None:
+        self.counts["planned crash"] += 1
+        if who in ("broker", AGGREGATOR):
+            for process in self.processes.values():
+                self._cut(process)
+        elif (worker := self.host_of.get(who, who)) in self.processes:
+            self._kill(worker, "planned")
 
     def _cut(self, process: Process) -> None:
         if self.wall >= process.offline_until:
@@ -309,7 +333,7 @@ class World:
             inbound("gone", worker, "", process.incarnation, []),
         )
         self.at(self.wall, aggregator, lambda: aggregator.side.ordered(aggregator, order))
-        if not spent:
+        if not spent or self.network.returns:
             self.at(self.wall + self.upto((300, 3000)), None, lambda: self._spawn(worker))
 
 

@@ -13,35 +13,40 @@ it:
 This command prints the results, and how many faults happened:
 
     python -m tests.determinism.study --conditions 1000
+
+With `--faults` each condition gets a random plan of faults, once as a part of it and once only in
+the real world. In a third run it loses workers unplanned, and is compared with its twin.
 """
 
 from __future__ import annotations
 
 import argparse
 from collections import Counter
-from collections.abc import Callable, Iterable
-from dataclasses import dataclass, field
-from functools import cache
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass, field, replace
+from functools import cache, partial
 from itertools import pairwise
 from random import Random
 from time import perf_counter
 from typing import cast
 
 from flame.config.condition import Condition
-from flame.core.events import StopAsked
+from flame.config.faults import Faults
+from flame.core.events import PeerChange, StopAsked
 from flame.roles.aggregator import Aggregator
 from flame.roles.trainer import trainers
 from flame.runtime.books.journal import Journal
 from flame.runtime.compute.executors import Inline
 from flame.runtime.compute.learner import Learner
 from flame.runtime.sim import Simulation
-from flame.telemetry.records import AggEval, AggRound
+from flame.telemetry.records import AggEval, AggRound, Intrusion, Selection
 from flame.telemetry.writer import NoTelemetry
 
 from .conditions import random_condition
-from .jitter import ROUGH, Network, World
+from .jitter import LOSING, ROUGH, Network, World
 from .mutants import ALL_RULES, MUTANTS, Mutant
 from .mutants_of_sizes import SIZES, WILD
+from .plans import random_plan, shrink
 from .trace import Trace, difference, faults_of_sizes, faults_of_slots
 
 MAX_STEPS = 20_000
@@ -64,12 +69,16 @@ class _Bound:
 
 
 def simulate(
-    condition: Condition, *, wire_roundtrip: bool = False, ties: Random | None = None
+    condition: Condition,
+    *,
+    wire_roundtrip: bool = False,
+    ties: Random | None = None,
+    unplanned: Sequence[PeerChange] = (),
 ) -> Trace:
     """Simulate a condition. Exceptions are stored in the trace."""
     learner, trace = Learner(condition), Trace()
     simulation = Simulation(
-        Aggregator(condition, learner.facts),
+        Aggregator(condition, learner.facts, unplanned=unplanned),
         trainers(condition, learner.facts),
         Inline(learner),
         cast(Journal, trace),
@@ -174,6 +183,72 @@ def run_pairs(
     return tally
 
 
+# ---- plans of faults, and losses that nobody planned
+
+
+def check_invariants(aggregator: Aggregator) -> None:
+    """Raise AssertionError if the state of a running aggregator is impossible."""
+    roster = aggregator.roster
+    rows = [*roster.open.values(), *roster.taken.values()]
+    nodes = [*roster.free, *(row.node for row in rows)]
+    assert len(set(nodes)) == len(nodes), "a trainer has two rows, or is free with one"
+    assert roster.in_flight == sum(not row.owed for row in rows), "slots are miscounted"
+    ended = aggregator.accepts + aggregator.rejects + aggregator.voids
+    assert ended + len(roster.open) == roster.next_id - 1, "an assignment has vanished"
+
+
+def _suffer(condition: Condition, network: Network, counts: Counter[str]) -> Trace:
+    world = World(condition, Learner(condition), network)
+    trace = world.run(check_invariants)
+    counts.update(world.counts)
+    return trace
+
+
+def _failure(sim: Trace, real: Trace) -> str | None:
+    broken = [*faults_of_slots(real), *faults_of_sizes(real)]
+    return real.error or sim.error or difference(sim, real) or next(iter(broken), None)
+
+
+def plan_failure(
+    condition: Condition, plan: Faults, counts: Counter[str], network: Network = ROUGH
+) -> str | None:
+    """Say what goes wrong with a plan, within the condition or without; None if nothing does."""
+    both = condition, condition.model_copy(update={"faults": plan})
+    sims = [simulate(each) for each in both]
+    counts["changed by its plan"] += difference(*sims) is not None
+    reals = [_suffer(each, replace(network, plan=plan), counts) for each in both]
+    return next(filter(None, map(_failure, sims, reals)), None)
+
+
+def twin_failure(condition: Condition, counts: Counter[str]) -> str | None:
+    """Say how a run that loses workers differs from its twin; None if it doesn't."""
+    real = _suffer(condition, LOSING, counts)
+    if real.verdict == "CRASH" and not real.of(Selection):
+        counts["lost before the start"] += 1
+        return None
+    changes = [each.change for each in real.of(Intrusion)]
+    counts.update("back" if each.up else "lost" for each in changes)
+    return _failure(simulate(condition, unplanned=changes), real)
+
+
+def study_faults(conditions: int) -> int:
+    """Print each failure, with the smallest plan that shows it. Returns their number."""
+    counts, failures = Counter[str](), 0
+    for seed in range(conditions):
+        condition = random_condition(seed)
+        plan = random_plan(seed, condition.nodes)
+        if plan_failure(condition, plan, counts):
+            fails = partial(plan_failure, condition, counts=Counter())
+            plan, failures = shrink(plan, fails), failures + 1
+            print(f"condition {seed}, {plan.model_dump_json(exclude_defaults=True)}: {fails(plan)}")
+        if failure := twin_failure(condition, counts):
+            failures += 1
+            print(f"condition {seed} and its twin: {failure}")
+    print("on the way:", ", ".join(f"{name} {count}" for name, count in sorted(counts.items())))
+    print(f"{conditions} conditions, {failures} failures")
+    return failures
+
+
 def main() -> None:
     """Print the table."""
     parser = argparse.ArgumentParser(
@@ -181,7 +256,10 @@ def main() -> None:
     )
     parser.add_argument("--conditions", type=int, default=1000)
     parser.add_argument("--per-rule", type=int, default=120)
+    parser.add_argument("--faults", action="store_true", help="study plans of faults instead")
     options = parser.parse_args()
+    if options.faults:
+        raise SystemExit(study_faults(options.conditions) > 0)
     print(f"{'':24}{'pairs':>7}{'unequal':>9}{'stuck':>7}{'second':>8}{'sizes':>7}{'raised':>8}")
     started = perf_counter()
     tally = run_pairs(range(options.conditions))

@@ -1,44 +1,56 @@
-"""`--faults` kills each process at most as often as it is started again, at seeded moments."""
+"""Which faults a real run suffers on purpose, and which plans are refused before the start."""
+
+from pathlib import Path
+from typing import Any
 
 import pytest
 
-from flame.launch.processes import faults
-from flame.launch.processes.faults import Faults
+from flame.config import Condition, World
+from flame.launch.processes.faults import kills_of, plan_of
 
-NAMES = ["aggregator", "w0", "broker"]
-
-
-@pytest.fixture
-def clock(monkeypatch: pytest.MonkeyPatch) -> list[float]:
-    """A clock that a test sets."""
-    now = [0.0]
-    monkeypatch.setattr(faults, "monotonic", lambda: now[0])
-    return now
+PLAN = {"crashes": [{"who": "t3", "at_s": 2}, {"who": "broker", "at_s": 1}]}
+REAL = World(kind="real")
 
 
-def killed(clock: list[float], made: Faults, seconds: int) -> list[tuple[float, str]]:
-    """Return what is killed until then, and when."""
-    found = []
-    for tenth in range(10 * seconds):
-        clock[0] = tenth / 10
-        if name := made.choose(NAMES):
-            found.append((clock[0], name))
-    return found
+def condition(**fields: Any) -> Condition:
+    return Condition(stop={"cycles": 3}, **fields)
 
 
-def test_none_is_killed_too_often(clock: list[float]) -> None:
-    found = killed(clock, Faults(2.0, 3, seed=1), 1000)
-    assert sorted(name for _, name in found) == sorted(3 * NAMES)
-    assert found[4][0] < 40, "every two seconds or so"
-
-
-def test_seeds_decide(clock: list[float]) -> None:
-    first, again, other = (
-        killed(clock, (clock.__setitem__(0, 0.0), Faults(2.0, 3, seed))[1], 100)
-        for seed in (1, 1, 2)
-    )
+def test_random_kills_are_seeded_and_as_many_as_the_restarts() -> None:
+    world = World(kind="real", workers=1, faults=2)
+    first, again, other = (kills_of(condition(seed=seed), world) for seed in (1, 1, 2))
     assert first == again != other
+    assert sorted(name for _, name in first) == sorted(3 * ["aggregator", "w0", "broker"])
+    assert 5 < first[-1][0] < 40, "every two seconds or so"
 
 
-def test_there_are_none_unless_asked_for(clock: list[float]) -> None:
-    assert killed(clock, Faults(None, 3, seed=1), 1000) == []
+def test_a_trainer_crashes_with_its_worker_and_only_on_this_host() -> None:
+    assert kills_of(condition(faults=PLAN), REAL) == [(1, "broker"), (2, "w1")]
+    far = World(kind="real", broker="far:1883", workers=1, remote=1)
+    assert kills_of(condition(faults=PLAN), far) == []
+
+
+def test_there_are_none_without_a_plan_or_in_arrival_order() -> None:
+    assert not plan_of(condition(), REAL)
+    assert not plan_of(condition(faults=PLAN, commit_order="arrival", pacing="relative"), REAL)
+
+
+@pytest.mark.parametrize(
+    ("plan", "flags", "said"),
+    [
+        (None, "", "`plan.yaml` isn't a number of seconds or a file"),
+        ("", "", "has no faults"),
+        ("lots: 0.1", "", "`lost`"),
+        ("lost: 5", "", "0.9"),
+        ("crashes: [{who: t77, at_s: 1}]", "", "`t77`"),
+        ("crashes: [{who: w0, at_s: 1}]", "--workers 3", "`workers: 3`"),
+        ("crashes: [{who: t0, at_s: 1}]", "--set limits.respawns=0", "`limits.respawns: 1`"),
+        ("crashes: [{who: aggregator, at_s: 1}]", "--checkpoint 0", "without a checkpoint"),
+    ],
+)
+def test_a_bad_plan_is_refused(flame: Any, plan: str | None, flags: str, said: str) -> None:
+    if plan is not None:
+        Path("plan.yaml").write_text(plan)
+    result = flame(*f"run toy --mode real --faults plan.yaml {flags}".split())
+    assert (result.exit_code, said in " ".join(result.output.split())) == (2, True), result.output
+    assert not [*Path().glob("runs/*")]

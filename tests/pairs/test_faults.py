@@ -19,6 +19,7 @@ import paho.mqtt.client as mqtt
 import psutil
 import pytest
 
+import flame
 from flame.core.messages import AGGREGATOR, Assign, End, Heartbeat, Payload, Presence, Update
 from flame.core.profile import Profile
 from flame.core.tensor import Tensor
@@ -27,6 +28,8 @@ from flame.runtime.transport import chunks, codec, envelope
 from flame.runtime.transport.envelope import Envelope
 from flame.runtime.transport.seal import KEY_BYTES, TAG_BYTES, seal
 from flame.telemetry.rundir import RunDir
+from parity.engine import check, pair_of
+from parity.rungs import LADDER
 
 from .support import (
     ASYNC,
@@ -36,6 +39,7 @@ from .support import (
     Harm,
     condition,
     cycles,
+    failed_rungs,
     freeze_worker,
     kill_broker,
     kill_worker,
@@ -83,7 +87,37 @@ def test_a_worker_without_respawns_is_an_intrusion_and_the_run_continues(tmp_pat
     assert len(intrusions) == 4, "a worker hosts half of the eight trainers"
     assert set(intrusions["what"].str.contains("restarted too often")) == {True}
     before = intrusions["cycle"].min()
-    assert cycles(real)[:before] == cycles(simulate(what, tmp_path))[:before]
+    plain, twin = simulate(what, tmp_path), flame.twin(real.path)
+    assert cycles(real)[:before] == cycles(plain)[:before]
+    assert cycles(twin) == cycles(real) != cycles(plain)
+    cut, whole = (
+        check(pair_of(RunDir(real.path), RunDir(it.path)), LADDER) for it in (plain, twin)
+    )
+    assert (cut.window.cycles, "flame twin" in cut.notes[-1]) == (before, True)
+    assert (whole.window.cycles, whole.window.cut, whole.exit_code) == (20, None, 0)
+
+
+@pytest.mark.parametrize("part_of", ["condition", "world"])
+def test_a_plan_of_faults_is_suffered_and_the_pair_stays_exact(part_of: str, tmp_path: Path):
+    plan = {
+        "lost": 0.05,
+        "doubled": 0.2,
+        "late": 0.2,
+        "late_s": 0.2,
+        "retry_s": 0.2,
+        "partitions": [{"who": "w0", "at_s": 0.3, "for_s": 0.3}],
+        "crashes": [{"who": who, "at_s": 0.7, "for_s": 0.2} for who in ("t1", "aggregator")],
+    }
+    quick = {"limits": {"resend_s": 0.3, "heartbeat_s": 0.15}, "stop": {"cycles": 10}}
+    calm, ui = condition(SCAFFOLD, **quick), Harm(tmp_path, 0, lambda path: None)
+    what = condition(SCAFFOLD, faults=plan, **quick) if part_of == "condition" else calm
+    real = run_for_real(what, tmp_path, ui, faults=plan if part_of == "world" else None)
+    assert failed_rungs(real.path, simulate(what, tmp_path).path) == []
+    assert (cycles(real) == cycles(simulate(calm, tmp_path))) == (part_of == "world")
+    killed = {note.split("`")[1] for note in ui.notes if "on purpose" in note}
+    happened = {each.split()[-1] for each in real.frame("fault").filter(what="planned")["detail"]}
+    assert (killed, happened) == ({"w1", "aggregator"}, {"lost", "doubled", "late"})
+    assert members(real.path) == []
 
 
 def test_without_enough_trainers_a_run_starves_and_says_why(tmp_path: Path):

@@ -6,7 +6,7 @@ from typing import Annotated
 import typer
 
 from flame.launch.screen import consoles
-from flame.launch.screen.consoles import refusals
+from flame.launch.screen.consoles import err, out, refusals
 
 
 def replay(
@@ -33,6 +33,15 @@ def replay(
 
     with refusals():
         raise typer.Exit(replay_run(run, node, until, show))
+
+
+def twin(run: Annotated[Path, typer.Argument(metavar="RUN", help="A real run.")]) -> None:
+    """Simulate RUN with the trainers that it lost, and compare the two."""
+    from flame.launch.batch import compare_with_twin
+    from flame.launch.replicate import open_run
+
+    with refusals():
+        raise typer.Exit(compare_with_twin(open_run(run).path, None, out(), err()).exit_code)
 
 
 def replicate(

@@ -14,7 +14,7 @@ from typing import Annotated, Any, Literal
 import typer
 
 import flame
-from flame.launch.cli.checks import calibrate, replay, replicate
+from flame.launch.cli.checks import calibrate, replay, replicate, twin
 from flame.launch.cli.data import data_app
 from flame.launch.cli.groups import GroupedCommands
 from flame.launch.cli.new import new
@@ -40,7 +40,7 @@ app.add_typer(export_app, name="export")
 app.command("new")(new)
 app.command("figs")(figs)
 app.command("plot")(plot)
-for command in (replay, replicate, calibrate):
+for command in (replay, twin, replicate, calibrate):
     app.command()(command)
 app.command("sweep")(sweep)
 app.command("portal")(portal)
@@ -159,7 +159,8 @@ def run(
         bool, _how(None, "Real: keep each process on its own core.", "--pin", show_default=False)
     ] = False,
     faults: Annotated[
-        float | None, _how("S", "Real: kill a process every S seconds or so; the run must go on.")
+        str | None,
+        _how("S|FILE", "Real: kill a process every S seconds, or follow a plan of faults."),
     ] = None,
     pool: Annotated[int, _how("P", "Sim: number of compute processes; 0 for none.")] = 0,
     executor: Annotated[

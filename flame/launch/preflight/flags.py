@@ -2,12 +2,15 @@
 
 import json
 from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
 from typing import Any
 
 from pydantic import ValidationError
 
 from flame.config.errors import explain
-from flame.config.layers import Patch
+from flame.config.faults import Faults
+from flame.config.layers import Patch, read_file
 from flame.config.world import World
 from flame.errors import ConfigError
 from flame.launch.preflight.stopping import stopping
@@ -110,12 +113,33 @@ def _world(kind: str, carrying: Mapping[str, Any]) -> World:
     plain = {"kind": kind} | {
         name: value for name, value in carrying.items() if name not in foreign
     }
+    if plain.get("faults") is not None:
+        plain["faults"] = _faults(plain["faults"])
     try:
         return World.model_validate_json(json.dumps(plain), strict=True)
     except ValidationError as error:
         raise explain(
             error, World, plain, lambda place: f" (`{_flag(place[0])}`)" if place else ""
         ) from None
+
+
+def _faults(text: str) -> Any:
+    """Return the seconds of `--faults`, or the plan in its file. Raises ConfigError."""
+    with suppress(ValueError):
+        return float(text)
+    if not Path(text).is_file():
+        raise ConfigError(
+            f"`--faults`: `{text}` isn't a number of seconds or a file",
+            "use `--faults 5`, or a YAML file with a plan, such as `lost: 0.05`",
+        )
+    plain = read_file(Path(text)) or {}
+    try:
+        plan = Faults.model_validate_json(json.dumps(plain), strict=True)
+    except ValidationError as error:
+        raise explain(error, Faults, plain, lambda place: f" (`{text}`)") from None
+    if not plan:
+        raise ConfigError(f"`{text}` has no faults", "add one, such as `lost: 0.05`")
+    return plain
 
 
 def names(text: str | None) -> list[str] | None:

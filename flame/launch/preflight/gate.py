@@ -23,6 +23,7 @@ from flame.launch.preflight.issue import Issue, cannot, unwise
 from flame.launch.preflight.measure import LearnerFacts, Machine, place_processes
 from flame.launch.preflight.placement import crowded_gpus
 from flame.launch.preflight.plan import Plan
+from flame.launch.processes.faults import plan_of
 from flame.policies.plugins import changed_policies
 from flame.policies.select import CohortRule
 
@@ -113,6 +114,7 @@ def _baseline(
     yield from _outside(condition)
     yield from _policies(condition)
     yield from _availability(condition)
+    yield from _faults(condition, plan.real)
     if plan.real is not None and condition.tier == "exact" and measured.fault is None:
         yield from _fits(condition, measured, plan.real, machine)
     if plan.real is not None and measured.device_bytes:
@@ -126,6 +128,14 @@ def _outside(condition: Condition) -> Iterator[Issue]:
             f" but the condition needs {policy.source}",
             "restore that source, or remove `source`, which gives a different condition",
         )
+
+
+def _faults(condition: Condition, real: World | None) -> Iterator[Issue]:
+    try:
+        if real is not None:
+            plan_of(condition, real)
+    except ConfigError as error:
+        yield cannot(f"{condition.baseline}: {error.what}", error.hint)
 
 
 def _availability(condition: Condition) -> Iterator[Issue]:

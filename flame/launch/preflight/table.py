@@ -124,7 +124,8 @@ def shared_rows(plan: Plan) -> list[tuple[str, str]]:
 
 
 def _fields(conditions: Sequence[Condition]) -> list[str]:
-    return [name for name in Condition.model_fields if name not in ("baseline", "seed")]
+    unused = () if any(each.faults for each in conditions) else ("faults",)
+    return [name for name in Condition.model_fields if name not in ("baseline", "seed", *unused)]
 
 
 def in_words(name: str, value: Any) -> str:

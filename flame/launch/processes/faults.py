@@ -1,35 +1,69 @@
-"""Faults on purpose: `flame run --faults 5` kills a process of each real run every 5 s or so.
+"""Faults on purpose: which plan a real run suffers, and which process is killed when.
 
-A run must go on as if nothing had happened, and `--mode both --faults 5` shows whether it does.
+A run must go on as if nothing had happened, and `--mode both` shows whether it does.
 """
 
-from collections import Counter
-from collections.abc import Collection
-from math import inf
 from random import Random
-from time import monotonic
+
+from flame.config.condition import Condition
+from flame.config.faults import BROKER, Faults, Outage, worker_of
+from flame.config.world import OWN_BROKERS, World
+from flame.core.messages import AGGREGATOR
+from flame.errors import ConfigError
+
+INSTANT_S = 0.001
+"""Length of a crash after which no message is held back."""
 
 
-class Faults:
-    """Says which process to kill, and when.
+def plan_of(condition: Condition, world: World) -> Faults:
+    """Return the faults that a run suffers: those of its world, or else those of its condition.
 
-    every: mean number of seconds between two faults; None for none.
-    most: how often each process may be killed. It isn't started again more often.
+    In the fidelity tier a real delay changes the order. So there the plan of the condition is only
+    modelled, or it would count twice.
+
+    Raises ConfigError if the run couldn't carry out the plan, or not recover from it.
     """
+    if world.kind == "sim":
+        return Faults()
+    if isinstance(world.faults, float):
+        return _random_crashes(world.faults, condition, world)
+    plan = world.faults or (condition.faults if condition.tier == "exact" else Faults())
+    misfit = plan.real_misfit(condition.nodes, len(world.names), condition.limits.respawns)
+    if misfit is not None:
+        what, _, remedy = misfit.rpartition("; ")
+        raise ConfigError(what, remedy)
+    if world.checkpoint == 0 and any(each.who == AGGREGATOR for each in plan.crashes):
+        raise ConfigError(
+            "`faults` kills the aggregator, which can't continue without a checkpoint",
+            "remove `--checkpoint 0`",
+        )
+    return plan
 
-    def __init__(self, every: float | None, most: int, seed: int) -> None:
-        self._every, self._most, self._random = every, most, Random(seed)
-        self._done: Counter[str] = Counter()
-        self._next = self._draw()
 
-    def choose(self, processes: Collection[str]) -> str | None:
-        """Return the process to kill now; None most of the time."""
-        left = sorted(name for name in processes if self._done[name] < self._most)
-        if not left or monotonic() < self._next:
-            return None
-        self._next, name = self._draw(), self._random.choice(left)
-        self._done[name] += 1
-        return name
+def _killable(condition: Condition, world: World) -> list[str]:
+    """Return the processes that the launcher can kill and start again."""
+    names = world.names[: min(world.workers, condition.trainers)]
+    names += [AGGREGATOR] if world.checkpoint != 0 else []
+    return names + ([BROKER] if world.broker in OWN_BROKERS else [])
 
-    def _draw(self) -> float:
-        return monotonic() + self._random.expovariate(1 / self._every) if self._every else inf
+
+def _random_crashes(every_s: float, condition: Condition, world: World) -> Faults:
+    """Return a plan that kills each process as often as it is started again."""
+    random, at_s, crashes = Random(condition.seed), 0.0, []
+    names = _killable(condition, world) * condition.limits.respawns
+    for who in random.sample(names, len(names)):
+        at_s += random.expovariate(1 / every_s)
+        crashes.append(Outage(who=who, at_s=at_s, for_s=INSTANT_S))
+    return Faults(crashes=tuple(crashes), workers=len(world.names))
+
+
+def kills_of(condition: Condition, world: World) -> list[tuple[float, str]]:
+    """Return when to kill which process, in order, in seconds since ready.
+
+    A trainer crashes with its worker. A process on another host is only cut off.
+    """
+    kills = [
+        (each.at_s, worker_of(each.who, condition.nodes, len(world.names)))
+        for each in plan_of(condition, world).crashes
+    ]
+    return sorted(each for each in kills if each[1] in _killable(condition, world))

@@ -14,9 +14,11 @@ from queue import SimpleQueue
 from threading import Thread, Timer
 from typing import Any
 
+from flame.config.faults import FaultModel
 from flame.core.messages import AGGREGATOR, Presence
 from flame.core.profile import Profile
 from flame.core.time import in_seconds
+from flame.launch.processes.faults import plan_of
 from flame.launch.processes.hosting import Spec, close, heartbeat, serve, transport_of
 from flame.roles.aggregator import Aggregator
 from flame.runtime.aggregator_side import AggregatorSide, AggregatorSnapshot
@@ -28,6 +30,7 @@ from flame.runtime.compute.executors import ComputeThread
 from flame.runtime.compute.learner import Learner
 from flame.runtime.control import Crashed, Finish, Founded, Orphaned
 from flame.runtime.real import Driver
+from flame.runtime.transport.faulty import FaultyNetwork
 from flame.runtime.transport.invitation import Invitation
 
 LAST_SECONDS = 5.0
@@ -77,6 +80,7 @@ def aggregator_main(spec: Spec, pipe: Connection) -> None:
         )
         transport = transport_of(spec, AGGREGATOR, incarnation, spec.slots(), child.mailbox)
         compute = ComputeThread(learner, child.mailbox.put)
+        plan = plan_of(condition, spec.world)
         driver = Driver(
             {AGGREGATOR: aggregator},
             side,
@@ -86,6 +90,7 @@ def aggregator_main(spec: Spec, pipe: Connection) -> None:
             books.journal,
             books.sink,
             heartbeat(condition),
+            FaultyNetwork(FaultModel(plan, condition.nodes, condition.seed) if plan else None),
         )
         stop = driver.run()
         close(books, AGGREGATOR, driver, learner)

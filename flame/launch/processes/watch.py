@@ -17,16 +17,17 @@ Everything happens in a single loop.
 import os
 import signal
 from dataclasses import dataclass
+from math import inf
 from multiprocessing.connection import Connection, wait
 from pathlib import Path
 from time import monotonic
 from typing import Any
 
 from flame.config.condition import Condition
+from flame.config.faults import BROKER
 from flame.core.messages import AGGREGATOR
 from flame.core.time import in_seconds
 from flame.launch.folder.asking import StopRequest
-from flame.launch.processes.faults import Faults
 from flame.launch.processes.fleet import Child, Fleet
 from flame.launch.screen.ui import Ui
 from flame.runtime.books.checkpoint import NAME as CHECKPOINT
@@ -47,7 +48,7 @@ from flame.runtime.control import (
 )
 from flame.runtime.transport.seal import KEY
 
-POLL_S = 0.5
+POLL_S, SOON_S = 0.5, 0.02
 BROKER_CHECK_S = 1.0
 END_WAIT_S = 10.0
 GRACES_OF_AGGREGATOR = 4
@@ -71,7 +72,10 @@ class LastSeen:
 
 
 class Watch:
-    """Watches one run."""
+    """Watches one run.
+
+    kills: when to kill which process on purpose, in order. Each is removed when it is done.
+    """
 
     def __init__(
         self,
@@ -81,13 +85,14 @@ class Watch:
         condition: Condition,
         ui: Ui,
         wanted: StopRequest,
-        faults: Faults,
+        kills: list[tuple[float, str]],
     ) -> None:
         self._fleet = fleet
         self._broker = broker
         self._run = run
         self._ui = ui
-        self._wanted, self._faults = wanted, faults
+        self._wanted, self._kills = wanted, kills
+        self._origin: float | None = None
         self._condition, self._limits = condition, condition.limits
         self._ceiling = (
             monotonic() + condition.stop.wall_s if condition.stop.wall_s is not None else None
@@ -147,7 +152,7 @@ class Watch:
         watched = [child for child in self._fleet.children.values() if not child.buried]
         pipes = {child.pipe: child for child in watched}
         sentinels = [child.process.sentinel for child in watched]
-        for ready in wait([*pipes, *sentinels], POLL_S):
+        for ready in wait([*pipes, *sentinels], min(POLL_S, max(SOON_S, self._until_kill()))):
             if isinstance(ready, Connection):
                 self._read(pipes[ready])
         for child in watched:
@@ -170,6 +175,8 @@ class Watch:
     def _report(self, child: Child, report: Any) -> None:
         if child.name == AGGREGATOR:
             self._heard = monotonic()
+        if isinstance(report, Alive | Closed) and report.now:
+            self._origin = monotonic() - in_seconds(report.now)
         match report:
             case Ready():
                 child.ready = True
@@ -286,20 +293,29 @@ class Watch:
         if self._ceiling is not None and monotonic() > self._ceiling:
             self._ask("WALL_CEILING", "the limit on wall time was reached")
 
+    def _until_kill(self) -> float:
+        """Return the seconds until the next process is killed on purpose."""
+        if not self._kills or self._origin is None:
+            return inf
+        return self._origin + self._kills[0][0] - monotonic()
+
     def _cause_fault(self) -> None:
-        """Kill a process on purpose if it is time for that, and the run could be continued."""
-        if self._last is None or self._over() or not (self._run / CHECKPOINT).exists():
+        """Kill a process if it is time for that, as soon as it is up and the run could continue."""
+        if self._until_kill() > 0 or self._over():
             return
-        alive = [name for name, child in self._fleet.children.items() if child.process.is_alive()]
-        broker = self._broker.pid
-        name = self._faults.choose(alive if broker is None else [*alive, "broker"])
-        if name is None:
-            return
-        self._ui.noted(f"`{name}` is killed on purpose (`--faults`)")
-        if name in alive:
+        name = self._kills[0][1]
+        if name == BROKER:
+            if self._broker.pid is None or not self._broker.alive():
+                return
+            os.kill(self._broker.pid, signal.SIGKILL)
+        else:
+            is_safe = name != AGGREGATOR or (self._run / CHECKPOINT).exists()
+            if not (is_safe and self._fleet.children[name].ready):
+                return
             self._fleet.kill(name)
-        elif broker is not None:
-            os.kill(broker, signal.SIGKILL)
+            self._fleet.join([name], END_WAIT_S)  # or the next kill might hit the same process
+        del self._kills[0]
+        self._ui.noted(f"`{name}` is killed on purpose")
 
     # ---- the end
 
