@@ -155,7 +155,8 @@ def mean(values: Vector) -> float:
 def norm(values: Vector) -> float:
     """Return the Euclidean norm, summed in float64."""
     wide = values.astype(np.float64)
-    return sqrt(np.add.reduce(wide * wide))
+    wide *= wide
+    return sqrt(np.add.reduce(wide))
 
 
 def clip_norm(values: Vector, most: float) -> Vector:

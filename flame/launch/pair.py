@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 from flame.config.condition import Condition
 from flame.config.world import World
-from flame.launch.processes.faults import plan_of
+from flame.launch.preflight.faults import plan_of
 from flame.launch.run import Run, run
 from flame.launch.twin import twin, unplanned
 from flame.telemetry.rundir import RunDir

@@ -26,9 +26,9 @@ from flame.core.time import in_seconds
 from flame.errors import ConfigError
 from flame.launch.folder.asking import StopRequest, listening
 from flame.launch.folder.explaining import explained
+from flame.launch.preflight.faults import kills_of, plan_of
 from flame.launch.preflight.measure import attempt, place_processes
 from flame.launch.preflight.placement import report
-from flame.launch.processes.faults import kills_of, plan_of
 from flame.launch.processes.fleet import Fleet, StartError
 from flame.launch.processes.hosting import Spec
 from flame.launch.processes.watch import LastSeen, Watch

@@ -70,6 +70,7 @@ from flame.roles.model import Model
 from flame.roles.roster import Roster, Row
 from flame.roles.stop_rules import Ending, EvalHistory, budget_exhausted, limit_reached
 from flame.roles.stuck import stuck_table
+from flame.roles.sums import Sums, can_sum
 from flame.tasks.task import Facts
 from flame.telemetry.records import (
     Abandoned,
@@ -109,7 +110,9 @@ class Aggregator:
         devices = profiles(condition, facts.samples)
         self.roster = Roster(devices, away, Belief(condition.awareness, away))
         self._policies = ActivePolicies(condition)
-        self.cycle = Cycle(facts.bins, squares=self._policies.wants_squares)
+        is_summed = can_sum(condition, facts.layout.size)
+        sums = Sums(condition.method, condition.goal) if is_summed else None
+        self.cycle = Cycle(facts.bins, squares=self._policies.wants_squares, sums=sums)
         self._dispatcher = Dispatcher(
             condition,
             self._policies,
@@ -361,7 +364,7 @@ class Aggregator:
         utility = self.roster.members[row.node].utility
         weight = rate.weigh(RateView(staleness, utility, delta, running))
         self._emit_accepted(row, key[0], update, "accepted", weight)
-        self.cycle.accepted.append(
+        self.cycle.accept(
             Upload(row, key[0], delta, weight.value, staleness, update.samples, sent, weight.gated)
         )
 

@@ -16,6 +16,7 @@ from flame.core.progress import Progress
 from flame.methods.method import Bag
 from flame.policies.commit import BinView
 from flame.roles.roster import Row
+from flame.roles.sums import Sums
 from flame.vectors import Vector, half_variance, mean_square
 
 
@@ -48,9 +49,11 @@ class Cycle:
     goal, concurrency: K and C, sampled at the start of this cycle.
     quota: how many more assignments this cycle may send (sync); None if only C limits them (async).
     squares: whether a commit rule needs the mean square.
+    sums: take the vectors of the uploads; None if these keep them.
     """
 
-    def __init__(self, bins: int, *, squares: bool = False) -> None:
+    def __init__(self, bins: int, *, squares: bool = False, sums: Sums | None = None) -> None:
+        self.sums = sums
         self.progress = Progress()
         self.goal = self.concurrency = self.slots = 0
         self.quota: int | None = None
@@ -73,6 +76,11 @@ class Cycle:
         """Whether K updates are accepted."""
         return len(self.accepted) >= self.goal
 
+    def accept(self, upload: Upload) -> None:
+        self.accepted.append(upload)
+        if self.sums is not None:
+            self.sums.add(upload)
+
     def running(self) -> Vector | None:
         """Return the rate-weighted sum (p,) of this cycle's updates in float64; None without any.
 
@@ -94,7 +102,8 @@ class Cycle:
         self.pool += cohort
         deltas = [upload.delta for upload in self.pool]
         squares = mean_square(deltas) if self._squares else None
-        return cohort, BinView(self.progress.iteration, len(deltas), half_variance(deltas), squares)
+        variance = half_variance(deltas) if self.sums is None else self.sums.take_variance()
+        return cohort, BinView(self.progress.iteration, len(deltas), variance, squares)
 
     def keep(self) -> None:
         """Start the next iteration: the same samples, with new perturbations."""

@@ -56,7 +56,10 @@ class Model:
             condition.aggregate,
             condition.expected_uploads,
         )
-        aggregate, self.memory = method.merge(pool, self.memory, server)
+        if cycle.sums is None:
+            aggregate, self.memory = method.merge(pool, self.memory, server)
+        else:
+            aggregate = cycle.sums.take_mean().astype(pool[0].delta.dtype)
         view = StepView(at, len(pool), method.effective_probes(theta.size))
         moved = policies.step(theta, aggregate, view)
         self.fault = non_finite(moved, aggregate, cohort, at)

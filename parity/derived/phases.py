@@ -15,7 +15,8 @@ def phases_of(run: Run) -> pl.DataFrame:
     """
     records = run.frame("trainer_round", "phases")
     decoded = pl.col("phases").str.json_decode(pl.Struct(dict.fromkeys(MEASURED, pl.Float64())))
-    return records.select(decoded).unnest("phases")
+    parts = [*records.iter_slices(50_000)] or [records]  # decoding takes much memory
+    return pl.concat([part.select(decoded).unnest("phases") for part in parts])
 
 
 def with_phases(run: Run, *names: str) -> pl.DataFrame:

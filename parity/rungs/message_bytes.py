@@ -60,6 +60,8 @@ def _counted_messages(run: Run, window: Window) -> pl.DataFrame:
         pl.col("payload") != RESEND
     )
     counted = sent.join(released, on="id", how="semi", maintain_order="left")
+    if counted.filter(direction="up")["_incarnation"].n_unique() == 1:
+        return counted  # no worker was restarted
     message = 2 * pl.col("id") + (pl.col("direction") == "up")  # one number needs less memory
     first = pl.col("_incarnation").first().over(message)
     return counted.filter(pl.col("_incarnation").eq_missing(first))

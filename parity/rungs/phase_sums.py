@@ -60,8 +60,8 @@ def _jobs(run: Run) -> pl.DataFrame:
     )
     records = (
         with_phases(run, *keys, "phases")
-        .unique(keys, keep="first", maintain_order=True)
-        .filter(pl.col("phases").is_not_null())
+        .select(*keys, *TRAINER, measured=pl.col("phases").is_not_null())
+        .filter(pl.struct(keys).is_first_distinct(), "measured")
     )
     return _phase_totals(
         records.join(walls, on=keys, maintain_order="left").rename({"id": "number"}), TRAINER

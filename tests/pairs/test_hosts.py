@@ -10,10 +10,12 @@ from queue import Empty, SimpleQueue
 from typing import Any
 
 import pytest
+from typer.testing import CliRunner
 
 from flame.config import World
 from flame.core.progress import Progress
 from flame.errors import ConfigError
+from flame.launch.cli.commands import app
 from flame.launch.processes.joining import join
 from flame.launch.processes.probing import data_digests, model_digests
 from flame.launch.screen.ui import Ui
@@ -219,6 +221,11 @@ def test_a_run_starts_without_some_trainers_and_takes_them_later(
     assert [what for what in told if "wasn't there at the start" in what]
     assert [what for what in told if what.endswith("is back")]
     assert set(real.frame("accepted")["trainer"]) == set(condition(ASYNC).nodes)
+    assert ui.processes[0].wait(60) == 0
+    collect_files(real.path, tmp_path / "elsewhere")
+    compared = CliRunner().invoke(app, ["twin", str(real.path)])
+    assert "Same decisions in 150 of 150 cycles" in compared.output, compared.output
+    assert compared.exit_code == 0, compared.output
 
 
 def test_a_worker_without_a_run_ends_by_itself(shared: Shared, tmp_path: Path) -> None:

@@ -8,7 +8,7 @@ GROUPS = {
     "First commands": ("new", "run", "parity", "portal", "plot", "runs"),
     "While runs go on": ("status", "stop", "resume"),
     "Studies": ("sweep", "conditions", "figs", "export"),
-    "Check a run": ("check", "diff", "replay", "replicate", "calibrate"),
+    "Check a run": ("check", "diff", "replay", "twin", "replicate", "calibrate"),
     "Data and other hosts": ("data", "probe", "worker"),
 }
 GROUP_OF = {name: group for group, names in GROUPS.items() for name in names}

@@ -17,13 +17,13 @@ from flame.config.world import World
 from flame.errors import ConfigError
 from flame.folders import nearest_existing, why_not_writable
 from flame.launch.folder.clean import Trace
+from flame.launch.preflight.faults import plan_of
 from flame.launch.preflight.fits import fit, fitting_factor
 from flame.launch.preflight.goals import growing, waiting
 from flame.launch.preflight.issue import Issue, cannot, unwise
 from flame.launch.preflight.measure import LearnerFacts, Machine, place_processes
 from flame.launch.preflight.placement import crowded_gpus
 from flame.launch.preflight.plan import Plan
-from flame.launch.processes.faults import plan_of
 from flame.policies.plugins import changed_policies
 from flame.policies.select import CohortRule
 

@@ -18,7 +18,7 @@ from flame.config.faults import FaultModel
 from flame.core.messages import AGGREGATOR, Presence
 from flame.core.profile import Profile
 from flame.core.time import in_seconds
-from flame.launch.processes.faults import plan_of
+from flame.launch.preflight.faults import plan_of
 from flame.launch.processes.hosting import Spec, close, heartbeat, serve, transport_of
 from flame.roles.aggregator import Aggregator
 from flame.runtime.aggregator_side import AggregatorSide, AggregatorSnapshot

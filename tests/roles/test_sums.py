@@ -1,0 +1,53 @@
+"""Summing uploads as they come saves their memory, and changes no bit."""
+
+import tracemalloc
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+import flame
+from flame.roles import sums
+from tests.determinism.study import simulate
+from tests.determinism.trace import difference
+
+NORMED = {"type": "tests.runtime.test_stacked:Mlp", "norm": True, "uneven": True}
+
+
+def condition(**fields: Any) -> flame.Condition:
+    usual = {"method": {"type": "local_sgd", "batch_size": 16}, "goal": 7, "stop": {"cycles": 4}}
+    return flame.Condition(**usual | {"loop": "async", "delays": {"lognormal": {}}} | fields)
+
+
+@pytest.mark.parametrize(
+    ("fields", "summed"),
+    [
+        ({"rate": "fedbuff", "task": NORMED}, True),
+        ({"loop": "sync", "staleness": "exact", "goal": 8}, True),
+        ({"method": "diloco", "payload": {"up": "int8"}}, True),
+        ({"method": "scaffold"}, False),
+        ({"aggregate": "median"}, False),
+        ({"rate": "grad_aware"}, False),
+        ({"rate": "refl"}, False),
+        ({"commit": [{"type": "pool_size", "n": 10}]}, False),
+        ({"changes": [{"cycle": 2, "set": {"rate": "refl"}}]}, False),
+    ],
+)
+def test_a_run_is_the_same(fields: Any, summed: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+    of = condition(**fields)
+    kept = simulate(of)
+    monkeypatch.setattr(sums, "LARGE", 10)
+    assert sums.can_sum(of, 10) == summed
+    assert (kept.verdict, difference(kept, simulate(of))) == ("COMPLETED", None)
+
+
+def test_memory_does_not_grow_with_the_goal(tmp_path: Path) -> None:
+    task = {"type": "surrogate", "parameters": sums.LARGE}
+    of = condition(task=task, trainers=40, goal=40, concurrency=40, stop={"cycles": 1})
+    tracemalloc.start()
+    try:
+        assert flame.run(of, flame.World(journal=False), runs=tmp_path).verdict == "COMPLETED"
+        _, peak = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert peak < 15 * 8 * sums.LARGE
