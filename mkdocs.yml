@@ -87,6 +87,7 @@ nav:
       - Security: security.md
       - Simulate on a cluster: cluster.md
       - Recover from faults: recovery.md
+      - Cause faults on purpose: faults.md
       - Read a report: reports.md
       - When a check fails: failures.md
       - Explain a difference: explainer.md

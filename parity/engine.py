@@ -31,6 +31,7 @@ from parity.measures.statistics import holm, outcome
 from parity.rung import (
     DIAG,
     DIST,
+    INV,
     LOGICAL,
     PHYSICAL,
     Finding,
@@ -253,7 +254,7 @@ def attempt(rung: Rung, pair: Pair, window: Window) -> Result:
         return Result(rung, tier, "BLOCKED", Finding(None), what)
     try:
         absent = pair.lacking(rung.needs, rung.reads)
-        if rung.domain == PHYSICAL and pair.is_held_up:
+        if rung.domain == PHYSICAL and tier != INV and pair.is_held_up:
             absent = "faults have held up the real run"
         settled = rung.unless(pair) if rung.unless else None
         finding = settled or (skipped(absent) if absent else rung.check(pair, window))

@@ -168,7 +168,7 @@ class Pair:
     def is_held_up(self) -> bool:
         """Whether the real run waited for restarts and repetitions that take no simulated time."""
         planned = self.real.dir.world.faults or (self.exact and self.condition.faults)
-        return bool(planned or self.sim.dir.world.unplanned)
+        return bool((planned and self.real.frame("fault").height) or self.sim.dir.world.unplanned)
 
     def lacking(self, needs: tuple[str, ...], reads: tuple[str, ...] = ()) -> str | None:
         """Return why the first missing field is missing; None if all are there.

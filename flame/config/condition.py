@@ -203,7 +203,7 @@ class Condition(Frozen):
     """
 
     baseline: str = "custom"
-    seed: NonNegativeInt = 1
+    seed: Annotated[int, Field(ge=0, lt=1 << 63)] = 1
 
     task: TaskChoice = Toy()
     start_from: str | None = None

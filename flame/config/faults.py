@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from itertools import count
 from typing import Annotated, Literal, NamedTuple
 
-from pydantic import Field, NonNegativeFloat, NonNegativeInt, PositiveFloat, PositiveInt
+from pydantic import Field, NonNegativeInt, PositiveInt
 
 from flame.config.draws import uniform
 from flame.core.messages import AGGREGATOR
@@ -20,6 +20,9 @@ from flame.policies.policy import Frozen
 
 BROKER = "broker"
 Direction = Literal["down", "up"]
+LONGEST_S = 10**8
+"""Three years. Sums of stamps must fit into 64 bits."""
+Seconds = Annotated[float, Field(gt=0, le=LONGEST_S)]
 Share = Annotated[float, Field(ge=0, le=1)]
 
 
@@ -30,8 +33,8 @@ class Outage(Frozen):
     """
 
     who: str
-    at_s: NonNegativeFloat
-    for_s: PositiveFloat = 1.0
+    at_s: Annotated[float, Field(ge=0, le=LONGEST_S)]
+    for_s: Seconds = 1.0
 
     @property
     def span(self) -> range:
@@ -54,8 +57,8 @@ class Faults(Frozen):
     lost: Annotated[float, Field(ge=0, le=0.9)] = 0.0
     doubled: Share = 0.0
     late: Share = 0.0
-    late_s: PositiveFloat = 1.0
-    retry_s: PositiveFloat = 1.0
+    late_s: Seconds = 1.0
+    retry_s: Seconds = 1.0
     partitions: tuple[Outage, ...] = ()
     crashes: tuple[Outage, ...] = ()
     workers: PositiveInt = 2

@@ -21,7 +21,7 @@ from flame.launch.results import follow
 from flame.launch.run import Run, run
 from flame.launch.screen.consoles import table
 from flame.launch.screen.progress import GOOD, progress, span
-from flame.launch.twin import twin, unplanned
+from flame.launch.twin import needs_twin, twin
 from flame.telemetry.rundir import RunDir
 
 if TYPE_CHECKING:
@@ -135,7 +135,7 @@ def _judge(pair: Pair, out: Console, err: Console) -> None:
         pair.why = "not compared: a run is missing"
         return
     try:
-        if unplanned(RunDir(runs[1].path)):
+        if needs_twin(runs[1]):
             err.print(Text("  the real run lost trainers, so it is simulated again without them"))
             pair.report = compare_with_twin(runs[1].path, pair.ends[0].world, out, err)
         else:

@@ -20,6 +20,7 @@ from flame.core.time import in_seconds
 from flame.errors import ConfigError, TelemetryError
 from flame.launch.run import Run, run
 from flame.launch.screen.progress import GOOD, progress
+from flame.launch.twin import unplanned
 from flame.telemetry.rundir import Parent, RunDir
 
 WELL, BAD = 0, 1
@@ -46,7 +47,8 @@ def fork_run(path: Path, cycle: int, sets: Sequence[str], err: Console) -> int:
         )
     forked = _fork_condition(condition, cycle, [Patch.parse(text) for text in sets])
     _check_reach(forked, parent, cycle)
-    world = World.model_validate(parent.world.model_dump() | {"kind": "sim", **_OF_NOBODY})
+    simulated = {"kind": "sim", "unplanned": unplanned(parent), **_OF_NOBODY}
+    world = World.model_validate(parent.world.model_dump() | simulated)
     shown = progress(forked.stop, err)
     try:
         name = parent.name.run_set if parent.name else "custom"

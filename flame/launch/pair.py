@@ -8,7 +8,7 @@ from flame.config.condition import Condition
 from flame.config.world import World
 from flame.launch.preflight.faults import plan_of
 from flame.launch.run import Run, run
-from flame.launch.twin import twin, unplanned
+from flame.launch.twin import needs_twin, twin
 from flame.telemetry.rundir import RunDir
 
 if TYPE_CHECKING:
@@ -66,6 +66,6 @@ def pair(condition: Condition, *, runs: Path | str = "runs", **real: Any) -> Pai
     worlds = World(kind="sim"), World(kind="real", **real)
     plan_of(condition, worlds[1])
     simulated, done = (run(condition, world, runs=runs) for world in worlds)
-    if unplanned(RunDir(done.path)):
+    if needs_twin(done):
         simulated = twin(done.path)
     return Pair(simulated, done, check(pair_of(RunDir(done.path), RunDir(simulated.path)), LADDER))

@@ -179,7 +179,7 @@ def resume(path: Path, condition: Condition, world: World, ui: Ui | None = None)
                 verdict = _simulate(path, condition, world, learner, ui, asked, checkpoint)
             else:
                 del learner
-                lives = _rewind(path, checkpoint)
+                lives = max(1, _rewind(path, checkpoint))  # all workers may be on other hosts
                 verdict = _run_for_real(path, condition, world, ui, asked, lives)
         return _finish(path, condition, world, verdict, ui)
 
@@ -333,7 +333,7 @@ def _run_for_real(
         if not seen.lost or not left or asked.why is not None:
             break
         try:
-            lives = _rewind(path, Checkpoint.read(path))
+            lives = max(lives + 1, _rewind(path, Checkpoint.read(path)))
         except NoCheckpoint:
             break
         ui.noted(f"{seen.reason.splitlines()[0]}; the run continues from its last checkpoint")

@@ -20,10 +20,16 @@ FOLDER = "twins"
 
 def unplanned(real: RunDir) -> tuple[PeerChange, ...]:
     """Return the trainers that a run lost and got back, in order; none in the fidelity tier."""
-    if real.condition.tier != "exact" or not (real.path / "telemetry").is_dir():
+    if real.condition.tier != "exact":
         return ()
     rows = real.telemetry.frame("intrusion", "change")["change"].drop_nulls()
     return tuple(PeerChange(**each) for each in rows)
+
+
+def needs_twin(real: Run) -> bool:
+    """Whether a run lost trainers and wasn't cut short. A twin always goes on to the end."""
+    is_whole = real.verdict not in ("INTERRUPTED", "CRASH", "WALL_CEILING")
+    return is_whole and bool(unplanned(RunDir(real.path)))
 
 
 def twin(path: Path | str, world: World | None = None, ui: Ui | None = None) -> Run:

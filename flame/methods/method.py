@@ -139,7 +139,7 @@ NUMBER = Spec("float64", (1,), exact=True)
 """A single number, such as a loss or a count."""
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, unsafe_hash=True)
 class Key:
     """What identifies a piece of work. Trainer and server derive its seed from this."""
 

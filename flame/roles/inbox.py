@@ -107,4 +107,4 @@ class Inbox:
 
     def can_advance(self) -> bool:
         """Whether any row is left besides the time limit."""
-        return len(self._due) > 1 or any(rank != STOP for rank, _, _ in self._due)
+        return any(rank != STOP for rank, _, _ in self._due)

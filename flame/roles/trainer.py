@@ -166,7 +166,8 @@ class Trainer:
     def _accepted_memory(self, assign: Assign) -> Tensors:
         """Return the memory that belongs to the last accepted answer.
 
-        The server never used the answers since then, so their memory is dropped.
+        The server never used the answers since then, so their memory is dropped. That of later
+        answers stays: a restarted trainer may get a late copy of an old assignment.
         """
         kept = self._memory.get(assign.taken, {})
         if assign.taken and not kept and self._condition.remembers:
@@ -175,7 +176,8 @@ class Trainer:
                 f"assign {assign.id}, which needs the memory of answer {assign.taken}; this"
                 " process doesn't have it",
             )
-        self._memory = {assign.taken: kept} if kept else {}
+        later = {job: each for job, each in self._memory.items() if job > assign.id}
+        self._memory = {assign.taken: kept, **later} if kept else later
         return kept
 
     def _start(self, now: int, assign: Assign) -> list[Effect]:

@@ -238,8 +238,9 @@ class Driver:
         if isinstance(opened, Refused):
             self.refuse(opened.worker, opened.why)
         elif opened is not None and opened.kind == "message":
-            deliver = partial(self.side.received, self, opened)
-            self._network.carry(self, opened.src, opened.message, deliver)
+            self._network.carry(
+                self, opened.src, opened.message, lambda _: self.side.received(self, opened)
+            )
         elif opened is not None:
             self.side.received(self, opened)
 
@@ -322,7 +323,7 @@ class Driver:
             record is not None
         ):  # written first, so that a crash in between can't leave uncounted traffic
             self.note(replace(record, payload="resend") if again else record, node=src)
-        self._network.carry(self, to, msg, partial(self.transport.send, to, src, msg))
+        self._network.carry(self, to, msg, partial(self.transport.send, to, src))
 
     def refuse(self, src: str, why: str) -> None:
         """Record a refused message."""

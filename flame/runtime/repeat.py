@@ -227,8 +227,6 @@ class _Telemetry:
         return level in self._levels
 
     def write(self, node: str, t_ns: int, stamp_ns: int | None, record: Record) -> None:
-        if not self.takes(record.level):
-            return
         recorded = next(self._lines, None)
         if recorded is None:
             raise _Ends

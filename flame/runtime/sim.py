@@ -43,7 +43,7 @@ from flame.runtime.compute.executors import Executor, Finished, Ticket
 from flame.runtime.compute.latency import Latency, NoLatency
 from flame.runtime.observe import add_location, comm_record
 from flame.runtime.transport import codec
-from flame.telemetry.records import AggEval, AggRound, Intrusion, TrainerRound
+from flame.telemetry.records import LEVELS, AggEval, AggRound, Intrusion, TrainerRound
 from flame.telemetry.writer import Sink
 
 GC_THRESHOLD = (50_000, 20, 50)
@@ -150,7 +150,7 @@ class Simulation:
         self._cancelled: set[TimerKey] = set()
         self._serial = 0
         self._now = 0
-        self._counts_bytes = sink.takes("full")
+        self._levels = [*filter(sink.takes, LEVELS)]
         self._ended: Stop | None = None
         self._started = 0.0
         self._finished = Finished(None, None, 0.0)
@@ -280,7 +280,7 @@ class Simulation:
 
     def _send(self, node: str, effect: Send) -> None:
         msg = effect.msg
-        if self._counts_bytes:
+        if "full" in self._levels:
             record = comm_record(node, effect.to, msg)
             if record is not None:
                 self._write(node, record)
@@ -324,6 +324,8 @@ class Simulation:
         self._serial += 1
 
     def _write(self, node: str, record: Any) -> None:
+        if record.level not in self._levels:
+            return
         kind = type(record)
         if kind is AggRound:
             record = replace(record, vclock_ns=self._now, wall_s=perf_counter() - self._started)

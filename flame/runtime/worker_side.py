@@ -2,7 +2,7 @@
 sent again.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from time import monotonic_ns
 from typing import Any
 
@@ -14,7 +14,7 @@ from flame.core.time import in_seconds
 from flame.runtime.control import Order, Orphaned, Ready, Report
 from flame.runtime.real import Driver
 from flame.runtime.transport.mqtt import Inbound
-from flame.runtime.transport.session import Answers
+from flame.runtime.transport.session import Answers, life_of
 from flame.telemetry.records import Fault
 
 REPLACED = "REPLACED"
@@ -26,6 +26,8 @@ class WorkerSide:
 
     patience: ns without a message from the aggregator after which the worker exits; None if a
         launcher watches this process.
+    aggregator: number of the aggregator's incarnation that started or invited this worker.
+    oldest: for each trainer, the first answer whose memory was restored.
     """
 
     def __init__(
@@ -35,14 +37,16 @@ class WorkerSide:
         presences: list[Presence],
         report: Callable[[Report], None],
         patience: int | None = None,
+        aggregator: int = 1,
+        oldest: Mapping[str, int] | None = None,
     ) -> None:
         self._patience, self._heard = patience, monotonic_ns()
         self._name = name
         self._incarnation = incarnation
         self._presences = presences
         self._report = report
-        self._aggregator = ""
-        self._answers = Answers()
+        self._aggregator = aggregator
+        self._answers = Answers(oldest)
         self._leaving: list[int] = []
         self._beating = False
 
@@ -55,8 +59,7 @@ class WorkerSide:
         """Handle an assignment, weights, a heartbeat of the aggregator, or the end of the run."""
         self._heard = monotonic_ns()
         if inbound.kind == "beat":
-            self._aggregator = self._aggregator or inbound.incarnation
-            if inbound.incarnation != self._aggregator:
+            if life_of(inbound.incarnation) > self._aggregator:
                 driver.end(Stop(REPLACED, "the aggregator was started again"))
             return
         if inbound.kind == "end":

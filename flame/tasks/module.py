@@ -188,8 +188,8 @@ class OpenModule(OpenTask):
         def along(v: Tensor) -> tuple[Any, ...]:
             return jvp(lambda values: self.losses(x, y, values), (theta,), (v,))
 
-        losses, slopes = vmap(along, out_dims=(None, 0))(probes.to(theta.dtype))  # type: ignore[arg-type]
-        return losses, slopes
+        losses, slopes = vmap(along)(probes.to(theta.dtype))
+        return losses[0], slopes
 
     def predict(self, x: Inputs) -> Tensor:
         """Return the most likely classes (b,), with the loaded parameters."""

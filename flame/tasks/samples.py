@@ -60,7 +60,7 @@ def take(x: Inputs, rows: Any) -> Inputs:
 
 def take_rows(values: Tensor, rows: Any) -> Tensor:
     """Return `values[rows]`. For a few rows torch's own indexing takes three times as long."""
-    if isinstance(rows, np.ndarray) and rows.ndim == 1:
+    if isinstance(rows, np.ndarray) and rows.ndim == 1 and rows.dtype == np.int64:
         return values.index_select(0, torch.from_numpy(rows))
     return values[rows]
 

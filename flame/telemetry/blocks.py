@@ -5,17 +5,20 @@
 The body is an Arrow file with a single row. It has a column for each kind of record, with the list
 of these records, and the column `order` with the kind of each record as they were written.
 
-A simulation that is killed loses the records of about a second, and may leave an incomplete block,
-which readers ignore. It creates the same records again when it is resumed.
+A simulation that is killed loses the records of a second or two, and may leave an incomplete
+block, which readers ignore. It creates the same records again when it is resumed.
 """
 
 import struct
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Sequence
+from contextlib import suppress
+from functools import partial
 from io import BytesIO
 from itertools import chain
-from operator import attrgetter
+from operator import attrgetter, methodcaller
 from pathlib import Path
+from threading import Event, Lock, Thread
 from time import monotonic
 from typing import Any
 from zlib import crc32
@@ -45,6 +48,9 @@ class BlockWriter(Writer):
         super().__init__(*arguments)
         self._rows: list[_Row] = []
         self._due = 0.0
+        self._writing, self._closed = Lock(), Event()
+        self._failure: Exception | None = None
+        Thread(target=self._flush_when_idle, name="telemetry", daemon=True).start()
 
     def _append(self, record: Record, node: str, seq: int, t_ns: int, stamp_ns: int | None) -> None:
         self._rows.append((record, node, seq, t_ns, stamp_ns))
@@ -52,9 +58,30 @@ class BlockWriter(Writer):
             self.flush()
 
     def flush(self) -> None:
-        rows, self._rows, self._due = self._rows, [], monotonic() + FLUSH_S
-        if not rows:
-            return
+        with self._writing:
+            if self._failure is not None:
+                raise self._failure
+            rows, self._due = self._rows[:], monotonic() + FLUSH_S
+            del self._rows[: len(rows)]
+            try:
+                if rows:
+                    self._write_block(rows)
+            except Exception as error:
+                self._failure = error
+                raise
+
+    def close(self) -> None:
+        self._closed.set()
+        super().close()
+
+    def _flush_when_idle(self) -> None:
+        """Write what waits during a long computation. The next `flush` raises an error again."""
+        with suppress(Exception):
+            while not self._closed.wait(FLUSH_S):
+                if monotonic() >= self._due + FLUSH_S / 4:
+                    self.flush()
+
+    def _write_block(self, rows: list[_Row]) -> None:
         order, kinds = [row[0].kind for row in rows], defaultdict[str, list[_Row]](list)
         for kind, row in zip(order, rows, strict=True):
             kinds[kind].append(row)
@@ -74,8 +101,12 @@ class BlockWriter(Writer):
         for column in columns(kind):
             of_record = attrgetter(".".join(column.path[1:]))
             values = envelope.get(column.name) or [*map(of_record, records)]
-            values = json_texts(values) if column.is_json else values
-            made.append(_series(column.name, values, column.dtype))
+            try:
+                values = json_texts(values) if column.is_json else values
+                made.append(_series(column.name, values, column.dtype))
+            except (TypeError, AttributeError, OverflowError) as error:
+                why = str(error).partition("\n")[0]
+                raise TypeError(f"`{column.name}` of a `{kind}` record is invalid: {why}") from None
         return pl.DataFrame(made)
 
 
@@ -97,7 +128,8 @@ def _series(name: str, values: Sequence[Any], dtype: Any) -> pl.Series:
         lengths = pl.Series([*map(len, present)])
         made = items.implode().list.slice(pl.lit(lengths.cum_sum() - lengths), pl.lit(lengths))
     else:
-        fields = [_series(key, [*map(attrgetter(key), present)], inner) for key, inner in dtype]
+        getter = partial(methodcaller, "get") if isinstance(present[0], dict) else attrgetter
+        fields = [_series(key, [*map(getter(key), present)], inner) for key, inner in dtype]
         made = pl.DataFrame(fields).to_struct(name)
     if len(present) == len(values):
         return made

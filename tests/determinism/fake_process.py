@@ -124,13 +124,17 @@ class Process:
         """Encode and send one message."""
         self.world.counts[f"{'again' if again else 'sent'} {msg.kind}"] += 1
         there = to if to == AGGREGATOR else self.world.host_of[to]
-        sent = inbound("message", src, to, self.incarnation, [codec.decode(codec.encode(msg))])
-        self._faulty.carry(self, to, msg, lambda: self.world.carry(self, there, sent))
+
+        def send(leaving: Message) -> None:
+            arrives = [codec.decode(codec.encode(leaving))]
+            self.world.carry(self, there, inbound("message", src, to, self.incarnation, arrives))
+
+        self._faulty.carry(self, to, msg, send)
 
     def receive(self, got: Inbound) -> None:
         """Pass what has arrived to the side."""
         if got.kind == "message":
-            self._faulty.carry(self, got.src, got.message, lambda: self.side.received(self, got))
+            self._faulty.carry(self, got.src, got.message, lambda _: self.side.received(self, got))
         else:
             self.side.received(self, got)
 

@@ -46,6 +46,8 @@ PARSED_ONLY = {
     "flame stop": "needs a run that goes on; tests/launch/test_stop.py",
     "FLAME_WORKER_KEY=": "needs a broker and a run that invites; tests/pairs/test_hosts.py",
     "flame run quick --mode both --broker": "needs that broker; tests/pairs/test_hosts.py",
+    "flame twin": "needs a run that lost trainers; tests/pairs/test_hosts.py",
+    "python -m tests.": "runs for minutes",
     "flame replicate": "makes three real runs; tests/launch/test_calibrate.py",
     "flame parity runs --watch": "watches for minutes; tests/parity/test_watch.py",
     "flame figs figs_phones.yaml": "draws a study of nine runs on AG News",
@@ -162,7 +164,7 @@ def typed(command: str, well: tuple[int, ...], *, judges: bool = False) -> str:
             line, capture_output=True, text=True, stdin=subprocess.DEVNULL, timeout=120, check=False
         )
         code, told = ended.returncode, ended.stdout + ended.stderr
-    missing = re.search(r"data set `[\w-]+` isn't in", told)
+    missing = re.search(r"data set (`[\w-]+` isn't|[\w-]+ wasn't found) in", told)
     if missing and code == 2:
         pytest.skip(f"{missing[0]} the data folder")
     refused = code == 2 and [line for line in told.splitlines() if line.startswith("  error")]

@@ -9,6 +9,7 @@ from functools import partial
 from queue import SimpleQueue
 from threading import Event
 from time import monotonic_ns, perf_counter
+from types import SimpleNamespace
 
 import pytest
 
@@ -32,6 +33,8 @@ class Script:
 
     fails: how often each task fails before it succeeds.
     """
+
+    facts = SimpleNamespace(layout=SimpleNamespace(size=10**6))
 
     def __init__(self, fails: int = 0) -> None:
         self.fails, self.ran = fails, list[int]()

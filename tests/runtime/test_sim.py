@@ -158,7 +158,8 @@ def test_in_arrival_order_the_stamp_is_the_time_of_arrival() -> None:
     assert len(released) > 15
 
 
-def test_work_due_after_the_end_is_never_computed() -> None:
+def test_long_work_due_after_the_end_is_never_computed(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("flame.runtime.compute.executors.SHORT_S", 0.0)
     executor = Inline(Learner(SMALL))
     waited: list[Request] = []
     run = executor._learner.run

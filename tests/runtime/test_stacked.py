@@ -140,7 +140,7 @@ def test_a_simulation_gives_the_same_model(tmp_path: Path, norm: bool) -> None:
     assert digests[0].to_list() == digests[1].to_list()
 
 
-JVP = {"type": "forward_gradient", "estimator": "jvp", "perturb": {"type": "mean_of", "probes": 3}}
+JVP = {"type": "forward_gradient", "perturb": {"type": "mean_of", "probes": 3}}
 
 
 @pytest.mark.parametrize("task", ["toy", f"{__name__}:Mlp"])

@@ -1,10 +1,19 @@
-"""What a worker's process tells the aggregator in its heartbeats."""
+"""What a worker's process says in its heartbeats, and what it does after a restart."""
 
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock
 
-from flame.core.messages import AGGREGATOR, Heartbeat, Payload, Update
+import pytest
+
+import flame
+from flame.core.events import ComputeDone, Received, Remembered
+from flame.core.messages import AGGREGATOR, Assign, Heartbeat, Payload, Update
+from flame.roles.trainer import trainers
+from flame.runtime.compute.learner import Learner
+from flame.runtime.transport.session import Answers
 from flame.runtime.worker_side import WorkerSide
+from tests.determinism.fake_process import inbound
 
 
 def test_an_assignment_is_reported_until_its_update_has_left_the_process() -> None:
@@ -20,3 +29,34 @@ def test_an_assignment_is_reported_until_its_update_has_left_the_process() -> No
     driver.is_behind = False
     side.beat(driver)
     assert [beat.busy for beat in beats] == [[7], []]
+
+
+@pytest.mark.parametrize(("heard", "replaced"), [("1", False), ("2", False), ("3", True)])
+def test_even_the_first_heartbeat_may_be_of_a_new_aggregator(heard: str, replaced: bool) -> None:
+    driver, side = Mock(), WorkerSide("w1", "w1.1", [], print, 10**12, aggregator=2)
+    side.received(driver, inbound("beat", AGGREGATOR, "", heard, []))
+    assert driver.end.called == replaced
+
+
+@pytest.mark.parametrize("late", [1, 2, 3, 4])
+@pytest.mark.parametrize("oldest", [1, 2, 4])
+def test_a_late_copy_does_not_cost_a_restarted_trainer_its_memory(late: int, oldest: int) -> None:
+    condition = flame.Condition(method="scaffold", stop={"cycles": 9})
+    learner = Learner(condition)
+
+    def answer(trainer, answers, job):
+        full = Payload("full", dict(learner.facts.init))
+        assign, _ = answers.receive("t0", Assign(job, job, 0, 0, 0, 0, 1, 0, full, job - 1))
+        if assign is None:
+            return None
+        worked = learner.run(trainer.step(0, Received(AGGREGATOR, assign))[-1].request)
+        answers.sent("t0", trainer.step(1, ComputeDone(job, worked))[-1].msg)
+        return worked
+
+    first, again = (trainers(condition, learner.facts)["t0"] for _ in range(2))
+    done = {job: answer(first, Answers(), job) for job in range(1, 6)}
+    for job in range(oldest, 5):
+        again.step(0, Remembered(job, done[job].kept))
+    answers = Answers({"t0": oldest})
+    answer(again, answers, late)
+    assert answer(again, answers, 5) == done[5]

@@ -3,6 +3,7 @@
 from dataclasses import fields, is_dataclass
 from pathlib import Path
 from tempfile import TemporaryDirectory
+from time import monotonic, sleep
 from types import UnionType
 from typing import Any, get_args, get_origin
 
@@ -93,3 +94,24 @@ def test_records_can_be_read_after_a_second_or_when_a_block_is_full(
         seen.append(Telemetry(tmp_path).frame("task_send").height)
     writer.close()
     assert seen == [1, 1, 3, 3, 3, 6]
+
+
+def test_records_appear_during_a_long_computation(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(blocks, "FLUSH_S", 0.2)
+    writer, until = (
+        BlockWriter(tmp_path / "a.blocks", "r", "1", "virtual", "full"),
+        monotonic() + 30,
+    )
+    for number in range(3):
+        writer.write("t0", 0, None, TaskSend(number, "t0", 0))
+    while Telemetry(tmp_path).frame("task_send").height < 3:
+        assert monotonic() < until
+        sleep(0.05)
+    writer.close()
+
+
+def test_a_value_of_a_wrong_type_is_named(tmp_path: Path) -> None:
+    with pytest.raises(TypeError, match="`id` of a `task_send` record is invalid"):
+        write(tmp_path, "a.blocks", [TaskSend(1, "t0", 0), TaskSend("x", "t0", 0)])

@@ -6,7 +6,7 @@ A run must go on as if nothing had happened, and `--mode both` shows whether it 
 from random import Random
 
 from flame.config.condition import Condition
-from flame.config.faults import BROKER, Faults, Outage, worker_of
+from flame.config.faults import BROKER, LONGEST_S, Faults, Outage, worker_of
 from flame.config.world import OWN_BROKERS, World
 from flame.core.messages import AGGREGATOR
 from flame.errors import ConfigError
@@ -53,7 +53,7 @@ def _random_crashes(every_s: float, condition: Condition, world: World) -> Fault
     names = _killable(condition, world) * condition.limits.respawns
     for who in random.sample(names, len(names)):
         at_s += random.expovariate(1 / every_s)
-        crashes.append(Outage(who=who, at_s=at_s, for_s=INSTANT_S))
+        crashes.append(Outage(who=who, at_s=min(at_s, LONGEST_S), for_s=INSTANT_S))
     return Faults(crashes=tuple(crashes), workers=len(world.names))
 
 

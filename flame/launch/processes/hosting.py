@@ -89,13 +89,15 @@ def serve(
     presences = [
         presence(node, incarnation, everybody[node].profile, facts, spec.code) for node in nodes
     ]
-    side = WorkerSide(name, incarnation, presences, report, patience)
+    memories = Memories(spec.run)
+    recalled = {node: [*memories.recall(node)] for node in nodes}
+    oldest = {node: events[0].job for node, events in recalled.items() if events}
+    side = WorkerSide(name, incarnation, presences, report, patience, 1 + spec.lives, oldest)
     transport = transport_of(
         spec, name, incarnation, {name: nodes}, mailbox, hears=patience is not None
     )
     compute = ComputeThread(learner, mailbox.put)
     machines: dict[str, Machine] = {node: everybody[node] for node in nodes}
-    memories = Memories(spec.run)
     if condition.remembers:
         machines = {
             node: PersistentTrainer(node, machine, memories) for node, machine in machines.items()
@@ -104,7 +106,7 @@ def serve(
         machines, side, transport, mailbox, compute, books.journal, books.sink, heartbeat(condition)
     )
     for node in nodes:
-        for event in memories.recall(node):
+        for event in recalled.pop(node):
             driver.deliver(node, event)
     stop = driver.run()
     close(books, nodes[0], driver, learner)

@@ -10,6 +10,7 @@ launcher, copy them there.
 import os
 from collections.abc import Collection
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 from queue import Empty, SimpleQueue
 from time import monotonic
@@ -112,7 +113,7 @@ def join(
             f"join from that host, or copy its `{path / 'memory'}` here",
         )
     err.print(f"joined `{run}` as {name}, life {life}: {', '.join(nodes)}", markup=False)
-    while (stop := _serve(spec, name, life, nodes, learner)).verdict == REPLACED:
+    while (stop := _serve(spec, invitation, name, life, learner)).verdict == REPLACED:
         invitation = _await_invitation(Topics(run, user), name, key, host, port, access, wait_s)
         life = _next_life(path, name, invitation)
         err.print(f"{stop.reason}; joined it again, life {life}", markup=False)
@@ -144,7 +145,8 @@ def _check_allowed(run: str, invitation: Invitation, allowed: Collection[str]) -
         )
 
 
-def _serve(spec: Spec, name: str, life: int, nodes: list[str], learner: Any) -> Stop:
+def _serve(spec: Spec, invitation: Invitation, name: str, life: int, learner: Any) -> Stop:
+    spec, nodes = replace(spec, lives=invitation.lives), spec.slots()[name]
     mailbox: SimpleQueue[Any] = SimpleQueue()
     patience = seconds(spec.condition.limits.ready_wait_s)
     with on_signals(lambda signal: mailbox.put(Finish())):

@@ -110,7 +110,14 @@ def _invitations(
     condition, world = spec.condition.model_dump(mode="json"), spec.world.model_dump(mode="json")
     place = (snapshot.pending.now, snapshot.dispatches.newest) if snapshot else None
     invitation = Invitation(
-        spec.run.name, condition, world, mine.init, mine.data, mine.code, place=place
+        spec.run.name,
+        condition,
+        world,
+        mine.init,
+        mine.data,
+        mine.code,
+        place=place,
+        lives=spec.lives,
     )
     return dict.fromkeys(spec.remote(), invitation)
 

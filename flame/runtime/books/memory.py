@@ -10,6 +10,7 @@ Simulations don't use this: their checkpoints include the trainers.
 
 import os
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 
 from flame import bags
@@ -41,9 +42,9 @@ class Memories:
     def recall(self, client: str) -> Iterator[Remembered]:
         """Yield all stored memories of a trainer, oldest first."""
         for job in sorted(self._jobs(client)):
-            yield Remembered(
-                job, bags.unpack((self._folder / client / f"{job}.safetensors").read_bytes())
-            )
+            with suppress(FileNotFoundError):  # the aggregator has just deleted it
+                data = (self._folder / client / f"{job}.safetensors").read_bytes()
+                yield Remembered(job, bags.unpack(data))
 
     def prune(self, taken: Mapping[str, int]) -> None:
         """Delete memories from before the last accepted answer of each trainer. taken: its job."""

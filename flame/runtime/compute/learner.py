@@ -227,6 +227,9 @@ class Learner:
             )
             if not isinstance(answer, Answer):
                 raise ConfigError(f"{who} returns `{type(answer).__name__}`", remedy)
+            for name in ("samples", "passes", "steps", "probes"):
+                if not isinstance(value := getattr(answer, name), int | None):
+                    raise ConfigError(f"{who} returns `{name}={value!r}`", "return an `int`")
             if answer.sent.keys() != whole.specs.keys():
                 raise ConfigError(
                     f"{who} sends {sorted(answer.sent)} instead of {sorted(whole.specs)}",

@@ -5,6 +5,8 @@ session layer and the transport. That works with every broker, and with workers 
 """
 
 from collections.abc import Callable
+from dataclasses import replace
+from functools import partial
 from typing import Protocol
 
 from flame.config.faults import Direction, FaultModel
@@ -31,10 +33,12 @@ class FaultyNetwork:
         self._model = model
         self._attempts: dict[tuple[Direction, str], tuple[int, int]] = {}
 
-    def carry(self, loop: Loop, node: str, msg: Message, deliver: Callable[[], None]) -> None:
+    def carry(
+        self, loop: Loop, node: str, msg: Message, deliver: Callable[[Message], None]
+    ) -> None:
         """Deliver a message to or from a trainer: now, later, twice or never."""
         if self._model is None or not isinstance(msg, Assign | Update):
-            deliver()
+            deliver(msg)
             return
         direction: Direction = "down" if isinstance(msg, Assign) else "up"
         last, attempt = self._attempts.get((direction, node), (0, 0))
@@ -46,5 +50,7 @@ class FaultyNetwork:
         if copies != 1 or late:
             what = ("lost", f"{in_seconds(late):.3f} s late", "doubled")[copies]
             loop.note(Fault("planned", node, f"{msg.kind} {msg.id} is {what}"))
+        if isinstance(msg, Assign):  # so that the trainer waits only for the time that is left
+            msg = replace(msg, sent_now=msg.sent_now + late)
         for _ in range(copies):
-            loop.after(late, deliver)
+            loop.after(late, partial(deliver, msg))

@@ -25,6 +25,7 @@ class Invitation:
     """condition, world: as JSON. init, data, code: digests that a worker must share.
     life: smallest number that the worker's next incarnation may have.
     place: where the run continues, if it was resumed: ns since ready, and the last assignment.
+    lives: number of incarnations that workers had before this aggregator was started.
     """
 
     run: str
@@ -35,6 +36,7 @@ class Invitation:
     code: str
     life: int = 0
     place: tuple[int, int] | None = None
+    lives: int = 0
     schema: int = SCHEMA
 
     def to_bytes(self) -> bytes:

@@ -14,7 +14,7 @@ worker. State machines don't notice any of this:
 Seeds are derived, so repeated work gives the same bits.
 """
 
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from flame.core.messages import Assign, Message, Payload, Update, Weights
@@ -171,9 +171,13 @@ def builds_on(assign: Assign) -> tuple[int, ...]:
 
 
 class Answers:
-    """The part of a worker, for all its trainers."""
+    """The part of a worker, for all its trainers.
 
-    def __init__(self) -> None:
+    oldest: for each trainer, the first answer whose memory was restored.
+    """
+
+    def __init__(self, oldest: Mapping[str, int] | None = None) -> None:
+        self._oldest = oldest or {}
         self._running: dict[str, int] = {}
         self._last: dict[str, Update] = {}
         self._held: dict[str, int] = {}
@@ -192,6 +196,8 @@ class Answers:
             return None, last
         if node in self._running or msg.id <= self._newest.get(node, 0):
             return None, None
+        if msg.taken and msg.id <= self._oldest.get(node, 0):
+            return None, None  # a late copy: it was answered, and its memory has been deleted
         if msg.payload.kind != "full" and self._held.get(node) not in builds_on(msg):
             return None, None
         self._held[node] = msg.version
