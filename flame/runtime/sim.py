@@ -276,7 +276,11 @@ class Simulation:
         return msg
 
     def _emit(self, node: str, effect: Emit) -> None:
-        self._write(node, effect.record)
+        record = effect.record
+        self._write(node, record)
+        if type(record) is Intrusion and (lost := record.change) and record.voided:
+            # For real, the work of a lost trainer has died with its process.
+            self._push(self._now, lost.node, PeerDown(lost.node, lost.why))
 
     def _send(self, node: str, effect: Send) -> None:
         msg = effect.msg
@@ -335,8 +339,6 @@ class Simulation:
         elif kind is TrainerRound:
             record = TrainerRound(*vars(record).values())  # the journal's copy has no measurements
             record.phases = self._finished.phases | self._coded.pop((node, record.id), {})
-        elif kind is Intrusion and record.voided:  # for real, the work died with its process
-            self._push(self._now, record.change.node, PeerDown(record.change.node, record.what))
         stamp = self._aggregator.inbox.frontier if node == AGGREGATOR else None
         self._sink.write(node, self._now, stamp, record)
 
