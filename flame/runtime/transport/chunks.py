@@ -64,8 +64,12 @@ def split(
 
     The data is copied only when the first chunk is needed.
     """
-    whole = memoryview(b"".join(data))
-    count = max(1, -(-len(whole) // piece_bytes))
+    parts = [*data]
+    size = sum(memoryview(part).nbytes for part in parts)
+    if size <= piece_bytes:  # one copy instead of two
+        yield b"".join([_FIELDS.pack(MAGIC, VERSION, sender, sequence, 0, 1, size), *parts])
+        return
+    whole, count = memoryview(b"".join(parts)), -(-size // piece_bytes)
     for index in range(count):
         piece = whole[index * piece_bytes : (index + 1) * piece_bytes]
         head = _FIELDS.pack(MAGIC, VERSION, sender, sequence, index, count, len(piece))

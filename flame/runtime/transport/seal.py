@@ -5,12 +5,14 @@ travels through the broker. All their packets end with a tag:
 
     packet | tag, 16
 
-The tag is an HMAC-SHA256 of topic and packet. So nobody can speak for a worker without its key, and
+The tag is a keyed BLAKE3 of topic and packet. So nobody can speak for a worker without its key, and
 no packet can be moved to another topic. The layers above drop old packets that are sent again.
 """
 
 import hmac
 from secrets import token_bytes
+
+from blake3 import blake3
 
 KEY = "FLAME_WORKER_KEY"
 """The environment variable from which a worker on another host reads its name and key."""
@@ -53,6 +55,5 @@ def read_key(text: str) -> tuple[str, bytes]:
 
 
 def _tag(packet: bytes | memoryview, key: bytes, topic: str) -> bytes:
-    code = hmac.new(key, f"{topic}\0".encode(), "sha256")
-    code.update(packet)
-    return code.digest()[:TAG_BYTES]
+    wide = blake3(key, derive_key_context="flame-fl 2026-12-25 seal of a packet").digest()
+    return blake3(f"{topic}\0".encode(), key=wide).update(packet).digest(TAG_BYTES)
