@@ -7,7 +7,7 @@ import polars as pl
 from parity.derived.phases import with_phases
 from parity.evidence import Pair, Run, Window
 from parity.measures.statistics import ALPHA, quantile_share
-from parity.rung import INV, PHYSICAL, Finding, rung
+from parity.rung import INV, PHYSICAL, Finding, rung, skipped
 from parity.single import CheckResult, check_each_run
 
 RELATIVE, ABSOLUTE_S = 0.02, 0.005
@@ -38,6 +38,8 @@ def phase_sums(pair: Pair, window: Window) -> Finding:
     Tolerance: 2 % or 5 ms, and 1 % of the sums may differ by more, because a process can lose its
     core between two readings.
     """
+    if pair.is_held_up:  # late results aren't held, and 2 % of so short a job can't be measured
+        return skipped("faults have held up the real run")
     return check_each_run([pair.real], check_phase_sums, "sums of phases")
 
 
