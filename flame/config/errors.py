@@ -157,7 +157,7 @@ def _remedy(fault: Any, place: Place) -> str:
             return "or leave it out"
         case "tuple_type" | "list_type":
             return f"write it as a list: `{place[-1]}: [...]`"
-        case "model_type" | "model_attributes_type" | "dict_type":
+        case "model_type" | "model_attributes_type" | "dataclass_type" | "dict_type":
             return f"write it as `{place[-1]}: {{key: value}}`"
     return "give a value of another kind"
 

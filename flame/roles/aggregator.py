@@ -69,8 +69,8 @@ from flame.roles.intake import Intake
 from flame.roles.model import Model
 from flame.roles.roster import Roster, Row
 from flame.roles.stop_rules import Ending, EvalHistory, budget_exhausted, limit_reached
-from flame.roles.stuck import stuck_table
-from flame.roles.sums import Sums, can_sum
+from flame.roles.stuck import stuck_table, why_stuck
+from flame.roles.sums import sums_for
 from flame.tasks.task import Facts
 from flame.telemetry.records import (
     Abandoned,
@@ -81,7 +81,7 @@ from flame.telemetry.records import (
     Peer,
     RunEnd,
 )
-from flame.vectors import Vector, finite, vector
+from flame.vectors import Vector, vector
 
 GATHERING, RUNNING, CLOSING, STOPPED = "gathering", "running", "closing", "stopped"
 
@@ -110,8 +110,7 @@ class Aggregator:
         devices = profiles(condition, facts.samples)
         self.roster = Roster(devices, away, Belief(condition.awareness, away))
         self._policies = ActivePolicies(condition)
-        is_summed = can_sum(condition, facts.layout.size)
-        sums = Sums(condition.method, condition.goal) if is_summed else None
+        sums = sums_for(condition, facts.layout.size)
         self.cycle = Cycle(facts.bins, squares=self._policies.wants_squares, sums=sums)
         self._dispatcher = Dispatcher(
             condition,
@@ -126,7 +125,6 @@ class Aggregator:
         self._releases, self._unplanned = 0, deque(unplanned)
         self.accepts = self.rejects = self.voids = 0
         self._since_close = 0
-        self._broken: set[str] = set()
         self._blocked_until = 0
         self._history = EvalHistory()
         self._ending = ("COMPLETED", "")
@@ -202,13 +200,8 @@ class Aggregator:
 
     def _deliver(self, handle: Handle, content: Any) -> None:
         if not self.inbox.arrive(handle, content, self._now) and self.phase == RUNNING:
-            self._emit(
-                Fault(
-                    "dropped",
-                    handle[1],
-                    f"{RANKS[handle[0]]} {handle[2]}: not expected, or a duplicate",
-                )
-            )
+            why = f"{RANKS[handle[0]]} {handle[2]}: not expected, or a duplicate"
+            self._emit(Fault("dropped", handle[1], why))
 
     def _on_compute_failed(self, event: ComputeFailed) -> None:
         what = f"evaluation of version {event.job}" if event.job >= 0 else "asking trainers"
@@ -271,14 +264,9 @@ class Aggregator:
         self._refill()
         starved = self._since_close >= self.condition.max_rejects(self.cycle.slots)
         if starved or not self.inbox.can_advance():
-            why = (
-                f"no cycle has closed for {self._since_close} releases"
-                if starved
-                else "nothing is in flight and no trainer can be selected"
-            )
-            self._stop(
-                "STARVED", f"{why}\n{stuck_table(self.condition.nodes, self.roster, self.cycle)}"
-            )
+            why = why_stuck(self._since_close if starved else None)
+            table = stuck_table(self.condition.nodes, self.roster, self.cycle)
+            self._stop("STARVED", f"{why}\n{table}")
 
     def _release_stop(self, key: Key, content: None) -> None:
         rules = self.condition.stop
@@ -330,18 +318,14 @@ class Aggregator:
         self._since_close += 1
         row = self.roster.open[update.id]
         delta, sent = self._intake.take(row, update, vector(self.model.weights["theta"]))
-        sound = finite(delta) and all(finite(each) for each in sent.values() if each is not delta)
-        self._broken = set() if sound else self._broken | {row.node}
-        if not sound and len(self._broken) >= min(self.cycle.slots, self.condition.trainers):
-            who, last = ", ".join(sorted(self._broken)), f"the last is assign {update.id}, {at}"
+        broken = self._intake.not_finite
+        if broken and len(broken) >= min(self.cycle.slots, self.condition.trainers):
+            who, last = ", ".join(sorted(broken)), f"the last is assign {update.id}, {at}"
             self._stop("DIVERGED", f"no update of {who} was finite; {last}")
             return
         self._effects += self._dispatcher.cancel_abandon(row)
-        why = (
-            "not_finite"
-            if self._broken
-            else self._policies.staleness.refusal(row.version, row.iteration, at)
-        )
+        staleness = self._policies.staleness
+        why = "not_finite" if broken else staleness.refusal(row.version, row.iteration, at)
         if why is None:
             self._accept(key, update, delta, sent)
         else:

@@ -6,14 +6,18 @@ from flame.core.tensor import Tensor
 from flame.methods.method import Bag, Key
 from flame.methods.uploads import Uploads
 from flame.roles.roster import Row
-from flame.vectors import Layout, Vector
+from flame.vectors import Layout, Vector, finite
 
 
 class Intake:
-    """Reads updates as the condition's method defines them."""
+    """Reads updates as the condition's method defines them.
+
+    not_finite: the trainers whose updates were taken since the last finite one.
+    """
 
     def __init__(self, condition: Condition, layout: Layout, buffers: Tensor | None = None) -> None:
         self._seed, self._method = condition.seed, condition.method
+        self.not_finite: set[str] = set()
         payload = condition.payload
         self._uploads = Uploads(condition.method, layout, payload.wire_dtype, buffers, payload.up)
 
@@ -39,7 +43,10 @@ class Intake:
     def take(self, row: Row, update: Update, theta: Vector) -> tuple[Vector, Bag]:
         """Return the pseudo-gradient (p,) at theta, and all arrays of the upload."""
         sent = self._uploads.unpack(update.payload.tensors)
-        return self._method.delta(sent, self.seed(row), self._uploads.layout, theta), sent
+        delta = self._method.delta(sent, self.seed(row), self._uploads.layout, theta)
+        sound = finite(delta) and all(finite(each) for each in sent.values() if each is not delta)
+        self.not_finite = set() if sound else self.not_finite | {row.node}
+        return delta, sent
 
     def seed(self, row: Row) -> int:
         """Return the seed of the work of a row."""

@@ -10,6 +10,13 @@ SHOWN = 20
 """Number of trainers in the table; the others are only counted."""
 
 
+def why_stuck(releases: int | None) -> str:
+    """Say why a run can't go on. releases: since the last close, if they are too many."""
+    if releases is None:
+        return "nothing is in flight and no trainer can be selected"
+    return f"no cycle has closed for {releases} releases"
+
+
 def stuck_table(nodes: Sequence[str], roster: Roster, cycle: Cycle, shown: int = SHOWN) -> str:
     """Return one line per trainer, missing ones first."""
     nodes = sorted(nodes, key=lambda node: (_weight(roster, node), node))

@@ -17,9 +17,9 @@ COPIES = 6
 """The three sums, in float64, take as much memory as so many uploads."""
 
 
-def can_sum(condition: Condition, size: int) -> bool:
-    """Whether sums save memory for a model of this size, and nothing needs the single uploads."""
-    return (
+def sums_for(condition: Condition, size: int) -> "Sums | None":
+    """Return sums if they save memory for so many parameters, and nothing needs single uploads."""
+    is_useful = (
         size >= LARGE
         and condition.goal > COPIES
         and type(condition.method).merge is Method.merge
@@ -30,6 +30,7 @@ def can_sum(condition: Condition, size: int) -> bool:
         and not (condition.rate.wants_running or isinstance(condition.rate, CohortRate))
         and not (condition.changes or condition.payload.down.keeps)
     )
+    return Sums(condition.method, condition.goal) if is_useful else None
 
 
 class Sums:

@@ -95,6 +95,7 @@ OTHERS: dict[str, list[Any]] = {
         {"ai_benchmark": {"path": "a.json", "reference_s": 5}},
     ],
     "wan": [{"seconds": 0.1}, {"down_mbit": 10}, {"up_mbit": 10}],
+    "faults": [{"lost": 0.1}, {"crashes": [{"who": "t1", "at_s": 3}]}],
     "population": [{"joins": {"t1": 3}}, {"leaves": {"t1": 3}}],
     "availability": [
         {"trace": "syn_10"},

@@ -32,11 +32,14 @@ FAULTS_OF: dict[str, tuple[str, ...]] = {
     "tuple": ("tuple_type", "too_short", "too_long"),
     "dict": ("dict_type",),
     "model": ("model_type", "extra_forbidden", "missing"),
+    "dataclass": ("dataclass_type", "missing"),
     "tagged-union": ("union_tag_invalid", "union_tag_not_found"),
 }
 """The faults that a node of a schema can find."""
 SILENT_NODES = {
     "any",
+    "dataclass-args",
+    "dataclass-field",
     "default",
     "definition-ref",
     "definitions",
@@ -65,6 +68,7 @@ CONTEXT: dict[str, dict[str, Any]] = {
     "literal_error": {"expected": "'a' or 'b'"},
     "union_tag_invalid": {"tag": "x", "discriminator": "type", "expected_tags": "'a', 'b'"},
     "union_tag_not_found": {"discriminator": "type"},
+    "dataclass_type": {"class_name": "PeerChange"},
     "model_type": {"class_name": "Delays"},
 }
 WRITTEN: list[type[BaseModel]] = [Condition, World, Law, Head, Arm, Appearance, *FAMILIES.values()]

@@ -248,6 +248,7 @@ def test_an_error_in_the_comparison_is_reported_and_the_runs_stay(
 
     made = batch.Run(tmp_path, "COMPLETED", "", 1, 1, 1, 1.0, 1.0, 1.0)
     monkeypatch.setattr(batch, "run", lambda *args, **rest: made)
+    monkeypatch.setattr(batch, "needs_twin", lambda real: False)
     monkeypatch.setattr(batch, "_compare", breaks)
     result = flame("run", "small", "--mode", "both")
     assert result.exit_code == 1

@@ -37,7 +37,7 @@ def test_a_run_is_the_same(fields: Any, summed: bool, monkeypatch: pytest.Monkey
     of = condition(**fields)
     kept = simulate(of)
     monkeypatch.setattr(sums, "LARGE", 10)
-    assert sums.can_sum(of, 10) == summed
+    assert (sums.sums_for(of, 10) is not None) == summed
     assert (kept.verdict, difference(kept, simulate(of))) == ("COMPLETED", None)
 
 
