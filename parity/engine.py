@@ -149,12 +149,9 @@ def check(
         for name in sorted(run.dir.telemetry.torn)
     ]
     window = window_of(evidence, options.max_bin)
-    if (
-        window.cut
-        and evidence.exact
-        and not pair.sim.world.unplanned
-        and evidence.real.frame("intrusion")["change"].count()
-    ):
+    if evidence.sim.lost_trainers:
+        notes.append("the simulation is a twin: it repeats how a real run lost trainers")
+    elif evidence.exact and evidence.real.lost_trainers:
         notes.append(
             f"the real run lost trainers; to compare all of it: flame twin {pair.real.path}"
         )

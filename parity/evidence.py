@@ -112,6 +112,11 @@ class Run:
         """The column of agg_round with the run's own clock."""
         return "wall_s" if self.dir.world.kind == "real" else "vclock_ns"
 
+    @cached_property
+    def lost_trainers(self) -> bool:
+        """Whether it lost any that wasn't planned to leave."""
+        return bool(self.frame("intrusion", "change")["change"].count())
+
     def lacks(self, need: str) -> str | None:
         """Return why the field `need` (kind.column) is missing; None if it is there."""
         if need not in self._lacks:
@@ -168,7 +173,7 @@ class Pair:
     def is_held_up(self) -> bool:
         """Whether the real run waited for restarts and repetitions that take no simulated time."""
         planned = self.real.dir.world.faults or (self.exact and self.condition.faults)
-        return bool((planned and self.real.frame("fault").height) or self.sim.dir.world.unplanned)
+        return bool((planned and self.real.frame("fault").height) or self.real.lost_trainers)
 
     def lacking(self, needs: tuple[str, ...], reads: tuple[str, ...] = ()) -> str | None:
         """Return why the first missing field is missing; None if all are there.

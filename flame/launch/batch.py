@@ -225,4 +225,7 @@ def _scoreboard(pair: Pair) -> Text:
         return Text(pair.why.partition("\n")[0], "bold red")
     from parity.reports.summary import outcome_of
 
-    return Text(outcome_of(pair.report), "green" if pair.report.exit_code == 0 else "bold red")
+    against = " (with its twin)" if pair.report.pair.sim.lost_trainers else ""
+    return Text(
+        outcome_of(pair.report) + against, "green" if pair.report.exit_code == 0 else "bold red"
+    )
