@@ -187,6 +187,7 @@ class Dispatcher:
                 by,
                 roster.free.fingerprint,
                 scores,
+                stamp_ns=view.stamp,
             )
             effects.append(Emit(record))
         return chosen

@@ -113,6 +113,8 @@ class Selection:
     eligible_fp: str
     scores: list[Score] | None = None
     kind: Literal["selection"] = "selection"
+    stamp_ns: int | None = None
+    """When it took place. The step that made it may have ended at a later stamp."""
 
 
 @dataclass

@@ -6,23 +6,16 @@ rung `known_availability` compares the result with the fingerprint.
 
 A trainer is eligible when it has joined, hasn't left, has no open assignment, and is believed
 available at the stamp of the selection.
-
-That stamp is the one of its first assignment. A selection that assigned nothing has only the stamp
-with which its step ended, and a late step can release rows of several stamps. So where steps can be
-late, it took place at some time between the selection before it and that stamp.
 """
 
 from dataclasses import dataclass
-from functools import reduce
 from hashlib import blake2b
-from operator import xor
 
 import numpy as np
 import polars as pl
 from numpy.typing import NDArray
 
 from flame.config.rounds import frees_trainer_at_arrival
-from flame.core.trace import Trace
 from parity.derived.ledger import ledger_of
 from parity.derived.presence import available_at, traces_of
 from parity.evidence import Run, Window
@@ -72,13 +65,8 @@ def _mark(node: str) -> int:
 
 
 def _pools(run: Run) -> Pools:
-    frame = (
-        run.frame(
-            "selection", "cycle", "_seq", "_stamp_ns", "candidates", "eligible", "eligible_fp"
-        )
-        .drop_nulls("cycle")
-        .sort("_seq")
-    )
+    columns = ("cycle", "_seq", "stamp_ns", "_stamp_ns", "candidates", "eligible", "eligible_fp")
+    frame = run.frame("selection", *columns).drop_nulls("cycle").sort("_seq")
     if frame.height * run.condition.trainers > MOST:
         frame = frame.clear()
     stamped = _with_stamps(run, frame)
@@ -96,55 +84,15 @@ def _pools(run: Run) -> Pools:
     for place, node in enumerate(nodes):
         at_first = node in run.condition.nodes and node not in run.condition.population.joins
         free[:, place] = _free(moves.get((node,)), stamped["_seq"].to_numpy(), at_first)
-    marks = np.array([_mark(node) for node in nodes], np.uint64)
-    stamps = table["stamp_ns"].to_numpy(writable=True)
-    is_uncertain = ~stamped["has_assigned"].to_numpy() & (bool(believed) and _may_be_late(run))
-    for row in np.flatnonzero(is_uncertain).tolist():
-        idle = [(believed.get(nodes[place]), marks[place]) for place in np.flatnonzero(free[row])]
-        earliest = stamps[row - 1] if row else 0
-        stamps[row] = _matching_stamp(idle, table["written"][row], int(earliest), int(stamps[row]))
-    table = table.with_columns(stamp_ns=stamps)
-    for place, node in enumerate(nodes):
         if node in believed:
-            free[:, place] &= available_at(believed[node], stamps)
+            free[:, place] &= available_at(believed[node], table["stamp_ns"].to_numpy())
+    marks = np.array([_mark(node) for node in nodes], np.uint64)
     prints = np.bitwise_xor.reduce(np.where(free, marks, np.uint64(0)), axis=1)
     added = {
         "size": free.sum(axis=1),
         "fingerprint": pl.Series([f"{each:016x}" for each in prints.tolist()], dtype=pl.String),
     }
     return Pools(table.with_columns(**added), nodes, free)
-
-
-def _may_be_late(run: Run) -> bool:
-    """Whether rows can wait for a late one. Only then may the pool of an earlier stamp pass, which
-    is also what an aggregator with a stale belief would have.
-    """
-    world, condition = run.dir.world, run.condition
-    is_disturbed = bool(condition.faults) or world.latency is not None
-    return world.kind == "real" or condition.tier != "exact" or is_disturbed
-
-
-def _matching_stamp(
-    idle: list[tuple[Trace | None, np.uint64]], written: str | None, earliest: int, latest: int
-) -> int:
-    """Return a stamp from `earliest` to `latest` at which the pool has the fingerprint `written`.
-
-    idle: trace and mark of each trainer that is eligible while it is available.
-
-    Returns `latest` if that fits, or if no stamp does.
-    """
-
-    def fits(stamp: int) -> bool:
-        present = [mark for trace, mark in idle if trace is None or trace.available(stamp)]
-        return f"{reduce(xor, present, np.uint64(0)):016x}" == written
-
-    if fits(latest):
-        return latest
-    traces = [trace for trace, _ in idle if trace is not None]
-    stamp = earliest
-    while stamp < latest and not fits(stamp):
-        stamp = min((trace.next_change(stamp) or latest for trace in traces), default=latest)
-    return min(stamp, latest)
 
 
 def _free(
@@ -160,8 +108,8 @@ def _free(
 def _with_stamps(run: Run, frame: pl.DataFrame) -> pl.DataFrame:
     """Add the stamp of each selection as `at`.
 
-    That is the stamp of its first dispatch. If it dispatched nothing, `has_assigned` is false, and
-    `at` is the latest possible stamp: that of its own record, or of the next dispatch.
+    That is the stamp of its first dispatch, or the one that it recorded if it dispatched nothing.
+    Runs of 0.3 and earlier have only the stamp with which the selection's step ended.
     """
     first = (
         run.frame("dispatch", "_seq", "stamp_ns")
@@ -170,10 +118,8 @@ def _with_stamps(run: Run, frame: pl.DataFrame) -> pl.DataFrame:
     )
     joined = frame.join_asof(first, on="_seq", strategy="forward", allow_exact_matches=False)
     own = pl.col("assign") < pl.col("_seq").shift(-1, fill_value=1 << 62)
-    latest = pl.min_horizontal("at", pl.col("_stamp_ns").fill_null(0))
-    return joined.with_columns(
-        at=pl.coalesce(pl.when(own).then("at"), latest), has_assigned=own.fill_null(False)
-    )
+    stamp = pl.coalesce(pl.when(own).then("at"), "stamp_ns", "_stamp_ns").fill_null(0)
+    return joined.with_columns(at=stamp)
 
 
 def _moves(run: Run) -> pl.DataFrame:

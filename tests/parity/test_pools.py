@@ -1,4 +1,4 @@
-"""The eligible trainers at a selection that assigns nothing, whose stamp isn't recorded."""
+"""The eligible trainers at a selection that assigns nothing."""
 
 import flame
 from flame.config.experiments import load
@@ -31,8 +31,18 @@ def test_a_step_may_end_later_than_its_empty_selection(tmp_path):
 
     edit = Edit(RunDir(run.path))
     edit.lines(delay)
-    assert wrong_pools(run.path) > 0  # a simulation is never late, so these pools are stale
     edit.stored(lambda stored: stored["world"].update(kind="real"))
     assert wrong_pools(run.path) == 0
+
+    def move_empty_selections(by_ns):
+        def move(record):
+            if not record["chosen"]:
+                record["stamp_ns"] += by_ns
+
+        edit.each("selection", move)
+
+    move_empty_selections(300_000_000)
+    assert wrong_pools(run.path) > 0  # these pools were stale by then
+    move_empty_selections(-300_000_000)
     edit.set("selection", lambda record: not record["chosen"], eligible_fp="f" * 16)
     assert wrong_pools(run.path) == empty
