@@ -12,7 +12,7 @@ from pathlib import Path
 from flame.errors import ConfigError
 
 ENDINGS = ((".arrow", ".parquet"), (".jsonl", ".ndjson"), (".csv", ".tsv"), (".json",))
-"""The files of a folder are those of the first kind that it has."""
+"""The files of a folder, or of a split in it, are those of the first kind that it has."""
 WORDS = {
     "train": {"train", "training"},
     "validation": {"validation", "valid", "val", "dev"},
@@ -43,7 +43,7 @@ def splits_of(path: Path) -> dict[str, list[Path]]:
     if not path.is_dir():
         return {}
     if files := _tables_in(path):
-        return by_split(files)
+        return by_split([*files, *_further_splits(path, files)])
     found: dict[str, list[Path]] = {}
     for folder in sorted(filter(Path.is_dir, path.iterdir())):
         if (split := split_named(folder)) and (files := _tables_in(folder)):
@@ -80,9 +80,26 @@ def listed(files: Sequence[Path]) -> str:
 
 
 def _tables_in(folder: Path) -> list[Path]:
+    return next(filter(None, _tables_by_kind(folder)), [])
+
+
+def _further_splits(folder: Path, tables: Sequence[Path]) -> list[Path]:
+    """Return the files of splits that `tables` lack, such as `test.csv` beside `train.jsonl`."""
+    further: list[Path] = []
+    for files in _tables_by_kind(folder):
+        covered = {split_named(file) or "train" for file in (*tables, *further)}
+        for file in files:
+            split = split_named(file)
+            is_metadata = split is None and file.suffix.lower() == ".json"
+            if not is_metadata and (split or "train") not in covered:
+                further.append(file)
+    return further
+
+
+def _tables_by_kind(folder: Path) -> list[list[Path]]:
     if (folder / "dataset_dict.json").exists():
         return []
     # `Dataset.map` leaves caches there.
     inside = [file for file in folder.iterdir() if not file.name.startswith((".", "cache-"))]
-    kinds = ([file for file in inside if file.suffix.lower() in kind] for kind in ENDINGS)
-    return sorted(next(filter(None, kinds), []), key=str)
+    inside.sort(key=str)
+    return [[file for file in inside if file.suffix.lower() in kind] for kind in ENDINGS]

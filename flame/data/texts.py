@@ -215,11 +215,12 @@ def _check_rows(rows: pl.DataFrame, table: Table, label: str) -> None:
     where = table.where
     unlabelled = rows.filter(pl.col("label").is_null())
     if len(unlabelled):
-        raise ConfigError(
-            f"{where} has {len(unlabelled)} texts without a label, the first in"
-            f" {table.place(unlabelled['row'][0])}",
-            "label them or take them out",
-        )
+        place = table.place(unlabelled["row"][0])
+        if len(unlabelled) == 1:
+            what = f"{where} has a text without a label in {place}"
+            raise ConfigError(what, "label it or take it out")
+        what = f"{where} has {len(unlabelled)} texts without a label, the first in {place}"
+        raise ConfigError(what, "label them or take them out")
     for column in ("text", "label"):
         broken = rows.filter(pl.col(column).str.contains("\0", literal=True))
         if len(broken):

@@ -86,6 +86,16 @@ def test_a_folder_is_read_as_its_splits(tmp_path, train, test):
     assert read_columns(tmp_path, split="all").size == 5
 
 
+def test_the_splits_of_a_folder_may_be_of_different_kinds(tmp_path):
+    lines(tmp_path / "train.jsonl", [{"t": "a", "l": "x"}, {"t": "b", "l": "y"}])
+    write(tmp_path / "train.csv", "t,l\na,x\nb,y\n")  # a copy, which mustn't count twice
+    write(tmp_path / "test.csv", "t,l\nc,x\nd,y\n")
+    write(tmp_path / "info.json", '{"version": 1}')
+    corpus = from_files(tmp_path, "t", "l")
+    assert [corpus.texts[row] for row in corpus.test] == ["c", "d"]
+    assert sorted(read_columns(tmp_path, split="all").values("t")) == ["a", "b", "c", "d"]
+
+
 @pytest.mark.parametrize("held_out", ["testData", "testdata", "newsTestSet", "valset", "holdout"])
 def test_a_split_may_be_part_of_a_longer_word(tmp_path, held_out):
     for name in ("trainData", "latest_dataset", held_out):

@@ -136,7 +136,7 @@ BAD = [
     (
         "a.csv",
         b"label,text\na,b\n,b\n",
-        "1 texts without a label, the first in line 3",
+        "a text without a label in line 3",
         "label them",
     ),
     ("a.csv", b"text,label\na,x\nb\n", "fewer fields than its header at line 3", "complete"),
