@@ -71,6 +71,14 @@ def test_runs_are_saved_by_the_start_of_their_names(good: RunPair, tmp_path: Pat
     assert (refused.exit_code, "`2026` matches 2 runs" in refused.output) == (2, True)
 
 
+def test_saving_also_writes_the_log_that_was_asked_for(good: RunPair, tmp_path: Path) -> None:
+    out, log = tmp_path / "page.html", tmp_path / "log"
+    words = ["portal", "save", str(good.sim.path), "--out", str(out), "--record-log", str(log)]
+    assert CliRunner().invoke(app, words).exit_code == 0
+    assert out.is_file()
+    assert (log / good.sim.label / "root.log").is_file()
+
+
 def test_a_run_that_was_changed_after_its_end_is_refused(tmp_path: Path) -> None:
     run = write_run(tmp_path, asynchronous(), "sim")
     write_checksums(run.path)

@@ -49,7 +49,10 @@ def portal(
     names = given or []
     if names[:1] == ["save"]:
         paths = [opened.find(name, runs) for name in names[1:]] or [runs]
-        return opened.save(paths, out, theme, consoles.err())
+        status = opened.save(paths, out, theme, consoles.err())
+        if record_log is not None:
+            return opened.write_logs(paths, record_log, consoles.err())
+        return status
     paths = [opened.find(name, runs) for name in names]
     if record_log is not None:
         return opened.write_logs(paths, record_log, consoles.err())
