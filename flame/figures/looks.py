@@ -101,6 +101,7 @@ REGISTRY = {
     "async_goal": Look("Async", GREEN, "--", "P"),
     "backprop": Look("FedSGD", GREY, "-", "x"),
     "fedbuff": Look("FedBuff", PURPLE, "-.", "h"),
+    "fedasync": Look("FedAsync", GREEN, "--", "D"),
     "fedavg": Look("FedAvg", BLACK, "-", "s"),
     "fedprox": Look("FedProx", SKY, "-.", "o"),
     "scaffold": Look("SCAFFOLD", BLUE, "-", "v"),
