@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Annotated, Literal, Self
 
-from pydantic import Field, PositiveInt, model_validator
+from pydantic import Field, field_validator, model_validator
 
 from flame.config.condition import Condition
 from flame.config.delays import PerPass, tokens_of
@@ -15,6 +15,7 @@ Amount = Annotated[float, Field(ge=0, le=1e9, strict=True)]
 Rate = Annotated[float, Field(ge=1e-6, le=1e9, strict=True)] | None
 """Mbit/s; None for no limit."""
 Weight = Annotated[float, Field(ge=1e-3, le=1e3, strict=True)]
+Count = Annotated[int, Field(gt=0, le=10**15)]
 Size = Annotated[int | float, Field(gt=0, le=1e15)]
 Span = tuple[Size, Size]
 Unit = Literal["pass", "step"]
@@ -90,13 +91,21 @@ class Work(Frozen):
     """
 
     unit: Unit = "step"
-    tokens: PositiveInt | None = None
+    tokens: Count | None = None
     setup: Amount = 0.0
     per_step: Amount = 0.0
-    parameters: PositiveInt | None = None
+    parameters: Count | None = None
     growth: Annotated[float, Field(ge=0, le=3)] | None = None
     spread: Annotated[tuple[Amount, ...], Field(min_length=1)] = (1.0,)
     trainers: Mapping[str, Amount] = {}
+
+    @model_validator(mode="after")
+    def _check_per_step(self) -> Self:
+        if self.per_step and self.unit == "step":
+            raise ValueError(
+                '`per_step` has no effect unless `"unit": "pass"`; set that, or raise `unit_s`'
+            )
+        return self
 
     def units(self, condition: Condition, samples: int, step_s: float) -> float:
         """Return the units of an assignment. Raises ConfigError if the method can't tell.
@@ -140,9 +149,16 @@ class Measured(Frozen):
     units: Span
     down_bytes: Span
     up_bytes: Span
-    busy_workers: PositiveInt
+    busy_workers: Count
     error: Annotated[Amount, Field(le=1)] = 0.03
     fitted: Mapping[str, tuple[int | float | None, ...]]
+
+    @field_validator("batch_size", "parameters", "units", "down_bytes", "up_bytes")
+    @classmethod
+    def _check_order(cls, span: Span | None) -> Span | None:
+        if span is not None and span[0] > span[1]:
+            raise ValueError("the lowest value must come first")
+        return span
 
 
 class Testbed(Frozen):

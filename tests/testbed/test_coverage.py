@@ -2,15 +2,16 @@
 
 import json
 from io import StringIO
+from math import inf
 
 import pytest
 from rich.console import Console
 
 import flame
 from flame.cli.screens.forecast import show
-from flame.config.testbed import Testbed
+from flame.config.testbed import Testbed, Work
 from flame.launch.testbed.calibration import _as_json
-from flame.launch.testbed.coverage import demand_of, find_gaps, with_coverage
+from flame.launch.testbed.coverage import demand_of, edits, find_gaps, unedited, with_coverage
 from flame.launch.testbed.forecast import Forecast, Timing, forecast
 from flame.launch.testbed.report import Row
 from flame.telemetry.rundir import RunDir
@@ -76,6 +77,32 @@ def test_a_host_that_was_taken_out_is_named(forecast_on):
     assert "(w3)" in forecast_on(with_batch(8), lambda file: file["workers"].pop("w3")).warnings[0]
 
 
+def test_slow_start_and_stalls_are_noticed_and_restored(measured):
+    values = measured[0].model_dump() | {"slow_start": None}
+    values["workers"]["w1"]["up_stall_s"] = 3.0
+    edited = Testbed(**values)
+    assert edits(edited) == ["w1.up_stall_s", "slow_start"]
+    assert unedited(edited) == measured[0]
+
+
+def test_a_span_in_the_wrong_order_is_refused(forecast_on):
+    def reverse(values):
+        values["measured"]["batch_size"] = [16, 4]
+
+    assert_refused(lambda: forecast_on(with_batch(8), reverse), "measured.batch_size")
+
+
+def test_a_larger_batch_may_be_slower_if_devices_were_timed_in_steps(measured):
+    testbed, demand = measured
+    in_steps = testbed.model_copy(update={"work": Work(unit="step")})
+    assert [gap.computing for gap in find_gaps(in_steps, demand._replace(batch_size=32))] == [(4,)]
+
+
+def test_over_selection_keeps_more_workers_busy(tmp_path):
+    what = condition(goal=2, concurrency=2, over_select=1.5, stop={"cycles": 1})
+    assert demand_of(RunDir(flame.run(what, runs=tmp_path).path), HOSTS.work, 4).busy_workers == 3
+
+
 def test_a_damaged_copy_of_the_fitted_values_is_refused(forecast_on):
     def damage(values):
         values["measured"]["fitted"]["w0"][0] = -1
@@ -114,3 +141,9 @@ def test_a_limit_on_time_is_certain():
     what, draws = condition(stop={"runtime_s": 10}), (Timing("COMPLETED", 9, 10, 5),)
     made = Forecast(what, draws, (), error=0.25)
     assert (made.time_s, made.target_s) == ((10, 10, 10), (5, 4, 6.25))
+
+
+def test_a_quicker_testbed_may_reach_a_target_before_the_limit_on_time():
+    draws, quicker = (Timing("COMPLETED", 9, 10, inf),), Timing("CONVERGED", 12, 5, 5)
+    made = Forecast(condition(stop={"runtime_s": 10}), draws, (), (quicker,), error=0.25)
+    assert (made.time_s, made.target_s) == ((10, 4, 10), (inf, 4, inf))

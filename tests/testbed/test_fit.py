@@ -5,16 +5,27 @@ import random
 import polars as pl
 import pytest
 
+import flame
 from flame.config.testbed import Work
-from flame.launch.testbed.fit import _fit_work
+from flame.launch.testbed.calibration import _clients
+from flame.launch.testbed.fit import _fit_work, fit_testbed
 from flame.launch.testbed.links import fit_links
 from flame.launch.testbed.timeline import Timeline
+from flame.telemetry.rundir import RunDir
+from tests.refusals import assert_refused
 
+from .test_forecast import condition, write
 from .test_shared_link import plain_ends
 
 KB = 125
 """Of a Mbit."""
 SEGMENT, WORKERS = 1448, ["w0", "w1"]
+UPLOAD = ["worker", "up_start", "up_end", "up_bytes", "delay_s"]
+
+
+def timeline(frame, end_s):
+    """An upload without an end is that of a dropped straggler."""
+    return Timeline(None, frame.with_columns(is_dropped=pl.col("up_end").is_null()), end_s)
 
 
 def uploads(server, lines, weights, overhead_s=0.0, sizes=(200,)):
@@ -26,10 +37,8 @@ def uploads(server, lines, weights, overhead_s=0.0, sizes=(200,)):
             (f"w{w}", float(start), end + 0.03 + overhead_s, 1000 * size, 0.03)
             for w, end in zip(who, ends, strict=True)
         ]
-    frame = pl.DataFrame(
-        rows, ["worker", "up_start", "up_end", "up_bytes", "delay_s"], orient="row"
-    )
-    return fit_links([Timeline(None, frame, 7000)], "up", [f"w{w}" for w in range(len(lines))])
+    frame = pl.DataFrame(rows, UPLOAD, orient="row")
+    return fit_links([timeline(frame, 7000)], "up", [f"w{w}" for w in range(len(lines))])
 
 
 def test_rates_and_weights_are_found():
@@ -51,6 +60,23 @@ def test_small_messages_show_the_time_that_is_not_for_bytes():
     assert [found.overhead_s, *found.workers.values()] == pytest.approx([0.2, 10, 10], rel=0.02)
 
 
+def test_the_upload_of_a_dropped_straggler_takes_its_usual_time():
+    """In each round three uploads queue up at 4 Mbit/s, and the last one is dropped."""
+    rows = [
+        ("w0", float(start), start + 0.4 * place if place < 3 else None, 200_000, 0.0)
+        for start in range(0, 100, 5)
+        for place in (1, 2, 3)
+    ]
+    frame = pl.DataFrame(rows, UPLOAD, orient="row")
+    assert rates_of(fit_links([timeline(frame, 100)], "up", ["w0"])) == [pytest.approx(4, 0.01)]
+
+
+def test_a_line_without_a_timed_transfer_is_refused():
+    rows = [("w0", 0.0, 1.0, 200_000, 0.0), ("w1", 0.0, None, 200_000, 0.0)]
+    frame = pl.DataFrame(rows, UPLOAD, orient="row")
+    assert_refused(lambda: fit_links([timeline(frame, 9)], "up", WORKERS), "no upload of w1")
+
+
 def slow_start_s(nbytes, rate, trip_s):
     """When the last byte leaves a new connection, counted segment by segment."""
     sent_at = []
@@ -68,8 +94,7 @@ def far_uploads(took_s, stalls=()):
         worker, nbytes = number % 2, (55, 220)[number // 2 % 2] * SEGMENT
         took = took_s(nbytes, (5, 12)[worker] * KB * 1000) + (number in stalls)
         rows.append((f"w{worker}", 10.0 * number, 10 * number + took + 0.1, nbytes, 0.1))
-    names = ["worker", "up_start", "up_end", "up_bytes", "delay_s"]
-    return fit_links([Timeline(None, pl.DataFrame(rows, names, orient="row"), 500)], "up", WORKERS)
+    return fit_links([timeline(pl.DataFrame(rows, UPLOAD, orient="row"), 500)], "up", WORKERS)
 
 
 def rates_of(found):
@@ -117,3 +142,45 @@ def test_devices_are_found_for_a_unit_of_work():
     assert work.trainers == pytest.approx({"t1": 2 / 3, "t3": 4 / 3}, rel=0.03)
     assert work.per_step == 0
     assert (work.spread[0], work.spread[-1]) == pytest.approx((0.9, 1.1), abs=0.02)
+
+
+@pytest.fixture
+def simulated(tmp_path):
+    """Runs on two workers that take 0.1 s for a pass, which stand in for real ones."""
+    hosts = {"each": {"unit_s": 0.1, "up_mbit": 5, "down_mbit": 5}, "work": {"unit": "pass"}}
+    world = flame.World(latency=write(tmp_path, workers=2, **hosts))
+
+    def run(features=100, epochs=1, batch_size=8, **changes):
+        what = condition(
+            task={"type": "toy", "features": features, "classes": 5, "samples": 32},
+            method={"type": "local_sgd", "lr": 0.1, "epochs": epochs, "batch_size": batch_size},
+            **{"trainers": 2, "goal": 2, "concurrency": 2, "stop": {"accepts": 32}} | changes,
+        )
+        return RunDir(flame.run(what, world, runs=tmp_path).path)
+
+    return run
+
+
+def test_a_job_with_a_part_of_the_data_is_not_taken_for_a_quick_device(simulated):
+    testbed, _ = fit_testbed([simulated(streaming={"full_after_s": 1e9, "at_start": 0.25})])
+    assert testbed.workers["w0"].unit_s == pytest.approx(0.1, rel=0.01)
+    assert testbed.warnings == ()
+
+
+def test_work_and_size_that_only_change_together_get_a_note(simulated):
+    usual, both = simulated(), simulated(features=200, epochs=3)
+    assert ["can't be told apart" in note for note in fit_testbed([usual, both])[0].warnings] == [
+        True
+    ]
+    assert fit_testbed([usual, both, simulated(epochs=3)])[0].warnings == ()
+
+
+def test_dropped_stragglers_get_a_note(simulated):
+    testbed, _ = fit_testbed([simulated(goal=1, stragglers="drop"), simulated()])
+    assert ["dropped stragglers" in note for note in testbed.warnings] == [True]
+
+
+def test_the_delays_of_clients_are_those_of_the_first_batch_size(simulated):
+    runs = [simulated(), simulated(batch_size=2, stop={"accepts": 40})]
+    clients = _clients(runs[0], fit_testbed(runs)[1])
+    assert clients["t0"]["delay"] == pytest.approx(3 * 0.1, rel=0.01)

@@ -131,10 +131,26 @@ def test_runs_that_are_a_fifth_apart_never_agree(time_s, commits, agrees):
         ({"each": {"up_mbit": 0}}, "testbed.workers.w0.up_mbit"),
         ({"each": {"unit_s": float("nan")}}, "unit_s"),
         ({"server": {"mbit": 1}}, "testbed.server.mbit"),
+        ({"work": {"per_step": 2}}, "`per_step` has no effect"),
+        ({"work": {"parameters": 10**30}}, "testbed.work.parameters"),
     ],
 )
 def test_a_wrong_file_is_refused(tmp_path, hosts, named):
     assert_refused(lambda: forecast(condition(), write(tmp_path, **hosts)), named)
+
+
+@pytest.mark.parametrize(
+    ("work", "said"),
+    [
+        ({"trainers": {"t02": 5}}, "`t02` of `work.trainers` has no effect"),
+        ({"trainers": {"w1": 5}}, "named t0 to t3"),
+        ({"trainers": {"t2": 5, "t7": 5}}, None),
+        ({"growth": 1}, "`work.growth` has no effect"),
+    ],
+)
+def test_a_value_without_effect_gets_a_note(tmp_path, work, said):
+    made = forecast(condition(stop={"cycles": 1}), write(tmp_path, work=work), draws=1)
+    assert [said in note for note in made.warnings] == ([True] if said else [])
 
 
 def test_each_point_of_a_sweep_gets_a_forecast(tmp_path, monkeypatch):

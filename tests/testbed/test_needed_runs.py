@@ -53,6 +53,11 @@ def test_flags_for_making_runs_are_refused_beside_runs(flame):
     assert (said.exit_code, "`--remote` has no effect" in said.stderr) == (2, True)
 
 
+def test_a_second_baseline_is_refused(flame):
+    said = flame("calibrate mine --only fedavg,fedbuff --dry-run")
+    assert (said.exit_code, "`--only` names 2" in said.stderr) == (2, True)
+
+
 @pytest.mark.real
 def test_the_runs_are_made_and_fitted(flame, monkeypatch):
     for name, value in {"UPDATES": 12, "ROUNDS": 3}.items():

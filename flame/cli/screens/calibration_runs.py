@@ -57,7 +57,13 @@ def make_and_fit(run_set: str, given: Mapping[str, Any], typed: Collection[str])
         patches = [Patch.parse(text) for text in (*(given["sets"] or []), *sets)]
         return paced(planned, patches, {"free": True}, typed)
 
-    usual = plan_of(flags.names(given["only"]), None, []).conditions[0]
+    only = flags.names(given["only"])
+    if only and len(only) > 1:
+        raise ConfigError(
+            f"a calibration runs one baseline, but `--only` names {len(only)}",
+            "name one; the file then serves to forecast the others too",
+        )
+    usual = plan_of(only, None, []).conditions[0]
     larger = {
         ".".join(patch.path): patch.value for patch in map(Patch.parse, given["larger"] or [])
     }

@@ -9,6 +9,7 @@ import polars as pl
 
 from flame.config.free import is_free
 from flame.config.testbed import Testbed
+from flame.errors import ConfigError
 from flame.launch.results.calibrate import check_measurable
 from flame.launch.testbed.coverage import with_coverage
 from flame.launch.testbed.fit import fit_testbed
@@ -31,14 +32,20 @@ def write_testbed(runs: Sequence[RunDir], file: Path) -> Testbed:
         "clients": _clients(runs[0], jobs),
         "measured": {"runs": [run.label for run in runs], "updates": jobs.height},
     }
-    file.write_text(_as_json(content) + "\n")
+    try:
+        file.write_text(_as_json(content) + "\n")
+    except OSError as error:
+        raise ConfigError(f"`{file}` can't be written: {error}", "give another `--out`") from None
     return testbed
 
 
 def _clients(run: RunDir, jobs: pl.DataFrame) -> dict[str, Any]:
     """Return the registry of devices: seconds for a step, without waits for the worker's other
     trainers. A trainer without updates gets the median.
+
+    A step takes another time with another model or batch size, so only jobs like the first count.
     """
+    jobs = jobs.filter(parameters=pl.first("parameters"), batch_size=pl.first("batch_size"))
     step_s = (pl.col("work_s") / pl.col("steps")).median()
     measured = jobs.group_by("trainer").agg(delay=step_s, n=pl.len())
     known = measured.rows_by_key("trainer", named=True, unique=True)

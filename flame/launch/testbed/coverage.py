@@ -17,6 +17,7 @@ import polars as pl
 from pydantic import ValidationError
 
 from flame.config.free import INSTANT_S
+from flame.config.registry import TRAINER
 from flame.config.testbed import Measured, Span, Testbed, Work
 from flame.errors import ConfigError
 from flame.launch.testbed.fit import VARIES
@@ -32,10 +33,29 @@ DOUBT = 0.1
 SMALL_BYTES = 10_000
 """Smaller messages show little of a line's rate."""
 WATCHED = {
-    "server": ("down_mbit", "up_mbit", "update_s", "commit_s", "upkeep_s", "eval_s", "message_s"),
-    "work": ("setup", "per_step", "growth"),
+    "server": (
+        "down_mbit",
+        "up_mbit",
+        "update_s",
+        "commit_s",
+        "upkeep_s",
+        "eval_s",
+        "message_s",
+        "down_unevenness",
+        "up_unevenness",
+    ),
+    "work": ("setup", "per_step", "growth", "parameters"),
     "slow_start": ("first_bytes", "down_idle", "up_idle"),
-    "worker": ("down_mbit", "up_mbit", "delay_s", "unit_s", "down_weight", "up_weight"),
+    "worker": (
+        "down_mbit",
+        "up_mbit",
+        "delay_s",
+        "unit_s",
+        "down_weight",
+        "up_weight",
+        "down_stall_s",
+        "up_stall_s",
+    ),
 }
 """The values in `Measured.fitted`. Files have them in this order, so only append."""
 
@@ -63,16 +83,19 @@ class Gap:
 def demand_of(run: RunDir, work: Work, workers: int) -> Demand:
     """run: a real or simulated one, with full telemetry."""
     condition, (samples, parameters) = run.runnable, sizes_of(run)
-    batch_size = getattr(condition.method, "batch_size", None)
+    setting = getattr(condition.method, "batch_size", None)
+    batch_size = max(1, min(setting, max(samples.values()))) if isinstance(setting, int) else None
+    units = fmean(work.units(condition, size, INSTANT_S) for size in samples.values())
     messages = run.telemetry.frame("comm").group_by("direction").agg(pl.max("message_bytes"))
     largest = dict(messages.iter_rows())
+    # Gaps are ratios of these values, so none of them may be 0.
     return Demand(
-        max(1, min(batch_size, max(samples.values()))) if isinstance(batch_size, int) else None,
-        parameters,
-        max(fmean(work.units(condition, size, INSTANT_S) for size in samples.values()), 1e-9),
-        largest.get("down") or 1,
-        largest.get("up") or 1,
-        min(workers, condition.concurrency, condition.trainers),
+        batch_size=batch_size,
+        parameters=parameters,
+        units=max(units, 1e-9),
+        down_bytes=largest.get("down") or 1,
+        up_bytes=largest.get("up") or 1,
+        busy_workers=min(workers, condition.start.concurrency, condition.trainers),
     )
 
 
@@ -118,7 +141,10 @@ def _computing_gaps(work: Work, measured: Measured, demand: Demand) -> Iterator[
     span, size = measured.batch_size, demand.batch_size
     if span is not None and size is not None and (ratio := _beyond(span, size)):
         note = f"the batch size is {size}, but the testbed was measured with {shown(span)}"
-        if varies(span):
+        if work.unit == "step":
+            remedy = "calibrate with this batch size"
+            yield Gap(f"{note}, and a step is taken to last as long; {remedy}", (ratio,))
+        elif varies(span):
             yield Gap(f"{note}, so the time of a step is extrapolated", _either_way(ratio))
         else:
             remedy = "calibrate with two batch sizes to fit the cost of a step"
@@ -149,10 +175,12 @@ def _transfer_gaps(testbed: Testbed, measured: Measured, demand: Demand) -> Iter
     notes: list[str] = []
     factors: list[float] = []
     for direction in ("down", "up"):
-        span, nbytes = (getattr(of, f"{direction}_bytes") for of in (measured, demand))
+        span = getattr(measured, f"{direction}_bytes")
+        nbytes = getattr(demand, f"{direction}_bytes")
         if max(span[1], nbytes) > SMALL_BYTES and (ratio := _beyond(span, nbytes)):
             sizes = f"{nbytes / 1e3:.0f} kB (measured: {shown(span, 1e3)})"
             notes.append(f"{direction}loads have {sizes}")
+            # Small messages mostly show a fixed time, so larger ones may take hardly longer.
             factors.extend(_either_way(ratio) if span[1] > SMALL_BYTES else (1 / ratio,))
     if notes:
         note = f"{' and '.join(notes)}, so their times are extrapolated"
@@ -185,18 +213,20 @@ def extremes(testbed: Testbed, gaps: Sequence[Gap]) -> list[Testbed]:
     """Return the quickest and the slowest testbed that the gaps allow, if they differ from it."""
     found = []
     for choose in (min, max):
-        computing = prod(choose(1.0, 1.0, *gap.computing) for gap in gaps)
-        transfers = prod(choose(1.0, 1.0, *gap.transfers) for gap in gaps)
+        computing = prod(choose([1.0, *gap.computing]) for gap in gaps)
+        transfers = prod(choose([1.0, *gap.transfers]) for gap in gaps)
         if (computing, transfers) != (1.0, 1.0):
             found.append(_slowed(testbed, computing, transfers))
     return found
 
 
 def _slowed(testbed: Testbed, computing: float, transfers: float) -> Testbed:
+    """Return the testbed with its times multiplied, as far as the limits of its values allow."""
     values = testbed.model_dump()
     for host in (values["server"], *values["workers"].values()):
         for rate in ("down_mbit", "up_mbit"):
-            host[rate] = host[rate] and min(max(host[rate] / transfers, 1e-6), 1e9)
+            if host[rate] is not None:
+                host[rate] = min(max(host[rate] / transfers, 1e-6), 1e9)
     for host in values["workers"].values():
         host["unit_s"] = min(host["unit_s"] * computing, 1e9)
         host["delay_s"] = min(host["delay_s"] * transfers, 1e9)
@@ -204,6 +234,21 @@ def _slowed(testbed: Testbed, computing: float, transfers: float) -> Testbed:
 
 
 # ---- a file that was edited
+
+
+def idle_values(work: Work, nodes: Sequence[str]) -> Iterator[str]:
+    """Yield a note for each value that has no effect. Earlier releases accepted such files."""
+    for name in work.trainers:
+        numbered = TRAINER.fullmatch(name)
+        is_of_larger_run = numbered is not None and int(numbered[1]) >= len(nodes)
+        if name not in nodes and not is_of_larger_run:
+            yield (
+                f"`{name}` of `work.trainers` has no effect, since this run's trainers are named"
+                f" {nodes[0]} to {nodes[-1]}"
+            )
+            break
+    if work.growth and work.parameters is None:
+        yield "`work.growth` has no effect; add `work.parameters`, the size at which `unit_s` holds"
 
 
 def _parts(values: Mapping[str, Any]) -> Iterator[tuple[str, dict[str, Any], Sequence[str]]]:
@@ -231,15 +276,17 @@ def edits(testbed: Testbed) -> list[str]:
         for field, value in zip(fields, fitted.get(name, ()), strict=False)
         if part[field] != value
     ]
-    return changed + sorted(fitted.keys() ^ {name for name, _, _ in parts})
+    added_or_removed = fitted.keys() ^ {name for name, _, _ in parts}
+    return changed + sorted(added_or_removed)
 
 
 def unedited(testbed: Testbed) -> Testbed:
     """Return the testbed with the fitted values on the hosts that it has. Raises ConfigError."""
     values = testbed.model_dump()
+    fitted = values["measured"]["fitted"]
+    values["slow_start"] = {} if "slow_start" in fitted else None
     for name, part, fields in _parts(values):
-        fitted = values["measured"]["fitted"].get(name, ())
-        part.update(zip(fields, fitted, strict=False))
+        part.update(zip(fields, fitted.get(name, ()), strict=False))
     try:
         return Testbed.model_validate(values)
     except ValidationError:

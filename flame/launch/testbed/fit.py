@@ -1,6 +1,6 @@
 """Fits a testbed to free runs: devices, links and the server."""
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
 import numpy as np
 import polars as pl
@@ -12,6 +12,7 @@ from flame.config.testbed import Server, SlowStart, Testbed, Work, Worker
 from flame.errors import ConfigError
 from flame.launch.testbed.links import Array, fit_links
 from flame.launch.testbed.timeline import AT, Timeline, phase, read_timeline, sizes_of
+from flame.methods.algorithm import Algorithm
 from flame.telemetry.rundir import RunDir
 
 MIN_UPDATES = 30
@@ -54,7 +55,38 @@ def fit_testbed(runs: Sequence[RunDir]) -> tuple[Testbed, pl.DataFrame]:
     )
     has_windows = down.has_windows or up.has_windows
     slow_start = SlowStart(down_idle=down.idle, up_idle=up.idle) if has_windows else None
-    return Testbed(server=server, workers=workers, work=work, slow_start=slow_start), jobs
+    warnings = tuple(_doubts(timelines, jobs))
+    testbed = Testbed(
+        server=server, workers=workers, work=work, slow_start=slow_start, warnings=warnings
+    )
+    return testbed, jobs
+
+
+def _doubts(timelines: Sequence[Timeline], jobs: pl.DataFrame) -> Iterator[str]:
+    """Yield what the fit had to assume, because the runs don't show it."""
+    if any(each.rows["is_dropped"].any() for each in timelines):
+        yield (
+            "the measured runs dropped stragglers, whose times had to be guessed; calibrate with a"
+            " baseline that waits for all updates"
+        )
+    if any(_may_send_unequal_messages(each.run) for each in timelines):
+        yield (
+            "the downlinks were fitted as if all clients of a worker got the same message in a"
+            " round; if the algorithm's `send` gives each its own, calibrate with another baseline"
+        )
+    units, size = pl.col("units"), pl.col("parameters")
+    if _varies(jobs, units) and _varies(jobs, size) and not _varies(jobs, units, size):
+        yield (
+            "the measured runs changed the work and the model's size together, so their effects"
+            " can't be told apart; add a run that changes only one of them"
+        )
+
+
+def _may_send_unequal_messages(run: RunDir) -> bool:
+    """The records don't say which downloads were left out because the worker had the tensors."""
+    method = run.runnable.method
+    has_own_send = isinstance(method, Algorithm) and type(method).send is not Algorithm.send
+    return has_own_send and run.condition.trainers > len(run.world.names)
 
 
 def _workers(runs: Sequence[RunDir], jobs: pl.DataFrame) -> list[str]:
@@ -89,9 +121,14 @@ def _jobs(timeline: Timeline, work: Work) -> pl.DataFrame:
     units = [work.units(condition, samples[node], INSTANT_S) for node in rows["trainer"]]
     steps = [condition.method.units(samples[node], INSTANT_S) for node in rows["trainer"]]
     commits = run.telemetry.frame("agg_round").filter("committed")["stamp_ns"] / 1e9
+    # An algorithm, or data that arrive over time, may change a job's work. So does the simulation.
+    usual_ns = pl.Series([max(run.delays[node], 1) for node in rows["trainer"]], dtype=pl.Int64)
+    share = rows["planned_ns"].clip(1) / usual_ns
+    batch_size = getattr(condition.method, "batch_size", None)
     return rows.with_columns(
-        units=pl.Series(units, dtype=pl.Float64),
-        steps=pl.Series(steps, dtype=pl.Float64),
+        units=share * pl.Series(units, dtype=pl.Float64),
+        steps=share * pl.Series(steps, dtype=pl.Float64),
+        batch_size=pl.lit(batch_size if isinstance(batch_size, int) else 0, pl.Int64),
         parameters=pl.lit(parameters, pl.Int64),
         commits=pl.col("counted").is_in(commits.to_list()),
     )
@@ -103,17 +140,23 @@ def _fit_work(jobs: pl.DataFrame, work: Work) -> tuple[Work, dict[str, float]]:
     parameters = jobs["parameters"][0]
     size = jobs["parameters"].to_numpy() / parameters
     _, trainer = np.unique(jobs["trainer"].to_numpy(), return_inverse=True)
-    has_growth = size.max() > VARIES * size.min()
     steps = jobs["steps"].to_numpy()
-    per_step = (pl.col("units") / pl.col("steps")).round_sig_figs(2)
-    has_per_step = _varies(jobs, per_step)
-    has_setup = _varies(jobs, pl.col("units"), per_step) or (
+
+    # Only the parts that the runs can tell apart are fitted. The others are 0.
+    has_growth = size.max() > VARIES * size.min()
+    units_of_a_step = (pl.col("units") / pl.col("steps")).round_sig_figs(2)
+    has_per_step = _varies(jobs, units_of_a_step)
+    has_setup = _varies(jobs, pl.col("units"), units_of_a_step) or (
         not has_per_step and _varies(jobs, pl.col("units"))
     )
 
+    def parts(shape: Array) -> Array:
+        """Return setup, growth and per_step."""
+        return np.where([has_setup, has_growth, has_per_step], shape, 0.0)
+
     def amount(shape: Array) -> Array:
-        setup, growth, step = shape * [has_setup, has_growth, has_per_step]
-        return np.asarray((setup + units + step * steps) * size**growth)
+        setup, growth, per_step = parts(shape)
+        return np.asarray((setup + units + per_step * steps) * size**growth)
 
     def misfit(shape: Array) -> Array:
         logs = np.log(took / amount(shape))
@@ -128,11 +171,12 @@ def _fit_work(jobs: pl.DataFrame, work: Work) -> tuple[Work, dict[str, float]]:
     trainers = _unusual_trainers(jobs)
     factors = np.array([trainers.get(node, 1.0) for node in jobs["trainer"]])
     luck = np.sort(took / (amount(shape) * jobs["unit_s"].to_numpy() * factors))
+    setup, growth, per_step = parts(shape).tolist()
     fitted = {
-        "setup": float(has_setup * shape[0]),
-        "per_step": float(has_per_step * shape[2]),
+        "setup": setup,
+        "per_step": per_step,
         "parameters": parameters,
-        "growth": float(shape[1]) if has_growth else None,
+        "growth": growth if has_growth else None,
         "spread": tuple((luck.repeat(SPREAD).reshape(SPREAD, -1).mean(1) / luck.mean()).tolist()),
         "trainers": trainers,
     }

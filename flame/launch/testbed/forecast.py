@@ -3,7 +3,7 @@
 import json
 from collections.abc import Sequence
 from dataclasses import dataclass
-from math import inf, isfinite
+from math import inf
 from pathlib import Path
 from shutil import rmtree
 from statistics import median
@@ -41,7 +41,7 @@ class Range(NamedTuple):
 
     def widened(self, factors: Sequence[float], share: float) -> "Range":
         """Return the range for values that may be off by any of the factors, and by a share."""
-        low, high = self.low * min(1.0, 1.0, *factors), self.high * max(1.0, 1.0, *factors)
+        low, high = self.low * min([1.0, *factors]), self.high * max([1.0, *factors])
         return Range(self.median, low / (1 + share), high * (1 + share))
 
 
@@ -72,23 +72,28 @@ class Forecast:
     @property
     def time_s(self) -> Range:
         """Seconds from the first assignment to the end."""
-        drawn = Range.of([draw.time_s for draw in self.draws])
+        times = [draw.time_s for draw in self.draws]
+        others = [variant.time_s for variant in self.variants]
         limit_s = self.condition.stop.runtime_s or inf
-        wide = self._widened(drawn, "time_s")
-        if drawn.low >= limit_s:
-            return drawn
-        return wide._replace(high=min(wide.high, max(limit_s, drawn.high)))
+        if min(times + others) >= limit_s:  # the limit ends the run, however quick the testbed is
+            return Range.of(times)
+        wide, latest_end = self._widened(times, others), max(limit_s, *times)
+        return wide._replace(high=min(wide.high, latest_end))
 
     @property
     def target_s(self) -> Range:
         """Seconds to the target. A draw that misses it counts as infinite."""
-        return self._widened(Range.of([draw.target_s for draw in self.draws]), "target_s")
+        times = [draw.target_s for draw in self.draws]
+        return self._widened(times, [variant.target_s for variant in self.variants])
 
-    def _widened(self, drawn: Range, field: str) -> Range:
-        first = getattr(self.draws[0], field)
-        if not (first and isfinite(first)):
-            return drawn.widened((), self.error)
-        return drawn.widened([getattr(run, field) / first for run in self.variants], self.error)
+    def _widened(self, times: Sequence[float], others: Sequence[float]) -> Range:
+        """Return the range of the draws' times, widened by those of the variants."""
+        drawn, first = Range.of(times), times[0]
+        if 0 < first < inf:
+            return drawn.widened([other / first for other in others], self.error)
+        # There is no factor between the variants and the first draw, so they count as they are.
+        spanned = Range(drawn.median, min([*times, *others]), max([*times, *others]))
+        return spanned.widened((), self.error)
 
 
 def forecast(
@@ -105,7 +110,7 @@ def forecast(
         raise ConfigError(f"`draws` is {draws}", "use 1 or more")
     hosts = read_testbed(str(testbed))
     condition = condition if is_free(condition) else freed(condition)
-    hosts.work.units(condition, 1, INSTANT_S)
+    hosts.work.units(condition, 1, INSTANT_S)  # refuses a method whose work the file can't time
     with TemporaryDirectory() as name:
         folder = Path(name)
 
@@ -118,8 +123,9 @@ def forecast(
             file.write_text(json.dumps({"testbed": variant.model_dump()}))
             return _take_timing(simulate(file, 0), target)
 
-        first = simulate(testbed, 0, "full")
-        gaps = coverage.find_gaps(hosts, coverage.demand_of(first, hosts.work, len(hosts.workers)))
+        first = simulate(testbed, 0, "full")  # only this level records the sizes of messages
+        demand = coverage.demand_of(first, hosts.work, len(hosts.workers))
+        gaps = coverage.find_gaps(hosts, demand)
         timings = [_take_timing(first, target)]
         timings += [_take_timing(simulate(testbed, draw), target) for draw in range(1, draws)]
         notes, variants = [gap.note for gap in gaps], coverage.extremes(hosts, gaps)
@@ -128,7 +134,8 @@ def forecast(
             variants.append(coverage.unedited(hosts))
         others = tuple(map(timing_on, variants))
     error = 0.0 if hosts.measured is None else hosts.measured.error * (2 if notes else 1)
-    return Forecast(condition, tuple(timings), (*hosts.warnings, *notes), others, error)
+    warnings = (*hosts.warnings, *notes, *coverage.idle_values(hosts.work, condition.nodes))
+    return Forecast(condition, tuple(timings), warnings, others, error)
 
 
 def _simulate(condition: Condition, world: World, folder: Path, testbed: Path | str) -> RunDir:
@@ -154,7 +161,8 @@ def _note_on_edits(names: Sequence[str]) -> str:
     more = f" and {len(names) - 4} more" if len(names) > 4 else ""
     return (
         f"the file was edited ({', '.join(names[:4])}{more}), so these rates and times weren't"
-        " measured, and another limit may take their place; the range allows for no change at all"
+        " measured, and another limit may take their place; the range allows that edited values"
+        " change nothing"
     )
 
 

@@ -23,6 +23,7 @@ from scipy.optimize import least_squares
 
 from flame.config.faults import Direction
 from flame.config.testbed import SlowStart
+from flame.errors import ConfigError
 from flame.launch.testbed.timeline import Timeline
 from flame.runtime.testbed.network import BYTES_PER_MBIT
 from flame.runtime.testbed.window import LEAST_TIMEOUT_S, Window
@@ -75,6 +76,8 @@ class _Transfers:
 
     A model is an array: the rate of each worker and the server's, in bytes per second, and then
     the weight of each worker.
+
+    slow_start: its `down_idle` applies, whatever the direction of the transfers.
     """
 
     def __init__(
@@ -83,38 +86,52 @@ class _Transfers:
         start, end = rows["start"].to_numpy(), rows["end"].to_numpy()
         worker = np.array([workers.index(name) for name in rows["worker"]])
         flights = _flights(rows, slow_start)
-        of = flights["transfer"].to_numpy()
-        opens, closes = (np.minimum(flights[at].to_numpy(), end[of]) for at in ("opens", "closes"))
+        self.idle = slow_start.down_idle if slow_start else None
+        self.has_windows = flights.height > 0
+
+        # A transfer that was quicker than its window allows has ended before some of its flights.
+        transfer, flight_rate = flights["transfer"].to_numpy(), flights["rate"].to_numpy()
+        opens = np.minimum(flights["opens"].to_numpy(), end[transfer])
+        closes = np.minimum(flights["closes"].to_numpy(), end[transfer])
+
+        # The spans lie between these edges. Arrays have a row for each, and a column per worker.
         edges = np.unique(np.concatenate([start, end, opens, closes]))
         first, last = np.searchsorted(edges, start), np.searchsorted(edges, end)
         changes = np.zeros((len(edges), len(workers)))
         np.add.at(changes, (first, worker), 1)
         np.add.at(changes, (last, worker), -1)
         self._active, self._spans = changes.cumsum(axis=0)[:-1] > 0, np.diff(edges)[:, None]
-        self.idle = slow_start.down_idle if slow_start else None
-        self.has_windows = flights.height > 0
-        self._windows = np.full((len(self._spans) if flights.height else 1, len(workers)), np.inf)
-        spans = np.searchsorted(edges, opens), np.searchsorted(edges, closes)
-        for begin, stop, column, rate in zip(*spans, worker[of], flights["rate"], strict=True):
+
+        # The rate that each window allows. Without windows, one row stands for all spans.
+        self._windows = np.full((len(self._spans) if self.has_windows else 1, len(workers)), np.inf)
+        begins, stops = np.searchsorted(edges, opens), np.searchsorted(edges, closes)
+        for begin, stop, column, rate in zip(
+            begins, stops, worker[transfer], flight_rate, strict=True
+        ):
             self._windows[begin:stop, column] = rate
 
+        # All transfers take their share of the link, but only whole ones are fitted.
         whole = rows["is_whole"].to_numpy()
         self.worker, self._first, self._last = worker[whole], first[whole], last[whole]
         self.nbytes, self.took = rows["nbytes"].to_numpy()[whole], (end - start)[whole]
-        # A transfer that was quicker than its window allows has ended before some of its flights.
-        flight_s = (flights["closes"] - flights["opens"]).to_numpy()
-        due_s = flight_s - (closes - opens)
-        self._due_s, self._due_bytes, self._slow_s, self._slow_bytes = (
-            np.bincount(of, values, len(whole))[whole]
-            for seconds in (due_s, flight_s)
-            for values in (seconds, seconds * flights["rate"].to_numpy())
-        )
-        is_crowded = self._active & (self._active.sum(axis=1, keepdims=True) > 1)
-        noise = ALONE + (1 - ALONE) * self.integral(is_crowded.astype(float)) / self.took
-        self._trust = self.nbytes / self.nbytes.mean() / noise
         self._timeout_s = 2 * rows["delay_s"].to_numpy()[whole] + LEAST_TIMEOUT_S
         self._run = rows["run"].to_numpy()[whole]
         self.stalled = np.zeros(len(self.took), bool)
+
+        def per_transfer(of_flights: Array) -> Array:
+            return np.asarray(np.bincount(transfer, of_flights, len(whole))[whole], np.float64)
+
+        # `slow` is all flights of a transfer, and `due` the part of them that lies after its end.
+        flight_s = (flights["closes"] - flights["opens"]).to_numpy()
+        due_s = flight_s - (closes - opens)
+        self._slow_s = per_transfer(flight_s)
+        self._slow_bytes = per_transfer(flight_s * flight_rate)
+        self._due_s = per_transfer(due_s)
+        self._due_bytes = per_transfer(due_s * flight_rate)
+
+        is_crowded = self._active & (self._active.sum(axis=1, keepdims=True) > 1)
+        noise = ALONE + (1 - ALONE) * self.integral(is_crowded.astype(float)) / self.took
+        self._trust = self.nbytes / self.nbytes.mean() / noise
 
     @property
     def speeds(self) -> Array:
@@ -172,14 +189,16 @@ class _Transfers:
 
     def cost_of_large(self, model: Array) -> float:
         """Return the robust cost of the transfers that a window can hold back."""
-        misfit = self.misfit(model)[: len(self.nbytes)][self.nbytes > SlowStart().first_bytes]
-        return float(np.log1p((misfit / USUAL_MISFIT) ** 2).sum())
+        of_transfers = self.misfit(model)[: len(self.nbytes)]  # the rest is that of the weights
+        of_large = of_transfers[self.nbytes > SlowStart().first_bytes]
+        return float(np.log1p((of_large / USUAL_MISFIT) ** 2).sum())
 
     def lost_s(self, model: Array) -> Array:
         """Return how much longer than in the model each transfer took."""
         return np.asarray(self.took - self.took / self.slowness(model))
 
     def leave_out_stalls(self, model: Array) -> None:
+        """Mark the first few transfers of each connection that were far later than in the model."""
         is_late = (self.lost_s(model) > self._timeout_s) & (self.slowness(model) > STALLED)
         stalls: Counter[tuple[int, int]] = Counter()
         for transfer in np.flatnonzero(is_late & (self.nbytes > SlowStart().first_bytes)):
@@ -204,9 +223,10 @@ def _flights(rows: pl.DataFrame, slow_start: SlowStart | None) -> pl.DataFrame:
         window.sent(start, end, nbytes)
     found = pl.DataFrame(flights, schema, orient="row")
     speeds = rows.filter("is_large").select(pl.col("nbytes") / (pl.col("end") - pl.col("start")))
-    if (found["rate"] > np.quantile(speeds, 0.9) * OPEN).all():  # the lines are short
+    quick, quickest = np.quantile(speeds, 0.9), speeds.max().item()
+    if (found["rate"] > OPEN * quick).all():  # the lines are short
         return found.clear()
-    return found.filter(pl.col("rate") < HARMLESS * speeds.max().item())
+    return found.filter(pl.col("rate") < HARMLESS * quickest)
 
 
 def _parts(model: Array) -> tuple[Array, float, Array]:
@@ -221,22 +241,29 @@ def _mbit(rate: float) -> float | None:
 def fit_links(
     runs: Sequence[Timeline], direction: Direction, workers: Sequence[str]
 ) -> FittedLinks:
-    """Each worker must have completed a transfer."""
+    """Raises ConfigError unless each worker has a transfer that was timed."""
     overhead_s = _overhead_s(runs, direction)
-    transfers, model = _fit_windows(_rows(runs, direction, overhead_s), workers)
+    rows = _rows(runs, direction, overhead_s)
+    if untimed := sorted(set(workers) - set(rows.filter("is_whole")["worker"])):
+        raise ConfigError(
+            f"no {direction}load of {', '.join(untimed[:8])} was timed among the first {MOST} of"
+            " a run, so nothing is known of that line",
+            "add a short run in which all trainers work, and none is dropped",
+        )
+    transfers, model = _fit_windows(rows, workers)
     model = _without_needless_limits(transfers, model)
     own, server, weights = _parts(model)
     lost_s = transfers.stalled * transfers.lost_s(model).clip(0)
     stalls_s = np.bincount(transfers.worker, lost_s, len(workers)) / len(runs)
     return FittedLinks(
-        _mbit(server),
-        dict(zip(workers, map(_mbit, own), strict=True)),
-        dict(zip(workers, weights.round(2).clip(0.01, 100).tolist(), strict=True)),
-        overhead_s,
-        _unevenness(transfers, model),
-        transfers.has_windows,
-        transfers.idle,
-        dict(zip(workers, stalls_s.tolist(), strict=True)),
+        server=_mbit(server),
+        workers=dict(zip(workers, map(_mbit, own), strict=True)),
+        weights=dict(zip(workers, weights.round(2).clip(0.01, 100).tolist(), strict=True)),
+        overhead_s=overhead_s,
+        unevenness=_unevenness(transfers, model),
+        has_windows=transfers.has_windows,
+        idle=transfers.idle,
+        stalls_s=dict(zip(workers, stalls_s.tolist(), strict=True)),
     )
 
 
@@ -246,30 +273,82 @@ def _rows(runs: Sequence[Timeline], direction: Direction, overhead_s: float) -> 
     start, end, nbytes = (pl.col(f"{direction}_{name}") for name in ("start", "end", "bytes"))
     for number, run in enumerate(runs):
         rows = run.rows.filter(start.is_not_null()).sort(start).head(MOST)
-        sent = end.fill_null(run.end_s) - pl.col("delay_s") - overhead_s
-        begun = pl.max_horizontal(start, sent.shift().over("worker"))
         horizon = start.max() if rows.height == MOST else run.end_s
+        rows = rows.select(
+            "worker",
+            "delay_s",
+            start=start,
+            sent=end.fill_null(run.end_s) - pl.col("delay_s") - overhead_s,
+            nbytes=nbytes,
+            is_whole=(end <= horizon).fill_null(value=False),
+            is_lost=end.is_null() & pl.col("is_dropped"),
+        )
+        if rows["is_lost"].any():
+            rows = _with_guessed_ends(rows)
+        begun = pl.max_horizontal("start", pl.col("sent").shift().over("worker"))
+        is_queued = begun > pl.col("start")
+        begins_at_guess = is_queued & _follows_lost()
         parts.append(
             rows.select(
                 "worker",
                 "delay_s",
+                "nbytes",
                 run=pl.lit(number),
                 start=begun + offset,
-                end=pl.max_horizontal(sent, begun + SHORTEST_S) + offset,
-                nbytes=nbytes,
-                is_whole=(end <= horizon).fill_null(value=False),
-                is_queued=begun > start,
+                end=pl.max_horizontal("sent", begun + SHORTEST_S) + offset,
+                is_whole=pl.col("is_whole") & ~begins_at_guess,
+                is_queued=is_queued,
             )
         )
         offset += run.end_s + 1
     return pl.concat(parts).with_columns(is_large=pl.col("nbytes") >= pl.mean("nbytes"))
 
 
+def _follows_lost() -> pl.Expr:
+    return pl.col("is_lost").shift(fill_value=False).over("worker")
+
+
+def _with_guessed_ends(rows: pl.DataFrame) -> pl.DataFrame:
+    """Let each message of dropped work end after the time that its worker usually needs.
+
+    It has used the link, but its arrival isn't recorded. If it were taken to last until the end of
+    the run, all later messages of its connection would seem to take no time.
+    """
+    known_end = pl.when(~pl.col("is_lost")).then("sent")
+    took_s = pl.col("sent") - pl.max_horizontal("start", known_end.shift().over("worker"))
+    rows = rows.with_columns(
+        took_s=took_s.clip(0),
+        latest=known_end.backward_fill().over("worker").fill_null(np.inf),
+        is_sure=pl.col("is_whole") & ~_follows_lost(),
+    )
+
+    def pace_of(which: str) -> pl.Expr:
+        """Return the seconds for a byte of these transfers; null if there are none."""
+        return (
+            pl.col("took_s").filter(which).sum() / pl.col("nbytes").filter(which).sum()
+        ).fill_nan(None)
+
+    pace = pl.coalesce(
+        pace_of("is_sure").over("worker"),
+        pace_of("is_whole").over("worker"),
+        pace_of("is_whole"),
+        0.0,
+    )
+    ends: list[float] = []
+    free_at: dict[str, float] = {}
+    for row in rows.with_columns(usual_s=pace * pl.col("nbytes")).iter_rows(named=True):
+        begun = max(row["start"], free_at.get(row["worker"], 0.0))
+        end = min(begun + row["usual_s"], row["latest"]) if row["is_lost"] else row["sent"]
+        free_at[row["worker"]] = end
+        ends.append(end)
+    return rows.with_columns(sent=pl.Series(ends))
+
+
 def _overhead_s(runs: Sequence[Timeline], direction: Direction) -> float:
     """Return the time of a message of no bytes. It shows only if their sizes differ."""
     rows = _rows(runs, direction, 0.0).filter("is_whole", ~pl.col("is_queued"))
     nbytes, took = rows["nbytes"].to_numpy(), (rows["end"] - rows["start"]).to_numpy()
-    is_small = nbytes < nbytes.max() / 20
+    is_small = nbytes < nbytes.max(initial=0) / 20
     return float(np.median(took[is_small])) if is_small.sum() >= 5 else 0.0
 
 

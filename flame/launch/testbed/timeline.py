@@ -24,7 +24,8 @@ AT = pl.col("_t_ns") / 1e9
 @dataclass(frozen=True)
 class Timeline:
     """rows: one for each assignment; what hasn't happened by `end_s` is null. Columns: id, trainer,
-        worker, delay_s, work_s, counted, stepped, and start, end and bytes of down and up.
+        worker, delay_s, work_s, planned_ns, counted, stepped, is_dropped, and start, end and bytes
+        of down and up. The arrival of a dropped assignment's update is never recorded.
     end_s: the end of the run, or its first fault.
     """
 
@@ -39,6 +40,7 @@ def read_timeline(run: RunDir) -> Timeline:
     hosts = {node: names[at % len(names)] for at, node in enumerate(run.condition.nodes)}
     comm = frame("comm").filter(pl.col("payload") != "resend")
     size = pl.col("message_bytes") + FRAMING
+    dropped = frame("straggler").filter("dropped")["id"].to_list()
     rows = frame("dispatch").select(
         "id",
         "trainer",
@@ -47,11 +49,12 @@ def read_timeline(run: RunDir) -> Timeline:
         "due_ns",
         "stamp_ns",
         worker=pl.col("trainer").replace_strict(hosts, return_dtype=pl.String),
+        is_dropped=pl.col("id").is_in(dropped),
     )
     for part in (
         comm.filter(direction="down").select("id", down_start=AT, down_bytes=size),
         frame("task_recv").select("id", down_end=AT),
-        frame("trainer_round").select("id", "phases"),
+        frame("trainer_round").select("id", "phases", planned_ns="delay_ns"),
         comm.filter(direction="up").select("id", up_start=AT, up_bytes=size),
         frame("lateness").select("id", "late_s", stepped=AT),
         frame("accepted").select("id", counted=pl.col("interval_ns").list.last() / 1e9),
@@ -99,7 +102,10 @@ def _work_s() -> pl.Expr:
     is_held = (pl.col("due_ns") - pl.col("stamp_ns")) / 1e9 > phase("compute")
     before = pl.col("up_start").shift().over("worker", order_by="up_start")
     computed = phase("compute") + phase("to_device").fill_null(0) + phase("to_host").fill_null(0)
-    has_waited = is_held | (before > pl.col("down_end"))
+    # A job that was cancelled after it had begun has used the device, but has left no record.
+    is_cancelled = pl.col("is_dropped") & pl.col("up_start").is_null()
+    follows_cancelled = is_cancelled.shift(fill_value=False).over("worker")
+    has_waited = is_held | follows_cancelled | (before > pl.col("down_end"))
     return pl.when(has_waited).then(computed).otherwise(pl.col("up_start") - pl.col("down_end"))
 
 

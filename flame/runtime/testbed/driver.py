@@ -212,9 +212,8 @@ class OnTestbed(Simulation):
             return size * testbed.server.eval_s
         units = work.units(self._condition, self._samples[node], self._modelled[node])
         if isinstance(job.task, PlannedWork):
-            units *= job.task.plan.duration_ns / max(
-                self._aggregator.roster.devices[node].delay_ns, 1
-            )
+            usual_ns = max(self._aggregator.roster.devices[node].delay_ns, 1)
+            units *= job.task.plan.duration_ns / usual_ns
         units += work.setup
         luck = work.spread[int(uniform(self._draw, "work", job.number) * len(work.spread))]
         return size * units * luck * work.trainers.get(node, 1.0) * testbed.workers[host].unit_s

@@ -84,19 +84,29 @@ class Network(Generic[Item]):
         host = self._testbed.workers[worker]
         unevenness = getattr(self._testbed.server, f"{self._direction}_unevenness")
         weight = getattr(host, f"{self._direction}_weight") * lognormal(0.0, unevenness, luck)
-        nbytes, rate = self._queues[worker][0][0], self._rate(host)
-        parts: deque[tuple[float, float]] = deque()
-        if window := self._windows.get(worker):
-            flights = window.flights(now_s, nbytes)
-            limits = [(flight, flight / window.round_trip_s) for flight in flights]
-            parts.extend((flight, limit) for flight, limit in limits if limit < rate)
-            holds = min(rate, self._rate(self._testbed.server)) * window.round_trip_s
-            overshoots = window.is_warm and nbytes > holds
-            if overshoots and (stall_s := self._stalls_s.pop(worker, 0.0)):
-                parts.append((1, 1 / stall_s))  # it keeps its connection, but not the link
-        parts.append((max(1, nbytes - sum(part for part, _ in parts)), rate))
+        nbytes, _ = self._queues[worker][0]
+        parts = deque(self._held_back(now_s, worker, nbytes))
+        rest = nbytes - sum(part_bytes for part_bytes, _ in parts)
+        parts.append((max(1, rest), self._rate(host)))
         self._sending[worker] = _Sending(now_s, weight, parts)
         self._send_part(now_s, worker)
+
+    def _held_back(self, now_s: float, worker: str, nbytes: int) -> list[tuple[float, float]]:
+        """Return bytes and limit of the first parts of a message, which TCP slows down."""
+        window = self._windows.get(worker)
+        if window is None:
+            return []
+        line_rate = self._rate(self._testbed.workers[worker])
+        parts = []
+        for flight in window.flights(now_s, nbytes):
+            if (limit := flight / window.round_trip_s) < line_rate:
+                parts.append((flight, limit))
+        path_rate = min(line_rate, self._rate(self._testbed.server))
+        overshoots = window.is_warm and nbytes > path_rate * window.round_trip_s
+        if overshoots and (stall_s := self._stalls_s.pop(worker, 0.0)):
+            # A stall is one byte that takes so long: it keeps the connection, but not the link.
+            parts.append((1, 1 / stall_s))
+        return parts
 
     def _send_part(self, now_s: float, worker: str) -> None:
         sending = self._sending[worker]
