@@ -160,6 +160,20 @@ def test_second_derivatives_have_the_same_bits():
     compare(network(), pictures(8, 3, 4, 4), penalty)
 
 
+def test_a_single_channel_has_the_same_bits():
+    compare(nn.Conv2d(1, 256, 33, padding=1, bias=False), torch.randn(4, 1, 31, 31))
+
+
+def test_a_batch_of_backward_passes_has_the_same_bits():
+    layer, x = convolution(), pictures(4, 32, 1, 1).requires_grad_()
+    directions, gradients = torch.randn(2, 4, 48, 1, 1), []
+    for scope in (nullcontext(), Shortcuts(layer)):
+        with scope:
+            [of_x] = torch.autograd.grad(layer(x), x, directions, is_grads_batched=True)
+        gradients.append(bits(of_x))
+    assert gradients[0] == gradients[1]
+
+
 def test_frozen_weights_and_recomputed_activations():
     class Recomputed(nn.Sequential):
         def forward(self, x):

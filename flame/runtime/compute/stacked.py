@@ -164,7 +164,8 @@ def why_alone(condition: Condition, learner: Learner, allow_rounding: bool = Fal
         return "the work of each trainer has a plan of its own"
     if not learner.task.stacks:
         return (
-            "this needs the toy, or a `flame.Task` without dropout, augmented inputs and batch norm"
+            "this needs the toy, or a `flame.Task` without dropout, augmented inputs, batch norm"
+            " and fast `kernels`"
         )
     # Zeros, as the first weights of the toy are, would hide every difference in rounding.
     first = vector(learner.facts.init["theta"])

@@ -17,6 +17,8 @@ from torch import Tensor, nn
 
 SMALLEST = 1 << 18
 """Number of values in a weight below which cropping would cost more than it saves."""
+FEWEST_CHANNELS = 2
+"""The trial fixes the first channel of its input and of its gradient, so it needs another one."""
 ALIGNMENT = 64
 """Of the tensors that torch allocates, in bytes. A trial says nothing about other addresses."""
 CROPPED = (2, 2), (0, 0)
@@ -67,6 +69,8 @@ def convolve(layer: nn.Conv2d, x: Tensor) -> Tensor | None:
         return None
     is_plain = type(weight) is nn.Parameter and weight.is_cpu and weight.dtype == torch.float32
     if not (is_plain and weight.requires_grad and weight.is_contiguous()):
+        return None
+    if min(weight.shape[:2]) < FEWEST_CHANNELS:
         return None
     if x.shape[1] != weight.shape[1] or x.data_ptr() % ALIGNMENT:
         return None
@@ -169,4 +173,7 @@ class _Cropped(torch.autograd.Function):
 
 
 def _is_finite(values: Tensor) -> bool:
-    return isfinite(values.sum().item())
+    try:
+        return isfinite(values.sum().item())
+    except RuntimeError:  # a batch of gradients under `vmap` has no single sum
+        return False
