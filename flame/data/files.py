@@ -11,11 +11,14 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
+from warnings import warn
 
 from flame.errors import ConfigError
 
 Say = Callable[[str], None]
 """Takes a line for the user: progress, or what was left out."""
+PACKED = {b"\x1f\x8b": gzip, b"\xfd7zXZ": lzma} | {b"BZh%d" % level: bz2 for level in range(1, 10)}
+"""The first bytes of compressed files, with the module that unpacks them."""
 MARKS = {
     codecs.BOM_UTF32_LE: "utf-32",  # begins like the mark of UTF-16
     codecs.BOM_UTF32_BE: "utf-32",
@@ -30,6 +33,11 @@ def silent(line: str) -> None:
     """The `Say` of callers that want no lines."""
 
 
+def as_warning(line: str) -> None:
+    """The `Say` of the readers that users call, so that no row is left out or filled unnoticed."""
+    warn(line.removeprefix("warning: "), stacklevel=2)
+
+
 def read_bytes(path: Path) -> bytes:
     """Return the content of a file, unpacked if it is compressed. Raises ConfigError."""
     try:
@@ -38,7 +46,7 @@ def read_bytes(path: Path) -> bytes:
         raise ConfigError(
             f"`{path}` can't be read: {error.strerror}", "check its path and its permissions"
         ) from None
-    for start, module in ((b"\x1f\x8b", gzip), (b"BZh9", bz2), (b"\xfd7zXZ", lzma)):
+    for start, module in PACKED.items():
         if raw.startswith(start):
             try:
                 return bytes(module.decompress(raw))

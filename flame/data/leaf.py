@@ -5,9 +5,7 @@ are read here. Any other raises `Unusual` and is left to the reader of tables, w
 forms and says where a mistake is.
 """
 
-import bz2
 import codecs
-import gzip
 import lzma
 import zlib
 from array import array
@@ -20,12 +18,12 @@ import ijson
 import numpy as np
 from numpy.typing import NDArray
 
+from flame.data.files import PACKED
 from flame.data.records import leaf_input
 
 Events = Iterator[tuple[str, Any]]
 BUFFER = 1 << 13
 """Bytes that are parsed at once. Their events take twenty times as much."""
-PACKED = {b"\x1f\x8b": gzip, b"BZh9": bz2, b"\xfd7zXZ": lzma}
 FAILURES = (ijson.JSONError, OSError, EOFError, ValueError, TypeError, KeyError, OverflowError)
 
 

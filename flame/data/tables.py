@@ -11,7 +11,15 @@ import orjson
 import polars as pl
 
 from flame.data.delimited import split_rows
-from flame.data.files import Say, decode_text, json_values, plain_name, read_bytes, silent
+from flame.data.files import (
+    Say,
+    as_warning,
+    decode_text,
+    json_values,
+    plain_name,
+    read_bytes,
+    silent,
+)
 from flame.data.records import Record, column_of, records_of
 from flame.data.splits import by_split, files_of, files_to_test_on, listed, split_named, splits_of
 from flame.errors import ConfigError, nearest, shown
@@ -107,7 +115,7 @@ class Table:
 def read_columns(
     path: Path | str,
     columns: Wanted | Sequence[str] = (),
-    say: Say = silent,
+    say: Say = as_warning,
     encoding: str | None = None,
     split: str | None = None,
 ) -> Table:
@@ -115,7 +123,7 @@ def read_columns(
 
     path: a file, a folder of files, or a pattern such as `news/train-*.parquet`.
     columns: those that it must have. Letter case, spaces, `_` and `-` needn't match.
-    say: takes a line about anything that is left out, such as a title.
+    say: takes a line about anything that is left out, such as a title; by default a warning.
     encoding: of text that isn't Unicode, such as `cp1252`.
     split: of a folder with splits: `train`, `validation`, `test`, or `all`.
 

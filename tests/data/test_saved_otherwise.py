@@ -1,5 +1,6 @@
 """A file that is saved in another usual way gives the same rows, or a message with its line."""
 
+import bz2
 import csv
 import gzip
 import io
@@ -37,6 +38,7 @@ SAME = {
     "spaces.csv": table(("label", " text")).replace("d,", "d, "),
     "wide.csv": table().encode("utf-16-be"),
     "packed.csv.gz": gzip.compress(table().encode("utf-8-sig")),
+    "quickly packed.csv.bz2": bz2.compress(table().encode(), compresslevel=1),
     "blank.jsonl": "\r\n\r\n".join(LINES).encode("utf-16"),
     "keys.jsonl": "\n".join(LINES).replace('"text"', '"Text"', 1),
     "list.jsonl": f"[{', '.join(LINES)}]",
@@ -52,6 +54,13 @@ def write(path, content):
 @pytest.mark.parametrize("name", SAME)
 def test_the_rows_are_those_of_the_clean_file(tmp_path, name):
     assert read_rows(write(tmp_path / name, SAME[name]), "text", "label") == ROWS
+
+
+def test_no_line_is_left_out_or_filled_without_a_word(tmp_path):
+    with pytest.warns(UserWarning, match="end early, the first in line 3"):
+        assert read_columns(write(tmp_path / "cut.csv", "a,b\n1,2\n3\n")).size == 2
+    with pytest.warns(UserWarning, match="left out as a title.* line 1"):
+        assert read_columns(write(tmp_path / "titled.csv", "Films\na,b\n1,2\n"), ["a"]).size == 1
 
 
 @pytest.mark.parametrize("separator", ",;\t")
