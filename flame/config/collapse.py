@@ -8,6 +8,7 @@ from collections.abc import Iterator, Mapping
 from flame.config import rounds
 from flame.config.baselines import shipped_baselines
 from flame.config.condition import Condition
+from flame.config.layers import METHOD_NAMES
 from flame.methods import FedAsync, FedBn, FedNova, FedProx, LocalSgd, QFedAvg
 from flame.policies.select import PowerOfChoice, Random
 
@@ -15,6 +16,8 @@ CHOOSING = ("oort", "async_oort", "refl", "feddance", "power_of_choice", "oracle
 """Selectors that prefer some trainers to others."""
 BY_AGE = ("fedbuff", "refl")
 """Rates that are 1 for every fresh update."""
+UNWEIGHTED = ("median", "trimmed_mean", "geometric_median", "krum", "multi_krum")
+"""Rules of aggregation that ignore rates."""
 
 
 def collapses(condition: Condition, samples: Mapping[str, int], has_norms: bool) -> list[str]:
@@ -26,6 +29,7 @@ def collapses(condition: Condition, samples: Mapping[str, int], has_norms: bool)
     return [
         *_name(condition),
         *_loop(condition),
+        *_rate(condition),
         *_selection(condition),
         *_method(condition, {*samples.values()}, has_norms),
     ]
@@ -42,11 +46,12 @@ def _name(condition: Condition) -> Iterator[str]:
             )
         return
     replaced = {}
-    if baseline.get("loop") == "async" and condition.loop != "async":
-        replaced["loop"] = "async", str(condition.loop)
+    usual_loop = baseline.get("loop") or condition.method.defaults.get("loop", "sync")
+    if condition.loop != usual_loop:
+        replaced["loop"] = usual_loop, str(condition.loop)
     for field in ("method", "select", "rate", "server_opt"):
         wanted, found = baseline.get(field, {}).get("type"), getattr(condition, field).type
-        is_namesake = wanted is not None and name.endswith(wanted)
+        is_namesake = wanted is not None and METHOD_NAMES.get(name, name).endswith(wanted)
         is_equivalent = ":" in found or (wanted, found) == ("fedbuff", "random")
         if is_namesake and found != wanted and not is_equivalent:
             replaced[field] = wanted, found
@@ -85,6 +90,15 @@ def _loop(condition: Condition) -> Iterator[str]:
         yield (
             f"a round asks {slots} trainers and takes {goal}, and the late updates count fully in"
             f" later rounds; give `concurrency: {goal}`, or `stragglers: drop`"
+        )
+
+
+def _rate(condition: Condition) -> Iterator[str]:
+    rate, rule = condition.rate.type, condition.aggregate.type
+    if rate != "constant" and rule in UNWEIGHTED:
+        yield (
+            f"`rate: {rate}` has no effect, since `aggregate: {rule}` weighs all updates alike;"
+            " give `rate: constant`, or `aggregate: mean`"
         )
 
 

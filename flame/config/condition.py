@@ -277,6 +277,7 @@ class Condition(AcceptsOldSettings):
     trainers: PositiveInt = 10
     method: MethodChoice = ForwardGradient()
     goal: PositiveInt = Field(default_factory=_method_default("goal", 10))
+    loop: Literal["sync", "async"] = Field(default_factory=_method_default("loop", "sync"))
     over_select: rounds.OverSelect = 1.0
     concurrency: PositiveInt = Field(default_factory=rounds.default_concurrency)
     sizes: DynamicSizes = Static()
@@ -290,7 +291,6 @@ class Condition(AcceptsOldSettings):
     availability: Availability = Availability()
     awareness: Literal["none", "oracular", "notified"] = "none"
 
-    loop: Literal["sync", "async"] = Field(default_factory=_method_default("loop", "sync"))
     refill: rounds.Refill = "at_close"
     deadline_s: rounds.Deadline | None = None
     stragglers: rounds.Stragglers = Field(default_factory=rounds.default_stragglers)

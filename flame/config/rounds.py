@@ -13,8 +13,9 @@ Deadline = Annotated[float, Field(ge=1e-9, le=1e9)]
 
 
 def default_concurrency(given: dict[str, Any]) -> int:
-    """Leave it to `over_select` how many are asked, if that is set."""
-    return int(given.get("goal", 10)) if given.get("over_select", 1) > 1 else 10
+    """Leave it to `over_select` how many a round asks, if that is set."""
+    over_selects = given.get("over_select", 1) > 1 and given.get("loop") != "async"
+    return int(given.get("goal", 10)) if over_selects else 10
 
 
 def default_stragglers(given: dict[str, Any]) -> Stragglers:

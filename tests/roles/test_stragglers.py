@@ -50,6 +50,7 @@ def rounds(run):
         ({"goal": 90, "over_select": 1.3}, 100),
         ({"goal": 10, "concurrency": 11, "over_select": 1.3}, 11),
         ({"goal": 10, "over_select": 1.3, "loop": "async"}, 10),
+        ({"goal": 5, "over_select": 1.3, "loop": "async"}, 10),
     ],
 )
 def test_how_many_are_asked(settings, asked):

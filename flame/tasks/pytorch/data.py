@@ -50,6 +50,7 @@ class UserData(Data):
         self.per_client = task.own("client_train") is not None
         self._client_tests = task.own("client_test") is not None
         self.samples, self.is_in_memory = {}, False
+        self._is_dealt_by_task = False
         if self.per_client:
             self.samples = self._sizes()
             self.digest = digest([torch.tensor([*self.samples.values()])])
@@ -121,6 +122,11 @@ class UserData(Data):
         sources = [*map(self.source, self.at_hand())]
         yield from (note for each in sources for note in each.notes)
         rule = self._setting.partition
+        if self._is_dealt_by_task and not isinstance(rule, Uniform):
+            yield (
+                f"`partition: {rule.type}` has no effect, since the task's `clients` deals the"
+                " samples; remove one of the two"
+            )
         if isinstance(rule, Column) and sources and rule.by in sources[0].columns:
             yield from number_owners(sources[0].columns[rule.by]).doubts(rule.by)
         if len(sources) < 2:
@@ -215,6 +221,7 @@ class UserData(Data):
         own = self._task.call("clients", count)
         if own is None:
             return by_partition(source, self._setting)
+        self._is_dealt_by_task = True
         return by_owner(own, source.size, count)
 
     @cached_property

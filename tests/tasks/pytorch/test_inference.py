@@ -61,6 +61,12 @@ def warned(made):
     return " ".join(text for text in made.task.warnings() if "compared rows" not in text)
 
 
+def test_a_partition_that_the_tasks_clients_overrule_gets_a_warning():
+    dealt = task(clients=lambda count: [range(20), range(20, 40)])
+    assert "has no effect" not in warned(learner(dealt))
+    assert "`partition: shards` has no effect" in warned(learner(dealt, partition="shards"))
+
+
 @pytest.mark.parametrize("seed", range(120))
 def test_any_form_scores_as_a_plain_loop_or_warns(seed):
     form = Form.drawn(seed)
