@@ -53,9 +53,8 @@ class OpenedRun:
 
     @property
     def unscored_rounds(self) -> int:
-        """How many of its `stop.rounds` came after its last evaluation."""
-        rounds = self.settings.get("stop.commits")
-        if not self.curve.height or self.commits != rounds:
+        """How many rounds came after its last evaluation, if a limit ended the run."""
+        if not self.curve.height or self.verdict != "COMPLETED":
             return 0
         return self.commits - int(self.curve["commits"][-1])
 

@@ -68,6 +68,13 @@ def test_finals_and_curves_have_the_settings_as_columns(project, stored):
     assert "trainers" not in results.curves(["goal"]).columns
 
 
+@pytest.mark.parametrize("stop", [{"rounds": 3}, {"cycles": 3}, {"accepts": 30}])
+def test_a_final_score_that_is_not_the_last_models_gets_a_note(stop, tmp_path):
+    flame.run(flame.Condition(method="fedavg", eval={"every": 2}, stop=stop), runs=tmp_path)
+    [note] = flame.open_runs(tmp_path).table().notes
+    assert "at round 2 of 3" in note
+
+
 def test_the_table_has_mean_and_sample_deviation(here, stored):
     table = pd.read_csv(io.StringIO(typed(f"table --target {TARGET} --format csv").stdout))
     groups = stored.groupby(["baseline", "method.lr"])
