@@ -22,7 +22,7 @@ from flame.core.compute import Evaluate, Request, Result, Work
 from flame.errors import ConfigError
 from flame.launch import carrying_out
 from flame.launch.run import run
-from flame.launch.sweeping import on_ray, transfer
+from flame.launch.sweeping import on_ray, reuse, transfer
 from flame.launch.sweeping.crew import Crew, Job
 from flame.launch.sweeping.on_ray import Cluster
 from flame.launch.ui import Ui
@@ -110,6 +110,19 @@ def test_the_runs_of_a_sweep_come_back_from_the_cluster(
     origin = origin_of(RunDir(second))
     replace(origin, hosts=[origin.hosts[0] | {"numpy": "0.1"}]).write(second)
     assert "the hosts differ (numpy" in flame("sweep", "it", "--executor", "ray").output
+
+
+@pytest.mark.slow
+def test_a_sweep_leaves_out_the_runs_of_a_host_with_other_inputs(
+    ray: Any, flame: Any, sections: dict[str, Any], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    origin_here = reuse.origin_here
+    monkeypatch.setattr(reuse, "origin_here", lambda own: replace(origin_here(own), init="other"))
+    monkeypatch.setattr(sweep, "memory_of_run", lambda machine: 1 << 20)
+    sections["sweeps"] = {"it": {"run_set": "small", "only": ["plain"], "grid": {"goal": [1]}}}
+    done = flame("sweep", "it", "--executor", "ray")
+    assert (done.exit_code, "is left out" in done.output) == (1, True), done.output
+    assert "COMPLETED" not in done.output.split("is left out")[1]
 
 
 METHOD = """

@@ -68,6 +68,18 @@ def world_of(mode: str | None, given: Mapping[str, Any], *, free: bool) -> World
     return worlds(mode, typed)[0]
 
 
+def _drop_runs_on_other_data(made: list[Arm], world: World, runs: Path) -> None:
+    """Each host of a cluster reads its own copy of the data."""
+    finished = [arm for arm in made if arm.done is not None]
+    drop_outdated(finished, world, runs)
+    for arm in finished:
+        if arm.done is None:
+            say(
+                f"warning: `{arm.outdated}` is left out, because its host has other data or weights"
+                " than this one; copy them there, and repeat the sweep"
+            )
+
+
 def sweep(
     name: str,
     experiments: Path | None,
@@ -111,6 +123,8 @@ def sweep(
     if found is not None and not dry_run:
         make_runs(waiting, world, runs, _place(waiting, asked, found, jobs), set(notes))
         find(arms, world, runs)
+        if asked.executor is not None:
+            _drop_runs_on_other_data(waiting, world, runs)
     scored = read_scores(arms)
     if asked.executor is not None and (hosts := different_hosts(scored)):
         say(f"warning: the hosts differ ({hosts}), so the last bits of a run depend on its host")

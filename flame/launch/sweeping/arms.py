@@ -76,6 +76,8 @@ def find(arms: Sequence[Arm], world: World, runs: Path) -> None:
                 continue
             if has_same_results(run.world, world, arm.condition):
                 arm.add(run)
+                if arm.begun is not None and arm.begun.parent is not None:
+                    arm.begun = None  # a job doesn't resume a fork
                 if (verdict := (arm.done or run).verdict) is not None:
                     arm.last = verdict.verdict
 
