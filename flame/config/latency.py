@@ -63,15 +63,23 @@ def read_law(path: str) -> Law:
         )
     try:
         if "testbed" in held:
-            return Law(legs_s=(0, 0), hold_s=(0, 0), testbed=held["testbed"] or {})
+            testbed = Testbed.model_validate(held["testbed"] or {})
+            return Law(legs_s=(0, 0), hold_s=(0, 0), testbed=_noting_strays(testbed, held))
         return Law.model_validate(held[FIELD])
     except ValidationError as error:
         fault = error.errors()[0]
-        place = ".".join(map(str, fault["loc"] if "testbed" in held else (FIELD, *fault["loc"])))
+        place = ".".join(map(str, ("testbed" if "testbed" in held else FIELD, *fault["loc"])))
         raise ConfigError(
             f"`{place}` of `{Path(path).name}`: {fault['msg']}",
             "correct it, or create the file again: `flame calibrate RUN`",
         ) from None
+
+
+def _noting_strays(testbed: Testbed, held: dict[str, Any]) -> Testbed:
+    """Add a warning for each part of a testbed that its file has beside `testbed`."""
+    parts = [name for name in Testbed.model_fields if name != "measured"]  # 0.3 had that beside it
+    strays = [f"`{name}` has no effect: move it into `testbed`" for name in parts if name in held]
+    return testbed.model_copy(update={"warnings": (*testbed.warnings, *strays)})
 
 
 def read_testbed(path: str) -> Testbed:

@@ -66,6 +66,13 @@ def continued_in(stored: World, asked: World) -> World:
     return stored.model_copy(update=asked.model_dump(include=resources))
 
 
+def not_taken_over(continued: World, asked: World) -> str:
+    """Name the settings that were asked for, but that a run can't change when it goes on."""
+    given = [name for name in type(asked).model_fields if name in asked.model_fields_set]
+    kept = [name for name in given if getattr(continued, name) != getattr(asked, name)]
+    return ", ".join(f"`{name}: {getattr(continued, name)}`" for name in kept)
+
+
 def corrected_since(run: RunDir, condition: Condition) -> str | None:
     """Say if a run is from before a correction that a new run of the condition would have."""
     found = corrections_between(legacy_settings(run.condition), legacy_settings(condition))

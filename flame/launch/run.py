@@ -22,6 +22,7 @@ from flame.launch.earlier import (
     continued_in,
     corrected_since,
     earlier_runs,
+    not_taken_over,
     why_outdated,
     with_stop,
 )
@@ -153,6 +154,8 @@ def _use_earlier_runs(launch: Launch, run_set: str, runs: Path) -> Run | None:
         try:
             condition = with_stop(run.runnable, launch.condition.stop)
             world = continued_in(run.world, launch.world)
+            if kept_settings := not_taken_over(world, launch.world):
+                ui.noted(f"`{run.label}` goes on with its own {kept_settings}")
             launch.close()
             return go_on(run.path, condition, world, ui, launch.callbacks)
         except (NoCheckpoint, TelemetryError) as error:

@@ -186,6 +186,7 @@ def test_the_trainers_of_a_worker_that_leaves_are_lost(shared: Shared, tmp_path:
     ui = Leaver(shared, tmp_path / "elsewhere", dies_at=3)
     real = run_for_real(what, tmp_path, ui, **world(shared))
     assert real.verdict == "COMPLETED", real.reason
+    assert any("--broker-user alice --broker-ca" in note for note in ui.notes)
     assert any("it may join again" in note for note in ui.notes)
     assert any("its trainers are lost" in note for note in ui.notes)
     assert set(real.frame("intrusion")["what"].str.contains("it didn't join again")) == {True}

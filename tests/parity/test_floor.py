@@ -136,5 +136,9 @@ def test_the_report_names_the_replicates(
     known = {each["id"]: each["floor"] for each in told["rungs"]}
     assert known["U3"] is not None
     assert (known["Lt"], known["P0"]) == (None, None)
+    other = write_pair(tmp_path / "other", fidelity(13))
+    others_named = [str(other.real.path), str(other.sim.path), "--floor"]
+    main([*others_named, *(str(run.path) for run in replicates[:2])])
+    assert "`--floor` has no effect" in capsys.readouterr().err
     assert main([*named, str(tmp_path / "nowhere")]) == 2
     assert "there is no real run in" in capsys.readouterr().err

@@ -3,6 +3,7 @@
 That release wrote all of `6fb9403/`, and gave the times below. One of its runs was cut short.
 """
 
+import json
 import shutil
 import tarfile
 from pathlib import Path
@@ -10,6 +11,7 @@ from pathlib import Path
 import pytest
 
 import flame
+from flame.config.latency import read_testbed
 from flame.telemetry.rundir import RunDir
 from tests.releases.test_stored import command
 
@@ -29,6 +31,13 @@ def test_an_old_file_keeps_its_forecast():
         "the testbed was measured with 7505 parameters, not 12455: transfers follow the size, but"
         " computing doesn't; calibrate with two sizes to fit that too",
     )
+
+
+def test_a_part_beside_the_testbed_gets_a_warning(tmp_path):
+    edited = json.loads((STORED / "testbed.json").read_text()) | {"server": {"up_mbit": 1}}
+    (tmp_path / "edited.json").write_text(json.dumps(edited))
+    [warning] = read_testbed(str(tmp_path / "edited.json")).warnings
+    assert warning == "`server` has no effect: move it into `testbed`"
 
 
 def test_old_runs_on_a_testbed_replay_and_resume(tmp_path, monkeypatch):

@@ -103,6 +103,8 @@ def parity(
             ladder = with_custom_rungs(LADDER, rung or [])
             pairs = screen.choose_pairs(given, ask=not (yes or watch))
             known = floors(screen.find_replicates(floor or []), ladder, max_bin)
+            if known and not any(pair.real.run_fp in known for pair in pairs):
+                say("warning: `--floor` has no effect, since its runs repeat another condition")
             output = screen.Output(verbose, rung or [], json, junit, html)
             return screen.report(*check_all(pairs, ladder, rules, known), output)
         except (ConfigError, TelemetryError, FloorError, CustomRungError) as error:

@@ -53,6 +53,7 @@ from flame.runtime.control import (
 )
 from flame.runtime.transport.seal import KEY
 from flame.system.quoting import shell_word
+from flame.telemetry.rundir import RunDir
 
 POLL_S, SOON_S = 0.5, 0.02
 BROKER_CHECK_S = 1.0
@@ -149,10 +150,15 @@ class Watch:
                 f"no worker is called, as you have added none for {self._caller.roster.title}, but"
                 f" only for {', '.join(others)}"
             )
-        where = (
-            f"{self._broker.host}:{self._broker.port} --run {shell_word(self._run.name)}"
-            + "".join(f" --allow {shell_word(name)}" for name in self._condition.external)
-        )
+        if not uncalled:
+            return
+        world = RunDir(self._run).world
+        flags = [("--run", self._run.name)]
+        flags += [("--broker-user", world.broker_user)] if world.broker_user else []
+        flags += [("--broker-ca", world.broker_ca)] if world.broker_ca else []
+        flags += [("--allow", name) for name in self._condition.external]
+        words = " ".join(f"{flag} {shell_word(value)}" for flag, value in flags)
+        where = f"{self._broker.host}:{self._broker.port} {words}"
         for worker in uncalled:
             self._ui.noted(
                 f"waiting for {worker} to join: {KEY}={self._fleet.key(worker)} flame worker --join"
