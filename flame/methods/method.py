@@ -99,7 +99,7 @@ class Upload(Protocol):
     """One accepted answer, as the server sees it.
 
     delta: (p,) its pseudo-gradient.
-    rate: its weight after the discount for staleness, at most 1.
+    rate: its weight after the discount for staleness.
     samples: number of samples of its trainer.
     sent: all uploaded arrays.
     """

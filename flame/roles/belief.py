@@ -5,7 +5,7 @@ same in both worlds, and in a replay.
 
   none       every trainer is believed available; one that is away answers when it is back
   oracular   the state of the trace at the stamp
-  notified   the same times, as reported by the trainers; the messages themselves are only telemetry
+  notified   the same as oracular: a trainer's report is taken to arrive at once, so none is sent
 
 `advance` returns each change once, in the order (time, trainer). A change costs O(log n).
 """

@@ -46,7 +46,7 @@ class Reply(Mapping[str, Tensor]):
 
     @property
     def rate(self) -> float:
-        """Its discount by the condition's `rate`, at most 1. The server's means apply it."""
+        """Its discount by the condition's `rate`. The server's means apply it."""
         self._round.used.add("rate")
         return self._replied.rate
 

@@ -14,7 +14,7 @@ class AggregateView:
     """The uploads of one commit, in canonical order.
 
     vectors: n pseudo-gradients (p,).
-    rates: their weights after the discount for staleness, at most 1.
+    rates: their weights after the discount for staleness.
     shares: their weights in the mean, such as numbers of samples; not normalised.
     expected: average number of uploads per commit, whatever the actual number.
     progress: before the commit.
