@@ -2,11 +2,14 @@
 
 A pass with the tangents of ten probes allocates and frees many tensors of some megabytes. glibc
 returns freed memory of that size to the system at once, and the system clears it again page by
-page. That took half the time of a step on a small part of a model. No result depends on it, but the
-process keeps the memory of its largest pass.
+page. That took half the time of a step on a small part of a model. No result depends on it.
+
+Batches of ever new sizes leave gaps in the heap that later ones don't fit into, so a long run would
+grow without end. The pages of these gaps are returned to the system from time to time.
 """
 
 import ctypes
+from time import monotonic
 
 M_TRIM_THRESHOLD, M_MMAP_THRESHOLD = -1, -3
 """Parameters of glibc's `mallopt` (malloc.h)."""
@@ -16,6 +19,8 @@ KEPT = 1 << 30
 """Bytes of free heap that aren't returned to the system."""
 USUALLY_KEPT = 2 * LARGEST
 """What glibc keeps by itself once it has seen large blocks."""
+TRIM_EVERY_S = 60.0
+"""Getting a gigabyte back costs about half a second, so trimming must be rare."""
 
 
 def keep_freed_memory(kept: int = KEPT) -> None:
@@ -24,3 +29,18 @@ def keep_freed_memory(kept: int = KEPT) -> None:
     if mallopt is not None:
         mallopt(M_MMAP_THRESHOLD, LARGEST)
         mallopt(M_TRIM_THRESHOLD, kept)
+
+
+class Trimmer:
+    """Returns the free pages of the heap to the system, where the C library has `malloc_trim`."""
+
+    def __init__(self) -> None:
+        self._due = monotonic() + TRIM_EVERY_S
+
+    def trim_if_due(self) -> None:
+        """Call this between two computations, when their tensors have been freed."""
+        if monotonic() < self._due:
+            return
+        if malloc_trim := getattr(ctypes.CDLL(None), "malloc_trim", None):
+            malloc_trim(ctypes.c_size_t(0))
+        self._due = monotonic() + TRIM_EVERY_S

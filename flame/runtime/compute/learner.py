@@ -55,6 +55,7 @@ from flame.runtime.books.trained import read_weights
 from flame.runtime.compute.answers import check_arrays, check_form, check_specs, timed_steps
 from flame.runtime.compute.asking import client_losses
 from flame.runtime.compute.comparing import function_of
+from flame.system.heap import Trimmer
 from flame.system.tracebacks import user_line
 from flame.tasks.accuracy import Tally
 from flame.tasks.arrived import only_arrived
@@ -123,6 +124,7 @@ class Learner:
         self._tried = next(iter(self.at_hand), None)
         self.task = task or self._hold_out(opened)
         self.gradients = GradientCache(self.task)
+        self._trimmer = Trimmer()
         facts = self.task.facts
         if condition.start_from is not None:
             facts = replace(
@@ -219,6 +221,7 @@ class Learner:
 
     def respond(self, request: Request) -> Result:
         """Like `run`, for a caller that is inside `threads`."""
+        self._trimmer.trim_if_due()
         if isinstance(request, Evaluate):
             self.task.start_request(derive(self._condition.seed, "evaluate"))
             return self._evaluate(request)
