@@ -51,7 +51,9 @@ class VarianceDecay(Family):
         ):
             axes.axhline(threshold, color="black", linewidth=0.7, linestyle=(0, (4, 2)))
             text = f"threshold {threshold:g}"
-            annotate(axes, text, (0, threshold), (2, 1.5), xycoords=("axes fraction", "data"))
+            # A bin ends when V falls below its threshold, so no curve is there on the right.
+            below_right = {"xycoords": ("axes fraction", "data"), "ha": "right", "va": "top"}
+            annotate(axes, text, (1, threshold), (-2, -2), **below_right)
         axes.set_xscale("log")
         axes.set_yscale("log")
         for axis in (axes.xaxis, axes.yaxis):
