@@ -123,10 +123,7 @@ class UserData(Data):
         yield from (note for each in sources for note in each.notes)
         rule = self._setting.partition
         if self._is_dealt_by_task and not isinstance(rule, Uniform):
-            yield (
-                f"`partition: {rule.type}` has no effect, since the task's `clients` deals the"
-                " samples; remove one of the two"
-            )
+            yield "`partition` has no effect, as the task's `clients` deals the samples; remove one"
         if isinstance(rule, Column) and sources and rule.by in sources[0].columns:
             yield from number_owners(sources[0].columns[rule.by]).doubts(rule.by)
         if len(sources) < 2:

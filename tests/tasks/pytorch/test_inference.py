@@ -64,7 +64,7 @@ def warned(made):
 def test_a_partition_that_the_tasks_clients_overrule_gets_a_warning():
     dealt = task(clients=lambda count: [range(20), range(20, 40)])
     assert "has no effect" not in warned(learner(dealt))
-    assert "`partition: shards` has no effect" in warned(learner(dealt, partition="shards"))
+    assert "`partition` has no effect" in warned(learner(dealt, partition="shards"))
 
 
 @pytest.mark.parametrize("seed", range(120))
