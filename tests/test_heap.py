@@ -39,18 +39,20 @@ GAPS = """
 import numpy as np, psutil
 from flame.system import heap
 heap.keep_freed_memory()
-trimmer = heap.Trimmer()
-kept = [np.ones(1 << 20) for _ in range(32)][-1]
-for now in (heap.monotonic(), heap.monotonic() + heap.TRIM_EVERY_S):
-    heap.monotonic = lambda: now
-    trimmer.trim_if_due()
-    print(psutil.Process().memory_info().rss >> 20)
+heap.KEPT, heap.LOOK_EVERY_S = 200 << 20, 0
+trimmer, kept = heap.Trimmer(), []
+before = psutil.Process().memory_info().rss
+for count in (16, 32):
+    kept.append([np.ones(1 << 20) for _ in range(count)][-1])
+    trimmer.trim_if_grown()
+    print((psutil.Process().memory_info().rss - before) >> 20)
 """
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="glibc's allocator is Linux's")
-def test_gaps_are_returned_only_when_it_is_time():
-    """31 freed arrays of 8 MiB lie below one that is kept."""
+def test_gaps_are_returned_once_they_exceed_the_limit():
+    """Freed arrays of 8 MiB lie below one that is kept: first 15 of them, and then 31."""
     done = subprocess.run([sys.executable, "-c", GAPS], check=True, capture_output=True, text=True)
-    too_early_mib, due_mib = map(int, done.stdout.split())
-    assert too_early_mib - due_mib > 200
+    below_limit_mib, trimmed_mib = map(int, done.stdout.split())
+    assert below_limit_mib > 120
+    assert trimmed_mib < 40

@@ -5,11 +5,13 @@ returns freed memory of that size to the system at once, and the system clears i
 page. That took half the time of a step on a small part of a model. No result depends on it.
 
 Batches of ever new sizes leave gaps in the heap that later ones don't fit into, so a long run would
-grow without end. The pages of these gaps are returned to the system from time to time.
+keep growing. glibc's own limit applies only to the top of the heap, and `Trimmer` limits the gaps.
 """
 
 import ctypes
 from time import monotonic
+
+import psutil
 
 M_TRIM_THRESHOLD, M_MMAP_THRESHOLD = -1, -3
 """Parameters of glibc's `mallopt` (malloc.h)."""
@@ -19,8 +21,8 @@ KEPT = 1 << 30
 """Bytes of free heap that aren't returned to the system."""
 USUALLY_KEPT = 2 * LARGEST
 """What glibc keeps by itself once it has seen large blocks."""
-TRIM_EVERY_S = 60.0
-"""Getting a gigabyte back costs about half a second, so trimming must be rare."""
+LOOK_EVERY_S = 5.0
+"""Getting pages back from the system takes time, so large passes mustn't be trimmed one by one."""
 
 
 def keep_freed_memory(kept: int = KEPT) -> None:
@@ -32,15 +34,25 @@ def keep_freed_memory(kept: int = KEPT) -> None:
 
 
 class Trimmer:
-    """Returns the free pages of the heap to the system, where the C library has `malloc_trim`."""
+    """Returns the free pages of the heap to the system when the process has grown by KEPT bytes.
+
+    Nothing happens where the C library has no `malloc_trim`.
+    """
 
     def __init__(self) -> None:
-        self._due = monotonic() + TRIM_EVERY_S
+        self._next_look = monotonic() + LOOK_EVERY_S
+        self._limit = _resident_bytes() + KEPT
 
-    def trim_if_due(self) -> None:
+    def trim_if_grown(self) -> None:
         """Call this between two computations, when their tensors have been freed."""
-        if monotonic() < self._due:
+        if monotonic() < self._next_look:
             return
-        if malloc_trim := getattr(ctypes.CDLL(None), "malloc_trim", None):
-            malloc_trim(ctypes.c_size_t(0))
-        self._due = monotonic() + TRIM_EVERY_S
+        self._next_look = monotonic() + LOOK_EVERY_S
+        if _resident_bytes() > self._limit:
+            if malloc_trim := getattr(ctypes.CDLL(None), "malloc_trim", None):
+                malloc_trim(ctypes.c_size_t(0))
+            self._limit = _resident_bytes() + KEPT
+
+
+def _resident_bytes() -> int:
+    return psutil.Process().memory_info().rss

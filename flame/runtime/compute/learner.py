@@ -221,7 +221,7 @@ class Learner:
 
     def respond(self, request: Request) -> Result:
         """Like `run`, for a caller that is inside `threads`."""
-        self._trimmer.trim_if_due()
+        self._trimmer.trim_if_grown()
         if isinstance(request, Evaluate):
             self.task.start_request(derive(self._condition.seed, "evaluate"))
             return self._evaluate(request)
