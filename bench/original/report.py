@@ -49,7 +49,9 @@ def describe(name, learned):
     print(f"{name}: {verdict.verdict} after {commits} commits, {verdict.virtual_s:.0f} s modelled")
     print("  " + ", ".join(f"{at}: {score:.3f}" for at, score in curve["commits", "score"].rows()))
     for level in LEVELS:
-        print(f"  first at {level:.2f}: {curve.filter(pl.col('score') >= level)['commits'].min()}")
+        reached = curve.filter(pl.col("score") >= level).select("commits", "time_s").head(1)
+        for commit, time_s in reached.rows():
+            print(f"  first at {level:.2f}: commit {commit}, {time_s / 60:.0f} min modelled")
     reasons = learned.run.telemetry.frame("agg_round").filter("committed")["reason"]
     print("  commits by rule:", dict(reasons.value_counts(sort=True).rows()))
     gradients = work.n_unique(["trainer", "version"])
