@@ -781,13 +781,14 @@ run_sets:
     baselines: *original-parts
     override: *original-rules
 
-  # A commit costs one gradient for each client that takes part. With 25 clients a lap has 137 bins.
+  # A commit costs one gradient for each client that takes part. These four runs take 1.5 CPU hours.
   original-ablation-small:
     <<: *original-ablation-cpu
-    about: The experiment `original-ablation-cpu` with a quarter of the clients, for 75 virtual minutes
-    trainers: 25
-    concurrency: 20
-    stop: {stall: null, runtime_s: 4500, cpu_s: 2250}
+    about: The experiment `original-ablation-cpu` with 15 clients and 32 tokens, for two virtual hours
+    task: {<<: *original-task, tokens: 32}
+    trainers: 15
+    concurrency: 15
+    stop: {stall: null, runtime_s: 7200, cpu_s: 1500}
 
   # docs/fluxtune.md. The sweeps study-rates and study-ratios try other steps.
   study: &study
