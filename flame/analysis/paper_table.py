@@ -80,6 +80,8 @@ class Measure:
         size, unit = next((unit for unit in self.units if least >= 2 * unit[0]), (1.0, ""))
         unit = unit or (self.units[-1][1] if self.units else "")
         decimals = max(0, 2 - floor(log10(least / size))) if least else 0
+        if not unit and least > 1 and all(map(_is_one_count, self.values)):
+            decimals = 0
 
         def text(value: float, sign: str = "") -> str:
             return f"{value / size:{sign}.{decimals}f}"
@@ -94,6 +96,10 @@ class Measure:
                 spread = "" if row.deviation is None else f" ± {text(row.deviation)}"
                 cells.append(text(row.mean) + spread)
         return cells
+
+
+def _is_one_count(seeds: Sequence[float | None]) -> bool:
+    return len(seeds) == 1 and (seeds[0] is None or float(seeds[0]).is_integer())
 
 
 def _difference_cell(difference: Difference, text: Callable[[float, str], str]) -> str:

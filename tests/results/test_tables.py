@@ -191,6 +191,18 @@ def test_only_settings_that_tell_runs_apart_are_shown(runs, names):
     assert differing(runs) == names
 
 
+@pytest.mark.parametrize(
+    ("values", "cells"),
+    [
+        ([[21.0], [140.0], [None]], ["21", "140", "-"]),
+        ([[21.0], [20.0, 23.0]], ["21.0", "21.5 ± 2.1"]),
+        ([[1.0], [0.0]], ["1.00", "0.00"]),
+    ],
+)
+def test_a_count_of_one_seed_has_no_decimals(values, cells):
+    assert Measure("commits", "commits", values).column()[1:] == cells
+
+
 def test_cells_say_how_many_seeds_reached_a_target_and_names_stay_text():
     times = [[150.0, 210.0, None], [None], [600.0]]
     measure = Measure("t", "time", times, ((60.0, "min"), (1.0, "s")), may_miss=True)
