@@ -13,7 +13,6 @@ arms:
     published_peak: 0.303
   fwdllm_plus:
     dirs: ["bench/original/curves/*_original-cpu_fwdllm_plus_n100_*"]
-    optional: true
     published_peak: 0.809
     published_peak_s: 26640
   fluxtune:
