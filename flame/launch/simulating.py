@@ -55,10 +55,12 @@ def simulate(
     asked: StopRequest,
     checkpoint: Checkpoint | None = None,
     has_moved: bool = False,
+    earlier_cycles: int = 0,
 ) -> Verdict:
     """Simulate to the end, and write the verdict.
 
     has_moved: whether it goes on from its checkpoint on another kind of host.
+    earlier_cycles: how many it had closed when it was cut short.
     """
     reason = _why_not_stacked(condition, world, learner)
     if reason is not None:
@@ -68,7 +70,9 @@ def simulate(
     if checkpoint is not None and has_moved:
         meta = run_meta(condition, world, learner.facts)
         books.sink.write(AGGREGATOR, checkpoint.state.now, None, meta)
-    watcher = _Watcher(ui, Ceilings(condition.stop.wall_s, condition.stop.cpu_s), asked)
+    watcher = _Watcher(
+        ui, Ceilings(condition.stop.wall_s, condition.stop.cpu_s), asked, earlier_cycles
+    )
     try:
         kept = checkpoint.state if checkpoint else None
         with closing(books):
@@ -176,8 +180,8 @@ def executor_of(
 class _Watcher:
     """Shows the progress of a simulation, and passes on requests to stop."""
 
-    def __init__(self, ui: Ui, ceilings: Ceilings, asked: StopRequest) -> None:
-        self.ui, self._asked = ui, asked
+    def __init__(self, ui: Ui, ceilings: Ceilings, asked: StopRequest, earlier_cycles: int) -> None:
+        self.ui, self._asked, self._earlier_cycles = ui, asked, earlier_cycles
         self._ceilings: Ceilings | None = ceilings
         self._sampled = 0.0
         self.meter, self.at = Meter(), Progress()
@@ -189,6 +193,9 @@ class _Watcher:
             self.ui.evaluated(record)
             return
         self.at, now_s = record.at.after(committed=record.committed), monotonic()
+        # If repeating the cycles since the checkpoint counted, a short limit would never be passed.
+        if self._ceilings is not None and self.at.cycle <= self._earlier_cycles:
+            self._ceilings.begin_anew()
         if now_s - self._sampled >= SAMPLE_S:
             self._sampled = now_s
             self.meter.sample()

@@ -14,9 +14,13 @@ class Ceilings:
 
     def __init__(self, wall_s: float | None, cpu_s: float | None) -> None:
         self._wall_s, self._cpu_s = wall_s, cpu_s
-        self._began = self._looked = monotonic()
         self._latest: dict[psutil.Process, float] = {}
-        self._cpu_before = self._cpu_so_far() if cpu_s is not None else 0.0
+        self.begin_anew()
+
+    def begin_anew(self) -> None:
+        """Forget the time that has been used."""
+        self._began = self._looked = monotonic()
+        self._cpu_before = self._cpu_so_far() if self._cpu_s is not None else 0.0
 
     def reached(self) -> str | None:
         """Say which limit is reached; None if neither is."""

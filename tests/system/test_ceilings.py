@@ -3,6 +3,7 @@
 import math
 import subprocess
 import sys
+from itertools import count
 
 import flame
 from flame.system import ceilings
@@ -31,11 +32,16 @@ def test_a_child_counts_also_after_its_end(monkeypatch):
     assert limits.reached() == "the limit on CPU time was reached"
 
 
-def test_a_simulation_ends_at_its_cpu_time_and_can_go_on(tmp_path):
-    condition = flame.Condition(baseline="fedavg", stop={"rounds": 10**6, "cpu_s": 0.2})
-    first = flame.run(condition, runs=tmp_path)
+def test_a_simulation_ends_at_its_cpu_time_and_can_go_on(tmp_path, monkeypatch):
+    # Each look at the clock takes a CPU second, and no checkpoint saves the rounds that were made.
+    seconds = count()
+    monkeypatch.setattr(ceilings, "LOOK_S", 0)
+    monkeypatch.setattr(Ceilings, "_cpu_so_far", lambda self: next(seconds))
+    condition = flame.Condition(baseline="fedavg", stop={"rounds": 10**6, "cpu_s": 300})
+    world = flame.World(checkpoint=10**6, pool=0)
+    first = flame.run(condition, world, runs=tmp_path)
     assert (first.verdict, first.reason) == ("WALL_CEILING", "the limit on CPU time was reached")
     rounds = first.frame("agg_round").height
-    second = flame.run(condition, runs=tmp_path, resume=True)
+    second = flame.run(condition, world, runs=tmp_path, resume=True)
     assert second.path == first.path
     assert second.frame("agg_round").height > rounds
