@@ -781,7 +781,7 @@ run_sets:
     baselines: *original-parts
     override: *original-rules
 
-  # A commit costs one gradient for each client that takes part. These four runs take 1.5 CPU hours.
+  # A commit costs one gradient for each client that takes part.
   original-ablation-small:
     <<: *original-ablation-cpu
     about: The experiment `original-ablation-cpu` with 15 clients and 32 tokens, for two virtual hours

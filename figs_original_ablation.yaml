@@ -18,7 +18,6 @@ arms:
     published_peak: 0.839
   fluxtune:
     dirs: ["bench/original/ablation/*_fluxtune_n15_*"]
-    optional: true
     published_peak: 0.841
 
 looks:

@@ -115,8 +115,9 @@ def place(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Place]:
     """Made once. It has a copy of R8, since runs write caches beside their data."""
     folder = tmp_path_factory.mktemp("typed")
     (folder / "figs.yaml").write_text((ROOT / "figs_toy.yaml").read_text())
-    (folder / "figs_original.yaml").write_text((ROOT / "figs_original.yaml").read_text())
-    copytree(ROOT / "bench" / "original" / "curves", folder / "bench" / "original" / "curves")
+    for name in ("figs_original.yaml", "figs_original_ablation.yaml"):
+        (folder / name).write_text((ROOT / name).read_text())
+    copytree(ROOT / "bench" / "original", folder / "bench" / "original")
     copytree(ROOT / "data" / "r8", folder / "data" / "r8", ignore=ignore_patterns("prefix"))
     write_stand_in_for_fashion_mnist(folder / "data" / "fashion-mnist")
     with pytest.MonkeyPatch.context() as patch:
