@@ -8,16 +8,16 @@ target: 0.75
 
 arms:
   fluxtune_r1:
-    dirs: ["bench/original/ablation/*_fluxtune_r1_n15_*"]
+    dirs: ["bench/original/ablation/*_original-ablation-small_fluxtune_r1_n15_*"]
     published_peak: 0.830
   fluxtune_r2:
-    dirs: ["bench/original/ablation/*_fluxtune_r2_n15_*"]
+    dirs: ["bench/original/ablation/*_original-ablation-small_fluxtune_r2_n15_*"]
     published_peak: 0.822
   fluxtune_r3:
-    dirs: ["bench/original/ablation/*_fluxtune_r3_n15_*"]
+    dirs: ["bench/original/ablation/*_original-ablation-small_fluxtune_r3_n15_*"]
     published_peak: 0.839
   fluxtune:
-    dirs: ["bench/original/ablation/*_fluxtune_n15_*"]
+    dirs: ["bench/original/ablation/*_original-ablation-small_fluxtune_n15_*"]
     published_peak: 0.841
 
 looks:
