@@ -527,7 +527,7 @@ run_sets:
       fluxtune: {method: {estimator: from_gradient}}
 
   # The runs of figs.yaml. As in `study`, time follows work. The steps are the better of those in the sweep comparison-rates.
-  comparison:
+  comparison: &comparison
     about: FwdLLM, FwdLLM++ and FluxTune train a news classifier; figs.yaml draws these runs
     task: {type: text, data: r8, padding: minimal}
     partition: {type: niid_label, alpha: 1.0}
@@ -552,6 +552,15 @@ run_sets:
         commit: [{type: variance, threshold: 0.1}, {type: plateau, patience: 3, eps: 0.15}, {type: cap, max: 20}]
         server_opt: {lr: 0.3}
     seeds: [1, 2, 3]
+
+  # The rates are the best of the sweep comparison-async-rates.
+  comparison-async:
+    <<: *comparison
+    about: FwdLLM's probes in the asynchronous loops of FedBuff and Felix, on the condition of `comparison`
+    baselines: [fedbuff_forward, felix_forward]
+    override:
+      fedbuff_forward: {commit: *comparison-gate, server_opt: {lr: 0.1}}
+      felix_forward: {commit: *comparison-gate, server_opt: {lr: 0.1}}
 
   # FwdLLM and FluxTune have their gates and rates of `comparison`, the others the best rates of the sweep zeroth-order-rates.
   zeroth-order:
@@ -1212,6 +1221,12 @@ sweeps:
   comparison-rates:
     about: Tunes the server's learning rate for `comparison`
     run_set: comparison
+    seeds: [4]
+    grid: {server_opt.lr: [0.1, 0.3]}
+
+  comparison-async-rates:
+    about: Tunes the server's learning rate for `comparison-async`
+    run_set: comparison-async
     seeds: [4]
     grid: {server_opt.lr: [0.1, 0.3]}
 
