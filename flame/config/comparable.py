@@ -8,11 +8,12 @@ from collections.abc import Sequence
 
 from flame.config.condition import Condition
 from flame.config.fingerprint import condition_fp
+from flame.config.rounds import pools_samples
 
 
 def has_rounds(condition: Condition) -> bool:
     """Whether a commit may wait for several updates."""
-    return (condition.loop == "sync" or condition.goal > 1) and not condition.method.pools_samples
+    return (condition.loop == "sync" or condition.goal > 1) and not pools_samples(condition)
 
 
 def with_shared_goal(conditions: Sequence[Condition]) -> list[Condition]:

@@ -4,6 +4,7 @@ from pydantic import BaseModel
 
 from flame.config.condition import Condition
 from flame.config.words import is_in_rounds
+from flame.policies.plugins import UnloadedPolicy
 from flame.tasks import Text
 
 
@@ -14,14 +15,17 @@ def describe(condition: Condition) -> str:
 
 def describe_parts(condition: Condition) -> tuple[str, ...]:
     """Return parts such as `toy`, `seed 1`, `10 trainers`, `rounds of 5`."""
-    goals, slots = (sorted(values) for values in zip(*condition.possible_sizes, strict=True))
+    is_unknown = isinstance(condition.sizes, UnloadedPolicy)  # only its code has the later sizes
+    sizes = [condition.start] if is_unknown else condition.possible_sizes
+    goals, slots = (sorted(values) for values in zip(*sizes, strict=True))
+    when = " at first" if is_unknown else ""
     kind = "asynchronous rounds" if condition.loop == "async" else "rounds"
     return (
         condition.task.data if isinstance(condition.task, Text) else condition.task.type,
         f"seed {condition.seed}",
         f"{condition.trainers} {'clients' if is_in_rounds(condition) else 'trainers'}",
-        f"{kind} of {_range(goals)}",
-        *([] if slots == goals else [f"{_range(slots)} at work"]),
+        f"{kind} of {_range(goals)}{when}",
+        *([] if slots == goals else [f"{_range(slots)} at work{when}"]),
     )
 
 

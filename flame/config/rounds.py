@@ -37,10 +37,15 @@ def default_stragglers(given: dict[str, Any]) -> Stragglers:
     return "keep"
 
 
+def pools_samples(condition: Any) -> bool:
+    """Whether training is centralised. A stored run has only the name of a user's method."""
+    return getattr(condition.method, "pools_samples", False)
+
+
 def first_concurrency(condition: Any) -> int:
     """Return C of the first cycle: `concurrency`, or what `over_select` makes of K."""
     goal: int = condition.goal
-    if getattr(condition.method, "pools_samples", False):  # a stored run has only its name
+    if pools_samples(condition):
         return 1
     if condition.loop != "sync" or condition.concurrency > goal:
         return int(condition.concurrency)

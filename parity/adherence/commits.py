@@ -59,11 +59,22 @@ def _closes(run: Run) -> Iterator[tuple[Row, dict[int, list[float]]]]:
         pooled, model = 0 if close["committed"] else pooled, close["model"]
 
 
+def _possible_thresholds(rules: Sequence[Any]) -> Iterator[float | None]:
+    """A cycle records the threshold of the first gate. A user's rule may be derived from that."""
+    for rule in rules:
+        if rule.type == "variance":
+            yield rule.threshold
+            return
+        if is_users(rule) and isinstance(own := getattr(rule, "threshold", None), int | float):
+            yield own
+    yield None
+
+
 def _bookkeeping_faults(rules: Sequence[Any], close: Row) -> Iterator[str]:
-    threshold = next((rule.threshold for rule in rules if rule.type == "variance"), None)
-    if not is_close(close["threshold"], threshold):
+    thresholds = list(_possible_thresholds(rules))
+    if not any(is_close(close["threshold"], threshold) for threshold in thresholds):
         yield (
-            f"`commit` has the threshold {number(threshold)}, but the run used"
+            f"`commit` has the threshold {number(thresholds[0])}, but the run used"
             f" {number(close['threshold'])}"
         )
     if close["pool"] != close["pooled"]:

@@ -1,0 +1,121 @@
+"""Readers of runs don't load the user's classes, so they can't ask them anything."""
+
+from pathlib import Path
+
+import pytest
+import yaml
+from typer.testing import CliRunner
+
+import flame
+from flame.cli import app, consoles
+from flame.config.described import describe
+from flame.figures.families import FAMILIES
+from flame.telemetry.rundir import RunDir
+from tests.cli.fixtures import terminal
+from tests.counting.small import TwoLayers
+from tests.results import own_policies as own
+
+pytestmark = pytest.mark.filterwarnings("ignore:flame has no baseline")
+
+SHARED = {
+    "task": TwoLayers(),
+    "trainers": 4,
+    "goal": 2,
+    "delays": {"values": [0.2, 0.3]},
+    "eval": {"initial": True},
+    "stop": {"cycles": 6},
+}
+RULES = {
+    "loop": "async",
+    "concurrency": 3,
+    "commit": [own.OwnGate(threshold=0.3), own.OwnCap(max=2)],
+    "select": own.OwnSelector(),
+    "rate": own.OwnRate(),
+    "server_opt": own.OwnStep(lr=0.1),
+    "aggregate": own.OwnMean(),
+    "sizes": own.OwnSizes(),
+    "staleness": own.OwnStaleness(),
+    "payload": {"down": own.OwnDownload(), "up": own.OwnUpload()},
+}
+PROBING = {"estimator": own.OwnEstimator(), "perturb": own.OwnProbes()}
+ARMS = {
+    "own_algorithm": {"method": own.OwnAlgorithm(lr=0.1), "concurrency": 2},
+    "own_method": RULES | {"method": own.OwnForward(**PROBING)},
+    "own_policies": RULES | {"method": {"type": "forward_gradient"} | PROBING},
+}
+FIGURES = {
+    "bars": {"cost": "time"},
+    "productivity": {"per": "gb"},
+    "sessions": {"of": "uploads"},
+    "variance": {"least": 1, "arms": ["own_method", "own_policies"]},
+}
+NEEDING_A_GRID = {"ablation", "sweep"}
+
+
+@pytest.fixture(scope="module")
+def folder(tmp_path_factory):
+    made = tmp_path_factory.mktemp("own")
+    for name, settings in ARMS.items():
+        condition = flame.Condition(baseline=name, **SHARED, **settings)
+        flame.run(condition, runs=made / "runs", run_set="own")
+    return made
+
+
+@pytest.fixture(autouse=True)
+def inside(folder, monkeypatch):
+    monkeypatch.chdir(folder)
+    terminal(monkeypatch, 200)
+    yield
+    consoles.out.cache_clear()
+    consoles.err.cache_clear()
+
+
+def typed(command):
+    done = CliRunner().invoke(app, command)
+    assert done.exit_code == 0, (done.output, done.exception)
+    return done
+
+
+def test_every_family_of_figures_draws_them():
+    families = FAMILIES.keys() - NEEDING_A_GRID
+    figs = {
+        "runs": "runs",
+        "target": 0.2,
+        "arms": {name: {"dirs": [f"runs/*_{name}_*"]} for name in ARMS},
+        "figures": {name: {"family": name} | FIGURES.get(name, {}) for name in families},
+    }
+    Path("figs.yaml").write_text(yaml.safe_dump(figs))
+    typed("figs figs.yaml")
+    assert {file.stem for file in Path("figures/latest").glob("*.png")} == families
+
+
+@pytest.mark.parametrize(
+    "command", ["table --target 0.2", "table --versus own_policies", "plot", "runs"]
+)
+def test_a_command_names_them_all(command):
+    shown = typed(command).stdout
+    assert all(name in shown for name in ARMS)
+
+
+@pytest.mark.parametrize("arm", ARMS)
+def test_a_run_is_checked_and_exported(arm):
+    [run] = Path("runs").glob(f"*_{arm}_*")
+    typed(f"check {run}")
+    for number, command in enumerate(["export curve", "export trace", "portal save"]):
+        out = Path(f"{arm}{number}")
+        typed(f"{command} {run} --out {out}")
+        assert out.exists()
+
+
+@pytest.mark.real
+@pytest.mark.parametrize("arm", ARMS)
+def test_a_pair_is_equal(arm, tmp_path):
+    condition = flame.Condition(baseline=arm, **SHARED, **ARMS[arm])
+    flame.pair(condition, wait=False, runs=tmp_path)
+    assert "(EQUAL)" in typed(f"parity {tmp_path} --yes").stdout
+
+
+def test_a_title_has_only_the_first_sizes_of_a_users_rule():
+    [run] = Path("runs").glob("*_own_policies_*")
+    title = describe(RunDir(run).condition)
+    assert title.endswith("asynchronous rounds of 2 at first, 3 at work at first")
