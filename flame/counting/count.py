@@ -60,19 +60,26 @@ class WorkCounter:
         self, learner: Learner, assignment: Callable[[str], TrialAssignment], vary: bool
     ) -> CountedWork:
         """Count any method. The last two arguments are those of `Rehearsal.loops`."""
-        condition = self._condition
         with self._counting():
-            task = TorchTask(self._model, UncountedData(self._data), "", None)
-            task.facts = self._task.facts
-            vars(task)["held_out"] = self._task.held_out
-            rehearsal = Rehearsal(learner, condition.method, task, self.grid)
-            loops, loop_of = rehearsal.loops(condition.nodes, assignment, vary)
+            rehearsal = self._rehearsal(learner)
+            loops, loop_of = rehearsal.loops(self._condition.nodes, assignment, vary)
             return self._completed(rehearsal.meter, loops=loops, loop_of=loop_of)
+
+    def step(self, learner: Learner, sent: TrialAssignment) -> Counts:
+        """Count one step of any method on the largest batch."""
+        with self._counting():
+            return self._rehearsal(learner).largest_step(sent)
 
     def gradient(self) -> Counts:
         """Count a forward and a backward pass of the largest batch."""
         with self._counting():
             return self._passes.gradient(self.grid.largest)
+
+    def _rehearsal(self, learner: Learner) -> Rehearsal:
+        task = TorchTask(self._model, UncountedData(self._data), "", None)
+        task.facts = self._task.facts
+        vars(task)["held_out"] = self._task.held_out
+        return Rehearsal(learner, self._condition.method, task, self.grid)
 
     def _completed(self, meter: WorkMeter, **found: object) -> CountedWork:
         return CountedWork(

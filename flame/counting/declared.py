@@ -4,7 +4,6 @@ from collections.abc import Iterator
 
 from flame.config.condition import Condition
 from flame.hardware.counts import Counts
-from flame.hardware.work import CountedWork
 from flame.methods import Algorithm, LocalSgd, TorchMethod
 from flame.methods.cost import Cost
 
@@ -28,16 +27,21 @@ def wrong_price_of_backward(condition: Condition, gradient: Counts) -> Iterator[
 
 
 def wrong_passes(
-    condition: Condition, gradient: Counts, work: CountedWork, size: int
+    condition: Condition, gradient: Counts, step: Counts, size: int, declared_work: float
 ) -> Iterator[str]:
-    """work: of a user's method. size: of the batch that `gradient` was counted on."""
-    method, loop = condition.method, work.loops[0]
+    """step: of a user's method, for a message with `declared_work`.
+
+    size: of the batch that `gradient` and `step` were counted on.
+    """
+    method = condition.method
     forward_flops = gradient.flops - gradient.backward_flops
     declared = method.unit_cost(size)
     if declared is None or declared.jvp or not forward_flops:
         return
-    units = method.steps_per_step if isinstance(method, LocalSgd) else method.units(size, 1.0)
-    step, scale = loop.step.at(size, None), units * loop.declared_work
+    if isinstance(method, LocalSgd):
+        scale = method.steps_per_step * declared_work
+    else:
+        scale = method.units(size, 1.0)
     forward = (step.flops - step.backward_flops) / forward_flops / scale
     backward = step.backward_flops / (gradient.backward_flops or 1) / scale
     charged = declared.forward * forward_flops + declared.backward * gradient.backward_flops

@@ -93,12 +93,23 @@ class Rehearsal:
                 loop_of[client] = places[key]
         return tuple(loops), loop_of
 
+    def largest_step(self, sent: TrialAssignment) -> Counts:
+        """Count only one step, on the largest batch. That takes a fraction of a whole loop."""
+        work, rows = self._with_state(sent), self._grid.largest
+        shortest = self._run(work, rows, steps=1)[0]
+        if not isinstance(self._method, LocalSgd):
+            return shortest
+        return Counts.weighted([(1, self._run(work, rows, steps=2)[0]), (-1, shortest)])
+
+    def _with_state(self, sent: TrialAssignment) -> Work:
+        kept = self._run(sent.work, self._grid.smallest, steps=1)[1]
+        return replace(sent.work, kept=dict(kept))
+
     def _signature(self, sent: TrialAssignment) -> Hashable:
         return self._run(sent.work, self._grid.smallest, steps=1)[0].flops
 
     def _loop(self, sent: TrialAssignment) -> LoopCounts:
-        kept = self._run(sent.work, self._grid.smallest, steps=1)[1]
-        work = replace(sent.work, kept=dict(kept))
+        work = self._with_state(sent)
         if not isinstance(self._method, LocalSgd):
             return LoopCounts(self._grid.count(lambda rows: self._run(work, rows, steps=1)[0]))
         step, over_data, once = self._grid.count_parts(partial(self._parts, work))

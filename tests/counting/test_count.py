@@ -5,6 +5,7 @@ import torch
 from torch import nn
 
 import flame
+from flame.counting.rehearsal import Rehearsal
 from flame.examples.algorithms.fedrolex import FedRolex
 from flame.tasks.pytorch.nested import tensors
 from tests.counting.small import (
@@ -220,3 +221,17 @@ class DeclaredTwice(TwoGradients):
 
 def test_declared_passes_that_are_right_get_no_warning():
     assert opened(condition(DeclaredTwice(), **PER_PASS)).trial_warnings == []
+
+
+def test_passes_are_verified_with_three_steps_on_one_full_batch(monkeypatch):
+    full_batches = []
+    run = Rehearsal._run
+
+    def counted(self, work, rows, steps, batches=1):
+        full_batches.append(steps * (len(rows) > 2))
+        return run(self, work, rows, steps, batches)
+
+    monkeypatch.setattr(Rehearsal, "_run", counted)
+    (warning,) = opened(condition(TwoGradients(), task=Sentences(), **PER_PASS)).trial_warnings[-1:]
+    assert "`forward_passes = 2` and `backward_passes = 2`" in warning
+    assert sum(full_batches) == 3

@@ -139,8 +139,9 @@ def _wrong_passes(condition: Condition, learner: Learner, trial: Aggregator | No
         gradient = counter.gradient()
         found = [*wrong_price_of_backward(condition, gradient)] if cost.backward else []
         if trial is not None:
-            work = _rehearse(condition, counter, learner, trial)
-            found += wrong_passes(condition, gradient, work, counter.grid.sizes[-1])
+            sent = _assignment(learner, trial, condition.nodes[0])
+            step, size = counter.step(learner, sent), counter.grid.sizes[-1]
+            found += wrong_passes(condition, gradient, step, size, sent.declared_work)
     except ConfigError as error:  # the run doesn't need the counts
         return [f"the passes of `delays.per_pass` aren't verified, since {error.what}"]
     return found
