@@ -20,6 +20,7 @@ from flame.core.time import in_seconds, seconds
 from flame.errors import ConfigError
 from flame.methods.algorithm.jobs import Job
 from flame.methods.algorithm.server import Server
+from flame.methods.algorithm.watch import current_trial
 
 LATEST_S = 1e9
 PLAIN = (Number, str, bytes, type(None), np.generic, np.ndarray, Tensor, Job)
@@ -78,6 +79,8 @@ class DecidingServer(Server):
     @property
     def goal(self) -> int:
         """The condition's `goal`."""
+        if trial := current_trial():
+            trial.reads_goal = True
         return self._desk.goal
 
     @property
