@@ -1,6 +1,7 @@
 """Each number of a condition is 0, or its size is in the range of the first row that names it. Many
 settings have a narrower range of their own. The ranges are far above real use, and don't apply to
-the settings that your own classes declare, nor to stored runs.
+the settings that your own classes declare, to `epochs` beside `steps` or `seconds`, nor to stored
+runs.
 """
 
 from collections.abc import Iterator, Mapping
@@ -42,7 +43,11 @@ REAL = (
 
 def range_misfit(condition: BaseModel) -> str | None:
     """Name a number that is out of its range, as `reason; remedy`; None if there is none."""
-    for setting, number in _numbers(condition, ""):
+    numbers = [*_numbers(condition, "")]
+    has_other_limit = any(setting in ("method.steps", "method.seconds") for setting, _ in numbers)
+    for setting, number in numbers:
+        if setting == "method.epochs" and has_other_limit:
+            continue
         _, least, most = range_of(setting, is_whole=isinstance(number, int))
         if number and not least <= abs(number) <= most:
             beyond = "too small" if abs(number) < least else "too large"

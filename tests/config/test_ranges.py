@@ -112,3 +112,8 @@ def test_no_shipped_baseline_has_such_a_setting():
         if ":" not in str(fields.get("method", {}).get("type")) and "task" not in fields:
             made = flame.Condition(baseline=name, trainers=100, stop={"rounds": 3})
             assert [*without_effect(made)] == [], name
+
+
+def test_epochs_may_stand_for_no_limit_beside_steps():
+    method = flame.FedAvg(epochs=10**9, steps=3)
+    assert flame.Condition(method=method, stop={"rounds": 1}).method.count_steps(100, 1.0) == 3

@@ -61,7 +61,7 @@ class Reach:
             yield f"the global `{name}`", space.get(name)
 
 
-reach_of = lru_cache(maxsize=64)(Reach)
+reach_of = lru_cache(maxsize=4)(Reach)
 
 
 def _names_in(code: CodeType) -> Iterator[str]:
