@@ -34,14 +34,12 @@ World = Literal["real", "sim"]
 def finished_runs(folder: Path, world: World | None = None) -> Iterator[RunDir]:
     """Yield the runs that weren't interrupted, oldest first."""
     for path in named_like_runs(folder):
-        if world is not None and not path.name.endswith(f"_{world}"):
-            continue
         try:
             run = RunDir(path)
-            has_ended = is_finished(run)
+            is_wanted = world in (None, run.world.kind) and is_finished(run)
         except TelemetryError:
             continue
-        if has_ended:
+        if is_wanted:
             yield run
 
 
@@ -49,7 +47,7 @@ def _finished_or_saved(folder: Path, world: World) -> list[RunDir]:
     """Return `finished_runs` and the curve files of such runs, oldest first."""
     with reading_runs("export that run's curve again, or remove the file"):
         saved = [*map(CurveFile, curve_files_in(folder))]
-        ended = [run for run in saved if run.label.endswith(f"_{world}") and is_finished(run)]
+        ended = [run for run in saved if run.world.kind == world and is_finished(run)]
     return sorted([*finished_runs(folder, world), *ended], key=lambda run: run.label)
 
 

@@ -96,7 +96,7 @@ def outside(model: BaseModel) -> Iterator[Any]:
     """Yield the external policies of a condition, nested ones included. Each has `type` and
     `source`.
     """
-    for value in model.__dict__.values():
+    for value in vars(model).values():
         for each in value if isinstance(value, tuple) else (value,):
             if is_external(each):
                 yield each
@@ -168,7 +168,7 @@ def _load(kind: str, base: type, parent: str, written: Mapping[str, Any]) -> Pol
 def _add_origin(kind: str, base: type, parent: str, policy: Any) -> Policy:
     """Add to a policy created in Python where it comes from."""
     _check_policy(kind, base, parent, type(policy))
-    if policy.__dict__.get("source"):
+    if vars(policy).get("source"):
         return cast(Policy, policy)
     where, made_of = _name(type(policy)), type(policy)
     source = _source_of(where, made_of)

@@ -39,6 +39,7 @@ def declares(*traits: Trait) -> Callable[[Class], Class]:
             raise TypeError(f"{trait!r} isn't a trait; write, say, `@declares(Trait.IMPARTIAL)`")
 
     def declare(kind: Class) -> Class:
+        # Stored copies of users' classes have this pair, so its form must stay.
         kind.__traits__ = kind, _traits_of(kind).union(traits)  # type: ignore[attr-defined]
         return kind
 

@@ -131,7 +131,7 @@ class AlgorithmOrders(Orders):
 
     def __getstate__(self) -> dict[str, Any]:
         """Leave torch's copies of the weights out of checkpoints."""
-        return self.__dict__ | {"_sender": None}
+        return vars(self) | {"_sender": None}
 
     def begin(self, cohort: Sequence[str], goal: int) -> None:
         self._cohort, self._goal = tuple(map(self._condition.nodes.index, cohort)), goal

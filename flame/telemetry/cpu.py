@@ -55,10 +55,10 @@ def cpu_seconds(run: RunDir) -> float | None:
     """Return the CPU seconds since the run's task was loaded; None if it hasn't recorded them."""
     if (logged := _logged(run.path)) is not None:
         return logged
-    reports = run.telemetry.frame("resource", "_node", "running_s", "ready_s").drop_nulls()
+    reports = run.telemetry.frame("resource", "running_s", "ready_s").drop_nulls()
     running, ready = float(reports["running_s"].sum()), float(reports["ready_s"].sum())
-    if reports["_node"].n_unique() == 1:
-        # The reports of a single process lack its pool, and the time before the last resume.
+    if run.world.kind == "sim":
+        # Earlier releases have only the time of the main process, and only since the last resume.
         verdict = run.verdict
         if run.world.pool != 0 or verdict is None or running + ready < 0.95 * verdict.wall_s:
             return None

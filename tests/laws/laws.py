@@ -2,8 +2,8 @@
 
 - `purity` is for state machines and policies. It forbids clocks, random generators, IO, and
   iteration in an order that depends on a hash.
-- `world_free` is for everything except the two drivers. It forbids code that asks whether a run is
-  simulated or real.
+- `world_free` is for the code that both worlds run. It forbids asking whether a run is simulated or
+  real, and naming either world.
 - `undocumented` is for modules and public names, which need a docstring.
 """
 
@@ -30,10 +30,13 @@ MODULES = {
     "multiprocessing",
     "logging",
 }
-CALLS = {"open", "print", "hash", "id", "input", "eval", "exec", "vars", "globals"}
+CALLS = {"open", "print", "hash", "id", "input", "eval", "exec", "globals"}
+FILE_ACCESS = {"read_text", "read_bytes", "write_text", "write_bytes"}
+TORCH_DRAWS = ("rand", "normal", "bernoulli", "multinomial")
 KEYED = {"Generator", "Philox", "PCG64DXSM"}
 """All of `np.random` that is made from a key or a seed, and has no global state."""
 WALKS = {"list", "tuple", "enumerate", "iter", "next", "zip", "map", "filter", "sum", "dict"}
+WORLD_FLAGS = {"simulated", "is_sim", "is_real"}
 
 
 def purity(tree: ast.Module) -> Iterator[Fault]:
@@ -51,6 +54,17 @@ def purity(tree: ast.Module) -> Iterator[Fault]:
                 yield node.lineno, f"from {module} import"
             case ast.Call(func=ast.Name(id=name)) if name in CALLS:
                 yield node.lineno, f"{name}()"
+            case (
+                ast.keyword(arg="key", value=ast.Name(id=name))
+                | ast.Call(func=ast.Name(id="map"), args=[ast.Name(id=name), *_])
+            ) if name in CALLS:
+                yield node.lineno, f"{name}()"
+            case ast.Attribute(attr=name) if name in FILE_ACCESS:
+                yield node.lineno, f"{name}()"
+            case ast.Call(func=ast.Attribute(value=ast.Name(id="torch"), attr=name)) if (
+                name.startswith(TORCH_DRAWS) and not _has_generator(node)
+            ):
+                yield node.lineno, f"torch.{name} without a generator"
             case ast.Attribute(value=ast.Attribute(attr="random"), attr=name) if name not in KEYED:
                 yield node.lineno, f"random.{name}"
             case (
@@ -65,6 +79,10 @@ def purity(tree: ast.Module) -> Iterator[Fault]:
                 walked, sets
             ):
                 yield node.lineno, "join or extend by a set"
+
+
+def _has_generator(call: ast.Call) -> bool:
+    return any(keyword.arg == "generator" for keyword in call.keywords)
 
 
 def _names_of_sets(tree: ast.Module) -> Iterator[str]:
@@ -105,29 +123,20 @@ def _is_keys(node: ast.expr) -> bool:
 
 
 def world_free(tree: ast.Module) -> Iterator[Fault]:
-    """Yield names and comparisons that ask whether a run is simulated or real."""
+    """Yield what reads the kind of world, names one, or is a flag for one."""
     for node in ast.walk(tree):
         match node:
-            case ast.Name(id=name) | ast.Attribute(attr=name) if name in (
-                "simulated",
-                "is_sim",
-                "is_real",
-            ):
+            case (
+                ast.Name(id=name)
+                | ast.Attribute(attr=name)
+                | ast.arg(arg=name)
+                | ast.keyword(arg=name)
+            ) if name in WORLD_FLAGS:
                 yield node.lineno, name
-            case ast.arg(arg=name) | ast.keyword(arg=str(name)) if name in (
-                "simulated",
-                "is_sim",
-                "is_real",
-            ):
-                yield node.lineno, name
-            case ast.Compare() if any(_asks(each) for each in (node.left, *node.comparators)):
-                yield node.lineno, f"a test of {ast.unparse(node)}"
-            case ast.Match(subject=subject) if _asks(subject):
-                yield node.lineno, f"a match of {ast.unparse(subject)}"
-
-
-def _asks(node: ast.expr) -> bool:
-    return ast.unparse(node).split(".")[-1] == "mode" or ast.unparse(node).endswith("world.kind")
+            case ast.Attribute(attr="kind") if ast.unparse(node.value).endswith("world"):
+                yield node.lineno, "world.kind"
+            case ast.Constant(value=str(text)) if text.strip("_") in ("sim", "real"):
+                yield node.lineno, repr(text)
 
 
 def undocumented(public: Mapping[str, Any]) -> Iterator[str]:

@@ -35,9 +35,8 @@ class Busy(Family):
         return True
 
     def draw(self, scene: Scene) -> Picture:
-        activities = [activity for arm in scene.arms for activity in arm.activities]
-        is_measured = all(each.server_busy_measured is not None for each in activities)
-        name = "server_busy_measured" if is_measured else "server_busy"
+        is_real = all(run.run.world.kind == "real" for arm in scene.arms for run in arm.runs)
+        name = "server_busy_measured" if is_real else "server_busy"
         servers = [_mean(name, arm) for arm in scene.arms]
         has_server = any(share is not None for share in servers)
         lower = 0.25 + 0.16 * len(scene.arms)
@@ -54,7 +53,7 @@ class Busy(Family):
         (axes, *below)[-1].set_xlabel("busy share of the time (%)")
         if has_server:
             _draw_servers(below[0], scene.arms, servers)
-            server = f"bars: the server's {'measured' if is_measured else 'modelled'} work"
+            server = f"bars: the server's {'measured' if is_real else 'modelled'} work"
         else:
             annotate(axes, "server: its work takes no modelled time", (100, 0), (0, 4), ha="right")
             server = "these runs model no time for the server (`server.charge`, `eval.seconds`)"
