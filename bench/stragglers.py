@@ -57,12 +57,12 @@ def pair_of(rule: str, form: str, runs: str) -> flame.Pair:
 
 
 def broken_laws(pair: flame.Pair) -> list[str]:
-    """Return what is wrong within either run. Punctuality is left out: it measures the machine."""
+    """Return what is wrong within either run."""
     rulings = [ruling for run in (pair.sim, pair.real) for ruling in check_run(RunDir(run.path))]
     return [
         f"{ruling.law.name}: {ruling.broke or ruling.result.faults[0]}"
         for ruling in rulings
-        if ruling.law.name != "punctual" and (ruling.broke or ruling.result.faults)
+        if ruling.broke or ruling.result.faults
     ]
 
 

@@ -20,11 +20,13 @@ class CheckResult:
     n: number of things checked.
     faults: one message each.
     note: shown when the check passes.
+    late: what only took too long on the wall clock, as it does on a busy machine.
     """
 
     n: int
     faults: Sequence[str] = field(default_factory=list)
     note: str = ""
+    late: Sequence[str] = ()
 
 
 def check_each_run(

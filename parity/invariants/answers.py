@@ -68,11 +68,8 @@ def _sent_in_sim(run: Run) -> CheckResult:
 
 def _sent_for_real(run: Run) -> CheckResult:
     sends = slacks(run)
-    faults = [
-        *_beyond(sends.filter(pl.col("slack_s") < 0), "before it was due"),
-        *_beyond(sends, "after it could be"),
-    ]
-    return CheckResult(sends.height, faults)
+    early = [*_beyond(sends.filter(pl.col("slack_s") < 0), "before it was due")]
+    return CheckResult(sends.height, early, late=[*_beyond(sends, "after it could be")])
 
 
 def _beyond(sends: pl.DataFrame, how: str) -> Iterator[str]:
@@ -175,7 +172,10 @@ def check_lost_updates(run: Run) -> CheckResult:
     An update is lost if a later one of the same trainer was committed, or one that any trainer sent
     more than `limits.grace_s` later.
     """
-    sent = run.frame("task_send", "id", "_t_ns").unique("id", keep="last")
+    sent = run.frame("task_send", "id", "_t_ns", "stamp_ns").unique("id", keep="last")
+    # In stamp order, an update waits for those that are due before it, however late they are.
+    time = "stamp_ns" if run.condition.tier == "exact" else "_t_ns"
+    sent = sent.select("id", _t_ns=time)
     rows = run.derived(ledger_of).rows.join(sent, on="id", maintain_order="left")
     committed = rows.filter("closed")
     last = committed["_t_ns"].max() or 0

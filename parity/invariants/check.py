@@ -1,7 +1,8 @@
 """Laws that every run must satisfy by itself: `flame check`, `flame parity --validate`.
 
 `LAWS` lists them. A law with nothing to check doesn't pass: the telemetry level was too low, or
-nothing of the kind happened.
+nothing of the kind happened. What only took too long on the wall clock is reported, but breaks no
+law.
 """
 
 from collections.abc import Callable
@@ -223,7 +224,7 @@ def _gaps(run: Run) -> CheckResult:
     limit = max(GAP_S, 20 * median(gaps)) if gaps else GAP_S
     return CheckResult(
         len(gaps),
-        [
+        late=[
             f"{gap:.1f} s of wall time before close {number + 1}"
             for number, gap in enumerate(gaps)
             if gap > limit

@@ -1,5 +1,6 @@
 """Prints which laws a single run satisfies: `flame check`, `flame parity --validate`."""
 
+from collections import Counter
 from collections.abc import Sequence
 
 from rich.console import Console
@@ -9,8 +10,9 @@ from rich.text import Text
 from flame.telemetry.rundir import RunDir
 from parity.invariants.check import Ruling
 from parity.reports.layout import STYLES, hanging, indent
-from parity.rung import VerdictName
-from parity.single import CheckResult
+from parity.single import SHOWN, CheckResult
+
+MARK_STYLES = dict[str, str](STYLES.items(), SLOW="yellow")
 
 
 def show_invariants(
@@ -26,24 +28,26 @@ def show_invariants(
     for ruling in rulings:
         verdict = _held(ruling)
         looked = ruling.broke or _extent(ruling.result)
-        label = Text(f"{verdict:7} ", STYLES[verdict]).append(f"{ruling.law.name:12}", "bold")
+        label = Text(f"{verdict:7} ", MARK_STYLES[verdict]).append(f"{ruling.law.name:12}", "bold")
         text = Text(f"{ruling.law.says}  ").append(f"({looked})", "dim")
         console.print(hanging(label, text))
-        for fault in ruling.result.faults[:5]:
-            console.print(indent(fault, 3))
-        if len(ruling.result.faults) > 5:
-            console.print(indent(f"and {len(ruling.result.faults) - 5} more", 3))
-    failed, held, broke = (
-        sum(_held(ruling) == verdict for ruling in rulings) for verdict in ("FAIL", "PASS", "ERROR")
-    )
-    unseen = len(rulings) - failed - held - broke
-    console.print(
-        Text(
-            f"{failed} failed, {held} held, {unseen} had nothing to check"
-            + (f", {broke} broke" if broke else "")
-        )
-    )
+        remarks = [*ruling.result.faults, *ruling.result.late]
+        for remark in remarks[:SHOWN]:
+            console.print(indent(remark, 3))
+        if len(remarks) > SHOWN:
+            console.print(indent(f"and {len(remarks) - SHOWN} more", 3))
+    console.print(Text(_tally(rulings)))
     console.print()
+
+
+def _tally(rulings: Sequence[Ruling]) -> str:
+    counts = Counter(map(_held, rulings))
+    text = f"{counts['FAIL']} failed, {counts['PASS']} held, {counts['SKIP']} had nothing to check"
+    if counts["ERROR"]:
+        text += f", {counts['ERROR']} broke"
+    if counts["SLOW"]:
+        text += f", {counts['SLOW']} found only that the machine was too slow"
+    return text
 
 
 def _extent(result: CheckResult) -> str:
@@ -53,7 +57,9 @@ def _extent(result: CheckResult) -> str:
     return f"{result.n} checked" + (f"; {result.note}" if result.note else "")
 
 
-def _held(ruling: Ruling) -> VerdictName:
+def _held(ruling: Ruling) -> str:
     if ruling.broke:
         return "ERROR"
+    if ruling.holds and ruling.result.late:
+        return "SLOW"
     return "SKIP" if ruling.holds is None else "PASS" if ruling.holds else "FAIL"

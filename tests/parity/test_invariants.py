@@ -3,6 +3,7 @@
 from collections.abc import Callable
 from pathlib import Path
 from typing import Literal
+from unittest.mock import patch
 
 import pytest
 
@@ -11,6 +12,7 @@ from flame.core.progress import Progress
 from flame.core.time import SECOND
 from flame.telemetry.records import RunEnd
 from flame.telemetry.rundir import RunDir
+from parity.cli import main
 from parity.invariants.check import LAWS, Ruling, check_run, used_names
 from tests.parity.edits import Edit, Line, cycle_is
 from tests.parity.fixtures import asynchronous, away, condition, fidelity, write_run
@@ -78,15 +80,14 @@ BROKEN: dict[str, Spoil] = {
         "agg_eval", lambda record: record["version"] == 2, loss=None
     ),
     "budget": lambda edit: edit.verdict(cycles=3, reason=""),
-    "gaps": lambda edit: edit.each(
-        "agg_round", lambda record: record.update(wall_s=record["wall_s"] + 500), cycle_is(11)
-    ),
     "ceiling": lambda edit: edit.verdict(verdict="WALL_CEILING"),
 }
 
 
 def _ruling(run: RunDir, law: str) -> Ruling:
-    return next(ruling for ruling in check_run(RunDir(run.path)) if ruling.law.name == law)
+    with patch("parity.invariants.check.LAWS", [each for each in LAWS if each.name == law]):
+        (ruling,) = check_run(RunDir(run.path))
+    return ruling
 
 
 @pytest.mark.parametrize("made", [condition, asynchronous, away, fidelity])
@@ -101,7 +102,7 @@ def test_every_law_holds_for_a_correct_run(
     assert [
         (ruling.law.name, ruling.result.faults, ruling.broke)
         for ruling in rulings
-        if ruling.holds is False or ruling.broke
+        if ruling.holds is False or ruling.broke or ruling.result.late
     ] == []
     unseen = {ruling.law.name for ruling in rulings if ruling.holds is None}
     assert unseen == ({"vclock"} if kind == "real" else set()) | (
@@ -109,7 +110,7 @@ def test_every_law_holds_for_a_correct_run(
     )
 
 
-@pytest.mark.parametrize("law", [law.name for law in LAWS])
+@pytest.mark.parametrize("law", BROKEN)
 def test_every_law_fails_for_a_matching_fault(law: str, tmp_path: Path) -> None:
     run = run_for(law, tmp_path)
     assert _ruling(run, law).holds
@@ -120,7 +121,7 @@ def test_every_law_fails_for_a_matching_fault(law: str, tmp_path: Path) -> None:
 
 
 def test_every_law_has_a_matching_fault() -> None:
-    assert BROKEN.keys() == {law.name for law in LAWS}
+    assert BROKEN.keys() | {"gaps"} == {law.name for law in LAWS}
 
 
 def test_records_that_the_level_omits_are_not_checked(tmp_path: Path) -> None:
@@ -209,29 +210,60 @@ def _move(run: RunDir, number: int, seconds: float) -> None:
     Edit(run).lines(change)
 
 
+def _is_on_time(run):
+    ruling = _ruling(run, "punctual")
+    return ruling.holds and not ruling.result.late
+
+
 @pytest.mark.parametrize(
-    ("seconds", "how"), [(-0.06, "0.057 s before it was due"), (0.06, "0.063 s after it could be")]
+    ("seconds", "mark", "how", "exit_code"),
+    [
+        (-0.06, "FAIL", "0.057 s before it was due", 1),
+        (0.06, "SLOW", "0.063 s after it could be", 0),
+    ],
 )
-def test_a_real_update_must_be_sent_on_time(seconds: float, how: str, tmp_path: Path) -> None:
+def test_an_early_update_breaks_a_law_and_a_late_one_shows_a_slow_machine(
+    seconds, mark, how, exit_code, tmp_path, capsys
+):
     run = write_run(tmp_path, condition(), "real")
     _move(run, 5, seconds)
-    faults = _ruling(run, "punctual").result.faults
-    assert len(faults) == 5
-    assert faults[0] == f"`t0` sent id 1 {how}"
+    assert main(["--validate", str(run.path)]) == exit_code
+    said = capsys.readouterr().out
+    assert f"{mark}    punctual" in said
+    assert f"`t0` sent id 1 {how}" in said
+    assert said.count(" sent id ") == 5
+    assert ("too slow" in said) == (mark == "SLOW")
+
+
+def test_a_long_pause_shows_a_slow_machine(tmp_path):
+    run = write_run(tmp_path, condition(), "sim")
+    Edit(run).each("agg_round", lambda it: it.update(wall_s=it["wall_s"] + 500), cycle_is(11))
+    ruling = _ruling(run, "gaps")
+    assert ruling.holds
+    (pause,) = ruling.result.late
+    assert "before close 11" in pause
+
+
+def test_an_update_that_waits_for_late_ones_is_not_lost(tmp_path):
+    run = write_run(tmp_path, condition(), "real")
+    Edit(run).drop("accepted", lambda record: record["id"] == 48)
+    Edit(run).each("agg_round", without(48))
+    _move(run, 47, 100)
+    assert _ruling(run, "lost").holds
 
 
 @pytest.mark.parametrize("seconds", [-0.04, 0.04])
 def test_small_jitter_of_a_real_run_is_allowed(seconds: float, tmp_path: Path) -> None:
     run = write_run(tmp_path, condition(), "real")
     _move(run, 48, seconds)
-    assert _ruling(run, "punctual").holds
+    assert _is_on_time(run)
 
 
 def test_one_late_update_of_many_is_allowed_in_real_runs_only(tmp_path: Path) -> None:
     real, sim = (write_run(tmp_path, condition(), kind) for kind in ("real", "sim"))  # type: ignore[arg-type]
     for run in (real, sim):
         _move(run, 1, 0.2)
-    assert _ruling(real, "punctual").holds
+    assert _is_on_time(real)
     assert _ruling(sim, "punctual").result.faults == [
         "id 1 was sent at 1.200000000, due at 1.000000000"
     ]
@@ -246,7 +278,7 @@ def test_lateness_counts_from_the_end_of_the_computation(tmp_path: Path) -> None
             phases={"queue": 0.0, "compute": record["delay_ns"] / SECOND + 0.49}
         ),
     )
-    assert _ruling(run, "punctual").holds
+    assert _is_on_time(run)
 
 
 def test_resent_assignments_are_not_checked_for_lateness(tmp_path: Path) -> None:
@@ -256,7 +288,7 @@ def test_resent_assignments_are_not_checked_for_lateness(tmp_path: Path) -> None
         "comm", lambda record: record["id"] <= 5 and record["direction"] == "down", payload="resend"
     )
     ruling = _ruling(run, "punctual")
-    assert (ruling.holds, ruling.result.n) == (True, 43)
+    assert (ruling.holds, ruling.result.late, ruling.result.n) == (True, [], 43)
 
 
 @pytest.mark.parametrize("made", [condition, fidelity])
