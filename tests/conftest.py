@@ -10,6 +10,8 @@ import typer.main
 import typer.testing
 from hypothesis import settings
 
+from tests.waiting import EVENT_S, LIMITS_OF_FLAME
+
 # The tests keep all cores busy, so the threads of these libraries would only wait for each other.
 # torch keeps its threads, since flame must set their number itself, but they sleep while they wait.
 os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
@@ -24,6 +26,14 @@ gc.set_threshold(20_000, 20, 100)
 
 settings.register_profile("flame", deadline=None, derandomize=True, print_blob=True)
 settings.load_profile("flame")
+
+
+@pytest.fixture(autouse=True, scope="session")
+def limits_for_a_busy_machine():
+    with pytest.MonkeyPatch.context() as patch:
+        for limit in LIMITS_OF_FLAME:
+            patch.setattr(limit, 3 * EVENT_S)
+        yield
 
 
 @pytest.fixture(autouse=True)

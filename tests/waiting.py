@@ -9,6 +9,23 @@ EVENT_S = 100.0
 COMMAND_S = 1800.0
 """For another process, which imports flame and may compute for a minute."""
 
+LIMITS_OF_FLAME = (
+    "flame.launch.results.live.detached.END_S",
+    "flame.real.preflight.CARRY_S",
+    "flame.real.preflight.PROBE_S",
+    "flame.real.processes.calling.MISSED_S",
+    "flame.real.processes.calling.ROLL_CALL_S",
+    "flame.real.processes.collecting.CLOSING_S",
+    "flame.real.processes.fleet.FOUND_WAIT_S",
+    "flame.real.processes.probing.PACKET_S",
+    "flame.real.processes.probing.WAIT_S",
+    "flame.real.processes.watch.END_WAIT_S",
+    "flame.runtime.replay.recomputing.TRYING_S",
+)
+"""flame's own limits for a hang, which `conftest.py` raises. A test that wants one to expire lowers
+it again.
+"""
+
 
 def wait_until(holds, process=None):
     """Return the first true value of `holds()`.

@@ -10,6 +10,7 @@ from rich.console import Console
 
 from flame.cli.screens import bars
 from flame.system.long_loops import SHOW, track
+from tests.waiting import EVENT_S, wait_until
 
 
 @pytest.fixture(autouse=True)
@@ -38,14 +39,16 @@ def loop(seconds: float) -> None:
 
 def test_a_long_loop_has_a_bar_with_the_time_left(monkeypatch: pytest.MonkeyPatch) -> None:
     out = screen(monkeypatch, 0.0)
-    loop(0.6)
+    for item in track("abcd", "writing texts", 4):
+        sleep(2 * bars.PAUSE_S)
+        if item == "d":
+            wait_until(lambda: re.search(r"[123]/4 \d\d:\d\d left", out.getvalue()))
     assert "writing texts" in out.getvalue()
-    assert re.search(r"[123]/4 \d\d:\d\d left", out.getvalue())
     assert out.getvalue().rindex("\x1b[?25h") > out.getvalue().rindex("writing"), "the cursor"
 
 
 def test_a_short_loop_and_a_pipe_have_none(monkeypatch: pytest.MonkeyPatch) -> None:
-    out = screen(monkeypatch, 60.0)
+    out = screen(monkeypatch, EVENT_S)
     loop(0.0)
     assert out.getvalue() == ""
     out = screen(monkeypatch, 0.0, terminal=False)

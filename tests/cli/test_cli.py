@@ -46,7 +46,7 @@ def test_without_a_run_set_all_are_listed(flame: Any) -> None:
 
 
 def test_a_dry_run_prints_and_starts_nothing(flame: Any, tmp_path: Path) -> None:
-    result = flame("run", "small", "--dry-run", "--mode", "both")
+    result = flame("run", "small", "--dry-run", "--mode", "both", "--no-wait")
     assert result.exit_code == 0
     assert "shared condition" in result.stdout
     assert "no problems found" in result.stdout
@@ -244,10 +244,10 @@ def test_an_error_in_the_comparison_is_reported_and_the_runs_stay(
     monkeypatch.setattr(crew, "run", lambda condition, *_, **__: run(condition, runs=tmp_path))
     monkeypatch.setattr("flame.launch.pair.needs_twin", lambda real: False)
     monkeypatch.setattr(batch, "compare", breaks)
-    result = flame("run", "small", "--mode", "both")
+    result = flame("run", "small", "--mode", "both", "--no-wait")
     assert result.exit_code == 1
     assert result.stdout.count("not compared: KeyError: 'accepted'") >= 2
-    assert flame("run", "small", "--mode", "both", "--no-parity").exit_code == 0
+    assert flame("run", "small", "--mode", "both", "--no-wait", "--no-parity").exit_code == 0
 
 
 def test_every_command_is_in_one_group() -> None:

@@ -60,8 +60,8 @@ def installed(tmp_path_factory: pytest.TempPathFactory) -> Installed:
 @pytest.mark.real
 def test_the_wheel_runs_a_pair_in_an_empty_folder(installed: Installed, tmp_path: Path) -> None:
     run = "run toy --mode both --only async_goal --set stop.cycles=8 --workers 1 --yes --no-parity"
-    installed(tmp_path, "flame.cli", *run.split())
-    compare = "parity runs --yes --lenient --html page.html"  # a busy machine may be late
+    installed(tmp_path, "flame.cli", *run.split(), "--no-wait")
+    compare = "parity runs --yes --html page.html"
     assert "Same model, bit for bit" in installed(tmp_path, "flame.cli", *compare.split())
     assert (tmp_path / "page.html").stat().st_size > 10_000
 

@@ -105,7 +105,7 @@ TOY = (Path(__file__).parents[2] / "examples" / "toy" / "pair.py").read_text()
 )
 def test_a_script_without_a_guard_runs_a_pair(script: str, said: str, tmp_path: Path) -> None:
     (tmp_path / "signs.py").write_text(MODULE)
-    (tmp_path / "script.py").write_text(script)
+    (tmp_path / "script.py").write_text(script.replace("(condition)", "(condition, wait=False)"))
     done = subprocess.run(
         [sys.executable, "script.py"],
         cwd=tmp_path,

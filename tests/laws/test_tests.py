@@ -54,15 +54,23 @@ def test_each_form_of_import_is_found(source):
 WAITS = {"wait", "join", "poll", "communicate", "flush", "connect", "start", "wait_for_publish"}
 LONGEST_PAUSE_S = 2
 """A shorter wait is one that is meant to expire."""
+LIMITING_SETTINGS = {"ready_wait_s", "grace_s", "compute_s", "wall_s", "wait_s"}
 
 
 def own_limits(source):
-    """Yield the lines on which a source waits for something with a number as its limit."""
+    """Yield the lines on which a source waits for something with a number as its limit.
+
+    Settings count in files with real runs. Elsewhere they meet made-up clocks.
+    """
+    names = {"timeout"} | (LIMITING_SETTINGS if "mark.real" in source else set())
     for node in ast.walk(ast.parse(source)):
         limits = []
         if isinstance(node, ast.Call):
-            limits = [keyword.value for keyword in node.keywords if keyword.arg == "timeout"]
+            limits = [keyword.value for keyword in node.keywords if keyword.arg in names]
             limits += node.args[:1] if getattr(node.func, "attr", None) in WAITS else []
+        elif isinstance(node, ast.Dict):
+            entries = zip(node.keys, node.values, strict=True)
+            limits = [value for key, value in entries if getattr(key, "value", None) in names]
         elif isinstance(node, ast.BinOp) and ast.unparse(node.left).endswith("monotonic()"):
             limits = [node.right]
         numbers = [limit.value for limit in limits if isinstance(limit, ast.Constant)]
@@ -79,6 +87,9 @@ def test_no_test_has_a_limit_of_its_own():
     assert not found, "A busy machine breaks these. Use what tests/waiting.py has."
 
 
-@pytest.mark.parametrize("source", ["run(a, timeout=60)", "a.wait(9.0)", "time.monotonic() + 30"])
+@pytest.mark.parametrize(
+    "source",
+    ["run(a, timeout=60)", "a.wait(9.0)", "time.monotonic() + 30", "mark.real, {'grace_s': 4}"],
+)
 def test_each_form_of_limit_is_found(source):
     assert list(own_limits(source)) == [1]

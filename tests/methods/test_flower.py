@@ -68,7 +68,7 @@ def test_the_learning_curve_is_that_of_fedavg(
 
 @pytest.mark.real
 def test_the_pair_of_the_page_is_exact(app: Any) -> None:
-    pair = flame.pair(import_module("compare").condition)
+    pair = flame.pair(import_module("compare").condition, wait=False)
     assert pair.failed == [], pair.explain()
     assert pair.report.of("L1").verdict == "PASS"
 

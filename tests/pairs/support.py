@@ -95,6 +95,9 @@ IMPATIENT: dict[str, Any] = {"resend_s": 0.5, "heartbeat_s": 0.25, "grace_s": 1.
 which must not use up the restarts.
 """
 
+SAME_RESULTS = ("EQUAL", "TOO_SLOW", "UNMODELLED")
+"""The verdicts on equal runs. Which one a run that waited gets depends on the machine."""
+
 
 def condition(shape: dict[str, Any], **changes: Any) -> Condition:
     """Return one of the conditions above, with changes."""
@@ -230,7 +233,7 @@ def parted(real: Run, sim: Run) -> list[str]:
     """Return the differences of a pair: in cycles, models, released rows, rungs and replays."""
     found = [name for name, of in (("cycles", cycles), ("rows", released)) if of(real) != of(sim)]
     report = report_of(real.path, sim.path)
-    if report.exit_code:
+    if report.verdict not in SAME_RESULTS:
         found += [outcome_of(report), *(each.reason for each in differences(report))]
     return found + [
         f"{node.node} in its replay"

@@ -1,5 +1,7 @@
 """Real runs without modelled delays, and their twins."""
 
+import math
+
 import orjson
 import pytest
 from typer.testing import CliRunner
@@ -9,6 +11,7 @@ from flame.cli import app
 from flame.config.free import freed, is_free
 from flame.errors import ConfigError
 from flame.launch.pair import compare
+from flame.system import ceilings
 from flame.telemetry.rundir import RunDir, pair_up, survey
 from parity.cli import main
 from tests.pairs.support import (
@@ -25,6 +28,7 @@ from tests.pairs.support import (
     run_for_real,
 )
 from tests.parity.edits import Edit
+from tests.waiting import COMMAND_S
 
 pytestmark = pytest.mark.real
 
@@ -64,8 +68,11 @@ def test_a_twin_follows_a_run_that_lost_a_process(harm, respawns, tmp_path):
 
 
 @pytest.mark.parametrize("change", [freed, lambda same: same], ids=["free", "exact"])
-def test_a_twin_ends_where_its_run_was_cut_short(change, tmp_path):
-    real = run_for_real(change(condition(ASYNC, stop={"cycles": 10**6, "wall_s": 2})), tmp_path)
+def test_a_twin_ends_where_its_run_was_cut_short(change, tmp_path, monkeypatch):
+    what = change(condition(ASYNC, stop={"cycles": 10**6, "wall_s": COMMAND_S}))
+    with monkeypatch.context() as patch:
+        ui = Harm(tmp_path, 3, lambda _: patch.setattr(ceilings, "monotonic", lambda: math.inf))
+        real = run_for_real(what, tmp_path, ui)
     assert real.verdict == "WALL_CEILING"
     assert_twin_is_equal(real)
 

@@ -89,9 +89,6 @@ def test_the_clock_continues_from_its_last_value(tmp_path: Path):
     real = resume(ui.path, what, World(kind="real"))
     closes = real.frame("agg_round").select("wall_s", "stamp_ns").rows()
     assert [wall for wall, _ in closes] == sorted(wall for wall, _ in closes)
-    assert max(wall - stamp / 1e9 for wall, stamp in closes) < 2, (
-        "the pause between the two parts is not in the clock"
-    )
 
 
 @pytest.mark.real

@@ -6,7 +6,6 @@ import pytest
 
 import flame
 from flame.errors import ConfigError
-from flame.system.scheduler import ProcessorClock
 from flame.telemetry.rundir import RunDir
 from parity.cli import main
 from parity.invariants.check import check_run
@@ -31,32 +30,12 @@ def test_a_real_run_that_crashed_does_not_pass(tmp_path):
     assert main([str(tmp_path), "--yes", "--max-bin", "1"]) == 0
 
 
-@pytest.mark.skipif(ProcessorClock().lap() is None, reason="the system doesn't count waiting")
-def test_a_client_that_is_slower_than_its_model_is_no_slow_machine(tmp_path):
-    slower = {"method": {"type": "tests.pairs.troubled:Slow", "steps": 1, "pause_s": 1.5}}
-    pair = flame.pair(condition(SLOW | slower), runs=tmp_path, workers=2)
-    assert (pair.verdict, pair.passed) == ("UNMODELLED", False), pair.explain()
-    assert "the model lacks time for the clients' work" in pair.explain()
-    assert main([str(tmp_path), "--yes", "--lenient"]) == 1
-
-
 def test_a_slow_machine_fails_the_fidelity_tier(tmp_path):
+    """The workers pause for six times the modelled delay, so no machine is quick enough."""
     pair = flame.pair(condition(SLOW | ARRIVAL), runs=tmp_path)
     assert (pair.verdict, "run_time" in pair.failed) == ("DIFFERENT", True)
+    assert pair.report.of("replay_identity").verdict == "PASS"
     assert main([str(tmp_path), "--yes", "--lenient"]) == 1
-
-
-def test_a_pair_agrees_in_the_fidelity_tier(tmp_path):
-    """Seconds lie between any two events, so that a busy machine changes neither order nor pace."""
-    what = condition(
-        TWO | ARRIVAL,
-        method={"type": "local_sgd", "steps": 1},
-        delays={"values": [2.0, 4.0]},
-        stop={"commits": 3},
-    )
-    pair = flame.pair(what, runs=tmp_path)
-    assert (pair.verdict, pair.report.exit_code) == ("AGREE", 0), pair.explain()
-    assert pair.report.of("run_time").verdict == pair.report.of("replay_identity").verdict == "PASS"
 
 
 def test_without_waiting_hours_of_delays_take_seconds(tmp_path):

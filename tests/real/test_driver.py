@@ -1,5 +1,6 @@
-"""What the driver of a real process records of a flood."""
+"""The clock of a real process, and what it records of a flood."""
 
+from types import SimpleNamespace
 from typing import Any
 
 from flame.core.messages import AGGREGATOR
@@ -22,3 +23,11 @@ def test_of_many_faults_of_one_node_only_some_are_recorded() -> None:
     assert [record.node for record in written] == ["t0"] * (RECORDED + 3) + ["t1"]
     assert written[-2].detail == f"{'x' * LONGEST} (number 512)"
     assert written[-1].detail == "from another one"
+
+
+def test_the_pause_before_a_resume_is_not_in_the_clock(monkeypatch):
+    driver = Driver({}, None, None, None, None, None, None, 1)
+    monkeypatch.setattr("flame.real.driver.monotonic_ns", lambda: 9000)
+    driver.resume(SimpleNamespace(now=70, timers=[], jobs=[]))
+    monkeypatch.setattr("flame.real.driver.monotonic_ns", lambda: 9005)
+    assert driver.now == 75

@@ -15,6 +15,7 @@ from flame.policies.partition import Uniform
 from flame.tasks.task import Setting
 from flame.tasks.text.data import load as load_rows
 from flame.telemetry.rundir import RunDir
+from tests.pairs.support import SAME_RESULTS, report_of
 from tests.releases.commands import command
 from tests.releases.conftest import HERE
 from tests.releases.surface import broken
@@ -97,7 +98,7 @@ def test_an_interrupted_run_goes_on_and_pairs_with_a_new_one(stored, kind):
     command("check", cut.path)
     command("replay", cut.path)
     if kind == "real":
-        command("parity", "--lenient", cut.path, new)
+        assert report_of(cut.path, new).verdict in SAME_RESULTS
         command("diff", cut.path, new)
 
 
