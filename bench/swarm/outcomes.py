@@ -11,10 +11,9 @@ from typing import Any
 import orjson
 
 from flame.config import Condition, World
-from flame.config.plug_in_code import with_its_code
 from flame.core.rng import derive
 from flame.core.time import SECOND
-from flame.launch.carrying_out import open_learner
+from flame.launch.preflight.preparing import prepare
 from flame.runtime.assembly import Roles
 from flame.runtime.books.journal import NoJournal
 from flame.runtime.compute.executors import Inline
@@ -79,8 +78,9 @@ def run_in_memory(condition: Condition, latency: NoLatency | None = None) -> Run
     def write(node: str, now: int, stamp: int | None, record: Any) -> None:
         records.append(_unmeasured(orjson.loads(orjson.dumps(record)), node, now))
 
-    with with_its_code(condition) as copied:
-        learner = open_learner(copied, World())
+    with prepare(condition, World()) as prepared:
+        prepared.try_out()
+        copied, learner = prepared.condition, prepared.learner
         roles = Roles.new(copied, World(), learner.facts)
         sink = SimpleNamespace(write=write, takes=lambda level: True)
         parts = roles.aggregator, roles.trainers, Inline(learner), NoJournal(), sink

@@ -46,7 +46,7 @@ def range_misfit(condition: BaseModel) -> str | None:
     numbers = [*_numbers(condition, "")]
     has_other_limit = any(setting in ("method.steps", "method.seconds") for setting, _ in numbers)
     for setting, number in numbers:
-        if setting == "method.epochs" and has_other_limit:
+        if setting == "method.epochs" and has_other_limit and number <= 2**63:
             continue
         _, least, most = range_of(setting, is_whole=isinstance(number, int))
         if number and not least <= abs(number) <= most:

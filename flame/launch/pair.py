@@ -10,6 +10,7 @@ from flame.config.plug_in_code import with_its_code
 from flame.config.world import World
 from flame.errors import TelemetryError
 from flame.launch.preflight.checks import check_possible
+from flame.launch.preflight.preparing import sharing_trials
 from flame.launch.results.notebook import pair_as_html
 from flame.launch.run import Run, run
 from flame.launch.twin import needs_twin, twin
@@ -106,6 +107,7 @@ def pair(
         return Pair(simulated, done, compare(done.path, simulated.path, options))
 
 
+@sharing_trials()
 def run_both(condition: Condition, sim: World, real: World, runner: Runner) -> tuple[Run, Run]:
     """Run a condition in both worlds. Returns the simulation to compare, and the real run.
 

@@ -17,8 +17,8 @@ from flame.core.time import in_seconds
 from flame.errors import ConfigError
 from flame.hardware.device import DeviceModel
 from flame.hardware.work import CountedWork
-from flame.launch.preflight.counting import count_work, doubts_on_counts
-from flame.launch.preflight.first_round import try_first_round
+from flame.launch.preflight.counting import doubts_on_counts
+from flame.launch.preflight.trial import make_trial
 from flame.methods.algorithm import Algorithm
 from flame.runtime.compute.evaluating import keep_aside
 from flame.runtime.compute.learner import Learner, setting_of
@@ -96,8 +96,9 @@ def _count(condition: Condition) -> tuple[Facts, CountedWork, str, "Order | None
 
     if needs_rehearsal(condition):
         learner = Learner(condition)
-        trial = try_first_round(condition, learner)
-        work, node = count_work(condition, learner, trial), _median_client(learner.facts.samples)
+        notes, trial = make_trial(condition, learner)
+        work, node = notes.work, _median_client(learner.facts.samples)
+        assert work is not None
         if trial is None or not isinstance(condition.method, Algorithm):
             return learner.facts, work, node, None
         order = trial.orders.order(trial.roster.devices[node], None, trial.inbox.frontier)

@@ -3,11 +3,11 @@
 from pathlib import Path
 
 from flame.config.fingerprint import run_fp
-from flame.config.plug_in_code import with_its_code
 from flame.config.world import World
 from flame.errors import ConfigError
 from flame.launch.carrying_out import Launch, run_set_of
 from flame.launch.ended_run import Run
+from flame.launch.preflight.preparing import prepare
 from flame.launch.resuming import with_resources
 from flame.launch.run import start
 from flame.launch.twin import unplanned
@@ -35,14 +35,14 @@ def repeat(run: RunDir, runs: Path, ui: Ui, device: str | None = None) -> tuple[
             "`flame twin` computes it again in that order",
         )
     world = _world_for(run, device)
-    with with_its_code(run.runnable) as condition:
-        if run_fp(condition) != run.run_fp:
+    with prepare(run.runnable, world) as prepared:
+        if run_fp(prepared.condition) != run.run_fp:
             raise ConfigError(
                 f"`{run.label}` can't be repeated: a file that its condition names is missing or"
                 " has changed",
                 "restore its files of devices, availability and `start_from`",
             )
-        launch = Launch(condition, world, ui, [])
+        launch = Launch(prepared, ui, [])
         differences = compare(origin_of(run), launch.origin, had_data=launch.learner.task.had_data)
         if differences.inputs:
             raise ConfigError(

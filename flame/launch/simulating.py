@@ -14,6 +14,7 @@ from flame.core.events import StopAsked
 from flame.core.messages import AGGREGATOR
 from flame.core.progress import Progress
 from flame.launch.folder.asking import StopRequest
+from flame.launch.preflight.preparing import PreparedRun
 from flame.launch.ui import Ui
 from flame.runtime.assembly import Roles
 from flame.runtime.books.checkpoint import Checkpoint, keeper
@@ -32,6 +33,7 @@ from flame.runtime.compute.external import executor_class
 from flame.runtime.compute.latency import latency_of
 from flame.runtime.compute.learner import Learner
 from flame.runtime.compute.meter import Meter
+from flame.runtime.compute.reusing import ReusingExecutor
 from flame.runtime.compute.sizing import local_executor
 from flame.runtime.compute.stacked import why_alone
 from flame.runtime.sim import State
@@ -48,9 +50,7 @@ SAMPLE_S = 0.25
 
 def simulate(
     path: Path,
-    condition: Condition,
-    world: World,
-    learner: Learner,
+    prepared: PreparedRun,
     ui: Ui,
     asked: StopRequest,
     checkpoint: Checkpoint | None = None,
@@ -62,6 +62,7 @@ def simulate(
     has_moved: whether it goes on from its checkpoint on another kind of host.
     earlier_cycles: how many it had closed when it was cut short.
     """
+    condition, world, learner = prepared.condition, prepared.world, prepared.learner
     reason = _why_not_stacked(condition, world, learner)
     if reason is not None:
         ui.noted(f"`--executor stacked` is off: {reason}")
@@ -76,7 +77,7 @@ def simulate(
     try:
         kept = checkpoint.state if checkpoint else None
         with closing(books):
-            verdict = _run_simulation(path, books, condition, world, learner, watcher, kept)
+            verdict = _run_simulation(path, books, prepared, watcher, kept)
     except Exception as error:  # write the reason into the run's directory
         _log(path, "".join(format_exception(error)))
         verdict = Verdict("CRASH", describe_error(error))
@@ -96,18 +97,21 @@ def _log(path: Path, traceback: str) -> None:
 def _run_simulation(
     path: Path,
     books: Books,
-    condition: Condition,
-    world: World,
-    learner: Learner,
+    prepared: PreparedRun,
     watcher: "_Watcher",
     kept: State | None,
 ) -> Verdict:
+    condition, world, learner = prepared.condition, prepared.world, prepared.learner
     facts = learner.facts
     watcher.cpu = CpuLog(path, goes_on=kept is not None)
     roles = Roles(kept.aggregator, kept.trainers) if kept else Roles.new(condition, world, facts)
-    with closing(executor_of(path, condition, world, learner, watcher.ui)) as executor:
-        if isinstance(executor, Ray):
-            executor.on_host = partial(_record_host, path, watcher.ui)
+    executor = executor_of(path, condition, world, learner, watcher.ui)
+    if isinstance(executor, Ray):
+        executor.on_host = partial(_record_host, path, watcher.ui)
+    notes = prepared.notes
+    if notes and notes.jobs and world.executor is None:  # another may give other bits
+        executor = ReusingExecutor(executor, notes.results)
+    with closing(executor):
         simulation = roles.simulation(
             path,
             executor,

@@ -7,7 +7,7 @@ from torch.nn.utils.rnn import pad_sequence
 
 import flame
 from flame.config.devices import Workloads
-from flame.launch.carrying_out import open_learner
+from flame.launch.preflight.preparing import prepare
 
 FIRST, SECOND = 2 * 8 * 16, 2 * 16 * 3
 """FLOPs of the two layers of `TwoLayers`, for one sample."""
@@ -88,7 +88,15 @@ def condition(method="local_sgd", task=None, **changes):
 
 
 def opened(condition):
-    return open_learner(condition, flame.World())
+    with prepare(condition, flame.World()) as prepared:
+        prepared.try_out()
+        return prepared.learner
+
+
+def warnings_of(condition):
+    with prepare(condition, flame.World()) as prepared:
+        prepared.try_out()
+        return prepared.warnings
 
 
 def counts_of(condition, client=0):

@@ -20,6 +20,7 @@ from tests.counting.small import (
     counts_of,
     opened,
     sentence_flops,
+    warnings_of,
 )
 from tests.refusals import assert_refused
 from tests.tasks.pytorch.tasks import task
@@ -194,8 +195,8 @@ class Spectral(nn.Linear):
 
 
 def test_what_cant_be_counted_is_named():
-    learner = opened(condition(task=task(model=lambda: Spectral(4, 2))))
-    assert "`_fft_r2c`" in " ".join(learner.trial_warnings)
+    said = warnings_of(condition(task=task(model=lambda: Spectral(4, 2))))
+    assert "`_fft_r2c`" in " ".join(said)
 
 
 def test_a_task_without_a_torch_model_is_refused():
@@ -207,11 +208,11 @@ PER_PASS = {"count_work": False, "delays": {"values": [1.0], "per_pass": {"backw
 
 
 def test_per_pass_is_held_against_the_counts():
-    assert opened(condition(**PER_PASS)).trial_warnings == []
-    (warning,) = opened(condition(TwoGradients(), **PER_PASS)).trial_warnings
+    assert warnings_of(condition(**PER_PASS)) == []
+    (warning,) = warnings_of(condition(TwoGradients(), **PER_PASS))
     assert "`forward_passes = 2` and `backward_passes = 2`" in warning
     usual = PER_PASS | {"delays": {"values": [1.0], "per_pass": {}}}
-    (warning,) = opened(condition(**usual)).trial_warnings
+    (warning,) = warnings_of(condition(**usual))
     assert f"`delays.per_pass.backward: {GRADIENT / FORWARD - 1:.2g}`" in warning
 
 
@@ -220,7 +221,7 @@ class DeclaredTwice(TwoGradients):
 
 
 def test_declared_passes_that_are_right_get_no_warning():
-    assert opened(condition(DeclaredTwice(), **PER_PASS)).trial_warnings == []
+    assert warnings_of(condition(DeclaredTwice(), **PER_PASS)) == []
 
 
 def test_passes_are_verified_with_three_steps_on_one_full_batch(monkeypatch):
@@ -232,6 +233,6 @@ def test_passes_are_verified_with_three_steps_on_one_full_batch(monkeypatch):
         return run(self, work, rows, steps, batches)
 
     monkeypatch.setattr(Rehearsal, "_run", counted)
-    (warning,) = opened(condition(TwoGradients(), task=Sentences(), **PER_PASS)).trial_warnings[-1:]
+    (warning,) = warnings_of(condition(TwoGradients(), task=Sentences(), **PER_PASS))[-1:]
     assert "`forward_passes = 2` and `backward_passes = 2`" in warning
     assert sum(full_batches) == 3

@@ -136,7 +136,7 @@ def test_labels_of_float64_train(runs):
 @pytest.mark.skipif(not FIRST.startswith("cuda"), reason="needs CUDA")
 def test_the_pre_flight_gives_its_memory_back():
     def reserved_afterwards():
-        assert measure(NOISY, prefix_cache=False, evaluations=True, device=DEVICE).device_bytes
+        assert measure(NOISY, flame.World(kind="real", device=DEVICE)).device_bytes
         return torch.cuda.memory_reserved(FIRST)
 
     before = reserved_afterwards()

@@ -158,7 +158,7 @@ def test_the_aggregator_is_counted_by_its_evaluation(monkeypatch):
     monkeypatch.setattr(Learner, "run", run)
     monkeypatch.setattr(measure, "peak", lambda name: max(held))
     monkeypatch.setattr(measure, "release", lambda name: held.__delitem__(slice(1, None)))
-    facts = measure.measure(condition(Doubles()), prefix_cache=False, evaluations=True)
+    facts = measure.measure(condition(Doubles()), flame.World(kind="real"))
     assert (facts.device_bytes, facts.aggregator_bytes, held) == (6 * GIB, 2 * GIB, [GIB])
     for free, problems in ((14, 0), (13, 1)):
         gpus = [Gpu("cuda:0", free * GIB)]

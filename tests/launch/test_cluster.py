@@ -20,7 +20,6 @@ from flame.config.condition import Condition
 from flame.config.world import World
 from flame.core.compute import Evaluate, Request, Result, Work
 from flame.errors import ConfigError
-from flame.launch import carrying_out
 from flame.launch.run import run
 from flame.launch.sweeping import on_ray, reuse, transfer
 from flame.launch.sweeping.crew import Crew, Job
@@ -187,7 +186,7 @@ def test_a_host_of_another_kind_is_recorded_and_named(
 ) -> None:
     there = describe_host("cpu")
     here = there | {"numpy": "0.1"} if differs else there
-    monkeypatch.setattr(carrying_out, "describe_host", lambda device: here)
+    monkeypatch.setattr("flame.launch.preflight.preparing.describe_host", lambda device: here)
     ui, of = Harm(tmp_path, 99, print), condition(trainers=4, goal=2, stop={"cycles": 2})
     away = run(of, World(executor="ray"), runs=tmp_path, ui=ui)
     assert origin_of(RunDir(away.path)).hosts == [there] * differs + [here]

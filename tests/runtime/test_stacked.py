@@ -10,9 +10,6 @@ import pytest
 import flame
 from flame.core.compute import Work, Worked
 from flame.launch.pair import compare
-from flame.launch.preflight.duration import describe
-from flame.launch.preflight.measure import LearnerFacts
-from flame.launch.preflight.stacking import stacked_share
 from flame.runtime.compute import executors
 from flame.runtime.compute.learner import Learner
 from flame.runtime.compute.stacked import Stacked, run_together, why_alone
@@ -224,20 +221,3 @@ def test_work_is_done_ahead_in_the_order_in_which_it_is_due(monkeypatch) -> None
         ticket.due = due
     tickets[-1].wait()
     assert [each.finished is not None for each in tickets] == [False] * 5 + [True] * 3
-
-
-@pytest.mark.parametrize(("share", "advice"), [(0.1, "about 7 times"), (0.6, None), (None, None)])
-def test_the_preflight_advises_stacks_that_are_twice_as_fast(share, advice) -> None:
-    of = condition({"type": "local_sgd", "steps": 10})
-    samples = dict.fromkeys(of.nodes, 100)
-    measured = LearnerFacts(unit_s=0.001, samples=samples, stacked_share=share)
-    said = describe(of, measured, flame.World(), cores=1)
-    assert ("--executor stacked" in said) == bool(advice)
-    assert (advice or "") in said
-
-
-@pytest.mark.parametrize(("rounds", "is_timed"), [(10**9, True), (1, False)])
-def test_stacks_are_timed_only_for_long_runs(rounds, is_timed) -> None:
-    sizes = {"trainers": 20, "goal": 20, "concurrency": 20, "stop": {"rounds": rounds}}
-    of = flame.Condition(task="tests.runtime.stackable:Mlp", method="local_sgd", **sizes)
-    assert (stacked_share(of, Learner(of), work_s=0.001) is not None) == is_timed

@@ -1,7 +1,5 @@
 """The measures that the settings of `eval` add, against plain loops with scikit-learn."""
 
-import re
-
 import numpy as np
 import polars as pl
 import pytest
@@ -13,7 +11,6 @@ import flame
 from flame.config.fingerprint import run_fp
 from flame.core.compute import Evaluate
 from flame.errors import ConfigError
-from flame.launch.preflight.measure import attempt
 from flame.launch.results.exporting import open_trained
 from flame.runtime.compute.learner import Learner
 from flame.runtime.replay import replay
@@ -223,27 +220,6 @@ def test_batches_follow_from_shapes_and_stored_runs_keep_theirs():
     ):
         task = Learner(of).task
         assert len(task.eval_batches(task.data.test()[0])[0]) == rows
-
-
-class ManyPictures(Pictures):
-    def model(self):
-        return nn.Sequential(nn.Conv2d(1, 32, 5), nn.AdaptiveAvgPool2d(1), nn.Flatten())
-
-    def test(self):
-        return torch.zeros(5000, 1, 28, 28, dtype=torch.uint8), torch.arange(5000) % 32
-
-
-def test_a_run_says_at_its_start_if_evaluations_will_take_most_of_it():
-    def said(commits=100, **settings):
-        learner = attempt(
-            condition(ManyPictures(), commits=commits, **settings), prefix_cache=False
-        )
-        assert learner.task.row_work() == 32 * 25 * 24 * 24 + 28 * 28
-        return "".join(learner.trial_warnings)
-
-    every = int(re.search(r"5,000 samples.*`eval.every: (\d+)`.*`eval.rows`", said())[1])
-    assert 100 % every == 0
-    assert not said(every=every) + said(rows=100) + said(commits=2) + said(every=0)
 
 
 class Local(flame.Algorithm):

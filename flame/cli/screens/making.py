@@ -19,6 +19,7 @@ from flame.cli.screens.start import show_briefly
 from flame.launch.preflight.findings import Findings, examine
 from flame.launch.preflight.issue import is_refused
 from flame.launch.preflight.plan import Plan
+from flame.launch.preflight.preparing import sharing_trials
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -67,19 +68,27 @@ def make_runs(
     out: for the closing tables.
     carry_out: makes the points of a sweep, which share their processes, and says if all went well.
     """
-    groups = [plans] if carry_out is not None else [[plan] for plan in plans]
-    checked = [_check(group, flags) for group in groups]
-    if any(is_refused(found.issues, flags.force) for _, found in checked):
+    if carry_out is not None:
+        _, found = _check(plans, flags)
+        return _why_not(plans, [found], flags) or (Made.ALL if carry_out(found) else Made.NOT_ALL)
+    with sharing_trials() as shared:
+        checked = [_check([plan], flags) for plan in plans]
+        if unmade := _why_not(plans, [found for _, found in checked], flags):
+            return unmade
+        for plan, found in checked:
+            if found.at_once > 1:  # each process opens the task itself
+                shared.close()
+            if not _carry_out(plan, found, flags, out):
+                return Made.NOT_ALL
+    return Made.ALL
+
+
+def _why_not(plans: Sequence[Plan], checks: Sequence[Findings], flags: MakingFlags) -> Made | None:
+    if any(is_refused(found.issues, flags.force) for found in checks):
         return Made.REFUSED_BY_CHECK
     if flags.dry_run:
         return Made.ONLY_CHECKED
-    if not (flags.yes or _is_wanted(plans, flags)):
-        return Made.DECLINED
-    endings = (
-        carry_out(found) if carry_out else _carry_out(plan, found, flags, out)
-        for plan, found in checked
-    )
-    return Made.ALL if all(endings) else Made.NOT_ALL
+    return None if flags.yes or _is_wanted(plans, flags) else Made.DECLINED
 
 
 def _check(plans: Sequence[Plan], flags: MakingFlags) -> tuple[Plan, Findings]:
@@ -100,6 +109,8 @@ def _check(plans: Sequence[Plan], flags: MakingFlags) -> tuple[Plan, Findings]:
     else:
         show_briefly(plan, found, err, force=flags.force)
     debugging.show_failed_trials(found, printed.getvalue(), err, verbose=flags.verbose)
+    if plan.sim and not (flags.dry_run or is_refused(found.issues, flags.force)):
+        print(printed.getvalue(), end="")  # the run won't repeat the calls that printed this
     return plan, replace(found, at_once=1) if is_debugged else found
 
 

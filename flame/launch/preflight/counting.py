@@ -1,6 +1,7 @@
 """Counts the work of a condition before its run, and says what follows from the counts."""
 
 from collections.abc import Iterator, Mapping
+from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -11,45 +12,31 @@ from flame.core.compute import PlannedWork, Work
 from flame.errors import ConfigError
 from flame.hardware.counts import Counts
 from flame.hardware.device import GIGA
-from flame.hardware.work import CountedWork
+from flame.hardware.work import CountedWork, LoopCounts
 from flame.policies.select import CohortRule
 from flame.roles.aggregator import Aggregator
 from flame.runtime.compute.learner import Learner
-from flame.tasks.generators import keep_generators
 
 if TYPE_CHECKING:
-    from flame.counting.count import WorkCounter
     from flame.counting.rehearsal import TrialAssignment
 
 
-@keep_generators()
-def count_before_run(condition: Condition, learner: Learner, trial: Aggregator | None) -> None:
-    """Give the learner its counted work. Raises ConfigError.
+def count_plain_steps(condition: Condition, learner: Learner) -> CountedWork:
+    """Count steps that stand in for a user's. They need no memory, so they leave no client out."""
+    from flame.counting.count import WorkCounter
 
-    trial: the aggregator after the trial round of a user's method.
-    """
-    if condition.counts_work:
-        work = count_work(condition, learner, trial)
-        learner.use_work(work)
-        costs, samples = ClientCosts(condition, work), learner.facts.samples
-        _check_enough_fit(condition, costs.too_small(samples))
-        learner.trial_warnings += doubts(condition, costs, samples)
-    if condition.delays.per_pass is not None and not condition.hardware:
-        learner.trial_warnings += _wrong_passes(condition, learner, trial)
+    work = WorkCounter(condition, learner.task).by_declaration()
+    step = work.loops[0].step
+    counts = tuple(tuple(replace(each, peak_bytes=0) for each in row) for row in step.counts)
+    return replace(work, loops=(LoopCounts(replace(step, counts=counts)),))
 
 
 def count_work(condition: Condition, learner: Learner, trial: Aggregator | None) -> CountedWork:
     from flame.counting.count import WorkCounter, needs_rehearsal
 
     counter = WorkCounter(condition, learner.task)
-    if needs_rehearsal(condition):
-        return _rehearse(condition, counter, learner, trial)
-    return counter.by_declaration()
-
-
-def _rehearse(
-    condition: Condition, counter: "WorkCounter", learner: Learner, trial: Aggregator | None
-) -> CountedWork:
+    if not needs_rehearsal(condition):
+        return counter.by_declaration()
     if trial is None and condition.has_users_method:
         raise ConfigError(
             f"the work of `method: {condition.method.type}` is counted in a trial round, which"
@@ -73,15 +60,20 @@ def _assignment(learner: Learner, trial: Aggregator | None, node: str) -> "Trial
     return TrialAssignment(work, order.work)
 
 
-def doubts(condition: Condition, costs: ClientCosts, samples: Mapping[str, int]) -> Iterator[str]:
-    """Yield what a reader of the run's costs should know."""
+def doubts_on_work(
+    condition: Condition, work: CountedWork, samples: Mapping[str, int]
+) -> Iterator[str]:
+    """Yield what a reader of the run's costs should know. Raises ConfigError if too few fit."""
+    costs = ClientCosts(condition, work)
+    too_small = costs.too_small(samples)
+    _check_enough_fit(condition, too_small)
     yield from doubts_on_counts(costs, samples)
     if not condition.hardware:
         return
     given = condition.delays.model_copy(update={"factor": 1.0})
     if given != Delays.model_validate(ONE_SECOND) and not condition.wan.of_devices:
         yield "of `delays` only `factor` has an effect, since `hardware` gives the time of the work"
-    if too_small := costs.too_small(samples):
+    if too_small:
         share = sum(samples[node] for node in too_small) / sum(samples.values())
         yield (
             f"{len(too_small)} of {len(samples)} clients are left out, with {share:.0%} of the"
@@ -125,7 +117,7 @@ def _check_enough_fit(condition: Condition, too_small: Mapping[str, Counts]) -> 
         )
 
 
-def _wrong_passes(condition: Condition, learner: Learner, trial: Aggregator | None) -> list[str]:
+def verify_passes(condition: Condition, learner: Learner, trial: Aggregator | None) -> list[str]:
     """Return warnings if `delays.per_pass` charges other passes than the model or method has."""
     cost = condition.method.unit_cost(1)
     has_model = hasattr(learner.task, "on_device") and learner.task.is_repeatable

@@ -9,7 +9,6 @@ Nothing is known here about other hosts and their links, so runs that use them g
 
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
 from heapq import heapreplace
 from itertools import islice
 from math import ceil, inf
@@ -33,8 +32,6 @@ from flame.tasks.device import list_devices
 
 UPDATE_S, BYTE_S = 5e-4, 1e-9
 """Rough seconds that flame itself spends on an update, and on each of its bytes."""
-WORTH_STACKING = 2.0
-"""Stacks may change the last bits, so they are only advised if they are so many times as fast."""
 SAMPLED = 1000
 """Trainers that stand for a larger population."""
 THIS_HOST = re.compile(r"(localhost|127(\.\d+){3}|\[::1\]):\d+")
@@ -197,19 +194,7 @@ def describe(condition: Condition, measured: LearnerFacts, world: World, cores: 
         parts.append("absences, faults and executors aren't counted")
     if stop.wall_s is not None and most > stop.wall_s:
         parts.append(f"`stop.wall_s` ends it after {_rounded(stop.wall_s)}")
-    if (gain := _gain_of_stacks(condition, measured, world, cores)) >= WORTH_STACKING:
-        parts.append(f"`--executor stacked --allow-rounding` is about {gain:.0f} times as fast")
     return "; ".join(parts)
-
-
-def _gain_of_stacks(
-    condition: Condition, measured: LearnerFacts, world: World, cores: int
-) -> float:
-    if measured.stacked_share is None or world.kind != "sim" or world.executor is not None:
-        return 1.0
-    stacked = replace(measured, unit_s=measured.unit_s * measured.stacked_share)
-    usual_s = commit_time(condition, measured, world, cores)[0]
-    return usual_s / commit_time(condition, stacked, world, 1)[0]
 
 
 def runs_at_once(plan: Plan, measured: Mapping[str, LearnerFacts], machine: Machine) -> int:

@@ -3,8 +3,11 @@
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
+from pathlib import Path
 
 from flame.config.collapse import collapses
+from flame.config.condition import Condition
+from flame.launch.earlier import earlier_runs
 from flame.launch.folder.clean import Trace, clean, traces
 from flame.launch.preflight.absences import long_waits
 from flame.launch.preflight.disk import full_disk
@@ -14,7 +17,7 @@ from flame.launch.preflight.gate import issues
 from flame.launch.preflight.gpu_lanes import gpu_lanes
 from flame.launch.preflight.holding import bytes_held, room_for_runs
 from flame.launch.preflight.issue import Issue
-from flame.launch.preflight.measure import LearnerFacts, Machine, hosted_here, machine, measure
+from flame.launch.preflight.measure import LearnerFacts, Machine, machine, measure
 from flame.launch.preflight.plan import Plan
 
 SHAPE = {"baseline", "task", "method", "partition", "trainers", "eval"}
@@ -96,15 +99,22 @@ def _measure(plan: Plan, known: dict[str, LearnerFacts]) -> dict[str, LearnerFac
     for name, resolved in plan.baselines.items():
         shape = resolved.condition.model_dump_json(include=SHAPE)
         if shape not in known:
-            known[shape] = measure(
-                resolved.condition,
-                prefix_cache=all(world.prefix_cache for world in plan.worlds),
-                evaluations=plan.real is not None,
-                device=plan.worlds[0].device,
-                hosted=hosted_here(resolved.condition, *plan.worlds),
-            )
+            condition, done = _next_to_run(plan, name)
+            known[shape] = measure(condition, *plan.worlds, done=done)
         measured[name] = known[shape]
     return measured
+
+
+def _next_to_run(plan: Plan, baseline: str) -> tuple[Condition, Path | None]:
+    """Return its first condition that needs a run; if none does, the first one with its run."""
+    finished = []
+    for condition in (each for each in plan.conditions if each.baseline == baseline):
+        for world in plan.worlds:
+            done = plan.resume and earlier_runs(condition, world, plan.run_set, plan.runs).done
+            if not done:
+                return condition, None
+            finished.append((condition, done.path))
+    return finished[0]
 
 
 def _machine(plan: Plan, measured: Mapping[str, LearnerFacts]) -> Machine:

@@ -1,18 +1,17 @@
 """Measures this machine before a run: cores, memory, and the time for a piece of work.
 
-A learner is created for each baseline, as each process of the run does. Work and evaluation are run
-on it repeatedly; the first time fills caches and isn't counted.
+The trial has timed the jobs of a user's method. flame's own methods have no trial rounds, so a few
+short jobs are timed here, and so is an evaluation. The first time fills caches and isn't counted.
 """
 
-import gc
 import sys
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
-from statistics import fmean, median
+from statistics import median
 from time import perf_counter
-from weakref import WeakSet
 
 import psutil
 
@@ -20,23 +19,21 @@ from flame import vectors
 from flame.config.condition import Condition
 from flame.config.world import World
 from flame.core.compute import Evaluate, Work, Worked
-from flame.errors import ConfigError
+from flame.errors import ConfigError, TelemetryError
 from flame.hardware.work import CountedWork
-from flame.launch.preflight.counting import count_before_run
-from flame.launch.preflight.evaluation_share import slow_evaluations
-from flame.launch.preflight.first_round import try_first_round
 from flame.launch.preflight.message_size import oversized_message
+from flame.launch.preflight.notes import JobNote
 from flame.launch.preflight.placement import Gpu, Seat, seats
-from flame.launch.preflight.promises import check_promises
-from flame.launch.preflight.stacking import stacked_share
+from flame.launch.preflight.preparing import PreparedRun, prepare
 from flame.methods.algorithm import Algorithm
 from flame.methods.local_sgd import LocalSgd
+from flame.runtime.books.counted_work import read_work
 from flame.runtime.compute.learner import Learner, device_for
 from flame.runtime.compute.sizing import runs_own_code
 from flame.system.allocation import available_memory, cores, usable_cores
 from flame.tasks import gradients
 from flame.tasks.device import free, list_devices, peak, release, visible
-from flame.tasks.task import PLAIN, OpenTask
+from flame.tasks.task import PLAIN
 
 REPEATS = 5
 ENOUGH_S = {2: 0.2, 8: 0.02, 32: 0.0}
@@ -45,8 +42,6 @@ longer each, for the call itself and for reading the weights.
 """
 TIMED_TRAINERS = 3
 """Gradients of so many trainers are timed where they are reused, since texts differ in length."""
-LARGE_TASK_S = 0.5
-"""A task that takes longer to open is worth a garbage collection before the next is opened."""
 LONG_S, BRIEF_S = 2.0, 0.1
 """Stop repeating a task after so many seconds, if its time decides on a real run, and if not."""
 ESTIMATED_FROM_S = 10 * LONG_S
@@ -59,8 +54,6 @@ ROUTINES_BYTES = 400 << 20
 """What oneDNN compiles for fast kernels on texts of all lengths, as measured with DistilBERT."""
 BROKER_BYTES = 80 << 20
 DRIVER = Path("/proc/driver/nvidia/gpus")
-
-_large_tasks = WeakSet[OpenTask]()
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,7 +70,6 @@ class LearnerFacts:
     reusing_s: seconds of a unit of work whose gradient is at hand; None if none is ever reused.
     cached: bytes that caches add to each process with a learner.
     has_norms: whether the model has normalisation layers or buffers.
-    stacked_share: of the time of work that it takes in a stack; None if that is unknown.
     """
 
     fault: ConfigError | None = None
@@ -100,7 +92,6 @@ class LearnerFacts:
     aggregator_bytes: int = 0
     has_norms: bool = False
     work: CountedWork | None = None
-    stacked_share: float | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -121,151 +112,104 @@ class Machine:
     gpus: Sequence[str] = ()
 
 
-def measure(
-    condition: Condition,
-    *,
-    prefix_cache: bool,
-    evaluations: bool,
-    device: str = "cpu",
-    hosted: Sequence[str] | None = None,
-) -> LearnerFacts:
-    """Create the learner of a condition and run one task of each kind.
-
-    evaluations: whether there is a real run, whose times must be measured and not estimated.
-    """
-    learner = attempt(condition, prefix_cache=prefix_cache, device=device, hosted=hosted)
-    if isinstance(learner, ConfigError):
-        return LearnerFacts(learner)
-    measured = _measure(condition, learner, evaluations)
-    del learner
+def measure(condition: Condition, *worlds: World, done: Path | None = None) -> LearnerFacts:
+    """Prepare a condition for these worlds. done: its finished run, which needs no trial."""
+    is_real = any(world.kind == "real" for world in worlds)
+    try:
+        with prepare(condition, worlds[0]) as prepared:
+            measured = _opened(prepared.learner)
+            if done is not None:
+                with suppress(TelemetryError):
+                    work = read_work(done, is_counted=condition.counts_work)
+                    prepared.leave_open()
+                    return replace(measured, work=work)
+            if is_real and (fault := oversized_message(condition, prepared.learner.facts)):
+                raise fault
+            measured = _with_times(measured, prepared, precise=is_real)
+            if measured.device == "cpu" or not is_real:  # the gate asks what the GPUs have free
+                prepared.leave_open()
+    except ConfigError as error:
+        return LearnerFacts(error)
     release(measured.device)
     return measured
 
 
-def _measure(condition: Condition, learner: Learner, evaluations: bool) -> LearnerFacts:
+def _opened(learner: Learner) -> LearnerFacts:
     facts = learner.facts
-    if evaluations and (fault := oversized_message(condition, facts)):
-        return LearnerFacts(fault)
-    opening_bytes = peak(facts.device)
-    took, sent, kept = 0.0, facts.init["theta"].nbytes, 0
-    reusing_s = stacked = None
-    example = learner.examples.get("work")
-    needs_example = (
-        isinstance(condition.method, Algorithm) and type(condition.method) is not Algorithm
-    )
-    if learner.at_hand and (example or not needs_example):
-        timed = learner if evaluations else _with_few_steps(condition, learner)
-        work = Work(learner.at_hand[-1], 1, min(1, facts.bins - 1), 1, dict(facts.init))
-        if isinstance(example, Work):
-            timed, work = learner, example
-        seconds, worked = _timed(partial(timed.run, work), precise=evaluations)
-        assert isinstance(worked, Worked)
-        took = seconds / timed.units(work)
-        sent, kept = (sum(x.nbytes for x in each.values()) for each in (worked.sent, worked.kept))
-        if learner.gradients.computed:
-            # The cache has verified itself by now, so these are hits unless the work is random.
-            again_s = _timed(partial(learner.run, work), precise=False)[0] / learner.units(work)
-            reusing_s = again_s if learner.gradients.reused else None
-            took = _fresh_unit_s(learner, work)
-        if not evaluations and reusing_s is None:
-            stacked = stacked_share(condition, learner, took * learner.units(work))
-    training_bytes = peak(facts.device)
-    release(facts.device)
-    judged = _evaluation_s(learner, evaluations) if condition.eval.every else None
-    aggregator_bytes = max(opening_bytes, peak(facts.device))
-    if (judged or 0.0) > ESTIMATED_FROM_S:  # no whole batch has been evaluated
-        aggregator_bytes = max(aggregator_bytes, training_bytes)
-    size = facts.layout.size
-    vector = facts.init["theta"].nbytes
-    cached = 0 if facts.kernels in (None, PLAIN) else ROUTINES_BYTES
-    if reusing_s is not None:
-        cached += min(gradients.MOST_BYTES, gradients.MOST_GRADIENTS * vector)
     return LearnerFacts(
-        None,
-        learner.notes,
-        facts.data,
-        facts.model,
-        size,
-        facts.bins,
-        took,
-        judged,
-        facts.device,
-        training_bytes,
-        vector,
-        facts.samples,
-        sent,
-        kept,
-        learner.opening_s,
-        reusing_s,
-        cached,
-        aggregator_bytes,
+        notes=learner.notes,
+        data=facts.data,
+        model=facts.model,
+        parameters=facts.layout.size,
+        bins=facts.bins,
+        device=facts.device,
+        vector=facts.init["theta"].nbytes,
+        samples=facts.samples,
+        sent=facts.init["theta"].nbytes,
+        opening_s=learner.opening_s,
+        cached=0 if facts.kernels in (None, PLAIN) else ROUTINES_BYTES,
         has_norms=bool(facts.layout.norms or facts.buffers),
-        work=facts.work,
-        stacked_share=stacked,
     )
 
 
-def _fresh_unit_s(learner: Learner, work: Work) -> float:
-    """Return the seconds of a unit of work whose gradient has to be computed."""
-
-    def run_afresh(work: Work) -> None:
-        learner.gradients.clear()
-        learner.run(work)
-
-    works = [replace(work, node=node) for node in learner.at_hand[-TIMED_TRAINERS:]]
-    return fmean(
-        _timed(partial(run_afresh, work), precise=False)[0] / learner.units(work) for work in works
+def _with_times(measured: LearnerFacts, prepared: PreparedRun, *, precise: bool) -> LearnerFacts:
+    """precise: whether there is a real run, whose times must be measured and not estimated."""
+    condition, learner, notes = prepared.condition, prepared.learner, prepared.try_out()
+    opening_bytes = peak(measured.device)
+    if jobs := notes.jobs or [*_timed_jobs(condition, learner, precise)]:
+        unit_s = median(job.unit_s for job in jobs)
+        measured = replace(measured, unit_s=unit_s, sent=jobs[0].sent, kept=jobs[0].kept)
+    if (reusing_s := _reusing_s(learner)) is not None:
+        cached = min(gradients.MOST_BYTES, gradients.MOST_GRADIENTS * measured.vector)
+        measured = replace(measured, reusing_s=reusing_s, cached=measured.cached + cached)
+    training_bytes = peak(measured.device)
+    release(measured.device)
+    evaluate_s = _evaluation_s(learner, precise) if condition.eval.every else None
+    aggregator_bytes = max(opening_bytes, peak(measured.device))
+    if (evaluate_s or 0.0) > ESTIMATED_FROM_S:  # no whole batch has been evaluated
+        aggregator_bytes = max(aggregator_bytes, training_bytes)
+    learner.gradients = gradients.GradientCache(learner.task)  # a run records its own hits
+    return replace(
+        measured,
+        evaluate_s=evaluate_s,
+        device_bytes=training_bytes,
+        aggregator_bytes=aggregator_bytes,
+        work=notes.work,
     )
 
 
-def _with_few_steps(condition: Condition, learner: Learner) -> Learner:
+def _first_job(learner: Learner, node: str) -> Work:
+    return Work(node, 1, min(1, learner.facts.bins - 1), 1, dict(learner.facts.init))
+
+
+def _timed_jobs(condition: Condition, learner: Learner, precise: bool) -> Iterator[JobNote]:
     method = condition.method
-    if not isinstance(method, LocalSgd) or not runs_own_code(method):
-        return learner
-    fewer = method.model_copy(update={"steps": min(STEPS, method.steps or STEPS)})
-    return learner.with_method(fewer)
+    if isinstance(method, Algorithm) and type(method) is not Algorithm:
+        return  # it can't answer a made-up message
+    if not precise and isinstance(method, LocalSgd) and runs_own_code(method):
+        fewer = {"steps": min(STEPS, method.steps or STEPS)}
+        learner = learner.with_method(method.model_copy(update=fewer))
+
+    def run_afresh(work: Work) -> object:
+        learner.gradients.clear()
+        return learner.run(work)
+
+    for node in reversed(learner.at_hand[-TIMED_TRAINERS:]):
+        work = _first_job(learner, node)
+        seconds, worked = _timed(partial(run_afresh, work), precise=precise)
+        assert isinstance(worked, Worked)
+        yield JobNote.of(work, worked, seconds / learner.units(work))
+        if not learner.gradients.computed:
+            return
 
 
-def attempt(
-    condition: Condition,
-    *,
-    prefix_cache: bool,
-    device: str = "cpu",
-    hosted: Sequence[str] | None = None,
-) -> Learner | ConfigError:
-    """Create the learner of a condition, or return why it can't be created."""
-    if _large_tasks:
-        gc.collect()  # models have cycles, and a simulation exempts what it finds from collections
-    try:
-        learner = Learner(condition, prefix_cache=prefix_cache, device=device, hosted=hosted)
-        if learner.opening_s > LARGE_TASK_S:
-            _large_tasks.add(learner.task)
-        trial = try_first_round(condition, learner)
-        check_promises(condition, learner)
-        count_before_run(condition, learner, trial)
-        if hosted is None:  # else the test sets may be on other hosts
-            learner.trial_warnings += slow_evaluations(condition, learner.task, learner.facts)
-        return learner
-    except ConfigError as error:
-        return error
-    except MemoryError:
-        return ConfigError(
-            f"`task: {condition.task.type}` needs more memory than there is",
-            "use a smaller model, or fewer data or `trainers`",
-        )
-    except ArithmeticError as error:
-        what, _, hint = str(error).partition("\nhint: ")
-        return ConfigError(
-            f"the start-up self-check failed: {what}", hint or "use another `estimator`"
-        )
-
-
-def hosted_here(condition: Condition, *worlds: World) -> list[str] | None:
-    """Return the trainers of the workers on this host; None if it needs the data of all."""
-    if any(world.kind == "sim" or not world.remote for world in worlds):
+def _reusing_s(learner: Learner) -> float | None:
+    if not learner.gradients.computed:
         return None
-    local, every = worlds[0].workers, worlds[0].workers + worlds[0].remote
-    return [node for number, node in enumerate(condition.nodes) if number % every < local]
+    work = _first_job(learner, learner.at_hand[-1])
+    learner.run(work)  # the cache verifies its first hit, which `_timed` doesn't count
+    seconds = _timed(partial(learner.run, work), precise=False)[0]
+    return seconds / learner.units(work) if learner.gradients.reused else None
 
 
 def place_processes(condition: Condition, world: World) -> tuple[dict[str, Seat], list[Gpu]]:

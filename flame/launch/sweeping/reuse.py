@@ -4,11 +4,10 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from flame.config.plug_in_code import with_its_code
 from flame.config.world import World
 from flame.errors import ConfigError, TelemetryError
-from flame.launch.carrying_out import open_learner, origin_here
 from flame.launch.earlier import corrected_since, earlier_runs, why_outdated
+from flame.launch.preflight.preparing import origin_here, prepare
 from flame.launch.sweeping.arms import Arm, find
 from flame.telemetry.origin import draws_of
 
@@ -51,13 +50,12 @@ def _edits(arms: Sequence[Arm], world: World, runs: Path) -> Iterator[str]:
 
 def _check(group: Sequence[Arm], world: World, notes: Counter[str]) -> None:
     """Load the data once for simulations that should have the same."""
-    with with_its_code(group[0].condition) as condition:
-        learner = open_learner(condition, world)
-        here = origin_here(learner)
+    with prepare(group[0].condition, world) as prepared:
+        here = origin_here(prepared.learner)
         for arm in group:
             assert arm.done is not None
             why = why_outdated(
-                arm.done, here, learner.task.had_data, lambda text: notes.update([text])
+                arm.done, here, prepared.learner.task.had_data, lambda text: notes.update([text])
             )
             if why is not None:
                 arm.outdated = arm.done.label

@@ -113,8 +113,6 @@ class Learner:
             opened.share_frozen(shared)
         self.at_hand = hosted if hosted is not None and opened.has_client_data else condition.nodes
         """The trainers whose data this process has."""
-        self.examples: dict[str, Request] = {}
-        """A request of each kind from a trial round. An algorithm can answer no made-up one."""
         self._tried = next(iter(self.at_hand), None)
         self.task = task or self._hold_out(opened)
         self.gradients = GradientCache(self.task)
@@ -204,6 +202,7 @@ class Learner:
         """Return a learner on the same task, for a method with the same uploads."""
         other = copy(self)
         other._condition = self._condition.model_copy(update={"method": method})
+        vars(other).pop("_serving", None)  # it has the former method
         return other
 
     def units(self, work: Work) -> float:

@@ -18,7 +18,6 @@ from warnings import warn
 import numpy as np
 import torch
 from torch import nn
-from torch.nn.modules.conv import _ConvNd
 
 from flame.core.compute import Evaluated
 from flame.costs import COSTS
@@ -68,22 +67,6 @@ def _largest_tensor(model: Model, samples: Samples) -> int:
     sizes = [1, *(each.numel() * max(4, each.element_size()) for each in tensors(samples.x))]
     outputs = _watched(model, samples, lambda part, _, out: sizes.append(size_of(out)))
     return max(*sizes, 2 * size_of(outputs))  # the loss makes a copy
-
-
-def multiplications(model: Model, samples: Samples) -> float:
-    """Return about how many a sample takes: a layer uses each weight once for each position."""
-    counts = [size_of(samples.x)]
-
-    def count(part: nn.Module, inputs: Any, outputs: Any) -> None:
-        first = next(tensors(outputs), None)
-        if first is None or first.dim() < 2 or isinstance(part, nn.Embedding | nn.EmbeddingBag):
-            return
-        weights = sum(each.numel() for each in part.parameters(recurse=False) if each.dim() > 1)
-        channels = first.shape[1 if isinstance(part, _ConvNd) else -1]
-        counts.append(weights * first.numel() // max(1, channels))
-
-    _watched(model, samples, count)
-    return sum(counts) / samples.size
 
 
 @torch.no_grad()

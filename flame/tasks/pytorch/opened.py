@@ -15,7 +15,6 @@ from flame.tasks.generators import seeded
 from flame.tasks.kernels import choose_kernels
 from flame.tasks.pytorch.data import TRAIN, VALIDATION
 from flame.tasks.pytorch.descents import Descents, may_pad
-from flame.tasks.pytorch.evaluation import multiplications
 from flame.tasks.pytorch.last_layer import last_layer
 from flame.tasks.pytorch.nested import digest, tensors
 from flame.tasks.pytorch.objective import Batch
@@ -90,10 +89,6 @@ class OpenModule(TorchTask):
             return
         self._validation.append(rows)
         self.forks = self.forks and data.form(VALIDATION) is not None
-
-    def row_work(self) -> float:
-        with seeded(0), self.model.device.keep_generator():
-            return multiplications(self.model, self._trial.last_samples)
 
     def validation_sets(self) -> Sequence[Rows]:
         return self._validation

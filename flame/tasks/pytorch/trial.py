@@ -129,11 +129,6 @@ class Trial:
 
     # ---- samples
 
-    @property
-    def last_samples(self) -> Samples:
-        """Samples that the model has passed: of the test set, if this process has it."""
-        return [*self._tried.values()][-1]
-
     def _telling_rows(self, number: int) -> Rows:
         """Return the rows with the smallest and the largest label, and one with NaN."""
         source = self.data.source(number)

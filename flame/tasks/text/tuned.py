@@ -181,10 +181,6 @@ class TunedTask(TorchTask):
         super().__init__(model, data, tuned.pretrained.digest, eval_batch)
         self.use_kernels(tuned.kernels)
 
-    def row_work(self) -> float:
-        """Each weight is used once for each token, and most texts have at least a few dozen."""
-        return 32.0 * sum(weight.numel() for weight in self.model.module.parameters())
-
     def on_device(self) -> tuple[Model, Data]:
         model, data = super().on_device()
         return replace(model, variant=Variants(model.module)), data

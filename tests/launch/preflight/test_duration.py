@@ -77,7 +77,7 @@ def test_only_gradients_that_are_computed_take_their_time(select, tmp_path):
     method = {"type": "forward_gradient", "estimator": "from_gradient"}
     commit = [{"type": "pool_size", "n": 40}]
     given = condition(method=method, select=select, commit=commit, stop={"commits": 6})
-    measured = measure(given, prefix_cache=True, evaluations=False)
+    measured = measure(given, World())
     assert measured.reusing_s is not None
     work = RunDir(flame.run(given, runs=tmp_path).path).telemetry.frame("trainer_round")
     took = work.n_unique(["trainer", "version"]) * WORK_S + work.height * 0.01

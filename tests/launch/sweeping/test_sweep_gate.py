@@ -97,9 +97,9 @@ def test_each_kind_of_model_is_measured_once(
     set_sweep(grid={"server_opt.lr": [0.1, 0.2], "eval.rows": [4, 8, 16]})
     measured: list[int | None] = []
 
-    def measuring(condition: Condition, **rest: Any) -> LearnerFacts:
+    def measuring(condition: Condition, *worlds: World, **rest: Any) -> LearnerFacts:
         measured.append(condition.eval.rows)
-        return measure.measure(condition, **rest)
+        return measure.measure(condition, *worlds, **rest)
 
     monkeypatch.setattr(findings, "measure", measuring)
     assert flame("sweep", "it", "--dry-run").exit_code == 0

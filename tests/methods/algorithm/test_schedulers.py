@@ -261,7 +261,7 @@ class NoScheduler(flame.Algorithm):
 
 @pytest.mark.parametrize(
     ("method", "named"),
-    [(Wrong(how="none"), "`goal: 2` has no effect"), (NoScheduler(), "from `flame.Scheduler`")],
+    [(Wrong(how="none"), "`goal: 2` has had no effect"), (NoScheduler(), "from `flame.Scheduler`")],
 )
 def test_what_has_no_effect_is_named(method, named):
     with pytest.warns(UserWarning, match=named):

@@ -15,8 +15,8 @@ from unittest.mock import patch
 import numpy as np
 
 import flame
-from flame.core.compute import Evaluate, Work
-from flame.launch.preflight.first_round import try_first_round
+from flame.core.compute import Evaluate, EvaluateServer, Work
+from flame.launch.preflight.trial import make_trial
 from flame.methods import MethodChoice
 from flame.runtime.compute.learner import Learner
 from flame.tasks.pytorch.nested import size_of
@@ -94,8 +94,8 @@ def first_round(device):
     """Return the scores after a round that uses every function of an algorithm."""
     of = small.condition(Everything(), task=small.Small(norm=True))
     learner = Learner(of, device=device)
-    try_first_round(of, learner)
-    evaluated = learner.run(learner.examples["evaluate"])
+    model = make_trial(of, learner)[1].model
+    evaluated = learner.run(EvaluateServer(2, model.weights, state=model.state, stamp=0))
     return [evaluated.loss, evaluated.metrics["again"], evaluated.metrics["updates"]]
 
 

@@ -7,7 +7,7 @@ import pytest
 import torch
 
 from flame.data import owners
-from flame.launch.carrying_out import origin_here
+from flame.launch.preflight.preparing import origin_here
 from flame.tasks.pytorch import nested, overlap
 from flame.tasks.pytorch.samples import source_of
 from flame.telemetry.origin import Origin, compare

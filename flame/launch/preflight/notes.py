@@ -1,0 +1,65 @@
+"""What the trial before a run has seen. Warnings and estimates are functions of these notes."""
+
+from dataclasses import dataclass, field
+from typing import Self
+
+from flame.core.compute import Work, Worked
+from flame.hardware.work import CountedWork
+from flame.runtime.compute.reusing import KeptResults
+
+
+@dataclass(frozen=True, slots=True)
+class JobNote:
+    """One client's work, without its tensors.
+
+    unit_s: the measured seconds for a unit of it.
+    steps, timed_steps: as in `Worked`.
+    sent, kept: bytes of the upload, and of the client's memory.
+    """
+
+    node: str
+    version: int
+    unit_s: float
+    steps: int
+    timed_steps: float | None
+    sent: int
+    kept: int
+
+    @classmethod
+    def of(cls, work: Work, worked: Worked, unit_s: float) -> Self:
+        sent = sum(each.nbytes for each in worked.sent.values())
+        kept = sum(each.nbytes for each in worked.kept.values())
+        return cls(work.node, work.version, unit_s, worked.steps, worked.timed_steps, sent, kept)
+
+
+@dataclass(slots=True)
+class TrialNotes:
+    """Most stay empty with flame's own methods, whose rounds aren't tried.
+
+    results: of the first jobs, for the run to begin with.
+    warnings: of the guards around single calls.
+    metrics: the names that an evaluation has; None if there was none.
+    work: the counted operations, if the condition needs them.
+    rounds: how often an algorithm has combined replies.
+    used: the settings that it has used there (`Combined.used`).
+    unused_room: as in `AlgorithmOrders`, if it was seen in the first round.
+    is_fedavg: whether it was compared with FedAvg, and never differed.
+    ignores_rows: whether a Flower client has given the same update on other rows.
+    """
+
+    jobs: list[JobNote] = field(default_factory=list)
+    results: KeptResults = field(default_factory=KeptResults)
+    warnings: list[str] = field(default_factory=list)
+    metrics: list[str] | None = None
+    work: CountedWork | None = None
+    rounds: int = 0
+    used: set[str] = field(default_factory=set)
+    unused_room: tuple[str, int, int] | None = None
+    is_fedavg: bool = False
+    ignores_rows: bool = False
+    reads_goal: bool = False
+    has_charged: bool = False
+    has_met_stale: bool = False
+    sends_weights: bool = False
+    rounds_weights: bool = False
+    sent_sparse: bool = False

@@ -1,0 +1,176 @@
+"""The one way from a condition to a run that can start, for Python and the command line.
+
+    1. `prepare` runs the user's code from a copy.
+    2. `PreparedRun.learner` opens the task. That suffices to recognise a finished run.
+    3. `PreparedRun.try_out` makes the trial (`trial`), and judges its notes (`doubts`).
+
+A command prepares a condition for its pre-flight, and then for each world. Inside `sharing_trials`
+these have one trial between them, and a run takes over the task that the pre-flight has left open.
+"""
+
+import gc
+from collections.abc import Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+from dataclasses import dataclass, field
+from functools import cached_property
+
+from flame.config.condition import Condition
+from flame.config.plug_in_code import with_its_code
+from flame.config.privacy import read_secret
+from flame.config.world import World
+from flame.core.tensor import digest_of
+from flame.errors import ConfigError
+from flame.launch.preflight.doubts import judge
+from flame.launch.preflight.message_size import oversized_message
+from flame.launch.preflight.notes import TrialNotes
+from flame.launch.preflight.trial import make_trial
+from flame.runtime.books.process_books import describe_host
+from flame.runtime.compute.learner import Learner
+from flame.tasks.generators import keep_generators
+from flame.telemetry.origin import Origin
+from flame.user_code.code import running_code
+
+
+@contextmanager
+def prepare(condition: Condition, world: World) -> Iterator["PreparedRun"]:
+    """Yield the run of a condition, and let go of its task afterwards. Raises ConfigError."""
+    shared = _shared.get() or SharedTrials()
+    with with_its_code(condition) as copied:
+        prepared = shared.take_over(copied, world) or PreparedRun(copied, world, shared.notes)
+        try:
+            yield prepared
+        finally:
+            if shared.left_open is not prepared:
+                prepared.close()
+
+
+class PreparedRun:
+    """Each step is taken when it is first needed, and may raise ConfigError.
+
+    condition: with the classes of the copied code.
+    notes, warnings: of the trial, once it is made.
+    """
+
+    def __init__(self, condition: Condition, world: World, known: dict[str, TrialNotes]) -> None:
+        self.condition, self.world, self._known = condition, world, known
+        self.notes: TrialNotes | None = None
+        self.warnings: list[str] = []
+
+    @cached_property
+    def learner(self) -> Learner:
+        condition, world = self.condition, self.world
+        gc.freeze()  # then `close` looks only at this run's objects, and not at all of torch's
+        with _explained(condition):
+            here = _hosted_here(condition, world)
+            return Learner(
+                condition, prefix_cache=world.prefix_cache, device=world.device, hosted=here
+            )
+
+    @cached_property
+    def origin(self) -> Origin:
+        return origin_here(self.learner)
+
+    def try_out(self) -> TrialNotes:
+        """Make the trial unless it has been made, and give the learner its counted work."""
+        condition, learner = self.condition, self.learner
+        read_secret(condition)
+        if self.world.kind == "real" and (fault := oversized_message(condition, learner.facts)):
+            raise fault
+        if self.notes is None:
+            self.notes = self._notes_of_trial()
+            self.warnings = judge(condition, learner.facts, self.notes)
+        if self.notes.work is not None:
+            learner.use_work(self.notes.work)
+        return self.notes
+
+    def _notes_of_trial(self) -> TrialNotes:
+        condition, learner = self.condition, self.learner
+        with _explained(condition):
+            if not (condition.has_users_method and learner.task.is_repeatable):
+                return make_trial(condition, learner)[0]
+            key = f"{condition.model_dump_json()} {self.origin}"  # the data may have changed since
+            if key not in self._known:
+                self._known[key] = make_trial(condition, learner)[0]
+                gc.collect()  # the roles of the trial have cycles, and hold its last replies
+            return self._known[key]
+
+    def leave_open(self) -> None:
+        """Keep the task for the next run of this condition, inside `sharing_trials`."""
+        if (shared := _shared.get()) is not None and self.learner.task.is_repeatable:
+            shared.left_open = self
+
+    def close(self) -> None:
+        """Free the memory of model and data, until they are needed again."""
+        if vars(self).pop("learner", None) is not None:
+            gc.collect()  # models and tasks have cycles
+        gc.unfreeze()
+
+
+@dataclass
+class SharedTrials:
+    """The notes of a command's trials. At most one task is open, since data may be large."""
+
+    notes: dict[str, TrialNotes] = field(default_factory=dict)
+    left_open: PreparedRun | None = None
+
+    def take_over(self, condition: Condition, world: World) -> PreparedRun | None:
+        """Return the open run if it is this one, and else close it."""
+        prepared = self.left_open
+        if prepared is None or prepared.condition is not condition or prepared.world != world:
+            self.close()
+            return None
+        self.left_open = None
+        return prepared
+
+    def close(self) -> None:
+        if self.left_open is not None:
+            self.left_open.close()
+            self.left_open = None
+
+
+_shared = ContextVar[SharedTrials | None]("shared_trials", default=None)
+
+
+@contextmanager
+def sharing_trials() -> Iterator[SharedTrials]:
+    """Let all preparations of one condition inside have one trial."""
+    token = _shared.set(shared := _shared.get() or SharedTrials())
+    try:
+        yield shared
+    finally:
+        _shared.reset(token)
+        shared.close()
+
+
+@keep_generators()
+def origin_here(learner: Learner) -> Origin:
+    """Return what a run would be computed from, and on what, if it started now."""
+    facts = learner.facts
+    host = describe_host(facts.device)
+    contents, modules = learner.task.contents(), running_code().digests
+    return Origin(facts.data, contents, facts.model, digest_of(facts.init), [host], modules)
+
+
+def _hosted_here(condition: Condition, world: World) -> list[str] | None:
+    """Return the trainers of the workers on this host; None if it needs the data of all."""
+    if world.kind == "sim" or not world.remote:
+        return None
+    every = world.workers + world.remote
+    return [node for number, node in enumerate(condition.nodes) if number % every < world.workers]
+
+
+@contextmanager
+def _explained(condition: Condition) -> Iterator[None]:
+    try:
+        yield
+    except MemoryError:
+        raise ConfigError(
+            f"`task: {condition.task.type}` needs more memory than there is",
+            "use a smaller model, or fewer data or `trainers`",
+        ) from None
+    except ArithmeticError as error:
+        what, _, hint = str(error).partition("\nhint: ")
+        raise ConfigError(
+            f"the start-up self-check failed: {what}", hint or "use another `estimator`"
+        ) from None

@@ -1,0 +1,62 @@
+"""Views of a task: the same model and data, with other samples or objectives.
+
+A view is a shallow copy rather than a wrapper. So it has the class of its task, which a user's
+method may rely on, and the task's other functions use what the view replaces.
+"""
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from copy import copy
+from typing import TypedDict, TypeVar, Unpack
+
+import numpy as np
+
+from flame.core.rng import derive
+from flame.tasks.task import Facts, Objective, OpenTask, Rows
+
+AnyTask = TypeVar("AnyTask", bound=OpenTask)
+
+
+class ViewedParts(TypedDict, total=False):
+    """The members of `OpenTask` that a view may replace."""
+
+    facts: Facts
+    is_arriving: bool
+    rows: Callable[[str], Rows]
+    held_out: Callable[[str], Rows]
+    validation_rows: Callable[[str], Rows]
+    objective: Callable[..., Objective]
+    training_objectives: Callable[[Sequence[Rows]], Iterator[Objective]]
+
+
+def view_of(task: AnyTask, **parts: Unpack[ViewedParts]) -> AnyTask:
+    """Return a view with these parts. The task stays as it is."""
+    view = copy(task)
+    for name, part in parts.items():
+        setattr(view, name, part)
+    return view
+
+
+def with_rows(task: AnyTask, rows: Rows) -> AnyTask:
+    """Return the task with these samples as those of any trainer."""
+    return view_of(task, rows=lambda client: rows)
+
+
+def pooled(task: OpenTask) -> OpenTask:
+    """Return the task with all training samples as those of any trainer (`method: centralized`)."""
+    return with_rows(task, np.concatenate([*map(task.rows, task.facts.samples)]))
+
+
+def only_arrived(task: OpenTask, counts: Mapping[str, int], seed: int | None) -> OpenTask:
+    """Return the task with the first samples of these trainers, in their order of arrival.
+
+    seed: shuffles that order; None for the order of the data.
+    """
+
+    def rows(client: str) -> Rows:
+        every = task.rows(client)
+        if seed is not None:
+            generator = np.random.Generator(np.random.Philox(key=derive(seed, "arrival", client)))
+            every = every[generator.permutation(len(every))]
+        return every[: counts[client]]
+
+    return view_of(task, rows=rows, is_arriving=True)

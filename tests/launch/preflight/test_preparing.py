@@ -1,0 +1,168 @@
+"""One preparation: the task is opened once, the trial is made once, and the run uses its work."""
+
+import gc
+import weakref
+from pathlib import Path
+
+import pytest
+import yaml
+from typer.testing import CliRunner
+
+import flame
+from flame.cli import app
+from flame.launch.preflight.preparing import prepare, sharing_trials
+from flame.runtime.compute.learner import Learner
+from tests.methods.algorithm.small import Small, X, Y, condition, digests, said
+
+
+@pytest.fixture(autouse=True)
+def in_a_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
+def note(call):
+    with open("calls", "a") as file:
+        print(call, file=file)
+
+
+def calls():
+    """Return how often the task was opened and `fit` was called since the last time."""
+    lines = Path("calls").read_text().split()
+    Path("calls").unlink()
+    return lines.count("open"), lines.count("fit")
+
+
+class Noted(Small):
+    def train(self):
+        note("open")
+        return X[:200] * (2 if Path("edited").exists() else 1), Y[:200]
+
+
+class Counts(flame.Algorithm):
+    def fit(self, client):
+        note("fit")
+        client.state["time_s"] = client.time_s
+        return super().fit(client)
+
+
+@pytest.mark.parametrize(
+    ("settings", "repeated"), [({}, 2), ({"eval": {"blocks": True, "seconds": 5}}, 6)], ids=str
+)
+def test_a_run_reuses_only_the_very_same_jobs(settings, repeated, monkeypatch):
+    of = condition(Counts(), task=Noted(), **settings)
+    reusing = flame.run(of)
+    assert calls() == (1, 12 + repeated)
+    monkeypatch.setattr("flame.runtime.compute.reusing.KEPT_BYTES", 0)
+    assert digests(flame.run(of)) == digests(reusing)
+    assert calls() == (1, 12 + 10)
+    flame.run(of, resume=True)
+    assert calls() == (1, 0)
+
+
+def test_the_command_line_prepares_once():
+    sizes = {"trainers": 4, "goal": 4, "concurrency": 4, "stop": {"rounds": 3}, "seeds": [1]}
+    file = {
+        "baselines": {"mine": {"method": f"{__name__}:Counts"}},
+        "run_sets": {"few": {"baselines": ["mine"], "task": f"{__name__}:Noted", **sizes}},
+    }
+    Path("experiments.yaml").write_text(yaml.safe_dump(file))
+    for fits in (14, 0):
+        done = CliRunner().invoke(app, ["run", "few", "--yes", "--pool", "0", "--resume"])
+        assert done.exit_code == 0, done.output
+        assert calls() == (1, fits)
+
+
+def test_worlds_share_a_trial_unless_the_data_have_changed():
+    def tried(kind):
+        with prepare(condition(Counts(), task=Noted()), flame.World(kind=kind)) as prepared:
+            prepared.try_out()
+        return calls()[1]
+
+    with sharing_trials():
+        assert [tried("sim"), tried("real")] == [10, 0]
+        Path("edited").touch()
+        assert tried("sim") == 10
+
+
+@pytest.mark.parametrize("method", [flame.FedAvg(), Counts()], ids=type)
+def test_an_ended_run_lets_go_of_its_task(method, monkeypatch):
+    tasks = []
+    monkeypatch.setattr(Learner, "warm", lambda self: tasks.append(weakref.ref(self.task)))
+    gc.disable()
+    try:
+        flame.run(condition(method))
+        assert [task() for task in tasks] == [None]
+    finally:
+        gc.enable()
+
+
+class NeedsDevices(flame.Algorithm):
+    def send(self, server, client):
+        assert server.profile(client).device == "raspberry_pi_5"
+        return server.weights
+
+
+def test_the_trial_has_the_devices_of_its_condition():
+    with prepare(condition(NeedsDevices(), hardware="raspberry_pi_5"), flame.World()) as prepared:
+        assert len(prepared.try_out().jobs) == 8
+
+
+class Logs(flame.Algorithm):
+    log: list = []
+
+    def fit(self, client):
+        self.log.append(client.weights())
+        client.log(entries=len(self.log))
+        return super().fit(client)
+
+
+def test_the_trial_leaves_nothing_in_a_setting():
+    with pytest.warns(UserWarning, match="changes `self.log`"):
+        run = flame.run(condition(Logs()))
+    assert run.curve()["train_entries"].to_list() == [2.5, 6.5, 10.5]
+    assert flame.run(condition(Logs()), resume=True).path == run.path
+
+
+class Proximal(flame.Algorithm):
+    mu: float = 0.5
+    slip: str = ""
+
+    def fit(self, client):
+        for x, y in client.batches():
+            now = client.weights() if self.slip == "no gradient" else client.parameters
+            distance = sum((now[name] - client.received[name]).square().sum() for name in now)
+            client.step(client.loss(client.model(x), y) + self.mu * distance)
+
+
+class Momentum(flame.Algorithm):
+    beta: float = 0.9
+    slip: str = ""
+
+    def combine(self, server, replies):
+        velocity = {} if self.slip == "forgotten" else server.state
+        for name, change in server.mean_change(replies).items():
+            velocity[name] = self.beta * velocity.get(name, 0) + change
+            server.weights[name] += velocity[name]
+
+
+class Shrinks(flame.Algorithm):
+    factor: float = 0.5
+
+    def send(self, server, client):
+        return {name: self.factor * value for name, value in server.weights.items()}
+
+
+@pytest.mark.parametrize(
+    ("method", "is_told"),
+    [
+        (Proximal(epochs=2), False),
+        (Proximal(epochs=2, mu=0), False),
+        (Proximal(epochs=2, slip="no gradient"), True),
+        (Momentum(), False),
+        (Momentum(slip="forgotten"), True),
+        (Shrinks(), False),
+        (Shrinks(factor=1), True),
+    ],
+)
+def test_an_algorithm_that_computes_fedavg_is_told_so(method, is_told):
+    assert ["exactly FedAvg" in text for text in said(method, 2)] == [True] * is_told
