@@ -554,13 +554,29 @@ run_sets:
     seeds: [1, 2, 3]
 
   # The rates are the best of the sweep comparison-async-rates.
-  comparison-async:
+  comparison-async: &comparison-async
     <<: *comparison
     about: FwdLLM's probes in the asynchronous loops of FedBuff and Felix, on the condition of `comparison`
     baselines: [fedbuff_forward, felix_forward]
     override:
       fedbuff_forward: {commit: *comparison-gate, server_opt: {lr: 0.1}}
       felix_forward: {commit: *comparison-gate, server_opt: {lr: 0.1}}
+
+  # The time model of `original`: an update lasts as long as its client's delay, or its passes if they take longer.
+  comparison-delays:
+    <<: *comparison
+    about: The experiment `comparison` with the original's delays instead of a price for every pass
+    delays: &original-delays {lognormal: {}, factor: 2, computing_s: 0.28}
+    wan: {}
+    # The synchronous systems make about as many cycles in this time as in `comparison`.
+    stop: &until-target {target: {at_least: 0.8, window: 1}, stall: null, runtime_s: 5400}
+
+  comparison-async-delays:
+    <<: *comparison-async
+    about: The experiment `comparison-async` with the original's delays instead of a price for every pass
+    delays: *original-delays
+    wan: {}
+    stop: *until-target
 
   # FwdLLM and FluxTune have their gates and rates of `comparison`, the others the best rates of the sweep zeroth-order-rates.
   zeroth-order:
