@@ -1,24 +1,18 @@
 # The original's R1 to R4, from the saved curves of `original-ablation-small`: `flame figs figs_original_ablation.yaml`.
 #
 #   flame export curve RUNS --out bench/original/ablation     renews the curves, also of runs that go on
-#
-# The published peaks are of single runs with a hundred clients. docs/original.md has their source.
 
 target: 0.75
 
 arms:
   fluxtune_r1:
     dirs: ["bench/original/ablation/*_original-ablation-small_fluxtune_r1_n15_*"]
-    published_peak: 0.830
   fluxtune_r2:
     dirs: ["bench/original/ablation/*_original-ablation-small_fluxtune_r2_n15_*"]
-    published_peak: 0.822
   fluxtune_r3:
     dirs: ["bench/original/ablation/*_original-ablation-small_fluxtune_r3_n15_*"]
-    published_peak: 0.839
   fluxtune:
     dirs: ["bench/original/ablation/*_original-ablation-small_fluxtune_n15_*"]
-    published_peak: 0.841
 
 looks:
   fluxtune: {name: R4, own: true}
@@ -26,7 +20,6 @@ looks:
 figures:
   ablation-accuracy-time: {family: learning, laps: false}
   ablation-accuracy-commits: {family: learning, x: commits, laps: false}
-  ablation-peak: {family: ablation, parts: [plateau, grad_aware], measure: peak, arms: &all [fluxtune_r1, fluxtune_r2, fluxtune_r3, fluxtune]}
-  ablation-time: {family: ablation, parts: [plateau, grad_aware], measure: time, arms: *all}
+  ablation-time: {family: ablation, parts: [plateau, grad_aware], measure: time}
   ablation-variance: {family: variance}
   ablation-commit-rules: {family: commit_rules}

@@ -7,9 +7,10 @@ from start import start
 
 
 def main() -> None:
-    from flame.cli import app
+    from flame.cli import main as flame
 
-    app(["figs", *sys.argv[1:]], prog_name="make_paper_figs.py")
+    sys.argv.insert(1, "figs")
+    flame()
 
 
 if __name__ == "__main__":

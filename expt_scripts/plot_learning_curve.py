@@ -7,9 +7,10 @@ from start import start
 
 
 def main() -> None:
-    from flame.cli import app
+    from flame.cli import main as flame
 
-    app(["plot", *sys.argv[1:]], prog_name="plot_learning_curve.py")
+    sys.argv.insert(1, "plot")
+    flame()
 
 
 if __name__ == "__main__":

@@ -44,11 +44,6 @@ class StyledArm:
         return all(is_finished(learned.run) for learned in self.runs)
 
     @property
-    def missed(self) -> str:
-        """What to call a target that a run hasn't reached."""
-        return "never" if self.is_finished else "not yet"
-
-    @property
     def label(self) -> str:
         """Its name and number of seeds."""
         return f"{self.name} (n={len(self.runs)})"

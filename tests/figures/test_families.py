@@ -31,9 +31,11 @@ def runs(home: Path, baseline: str) -> list[LearningRun]:
 def test_a_curve_is_the_mean_of_its_seeds_with_peak_sustained_and_gap(
     figs: Callable[..., Path], home: Path
 ) -> None:
-    figure = drawn(
-        figs({"one": {"family": "learning", "x": "commits", "arms": ["fluxtune_stable"]}}), "one"
-    ).figure
+    plain = {"family": "learning", "x": "commits", "arms": ["fluxtune_stable"]}
+    file = figs({"plain": plain, "marked": plain | {"marks": True}})
+    usual, figure = drawn(file, "plain").figure, drawn(file, "marked").figure
+    assert words(usual) & {"peak", "sustained", "target 0.45"} == {"peak", "target 0.45"}
+    assert all(line.get_linewidth() < 3 for line in usual.axes[0].lines)
     found = runs(home, "fluxtune_stable")
     table = band([each.curve for each in found], "commits", "score")
     lines = {
@@ -127,7 +129,8 @@ def test_bars_show_means_and_mark_targets_that_were_not_reached(
     }
     assert sorted(heights) == pytest.approx([sum(known) / len(known)])
     assert any(text.startswith(number(sum(known) / len(known))) for text in words(picture.figure))
-    assert "never" in words(drawn(file, "far").figure)
+    spent = min(each.curve["passes"].max() for each in runs(home, "fwdllm"))
+    assert f"> {number(spent)}" in words(drawn(file, "far").figure)
     assert not drawn(file, "far").figure.axes[0].patches
 
 

@@ -16,7 +16,7 @@ from flame.analysis.seeds import OverSeeds
 from flame.costs import FULL_AXES, TARGET_COLUMNS
 from flame.errors import ConfigError
 from flame.figures.canvas import BACKING, annotate, panel
-from flame.figures.families.bars import MISSED, describe_bars, draw_missed, whisker
+from flame.figures.families.bars import MISSED, describe_bars, draw_missed, missed, whisker
 from flame.figures.families.family import Family
 from flame.figures.scene import Picture, Scene
 from flame.figures.units import QUANTITIES, number
@@ -60,7 +60,9 @@ class Ablation(Family):
         figure, axes = panel(2.4)
         for place, shade, each, arm in zip(PLACES, RAMP, seeds, scene.arms, strict=True):
             if each.mean is None:
-                draw_missed(axes, place, each, size, arm.missed if self.needs_target else "none")
+                target = scene.target or 0.0
+                absent = missed(arm, target, self.measure) if self.needs_target else "none"
+                draw_missed(axes, place, each, size, absent)
             else:
                 _bar(axes, place, colormaps["Blues"](shade), [value / size for value in each.known])
         if self.measure == "sustained":

@@ -5,7 +5,7 @@ target, this is written instead, since the mean of the others would flatter the 
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Literal
 
 import numpy as np
@@ -15,7 +15,7 @@ from pydantic import PositiveInt
 from flame.analysis.learned import loss_drop_note
 from flame.analysis.productivity import productivity
 from flame.analysis.seeds import OverSeeds
-from flame.costs import FULL_AXES, TargetCost
+from flame.costs import COST_AXES, COUNT, FULL_AXES, TargetCost
 from flame.figures.canvas import annotate, panel, whiskers
 from flame.figures.families.family import Family
 from flame.figures.looks import HATCHES
@@ -23,6 +23,7 @@ from flame.figures.scene import Picture, Scene, StyledArm, describe_seeds
 from flame.figures.units import QUANTITIES, Quantity, number
 
 Value = float | None
+FAILED = ("DIVERGED", "STARVED")
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,21 +100,34 @@ def whisker(axes: Axes, place: float, mean: float, low: float, high: float) -> N
         )
 
 
-def bars_of(
-    scene: Scene, values: Sequence[Sequence[Value]], *, to_target: bool = False
-) -> list[Bar]:
+def bars_of(scene: Scene, values: Sequence[Sequence[Value]]) -> list[Bar]:
     """Return a bar per arm. The paper's own system is solid, the others hatched."""
     others = iter(HATCHES[1:] * len(scene.arms))
     return [
-        Bar(
-            arm.name,
-            each,
-            arm.look.colour,
-            "" if arm.look.own else next(others),
-            arm.missed * to_target,
-        )
+        Bar(arm.name, each, arm.look.colour, "" if arm.look.own else next(others))
         for arm, each in zip(scene.arms, values, strict=True)
     ]
+
+
+def missed(arm: StyledArm, target: float, cost: str) -> str:
+    """Say what the seeds that haven't reached a target had spent, such as `> 7.4 h`.
+
+    A run that was stopped may still have been learning, so only one that failed gets `never`.
+    """
+    if not arm.is_finished:
+        return "not yet"
+    quantity = QUANTITIES[cost]
+    short = [run for run in arm.runs if run.to_reach(target, cost) is None]
+    spent = [run.curve[quantity.column][-1] for run in short]
+    has_failed = any(run.run.verdict and run.run.verdict.verdict in FAILED for run in short)
+    if has_failed or not spent or None in spent:
+        return "never"
+    is_peak = cost in COST_AXES and COST_AXES[cost].total == "max"
+    sign = "≥" if is_peak else ">"
+    if quantity.scales[0] == COUNT[0]:
+        return f"{sign} {number(min(spent))}"
+    size, unit = quantity.scale([min(spent)])
+    return f"{sign} {number(min(spent) / size)} {unit}"
 
 
 class Bars(Family):
@@ -138,7 +152,11 @@ class Bars(Family):
         size, unit = quantity.scale(
             [value for each in values for value in each if value is not None]
         )
-        draw_bars(axes, bars_of(scene, values, to_target=True), size, "never")
+        bars = [
+            replace(bar, absent=missed(arm, target, self.cost))
+            for bar, arm in zip(bars_of(scene, values), scene.arms, strict=True)
+        ]
+        draw_bars(axes, bars, size, "never")
         axes.set_ylabel(f"{_short(quantity, scene.arms)} to {target:g} ({unit})")
         notes = [f"cost of {scene.reaching}", describe_bars(scene)]
         if any(None in seeds for seeds in values):
@@ -146,7 +164,10 @@ class Bars(Family):
         return Picture(figure, "; ".join(notes))
 
 
-MISSED = "no bar: a seed didn't reach it, so there is no mean; dots: the other seeds"
+MISSED = (
+    "no bar: a seed didn't reach it, so there is no mean; a bound is its cost at its last"
+    " evaluation; dots: the other seeds"
+)
 WHISKERS = "bar: mean over the seeds, whisker: lowest to highest"
 
 

@@ -1,9 +1,9 @@
 """Learning curves: score or loss over time, rounds, uploads, or a cost such as bytes.
 
 Several seeds are shown as their mean and a band from the lowest to the highest. Methods that
-work on bins tend to collapse at the end of a lap. So their figures also mark the ends of laps, the
-mean of the seeds' peaks (a star, and a value in the legend), the sustained score (a bar), and name
-its gap to the target.
+work on bins tend to collapse at the end of a lap. So their figures also mark the ends of laps, and
+the mean of the seeds' peaks (a star, and a value in the legend). On request they mark the sustained
+score (a bar), and name its gap to the target.
 """
 
 from itertools import cycle
@@ -54,7 +54,8 @@ class Learning(Family):
     x_label, y_label: labels to use instead of the usual ones.
     published: curves from CSV files to draw beside the arms, by their labels.
     laps: whether to mark the ends of laps; by default if there are a few, of several commits each.
-    marks: whether to mark peak and sustained score; by default not for FedAvg and its relatives.
+    marks: whether to mark peak and sustained score; by default only the peak, and nothing for
+        FedAvg and its relatives.
     log_x: a logarithmic horizontal axis, for costs that differ by orders of magnitude.
     """
 
@@ -92,7 +93,8 @@ class Learning(Family):
             self._arm(axes, arm, label, table, size, scene.style.smooth)
             if has_marks and table.height:
                 self._peaks(axes, arm, size)
-                marks.append(self._sustained(axes, arm, table["x"].to_numpy() / size))
+                if self.marks:
+                    marks.append(self._sustained(axes, arm, table["x"].to_numpy() / size))
         self._draw_published(axes, scene, size)
         laps = self._laps(axes, scene, drawn, size)
         if self.log_x and any(longest):
@@ -108,7 +110,8 @@ class Learning(Family):
         axes.set_xlabel(self.x_label or quantity.label(unit))
         axes.set_ylabel(self.y_label or scene.measure(self.y))
         columns = 3 if len(scene.arms) + len(self.published) == 3 and not has_marks else 2
-        legend_above(figure, axes, columns, _keys(has_published=has_published) if has_marks else ())
+        keys = _keys(has_sustained=bool(marks), has_published=has_published)
+        legend_above(figure, axes, columns, keys if has_marks else ())
         if target is not None:
             label_line(
                 figure,
@@ -263,9 +266,11 @@ class Learning(Family):
         if self.published:
             told.append("black and dotted: published values")
         if has_marks:
+            told.append("star: mean of the seeds' peaks")
+        if has_marks and self.marks:
             told.append(
-                "star: mean of the seeds' peaks; bar at the end: sustained score (mean over the"
-                " last hundred commits, at most a third)"
+                "bar at the end: sustained score (mean over the last hundred commits, at most a"
+                " third); a signed number beside a target: that score minus the target"
             )
         if laps:
             told.append(f"{laps}: ends of laps")
@@ -281,7 +286,7 @@ class Learning(Family):
             )
         if scene.style.cutoff != "none":
             told.append(f"each curve is cut at {CUT[scene.style.cutoff]}")
-            told += ["bars are of whole runs"] if has_marks else []
+            told += ["bars are of whole runs"] if has_marks and self.marks else []
         return "; ".join(told)
 
 
@@ -334,8 +339,8 @@ def _with_peaks(arm: StyledArm) -> str:
     return arm.label + own + published
 
 
-def _keys(*, has_published: bool) -> list[tuple[Line2D, str]]:
+def _keys(*, has_sustained: bool, has_published: bool) -> list[tuple[Line2D, str]]:
     star = Line2D([], [], linestyle="", marker="*", color="#555555", markersize=6)
     bar = Line2D([], [], linestyle="-", linewidth=3, color="#555555", alpha=0.55)
-    keys = [(star, "peak"), (bar, "sustained")]
+    keys = [(star, "peak")] + [(bar, "sustained")] * has_sustained
     return keys + [(Line2D([], [], **HOLLOW_STAR), "published peak")] * has_published
