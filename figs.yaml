@@ -1,4 +1,5 @@
 # FwdLLM, FwdLLM++ and FluxTune on Reuters news: `expt_scripts/make_paper_figs.py figs.yaml`, or `flame figs`.
+# Time has a price for every pass; docs/fluxtune.md#two-time-models also has the original's delays.
 # It offers to make the runs that are missing. Every key: docs/settings.md#figsyaml.
 
 runs: runs
@@ -13,10 +14,10 @@ looks:
   fluxtune: {own: true}
 
 figures:
-  accuracy-time: {family: learning, x: time, laps: false}
+  accuracy-time: {family: learning, x: time, laps: false, caption: &time-model Time has a price for every pass}
   accuracy-passes: {family: learning, x: passes, log_x: true, laps: false}
-  loss-time: {family: learning, x: time, y: loss, laps: false}
-  time-to-target: {family: bars, cost: time}
+  loss-time: {family: learning, x: time, y: loss, laps: false, caption: *time-model}
+  time-to-target: {family: bars, cost: time, caption: *time-model}
   passes-to-target: {family: bars, cost: passes}
   bytes-to-target: {family: bars, cost: bytes}
   utilisation: {family: utilisation}

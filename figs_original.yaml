@@ -33,10 +33,10 @@ looks:
   fluxtune: {own: true}
 
 figures:
-  e1-accuracy-time: {family: learning, laps: false}
+  e1-accuracy-time: {family: learning, laps: false, caption: &time-model Time follows the original's delays}
   e1-accuracy-commits: {family: learning, x: commits, laps: false}
-  e1-loss-time: {family: learning, y: loss, laps: false}
-  e1-time-to-target: {family: bars, cost: time}
+  e1-loss-time: {family: learning, y: loss, laps: false, caption: *time-model}
+  e1-time-to-target: {family: bars, cost: time, caption: *time-model}
   e2-busy: {family: busy}
   e2-utilisation: {family: utilisation}
   e3-accuracy-passes: {family: learning, x: passes, log_x: true, laps: false}

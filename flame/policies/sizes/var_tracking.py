@@ -1,11 +1,12 @@
-"""A K that adapts to the number of uploads that bins need (the original FluxTune's
-adaptive_k_var_tracking).
+"""A K that adapts to the number of uploads that bins need.
 
-Published are the name and the numbers: a target of 15 iterations per bin, steps of 2, a window of
-6, K in 5..15, bounds for C. The rule itself isn't published, so this one is ours. V of independent
-uploads falls as 1/n, whatever K is. So a bin needs a certain number of *uploads*, and takes that
-number over K cycles. Comparing bins by uploads means that a change of K doesn't invalidate the
-history:
+The name and the numbers are those of the original FluxTune's `adaptive_k_var_tracking`: a target of
+15 iterations per bin, steps of 2, a window of 6, K in 5..15, bounds for C. The rule is another. The
+original's (`selector/dynamic_kc_policy.py`) compares V with its threshold as a bin goes on.
+
+V of independent uploads falls as 1/n, whatever K is. So a bin needs a certain number of *uploads*,
+and takes that number over K cycles. Comparing bins by uploads means that a change of K doesn't
+invalidate the history:
 
     needed    mean number of uploads of the last `window` committed bins, or, if larger, the same
               with the open bin as the newest, which has that many already and needs more
