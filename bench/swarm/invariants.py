@@ -45,7 +45,8 @@ def _presence(condition: Condition, history: RunHistory) -> Iterator[Fault]:
             yield "ended-before-sent", what
         if not joins <= start <= leaves or arrived.get(key, 0) > leaves:
             yield "work-of-absent", what
-        if condition.awareness != "none" and not online[who].available(start):
+        noticed = max(0, start - condition.notice_ns)
+        if condition.awareness != "none" and not online[who].available(noticed):
             yield "job-for-offline", what
         if key in arrived and not online[who].available(job["due_ns"] - job["up_ns"]):
             yield "upload-while-offline", what

@@ -116,6 +116,7 @@ VALUES = {
     "Population.leaves": [{"t2": 0.3}, {"t2": 1.1}, {"t1": 1.2, "t3": 0.5}],
     "Availability.skip_s": [100.0],
     "Availability.time_scale": [1000.0, 2000.0],
+    "Availability.notice_s": [100.0, 900.0],
     "Availability.abandon_s": [500.0, 1200.0],
     "Scored.clip": [0.5],
     "Scored.cut_off": [0.05, 0.95],

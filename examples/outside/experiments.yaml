@@ -21,3 +21,17 @@ run_sets:
     stop: {cycles: 12}
     baselines: [turns]
     seeds: [1]
+
+  dynamic-c:
+    about: FluxTune with the concurrency of by_staleness.py, on synthetic data
+    task: toy
+    trainers: 10
+    goal: 2
+    concurrency: 8
+    sizes: {type: "by_staleness:ByStaleness", low: 0.5, high: 1.0}
+    commit: [{type: cap, max: 2}]
+    delays: {values: [0.2, 0.3, 0.5, 0.9]}
+    eval: {rows: 128}
+    stop: {cycles: 20}
+    baselines: [fluxtune]
+    seeds: [1]

@@ -75,8 +75,9 @@ class Availability(Frozen):
     trace: a generator, or `file`.
     path, key, skip_s, reuse: settings of a file; `skip_s` is the length of the start to leave out.
         By default that is 300 s in a file of phones, and 0 in a file of FedScale's intervals.
-    time_scale: divides all times, also `abandon_s`.
+    time_scale: divides all times, also `abandon_s` and `notice_s`.
     abandon_s: seconds after which a slot is given up; None for never.
+    notice_s: seconds after which a server with `awareness: notified` learns of a change.
     offline_work: a trainer that goes offline during its work may `continue` it, `pause` it, or
         `lose` it and begin again when it is back.
     """
@@ -91,6 +92,7 @@ class Availability(Frozen):
     time_scale: PositiveFloat = 1.0
     abandon_s: PositiveFloat | None = None
     offline_work: OfflineWork = "continue"
+    notice_s: NonNegativeFloat = 0.0
 
     @model_validator(mode="after")
     def _check_all(self) -> Self:
@@ -286,7 +288,8 @@ class Condition(AcceptsOldSettings):
     hardware: the clients' devices (docs/hardware.md): names or files, which they get in turn or by
         shares. The time of their work then follows from the model, in place of `delays`.
     count_work: count FLOPs and memory, as `hardware` does, but leave the time to `delays`.
-    awareness: whether the selector knows who is available.
+    awareness: whether the selector knows who is available: at once (`oracular`), or after
+        `availability.notice_s` (`notified`).
     commit_order, pacing: `arrival` with `relative` is the fidelity tier.
     delays, rate, commit, server_opt: their defaults depend on the method. `commit` is a list: by
         default `agg_goal`, and for forward gradients `variance` with a threshold of 0.1.
@@ -651,6 +654,12 @@ class Condition(AcceptsOldSettings):
         Imports no external code.
         """
         return cls.model_validate(stored_condition(plain), context=UNLOADED)
+
+    @property
+    def notice_ns(self) -> int:
+        """Stamp time after which the aggregator knows that a trainer has come or gone, in ns."""
+        given = self.availability
+        return seconds(given.notice_s / given.time_scale) if self.awareness == "notified" else 0
 
     @property
     def start(self) -> Sizes:

@@ -13,7 +13,7 @@ from flame.policies.traits import Trait, has_trait
 
 def without_effect(condition: Condition) -> Iterator[str]:
     """Yield a warning for each such setting."""
-    for rule in (_evaluation, _shares, _slots, _faults, _after_the_end):
+    for rule in (_evaluation, _shares, _slots, _notices, _faults, _after_the_end):
         for setting, why in rule(condition):
             yield f"`{setting}` has no effect, since {why}"
 
@@ -57,6 +57,15 @@ def _slots(condition: Condition) -> Found:
         yield "over_select", "`loop: async` has no rounds; raise `concurrency` instead"
     elif condition.stragglers != "keep":
         yield "stragglers", "`loop: async` has no rounds; limit late updates with `staleness`"
+
+
+def _notices(condition: Condition) -> Found:
+    if not condition.availability.notice_s:
+        return
+    if condition.awareness != "notified":
+        yield "availability.notice_s", "the server gets no notices; give `awareness: notified`"
+    elif condition.availability.trace == "syn_0":
+        yield "availability.notice_s", "no trainer is ever away; give `availability.trace`"
 
 
 def _faults(condition: Condition) -> Found:

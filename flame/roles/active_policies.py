@@ -14,7 +14,7 @@ from flame.policies.commit import BinView, NEff, Variance, first_match
 from flame.policies.rate import CohortRate, RateRule
 from flame.policies.select import Asks, CohortRule, Question, SelectView
 from flame.policies.server_opt import ServerStep, StepView
-from flame.policies.sizes import SizesView
+from flame.policies.sizes import Sizes, SizesView
 from flame.policies.staleness import StalenessRule
 from flame.roles.accountant import Accountant
 from flame.roles.cycle import Upload
@@ -39,6 +39,14 @@ class ActivePolicies:
         return any(
             isinstance(rule, NEff) for phase in self._phases.values() for rule in phase.commit
         )
+
+    @property
+    def start(self) -> Sizes:
+        return self._condition.start
+
+    @property
+    def adapts_sizes(self) -> bool:
+        return self._condition.sizes.type != "static"
 
     @property
     def rate(self) -> RateRule:
@@ -94,13 +102,8 @@ class ActivePolicies:
         # An optimizer with a state may go on writing to what it returned.
         return adopt(moved) if self._step is None else tensor(moved)
 
-    def sample(self, pooled: int, committed: bool) -> tuple[int, int]:
-        """Return K and C for the cycle that opens.
-
-        pooled: number of updates in the open bin.
-        committed: whether the last cycle ended with a commit.
-        """
-        view = SizesView(self._condition.start, self._condition.trainers, pooled, committed)
+    def sample(self, view: SizesView) -> tuple[int, int]:
+        """Return K and C for the cycle that opens."""
         (goal, concurrency), self._sizes = self._condition.sizes.sample(view, self._sizes)
         return goal, concurrency
 

@@ -23,6 +23,7 @@ as `PeerUp` if they come back.
 
 from collections import deque
 from collections.abc import Callable, Sequence
+from statistics import fmean
 from typing import Any
 
 from flame.config.availability import unfolding_traces
@@ -51,6 +52,7 @@ from flame.core.time import seconds
 from flame.methods.algorithm import Scheduler
 from flame.methods.method import Bag
 from flame.policies.rate import RateView, Weight
+from flame.policies.sizes import SizesView
 from flame.roles import records
 from flame.roles.accountant import accountant_of
 from flame.roles.active_policies import ActivePolicies
@@ -126,7 +128,7 @@ class Aggregator:
         self.inbox = Inbox(condition.commit_order)
         away = unfolding_traces(condition)
         devices = profiles(condition, facts.samples, facts.work)
-        belief = Belief(condition.awareness, away)
+        belief = Belief(condition.awareness, away, condition.notice_ns)
         self.roster = Roster(devices, away, belief, offline_rule(condition), facts.samples)
         self.accountant = accountant_of(condition, facts)
         self._policies = ActivePolicies(condition, self.accountant)
@@ -543,22 +545,34 @@ class Aggregator:
             return
         if close.commits:
             self._evaluate(ready)
-        self._open_cycle(close.view.uploads, close.commits)
+        self._open_cycle(close)
         end = limit_reached(self.condition.stop, self.cycle.progress, self.accepts)
         if end is not None:
             self._close_down(end)
 
-    def _open_cycle(self, pooled: int = 0, committed: bool = False) -> None:
+    def _open_cycle(self, last: Close | None = None) -> None:
         """Start a cycle. Only here do policies change and are K and C sampled.
 
         Assignments in flight continue, even if C has fallen.
         """
         self._policies.open(self.cycle.progress.cycle)
-        goal, concurrency = self._policies.sample(pooled, committed)
+        goal, concurrency = self._policies.sample(self._sizes_view(last))
         quota = (
             max(0, concurrency - self.roster.in_flight) if self.condition.loop == "sync" else None
         )
         self.cycle.open(goal, concurrency, quota, len(self.roster.open))
+
+    def _sizes_view(self, last: Close | None) -> SizesView:
+        view = SizesView(self._policies.start, self.condition.trainers)
+        if not self._policies.adapts_sizes:
+            return view
+        view.eligible = self.roster.count_free(max(self.inbox.frontier, self._blocked_until))
+        if last is not None:
+            view.pooled, view.variance = last.view.uploads, last.view.variance
+            view.committed = last.commits
+            ages = [upload.staleness for upload in last.cohort]
+            view.staleness = fmean(ages) if ages else None
+        return view
 
     # ---- evaluation and stopping
 

@@ -5,7 +5,7 @@ same in both worlds, and in a replay.
 
   none       every trainer is believed available; one that is away answers when it is back
   oracular   the state of the trace at the stamp
-  notified   the same as oracular: a trainer's report is taken to arrive at once, so none is sent
+  notified   its state `availability.notice_s` earlier; notices are modelled, and none is sent
 
 `advance` returns each change once, in the order (time, trainer). Trainers that share a recorded
 trace are watched together. A change of a trace costs O(log n).
@@ -23,9 +23,12 @@ Awareness = Literal["none", "oracular", "notified"]
 
 
 class Belief:
-    """The believed availability of each trainer."""
+    """The believed availability of each trainer. notice_ns: how late a change becomes known."""
 
-    def __init__(self, awareness: Awareness, traces: Mapping[str, AnyTrace]) -> None:
+    def __init__(
+        self, awareness: Awareness, traces: Mapping[str, AnyTrace], notice_ns: int = 0
+    ) -> None:
+        self._notice_ns = notice_ns
         self._traces = {} if awareness == "none" else traces
         self._changes: list[tuple[int, str, bool]] = []
         """When a trainer's trace changes next, and whether it stands for all that share it."""
@@ -35,7 +38,7 @@ class Belief:
 
     def available(self, node: str, stamp: int) -> bool:
         trace = self._traces.get(node)
-        return trace is None or trace.available(stamp)
+        return trace is None or trace.available(self._known_at(stamp))
 
     def begin(self, nodes: Sequence[str], later: Collection[str] = ()) -> list[str]:
         """Add all trainers but those that join `later`. Returns those that are away, in order."""
@@ -55,31 +58,48 @@ class Belief:
     def join(self, node: str, stamp: int) -> bool:
         """Add a trainer at `stamp`. Returns whether it is believed available."""
         trace = self._traces.get(node)
-        if trace is not None and (at := trace.next_change(stamp)) is not None:
+        if trace is not None and (at := trace.next_change(self._known_at(stamp))) is not None:
             heappush(self._changes, (at, node, False))
         return self.available(node, stamp)
 
     def advance(self, stamp: int) -> list[tuple[str, bool]]:
-        """Return the trainers whose trace changed up to `stamp`, and whether each is available."""
-        if not self._changes or self._changes[0][0] > stamp:
+        """Return the trainers whose change is known by `stamp`, and whether each is available."""
+        known = self._known_at(stamp)
+        if not self._changes or self._changes[0][0] > known:
             return []
         changed: list[tuple[int, str, bool]] = []
-        while self._changes and self._changes[0][0] <= stamp:
+        while self._changes and self._changes[0][0] <= known:
             at, first, is_shared = heappop(self._changes)
             trace = self._traces[first]
             available, nodes = (
-                trace.available(stamp),
+                trace.available(known),
                 self._sharing(first) if is_shared else [first],
             )
             changed += [(at, node, available) for node in nodes]
-            if (then := trace.next_change(stamp)) is not None:
+            if (then := trace.next_change(known)) is not None:
                 heappush(self._changes, (then, first, is_shared))
         return [*map(itemgetter(1, 2), sorted(changed))]
 
+    def changing(self, stamp: int) -> list[str]:
+        """Return the trainers that `advance` would return, without advancing."""
+        due, nodes = [], list[str]()
+        while self._changes and self._changes[0][0] <= self._known_at(stamp):
+            due.append(heappop(self._changes))
+        for at, first, is_shared in due:
+            heappush(self._changes, (at, first, is_shared))
+            nodes += self._sharing(first) if is_shared else [first]
+        return nodes
+
     def next_available(self, node: str, stamp: int) -> int | None:
         """Return when the trainer will next be believed available; None if never."""
-        trace = self._traces.get(node)
-        return stamp if trace is None else trace.next_available(stamp)
+        if self.available(node, stamp):
+            return stamp
+        back = self._traces[node].next_available(self._known_at(stamp))
+        return None if back is None else back + self._notice_ns
+
+    def _known_at(self, stamp: int) -> int:
+        """Return the time up to which the traces are known. Their first state always is."""
+        return max(0, stamp - self._notice_ns)
 
     def _sharing(self, first: str) -> Sequence[str]:
         """Return the trainers that are there from the start, and have the trace of this one."""

@@ -222,6 +222,16 @@ class Roster:
             if self._table is not None:
                 self._changed[node] = None
 
+    def count_free(self, stamp: int) -> int:
+        """Return how many trainers would be free after `advance`, which would reorder them."""
+        count = len(self.free)
+        for node in self._belief.changing(stamp):
+            if self._belief.available(node, stamp):
+                count += self._is_idle_and_away(node)
+            else:
+                count -= node in self.free
+        return count
+
     def _offer(self, node: str, believed: bool) -> None:
         """Let an idle trainer that isn't free be selected, now or when it is back."""
         if node in self.held_back:

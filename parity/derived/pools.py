@@ -83,11 +83,12 @@ def all_pools(run: Run) -> Pools:
         if run.condition.awareness == "none" or run.condition.availability.trace == "syn_0"
         else run.derived(traces_of)
     )
+    noticed = np.maximum(0, table["stamp_ns"].to_numpy() - run.condition.notice_ns)
     for place, node in enumerate(nodes):
         at_first = node in run.condition.nodes and node not in run.condition.population.joins
         free[:, place] = _free(moves.get((node,)), stamped["_seq"].to_numpy(), at_first)
         if node in believed:
-            free[:, place] &= available_at(believed[node], table["stamp_ns"].to_numpy())
+            free[:, place] &= available_at(believed[node], noticed)
     marks = np.array([_mark(node) for node in nodes], np.uint64)
     prints = np.bitwise_xor.reduce(np.where(free, marks, np.uint64(0)), axis=1)
     added = {

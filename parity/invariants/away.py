@@ -23,10 +23,11 @@ def check_beliefs(run: Run) -> CheckResult:
         .select("id", "trainer", pl.col("stamp_ns").cum_max())
         .drop_nulls()
     )
+    notice_ns = run.condition.notice_ns
     faults = [
         f"`{trainer}` got id {key} at {stamp / 1e9:.6f}, when it was known to be away"
         for key, trainer, stamp in rows.iter_rows()
-        if trainer in known and not known[trainer].available(stamp)
+        if trainer in known and not known[trainer].available(max(0, stamp - notice_ns))
     ]
     return CheckResult(rows.height, faults)
 

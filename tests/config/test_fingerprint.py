@@ -106,6 +106,7 @@ OTHERS: dict[str, list[Any]] = {
         {"trace": "phone_2st"},
         {"trace": "syn_10", "time_scale": 2},
         {"abandon_s": 90},
+        {"notice_s": 90},
         {"trace": "file", "path": "a.json"},
         {"trace": "file", "path": "a.json", "key": "3st_50"},
     ],

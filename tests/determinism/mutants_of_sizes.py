@@ -33,7 +33,7 @@ DRAWN: Patches = [(Static, "sample", _drawn), (VarTracking, "sample", _drawn)]
 def _resampled(self: Aggregator) -> None:
     """Draw K and C again in the middle of a cycle."""
     quota = self.cycle.quota
-    self._open_cycle(len(self.cycle.pool))
+    self._open_cycle()
     self.cycle.quota = quota
 
 

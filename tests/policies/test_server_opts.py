@@ -242,6 +242,8 @@ class TestTrustRatio:
             ("inverse", 0, 1.0),
             ("inverse", 300, 0.5),
             ("inverse", 600, 1 / 3),
+            ("exponential", 0, 1.0),
+            ("exponential", 600, 1 / np.e),
         ],
     )
     def test_rho_follows_the_number_of_commits(

@@ -1,6 +1,7 @@
 """Trainers that go away and come back: withheld updates, abandoned slots, and selection."""
 
 import json
+from contextlib import nullcontext
 from pathlib import Path
 from typing import Any
 
@@ -8,6 +9,7 @@ import pytest
 
 import flame
 from flame.config import Condition
+from flame.config.availability import traces
 from flame.launch.run import Run
 from tests.stage import Stage, condition
 
@@ -86,8 +88,6 @@ def test_a_slot_is_abandoned_after_the_exact_timeout_and_its_trainer_stays_busy(
 
 
 def test_trainers_believed_away_are_not_selected(tmp_path: Any) -> None:
-    from flame.config.availability import traces
-
     done = run(tmp_path, **SYNC, awareness="oracular")
     given = traces(Condition.model_validate(AWAY | SYNC))
     dispatched = done.frame("dispatch").iter_rows(named=True)
@@ -131,3 +131,35 @@ def test_a_blacklist_of_all_trainers_ends_the_run(tmp_path: Path) -> None:
     done = run(tmp_path, **ASYNC | {"select": barred, "availability": {}})
     assert done.verdict == "STARVED"
     assert "t0: is free, but was not selected" in (done.reason or "")
+
+
+@pytest.mark.parametrize(
+    ("awareness", "notice_s", "dispatched"),
+    [
+        ("notified", 0, [0, 1, 10, 11]),
+        ("oracular", 0.4, [0, 1, 10, 11]),
+        ("notified", 0.4, [0, 1, 10.4, 11.4]),
+        ("notified", 30, [0, 1, 10, 11]),
+    ],
+)
+def test_a_return_is_known_when_its_notice_has_come(awareness, notice_s, dispatched, tmp_path):
+    """t0 works for 1 s at a time, and is away from 1.5 s to 10 s."""
+    away = recorded(tmp_path, [[0, 2], [3, 0], [20, 2], [1000, 2]], GONE)
+    away |= {"notice_s": 2 * notice_s, "time_scale": 2}
+    alone = {"trainers": 2, "goal": 1, "concurrency": 1, "delays": {"values": [1]}}
+    is_unused = awareness == "oracular"
+    with pytest.warns(match="`availability.notice_s` has no") if is_unused else nullcontext():
+        done = run(tmp_path, **alone, commit=["agg_goal"], awareness=awareness, availability=away)
+    assert (done.frame("dispatch")["stamp_ns"][:4] / 1e9).to_list() == pytest.approx(dispatched)
+
+
+@pytest.mark.real
+def test_late_notices_send_work_to_absent_trainers_in_both_worlds(parity_ladder):
+    late = {"awareness": "notified", "availability": AWAY["availability"] | {"notice_s": 3000}}
+    what = Condition.model_validate(AWAY | ASYNC | late)
+    report = parity_ladder(what, real={"wait": False, "workers": 1})
+    assert report.of("known_availability").verdict == "PASS"
+    sent = report.pair.sim.frame("dispatch").select("trainer", "stamp_ns").rows()
+    given = traces(what)
+    assert not all(given[node].available(stamp) for node, stamp in sent)
+    assert all(given[node].available(max(0, stamp - 500_000_000)) for node, stamp in sent)

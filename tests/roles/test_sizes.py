@@ -8,7 +8,7 @@ import pytest
 import flame
 from flame.config import Condition
 from flame.launch.run import Run
-from flame.policies.sizes import SizesView
+from flame.policies.sizes import SizesView, VarTracking
 from flame.runtime.replay import replay
 from flame.telemetry.records import AggRound
 from tests.determinism.digests import writing_every_step
@@ -129,3 +129,31 @@ def test_surplus_assignments_after_a_smaller_c_do_not_starve_the_run() -> None:
     assert (stage.machine.cycle.concurrency, stage.machine.rejects) == (2, 20)
     assert [step.stop for step in steps] == [None] * 40
     assert stage.answer(41).records(AggRound)[0].goal == 1
+
+
+@pytest.mark.parametrize("notice_s", [0, 500])
+def test_the_rule_sees_what_the_records_say(notice_s, tmp_path, monkeypatch):
+    views, sample = [], VarTracking.sample
+    monkeypatch.setattr(
+        VarTracking,
+        "sample",
+        lambda rule, view, state: views.append(view) or sample(rule, view, state),
+    )
+    away = {"trace": "syn_20", "time_scale": 1000, "notice_s": notice_s}
+    done = run(tmp_path, loop="async", sizes=TRACKING, availability=away, awareness="notified")
+    closes = done.frame("agg_round").sort("cycle").to_dicts()
+    first, *later = views[-len(closes) - 1 :]
+    assert (first.staleness, first.variance) == (None, None)
+    assert [view.variance for view in later] == [close["variance"] for close in closes]
+    ages = done.frame("accepted").select("cycle", "staleness").group_by("cycle").mean()
+    assert [view.staleness for view in later] == pytest.approx([*ages.sort("cycle")["staleness"]])
+    assert max(view.staleness for view in later) > 0
+
+    selections = done.frame("selection").sort("_seq").unique("cycle", keep="first")
+    at_close = {
+        cycle: eligible
+        for cycle, stamp, eligible in selections.select("cycle", "stamp_ns", "eligible").rows()
+        if cycle and stamp == closes[cycle - 1]["stamp_ns"]
+    }
+    assert len({*at_close.values()}) > 2
+    assert {cycle: later[cycle - 1].eligible for cycle in at_close} == at_close

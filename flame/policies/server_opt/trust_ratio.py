@@ -7,9 +7,10 @@ and perturbations whose best learning rates differ by a factor of thirty. The fl
 of zeros to start. The step doesn't shrink by itself, so there are schedules, where t is the number
 of commits so far:
 
-    constant   rho
-    linear     rho max(0, 1 - t / over)
-    inverse    rho / (1 + t / over)
+    constant      rho
+    linear        rho max(0, 1 - t / over)
+    inverse       rho / (1 + t / over)
+    exponential   rho exp(-t / (2 over)): the original FluxTune's `exp`, whose T_res is `over`
 
 `cap` limits rho_t by the accuracy of G. The mean of n uploads that are worth w random directions
 each has a cosine of about sqrt(n w / p) with the gradient, as long as n w is far below p. Anything
@@ -23,7 +24,7 @@ for ten, 2.99 with the coin. The cap matters if p is large compared with n w (n 
 language model, 0.1 for a head). It never applies to true gradients, whose w is p.
 """
 
-from math import sqrt
+from math import exp, sqrt
 from typing import Literal, Self
 
 from pydantic import NonNegativeFloat, PositiveFloat, PositiveInt, model_validator
@@ -32,11 +33,12 @@ from flame.policies.policy import Policy
 from flame.policies.server_opt.step import StepView, descend, wide
 from flame.vectors import Vector, norm
 
-Schedule = Literal["constant", "linear", "inverse"]
+Schedule = Literal["constant", "linear", "inverse", "exponential"]
 LAW: dict[Schedule, str] = {
     "constant": "",
     "linear": " x (1 - t/{over})",
     "inverse": " / (1 + t/{over})",
+    "exponential": " x exp(-t/(2 x {over}))",
 }
 
 
@@ -89,5 +91,10 @@ class TrustRatio(Policy):
     def rho_at(self, commits: int) -> float:
         """Return rho_t after t = `commits` commits."""
         past = commits / self.over
-        shares = {"constant": 1.0, "linear": max(0.0, 1 - past), "inverse": 1 / (1 + past)}
+        shares = {
+            "constant": 1.0,
+            "linear": max(0.0, 1 - past),
+            "inverse": 1 / (1 + past),
+            "exponential": exp(-past / 2),
+        }
         return self.rho * shares[self.schedule]

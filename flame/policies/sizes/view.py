@@ -20,12 +20,18 @@ class SizesView:
     trainers: N.
     pooled: uploads in the bin when the last cycle closed; 0 for the first cycle.
     committed: whether the last cycle ended with a commit.
+    staleness: mean over the updates of the last cycle, in `staleness_unit`; None if it had none.
+    variance: V of the bin, as the commit rules saw it at that close; None if they saw none.
+    eligible: how many trainers can be selected now: they have no work, and are believed available.
     """
 
     start: Sizes
     trainers: int
     pooled: int = 0
     committed: bool = False
+    staleness: float | None = None
+    variance: float | None = None
+    eligible: int = 0
 
 
 class SizesRule(Protocol):
