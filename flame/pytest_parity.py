@@ -38,7 +38,8 @@ def parity_ladder(request: pytest.FixtureRequest, tmp_path: Path) -> Ladder:
     """Call it with a condition: it runs both worlds, asserts the ladder, and returns the report.
 
     real, sim: how the two are carried out (fields of World). Any other keyword is one of the
-    ladder's options (`lenient`, ...).
+    ladder's options (`lenient`, ...). With `require=["plateau"]` or `require="all"`, the test
+    also fails unless these mechanisms have acted.
     """
     runs: Path = request.config.getoption("--parity-runs") or tmp_path / "runs"
 

@@ -11,13 +11,13 @@
 5. A FAIL is DOWNSTREAM when an upstream rung failed too, and otherwise a ROOT-CAUSE.
 6. When the runs differ, or an intrusion cut the window, the explainer finds where they first do,
    and why. When the real run was late, it finds where the time went.
-7. `parity.verdict` makes one verdict of it all.
+7. `parity.exercised` counts what has acted, and `parity.verdict` makes one verdict of it all.
 """
 
 import traceback
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from time import perf_counter
 
 from flame.config.differences import differences as differing_fields
@@ -28,6 +28,7 @@ from flame.telemetry.origin import corrections_between, edited_modules, legacy_s
 from flame.telemetry.rundir import RunDir, RunPair
 from parity.derived.code import changed_code
 from parity.evidence import Pair, Run, Window, kinds_of, window_of
+from parity.exercised import Exercised, exercised_by, parse_required, unmet
 from parity.explainer.explain import SEQUENCES, explain
 from parity.explainer.lag import Lag, lag_of
 from parity.explainer.story import Story
@@ -69,6 +70,7 @@ class Options:
     lenient: forgive the verdict TOO_SLOW.
     force: compare runs with different fingerprints.
     rounding: the relative gap up to which different hosts agree (`parity.rounding`); 0 for none.
+    require: the mechanisms that must have acted (`parity.exercised`), or `all`.
     """
 
     max_bin: int | None = None
@@ -76,8 +78,10 @@ class Options:
     lenient: bool = False
     force: bool = False
     rounding: float = TOLERANCE
+    require: str | Sequence[str] = ()
 
     def __post_init__(self) -> None:
+        parse_required(self.require)
         if not 0 <= self.rounding < 1:
             raise ConfigError(
                 f"the tolerance for rounding is {self.rounding}, but must be a share below 1",
@@ -94,6 +98,7 @@ class Report:
     gap: how far apart the results are, if they differ and come from different hosts.
     changed_code: says which code has changed since which run; None if none has.
     lag: where the time went, if checks of wall time failed because the real run was late.
+    exercised: how often each mechanism acted. unmet: the required ones that didn't.
     """
 
     pair: Pair
@@ -107,6 +112,8 @@ class Report:
     lenient: bool = False
     changed_code: str | None = None
     lag: Lag | None = None
+    exercised: Exercised = field(default_factory=dict)
+    unmet: Sequence[str] = ()
 
     def count(self, verdict: VerdictName) -> int:
         """Return the number of rungs with this verdict."""
@@ -130,8 +137,8 @@ class Report:
 
     @property
     def exit_code(self) -> int:
-        """0: the runs agree. 1: they don't, or the machine was too slow and that isn't forgiven.
-        2: a rung raised an error, or nothing was compared.
+        """0: the runs agree. 1: they don't, something required didn't act, or the machine was too
+        slow and that isn't forgiven. 2: a rung raised an error, or nothing was compared.
         """
         return self.verdict.exit_code(self.lenient)
 
@@ -166,6 +173,8 @@ def check(
     _judge_measures(report)
     _judge_numbers(report)
     _enforce(report, options)
+    report.exercised = exercised_by(evidence, window)
+    report.unmet = unmet(options.require, report.exercised)
     _blame(report, ladder)
     _explain(report)
     report.seconds = perf_counter() - start

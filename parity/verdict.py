@@ -7,12 +7,14 @@ The first row that applies is the verdict:
     OUTDATED     only the replay failed, of runs whose code has changed since
     DIFFERENT    a check failed, or the runs ended differently
     UNMODELLED   exact tier: only checks of wall time failed, for a cost that the model lacks
+    UNTESTED     the runs agree, but a mechanism that was required didn't act
     TOO_SLOW     exact tier: only checks of wall time failed, and no such cost explains that
     ROUNDING     exact tier: hosts that round differently made the same decisions and close models
     EQUAL        exact tier: bit for bit
     AGREE        fidelity tier: within the tolerances, those of time included
 """
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import TYPE_CHECKING, Protocol
@@ -56,6 +58,7 @@ class Checked(Protocol):
     window: Window
     results: list[Result]
     lag: "Lag | None"
+    unmet: Sequence[str]
 
 
 class PairVerdict(StrEnum):
@@ -66,6 +69,7 @@ class PairVerdict(StrEnum):
     DIFFERENT = "DIFFERENT"
     OUTDATED = "OUTDATED"
     UNMODELLED = "UNMODELLED"
+    UNTESTED = "UNTESTED"
     TOO_SLOW = "TOO_SLOW"
     ROUNDING = "ROUNDING"
     EQUAL = "EQUAL"
@@ -91,6 +95,8 @@ def verdict_of(report: Checked) -> PairVerdict:
         return PairVerdict.INCOMPLETE
     if failed := differences(report):
         return _kind_of_failure(failed, report.pair)
+    if report.unmet:
+        return PairVerdict.UNTESTED
     if any(is_slowness(result, report.pair) for result in report.results):
         return PairVerdict.TOO_SLOW
     if any(result.rounded for result in report.results):

@@ -1,5 +1,6 @@
 """The one way to run a pair, for `flame.pair`, `flame run --mode both` and the pytest fixture."""
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -45,6 +46,7 @@ class Pair:
         from parity.verdict import differences
 
         names = [result.rung.name for result in differences(self.report)]
+        names += ["require"] if self.report.unmet else []
         return names or ([] if self.passed else ["cohort_sequence"])  # it had no cycle to compare
 
     def __repr__(self) -> str:
@@ -85,6 +87,7 @@ def pair(
     runs: Path | str = "runs",
     free: bool = False,
     rounding: float | None = None,
+    require: str | Sequence[str] = (),
     **real: Any,
 ) -> Pair:
     """Run `condition` simulated and for real, and compare the runs.
@@ -93,13 +96,15 @@ def pair(
 
     free: run for real without modelled delays, in the order of arrival.
     rounding: the gap up to which hosts that round differently agree; 0 demands equal bits.
+    require: mechanisms that must act for the pair to pass, such as `["plateau"]`, or `"all"`.
     real: fields of the real `World`, such as `workers=4` or `wait=False`.
 
     Raises ConfigError if something is missing, before anything starts.
     """
     from parity.engine import Options
+    from parity.rounding import TOLERANCE
 
-    options = Options() if rounding is None else Options(rounding=rounding)
+    options = Options(rounding=TOLERANCE if rounding is None else rounding, require=require)
     world = World(kind="real", **real)
     with with_its_code(condition) as copied:
         chosen = freed(copied) if free else copied

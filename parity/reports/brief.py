@@ -1,4 +1,4 @@
-"""The short report: at most three lines if a pair passes, and else its cause.
+"""The short report: at most four lines if a pair passes, and else its cause.
 
 A failing report begins with the earliest thing that is known to be wrong: changed code, other
 inputs, the first quantity that differs, or the time that the model lacks. All checks that fail
@@ -22,7 +22,7 @@ from parity.explainer.values import name_digests
 from parity.reports import verbose
 from parity.reports.lag import account, missing_cost
 from parity.reports.layout import LETTERS, STYLES, VERDICTS
-from parity.reports.summary import essentials, list_names, mark_of, outcome_of, summarize
+from parity.reports.summary import coverage, essentials, list_names, mark_of, outcome_of, summarize
 from parity.rung import INV, LOGICAL, PHYSICAL, STAGES, VerdictName
 from parity.verdict import PairVerdict
 
@@ -60,22 +60,33 @@ def caveats(report: Report) -> list[str]:
     return [*filter(None, [report.changed_code]), *report.notes]
 
 
+def extent(report: Report) -> list[Text]:
+    """Return what a row in a table of pairs leaves out: what has acted, and what wasn't proved."""
+    unproved = [each.text for each in essentials(report) if each.holds is None]
+    return [_coverage(report), *(_marked("SKIP", text) for text in unproved)]
+
+
+def _coverage(report: Report) -> Text:
+    sentence = coverage(report)
+    return _marked(VERDICTS[sentence.holds], sentence.text)
+
+
 def _is_shown(result: Result) -> bool:
     return result.verdict == "PASS" and result.rung.shown
 
 
 def _passing(report: Report) -> list[Text]:
-    """Return the three most important lines."""
+    """Return the four most important lines."""
     warnings, sentences = caveats(report), essentials(report)
     proved = " ".join(sentence.text for sentence in sentences)
     if is_in_rounds(report.pair.condition):
         proved = re.sub(r"\bcycle", "round", proved)
     lines = [_warning("; ".join(warnings))] if warnings else []
-    lines += [_verdict(report), _marked(VERDICTS[sentences[0].holds], proved)]
+    lines += [_verdict(report), _marked(VERDICTS[sentences[0].holds], proved), _coverage(report)]
     if report.verdict is PairVerdict.TOO_SLOW:
         lines.append(_marked("SKIP", _why_slow(report)))
     lines.append(Text(" and ".join(run.dir.label for run in report.pair.runs), "dim"))
-    return lines[:3]
+    return lines[:4]
 
 
 def _failing(report: Report) -> Iterator[Text]:
@@ -88,6 +99,8 @@ def _failing(report: Report) -> Iterator[Text]:
     if later := [each for each in failed if each not in named]:
         count = "1 check fails" if len(later) == 1 else f"{len(later)} checks fail"
         yield Text(f"{count} as a result: {list_names(later)}; `--verbose` shows all.", "dim")
+    if report.unmet or report.verdict.passed:
+        yield _coverage(report)
     yield _stages(report, failed)
     yield Text(f"{describe(report.pair.condition)} ({verbose.tier_of(report)})", "dim")
     yield from (Text(f"  {run.side:4} {run.dir.label}", "dim") for run in report.pair.runs)

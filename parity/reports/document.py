@@ -5,7 +5,7 @@
 
 from collections.abc import Sequence
 from dataclasses import asdict
-from typing import Any, Literal, cast
+from typing import Any, Literal, NotRequired, cast
 
 import orjson
 from pydantic import ConfigDict, TypeAdapter, with_config
@@ -122,6 +122,8 @@ class PairEntry(TypedDict):
     verdict, passed: the result, and whether it says that the runs agree.
     outcome: the result in a few words.
     proved: the sentences of the summary.
+    exercised: how often each mechanism acted; null if the telemetry level doesn't record it.
+    unmet: the required mechanisms that didn't act.
     notes: reservations, such as a forced comparison.
     exit: the exit code of this pair alone.
     story: null unless the released sequences part; its fields are those of
@@ -136,6 +138,8 @@ class PairEntry(TypedDict):
     passed: bool
     outcome: str
     proved: list[SentenceEntry]
+    exercised: NotRequired[dict[str, int | None]]  # reports of earlier releases lack these two
+    unmet: NotRequired[list[str]]
     baseline: str
     seed: int
     tier: Literal["exact", "fidelity"]
@@ -189,6 +193,8 @@ def _pair(report: Report) -> PairEntry:
         "passed": report.verdict.passed,
         "outcome": outcome_of(report),
         "proved": [{"text": each.text, "holds": each.holds} for each in summarize(report)],
+        "exercised": dict(report.exercised),
+        "unmet": list(report.unmet),
         "baseline": condition.baseline,
         "seed": condition.seed,
         "tier": report.pair.tier,

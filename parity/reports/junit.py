@@ -16,7 +16,7 @@ from xml.etree.ElementTree import Element, ElementTree, SubElement, indent
 
 from parity.engine import Report, Result
 from parity.reports.printable import printable
-from parity.reports.summary import outcome_of, summarize
+from parity.reports.summary import coverage, outcome_of, summarize
 from parity.rung import STAGES
 
 KINDS = ("failure", "error", "skipped")
@@ -73,6 +73,9 @@ def _suite(report: Report) -> Element:
     if report.window.cycles == 0:  # all rungs may be skipped then, which a build would pass
         case = SubElement(suite, "testcase", classname="parity", name="window", time="0.000")
         _say(case, "error", outcome_of(report), type="ERROR")
+    if report.unmet:
+        case = SubElement(suite, "testcase", classname="parity", name="require", time="0.000")
+        _say(case, "failure", coverage(report).text, type="UNTESTED")
     _count(suite)
     return suite
 

@@ -1,4 +1,4 @@
-"""Says what a comparison proved, in at most five sentences.
+"""Says what a comparison proved, in at most six sentences.
 
 A reader needs no knowledge of the ladder to understand them. Each sentence follows from the result
 of a rung, and says so if that rung failed, was skipped or raised an error.
@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from parity.derived.endings import why_incomplete
 from parity.engine import Report, Result, statistical
 from parity.evidence import BY_RULES
+from parity.exercised import MECHANISMS, RULES
 from parity.explainer.difference import place_of
 from parity.reports.lag import PARTS
 from parity.rung import LOGICAL, VerdictName
@@ -45,7 +46,7 @@ def summarize(report: Report) -> tuple[Sentence, ...]:
             Sentence(f"Same decisions in {cycles} of {cycles} cycles.", True),
             Sentence(f"The results differ only by rounding, {report.gap}.", True),
         )
-    found = (*what, _replay(report), _speed(report), _failures(report))
+    found = (*what, _replay(report), _speed(report), _failures(report), coverage(report))
     return tuple(sentence for sentence in found if sentence is not None)
 
 
@@ -54,6 +55,26 @@ def essentials(report: Report) -> list[Sentence]:
     proved = [*summarize(report)[:2]] if report.pair.exact else [_statistics(report)]
     replay, forecast = _replay(report), _speed(report) if report.pair.is_forecast else None
     return [*proved, *([] if replay.holds else [replay]), *filter(None, [forecast])]
+
+
+def coverage(report: Report) -> Sentence:
+    """Say how often each mechanism acted, and name those that are on but never did."""
+    counts = report.exercised
+    acted = {
+        name: f"{count} {mechanism.words.format(s='s' * (count > 1))}"
+        for name, mechanism in MECHANISMS.items()
+        if (count := counts.get(name))
+    }
+    if reasons := [f"{counts[rule]} by {rule}" for rule in RULES if counts.get(rule)]:
+        acted["commits"] += f" ({', '.join(reasons)})"
+    parts = {
+        "Exercised": [*acted.values()],
+        "Untested": [name for name, count in counts.items() if count == 0],
+        "Only `--level full` records": [name for name, count in counts.items() if count is None],
+        "Required, but not switched on": [name for name in report.unmet if name not in counts],
+    }
+    text = " ".join(f"{title}: {', '.join(items)}." for title, items in parts.items() if items)
+    return Sentence(text, False if report.unmet else all(counts.values()) or None)
 
 
 def mark_of(report: Report) -> VerdictName:
@@ -79,6 +100,8 @@ def outcome_of(report: Report) -> str:
             cost = report.lag and report.lag.unmodelled
             why = f"the model lacks time for {PARTS[cost]}" if cost else "this machine was too slow"
             return f"{ROUNDED if rounded else 'equal'}, but {why}"
+        case PairVerdict.UNTESTED:
+            return f"no difference, but {', '.join(report.unmet)} went untested"
         case PairVerdict.ROUNDING:
             return ROUNDED
         case _:
@@ -129,6 +152,8 @@ def list_names(results: list[Result]) -> str:
 
 
 def _agreement(report: Report) -> str:
+    if not report.exercised["commits"]:
+        return "no difference, but nothing was committed"
     if not report.pair.exact:
         return "agree within the tolerances"
     proved = [sentence.holds for sentence in (_decisions(report), _model(report))]
@@ -174,6 +199,8 @@ def _model(report: Report) -> Sentence:
     )
     if equal < digests:
         return Sentence(f"The models differ after {digests - equal} of {cycles} cycles.", False)
+    if not report.exercised["commits"]:
+        return Sentence("Without a commit, no step of the model was compared.", None)
     if digests < cycles:
         return Sentence(f"Same model after {digests} cycles; the others record none.", None)
     first = int(result.finding.facts["first"])

@@ -50,5 +50,6 @@ def _table(reports: Sequence[Report]) -> Iterator[Text]:
         row = Text(title.ljust(max(map(len, titles)) + 2))
         row.append(f"{outcome_of(report)} ({report.verdict})", style)
         yield row.append("".join(f"  ! {each}" for each in own if each not in common), "yellow")
+        yield from (Text("  ") + line for line in brief.extent(report))
     if failing := next((report for report in reports if report.exit_code), None):
         yield from (Text(), brief.render(failing))

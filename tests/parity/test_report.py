@@ -31,11 +31,12 @@ def line_of(report: str, name: str) -> str:
     return [line for line in report.splitlines() if name in line.split()[:2]][-1]
 
 
-def test_an_equal_pair_takes_three_lines(good: RunPair, judge: Judge) -> None:
+def test_an_equal_pair_takes_four_lines(good: RunPair, judge: Judge) -> None:
     report = judge(good)
     assert text(report, width=60).splitlines() == [
         "Verdict: equal, bit for bit (EQUAL)",
         "✓ Same decisions in 12 of 12 cycles. Same model, bit for bit, after every cycle.",
+        "✓ Exercised: 4 commits (4 by variance), 4 evaluations.",
         f"{good.real.label} and {good.sim.label}",
     ]
     lines = text(report, verbose=True).splitlines()

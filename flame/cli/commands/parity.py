@@ -72,6 +72,7 @@ def parity(
     lenient: Annotated[
         bool, _rule(None, "Forgive `equal, but this machine was too slow`.", "--lenient")
     ] = False,
+    require: Annotated[list[str] | None, _rule("A,B", "Fail unless these have acted: all, commits, plateau, grad_aware, ...")] = None,
     rounding: Annotated[
         float | None, _rule("SHARE", "Gap up to which different hosts agree; 0 demands equal bits.")
     ] = None,
@@ -94,7 +95,10 @@ def parity(
     from parity.rungs import LADDER
 
     given = paths or [Path("runs")]
-    rules = Options(max_bin, strict, lenient, force, TOLERANCE if rounding is None else rounding)
+    if validate and require:
+        raise ConfigError("`--require` is for pairs, and not for single runs", "use `flame parity`")
+    tolerance = TOLERANCE if rounding is None else rounding
+    rules = Options(max_bin, strict, lenient, force, tolerance, require or ())
 
     def once() -> int:
         try:

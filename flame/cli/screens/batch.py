@@ -112,20 +112,24 @@ def carry_out(
     at_once: int = 1,
     going_on: str = "",
     gpus: Sequence[str] = (),
+    require: Sequence[str] = (),
 ) -> bool:
     """Run everything, print reports and the table, then run the hooks in `after`.
 
     going_on: the command that continues after an interruption.
     gpus: are dealt to runs that go side by side.
+    require: the mechanisms that must act in each pair.
 
     Returns whether everything went well.
     """
     if at_once > 1:
         pairs = _together(plan, Processes(at_once, ProgressRelay, gpus), out, err)
     else:
-        pairs = _in_turn(plan, out, err, after, lenient)
+        pairs = _in_turn(plan, out, err, after, lenient=lenient, require=require)
     if pairs:
         out.print(closing_table(pairs, out))
+    if len(plan.conditions) > 1:  # a single pair has printed its report
+        _show_extents([pair.report for pair in pairs if pair.report], out)
     ends = [end for pair in pairs for end in pair.ends]
     show_slope_differences((end.run.path for end in ends if end.run and end.well), out)
     left = len(plan.resolved) * len(plan.worlds) - sum(min(len(pair.ends), 2) for pair in pairs)
@@ -175,7 +179,7 @@ def _together(plan: Plan, place: Processes, out: Console, err: Console) -> list[
 
 
 def _in_turn(
-    plan: Plan, out: Console, err: Console, after: frozenset[str], lenient: bool
+    plan: Plan, out: Console, err: Console, after: frozenset[str], **options: Any
 ) -> list[Pair]:
     pairs: list[Pair] = []
     printed: Printed = set()
@@ -195,7 +199,7 @@ def _in_turn(
                         sim.path,
                         out,
                         is_one_of_many=len(plan.conditions) > 1,
-                        lenient=lenient,
+                        **options,
                     )
         except _Interrupted:
             break
@@ -273,6 +277,14 @@ def _compare(
     if report.exit_code or not is_one_of_many:  # else the closing table says it
         out.print(render(report), soft_wrap=True)
     return report
+
+
+def _show_extents(reports: Sequence["Report"], out: Console) -> None:
+    for report in reports:
+        from parity.reports.brief import extent  # a plain simulation doesn't load parity
+
+        for line in extent(report):
+            out.print(Text(f"{_label(report.pair.condition)}: ") + line, soft_wrap=True)
 
 
 def closing_table(pairs: list[Pair], console: Console) -> Table:

@@ -40,6 +40,7 @@ class MakingFlags:
     verbose: bool = False
     after: frozenset[str] = frozenset()
     lenient: bool = False
+    require: Sequence[str] = ()
     going_on: str = ""
 
 
@@ -133,4 +134,4 @@ def _carry_out(plan: Plan, found: Findings, flags: MakingFlags, out: Console) ->
     from flame.cli.screens.batch import carry_out
 
     after, going_on, err = flags.after, flags.going_on, consoles.err()
-    return carry_out(plan, out, err, after, flags.lenient, found.at_once, going_on, found.gpus)
+    return carry_out(plan, out, err, after, flags.lenient, found.at_once, going_on, found.gpus, flags.require)

@@ -12,6 +12,7 @@ from flame.cli.screens.run_sets import list_run_sets
 from flame.config.experiments import load, parse_seeds
 from flame.config.layers import Patch
 from flame.config.world import World
+from flame.errors import ConfigError
 from flame.launch.preflight import flags
 from flame.launch.preflight.pacing import paced
 from flame.launch.preflight.plan import Plan
@@ -51,9 +52,24 @@ def from_flags(given: Mapping[str, Any], typed: Collection[str], going_on: str =
         sweep=given["clean"],
         after=hooks,
         lenient=given["lenient"],
+        require=_required(given["require"], is_compared=mode == "both" and "parity" in hooks),
         verbose=given["verbose"],
         going_on=going_on,
     )
+
+
+def _required(names: Sequence[str] | None, *, is_compared: bool) -> Sequence[str]:
+    """Check `--require` before anything runs."""
+    if not names:
+        return ()
+    if not is_compared:
+        raise ConfigError(
+            "`--require` has no effect, since no pair is compared",
+            "use `--mode both`, and leave its comparison on",
+        )
+    from parity.exercised import parse_required
+
+    return parse_required(names)
 
 
 def plan(
@@ -84,6 +100,7 @@ def run(
     sweep: bool,
     after: frozenset[str] = frozenset(),
     lenient: bool = False,
+    require: Sequence[str] = (),
     verbose: bool = False,
     going_on: str = "",
 ) -> int:
@@ -100,6 +117,7 @@ def run(
         verbose=verbose,
         after=after,
         lenient=lenient,
+        require=require,
         going_on=going_on,
     )
     return make_runs([plan], asked, consoles.out()).exit_code

@@ -1,0 +1,175 @@
+"""What a pair has exercised: how often each mechanism of its condition acted.
+
+Two runs are also equal in what neither of them did. So a report gives these counts, and a gate can
+require that some aren't 0. Only the compared cycles count, and of the two runs the lower number.
+"""
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass
+
+import numpy as np
+import polars as pl
+
+from flame.config import Condition
+from flame.errors import unknown
+from parity.adherence.commits import REASONS
+from parity.adherence.findings import is_users
+from parity.derived.changes import condition_in, conditions_of
+from parity.derived.presence import WATCHED, available_at, known_traces, spread
+from parity.evidence import Pair, Run, Window
+
+Exercised = Mapping[str, int | None]
+"""How often each mechanism acted, by its name. None if the telemetry level doesn't record that."""
+
+ALL = "all"
+"""Requires every mechanism that the condition has."""
+OWN_RULE = "own_rule"
+RULES = ("variance", "plateau", "cap", "pool_size", "n_eff", "agg_goal", OWN_RULE)
+"""The commit rules. Each acts when it is the reason of a commit."""
+
+
+@dataclass(frozen=True, slots=True)
+class Mechanism:
+    """Something that a condition can switch on, and that leaves a trace in the records.
+
+    words: what is counted; `{s}` is the ending of the plural.
+    is_detailed: whether only the telemetry level `full` records it.
+    """
+
+    words: str
+    is_on: Callable[[Condition], bool]
+    count: Callable[[Run, Window], int]
+    is_detailed: bool = False
+
+
+def exercised_by(pair: Pair, window: Window) -> Exercised:
+    """Count the mechanisms that the condition switches on, and any other that has acted."""
+    conditions = pair.real.derived(conditions_of).values()
+    found: dict[str, int | None] = {}
+    for name, mechanism in MECHANISMS.items():
+        runs = [run for run in pair.runs if run.level == "full" or not mechanism.is_detailed]
+        count = min((mechanism.count(run, window) for run in runs), default=None)
+        if count or any(map(mechanism.is_on, conditions)):
+            found[name] = count
+    real, sim = (_commits_by_rule(run, window) for run in pair.runs)
+    for rule in (rule for condition in conditions for rule in condition.commit):
+        name = OWN_RULE if is_users(rule) else rule.type
+        found[name] = min(real[name], sim[name])
+    return found
+
+
+def parse_required(names: str | Iterable[str]) -> tuple[str, ...]:
+    """Return the names in a list, or in a text such as `plateau,cap`. Raises ConfigError."""
+    texts = [names] if isinstance(names, str) else names
+    required = tuple(name.strip() for text in texts for name in text.split(","))
+    known = [ALL, *MECHANISMS, *RULES]
+    for name in required:
+        if name not in known:
+            raise unknown("mechanism", name, known, " in `require`")
+    return required
+
+
+def unmet(required: str | Iterable[str], exercised: Exercised) -> list[str]:
+    """Return the required mechanisms that aren't known to have acted, also if they were off."""
+    names = parse_required(required)
+    wanted = dict.fromkeys([*exercised, *names] if ALL in names else names)
+    return [name for name in wanted if name != ALL and not exercised.get(name)]
+
+
+def _commits_by_rule(run: Run, window: Window) -> Counter[str]:
+    commits, found = window.in_cycles(run.rounds).filter("committed"), Counter[str]()
+    for cycle, reason in commits.select("cycle", "reason").iter_rows():
+        rules = (rule.type for rule in condition_in(run, cycle).commit)
+        found[next((rule for rule in rules if REASONS.get(rule, rule) == reason), OWN_RULE)] += 1
+    return found
+
+
+def _records(run: Run, window: Window, kind: str, *columns: str) -> pl.DataFrame:
+    return window.in_cycles(run.frame(kind, "cycle", *columns))
+
+
+def _commits(run: Run, window: Window) -> int:
+    return int(window.in_cycles(run.rounds)["committed"].sum())
+
+
+def _evaluations(run: Run, window: Window) -> int:
+    """That of the initial model says nothing about the training."""
+    versions = run.frame("agg_eval", "version")["version"].unique()
+    return int(versions.is_between(1, _commits(run, window)).sum())
+
+
+def _outlasts_cycles(condition: Condition) -> bool:
+    """Whether the loop closes cycles while trainers are at work, and takes their updates later."""
+    has_surplus = condition.start.concurrency > condition.goal
+    if condition.loop == "async":
+        return has_surplus or (condition.refill == "at_arrival" and condition.concurrency > 1)
+    return condition.stragglers != "drop" and (has_surplus or condition.deadline_s is not None)
+
+
+def _stale_updates(run: Run, window: Window) -> int:
+    updates = _records(run, window, "accepted", "version", "model_version")
+    return updates.filter(pl.col("version") < pl.col("model_version")).height
+
+
+def _suppressed_resends(run: Run, window: Window) -> int:
+    return _records(run, window, "dispatch", "payload").filter(payload="none").height
+
+
+def _weighed_down(run: Run, window: Window) -> int:
+    return int(window.in_cycles(run.rounds)["gated"].sum())
+
+
+def _absences(run: Run, window: Window) -> int:
+    """Count the updates that an absence delayed or cancelled, and the selections it narrowed."""
+    delayed = _records(run, window, "withheld", "id")["id"]
+    cancelled = _records(run, window, "straggler", "id", "why").filter(why="away")["id"]
+    return len({*delayed, *cancelled}) + _narrowed_selections(run, window)
+
+
+def _narrowed_selections(run: Run, window: Window) -> int:
+    """A selection records how many trainers were left out, and only the traces say why."""
+    traces = None if run.condition.awareness == "none" else run.derived(known_traces)
+    if traces is None:
+        return 0
+    made = _records(run, window, "selection", "stamp_ns", "candidates", "eligible", "in_flight")
+    narrowed = made.filter(pl.col("eligible") + pl.col("in_flight") < pl.col("candidates"))
+    stamps = narrowed["stamp_ns"].drop_nulls().to_numpy()
+    away = [~available_at(traces[node], stamps) for node in spread(run.condition.nodes, WATCHED)]
+    return int(np.any(away, axis=0).sum())
+
+
+def _size_changes(run: Run, window: Window) -> int:
+    has_changed = pl.any_horizontal(pl.col("goal", "concurrency").diff() != 0)
+    return window.in_cycles(run.rounds).filter(has_changed).height
+
+
+MECHANISMS = {
+    "commits": Mechanism("commit{s}", lambda condition: True, _commits),
+    "evaluations": Mechanism(
+        "evaluation{s}", lambda condition: condition.eval.every > 0, _evaluations
+    ),
+    "stale_updates": Mechanism(
+        "stale update{s}", _outlasts_cycles, _stale_updates, is_detailed=True
+    ),
+    "suppressed_resends": Mechanism(
+        "suppressed resend{s}",
+        lambda condition: condition.payload.down.type == "once_per_version",
+        _suppressed_resends,
+        is_detailed=True,
+    ),
+    "grad_aware": Mechanism(
+        "update{s} weighed down by grad_aware",
+        lambda condition: condition.rate.type == "grad_aware",
+        _weighed_down,
+    ),
+    "absences": Mechanism(
+        "absence{s}",
+        lambda condition: condition.availability.trace != "syn_0",
+        _absences,
+        is_detailed=True,
+    ),
+    "sizes": Mechanism(
+        "change{s} of K or C", lambda condition: condition.sizes.type != "static", _size_changes
+    ),
+}
