@@ -27,6 +27,7 @@ from flame.system.quoting import shell_word
 from flame.telemetry.origin import corrections_between, edited_modules, legacy_settings, origin_of
 from flame.telemetry.rundir import RunDir, RunPair
 from parity.derived.code import changed_code
+from parity.derived.replayed import allow_training
 from parity.evidence import Pair, Run, Window, kinds_of, window_of
 from parity.exercised import Exercised, exercised_by, parse_required, unmet
 from parity.explainer.explain import SEQUENCES, explain
@@ -173,6 +174,7 @@ def check(
     _judge_measures(report)
     _judge_numbers(report)
     _enforce(report, options)
+    _replay_if_different(report)
     report.exercised = exercised_by(evidence, window)
     report.unmet = unmet(options.require, report.exercised)
     _blame(report, ladder)
@@ -421,6 +423,15 @@ def _judge_rounding(report: Report, tolerance: float) -> None:
         report.notes.append(f"the results differ {gap}; not taken for rounding: {gap.why_not}")
     for result in failed:
         result.rounded = gap.why_not is None
+
+
+def _replay_if_different(report: Report) -> None:
+    """Make up for a replay that was skipped as too expensive: it says on which side to look."""
+    if report.verdict is not PairVerdict.DIFFERENT or not allow_training(report.pair):
+        return
+    for place, result in enumerate(report.results):
+        if result.rung.name == "replay_identity":
+            report.results[place] = attempt(result.rung, report.pair, report.window)
 
 
 def _blame(report: Report, ladder: Ladder) -> None:

@@ -46,10 +46,14 @@ STOPPED = ("INTERRUPTED", "WALL_CEILING")
 
 
 class Run:
-    """One side of a pair."""
+    """One side of a pair.
+
+    may_train: whether a replay may compute the updates that the run hasn't stored.
+    """
 
     def __init__(self, side: Side, dir: RunDir) -> None:
         self.side, self.dir = side, dir
+        self.may_train = False
         self._derived: dict[Callable[[Run], Any], Any] = {}
         self._lacks: dict[str, str | None] = {}
 

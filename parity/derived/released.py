@@ -24,6 +24,7 @@ from flame.telemetry.columns import KINDS, level
 from flame.telemetry.records import LEVELS
 from flame.telemetry.replays import CorruptFile, Divergence
 from flame.tensors.results import mark_of
+from parity.derived.replayed import why_not_replayed
 from parity.evidence import Pair, Run
 
 INTRUSION, STOP, FAULT, JOIN, EVAL, TIMER, UPDATE, DEADLINE = range(-1, 7)
@@ -227,8 +228,8 @@ def _has(path: Path, node: str) -> bool:
 
 
 def _from_journal(run: Run, view: View) -> ReleasedUpdates:
-    if run.why_not_runnable:
-        return ReleasedUpdates(note=run.why_not_runnable)
+    if why := why_not_replayed(run):
+        return ReleasedUpdates(note=why)
     found, reader = ReleasedUpdates(), _Steps(view)
     try:
         for step in journal_steps(run, "aggregator"):

@@ -16,6 +16,7 @@ from rich.text import Text
 
 from flame.telemetry.rundir import RunDir
 from parity.derived.released import ReleasedUpdates, Row, View, released_updates
+from parity.derived.replayed import allow_training
 from parity.engine import pair_of
 from parity.evidence import Pair, Run
 from parity.explainer.explain import explain, names_of
@@ -45,8 +46,10 @@ def show_diff(paths: Sequence[Path], options: DiffOptions) -> int:
     runs = pair_of(*map(RunDir, paths))
     pair = Pair(Run("real", runs.real), Run("sim", runs.sim))
     view = View.of(pair, options.logical)
-    sequences = released_updates(pair, view)
     story = explain(pair, logical=options.logical)
+    if story is not None and allow_training(pair):
+        story = explain(pair, logical=options.logical)
+    sequences = released_updates(pair, view)
     if options.json:
         print(orjson.dumps(story.plain() if story else None, option=orjson.OPT_INDENT_2).decode())
     else:

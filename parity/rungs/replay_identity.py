@@ -17,13 +17,16 @@ def replay_identity(pair: Pair, window: Window) -> Finding:
     splits every difference in two. Where the replay differs, the node is not a function of its
     inputs, which is a bug, or the code has changed since the run. Where it doesn't, the inputs
     differed. A journal that wasn't replayed to its end is never a pass.
+
+    A run that hasn't stored all its updates would have to train again. It is replayed only if the
+    pair differs, or if the code has changed.
     """
     without = [run.side for run in pair.runs if not run.dir.has_journal]
     if without:
         return skipped(
             f"{' and '.join(without)}: no journal (`world.journal` is off, or it was deleted)"
         )
-    nodes = [(run, node) for run in pair.runs for node in run.derived(replay_nodes)]
+    nodes = [(run, node) for run in pair.runs for node in replay_nodes(run)]
     different = [(run, node) for run, node in nodes if node.difference is not None]
     n = sum(node.steps for _, node in nodes)
     if different:
@@ -35,14 +38,12 @@ def replay_identity(pair: Pair, window: Window) -> Finding:
             n=n,
             detail=detail,
         )
-    left_out = [
-        f"{run.side} {node.node}: {node.skipped}" for run, node in nodes if node.skipped is not None
-    ]
-    if left_out or n == 0:
-        more = f", and {len(left_out) - 1} more nodes" if len(left_out) > 1 else ""
-        return skipped(
-            f"not replayed: {left_out[0] if left_out else 'the journals are empty'}{more}", n=n
-        )
+    left_out = {run.side: node.skipped for run, node in nodes if node.skipped is not None}
+    if left_out:
+        reasons = "; ".join(dict.fromkeys(left_out.values()))
+        return skipped(f"{' and '.join(left_out)} not replayed: {reasons}", n=n)
+    if n == 0:
+        return skipped("not replayed: the journals are empty", n=n)
     found = passed(f"{n} steps of {len(nodes)} nodes", effect=0.0, tol=0.0, n=n)
     return replace(found, facts={"steps": n, "nodes": len(nodes)})
 

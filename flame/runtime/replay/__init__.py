@@ -25,6 +25,7 @@ from flame.config.condition import Condition
 from flame.config.plug_in_code import with_its_code
 from flame.core.messages import AGGREGATOR
 from flame.migrations.added import collect_fields
+from flame.runtime.books.blobs import Blobs
 from flame.runtime.books.journal import dump, read
 from flame.runtime.replay.purity import Purity, PurityCheck
 from flame.runtime.replay.real import SentDown, real_steps
@@ -60,6 +61,12 @@ def replay(run: Path, purity: Purity | None = None, device: str | None = None) -
             for node in nodes:
                 node.skipped = node.skipped or why_skipped
     return list(report.values()) or [NodeReplay("-", skipped="the run has no journal")]
+
+
+def lacks_results(run: Path) -> bool:
+    """Whether a replay has to compute updates, because the run didn't store them all."""
+    blobs = Blobs(run / "blobs")
+    return blobs.lacks_some_of("sim") or blobs.lacks_some_of(AGGREGATOR)
 
 
 def nodes_of(condition: Condition, header: dict[str, Any]) -> list[str]:
