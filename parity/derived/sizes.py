@@ -2,9 +2,11 @@
 
 import polars as pl
 
+from flame.config import Condition
 from flame.policies.plugins import UnloadedPolicy
+from flame.policies.select import CohortRule, WithReplacement
 from flame.policies.sizes import Sizes
-from parity.derived.changes import conditions_of
+from parity.derived.changes import condition_in, conditions_of
 from parity.evidence import Run
 from parity.single import CheckResult
 
@@ -30,15 +32,27 @@ def sizes_of(run: Run) -> pl.DataFrame:
 
 def _allowed_sizes(run: Run) -> dict[int, set[Sizes] | None]:
     """Return what K and C may be, by the cycle from which that holds. None if only the user's code
-    could say. A user's selector may decide the size of its cohorts.
+    could say.
     """
-    allowed: dict[int, set[Sizes] | None] = {}
-    for start, condition in run.derived(conditions_of).items():
-        sizes = None if isinstance(condition.sizes, UnloadedPolicy) else {*condition.possible_sizes}
-        if sizes and condition.loop == "sync" and isinstance(condition.select, UnloadedPolicy):
-            sizes |= {Sizes(size, size) for size in range(1, condition.trainers + 1)}
-        allowed[start] = sizes
-    return allowed
+    return {
+        start: None if isinstance(condition.sizes, UnloadedPolicy) else {*condition.possible_sizes}
+        for start, condition in run.derived(conditions_of).items()
+    }
+
+
+def _is_of_cohort(condition: Condition, goal: int, concurrency: int, held: int | None) -> bool:
+    """Whether a selector that draws its own cohorts can have given a cycle these sizes.
+
+    K is then the size of the cohort. C also has the slots that were in use when it was drawn, as by
+    the replacement of an abandoned trainer who has answered after all.
+
+    held: the number of these slots; None if it isn't recorded.
+    """
+    if condition.loop != "sync" or not isinstance(condition.select, CohortRule | UnloadedPolicy):
+        return False
+    largest = condition.goal if isinstance(condition.select, WithReplacement) else concurrency
+    has_slots = goal <= concurrency <= condition.trainers and held in (None, concurrency - goal)
+    return 1 <= goal <= largest and has_slots
 
 
 def over_concurrency(run: Run) -> list[str]:
@@ -68,6 +82,8 @@ def over_concurrency(run: Run) -> list[str]:
 def check_sizes(run: Run) -> CheckResult:
     """Check that K and C are constant within a cycle, and that the condition allows them."""
     said, allowed = sizes_of(run), run.derived(_allowed_sizes)
+    opening = run.frame("selection", "_seq", "cycle", "in_flight").sort("_seq")
+    held = dict(opening.unique("cycle", keep="first").select("cycle", "in_flight").iter_rows())
     faults, of_cycle = [], dict[int, tuple[int, int]]()
     for cycle, goal, concurrency, kind in said.iter_rows():
         first = of_cycle.setdefault(cycle, (goal, concurrency))
@@ -77,7 +93,9 @@ def check_sizes(run: Run) -> CheckResult:
                 f" its {kind}"
             )
         now = allowed[max(start for start in allowed if start <= cycle)]
-        if now is not None and (goal, concurrency) not in now:
+        if now is None or (goal, concurrency) in now:
+            continue
+        if not _is_of_cohort(condition_in(run, cycle), goal, concurrency, held.get(cycle)):
             faults.append(
                 f"cycle {cycle} has K {goal}, C {concurrency}, which its `sizes` don't allow"
             )
