@@ -25,11 +25,15 @@ BY_SAMPLES = ("fedsgd", "flower")
 
 
 class MergedValue(NamedTuple):
-    """One update of a commit, at the recorded coordinate."""
+    """One update of a commit, at the recorded coordinate.
+
+    has_waited: whether it was accepted before the last commit, whose coordinate was another.
+    """
 
     value: float | None
     rate: float
     samples: int | None
+    has_waited: bool
 
 
 def check_merges(run: Run) -> CheckResult:
@@ -63,14 +67,21 @@ def _why_no_mean(condition: Condition) -> str | None:
 
 def _commits(run: Run) -> Iterator[tuple[dict[str, Any], list[MergedValue]]]:
     """Yield the record of each commit, with the updates of all cycles of its bin."""
-    values = dict(run.accepts("id", "spot").select("id", "spot").iter_rows())
+    accepts = run.accepts("id", "spot", "model_version")
+    values = dict(accepts.select("id", "spot").iter_rows())
+    accepted_at = dict(accepts.select("id", "model_version").iter_rows())
     samples = dict(run.frame("trainer_round", "id", "samples").iter_rows())
     times = dict(run.frame("dispatch", "id", "times").iter_rows())
     pool: list[MergedValue] = []
-    closes = run.rounds.select("cycle", "round", "committed", "cohort", "spot")
+    closes = run.rounds.select("cycle", "round", "model_version", "committed", "cohort", "spot")
     for close in closes.iter_rows(named=True):
         pool += [
-            MergedValue(values.get(each["id"]), each["rate"], samples.get(each["id"]))
+            MergedValue(
+                values.get(each["id"]),
+                each["rate"],
+                samples.get(each["id"]),
+                accepted_at.get(each["id"]) != close["model_version"],
+            )
             for each in close["cohort"]
             for _ in range(times.get(each["id"]) or 1)
         ]
@@ -82,6 +93,8 @@ def _commits(run: Run) -> Iterator[tuple[dict[str, Any], list[MergedValue]]]:
 def _why_unknown(spot: list[float | None] | None, pool: list[MergedValue]) -> str | None:
     if spot is None or any(each.value is None for each in pool):
         return "releases up to 0.4 don't record `spot`"
+    if any(each.has_waited for each in pool):
+        return "an update beyond K has waited for the next commit, which records another coordinate"
     if None in spot:
         return "the model isn't finite"
     if any(each.samples is None for each in pool):

@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from flame.config import Condition
 from flame.config.described import describe_policies
 from flame.launch.run import run
 from flame.telemetry.reader import COMPACTED
@@ -102,3 +103,29 @@ def test_sizes_are_those_of_the_last_change(tmp_path: Path) -> None:
     stored = Run("sim", RunDir(run(changed, runs=tmp_path).path))
     assert sizes_of(stored)["goal"].n_unique() > 1
     assert check_sizes(stored).faults == []
+
+
+@pytest.mark.parametrize("select", [{"type": "poisson", "rate": 0.4}, "with_replacement"])
+def test_a_drawn_cohort_may_find_slots_in_use(select, tmp_path):
+    """Those of the replacements of abandoned trainers. Their updates can also exceed K."""
+    chosen = Condition(
+        baseline="fedsgd",
+        seed=2,
+        task={"features": 4, "samples": 24},
+        trainers=7,
+        goal=3,
+        concurrency=3,
+        select=select,
+        availability={"trace": "syn_20", "time_scale": 2000, "abandon_s": 1200},
+        stop={"cycles": 16},
+    )
+    made = RunDir(run(chosen, runs=tmp_path).path)
+    closes = made.telemetry.frame("agg_round")
+    assert (closes["concurrency"] > closes["goal"]).any()
+    rulings = {each.law.name: each for each in check_run(made)}
+    assert [name for name, each in rulings.items() if each.holds is False or each.broke] == []
+    assert "has waited for the next commit" in rulings["merge"].result.note
+
+    for kind in ("selection", "agg_round"):
+        Edit(made).set(kind, cycle_is(0), concurrency=closes["goal"][0] + 1)
+    assert "don't allow" in check_sizes(Run("sim", RunDir(made.path))).faults[0]
