@@ -70,7 +70,7 @@ def _judge(
     from flame.launch.pair import Runner, compare, run_both
     from parity.engine import Options
 
-    chosen = condition if isinstance(condition, Condition) else Condition.model_validate(condition)
+    chosen = condition if isinstance(condition, Condition) else Condition(**condition)
     sim, real = (World.model_validate({"kind": kind, **worlds[kind]}) for kind in ("sim", "real"))
     rules = Options(**options)
     sim_run, real_run = run_both(chosen, sim, real, Runner(runs, "pytest"))

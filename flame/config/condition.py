@@ -373,13 +373,15 @@ class Condition(AcceptsOldSettings):
     def _name_method(cls, value: Any) -> Any:
         return method_by_name(value)
 
-    @field_validator("select", "rate", "server_opt", mode="before")
+    @field_validator("task", "partition", "select", "rate", "server_opt", mode="before")
     @classmethod
     def _complete_default(cls, value: Any, info: ValidationInfo) -> Any:
         """Settings without a `type` change the default policy, as they do in a run-set."""
-        if not isinstance(value, Mapping) or "type" in value or "method" not in info.data:
+        if not isinstance(value, Mapping) or "type" in value:
             return value
         field = cls.model_fields[str(info.field_name)]
+        if field.default_factory and "method" not in info.data:  # it follows an invalid method
+            return value
         default = field.get_default(call_default_factory=True, validated_data=info.data)
         return {**default.model_dump(), **value}
 

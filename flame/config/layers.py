@@ -121,14 +121,14 @@ def stack(
         values = spelled_out(layer.values)
         merged = old.merge(merged, values, f" in {layer.where}", shared=layer.is_shared)
     for key in ("method", *BY_NAME):
-        value = merged.get(key)
-        if isinstance(value, Mapping) and value and "type" not in value:
+        if _lacks_type(key, merged.get(key)):
             merged[key] = merge(
-                unset(None if key == "method" else merged.get("method"))[key], value
+                unset(None if key == "method" else merged.get("method"))[key], merged[key]
             )
-    for patch in patches:
+    # Another method drops what was set for the one before, but not what other flags ask for.
+    for patch in sorted(patches, key=lambda patch: patch.path[0] != "method"):
         key, *inner = patch.path
-        if inner and merged.get(key) is None:
+        if (inner or _lacks_type(key, patch.value)) and merged.get(key) is None:
             merged |= {
                 name: value for name, value in unset(merged.get("method")).items() if name == key
             }
@@ -137,6 +137,11 @@ def stack(
         else:
             merged = old.follow(merged, _patch(old.before(merged, values), patch.path, patch))
     return old.finish(merged, {".".join(patch.path): patch.value for patch in patches})
+
+
+def _lacks_type(key: str, value: Any) -> bool:
+    """Whether a value has settings of a policy, and doesn't say of which."""
+    return key in BY_NAME and isinstance(value, Mapping) and bool(value) and "type" not in value
 
 
 def writer(place: Place, layers: Sequence[Layer], patches: Sequence[Patch] = ()) -> str:

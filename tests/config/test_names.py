@@ -36,12 +36,49 @@ class Mine(flame.FedAvg):
     pass
 
 
+@pytest.fixture
+def every_way(parity_ladder, monkeypatch):
+    """Returns what Python, YAML, `--set` and the pytest fixture make of a baseline with fields."""
+
+    class Started(Exception):
+        pass
+
+    def start(condition, *others):
+        raise Started(condition)
+
+    monkeypatch.setattr("flame.launch.pair.run_both", start)
+
+    def conditions(name, fields):
+        with pytest.raises(Started) as started:
+            parity_ladder({"baseline": name, **fields})
+        flags = [f"{key}={value}" for key, value in fields.items()]
+        in_python = Condition(baseline=name, **fields)
+        return [in_python, from_yaml(name, **fields), from_yaml(name, *flags), *started.value.args]
+
+    return conditions
+
+
 @pytest.mark.parametrize("name", shipped_baselines())
-def test_python_and_yaml_give_the_same_condition(name):
+def test_a_baseline_is_one_condition_in_every_way(name, every_way):
     fields = STOP | {"trainers": 30, "concurrency": 12, "method": {"batch_size": 4}}
     if name == "fedsgd":
         del fields["method"]
-    assert Condition(baseline=name, **fields) == from_yaml(name, **fields)
+    first, *others = every_way(name, fields)
+    assert others == [first] * 3
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {"server_opt": {"lr": 0.3}, "payload": {"up": "int8"}, "method": "fedprox"},
+        {"server_opt": {"lr": 0.3}},
+        {"task": {"features": 4}},
+        {"partition": {"remainder": "last"}},
+    ],
+)
+def test_a_mapping_is_one_condition_in_every_way(fields, every_way):
+    first, *others = every_way("fedavg", SIZES | fields)
+    assert others == [first] * 3
 
 
 def test_a_name_is_found_in_any_spelling_and_in_the_folders_own_file(tmp_path, monkeypatch):
