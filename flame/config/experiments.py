@@ -28,6 +28,7 @@ from flame.config.condition import Condition
 from flame.config.errors import POLICIES, Place, explaining, unknown_key
 from flame.config.layers import Layer, Patch, stack, writer
 from flame.config.original import for_loop, translated
+from flame.config.stops import cut_short
 from flame.config.sweeps import KEYS, Point, Sweep, check_apart, patches, repeated, sweep
 from flame.config.yaml_files import read_file, refuse_denials
 from flame.core.limits import MAX_RUNS
@@ -63,12 +64,14 @@ class Resolved:
     """One condition to run. changed: fields set by an override or a flag, and which.
 
     note: that of its baseline.
+    cautions: warnings about what the flags won't achieve.
     """
 
     run_set: str
     condition: Condition
     changed: Mapping[str, str]
     note: str = ""
+    cautions: Sequence[str] = ()
 
 
 class Experiments:
@@ -202,7 +205,18 @@ class Experiments:
         changed = dict.fromkeys(override, "override") | {
             new_path(patch.path[0]).partition(".")[0]: patch.flag for patch in patches
         }
-        return Resolved(run_set.name, condition_of(plain, where), changed, self.notes[baseline])
+        condition = condition_of(plain, where)
+        cautions = cut_short(condition.stop, _stop_flags(patches))
+        return Resolved(run_set.name, condition, changed, self.notes[baseline], cautions)
+
+
+def _stop_flags(patches: Sequence[Patch]) -> dict[str, str]:
+    """Return the stop rules that flags have set, each with the first such flag."""
+    return {
+        rule: patch.flag
+        for patch in reversed(patches)
+        for rule in patch.as_layer().get("stop") or ()
+    }
 
 
 def _limit_runs(where: str, runs: int) -> None:

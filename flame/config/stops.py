@@ -1,11 +1,16 @@
 """Rules that end a run: limits on counts and time, a target, and a guard against stalling."""
 
+from collections.abc import Mapping
 from typing import Any, Literal, Self
 
 from pydantic import PositiveFloat, PositiveInt, model_validator
 
 from flame.policies.policy import Frozen
 from flame.policies.traits import DpSafe
+
+COUNTS = ("accepts", "cycles", "commits")
+"""What a run counts. It never has more of one than of the one before."""
+LIMITS = (*COUNTS, "runtime_s")
 
 
 class Target(Frozen):
@@ -101,3 +106,31 @@ class StopRules(Frozen):
                 "nothing ends the run; set one of `cycles`, `commits`, `accepts`, `runtime_s`"
             )
         return self
+
+
+def cut_short(rules: StopRules, flags: Mapping[str, str]) -> list[str]:
+    """Warn of each limit of a run-set that may end a run before it gets as far as a flag asks.
+
+    flags: the rules that the user has set, each with its flag.
+    """
+    asked = [name for name in (*LIMITS, "target") if name in flags and getattr(rules, name)]
+    if not asked:
+        return []
+    warnings = []
+    for name in LIMITS:
+        limit = getattr(rules, name)
+        if limit is None or name in flags or any(_ends_first(rules, own, name) for own in asked):
+            continue
+        # A target alone may never end a run.
+        verb, value = ("raise", "N") if asked == ["target"] else ("lift", "null")
+        warnings.append(
+            f"the run-set's `stop.{name}: {limit:g}` may end the run before `{flags[asked[0]]}` is"
+            f" reached; {verb} it with `--set stop.{name}={value}`"
+        )
+    return warnings
+
+
+def _ends_first(rules: StopRules, one: str, other: str) -> bool:
+    """Whether one limit is sure to be reached no later than another."""
+    grows_faster = other in COUNTS and one in COUNTS[: COUNTS.index(other)]
+    return grows_faster and getattr(rules, one) <= getattr(rules, other)

@@ -566,3 +566,21 @@ def test_the_quick_pairs_are_those_of_all_three_systems() -> None:
     assert [*found] == ["fwdllm", "fwdllm_plus", "fluxtune"]
     assert len({condition_fp(each) for each in found.values()}) == 1
     assert found["fluxtune"].goal < found["fluxtune"].concurrency
+
+
+@pytest.mark.parametrize(
+    ("run_set", "flags", "remedy"),
+    [
+        ("quick", ["stop.rounds=5"], "`--set stop.cycles=null`"),
+        ("quick", ["stop={runtime_s: 600}"], "`--set stop.cycles=null`"),
+        ("quick", ["stop.commits=5", "stop.cycles=9"], None),
+        ("quick-pairs", ["stop.commits=50"], None),
+        ("quick-pairs", ["stop.target.at_least=0.84"], "`--set stop.commits=N`"),
+        ("quick-pairs", ["stop.cycles=50"], "`--set stop.commits=null`"),
+        ("quick-pairs", ["stop.cycles=4"], None),
+        ("quick-pairs", ["stop.wall_s=60"], None),
+    ],
+)
+def test_a_limit_of_the_run_set_that_may_come_first_is_named(run_set, flags, remedy):
+    (found,) = shipped().resolve(run_set, only=["fwdllm"], patches=[*map(Patch.parse, flags)])
+    assert [each.rpartition(" with ")[2] for each in found.cautions] == ([remedy] if remedy else [])

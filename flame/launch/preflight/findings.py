@@ -71,7 +71,7 @@ def examine(*plans: Plan, sweep: bool = False, dry: bool = False) -> Findings:
         for issue in issues(plan, facts, replace(fullest, held=here.held), in_the_way):
             points_with_issue[issue].append(plan.point)
         unequal = [*unequal_updates(plan), *unequal_work(plan, facts)]
-        for caution in (*_collapses(plan, facts), *unequal, *long_waits(plan)):
+        for caution in (*plan.cautions, *_collapses(plan, facts), *unequal, *long_waits(plan)):
             points_with_caution[caution].append(plan.point)
     found = [
         replace(issue, what=issue.what + _where(points, len(plans)))

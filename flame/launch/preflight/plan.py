@@ -52,6 +52,11 @@ class Plan:
         return next((world for world in self.worlds if world.kind == "sim"), None)
 
     @property
+    def cautions(self) -> list[str]:
+        """Warnings about what the flags won't achieve, each once."""
+        return [*dict.fromkeys(text for each in self.resolved for text in each.cautions)]
+
+    @property
     def notes(self) -> list[str]:
         """What the baselines say of themselves, such as deviations from their papers."""
         return [f"{name}: {first.note}" for name, first in self.baselines.items() if first.note]
