@@ -515,16 +515,24 @@ run_sets:
       fwdllm: {commit: [{type: variance, threshold: 0.2}, {type: cap, max: 60}]}
     seeds: [1]
 
+  # Only the head trains, so that a laptop keeps up with the delays. The gates are short, and each rule makes a commit.
   quick-pairs:
-    <<: *quick
-    about: FwdLLM, FwdLLM++ and FluxTune as in `quick`; expt_scripts/run_sequential.sh runs this
+    about: Checks FwdLLM, FwdLLM++ and FluxTune on Reuters news; expt_scripts/run_sequential.sh runs this
+    task: {type: text, data: r8, tokens: 32}
+    partition: {type: niid_label, alpha: 1.0}
+    method: {max_bins: 6}
+    trainers: 10
     goal: 5
+    concurrency: 10
+    delays: {values: [0.8, 0.9, 1.0, 1.0, 1.1, 1.2, 1.3, 1.4, 1.6, 1.8]}
+    eval: {rows: 128, seconds: 1}
+    stop: {commits: 4}
     baselines: [fwdllm, fwdllm_plus, fluxtune]
     override:
-      fwdllm: &quick-gate {concurrency: 5, commit: [{type: variance, threshold: 0.2}, {type: cap, max: 60}]}
+      fwdllm: &quick-gate {concurrency: 5, commit: [{type: variance, threshold: 0.4}, {type: cap, max: 3}]}
       fwdllm_plus: *quick-gate
-      # One backward pass stands in for twenty forward ones.
-      fluxtune: {method: {estimator: from_gradient}}
+      fluxtune: {commit: [{type: variance, threshold: 1.8}, {type: plateau, patience: 1, eps: 0.2}, {type: cap, max: 3}]}
+    seeds: [1]
 
   # The runs of figs.yaml. As in `study`, time follows work. The steps are the better of those in the sweep comparison-rates.
   comparison: &comparison

@@ -104,7 +104,7 @@ def test_an_edit_of_flame_is_named_first_with_the_side_to_run_again(file, again,
     for run in (good.real, good.sim):
         made_before_an_edit_of(run, file)
     lines = text(judge(good)).splitlines()
-    assert len(lines) == 3
+    assert len(lines) == 4
     assert lines[0].startswith("! flame's code has changed" if again else "Verdict")
     assert not again or (file in lines[0] and f"`--mode {again}`" in lines[0])
 

@@ -71,7 +71,7 @@ def test_without_a_terminal_it_names_the_pairs_and_compares_them(
     assert main([str(good.real.path.parent)]) == 0
     out, err = capsys.readouterr()
     assert good.real.label in out
-    assert len((out + err).splitlines()) == 3
+    assert len((out + err).splitlines()) == 4
 
 
 def test_stdout_contains_only_json(good: RunPair, capsys: Capture) -> None:

@@ -68,6 +68,12 @@ def test_options_are_passed_to_the_ladder(parity_ladder: Ladder) -> None:
     assert parity_ladder(condition(), max_bin=1).window.bins == 2
 
 
+@pytest.mark.usefixtures("worlds_used")
+def test_a_required_mechanism_that_never_acted_fails_the_test(parity_ladder: Ladder) -> None:
+    with pytest.raises(pytest.fail.Exception, match="commits went untested"):
+        parity_ladder(condition(stop={"cycles": 1}), require=["commits"])
+
+
 def test_the_plugin_is_loaded_and_documents_its_option() -> None:
     done = execute(
         [executable, "-m", "pytest", "-p", "flame.pytest_parity", "--help"],

@@ -36,7 +36,7 @@ def test_an_equal_pair_takes_four_lines(good: RunPair, judge: Judge) -> None:
     assert text(report, width=60).splitlines() == [
         "Verdict: equal, bit for bit (EQUAL)",
         "✓ Same decisions in 12 of 12 cycles. Same model, bit for bit, after every cycle.",
-        "✓ Exercised: 4 commits (4 by variance), 4 evaluations.",
+        "✓ Exercised: 4 commits (1 by variance, 3 by cap), 4 evaluations, 28 suppressed resends.",
         f"{good.real.label} and {good.sim.label}",
     ]
     lines = text(report, verbose=True).splitlines()
@@ -180,7 +180,8 @@ def test_several_pairs_make_one_table(tmp_path: Path, judge: Judge) -> None:
         judge(write_pair(tmp_path, condition())),
         judge(write_pair(tmp_path, asynchronous(baseline="fedbuff"))),
     ]
-    _, last = text(*reports).splitlines()
+    _, exercised, last, _ = text(*reports).splitlines()
+    assert exercised.startswith("  ✓ Exercised: 4 commits")
     assert last.startswith("fedbuff on toy, seed 1, 6 trainers, asynchronous rounds of 3")
     assert last.rstrip().endswith("equal, bit for bit (EQUAL)")
     told = text(*reports, verbose=True)

@@ -72,7 +72,10 @@ def parity(
     lenient: Annotated[
         bool, _rule(None, "Forgive `equal, but this machine was too slow`.", "--lenient")
     ] = False,
-    require: Annotated[list[str] | None, _rule("A,B", "Fail unless these have acted: all, commits, plateau, grad_aware, ...")] = None,
+    require: Annotated[
+        list[str] | None,
+        _rule("A,B", "Fail unless these have acted: all, commits, plateau, grad_aware, ..."),
+    ] = None,
     rounding: Annotated[
         float | None, _rule("SHARE", "Gap up to which different hosts agree; 0 demands equal bits.")
     ] = None,

@@ -173,7 +173,10 @@ def run(
     lenient: Annotated[
         bool, _control(None, "Forgive `equal, but this machine was too slow`.", "--lenient")
     ] = False,
-    require: Annotated[list[str] | None, _control("A,B", "Fail unless these have acted: all, commits, plateau, grad_aware, ...")] = None,
+    require: Annotated[
+        list[str] | None,
+        _control("A,B", "Fail unless these have acted: all, commits, plateau, grad_aware, ..."),
+    ] = None,
     runs: Annotated[Path, _control("DIR", "Folder for run directories (runs).")] = Path("runs"),
     portal: Annotated[
         bool, _control(None, "Serve the portal meanwhile, and print its address.", "--portal")

@@ -134,4 +134,6 @@ def _carry_out(plan: Plan, found: Findings, flags: MakingFlags, out: Console) ->
     from flame.cli.screens.batch import carry_out
 
     after, going_on, err = flags.after, flags.going_on, consoles.err()
-    return carry_out(plan, out, err, after, flags.lenient, found.at_once, going_on, found.gpus, flags.require)
+    return carry_out(
+        plan, out, err, after, flags.lenient, found.at_once, going_on, found.gpus, flags.require
+    )
