@@ -126,10 +126,10 @@ def carry_out(
         pairs = _together(plan, Processes(at_once, ProgressRelay, gpus), out, err)
     else:
         pairs = _in_turn(plan, out, err, after, lenient=lenient, require=require)
-    if pairs:
-        out.print(closing_table(pairs, out))
     if len(plan.conditions) > 1:  # a single pair has printed its report
         _show_extents([pair.report for pair in pairs if pair.report], out)
+    if pairs:
+        out.print(closing_table(pairs, out))
     ends = [end for pair in pairs for end in pair.ends]
     show_slope_differences((end.run.path for end in ends if end.run and end.well), out)
     left = len(plan.resolved) * len(plan.worlds) - sum(min(len(pair.ends), 2) for pair in pairs)
