@@ -1,6 +1,6 @@
-"""Measures what clients cost that never work, and what a sweep costs besides its rounds.
+"""Measures what clients cost that never work.
 
-    python -m bench.crowds [start] [timing] [sweep] [--against CHECKOUT] [--repeats N]
+    python -m bench.crowds [start] [timing] [--against CHECKOUT] [--repeats N]
 
 start    CPU seconds until the first client can train, with flame's imports. The task has the size
          of StackOverflow: 342 477 owners, 2.9 million sentences, and an LSTM. torch is imported and
@@ -8,23 +8,18 @@ start    CPU seconds until the first client can train, with flame's imports. The
 timing   FedBuff on the surrogate, with a million clients and a thousand at work, for 10 000
          updates. Gives the updates in a CPU second of the whole `flame.run`, and of its event loop
          alone, and the peak memory.
-sweep    `flame sweep --jobs 1` of 30 runs: a perceptron on 1 500 rows, ten rounds of five clients
-         that take 15 steps each.
-         Gives the CPU seconds of all its processes, and the share that isn't spent in event loops.
 
 All settings have their defaults, and torch has one thread. Each measurement has a process of its
 own. With `--against`, this checkout and the other one take turns. It needs Linux.
 """
 
 import argparse
-import ctypes
 import json
 import os
 import resource
 import subprocess
 import sys
 import tempfile
-from contextlib import suppress
 from pathlib import Path
 from statistics import median
 from time import process_time
@@ -32,7 +27,6 @@ from typing import Any
 
 HERE = Path(__file__).resolve().parents[1]
 ONE_THREAD = dict.fromkeys(("OMP_NUM_THREADS", "OPENBLAS_NUM_THREADS", "POLARS_MAX_THREADS"), "1")
-PR_SET_CHILD_SUBREAPER = 36
 Figures = dict[str, float]
 DATA: list[Any] = []
 """What the task of `start` finds in memory."""
@@ -62,53 +56,6 @@ class Sentences(flame.Task):
     def test(self):
         x, y, _ = sys.modules["__main__"].DATA
         return x[-64:], y[-64:]
-"""
-TIMING_LOOPS = """
-import os, sys, time
-
-def timed(self):
-    begun = time.process_time()
-    outcome = run(self)
-    with open(os.environ["LOOPS"], "a") as file:
-        print(time.process_time() - begun, file=file)
-    return outcome
-
-if "forkserver" in " ".join(sys.orig_argv):
-    from flame.runtime.sim import Simulation
-    run, Simulation.run = Simulation.run, timed
-"""
-"""A `sitecustomize`. A task that patched flame would keep its process from being used again."""
-TINY = """
-import torch
-from torch import nn
-import flame
-
-class Tiny(flame.Task):
-    def model(self):
-        return nn.Sequential(nn.Linear(64, 32), nn.ReLU(), nn.Linear(32, 10))
-
-    def train(self):
-        return torch.rand(1_500, 64), torch.randint(10, (1_500,))
-
-    def test(self):
-        return torch.rand(300, 64) + 1, torch.randint(10, (300,))
-"""
-SWEEP = """
-run_sets:
-  tiny:
-    task: "tiny:Tiny"
-    method: {epochs: 1, batch_size: 10}
-    trainers: 10
-    goal: 5
-    concurrency: 5
-    stop: {rounds: 10}
-    baselines: [fedavg]
-    seeds: [1]
-sweeps:
-  thirty:
-    run_set: tiny
-    seeds: [1, 2, 3, 4, 5]
-    grid: {method.lr: [0.01, 0.02, 0.05, 0.1, 0.2, 0.5]}
 """
 
 
@@ -178,33 +125,7 @@ def _run(**settings: Any) -> Figures:
     return marks | {"ended": process_time()}
 
 
-def sweep() -> Figures:
-    Path("tiny.py").write_text(TINY)
-    Path("experiments.yaml").write_text(SWEEP)
-    Path("site").mkdir()
-    Path("site/sitecustomize.py").write_text(TIMING_LOOPS)
-    loops, path = Path("loops").absolute(), [os.environ["PYTHONPATH"], os.path.abspath("site")]
-    environment = os.environ | {"LOOPS": str(loops), "PYTHONPATH": os.pathsep.join(path)}
-    # The fork server outlives the command, and its time would otherwise be nobody's.
-    ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1)
-    command = [sys.executable, "-m", "flame.cli", "sweep", "thirty", "--jobs", "1"]
-    ended = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
-    assert ended.returncode == 0, ended.stdout + ended.stderr
-    with suppress(ChildProcessError):
-        while True:
-            os.wait()
-    used = resource.getrusage(resource.RUSAGE_CHILDREN)
-    whole, rounds = used.ru_utime + used.ru_stime, [*map(float, loops.read_text().split())]
-    assert len(rounds) == 30
-    return {
-        "all, s": whole,
-        "rounds, s": sum(rounds),
-        "overhead, s": whole - sum(rounds),
-        "overhead, %": 100 * (1 - sum(rounds) / whole),
-    }
-
-
-STUDIES = {"start": start, "timing": timing, "sweep": sweep}
+STUDIES = {"start": start, "timing": timing}
 
 
 def measure(study: str, checkout: Path) -> Figures:
