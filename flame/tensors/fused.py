@@ -1,4 +1,4 @@
-"""Compiles and loads `fused.c`, which does arithmetic on long vectors, and max pooling.
+"""Compiles and loads `fused.c`, which does arithmetic on long vectors.
 
 NumPy goes over a vector once for each operation, and `fused.c` once for a whole formula. Both give
 the same bits, so a machine without a C compiler is only slower. The file is compiled when it is
@@ -43,7 +43,6 @@ _SIGNATURES: dict[str, tuple[Any, ...]] = {
     "step": (None, _FLOATS, c_float, _FLOATS, _FLOATS, c_size_t),
     "step_in_place": (None, c_void_p, c_float, c_void_p, c_size_t),
     "momentum_step": (None, *[c_void_p] * 3, *[c_float] * 3, c_int, c_size_t),
-    "max_pool": (None, *[c_void_p] * 3, *[c_size_t] * 4),
 }
 """The result and the arguments of each function."""
 

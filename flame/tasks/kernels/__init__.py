@@ -3,8 +3,6 @@
 Fine-tuning spends most of its time multiplying by weights that never change. `products` has faster
 ways to do that, `trial` says which of them serve on this processor, and `frozen` puts one into a
 module. The setting says what may be used; `Kernels` says what is.
-
-`shortcuts` has kernels that give torch's own bits, and so need no setting.
 """
 
 from dataclasses import dataclass

@@ -3,7 +3,6 @@
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, nullcontext
 from dataclasses import dataclass, field
-from functools import cached_property
 from typing import Any, Literal
 
 import torch
@@ -16,7 +15,6 @@ from torch.nn.utils.rnn import PackedSequence
 
 from flame.tasks.device import Device
 from flame.tasks.kernels import Kernels
-from flame.tasks.kernels.shortcuts import Shortcuts
 from flame.tasks.pytorch.criteria import IGNORED, Criterion, predictions
 from flame.tasks.pytorch.defaults import RUNNING, Defaults
 from flame.tasks.pytorch.joining import Joiner
@@ -101,11 +99,6 @@ class Model:
         """Whether the model computes in 16 bits."""
         sizes = (weight.element_size() for weight in self.module.parameters())
         return self.autocast is not None or self.kernels.is_half or 2 in sizes
-
-    @cached_property
-    def shortcuts(self) -> Shortcuts:
-        """The scope of a training pass, in which some layers compute the same bits faster."""
-        return Shortcuts(self.module)
 
     def set_mode(self, training: bool) -> None:
         """Switch between training and evaluation, in a way that the module has a loss."""

@@ -65,9 +65,8 @@ class Batch(TorchObjective):
 
     def backward(self, way: Way = "either") -> Tensor:
         """Give the parameters their gradients. Returns the losses (b,), on the device."""
-        with self.model.shortcuts:
-            losses = self.forward(way)[1]
-            self.model.backward(losses)
+        losses = self.forward(way)[1]
+        self.model.backward(losses)
         size = self.samples.size
         return losses.detach() if losses.shape == (size,) else losses.detach().expand(size)
 

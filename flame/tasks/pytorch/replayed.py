@@ -37,7 +37,7 @@ def can_replay(model: Model, parameters: Parameters) -> bool:
     """Whether the passes of a model may be recorded."""
     is_small = parameters.flat.nbytes <= PASS_BYTES and model.device.name == "cpu"
     is_single = all(each.dtype == torch.float32 for each in parameters.tensors)
-    has_extras = model.augment or model.autocast or model.shared_buffers or model.shortcuts.exist
+    has_extras = model.augment or model.autocast or model.shared_buffers
     if not (is_small and is_single) or has_extras or model.loss_in_training:
         return False
     return has_only_torch(model.module) and (model.loss is None or calls_only_torch(model.loss))
