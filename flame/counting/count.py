@@ -22,6 +22,7 @@ from flame.tasks.generators import seeded
 from flame.tasks.grad_mode import with_gradients
 from flame.tasks.pytorch.task import TorchTask
 from flame.tasks.task import OpenTask
+from flame.tasks.views import view_of
 
 
 def needs_rehearsal(condition: Condition) -> bool:
@@ -77,8 +78,7 @@ class WorkCounter:
 
     def _rehearsal(self, learner: Learner) -> Rehearsal:
         task = TorchTask(self._model, UncountedData(self._data), "", None)
-        task.facts = self._task.facts
-        vars(task)["held_out"] = self._task.held_out
+        task = view_of(task, facts=self._task.facts, held_out=self._task.held_out)
         return Rehearsal(learner, self._condition.method, task, self.grid)
 
     def _completed(self, meter: WorkMeter, **found: object) -> CountedWork:

@@ -7,7 +7,6 @@ first few do different work for the same message.
 """
 
 from collections.abc import Callable, Hashable, Mapping, Sequence
-from copy import copy
 from dataclasses import dataclass, replace
 from functools import partial
 
@@ -26,6 +25,7 @@ from flame.runtime.compute.learner import Learner
 from flame.tasks.pytorch.samples import Samples
 from flame.tasks.pytorch.task import Data, TorchTask
 from flame.tasks.task import Rows
+from flame.tasks.views import with_rows
 
 COMPARED_CLIENTS = 8
 
@@ -128,8 +128,7 @@ class Rehearsal:
         self, work: Work, rows: Rows, steps: int, batches: int = 1
     ) -> tuple[Counts, Mapping[str, Tensor]]:
         """Count an assignment of a client that has `rows` so many times, and return its state."""
-        method, task = self._method, copy(self._task)
-        vars(task)["rows"] = lambda client: np.tile(rows, batches)
+        method, task = self._method, with_rows(self._task, np.tile(rows, batches))
         if isinstance(method, LocalSgd):
             limits = {"steps": steps, "epochs": None, "seconds": None, "batch_size": len(rows)}
             method = method.model_copy(update=limits)

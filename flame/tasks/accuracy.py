@@ -1,12 +1,12 @@
 """Training accuracy: the share of samples that the model classifies correctly during training."""
 
 from collections.abc import Iterator, Sequence
-from copy import copy
 
 import numpy as np
 from numpy.typing import NDArray
 
 from flame.tasks.task import Objective, OpenTask, Rows, TorchObjective
+from flame.tasks.views import view_of
 from flame.vectors import Vector
 
 
@@ -30,9 +30,7 @@ class Tally:
         def training_objectives(batches: Sequence[Rows]) -> Iterator[Objective]:
             return map(self._counted, task.training_objectives(batches))
 
-        watched = copy(task)
-        vars(watched).update(objective=objective, training_objectives=training_objectives)
-        return watched
+        return view_of(task, objective=objective, training_objectives=training_objectives)
 
     def _counted(self, objective: Objective) -> Objective:
         if not isinstance(objective, TorchObjective):

@@ -4,7 +4,7 @@ A shared model is scored on the samples of all trainers whenever it is evaluated
 exists only at its trainer, which scores it after each assignment.
 """
 
-from copy import copy
+from collections.abc import Callable
 from dataclasses import replace
 from functools import cache
 from math import ceil
@@ -14,6 +14,7 @@ from numpy.typing import NDArray
 
 from flame.core.rng import derive
 from flame.tasks.task import OpenTask, Rows
+from flame.tasks.views import view_of
 
 METRICS = ("held_out", "held_out_low", "held_out_high")
 """The mean of the trainers' scores, and their 10 and 90 % quantiles."""
@@ -60,15 +61,17 @@ def hold_out(task: OpenTask, share: float, seed: int, validation: float = 0.0) -
         rows = task.rows(client)
         return _split(rows, *counts(len(rows)), derive(seed, "held_out", client))
 
-    split = copy(task)
-    vars(split)["rows"] = lambda client: parts(client)[TRAINED]
-    if share:
-        vars(split)["held_out"] = lambda client: parts(client)[TESTED]
-    if validation:
-        vars(split)["validation_rows"] = lambda client: parts(client)[VALIDATED]
+    def used_as(use: int) -> Callable[[str], Rows]:
+        return lambda client: parts(client)[use]
+
     samples = {client: size - sum(counts(size)) for client, size in task.facts.samples.items()}
-    split.facts = replace(task.facts, samples=samples)
-    return split
+    return view_of(
+        task,
+        facts=replace(task.facts, samples=samples),
+        rows=used_as(TRAINED),
+        held_out=used_as(TESTED) if share else task.held_out,
+        validation_rows=used_as(VALIDATED) if validation else task.validation_rows,
+    )
 
 
 def _split(rows: Rows, tested: int, validated: int, seed: int) -> list[Rows]:

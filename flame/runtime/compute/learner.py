@@ -63,7 +63,6 @@ from flame.runtime.compute.comparing import function_of
 from flame.system.heap import Trimmer
 from flame.system.tracebacks import user_line
 from flame.tasks.accuracy import Tally
-from flame.tasks.arrived import only_arrived
 from flame.tasks.device import choose_device
 from flame.tasks.grad_mode import with_gradients
 from flame.tasks.gradients import GradientCache
@@ -71,7 +70,7 @@ from flame.tasks.surrogate import Surrogate
 from flame.tasks.task import PLAIN, TRIED, Facts, OpenTask, Rows, Setting
 from flame.tasks.torch_mode import TorchMode
 from flame.tasks.toy import Toy
-from flame.tensors.fused import library_for
+from flame.tasks.views import only_arrived, with_rows
 from flame.tensors.results import as_results
 from flame.vectors import Vector, adopt, from_bfloat16, mean, norm, vector
 
@@ -126,7 +125,6 @@ class Learner:
             self.trial_warnings += unloaded_weights(file, facts)
         self.facts: Facts = replace(facts, bins=method.bins(min(facts.samples.values())))
         self._first = self._arrays(facts.init)
-        library_for(self._first["theta"])  # compiled now, so that no round waits for it
         self.use_work(work)
         self._uploads = uploads_of(condition, facts)
         self._is_users_method = condition.has_users_method
@@ -368,7 +366,7 @@ class Learner:
             task.set_buffers(arrays.pop("buffers"))
         theta = arrays.pop("theta")
         memory = {name: vector(each) for name, each in work.kept.items() if name != UNSENT}
-        # A copy of the task counts or stacks what it computes, so it must compute everything.
+        # A view of the task counts or stacks what it computes, so it must compute everything.
         gradients = self.gradients if task is self.gradients.task else None
         samples, unit_s = self._workload(work)
         if self._condition.streaming is not None:
@@ -445,8 +443,8 @@ class Learner:
         A user's method is tried in a whole round (`flame.launch.preflight.first_round`).
         """
         condition, method = self._condition, self._condition.method
-        task, count = copy(self.task), method.batch_size if isinstance(method, OnBins) else TRIED
-        vars(task)["rows"] = lambda client: self.task.rows(client)[:count]
+        count = method.batch_size if isinstance(method, OnBins) else TRIED
+        task = with_rows(self.task, self.task.rows(client)[:count])
         work = Work(client, 1, 0, 0, dict(self.facts.init))
         try:
             self.work_on(task, work)

@@ -29,6 +29,7 @@ from flame.methods.algorithm import Algorithm
 from flame.runtime.compute.executors import MOST, Deferred, Finished, Inline, attempt
 from flame.runtime.compute.learner import Learner
 from flame.tasks.task import Descent, Objective, OpenTask, Rows
+from flame.tasks.views import view_of
 from flame.vectors import Vector, from_bfloat16, tensor, vector
 
 ROUNDING = 1e-3
@@ -86,8 +87,7 @@ def run_together(
     idle: greenlets that are kept between calls, as each new one maps memory for its frames.
     """
     task, pausing = learner.task, copy(learner)
-    pausing.task = copy(task)
-    vars(pausing.task)["objective"] = partial(_Pausing, task)
+    pausing.task = view_of(task, objective=partial(_Pausing, task))
     running = [idle.pop() if idle else greenlet(_serve) for _ in works]
     with learner.threads():
         reached = [each.switch(pausing, work) for each, work in zip(running, works, strict=True)]
