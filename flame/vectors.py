@@ -1,7 +1,6 @@
 """Model parameters as flat vectors, and arithmetic on them: means, norms, the variance gate's V.
 
-Everything uses a single thread and a fixed order, so equal inputs give equal bits. Long float32
-vectors go through `flame.tensors.fused` if it is there, which has the bits of the NumPy code here.
+Everything uses a single thread and a fixed order, so equal inputs give equal bits.
 Reductions over uploads run in the given order (canonical: stamp, node), accumulate in float64, and
 are rounded once to the dtype of the parameters. Arrays that come from a Tensor are read-only.
 
@@ -19,7 +18,6 @@ import numpy as np
 from numpy.typing import NDArray
 
 from flame.core.tensor import Tensor
-from flame.tensors.fused import addresses, library_for
 from flame.tensors.recycling import RECYCLED, blank, is_recycled
 
 Vector = NDArray[np.floating]
@@ -163,10 +161,6 @@ def difference(one: Vector, two: Vector) -> Vector:
 def stepped(theta: Vector, lr: float, direction: Vector) -> Vector:
     """Return theta - lr direction (p,), with lr rounded to the dtype of theta."""
     rounded = theta.dtype.type(lr)
-    if fused := library_for(theta, direction):
-        result = blank(theta.size, theta.dtype)
-        fused.step(theta, rounded, direction, result, theta.size)
-        return result
     return elementwise(lambda x, g: x - rounded * g, theta, direction)
 
 
@@ -184,12 +178,6 @@ def weighted_mean(
     shares = shares or [1.0] * len(vectors)
     weights = [rate * share for rate, share in zip(rates, shares, strict=True)]
     divisor = sum(shares) or 1.0
-    if len(weights) == len(vectors) and (fused := library_for(*vectors)):
-        result, factors = blank(vectors[0].size, np.float32), np.array(weights, np.float64)
-        fused.weighted_mean(
-            addresses(*vectors), factors, len(vectors), divisor, result, len(result)
-        )
-        return result
 
     def combine(*parts: Vector) -> Vector:
         # One allocation: after several, glibc returns the memory to the system for each block.
@@ -215,8 +203,6 @@ def half_variance(vectors: Sequence[Vector]) -> float | None:
     if half == 0:
         return None
     size = vectors[0].size
-    if fused := library_for(*vectors):
-        return float(fused.gap_squares(addresses(*vectors), len(vectors), size)) / (2 * size)
 
     def gap(*parts: Vector) -> Vector:
         first = _plain_mean(parts[:half])
@@ -255,8 +241,6 @@ def mean(values: Vector) -> float:
 
 def norm(values: Vector) -> float:
     """Return the Euclidean norm, summed in float64."""
-    if fused := library_for(values):
-        return sqrt(fused.squares(values, values.size))
     return sqrt(sum_of_squares(_widened, values))
 
 

@@ -8,8 +8,7 @@ momentum moves it, unless a correction gives it a gradient other than zero.
 back after the last. `VectorStep` is the same step for loops that hold x as a NumPy vector.
 """
 
-from collections.abc import Callable, Collection, Iterable, Iterator
-from contextlib import contextmanager, nullcontext
+from collections.abc import Callable, Collection, Iterable
 from dataclasses import replace
 from functools import cached_property
 from typing import Any
@@ -19,9 +18,8 @@ import torch
 from torch import Tensor
 
 from flame.methods.method import Bag, Given
-from flame.methods.momentum import MomentumSteps, takes_momentum_steps
 from flame.methods.optimizer import Optimizer
-from flame.methods.plain_step import step_vector, take_plain_step
+from flame.methods.sgd_steps import MomentumSteps, take_plain_step, takes_momentum_steps
 from flame.methods.torch_steps import create_optimizer, state_of
 from flame.tasks.pytorch.nested import is_plain
 from flame.tasks.pytorch.objective import Batch, Replayed
@@ -29,8 +27,6 @@ from flame.tasks.pytorch.weights import Parameters
 from flame.vectors import Vector
 
 Correction = Callable[[Any, Any, Given], Any]
-ELEMENTWISE = ("SGD", "Adam", "AdamW")
-PIECE = 1 << 18
 
 
 class ResidentSteps:
@@ -38,7 +34,7 @@ class ResidentSteps:
 
     state: of the optimizer, as `state` returned it.
     moving: names of the tensors that take steps; None for all.
-    only_delta: the new x is used at once, and the state never, so neither is copied or kept whole.
+    only_delta: the new x is used at once, and the state never, so neither is copied.
     """
 
     def __init__(
@@ -58,15 +54,12 @@ class ResidentSteps:
         self._parameters, self._lr, self._most = parameters, lr, max_grad_norm
         self._wants_sparse = optimizer.type == "SparseAdam"
         self._optimizer: Any = None
-        self._copies, self._pieces = not only_delta, None
+        self._copies = not only_delta
         if only_delta and not state and takes_momentum_steps(optimizer, self._moving):
             self._optimizer = MomentumSteps(self._moving, lr, **optimizer.options)
         elif not optimizer.is_plain:
-            if only_delta and optimizer.type in ELEMENTWISE and not optimizer.options.get("fused"):
-                self._pieces = _Pieces(self._moving)
-            stepped = self._pieces.tensors if self._pieces else self._moving
             self._optimizer = create_optimizer(
-                optimizer.type, optimizer.options, lr, stepped, state
+                optimizer.type, optimizer.options, lr, self._moving, state
             )
 
     def descend(
@@ -88,7 +81,8 @@ class ResidentSteps:
                 self._step_on_module(replayed, correct)
             else:
                 gradient = correct.vector(replayed.gradient, own) if correct else replayed.gradient
-                step_vector(own, self._lr, gradient)
+                gradient *= self._lr  # nobody reads it after this step
+                own -= gradient
         return parameters.read(copy=self._copies), losses.as_vector(parameters), steps
 
     def _step_on_module(self, replayed: Replayed | None, correct: "Correcting | None") -> None:
@@ -119,8 +113,7 @@ class ResidentSteps:
             gradient = each.grad
             if gradient is not None and gradient.is_sparse != self._wants_sparse:
                 each.grad = gradient.to_sparse(1) if self._wants_sparse else gradient.to_dense()
-        with self._pieces.bound() if self._pieces else nullcontext():
-            self._optimizer.step()
+        self._optimizer.step()
 
 
 class _Losses:
@@ -249,38 +242,6 @@ def _changed(gradient: Tensor | None, corrected: Tensor) -> Tensor | None:
     if gradient.is_sparse and torch.equal(gradient.to_dense(), corrected):
         return gradient
     return corrected
-
-
-class _Pieces:
-    """Large parameters as several small ones, for an optimizer that treats each value alone.
-
-    All passes of a step then find a piece in the processor's cache. The bits are the same.
-    """
-
-    def __init__(self, parameters: Iterable[Tensor]) -> None:
-        self.tensors: list[Tensor] = []
-        self._cut: list[tuple[Tensor, list[Tensor]]] = []
-        for each in parameters:
-            pieces = [each]
-            if each.is_cpu and each.numel() > PIECE and each.is_contiguous():
-                pieces = [piece.detach() for piece in torch.split(each.view(-1), PIECE)]
-                self._cut.append((each, pieces))
-            self.tensors += pieces
-
-    @contextmanager
-    def bound(self) -> Iterator[None]:
-        """Give the pieces their gradients for one step."""
-        for each, pieces in self._cut:
-            if each.grad is not None:
-                each.data = each.data.contiguous()  # any code may have assigned to it
-                values, gradient = each.data.view(-1), each.grad.reshape(-1)
-                for start, piece in zip(range(0, len(values), PIECE), pieces, strict=True):
-                    piece.data = values[start : start + PIECE]
-                    piece.grad = gradient[start : start + PIECE]
-        yield
-        for _, pieces in self._cut:
-            for piece in pieces:
-                piece.grad = None
 
 
 def clip_gradients(tensors: Collection[Tensor], most: float) -> None:

@@ -13,7 +13,6 @@ from flame.methods.method import Method, Upload
 from flame.methods.scaffold import Scaffold
 from flame.policies.rate import CohortRate
 from flame.policies.select import CohortRule
-from flame.tensors.fused import library_for
 from flame.tensors.recycling import blank
 from flame.vectors import Vector, blocks, elementwise, sum_of_squares
 
@@ -75,37 +74,19 @@ class Sums:
     def take_variance(self) -> float:
         """Return V of the full cycle. This uses up its sums, so call it once."""
         first, second = self._sums.pop("first"), self._sums.pop("second")
-        return _gap_squares(first, second, self._goal) / (2 * first.size)
+        half, rest = self._goal // 2, self._goal - self._goal // 2
+        return sum_of_squares(lambda a, b: a / half - b / rest, first, second) / (2 * first.size)
 
     def take_mean(self, dtype: DTypeLike) -> tuple[Vector, dict[str, Vector]]:
         """Return G (p,) and the sums of the other arrays, and begin the next cycle."""
         sums, shares = self._sums, sum(self._shares) or 1.0
         self._sums, self._shares = {}, []
-        return _divided(sums.pop("weighted"), shares, dtype), sums
+        return elementwise(lambda part: (part / shares).astype(dtype), sums.pop("weighted")), sums
 
 
 def _add_to_sums(delta: Vector, weight: float, plain: Vector, weighted: Vector) -> None:
-    if delta.shape == plain.shape == weighted.shape and (fused := library_for(delta)):
-        fused.add_to_sums(delta, weight, plain, weighted, delta.size)
-        return
     for part in blocks(len(delta)):
         wide = delta[part].astype(np.float64)
         plain[part] += wide
         wide *= weight
         weighted[part] += wide
-
-
-def _gap_squares(first: Vector, second: Vector, count: int) -> float:
-    """Return ||A - B||^2, given the sums of the two halves of `count` uploads."""
-    if fused := library_for(first, second, dtype=np.float64):
-        return float(fused.summed_gap_squares(first, second, count, first.size))
-    half = count // 2
-    return sum_of_squares(lambda a, b: a / half - b / (count - half), first, second)
-
-
-def _divided(total: Vector, divisor: float, dtype: DTypeLike) -> Vector:
-    if np.dtype(dtype) == np.float32 and (fused := library_for(total, dtype=np.float64)):
-        result = blank(total.size, dtype)
-        fused.divide(total, divisor, result, total.size)
-        return result
-    return elementwise(lambda part: (part / divisor).astype(dtype), total)

@@ -19,7 +19,7 @@ from numpy.typing import NDArray
 
 from flame.core.population import Names
 from flame.core.rng import path_text
-from flame.tensors.fused import compiled_library
+from flame.tensors.compiling import compiled_library
 
 MANY = 2048
 """Number of clients from which the library is used. Fewer never start a compiler."""

@@ -86,7 +86,7 @@ def test_each_tensor_is_hashed_once_and_models_as_in_the_releases(tmp_path, monk
     ("name", "options"),
     [("SGD", {"momentum": 0.9, "weight_decay": 0.01}), ("Adam", {"amsgrad": True}), ("AdamW", {})],
 )
-def test_steps_on_pieces_equal_those_of_plain_torch(name, options):
+def test_steps_of_optimizers_equal_those_of_plain_torch(name, options):
     method = {"type": "local_sgd", "steps": 3, "lr": 0.01, "optimizer": {"type": name, **options}}
     learner = Learner(wide(method))
     init = dict(learner.facts.init)

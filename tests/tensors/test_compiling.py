@@ -1,0 +1,50 @@
+"""The library of draws is compiled once, and flame works without it."""
+
+import os
+import shutil
+
+import pytest
+
+from flame.core.rng import derive
+from flame.tensors import compiling, draws
+
+HAS_COMPILER = bool(shutil.which(os.environ.get("CC") or "cc"))
+
+
+@pytest.fixture
+def first_use(monkeypatch, tmp_path):
+    """Load the library as a new process on a new machine does."""
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
+    monkeypatch.setattr(draws, "library", draws.library.__wrapped__)
+    monkeypatch.setattr(compiling, "FLAGS", (*compiling.FLAGS, "-O0"))  # compiles sooner
+    return tmp_path / "state" / "flame" / "compiled"
+
+
+def test_few_clients_start_no_compiler(first_use):
+    assert draws.derive_by_number(draws.MANY - 1, 5)[7] == derive(5, 7)
+    assert not first_use.exists()
+
+
+@pytest.mark.parametrize("compiler", ["no-such-compiler", "false", "true", "'"])
+def test_hashlib_draws_without_a_compiler(first_use, monkeypatch, compiler):
+    monkeypatch.setenv("CC", compiler)
+    assert draws.library() is None
+    assert draws.derive_by_number(draws.MANY, 5)[7] == derive(5, 7)
+
+
+def test_the_library_is_compiled_once(first_use, monkeypatch):
+    assert (draws.library() is not None) == HAS_COMPILER
+    monkeypatch.setenv("PATH", "")
+    assert (draws.library() is not None) == HAS_COMPILER
+
+
+def test_the_state_folder_need_not_be_writable(first_use):
+    first_use.parents[1].write_text("a file")
+    assert (draws.library() is not None) == HAS_COMPILER
+
+
+def test_a_library_that_draws_differently_is_refused(first_use, monkeypatch, tmp_path):
+    other = draws.SOURCE.read_text().replace("0x01010008", "0x01010009")
+    monkeypatch.setattr(draws, "SOURCE", tmp_path / "draws.c")
+    draws.SOURCE.write_text(other)
+    assert draws.library() is None
