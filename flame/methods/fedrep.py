@@ -12,9 +12,9 @@ from pydantic import BeforeValidator, PositiveFloat, PositiveInt
 
 from flame.errors import ConfigError
 from flame.methods.cost import DeviceLoop
-from flame.methods.local_sgd import Trained
 from flame.methods.method import Given
 from flame.methods.personal import Personal
+from flame.methods.step_loop import Trained
 from flame.tasks.task import OpenTask
 from flame.vectors import Layout
 

@@ -7,10 +7,11 @@ et al., AISTATS 2017, algorithm 1).
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from functools import partial
 from itertools import chain, count, islice, repeat
 from math import ceil, floor, inf, prod
 from operator import attrgetter
-from typing import Any, ClassVar, Literal, NamedTuple, Self, TypeVar, cast
+from typing import Any, ClassVar, Literal, Self, TypeVar, cast
 
 import numpy as np
 from pydantic import (
@@ -30,10 +31,11 @@ from flame.methods.method import Answer, Bag, Given, Method, Upload
 from flame.methods.optimizer import Optimizer, Step
 from flame.methods.partial_work import PartialWork
 from flame.methods.schedule import LrSchedule, ScheduleChoice
+from flame.methods.step_loop import Correction, StepLoop, Trained
 from flame.migrations.added import has_own_setting
 from flame.tasks.task import Objective, OpenTask, Rows, TorchObjective
 from flame.tensors.draws import shuffled
-from flame.vectors import Layout, Vector, difference, norm, vector
+from flame.vectors import Layout, Vector, norm, vector
 
 LIMITS = ("steps", "seconds", "epochs")
 """The settings that limit the local work of a round."""
@@ -51,21 +53,6 @@ def per_tensor(correct_gradient: Hook) -> Hook:
     """
     cast(Any, correct_gradient).per_tensor = True
     return correct_gradient
-
-
-class Trained(NamedTuple):
-    """The result of local training.
-
-    delta: theta - x (p,).
-    losses: of every sample, in the order of training.
-    steps: K.
-    x: trained weights (p,).
-    """
-
-    delta: Vector
-    losses: Vector
-    steps: int
-    x: Vector
 
 
 def _one_epoch(given: dict[str, Any]) -> int | None:
@@ -263,49 +250,72 @@ class LocalSgd(Method):
         only_delta: neither the trained x nor the optimizer's state will be used.
         """
         rest = iter(batches)
-        first, kind = next(rest), type(self)
-        batches = chain([first], rest)
-        is_per_tensor = hasattr(kind.correct_gradient, "per_tensor")
-        is_resident = isinstance(first, TorchObjective) and kind.descend is LocalSgd.descend
-        parameters = _module_parameters(first)
-        if given.old_step and not (is_resident and is_per_tensor):
-            parameters = None
-        if parameters is None or (not is_resident and self._needs_no_torch(parameters)):
-            steps = self.optimizer.start(self.lr, layout, state)
-            if (
-                parameters
-                and moving is None
-                and (trained := self._in_a_stack(first, rest, given, x))
-            ):
-                return trained, steps.state
-            step = steps.step if moving is None else _partial(steps.step, layout, moving)
-            return self.descend(step, batches, given, x), steps.state
+        first = next(rest)
+        loop = self._loop_for(first, layout, given, state or {}, moving, only_delta)
+        return loop.descend(chain([first], rest), given, x), loop.state
 
-        import flame.methods.resident as on_module
+    def _loop_for(
+        self,
+        batch: Objective,
+        layout: Layout,
+        given: Given,
+        state: Bag,
+        moving: Collection[str] | None,
+        only_delta: bool,
+    ) -> StepLoop:
+        """Return the loop for batches like this one. All loops of a task take the same steps."""
+        parameters = self._stepped_parameters(batch, given)
+        if parameters is None:
+            return self._loop_on_vectors(layout, state, moving)
 
-        settings = (self.optimizer, self.lr, self._clipped_at, state or {}, moving)
-        resident = on_module.ResidentSteps(parameters, *settings, only_delta and is_resident)
-        if not is_resident:
-            vector_step = on_module.VectorStep(parameters, resident)
-            return self.descend(vector_step, batches, given, x), resident.state
-        correct = None
-        if kind.correct_gradient is not LocalSgd.correct_gradient:
-            correct = on_module.Correcting(parameters, self.correct_gradient, given)
-        x, losses, taken = resident.descend(cast(Any, batches), x, correct)
-        return Trained(difference(given.theta, x), losses, taken, x), resident.state
+        from flame.methods.resident import ResidentSteps, VectorStep  # imports torch
 
-    def _in_a_stack(
-        self, first: Any, rest: Iterator[Objective], given: Given, x: Vector
-    ) -> Trained | None:
-        """Leave all plain steps to the stack that the batches are of, if it can take them."""
-        kind = type(self)
-        if not getattr(first, "descends", False) or kind.descend is not LocalSgd.descend:
+        settings = (parameters, self.optimizer, self.lr, self._clipped_at, state, moving)
+        if self._stays_in_module(batch):
+            steps = ResidentSteps(*settings, only_delta)
+            return StepLoop(partial(steps.descend, self._overriding_correction), steps.state)
+        if not self._needs_no_torch(parameters):
+            steps = ResidentSteps(*settings)
+            return StepLoop(partial(self.descend, VectorStep(parameters, steps)), steps.state)
+        if moving is None and not self._has_own_loop and getattr(batch, "descends", False):
+            return StepLoop(self._descend_in_stack, dict)
+        return self._loop_on_vectors(layout, state, moving)
+
+    def _loop_on_vectors(
+        self, layout: Layout, state: Bag, moving: Collection[str] | None
+    ) -> StepLoop:
+        steps = self.optimizer.start(self.lr, layout, state)
+        step = steps.step if moving is None else _only_moving(steps.step, layout, moving)
+        return StepLoop(partial(self.descend, step), steps.state)
+
+    def _descend_in_stack(self, batches: Iterable[Any], given: Given, x: Vector) -> Trained:
+        """Leave all plain steps to the stack that the batches are of."""
+        listed, correction = [*batches], self._overriding_correction
+        correct = (lambda gradient, at: correction(gradient, at, given)) if correction else None
+        x, losses = listed[0].descend(listed, x, self.lr, correct)
+        return Trained(given.theta - x, losses, len(listed), x)
+
+    def _stepped_parameters(self, batch: Objective, given: Given) -> Any:
+        """Return the `Parameters` of the torch module that takes the steps; None if none does."""
+        is_per_tensor = hasattr(self.correct_gradient, "per_tensor")
+        if given.old_step and not (is_per_tensor and self._stays_in_module(batch)):
             return None
-        is_corrected = kind.correct_gradient is not LocalSgd.correct_gradient
-        correct = (lambda g, at: self.correct_gradient(g, at, given)) if is_corrected else None
-        batches = [first, *rest]
-        x, losses = first.descend(batches, x, self.lr, correct)
-        return Trained(given.theta - x, losses, len(batches), x)
+        if isinstance(batch, TorchObjective):
+            return cast(Any, batch).parameters
+        return getattr(batch, "module_parameters", None)
+
+    def _stays_in_module(self, batch: Objective) -> bool:
+        """Whether nobody needs x as a vector between two steps."""
+        return isinstance(batch, TorchObjective) and not self._has_own_loop
+
+    @property
+    def _has_own_loop(self) -> bool:
+        return type(self).descend is not LocalSgd.descend
+
+    @property
+    def _overriding_correction(self) -> Correction | None:
+        is_overridden = type(self).correct_gradient is not LocalSgd.correct_gradient
+        return self.correct_gradient if is_overridden else None
 
     def _needs_no_torch(self, parameters: Any) -> bool:
         """Whether x - lr gradient in NumPy has the bits of the module's step. Stacks rely on its
@@ -442,18 +452,11 @@ def _error_of_one_sample(task: OpenTask, client: str) -> ValueError | None:
     return None
 
 
-def _module_parameters(objective: Objective) -> Any:
-    """Return the `Parameters` of the torch module behind an objective; None if there is none."""
-    if isinstance(objective, TorchObjective):
-        return cast(Any, objective).parameters
-    return getattr(objective, "module_parameters", None)
-
-
 def _clip(gradient: Vector, most: float) -> Vector:
     return gradient * min(1.0, most / (norm(gradient) + 1e-6))
 
 
-def _partial(step: Step, layout: Layout, moving: Collection[str]) -> Step:
+def _only_moving(step: Step, layout: Layout, moving: Collection[str]) -> Step:
     """Return a step that changes only the tensors `moving`."""
     mask = np.repeat([name in moving for name in layout.names], [*map(prod, layout.shapes)])
     return lambda x, gradient: np.where(mask, step(x, gradient), x)

@@ -8,7 +8,7 @@ momentum moves it, unless a correction gives it a gradient other than zero.
 back after the last. `VectorStep` is the same step for loops that hold x as a NumPy vector.
 """
 
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Collection, Iterable
 from dataclasses import replace
 from functools import cached_property
 from typing import Any
@@ -20,13 +20,12 @@ from torch import Tensor
 from flame.methods.method import Bag, Given
 from flame.methods.optimizer import Optimizer
 from flame.methods.sgd_steps import MomentumSteps, take_plain_step, takes_momentum_steps
+from flame.methods.step_loop import Correction, Trained
 from flame.methods.torch_steps import create_optimizer, state_of
 from flame.tasks.pytorch.nested import is_plain
 from flame.tasks.pytorch.objective import Batch, Replayed
 from flame.tasks.pytorch.weights import Parameters
-from flame.vectors import Vector
-
-Correction = Callable[[Any, Any, Given], Any]
+from flame.vectors import Vector, difference
 
 
 class ResidentSteps:
@@ -63,10 +62,11 @@ class ResidentSteps:
             )
 
     def descend(
-        self, batches: Iterable[Batch], x: Vector, correct: "Correcting | None" = None
-    ) -> tuple[Vector, Vector, int]:
-        """Take a step on each batch from x (p,). Returns the new x, all losses, and the steps."""
+        self, correction: Correction | None, batches: Iterable[Batch], given: Given, x: Vector
+    ) -> Trained:
+        """Take a step on each batch from x (p,)."""
         parameters = self._parameters
+        correct = Correcting(parameters, correction, given) if correction else None
         parameters.load(x)
         parameters.release()
         own = parameters.as_vector()
@@ -83,7 +83,8 @@ class ResidentSteps:
                 gradient = correct.vector(replayed.gradient, own) if correct else replayed.gradient
                 gradient *= self._lr  # nobody reads it after this step
                 own -= gradient
-        return parameters.read(copy=self._copies), losses.as_vector(parameters), steps
+        x = parameters.read(copy=self._copies)
+        return Trained(difference(given.theta, x), losses.as_vector(parameters), steps, x)
 
     def _step_on_module(self, replayed: Replayed | None, correct: "Correcting | None") -> None:
         tensors = self._parameters.tensors

@@ -4,8 +4,9 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, ClassVar
 
 from flame.methods.cost import Cost
-from flame.methods.local_sgd import LocalSgd, Trained
+from flame.methods.local_sgd import LocalSgd
 from flame.methods.method import Answer, Given
+from flame.methods.step_loop import Trained
 from flame.tasks.task import OpenTask
 
 if TYPE_CHECKING:

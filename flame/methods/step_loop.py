@@ -1,0 +1,36 @@
+"""What all loops of local steps have in common: on vectors, in a torch module, or in a stack."""
+
+from collections.abc import Callable, Iterable
+from typing import Any, NamedTuple
+
+from flame.methods.method import Bag, Given
+from flame.vectors import Vector
+
+Correction = Callable[[Any, Any, Given], Any]
+"""A method's `correct_gradient`."""
+
+
+class Trained(NamedTuple):
+    """The result of local training.
+
+    delta: theta - x (p,).
+    losses: of every sample, in the order of training.
+    steps: K.
+    x: trained weights (p,).
+    """
+
+    delta: Vector
+    losses: Vector
+    steps: int
+    x: Vector
+
+
+class StepLoop(NamedTuple):
+    """A loop with its optimizer, for one assignment.
+
+    descend: takes a step on each batch, from x (p,).
+    state: returns that of the optimizer.
+    """
+
+    descend: Callable[[Iterable[Any], Given, Vector], Trained]
+    state: Callable[[], Bag]
