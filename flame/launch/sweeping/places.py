@@ -1,6 +1,7 @@
 """The `Place` of this host: each run has a process of its own, with its cores and its GPU."""
 
 import os
+import pickle
 import signal
 from collections import deque
 from collections.abc import Sequence
@@ -10,6 +11,7 @@ from itertools import cycle, islice
 from multiprocessing.connection import Connection
 from threading import Lock
 
+from flame.config.plug_in_code import pickle_with_code
 from flame.launch.sweeping.crew import KILLED, End, Job, NotBegun, describe_failure
 from flame.launch.sweeping.relay import Relay, Report
 from flame.runtime.compute.executors import enter_process, fork_server, without_main
@@ -45,7 +47,9 @@ class _Process:
         self.taken = ExitStack()
         context, self._is_stopped = fork_server(), False
         self._pipe, theirs = context.Pipe(duplex=False)
-        self._process = context.Process(target=_main, args=(job, relay, environment, theirs))
+        # Loading a job executes the user's modules, which need the environment, and may fail.
+        arguments = pickle_with_code(job), relay, environment, theirs
+        self._process = context.Process(target=_main, args=arguments)
         with theirs:
             self._process.start()
 
@@ -71,7 +75,7 @@ class _Process:
         self.taken.close()
 
 
-def _main(job: Job, relay: type[Relay], environment: dict[str, str], pipe: Connection) -> None:
+def _main(job: bytes, relay: type[Relay], environment: dict[str, str], pipe: Connection) -> None:
     def send(message: Report | End) -> None:
         with suppress(OSError):  # the launcher has ended, and this run is about to
             pipe.send(message)
@@ -80,6 +84,6 @@ def _main(job: Job, relay: type[Relay], environment: dict[str, str], pipe: Conne
     signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGINT])
     enter_process(environment)
     try:
-        send(job.run(relay(send)))
+        send(pickle.loads(job).run(relay(send)))
     except Exception as error:  # the other runs go on
         send(describe_failure(error))
