@@ -222,6 +222,16 @@ def test_batches_follow_from_shapes_and_stored_runs_keep_theirs():
         assert len(task.eval_batches(task.data.test()[0])[0]) == rows
 
 
+class MixedPictures(Pictures):
+    def model(self):
+        return super().model().append(nn.BatchNorm1d(32, track_running_stats=False))
+
+
+def test_a_model_that_mixes_its_samples_keeps_the_large_batches():
+    task = Learner(condition(MixedPictures(), flame.FedAvg(batch_size="full"))).task
+    assert [*map(len, task.eval_batches(task.data.test()[0]))] == [300]
+
+
 class Local(flame.Algorithm):
     personal = True
 

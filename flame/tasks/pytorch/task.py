@@ -285,8 +285,12 @@ class TorchTask(OpenTask):
         return evaluation.evaluate(self.model, read, optional)[1]
 
     def _packs(self, sets: Iterable[Rows]) -> Iterator[Pack]:
-        is_joined = not (self.has_old_batches or self.model.mixes_samples)
-        return packs_of(self.data, sets, self._batch_size if is_joined else lambda rows: 0)
+        return packs_of(self.data, sets, self._batch_size if self._may_regroup else lambda rows: 0)
+
+    @property
+    def _may_regroup(self) -> bool:
+        """Whether batches may be chosen for speed, since scores don't depend on them."""
+        return not (self.has_old_batches or self.model.mixes_samples)
 
     def eval_batches(self, rows: Rows) -> list[Rows]:
         """Cut rows into batches."""
@@ -299,7 +303,7 @@ class TorchTask(OpenTask):
             return self._eval_batch
         key = tuple(rows[:TRIED].tolist())
         if key not in self._batch_sizes:
-            is_cached = self.model.device.kind == "cpu" and not self.has_old_batches
+            is_cached = self.model.device.kind == "cpu" and self._may_regroup
             choose = evaluation.fast_batch_size if is_cached else evaluation.batch_size
             with seeded(0), self.model.device.keep_generator():
                 self._batch_sizes[key] = choose(self.model, self.data.read(rows[:TRIED]))
