@@ -263,6 +263,8 @@ class Condition(AcceptsOldSettings):
         releases took the one that is `listed` last, and their runs have `legacy`.
     tf32: `on` lets a GPU of NVIDIA round the inputs of convolutions and RNNs to 10 bits, which is
         faster. Stored runs on a GPU have `legacy`, which does that too.
+    replay_steps: repeat the training steps of a small model from a recording of torch's kernels,
+        which is faster. With `false`, the model's own code runs in every step.
     frozen_weights: those in an algorithm's message or `server.state` are `loaded` into the model.
         Earlier releases `ignored` them. Their runs have `legacy`, and store a state in one piece.
     timing: stored runs have `legacy` where release 0.4 or an earlier one may have modelled a wrong
@@ -352,6 +354,7 @@ class Condition(AcceptsOldSettings):
     inference: DpSafe[Literal["verified", "by_shape", "legacy"]] = "verified"
     last_layer: DpSafe[Literal["applied", "listed", "legacy"]] = "applied"
     tf32: DpSafe[Literal["off", "on", "legacy"]] = "off"
+    replay_steps: DpSafe[bool] = True
     frozen_weights: DpSafe[Literal["loaded", "ignored", "legacy"]] = "loaded"
     timing: DpSafe[Literal["corrected", "legacy"]] = "corrected"
     limits: Limits = Limits()

@@ -99,6 +99,7 @@ class Setting:
         evaluates; None for one that does both, for all trainers.
     needs_last_layer: whether `Layout.last` is wanted, which takes a pass through the model.
     has_users_method: whether code of the user's gets the model, and may change it between steps.
+    replay_steps: whether training steps may be repeated from a recording.
     """
 
     seed: int
@@ -116,6 +117,7 @@ class Setting:
     measuring: str = "current"
     needs_last_layer: bool = field(default=False, kw_only=True)
     has_users_method: bool = field(default=False, kw_only=True)
+    replay_steps: bool = field(default=True, kw_only=True)
 
 
 class Objective(Protocol):

@@ -229,6 +229,7 @@ OTHERS: dict[str, list[Any]] = {
     "frozen_weights": ["ignored"],
     "inference": ["by_shape"],
     "tf32": ["on"],
+    "replay_steps": [False],
     "speed_variation": [{"sd": 0.1}, {"sd": 0.2}],
     "limits": [{"max_rejects": 70}],
 }

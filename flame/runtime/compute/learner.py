@@ -504,6 +504,7 @@ def setting_of(
         condition.eval.measuring,
         needs_last_layer=isinstance(method, FedRep) and condition.last_layer == "applied",
         has_users_method=condition.has_users_method,
+        replay_steps=condition.replay_steps,
     )
 
 

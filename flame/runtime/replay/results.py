@@ -152,10 +152,10 @@ class Results:
         """The run's model and data. Raises NotReproduced if they are missing or have changed."""
         world = self.run.world
         device = self._device or device_of(self.run)
+        # A recorded step that was wrong in the run would be wrong here in the same way.
+        plain = self.condition.model_copy(update={"replay_steps": False})
         try:
-            learner = Learner(
-                self.condition, prefix_cache=world.prefix_cache, device=device, work=self.work
-            )
+            learner = Learner(plain, prefix_cache=world.prefix_cache, device=device, work=self.work)
         except (ConfigError, ArithmeticError) as error:
             raise NotReproduced(str(error).partition("\n")[0]) from None
         facts = learner.facts

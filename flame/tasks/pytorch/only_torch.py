@@ -20,7 +20,10 @@ HARMLESS = (torch, nn, functional, len, range, zip, enumerate)
 OF_TENSORS = {"shape", "size", "dim", "ndim", "dtype", "device", "T", "view", "view_as", "expand"}
 OF_TENSORS |= {"repeat", "contiguous", "to", "float", "long", "float32", "nn", "functional"}
 """Attributes that may be named besides the operations of `torch` and `torch.nn.functional`."""
+READING_UNSEEN = {"tensor_split"}
+"""Operations that read the values of a tensor without a kernel that a recording would see."""
 FORBIDDEN = ("STORE_", "DELETE_", "IMPORT_", "MAKE_", "YIELD_", "LOAD_DEREF", "LOAD_NAME")
+TORCH_HOMES = ("torch.nn.modules.", "torch.nn.functional", "torch._C.")
 HOOKS = ("forward_hooks", "forward_pre_hooks", "backward_hooks", "backward_pre_hooks")
 
 
@@ -40,10 +43,24 @@ def _is_plain_layer(layer: nn.Module) -> bool:
     is_hooked = any(getattr(layer, f"_{hooks}") for hooks in HOOKS) or layer._compiled_call_impl
     if is_hooked or "forward" in vars(layer) or kind.__call__ is not nn.Module.__call__:
         return False
-    homes = kind.__module__, getattr(kind.forward, "__module__", None) or ""
-    return all(home.startswith("torch.nn.modules.") for home in homes) or calls_only_torch(
-        layer.forward
-    )
+    if _has_other_code(layer):
+        return False
+    return (_is_torchs(kind) and _is_torchs(kind.forward)) or calls_only_torch(layer.forward)
+
+
+def _is_torchs(code: Any) -> bool:
+    home = getattr(code, "__module__", None) or ""
+    return home == "torch" or home.startswith(TORCH_HOMES)
+
+
+def _has_other_code(layer: nn.Module) -> bool:
+    """Whether it holds a function of the user's, such as an `activation`, or has a method that
+    another layer could call under the name of an operation, such as `normalize`.
+    """
+    if any(callable(each) and not _is_torchs(each) for each in vars(layer).values()):
+        return True
+    own_classes = (kind for kind in type(layer).__mro__ if not _is_torchs(kind))
+    return any(_is_operation(name) for kind in own_classes for name in vars(kind))
 
 
 def calls_only_torch(method: Any) -> bool:
@@ -74,9 +91,13 @@ def _may_be_named(name: str, owner: Any) -> bool:
     if hasattr(type(owner), name) and not hasattr(nn.Module, name):
         return False
     if hasattr(owner, name) and isinstance(getattr(owner, name), nn.Module | Tensor):
-        return True
-    is_operation = hasattr(torch._C._VariableFunctions, name) or hasattr(functional, name)
-    return name in OF_TENSORS or (is_operation and not name.startswith("_"))
+        return isinstance(owner, nn.Module)  # the parts of a task haven't been checked
+    return name in OF_TENSORS or (_is_operation(name) and name not in READING_UNSEEN)
+
+
+def _is_operation(name: str) -> bool:
+    is_known = hasattr(torch._C._VariableFunctions, name) or hasattr(functional, name)
+    return is_known and not name.startswith("_")
 
 
 def _is_constant(value: Any) -> bool:

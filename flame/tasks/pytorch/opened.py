@@ -60,7 +60,8 @@ class OpenModule(TorchTask):
             self.notes += ("`kernels` has no effect: training changes frozen parameters",)
         self.forks = trial.data.is_in_memory
         self.has_client_data = trial.data.per_client
-        if not setting.has_users_method and can_replay(self.model, self.parameters):
+        may_replay = setting.replay_steps and not setting.has_users_method
+        if may_replay and can_replay(self.model, self.parameters):
             self._passes = Passes(self.model, self.parameters, self.data)
         self.has_old_batches = setting.measuring == "legacy"
         self._validation: list[Rows] = []

@@ -49,12 +49,15 @@ class Recording(EagerMode):
     """Notes the kernels that are called inside its `with` block. Raises Unrecordable there.
 
     inputs: tensors that get new values before each replay, so that the pass may change them.
+    held: the other tensors that it may read. Any further one has got its values unseen, as in
+        `torch.tensor([x.mean()])`, and a replay would keep them.
     room: bytes that it may keep.
     """
 
-    def __init__(self, inputs: Iterable[Tensor], room: int) -> None:
+    def __init__(self, inputs: Iterable[Tensor], held: Iterable[Tensor], room: int) -> None:
         super().__init__()  # type: ignore[no-untyped-call]
         self._inputs = {*map(_address, inputs)}
+        self._held = {*map(_address, held)}
         self._made: dict[int, torch.UntypedStorage] = {}
         self._calls: list[KernelCall] = []
         self._room = room
@@ -84,10 +87,13 @@ class Recording(EagerMode):
     def _check(self, kernel: Any, args: Sequence[Any], keywords: dict[str, Any]) -> None:
         if kernel.namespace != "aten" or READS_VALUES.intersection(kernel.tags):
             raise Unrecordable(f"what follows {kernel} may depend on values")
+        renewed = self._made.keys() | self._inputs
+        if not {*map(_address, tensors((args, keywords)))} <= renewed | self._held:
+            raise Unrecordable(f"{kernel} reads a tensor that may not be constant")
         declared = kernel._schema.arguments
         given = dict(zip((each.name for each in declared), args, strict=False)) | keywords
         written = [given.get(each.name) for each in declared if each.is_write]
-        if not {*map(_address, tensors(written))} <= self._made.keys() | self._inputs:
+        if not {*map(_address, tensors(written))} <= renewed:
             raise Unrecordable(f"{kernel} changes the model")
 
     def redirect(self, result: Tensor, target: Tensor, may_move: bool) -> None:
@@ -129,7 +135,8 @@ def _bound(
     if not results:
         return call
     writing, names = _with_out(kernel)
-    if len(names) == len(results):
+    # A loss would resize a scalar `out` to hold its terms, with a warning.
+    if len(names) == len(results) and all(each.dim() for each in results):
         return partial(writing, *arguments, **keywords, **dict(zip(names, results, strict=True)))
     return lambda: torch._foreach_copy_([*results], [*tensors(call())])
 

@@ -1,7 +1,11 @@
 """The training passes of a small model, replayed from a recording for each size of batch.
 
-A replay calls the same kernels as the pass, so it has the same bits, and is checked for that before
-its first use. It leaves out the model's Python, so that must have no other effect (`only_torch`).
+A replay calls the same kernels as the pass, so it has the same bits. It leaves out the model's
+Python, so that must have no other effect (`only_torch`).
+
+A recording is compared with the plain pass before its first use, and dropped if it differs. It is
+compared again at its replays number 1, 2, 4, 8 and so on. By then wrong steps may have been taken,
+so a difference ends the run.
 """
 
 import sys
@@ -13,10 +17,10 @@ from typing import Any
 
 import numpy as np
 import torch
-from numpy.typing import NDArray
-from torch import Tensor
+from torch import Tensor, nn
 
-from flame.tasks.generators import keep_generators
+from flame.errors import ConfigError
+from flame.tasks.generators import generator_states, keep_generators, seeded
 from flame.tasks.pytorch.criteria import IGNORED, Classes
 from flame.tasks.pytorch.model import Model, run_backward
 from flame.tasks.pytorch.objective import Batch, Replayed
@@ -40,6 +44,8 @@ def can_replay(model: Model, parameters: Parameters) -> bool:
     has_extras = model.augment or model.autocast or model.shared_buffers
     if not (is_small and is_single) or has_extras or model.loss_in_training:
         return False
+    if any(isinstance(layer, nn.Conv2d | nn.MaxPool2d) for layer in model.module.modules()):
+        return False  # a model of pictures spends its time in the kernels
     return has_only_torch(model.module) and (model.loss is None or calls_only_torch(model.loss))
 
 
@@ -52,7 +58,8 @@ class RecordedPass:
         self._x, self._y = x.numpy(), y.numpy()
         shares, one = torch.full((samples.size,), 1 / samples.size), torch.ones(())
         model.set_mode(True)
-        with Recording((x, y), PASS_BYTES) as recording:
+        held = (shares, one, *model.module.parameters(), *model.module.buffers())
+        with Recording((x, y), held, PASS_BYTES) as recording:
             losses = model.losses(model.outputs(x, y), y)
             gradients = run_backward(losses, shares if losses.dim() else one, parameters.tensors)
         if any(gradient is None for gradient in gradients):
@@ -64,6 +71,7 @@ class RecordedPass:
         recording.spoil()
         self.nbytes, self._calls = recording.nbytes, recording.calls()
         self._losses = losses.detach().expand(samples.size).numpy()
+        self.replays, self.checked_at = 0, 0
 
     def run(self, data: InMemory) -> list[float]:
         """Compute the gradient, and return the losses."""
@@ -91,13 +99,30 @@ class Passes:
             self.model = replace(model, criterion=replace(model.criterion, all_count=True))
 
     def replay(self, rows: Rows) -> Replayed | None:
-        """Return the losses and the gradient at the module's parameters; None to compute them."""
+        """Return the losses and the gradient at the module's parameters; None to compute them.
+
+        Raises ConfigError if the recording proves wrong.
+        """
         data = self.data.in_memory(rows)
         if data is None or (self._needs_all_labels and IGNORED in data.y[data.rows].tolist()):
             return None
         kind = len(rows), data.kind
         recorded = self._recorded.get(kind) or self._record_when_due(kind, rows, data)
-        return Replayed(recorded.run(data), self._gradient, self.gradients) if recorded else None
+        if recorded is None:
+            return None
+        recorded.replays += 1
+        if recorded.replays >= 2 * recorded.checked_at:
+            self._check_again(recorded, rows, data)
+        return Replayed(recorded.run(data), self._gradient, self.gradients)
+
+    def _check_again(self, recorded: RecordedPass, rows: Rows, data: InMemory) -> None:
+        if not self._agrees(recorded, rows, data):
+            raise ConfigError(
+                "a training step that flame repeats from a recording differs from the model's own,"
+                " so earlier steps of this run may be wrong",
+                "start a new run with the setting `replay_steps: false`",
+            )
+        recorded.checked_at = recorded.replays
 
     def _record_when_due(self, kind: Hashable, rows: Rows, data: InMemory) -> RecordedPass | None:
         self._uses[kind] += 1
@@ -118,30 +143,33 @@ class Passes:
     def _checked(self, rows: Rows, data: InMemory) -> RecordedPass | None:
         """Return a new recording if it gives the bits of the usual pass.
 
-        It is made with other samples and weights than it is checked with. That shows a value which
-        has left torch unseen, as in `torch.tensor([x.mean()])`, and so has become a constant.
+        It is made with other samples, weights and random numbers than it is checked with.
         """
         flat, noise = self.parameters.flat, torch.Generator().manual_seed(0)
         neighbour = rows[0] - data.rows[0] + (data.rows[0] + 1) % len(data.x)
-        with keep_generators():
+        with seeded(0):
             recorded = RecordedPass(self, self.data.read(np.full_like(rows, neighbour)))
         # Also, zeros, as many models begin with, would hide a difference in rounding.
         flat += 0.01 * torch.randn(flat.shape, generator=noise)
+        is_right = self._agrees(recorded, rows, data) and np.isfinite(self._gradient).all()
+        return recorded if is_right else None
+
+    def _agrees(self, recorded: RecordedPass, rows: Rows, data: InMemory) -> bool:
+        """Whether a replay gives the results of the usual pass, and draws as many numbers."""
         with keep_generators():
             losses = Batch(self.own_model, self.parameters, self.data.read(rows), True).backward()
-            gradient = self.parameters.take_gradient()
+            gradient, states = self.parameters.take_gradient(), generator_states()
         with keep_generators():
-            has_losses = recorded.run(data) == losses.tolist()
-        return recorded if has_losses and _have_same_bits(self._gradient, gradient) else None
+            return (
+                np.array_equal(recorded.run(data), losses.numpy(), equal_nan=True)
+                and np.array_equal(self._gradient, gradient, equal_nan=True)
+                and generator_states() == states
+            )
 
 
 def _has_one_label_each(criterion: Any) -> bool:
     """Whether the loss leaves out exactly the samples whose label is -100."""
     return type(criterion) is Classes and criterion == Classes()
-
-
-def _have_same_bits(one: NDArray[Any], other: NDArray[Any]) -> bool:
-    return bool(np.isfinite(one).all()) and one.tobytes() == other.tobytes()
 
 
 class ReplayableBatch(Batch):

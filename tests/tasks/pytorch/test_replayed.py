@@ -3,6 +3,7 @@
 import random
 import sys
 
+import numpy as np
 import pytest
 import torch
 from torch import nn
@@ -11,6 +12,7 @@ from torch.nn import functional
 import flame
 from flame.core.compute import Work
 from flame.runtime.compute.learner import Learner
+from flame.runtime.replay import replay
 from flame.tasks.pytorch import replayed
 from flame.vectors import vector
 
@@ -77,7 +79,46 @@ class KeepsMeanOfInputs(Net):
 
 class KeepsSumOfWeights(Net):
     def forward(self, x):
-        return self.head(self.layers[1](self.layers[0](x))) * torch.tensor([self.head.bias.sum()])
+        total = self.head.bias.detach().sum()
+        return self.head(self.layers[1](self.layers[0](x))) * torch.tensor([total])
+
+
+class KeepsRandomNumber(Net):
+    def forward(self, x):
+        return self.head(self.layers[1](self.layers[0](x * torch.as_tensor([torch.rand(())]))))
+
+
+class KeepsRareCount(Net):
+    def forward(self, x):
+        return self.head(self.layers[1](self.layers[0](x + torch.Tensor([(x > 2.5).sum()]))))
+
+
+class SplitsByValue(Net):
+    def forward(self, x):
+        left, right = x.tensor_split(1 + (x > 2.5).sum().view(1), 1)
+        return self.head(self.layers[1](self.layers[0](torch.cat([right, left], 1))))
+
+
+def rarely_halved(x):
+    return x / 2 if x.max().tolist() > 2.5 else x
+
+
+class Scaler(nn.Identity):
+    normalize = staticmethod(rarely_halved)
+
+
+class CallsPart(Net):
+    def __init__(self):
+        super().__init__()
+        self.scaler = Scaler()
+
+    def forward(self, x):
+        return self.head(self.layers[1](self.layers[0](self.scaler.normalize(x))))
+
+
+def own_activation():
+    layer = nn.TransformerEncoderLayer(6, 1, 4, 0, rarely_halved, batch_first=True)
+    return nn.Sequential(nn.Unflatten(1, (1, 6)), layer, nn.Flatten(), nn.Linear(6, 3))
 
 
 class Tempered(Net):
@@ -131,9 +172,14 @@ NOT_REPLAYED = {
     "mask": Masks,
     "hook": hooked,
     "batch norm": lambda: nn.Sequential(nn.BatchNorm1d(6), nn.Linear(6, 3)),
+    "list of inputs": KeepsMeanOfInputs,
+    "list of weights": KeepsSumOfWeights,
+    "list of random numbers": KeepsRandomNumber,
+    "list that seldom changes": KeepsRareCount,
+    "split": SplitsByValue,
+    "method of a part": CallsPart,
+    "own activation": own_activation,
 }
-
-WITH_HIDDEN_VALUES = {"of inputs": KeepsMeanOfInputs, "of weights": KeepsSumOfWeights}
 
 
 class Points(flame.Task):
@@ -141,7 +187,7 @@ class Points(flame.Task):
     unlabelled: bool = False
 
     def model(self):
-        return (REPLAYED | NOT_REPLAYED | WITH_HIDDEN_VALUES)[self.net]()
+        return (REPLAYED | NOT_REPLAYED)[self.net]()
 
     def train(self):
         x = torch.randn(88, 6, generator=torch.Generator().manual_seed(1))
@@ -157,16 +203,32 @@ class OwnLoss(Points):
         return functional.cross_entropy(outputs, y, label_smoothing=0.1)
 
 
-def trained(monkeypatch, task, method, uses):
+class Distances(Points):
+    def loss(self, outputs, y):
+        wanted = torch.eye(3).index_select(0, y)
+        return (
+            functional.mse_loss(outputs, wanted)
+            + functional.smooth_l1_loss(outputs, wanted)
+            + functional.huber_loss(outputs, wanted)
+            + functional.soft_margin_loss(outputs, wanted)
+            + functional.binary_cross_entropy(outputs.sigmoid(), wanted)
+            + functional.binary_cross_entropy_with_logits(outputs, wanted)
+        )
+
+
+def condition_of(task, method, **settings):
+    if isinstance(method, dict):
+        method = {"type": "local_sgd", "batch_size": 4, "lr": 0.05} | method
+    sizes = {"trainers": 4, "goal": 4, "concurrency": 4, "stop": {"rounds": 1}}
+    return flame.Condition(task=task, method=method, **sizes, **settings)
+
+
+def trained(monkeypatch, task, method, uses, **settings):
     """The results of two assignments of each client, and the number of replays."""
     monkeypatch.setattr(replayed, "USES", uses)
     monkeypatch.setattr(sys, "gettrace", lambda: None)  # a coverage tool may be at work
     replays, run = [], replayed.RecordedPass.run
-    if isinstance(method, dict):
-        method = {"type": "local_sgd", "batch_size": 4, "lr": 0.05} | method
-    condition = flame.Condition(
-        task=task, method=method, trainers=4, goal=4, concurrency=4, stop={"rounds": 1}
-    )
+    condition = condition_of(task, method, **settings)
     learner, results = Learner(condition), []
     with monkeypatch.context() as patch:
         patch.setattr(replayed.RecordedPass, "run", lambda *given: replays.append(1) or run(*given))
@@ -216,11 +278,46 @@ def test_code_that_does_more_runs_in_every_step(net, monkeypatch):
     assert results == trained(monkeypatch, Points(net=net), {}, 0)[0]
 
 
-@pytest.mark.filterwarnings("ignore:Converting a tensor with requires_grad")
-@pytest.mark.parametrize("net", WITH_HIDDEN_VALUES)
-def test_a_value_that_leaves_torch_unseen_does_not_become_a_constant(net, monkeypatch):
-    usual, fast = (trained(monkeypatch, Points(net=net), {}, uses)[0] for uses in (0, 1))
-    assert fast == usual
+@pytest.mark.filterwarnings("error:An output with one or more elements was resized")
+def test_losses_that_reduce_in_their_kernel_give_no_warning(monkeypatch):
+    assert_replayed_alike(monkeypatch, Distances(), {})
+
+
+def test_the_setting_turns_replays_off(monkeypatch):
+    results, replays = trained(monkeypatch, Points(), {}, 1, replay_steps=False)
+    assert replays == 0
+    assert results == trained(monkeypatch, Points(), {}, 1)[0]
+
+
+def run_with_wrong_replays(monkeypatch, runs, wrong):
+    """wrong: the numbers of the replays that leave the gradient of the step before."""
+    run = replayed.RecordedPass.run
+
+    def faulty(recorded, data):
+        return [1.0] * len(data.rows) if recorded.replays in wrong else run(recorded, data)
+
+    monkeypatch.setattr(sys, "gettrace", lambda: None)
+    monkeypatch.setattr(replayed.RecordedPass, "run", faulty)
+    condition = condition_of(Points(), {"epochs": 3})
+    return flame.run(condition, flame.World(blobs="0"), runs=runs)
+
+
+def test_a_replay_that_goes_wrong_later_ends_the_run(monkeypatch, tmp_path):
+    run = run_with_wrong_replays(monkeypatch, tmp_path, range(20, 100))
+    assert run.verdict != "COMPLETED"
+    assert "replay_steps: false" in run.reason
+
+
+def test_computing_again_finds_a_wrong_step_between_the_checks(monkeypatch, tmp_path):
+    run = run_with_wrong_replays(monkeypatch, tmp_path, [20])
+    assert run.verdict == "COMPLETED"
+    assert "now has other bits" in replay(run.path)[0].skipped
+
+
+def test_a_model_that_diverges_is_no_wrong_replay(monkeypatch):
+    results, replays = trained(monkeypatch, Points(), {"lr": 1e6, "epochs": 4}, 1)
+    assert replays > 100
+    assert np.isnan(vector(results[0].sent["delta"])).any()
 
 
 def test_what_a_users_method_changes_in_the_model_takes_effect(monkeypatch):
