@@ -126,8 +126,7 @@ def measure(condition: Condition, *worlds: World, done: Path | None = None) -> L
             if is_real and (fault := oversized_message(condition, prepared.learner.facts)):
                 raise fault
             measured = _with_times(measured, prepared, precise=is_real)
-            if measured.device == "cpu" or not is_real:  # the gate asks what the GPUs have free
-                prepared.leave_open()
+            prepared.leave_open()
     except ConfigError as error:
         return LearnerFacts(error)
     release(measured.device)

@@ -97,7 +97,9 @@ class PreparedRun:
 
     def leave_open(self) -> None:
         """Keep the task for the next run of this condition, inside `sharing_trials`."""
-        if (shared := _shared.get()) is not None and self.learner.task.is_repeatable:
+        shared, task = _shared.get(), self.learner.task
+        # The pre-flight goes on to ask the GPUs for their free memory.
+        if shared is not None and task.is_repeatable and task.facts.device == "cpu":
             shared.left_open = self
 
     def close(self) -> None:

@@ -21,7 +21,9 @@ class KeptResults:
         assert isinstance(worked, Worked)
         self._room -= sum(each.nbytes for each in (*worked.sent.values(), *worked.kept.values()))
         if self._room >= 0:
-            self._results[_key(work)] = replace(finished, result=replace(worked))
+            self._results[_key(work)] = replace(
+                finished, result=replace(worked), is_from_trial=True
+            )
             self._last_version = max(self._last_version, work.version)
 
     def take(self, request: Request) -> Finished | None:

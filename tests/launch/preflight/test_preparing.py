@@ -2,6 +2,7 @@
 
 import gc
 import weakref
+from itertools import count
 from pathlib import Path
 
 import pytest
@@ -57,6 +58,11 @@ def test_a_run_reuses_only_the_very_same_jobs(settings, repeated, monkeypatch):
     assert calls() == (1, 12 + 10)
     flame.run(of, resume=True)
     assert calls() == (1, 0)
+
+
+def test_the_wall_time_counts_the_reused_jobs(monkeypatch):
+    monkeypatch.setattr("flame.launch.preflight.first_round.perf_counter", count(0, 1e6).__next__)
+    assert flame.run(condition(Counts())).wall_s // 1e6 == 8
 
 
 def test_the_command_line_prepares_once():
