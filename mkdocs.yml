@@ -26,6 +26,7 @@ exclude_docs: |
   /site/
 not_in_nav: |
   /examples/starter/
+  /studies/*/
   *.cff.md
   *.yaml.md
   *.py.md
@@ -101,6 +102,7 @@ nav:
   - Results:
       - measurements.md
       - benchmarks.md
+      - studies/README.md
   - Reference:
       - settings.md
       - commands.md

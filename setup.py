@@ -1,4 +1,4 @@
-"""Copies examples/ and experiments.yaml into the wheel. All else is in pyproject.toml."""
+"""Copies examples/ and the run-sets into the wheel. All else is in pyproject.toml."""
 
 from pathlib import Path
 
@@ -9,7 +9,8 @@ from setuptools.command.build_py import build_py
 class WithExamples(build_py):
     def run(self) -> None:
         super().run()
-        for file in (Path("experiments.yaml"), *Path("examples").glob("*/*")):
+        studies = Path("studies").glob("*/experiments.yaml")
+        for file in (Path("experiments.yaml"), *studies, *Path("examples").glob("*/*")):
             if file.suffix in (".md", ".py", ".yaml", ".csv"):
                 copy = Path(self.build_lib, "flame", file)
                 self.mkpath(str(copy.parent))

@@ -1,6 +1,6 @@
 """The table of docs/fluxtune.md: median and range over the seeds of each arm of a figs.yaml.
 
-python -m bench.study figs_study.yaml
+python -m bench.study studies/agnews/figs_study.yaml
 """
 
 import argparse

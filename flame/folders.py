@@ -9,7 +9,7 @@ from flame.errors import ConfigError
 
 _PACKAGE = Path(__file__).parent
 SHIPPED_FILES = _PACKAGE if (_PACKAGE / "experiments.yaml").is_file() else _PACKAGE.parent
-"""Has examples/ and experiments.yaml: the installed package, or the top of a checkout."""
+"""Has examples/, studies/ and experiments.yaml: the package, or the top of a checkout."""
 
 
 def data_folder() -> Path:

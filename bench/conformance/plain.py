@@ -1,7 +1,7 @@
 """Algorithms with local training as plain loops in float64. They share no code with flame.
 
 Each takes the updates of every round, and returns the final weights. The numbers are those of the
-baselines in experiments.yaml.
+baselines in flame/baselines.yaml.
 """
 
 from collections.abc import Callable

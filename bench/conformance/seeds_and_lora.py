@@ -1,7 +1,7 @@
 """FedKSeed, DeComFL, FFA-LoRA and FlexLoRA as plain loops in float64.
 
 They keep one flat model and no seeds' history, and take only the random numbers from flame's
-conventions. The numbers are those of the baselines in experiments.yaml.
+conventions. The numbers are those of the baselines in flame/baselines.yaml.
 """
 
 import numpy as np

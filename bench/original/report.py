@@ -2,7 +2,7 @@
 
     python -m bench.original.report RUN...
 
-`flame figs figs_original.yaml` and `flame table bench/original/curves` give all other results.
+`flame figs studies/original/figs_original.yaml` and `flame table studies/original/curves` give all other results.
 """
 
 import sys

@@ -13,6 +13,7 @@ from mkdocs.structure.files import File
 ROOT = Path(__file__).parents[2]
 OUTSIDE = ["README.md", "CHANGELOG.md", "CONTRIBUTING.md"]
 OUTSIDE += [str(page.relative_to(ROOT)) for page in sorted(ROOT.glob("examples/*/*.md"))]
+OUTSIDE += [str(page.relative_to(ROOT)) for page in sorted(ROOT.glob("studies/**/*.md"))]
 LINK = re.compile(r"(\]\()([^)#\s:]+)((?:#[^)]*)?\))")
 FILE_NAME = re.compile(r"^```(\w+) ([\w./]+)$", re.MULTILINE)
 

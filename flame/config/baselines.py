@@ -6,6 +6,7 @@ keeps what its baseline meant when it ran.
 """
 
 import warnings
+from collections import ChainMap
 from collections.abc import Mapping, Sequence
 from functools import cache
 from pathlib import Path
@@ -24,6 +25,7 @@ from flame.policies.plugins import is_external
 
 FILE = "experiments.yaml"
 SHIPPED = SHIPPED_FILES / FILE
+BASELINES = Path(__file__).parents[1] / "baselines.yaml"
 NOTE = "note"
 """Key of a baseline for what a user should know of it, such as a deviation from its paper."""
 DUMPED = {"loop", "select", "staleness", "rate", "commit", "payload", "server_opt", "awareness"}
@@ -39,10 +41,19 @@ class AlgorithmWarning(UserWarning):
     """A condition doesn't run the algorithm that its names suggest."""
 
 
+def shipped_files() -> list[Path]:
+    """Return the files of flame's own registry. The first one that has a name wins."""
+    return [SHIPPED, BASELINES, *sorted(SHIPPED_FILES.glob(f"studies/*/{FILE}"))]
+
+
+def is_shipped(path: Path) -> bool:
+    return any(map(path.samefile, shipped_files()))
+
+
 @cache
 def shipped_baselines() -> dict[str, Fields]:
     """Return the fields of each baseline that comes with flame."""
-    return _baselines_of(SHIPPED)
+    return dict(ChainMap(*map(_baselines_of, shipped_files())))
 
 
 def with_baseline(fields: Fields) -> Fields:
@@ -55,7 +66,7 @@ def with_baseline(fields: Fields) -> Fields:
     if not isinstance(label, str) or label == UNNAMED or fields.keys() >= DUMPED:
         return fields
     known = shipped_baselines()
-    if Path(FILE).is_file() and not Path(FILE).samefile(SHIPPED):
+    if Path(FILE).is_file() and not is_shipped(Path(FILE)):
         known = known | _baselines_of(Path(FILE))
     name = label if label in known else {_letters(key): key for key in known}.get(_letters(label))
     if name is None:

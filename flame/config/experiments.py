@@ -1,8 +1,9 @@
 """experiments.yaml, the registry: defaults, baselines, run-sets and sweeps, resolved into frozen
 conditions.
 
-flame ships one. The experiments.yaml of the current folder adds to it: its run-sets can name
-baselines of both files, and where both have a name, its own one counts. What the shipped run-sets
+flame ships one, which is merged from flame/baselines.yaml, experiments.yaml and those in studies/.
+The experiments.yaml of the current folder adds to it: its run-sets can name the shipped
+baselines too, and where both have a name, its own one counts. What the shipped run-sets
 and sweeps run is the same in every folder.
 
     defaults < baseline < run-set < the run-set's `override` for the baseline < flags
@@ -23,7 +24,7 @@ from functools import cache
 from pathlib import Path
 from typing import Any, TypeVar
 
-from flame.config.baselines import FILE, NOTE, SHIPPED, under_own_limits
+from flame.config.baselines import FILE, NOTE, SHIPPED, is_shipped, shipped_files, under_own_limits
 from flame.config.condition import Condition
 from flame.config.errors import POLICIES, Place, explaining, unknown_key
 from flame.config.layers import Layer, Patch, stack, writer
@@ -84,7 +85,7 @@ class Experiments:
         self, path: Path, sections: Mapping[str, Any], below: "Experiments | None" = None
     ) -> None:
         """Raises ConfigError for an invalid configuration."""
-        self.file = f"flame's own {FILE}" if path == SHIPPED else path.name
+        self.file = "flame's own experiments" if path == SHIPPED else path.name
         self.below = below
         # `x-` marks blocks that only hold anchors, as in Compose files.
         used = {key: block for key, block in sections.items() if not key.startswith("x-")}
@@ -243,16 +244,16 @@ def load(path: Path | None = None) -> Experiments:
             f"there is no `{path}`",
             "give `--experiments` a file that exists, or leave it out for the run-sets of flame",
         )
-    if path.samefile(SHIPPED):  # at the top of a checkout
+    if is_shipped(path):  # in a checkout
         return shipped()
     if (held := read_file(path)) is None:
         raise ConfigError(f"`{path.name}` is empty", "write `run_sets:` into it, or remove it")
     sections = check_mapping(held, path.name)
     try:
         below = shipped()
-        original = below.run_sets["original"]
-        own = translated(sections, original.shared, original.override, below.baselines)
-        return Experiments(path, own, below)
+        if original := below.run_sets.get("original"):  # a copy of the source may lack studies/
+            sections = translated(sections, original.shared, original.override, below.baselines)
+        return Experiments(path, sections, below)
     except ConfigError as error:
         if path.name in error.what:
             raise
@@ -262,7 +263,16 @@ def load(path: Path | None = None) -> Experiments:
 @cache
 def shipped() -> Experiments:
     """The registry that comes with flame."""
-    return Experiments(SHIPPED, check_mapping(read_file(SHIPPED), FILE))
+    sections: dict[str, dict[str, Any]] = {}
+    for file in shipped_files():
+        for name, block in check_mapping(read_file(file), str(file)).items():
+            if name == "defaults" and file != SHIPPED:
+                what = f"`defaults` in {file} would change all of flame's run-sets"
+                raise ConfigError(what, "move these settings into the file's own run-sets")
+            if not name.startswith("x-"):
+                merged = sections.setdefault(name, {})
+                merged |= _others(check_mapping(block or {}, f"{name} of {file}"), merged)
+    return Experiments(SHIPPED, sections)
 
 
 def condition_of(plain: Mapping[str, Any], where: Any = lambda place: "") -> Condition:

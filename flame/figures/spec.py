@@ -16,6 +16,7 @@
 Everything is checked before anything is read or drawn.
 """
 
+import glob
 import re
 from collections.abc import Mapping
 from dataclasses import replace
@@ -130,6 +131,8 @@ class Figs:
 
     def __init__(self, path: Path, target: float | None = None) -> None:
         """target: replaces the file's. Raises ConfigError for an invalid file."""
+        if not path.exists():  # earlier releases had the files of studies at the top of a clone
+            path = min(path.parent.glob(f"studies/*/{glob.escape(path.name)}"), default=path)
         self.path, self.folder = path, path.parent
         sections = _sections(path, target)
         self.head = _parse(

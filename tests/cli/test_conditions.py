@@ -9,6 +9,7 @@ from typer.testing import CliRunner
 
 import flame
 from flame.cli import app
+from flame.config.baselines import shipped_files
 from flame.config.condition import Condition
 from flame.config.differences import differences
 from flame.config.editor import schema
@@ -106,7 +107,8 @@ class TestSchema:
 
     def test_it_is_valid_and_accepts_the_shipped_files(self) -> None:
         Draft202012Validator.check_schema(schema())
-        assert self.faults(SHIPPED.read_text()) == []
+        for file in shipped_files():
+            assert self.faults(file.read_text()) == []
         for optimizer in ("AdamW", "{type: SGD, momentum: 0.9}", "{betas: [0.9, 0.95]}"):
             method = f"{{type: diloco, optimizer: {optimizer}}}"
             assert self.faults(f"baselines: {{mine: {{method: {method}}}}}") == []

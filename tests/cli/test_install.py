@@ -26,6 +26,7 @@ CARRIED = (
     "parity",
     "pyproject.toml",
     "setup.py",
+    "studies",
 )
 """The files from which the wheel is built."""
 
@@ -70,6 +71,10 @@ def test_the_wheel_runs_a_pair_in_an_empty_folder(installed: Installed, tmp_path
 def test_a_new_project_passes_its_test(installed: Installed, tmp_path: Path) -> None:
     installed(tmp_path, "flame.cli", "new", "my-idea")
     assert "1 passed" in installed(tmp_path / "my-idea", "pytest", "-q")
+
+
+def test_the_wheel_has_the_run_sets_of_the_studies(installed: Installed, tmp_path: Path) -> None:
+    assert "original-cpu" in installed(tmp_path, "flame.cli", "conditions")
 
 
 def test_a_new_project_is_a_renamed_copy_of_the_starter(flame: Flame, tmp_path: Path) -> None:

@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 import yaml
 
+from flame.config.baselines import shipped_files
 from flame.config.experiments import (
     BASELINE,
     OTHER_TOKEN,
@@ -18,6 +19,7 @@ from flame.config.experiments import (
 )
 from flame.config.fingerprint import condition_fp
 from flame.config.layers import Patch, read_yaml
+from flame.config.yaml_files import read_file
 from tests.refusals import assert_refused
 
 SHARED: dict[str, Any] = {
@@ -531,6 +533,12 @@ def test_names_of_the_shipped_file_are_whole_tokens() -> None:
     assert not any(
         OTHER_TOKEN.fullmatch(token) for name in known.baselines for token in name.split("_")
     )
+
+
+@pytest.mark.parametrize("section", ["baselines", "run_sets", "sweeps"])
+def test_no_shipped_file_hides_a_name_of_another(section):
+    names = [name for file in shipped_files() for name in read_file(file).get(section, ())]
+    assert names == [*getattr(shipped(), section)]
 
 
 def test_every_baseline_is_run_and_every_run_set_resolves() -> None:

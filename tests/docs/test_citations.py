@@ -4,7 +4,7 @@ import re
 from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
-FOLDERS = ("bench", "docs", "examples", "expt_scripts", "flame", "parity", "tests")
+FOLDERS = ("bench", "docs", "examples", "expt_scripts", "flame", "parity", "studies", "tests")
 KINDS = (".md", ".py", ".sh", ".toml", ".yaml")
 CITATION = re.compile(
     r"(?:(?<![\w./:-])([\w./-]+\.md)|(?<=\]\()(?=#))(?:(?:#|, sections? )([\w-]+))?"

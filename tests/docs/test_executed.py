@@ -114,10 +114,9 @@ def write_stand_in_for_fashion_mnist(folder: Path) -> None:
 def place(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Place]:
     """Made once. It has a copy of R8, since runs write caches beside their data."""
     folder = tmp_path_factory.mktemp("typed")
-    (folder / "figs.yaml").write_text((ROOT / "figs_toy.yaml").read_text())
-    for name in ("figs_original.yaml", "figs_original_ablation.yaml"):
-        (folder / name).write_text((ROOT / name).read_text())
-    copytree(ROOT / "bench" / "original", folder / "bench" / "original")
+    copytree(ROOT / "studies", folder / "studies")
+    toy = (ROOT / "studies" / "toy" / "figs_toy.yaml").read_text()
+    (folder / "figs.yaml").write_text(toy.replace("../../runs", "runs"))
     copytree(ROOT / "data" / "r8", folder / "data" / "r8", ignore=ignore_patterns("prefix"))
     write_stand_in_for_fashion_mnist(folder / "data" / "fashion-mnist")
     with pytest.MonkeyPatch.context() as patch:

@@ -173,9 +173,14 @@ def test_runs_on_the_command_line(figs: Callable[..., Path], tmp_path: Path) -> 
         assert (done.exit_code, name in done.output) == (2, True), done.output
 
 
-@pytest.mark.parametrize("name", [path.name for path in sorted(ROOT.glob("figs*.yaml"))])
+@pytest.mark.parametrize(
+    "name", ["figs.yaml", *sorted(path.name for path in ROOT.glob("studies/*/figs*.yaml"))]
+)
 def test_the_shipped_files_are_valid(name: str) -> None:
     figs, registry = Figs(ROOT / name), shipped()
+    if figs.registry is not None:
+        assert figs.registry is registry
+        assert (figs.folder / figs.head.runs).resolve() == (ROOT / "runs").resolve()
     for key, arm in figs.arms.items():
         if arm.dirs is None:
             assert registry.resolve(arm.run_set or "", only=[arm.baseline or key])

@@ -1,6 +1,6 @@
 # The shipped sweeps, once they are finished: `flame sweep bins-and-alpha`, `flame sweep steps-and-probes`, `flame sweep toy-rates`.
 
-runs: runs
+runs: ../../runs
 
 figures:
   bins-and-alpha:

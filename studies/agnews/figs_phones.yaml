@@ -1,6 +1,6 @@
 # The five experiments on AG News under a phone trace: `flame run phones --mode sim`.
 
-runs: runs
+runs: ../../runs
 target: 0.84
 
 arms:

@@ -1,6 +1,6 @@
-# Four ways to train without backpropagation: `flame run zeroth-order`, then `flame figs figs_zeroth_order.yaml`.
+# Four ways to train without backpropagation: `flame run zeroth-order`, then `flame figs studies/zeroth-order/figs_zeroth_order.yaml`.
 
-runs: runs
+runs: ../../runs
 
 arms:
   fwdllm: {run_set: zeroth-order}

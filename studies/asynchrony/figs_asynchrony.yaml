@@ -1,6 +1,6 @@
-# Rounds against asynchrony, in docs/measurements.md: `flame figs figs_asynchrony.yaml --yes`.
+# Rounds against asynchrony, in docs/measurements.md: `flame figs studies/asynchrony/figs_asynchrony.yaml --yes`.
 
-runs: runs
+runs: ../../runs
 target: 0.85
 
 arms:  # the noisiest curve comes first, so that it lies beneath the others

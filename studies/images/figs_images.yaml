@@ -1,6 +1,6 @@
 # FedAvg against others on Fashion-MNIST: `flame run images --mode sim`, `images-async`, `images-pooled`.
 
-runs: runs
+runs: ../../runs
 target: 0.8
 
 arms:

@@ -1,6 +1,6 @@
-# The figures of docs/fluxtune.md: `expt_scripts/make_paper_figs.py figs_study.yaml`. They need AG News.
+# The figures of docs/fluxtune.md: `expt_scripts/make_paper_figs.py studies/agnews/figs_study.yaml`. They need AG News.
 
-runs: runs
+runs: ../../runs
 target: 0.75
 
 arms:

@@ -1,6 +1,6 @@
-# The original's five experiments, from the saved curves of `original-cpu`: `flame figs figs_original.yaml`.
+# The original's five experiments, from the saved curves of `original-cpu`: `flame figs studies/original/figs_original.yaml`.
 #
-#   flame export curve RUNS --out bench/original/curves     renews the curves, also of runs that go on
+#   flame export curve RUNS --out studies/original/curves     renews the curves, also of runs that go on
 #
 # The published peaks are of single runs, and their times are wall time on GPUs with modelled delays.
 # docs/original.md has their source.
@@ -9,24 +9,24 @@ target: 0.84
 
 arms:
   fwdllm:
-    dirs: ["bench/original/curves/*_original-cpu_fwdllm_n100_*"]
+    dirs: ["curves/*_original-cpu_fwdllm_n100_*"]
     published_peak: 0.303
   fwdllm_plus:
-    dirs: ["bench/original/curves/*_original-cpu_fwdllm_plus_n100_*"]
+    dirs: ["curves/*_original-cpu_fwdllm_plus_n100_*"]
     published_peak: 0.809
     published_peak_s: 26640
   fluxtune:
-    dirs: ["bench/original/curves/*_original-cpu_fluxtune_n100_*"]
+    dirs: ["curves/*_original-cpu_fluxtune_n100_*"]
     published_peak: 0.841
     published_peak_s: 14040
   fedbuff_forward_lap:
-    dirs: ["bench/original/curves/*_original-async-cpu_fedbuff_forward_lap_n100_*"]
+    dirs: ["curves/*_original-async-cpu_fedbuff_forward_lap_n100_*"]
     optional: true
   fedbuff_forward:
-    dirs: ["bench/original/curves/*_original-async-cpu_fedbuff_forward_n100_*"]
+    dirs: ["curves/*_original-async-cpu_fedbuff_forward_n100_*"]
     optional: true
   felix_forward:
-    dirs: ["bench/original/curves/*_original-async-cpu_felix_forward_n100_*"]
+    dirs: ["curves/*_original-async-cpu_felix_forward_n100_*"]
     optional: true
 
 looks:

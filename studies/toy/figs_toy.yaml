@@ -1,6 +1,6 @@
-# One figure of each family on the toy, in seconds: `flame figs figs_toy.yaml --yes`.
+# One figure of each family on the toy, in seconds: `flame figs studies/toy/figs_toy.yaml --yes`.
 
-runs: runs
+runs: ../../runs
 target: 0.6
 
 arms:

@@ -1,7 +1,7 @@
 # The published 2 x 2 of FluxTune, R1 to R4: the plateau rule and gradient-aware rates, each off and on.
 # Made for `flame run pairs-toy --mode sim`; for a paper, give the run-set and the target of the paper.
 
-runs: runs
+runs: ../../runs
 target: 0.6
 
 arms:

@@ -1,0 +1,431 @@
+# The algorithms that a run-set or `Condition(baseline=...)` can name.
+# "Published" means the original system and FwdLLM's paper, which docs/fluxtune.md cites.
+#
+# Policies and their numbers. docs/baselines.md says what each was compared with; the pre-flight shows a `note`.
+# Learning rates and epochs suit the toy, and are no paper's.
+baselines:
+  # FwdLLM (USENIX ATC'24): forward gradients, and a gate that commits when the pooled uploads agree.
+  fwdllm:
+    note: differs from its authors' code in when it commits, and in its constant learning rate; see docs/baselines.md
+    select: {type: random, every: round}
+    method: {type: forward_gradient, perturb: guided, estimator: central_difference}
+    commit: [{type: variance, threshold: 0.3}, {type: cap, max: 60}]
+    server_opt: {type: sgd, lr: 0.01}
+    payload: {down: once_per_version}
+    staleness: exact
+
+  # The same with a new cohort for each commit, as in its paper; `fwdllm` keeps one for a whole lap.
+  fwdllm_paper:
+    select: {type: random, every: commit}
+    method: {type: forward_gradient, perturb: guided, estimator: central_difference}
+    commit: [{type: variance, threshold: 0.3}, {type: cap, max: 60}]
+    server_opt: {type: sgd, lr: 0.01}
+    payload: {down: once_per_version}
+    staleness: exact
+
+  # The honest reference: the same loop with true gradients, every cycle commits (FedSGD).
+  backprop:
+    select: {type: random, every: cycle}
+    method: backprop
+    commit: [{type: agg_goal}]
+    server_opt: {type: sgd, lr: 0.1}
+    payload: {down: always_full}
+    staleness: exact
+
+  # The same gradients, activations computed again on the way back: the memory to compare forward gradients with.
+  backprop_checkpointed:
+    select: {type: random, every: cycle}
+    method: {type: backprop, checkpointed: true}
+    commit: [{type: agg_goal}]
+    server_opt: {type: sgd, lr: 0.1}
+    payload: {down: always_full}
+    staleness: exact
+
+  # After SPRY (NeurIPS 2024): each trainer perturbs its share of the tensors only.
+  spry:
+    note: has only the split of tensors from SPRY; clients send one gradient and take no local steps
+    select: {type: random, every: cycle}
+    method: {type: forward_gradient, perturb: {type: split, shares: 2, of: {type: mean_of, probes: 10}}, up: seeds}
+    commit: [{type: agg_goal}]
+    server_opt: {type: sgd, lr: 0.01}
+    payload: {down: once_per_version}
+    staleness: exact
+
+  # Scalars both ways: after the first weights the log of steps goes down, while it is short enough, and slopes come up.
+  scalars:
+    select: {type: random, every: cycle}
+    method: {type: forward_gradient, perturb: {type: mean_of, probes: 10}, up: seeds}
+    commit: [{type: agg_goal}]
+    server_opt: {type: trust_ratio, rho: 0.02}
+    payload: {down: replay}
+    staleness: exact
+
+  # Asynchronous: slots are refilled as they come free, every K accepts commit (FedBuff without its staleness weights).
+  async_goal:
+    loop: async
+    select: {type: random, every: cycle}
+    method: forward_gradient
+    commit: [{type: agg_goal}]
+    server_opt: {type: sgd, lr: 0.01}
+    payload: {down: once_per_version}
+    staleness: accept
+
+  # FwdLLM's probes and gate in FedBuff's loop: what asynchrony alone gives. New clients are drawn for every free slot.
+  fedbuff_forward: &fedbuff-forward
+    loop: async
+    select: {type: random, every: cycle}
+    method: {type: forward_gradient, perturb: guided, estimator: central_difference}
+    commit: [{type: variance, threshold: 0.3}, {type: cap, max: 60}]
+    rate: fedbuff
+    server_opt: {type: sgd, lr: 0.01}
+    payload: {down: once_per_version}
+    staleness: accept
+
+  # The same with one cohort for a whole lap, as in `fwdllm`.
+  fedbuff_forward_lap:
+    <<: *fedbuff-forward
+    select: {type: random, every: round}
+
+  # The same with Felix's choice of clients and its rate: R1 below, but with FwdLLM's probes.
+  felix_forward:
+    <<: *fedbuff-forward
+    select: {type: async_oort}
+    rate: felix
+    awareness: notified
+
+  # FwdLLM++: a new cohort every cycle, late updates of the open version count, chosen by who is there.
+  fwdllm_plus:
+    select: {type: random, every: cycle}
+    method: {type: forward_gradient, perturb: guided, estimator: central_difference}
+    commit: [{type: variance, threshold: 0.3}, {type: cap, max: 60}]
+    server_opt: {type: sgd, lr: 0.01}
+    payload: {down: once_per_version}
+    staleness: same_bin
+    awareness: oracular
+
+  # FluxTune as published (R4 of its ablation): asynchronous, plateau in the gate, grad_aware over felix.
+  fluxtune:
+    loop: async
+    select: {type: async_oort}
+    method: {type: forward_gradient, perturb: {type: best_of, probes: 10, coin: true}, estimator: central_difference}
+    commit: [{type: variance, threshold: 0.3}, {type: plateau, patience: 3, eps: 0.15}, {type: cap, max: 20}]
+    rate: {type: grad_aware, base: {type: felix}}
+    server_opt: {type: sgd, lr: 0.01}
+    payload: {down: once_per_version}
+    staleness: accept
+    awareness: notified
+
+  # The ablation of the published study: R1 has neither plateau nor grad_aware, R2 plateau, R3 grad_aware, R4 (`fluxtune`) both.
+  fluxtune_r1:
+    loop: async
+    select: {type: async_oort}
+    method: {type: forward_gradient, perturb: {type: best_of, probes: 10, coin: true}, estimator: central_difference}
+    commit: [{type: variance, threshold: 0.3}, {type: cap, max: 20}]
+    rate: {type: felix}
+    server_opt: {type: sgd, lr: 0.01}
+    payload: {down: once_per_version}
+    staleness: accept
+    awareness: notified
+
+  fluxtune_r2:
+    loop: async
+    select: {type: async_oort}
+    method: {type: forward_gradient, perturb: {type: best_of, probes: 10, coin: true}, estimator: central_difference}
+    commit: [{type: variance, threshold: 0.3}, {type: plateau, patience: 3, eps: 0.15}, {type: cap, max: 20}]
+    rate: {type: felix}
+    server_opt: {type: sgd, lr: 0.01}
+    payload: {down: once_per_version}
+    staleness: accept
+    awareness: notified
+
+  fluxtune_r3:
+    loop: async
+    select: {type: async_oort}
+    method: {type: forward_gradient, perturb: {type: best_of, probes: 10, coin: true}, estimator: central_difference}
+    commit: [{type: variance, threshold: 0.3}, {type: cap, max: 20}]
+    rate: {type: grad_aware, base: {type: felix}}
+    server_opt: {type: sgd, lr: 0.01}
+    payload: {down: once_per_version}
+    staleness: accept
+    awareness: notified
+
+  # R4 without resend suppression: the weights go down with every assignment.
+  fluxtune_resend:
+    loop: async
+    select: {type: async_oort}
+    method: {type: forward_gradient, perturb: {type: best_of, probes: 10, coin: true}, estimator: central_difference}
+    commit: [{type: variance, threshold: 0.3}, {type: plateau, patience: 3, eps: 0.15}, {type: cap, max: 20}]
+    rate: {type: grad_aware, base: {type: felix}}
+    server_opt: {type: sgd, lr: 0.01}
+    payload: {down: always_full}
+    staleness: accept
+    awareness: notified
+
+  # The same gate with exact slopes and a step that knows the size of the model.
+  fluxtune_gate:
+    loop: async
+    select: {type: async_oort}
+    method: {type: forward_gradient, perturb: {type: best_of, probes: 10}}
+    commit: [{type: variance, threshold: 0.3}, {type: plateau, patience: 3, eps: 0.15}, {type: cap, max: 20}]
+    rate: {type: grad_aware, base: {type: felix}}
+    server_opt: {type: trust_ratio, rho: 0.02}
+    payload: {down: once_per_version}
+    staleness: accept
+    awareness: notified
+
+  # The original's later, simplified form: the mean of ten probes, fifty uploads of equal weight, a constant relative step.
+  fluxtune_simplified:
+    loop: async
+    select: {type: async_oort}
+    method: {type: forward_gradient, perturb: {type: mean_of, probes: 10}, estimator: central_difference}
+    commit: [{type: pool_size, n: 50}]
+    server_opt: {type: trust_ratio, rho: 0.05}
+    payload: {down: once_per_version}
+    staleness: accept
+    awareness: notified
+
+  # Ours: the mean of ten probes, a pool of twenty uploads, a relative step that decays.
+  fluxtune_stable:
+    loop: async
+    select: {type: async_oort}
+    method: {type: forward_gradient, perturb: {type: mean_of, probes: 10}, up: seeds}
+    commit: [{type: pool_size, n: 20}, {type: cap, max: 20}]
+    rate: {type: grad_aware, base: {type: fedbuff}}
+    server_opt: {type: trust_ratio, rho: 0.03, schedule: inverse, cap: 0.4}
+    payload: {down: once_per_version}
+    staleness: accept
+    awareness: notified
+
+  # Its synchronous twin: the same probes and step, no slot is refilled before the cycle closes.
+  fluxtune_sync:
+    select: {type: random, every: cycle}
+    method: {type: forward_gradient, perturb: {type: mean_of, probes: 10}}
+    commit: [{type: agg_goal}]
+    server_opt: {type: trust_ratio, rho: 0.02}
+    payload: {down: once_per_version}
+    staleness: exact
+    awareness: oracular
+
+  # And with true gradients: what forward gradients cost in passes, and save in memory.
+  fluxtune_bp:
+    loop: async
+    select: {type: async_oort}
+    method: backprop
+    commit: [{type: agg_goal}]
+    rate: {type: grad_aware, base: {type: fedbuff}}
+    server_opt: {type: trust_ratio, rho: 0.02}
+    payload: {down: once_per_version}
+    staleness: accept
+    awareness: notified
+
+  # Local training: epochs of SGD on the client's own data, averaged by samples (FedAvg: McMahan et al., AISTATS 2017).
+  fedavg:
+    method: {type: local_sgd, lr: 0.1, epochs: 2}
+    select: {type: random, every: cycle}
+    payload: {down: once_per_version}
+
+  # The same, held back towards the model that was sent (Li et al., MLSys 2020).
+  fedprox:
+    note: "its default `mu` is 0.1, and that of `method: fedprox` without a baseline 0.01"
+    method: {type: fedprox, lr: 0.1, epochs: 2, mu: 0.1}
+    select: {type: random, every: cycle}
+    payload: {down: once_per_version}
+
+  # The same, corrected for the drift of each client, which remembers its control variate (Karimireddy et al., ICML 2020).
+  scaffold:
+    method: {type: scaffold, lr: 0.1, epochs: 2}
+    select: {type: random, every: cycle}
+    payload: {down: once_per_version}
+
+  # One gradient over all of a client's samples (McMahan et al., AISTATS 2017).
+  fedsgd:
+    method: fedsgd
+    select: {type: random, every: cycle}
+    payload: {down: once_per_version}
+
+  # Each difference divided by how far its client has gone (Wang et al., NeurIPS 2020).
+  fednova:
+    method: {type: fednova, lr: 0.1, epochs: 2}
+    select: {type: random, every: cycle}
+    payload: {down: once_per_version}
+
+  # Each client's loss bent until all have their minimum at the same place (Acar et al., ICLR 2021).
+  feddyn:
+    note: "has one alpha for all clients, by default 0.1 (0.01 without a baseline); the authors' code divides it by each client's relative size"
+    method: {type: feddyn, lr: 0.1, epochs: 2, alpha: 0.1}
+    select: {type: random, every: cycle}
+    payload: {down: once_per_version}
+
+  # Clients are drawn by size, and those with a large loss count for more (Li et al., ICLR 2020).
+  qfedavg:
+    method: {type: qfedavg, lr: 0.1, epochs: 2, q: 1.0}
+    select: {type: random, every: cycle, by: samples}
+    payload: {down: once_per_version}
+
+  # FedAvg, and a personal model at each client that is held towards it (Li et al., ICML 2021).
+  ditto:
+    note: draws clients uniformly and weighs them by size, as fedavg does; the authors' code draws by size and weighs equally
+    method: {type: ditto, lr: 0.1, epochs: 2, mu: 1.0}
+    select: {type: random, every: cycle}
+    payload: {down: once_per_version}
+
+  # A shared representation under a personal head (Collins et al., ICML 2021). Evaluations are of the server's model, whose head is the first one; `eval.held_out` scores those of the clients.
+  fedrep:
+    method: {type: fedrep, lr: 0.1, head_epochs: 2, shares: uniform}
+    select: {type: random, every: cycle}
+    payload: {down: once_per_version}
+
+  # Normalisation layers stay with the clients (Li et al., ICLR 2021); without any it is FedAvg.
+  fedbn:
+    method: {type: fedbn, lr: 0.1, epochs: 2, shares: uniform}
+    select: {type: random, every: cycle}
+    payload: {down: once_per_version}
+
+  # Two references: one model that is trained on all samples together, and a model for each client without any sharing.
+  centralized:
+    goal: 1
+    method: {type: centralized, lr: 0.1}
+
+  local_only:
+    method: {type: local_only, lr: 0.1, epochs: 2}
+    select: {type: random, every: cycle}
+    payload: {down: once_per_version}
+
+  # Many steps of AdamW, whose state the clients keep, and Nesterov's at the server (Douillard et al. 2023).
+  diloco:
+    method: diloco
+    select: {type: random, every: cycle}
+    payload: {down: once_per_version}
+
+  # The model moves towards each client's weights as they come (Xie et al. 2019). Its `goal` wins over a run-set's.
+  fedasync:
+    loop: async
+    refill: at_arrival
+    goal: 1
+    method: {type: fedasync, lr: 0.1, epochs: 2}
+    select: {type: random, every: cycle}
+    payload: {down: once_per_version}
+
+  # FedAvg with Adam at the server, without bias correction (Reddi et al., ICLR 2021).
+  fedadam:
+    method: {type: local_sgd, lr: 0.1, epochs: 2}
+    server_opt: {type: adam, lr: 0.1, form: paper}
+    select: {type: random, every: cycle}
+    payload: {down: once_per_version}
+
+  # The same with Yogi, and with Adagrad.
+  fedyogi:
+    method: {type: local_sgd, lr: 0.1, epochs: 2}
+    server_opt: {type: yogi, lr: 0.1}
+    select: {type: random, every: cycle}
+    payload: {down: once_per_version}
+
+  fedadagrad:
+    method: {type: local_sgd, lr: 0.1, epochs: 2}
+    server_opt: {type: adagrad, lr: 0.1, form: paper}
+    select: {type: random, every: cycle}
+    payload: {down: once_per_version}
+
+  # FedAvg with momentum at the server (Hsu et al. 2019).
+  fedavgm:
+    method: {type: local_sgd, lr: 0.1, epochs: 2}
+    server_opt: {type: momentum, lr: 1.0, beta: 0.9}
+    select: {type: random, every: cycle}
+    payload: {down: once_per_version}
+
+  # Oort (OSDI'21): by utility and speed. The selector has the defaults of its code.
+  oort:
+    note: asks 1.3 K clients, as its paper does; the authors' code asks 1.1 K
+    select: {type: oort, percentile: 10, epsilon_decay: 0.95}
+    over_select: 1.3
+    stragglers: drop
+    dropouts: drop
+    method: {type: local_sgd, lr: 0.1, epochs: 2, shares: uniform}
+    payload: {down: once_per_version}
+    awareness: oracular
+
+  # The same choice where slots are refilled as they come free; late updates count as all others.
+  async_oort:
+    loop: async
+    select: async_oort
+    method: {type: local_sgd, lr: 0.1, epochs: 2}
+    payload: {down: once_per_version}
+    awareness: notified
+
+  # Felix: the same, and age and utility say what an update weighs.
+  felix:
+    loop: async
+    select: async_oort
+    method: {type: local_sgd, lr: 0.1, epochs: 2}
+    rate: felix
+    payload: {down: once_per_version}
+    awareness: notified
+
+  # Felix's loop, which knows what each client's utility is now: a ceiling, not a rival.
+  oracle:
+    loop: async
+    select: oracle
+    method: {type: local_sgd, lr: 0.1, epochs: 2}
+    rate: felix
+    payload: {down: once_per_version}
+    awareness: notified
+
+  # Power of choice (AISTATS 2022): of some candidates, those with the greatest losses.
+  power_of_choice:
+    select: power_of_choice
+    method: {type: local_sgd, lr: 0.1, epochs: 2, shares: uniform}
+    payload: {down: once_per_version}
+    awareness: oracular
+
+  # REFL (EuroSys'23): who will soon be away comes first, and late updates are added to K fresh ones, weighed as in its code.
+  refl:
+    note: always asks 1.3 K clients, without adapting that number to the expected late updates
+    select: refl
+    over_select: 1.3
+    stragglers: carry
+    dropouts: drop
+    method: {type: local_sgd, lr: 0.1, epochs: 2, shares: uniform}
+    rate: {type: refl, exp_divisor: 10}
+    payload: {down: once_per_version}
+    awareness: oracular
+
+  # FedDance (2025): who was there, has a high loss and still learns.
+  feddance:
+    select: feddance
+    method: {type: local_sgd, lr: 0.1, epochs: 2}
+    payload: {down: once_per_version}
+    awareness: oracular
+
+  # FedBuff (AISTATS'22): a buffer of K updates, each weighed by its age.
+  fedbuff:
+    loop: async
+    refill: at_arrival
+    select: fedbuff
+    method: {type: local_sgd, lr: 0.1, epochs: 2, shares: uniform}
+    rate: fedbuff
+    payload: {down: once_per_version}
+
+  # The next four are files of examples/algorithms, for tasks with a torch module.
+  # FedKSeed (Qin et al., ICML 2024): steps without gradients along K fixed directions; K scalars go down.
+  fedkseed:
+    note: the time in which a client rebuilds the model from the seeds isn't modelled
+    method: {type: "flame.examples.algorithms.fedkseed:FedKSeed", lr: 0.002}
+    select: {type: random, every: cycle}
+
+  # DeComFL (Li et al., ICLR 2025): all clients of a round share their directions, so only scalars travel.
+  decomfl:
+    note: the time in which a client repeats the rounds that it has missed isn't modelled
+    method: {type: "flame.examples.algorithms.decomfl:DeComFl", lr: 0.02, shares: uniform}
+    select: {type: random, every: cycle}
+    staleness: exact
+
+  # FFA-LoRA (Sun et al., ICLR 2024): LoRA's random factor stays frozen, and only the other one travels.
+  ffa_lora:
+    method: {type: "flame.examples.algorithms.ffa_lora:FfaLora", lr: 0.1, epochs: 2}
+    select: {type: random, every: cycle}
+
+  # FlexLoRA (Bai et al., NeurIPS 2024): clients of different ranks; the server factors the mean of their products.
+  flexlora:
+    note: all ranks have the model's scale alpha / r; the authors' code divides alpha by each client's rank
+    method: {type: "flame.examples.algorithms.flexlora:FlexLora", lr: 0.1, epochs: 2}
+    select: {type: random, every: cycle}

@@ -1,0 +1,94 @@
+# FluxTune's original experiment. These names work in every folder.
+
+run_sets:
+  # github.com/dhruvsgarg/flame, pull request 72. docs/original.md lists what differs.
+  original: &original
+    about: FluxTune's original experiment at full size (AG News, DistilBERT with adapters); needs a GPU
+    task: &original-task
+      type: text
+      data: agnews
+      model: distilbert/distilbert-base-uncased
+      trainable: {type: adapter, width: 48, activation: relu, reads: layer_norm}
+      pooling: first_relu
+      init: normal
+      tokens: 192
+      padding: minimal
+    partition: {type: niid_label, alpha: 1.0}
+    trainers: 100
+    goal: 10
+    concurrency: 30
+    # Twenty passes took 3.6 to 7.6 s there.
+    delays: {lognormal: {}, factor: 2, computing_s: 0.28}
+    eval: {initial: true}
+    stop: {target: {at_least: 0.84, window: 20}, runtime_s: 172800}
+    baselines: [fwdllm, fwdllm_plus, fluxtune]
+    # A cap comes only with the plateau rule, the gate sees the rates, and a lap has 150 bins.
+    override:
+      fwdllm: {concurrency: 10, select: {every: 150}, commit: &original-gate [{type: variance, threshold: 0.3, weighted: true}]}
+      fwdllm_plus: {concurrency: 10, commit: *original-gate}
+      fluxtune: &original-fluxtune
+        commit: [{type: variance, threshold: 0.3, weighted: true}, {type: plateau, patience: 3, eps: 0.15}, {type: cap, max: 20}]
+    seeds: [1]
+
+  # The devices' time, passes and bytes are those of `original`.
+  original-cpu: &original-cpu
+    <<: *original
+    about: The experiment `original` with shortcuts for a CPU, and with FluxTune's simplified form
+    method: {estimator: {type: from_gradient, compare_every: 500}, perturb: {distribution: gaussian16}}
+    kernels: bfloat16
+    eval: {initial: true, rows: 1000, every: 10, batch_size: 8}
+    # Three evaluations span twenty commits, as the original's twenty do. Its longest run took 7.4 hours.
+    stop: {target: {at_least: 0.84, window: 3}, stall: null, runtime_s: 27000, cpu_s: 10800}
+    baselines: [fwdllm, fwdllm_plus, fluxtune, fluxtune_simplified]
+
+  # The original's later baselines, whose gate doesn't see the rates.
+  original-async-cpu:
+    <<: *original-cpu
+    about: FwdLLM's probes in the asynchronous loops of FedBuff and Felix, on the condition of `original-cpu`
+    baselines: [fedbuff_forward_lap, fedbuff_forward, felix_forward]
+    override:
+      fedbuff_forward_lap: {select: {every: 150}, commit: [{type: variance, threshold: 0.3}]}
+      fedbuff_forward: {commit: [{type: variance, threshold: 0.3}]}
+      felix_forward: {commit: [{type: variance, threshold: 0.3}]}
+
+  original-short:
+    about: A short version of `original-cpu` with two clients per commit, for trying changes to the model
+    task: *original-task
+    partition: {type: niid_label, alpha: 1.0}
+    method: {estimator: {type: from_gradient, compare_every: 0}, perturb: {probes: 50, distribution: gaussian16}}
+    kernels: bfloat16
+    trainers: 100
+    goal: 2
+    concurrency: 2
+    delays: {lognormal: {}, factor: 2}
+    eval: {rows: 400, every: 50, batch_size: 8}
+    stop: {commits: 100}
+    baselines: [fluxtune_simplified]
+    override:
+      fluxtune_simplified: {loop: sync, select: {type: random, every: commit}, commit: [{type: pool_size, n: 10}]}
+    seeds: [1]
+
+  original-ablation:
+    <<: *original
+    about: FluxTune in `original`, with and without its plateau rule and its weighting of updates
+    baselines: &original-parts [fluxtune_r1, fluxtune_r2, fluxtune_r3, fluxtune]
+    override: &original-rules
+      fluxtune_r1: {commit: *original-gate}
+      fluxtune_r2: *original-fluxtune
+      fluxtune_r3: {commit: *original-gate}
+      fluxtune: *original-fluxtune
+
+  original-ablation-cpu: &original-ablation-cpu
+    <<: *original-cpu
+    about: The experiment `original-ablation` with the shortcuts of `original-cpu`
+    baselines: *original-parts
+    override: *original-rules
+
+  # A commit costs one gradient for each client that takes part.
+  original-ablation-small:
+    <<: *original-ablation-cpu
+    about: The experiment `original-ablation-cpu` with 15 clients and 32 tokens, for two virtual hours
+    task: {<<: *original-task, tokens: 32}
+    trainers: 15
+    concurrency: 15
+    stop: {stall: null, runtime_s: 7200, cpu_s: 1500}
