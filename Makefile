@@ -89,7 +89,7 @@ bench: $(READY)
 	$(BIN)/python -m bench.peers.commit --write
 
 installs: $(READY)
-	$(BIN)/python -m bench.installs
+	$(BIN)/python -m bench.manual.installs
 
 clean:
 	rm -rf $(VENV) build dist *.egg-info .mypy_cache .ruff_cache .pytest_cache

@@ -102,6 +102,7 @@ nav:
   - Results:
       - measurements.md
       - benchmarks.md
+      - bench/README.md
       - studies/README.md
   - Reference:
       - settings.md

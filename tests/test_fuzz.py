@@ -1,10 +1,10 @@
-"""Every reader of messages and files takes a seeded sample of the inputs of `bench.fuzz`."""
+"""Every reader of messages and files takes a seeded sample of the inputs of `bench.faults.fuzz`."""
 
 from functools import partial
 from operator import le
 from random import Random
 
-from bench.fuzz import fuzz, readers
+from bench.faults.fuzz import fuzz, readers
 
 SLOW = ("condition.json", "verdict.json", "experiments.yaml", "blocks", "lines", "journal", "blobs")
 

@@ -1,1 +1,1 @@
-"""The measurements of docs/original.md. Each module is a command; most need AG News."""
+"""The measurements of docs/original.md and docs/fluxtune.md. Most need AG News."""

@@ -2,7 +2,7 @@
 
     python -m bench.original.report RUN...
 
-`flame figs studies/original/figs_original.yaml` and `flame table studies/original/curves` give all other results.
+`flame figs` and `flame table` on the files of studies/original give all other results.
 """
 
 import sys

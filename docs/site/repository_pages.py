@@ -11,7 +11,7 @@ from pathlib import Path, PurePosixPath
 from mkdocs.structure.files import File
 
 ROOT = Path(__file__).parents[2]
-OUTSIDE = ["README.md", "CHANGELOG.md", "CONTRIBUTING.md"]
+OUTSIDE = ["README.md", "CHANGELOG.md", "CONTRIBUTING.md", "bench/README.md"]
 OUTSIDE += [str(page.relative_to(ROOT)) for page in sorted(ROOT.glob("examples/*/*.md"))]
 OUTSIDE += [str(page.relative_to(ROOT)) for page in sorted(ROOT.glob("studies/**/*.md"))]
 LINK = re.compile(r"(\]\()([^)#\s:]+)((?:#[^)]*)?\))")

@@ -1,11 +1,11 @@
-"""How `bench.explainer` finds the first difference of two journals."""
+"""How `bench.faults.explainer` finds the first difference of two journals."""
 
 from pathlib import Path
 from typing import Any
 
 import orjson
 
-from bench.explainer import first_step, forge
+from bench.faults.explainer import first_step, forge
 from flame.telemetry.checksums import intact, write_checksums
 
 HEADER = b'{"header":{"nodes":["aggregator"]}}\n'

@@ -1,4 +1,4 @@
-"""`bench.false_alarms` on one small pair, and its tables."""
+"""`bench.faults.false_alarms` on one small pair, and its tables."""
 
 import json
 from pathlib import Path
@@ -6,7 +6,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from bench.false_alarms import (
+from bench.faults.false_alarms import (
     SHAPES,
     ComparedPair,
     RecordedStatistic,

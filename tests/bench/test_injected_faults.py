@@ -1,4 +1,4 @@
-"""Faults that `bench.injected_faults` installs in a computation."""
+"""Faults that `bench.faults.injected_faults` installs in a computation."""
 
 from queue import SimpleQueue
 from typing import Any
@@ -6,7 +6,7 @@ from typing import Any
 import numpy as np
 import pytest
 
-from bench import injected_faults
+from bench.faults import injected_faults
 from flame.config import Condition
 from flame.core.compute import Work, Worked
 from flame.runtime.compute.executors import Computed, ComputeThread

@@ -5,10 +5,10 @@ from itertools import count
 import pytest
 from pydantic import BaseModel
 
-from bench.swarm.drawing import ConditionDrawer, choices_in, classes_in, row_of
-from bench.swarm.files import write_files
-from bench.swarm.trials import try_pair, try_seed, try_simulation
-from bench.swarm.values import NOT_DRAWN
+from bench.faults.swarm.drawing import ConditionDrawer, choices_in, classes_in, row_of
+from bench.faults.swarm.files import write_files
+from bench.faults.swarm.trials import try_pair, try_seed, try_simulation
+from bench.faults.swarm.values import NOT_DRAWN
 from flame.config import Condition
 from flame.policies.policy import Frozen
 from flame.roles.dispatcher import Dispatcher
@@ -29,7 +29,7 @@ def files(tmp_path_factory):
 @pytest.mark.parametrize("seed", range(SEEDS))
 def test_a_random_condition_keeps_the_promises(seed, files, tmp_path):
     plain, trial = try_seed(seed, files, lambda plain: try_simulation(plain, tmp_path))
-    assert trial.faults == {}, f"python -m bench.swarm {seed} {seed + 1} --shrink\n{plain}"
+    assert trial.faults == {}, f"python -m bench.faults.swarm {seed} {seed + 1} --shrink\n{plain}"
 
 
 PLAIN = {
@@ -108,7 +108,7 @@ def never_drawn(kind, files):
     "kind", sorted(classes_under(Condition), key=repr), ids=lambda kind: kind.__name__
 )
 def test_every_setting_is_drawn(kind, files):
-    assert never_drawn(kind, files) == [], "add a row to `VALUES` in bench/swarm/values.py"
+    assert never_drawn(kind, files) == [], "add a row to `VALUES` in bench/faults/swarm/values.py"
 
 
 def test_a_new_number_is_missed_and_a_new_flag_is_drawn(files):

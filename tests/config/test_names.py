@@ -261,7 +261,7 @@ def test_more_clients_than_slots_take_turns(tmp_path):
 
 
 def test_qfedavg_draws_by_size(tmp_path):
-    fields = {"task": "bench.conformance.runs:Unequal", "goal": 1, "concurrency": 1}
+    fields = {"task": "bench.references.conformance.runs:Unequal", "goal": 1, "concurrency": 1}
     of = Condition(
         method=flame.QFedAvg(steps=1), eval={"every": 0}, stop={"commits": 200}, **fields
     )
@@ -317,7 +317,7 @@ UNEQUAL = {"t0": 100, "t1": 300}
         ("fedavg", {"method": {"steps": 61, "epochs": 2}}, "after at most 60"),
         ("fedavg", {"select": {"by": "samples"}}, "`method.shares: uniform`"),
         ("fedsgd", {"select": {"by": "samples"}}, "count twice"),
-        ("custom", {"task": "bench.conformance.runs:Unequal"}, "forward gradients"),
+        ("custom", {"task": "bench.references.conformance.runs:Unequal"}, "forward gradients"),
     ],
 )
 def test_a_collapse_is_named(name, fields, says):
@@ -349,6 +349,7 @@ def test_a_run_from_python_warns_of_a_collapse(tmp_path):
         flame.run(Condition(baseline="fedbn", **SIZES), runs=tmp_path)
     with pytest.warns(AlgorithmWarning, match="forward gradients") as said:
         flame.run(
-            Condition(task="bench.conformance.runs:Unequal", stop={"cycles": 1}), runs=tmp_path
+            Condition(task="bench.references.conformance.runs:Unequal", stop={"cycles": 1}),
+            runs=tmp_path,
         )
     assert said.pop(AlgorithmWarning).filename == __file__

@@ -23,7 +23,7 @@ def condition(**more):
 
 @pytest.mark.slow
 def test_each_extreme_number_runs_or_is_refused():
-    command = [sys.executable, "-m", "bench.swarm.extremes"]
+    command = [sys.executable, "-m", "bench.faults.swarm.extremes"]
     done = subprocess.run(
         command, cwd=ROOT, capture_output=True, text=True, timeout=2 * COMMAND_S, check=False
     )

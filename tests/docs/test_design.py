@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from bench import sizes
+from bench.manual import sizes
 from tests.docs.pages import ROOT
 
 PATH = re.compile(r"`((?:flame|parity|tests|bench|docs)/[\w./]+)`")
@@ -20,7 +20,9 @@ def test_each_path_exists(page):
 
 def test_each_package_is_in_the_table_of_parts():
     missing = sizes.in_no_row(sizes.PAGE.read_text())
-    assert not missing, "Add them to docs/architecture.md, and run `python -m bench.sizes --write`."
+    assert not missing, (
+        "Add them to docs/architecture.md, and run `python -m bench.manual.sizes --write`."
+    )
 
 
 def test_a_package_that_is_left_out_is_named():

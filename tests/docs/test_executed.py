@@ -18,7 +18,7 @@ import numpy as np
 import pytest
 from typer.testing import CliRunner
 
-from bench.walkthroughs import WALKTHROUGHS
+from bench.manual.walkthroughs import WALKTHROUGHS
 from flame.cli import app, consoles
 from flame.config import testbed
 from tests.data.files import idx
@@ -35,12 +35,12 @@ PARSED_ONLY = {
     "flame data prepare": "downloads; tests/cli/test_origins.py",
     "flame run pictures --set task.data=": "needs pictures; tests/tasks/test_pictures.py",
     "flame run original": "needs AG News, and minutes of DistilBERT; tests/cli/test_original.py",
-    "flame run orders": "takes a minute; bench/walkthroughs.py",
-    "flame data show orders": "needs the files of its page; bench/walkthroughs.py",
-    "flame run references": "needs the files of its page; bench/walkthroughs.py",
-    "flame table --metrics held_out": "needs runs of its page; bench/walkthroughs.py",
+    "flame run orders": "takes a minute; bench/manual/walkthroughs.py",
+    "flame data show orders": "needs the files of its page; bench/manual/walkthroughs.py",
+    "flame run references": "needs the files of its page; bench/manual/walkthroughs.py",
+    "flame table --metrics held_out": "needs runs of its page; bench/manual/walkthroughs.py",
     "flame table --run-set comparison": "needs its runs; tests/figures/test_one_definition.py",
-    "flame run mine": "needs the files of its page; bench/walkthroughs.py",
+    "flame run mine": "needs the files of its page; bench/manual/walkthroughs.py",
     "expt_scripts/make_paper_figs.py": "runs for minutes; tests/figures/test_missing_runs.py",
     "expt_scripts/run_sequential.sh": "runs for minutes; tests/cli/test_run_sequential.py",
     "expt_scripts/run_parity.py": "is `flame parity`; tests/parity/test_cli.py",
@@ -49,13 +49,13 @@ PARSED_ONLY = {
     "flame run little-memory": "needs a clone; tests/hardware/test_study.py",
     "flame sweep forward-rates": "needs a clone; tests/hardware/test_study.py",
     "flame sweep backprop-rates": "needs a clone; tests/hardware/test_study.py",
-    "flame plot": "needs runs of its page; bench/walkthroughs.py",
+    "flame plot": "needs runs of its page; bench/manual/walkthroughs.py",
     "flame portal": "serves until Ctrl-C; tests/portal/test_command.py",
     "flame workers": "needs that broker; tests/pairs/test_staying.py",
     "FLAME_WORKER_KEY=": "serves until Ctrl-C; tests/pairs/test_staying.py",
     "flame probe": "needs that broker; tests/pairs/test_hosts.py",
-    "flame run toy --free --broker": "needs other hosts; bench/staying_workers.py",
-    "flame sweep toy-rates --free --broker": "needs other hosts; bench/staying_workers.py",
+    "flame run toy --free --broker": "needs other hosts; bench/real/staying_workers.py",
+    "flame sweep toy-rates --free --broker": "needs other hosts; bench/real/staying_workers.py",
     "flame run quick --mode both --broker": "needs that broker; tests/pairs/test_hosts.py",
     "flame run local --free --broker": "needs three hosts; tests/testbed/test_remote.py",
     "flame forecast local --plot": "needs their runs; tests/testbed/test_remote.py",

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from bench.walkthroughs import WALKTHROUGHS, Walkthrough, follow
+from bench.manual.walkthroughs import WALKTHROUGHS, Walkthrough, follow
 
 
 @pytest.mark.real

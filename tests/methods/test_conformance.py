@@ -1,6 +1,6 @@
 """Every baseline, taken by its name, against Flower or a plain loop (docs/baselines.md).
 
-pfl needs other versions of our packages, so only `python -m bench.conformance` calls it.
+pfl needs other versions of our packages, so only `python -m bench.references.conformance` calls it.
 """
 
 from pathlib import Path
@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 import torch
 
-from bench.conformance import plain
-from bench.conformance.comparisons import BAR, COMPARISONS
-from bench.conformance.runs import simulate
-from bench.conformance.work import X, Y, gap, losses, predict
+from bench.references.conformance import plain
+from bench.references.conformance.comparisons import BAR, COMPARISONS
+from bench.references.conformance.runs import simulate
+from bench.references.conformance.work import X, Y, gap, losses, predict
 from flame.config.baselines import shipped_baselines
 
 HERE = [row for row in COMPARISONS if callable(row.reference) and not row.differs]

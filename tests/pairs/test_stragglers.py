@@ -1,12 +1,12 @@
 """Real runs drop, carry over and replace the same trainers as their simulations.
 
-`python -m bench.stragglers` runs every rule in every form.
+`python -m bench.real.stragglers` runs every rule in every form.
 """
 
 import pytest
 
 import flame
-from bench.stragglers import COMMON, RULES, broken_laws, pair_of
+from bench.real.stragglers import COMMON, RULES, broken_laws, pair_of
 from flame.telemetry.rundir import RunDir
 from flame.telemetry.waste import wasted
 from tests.pairs.support import Harm, kill_aggregator, parted, run_for_real, simulate

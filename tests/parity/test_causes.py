@@ -5,7 +5,7 @@ import sys
 import pytest
 
 import flame
-from bench.planted_bugs import PLANTED, ROOT, Bug, read_file
+from bench.faults.planted_bugs import PLANTED, ROOT, Bug, read_file
 from flame.policies.rate.constant import Constant
 from flame.roles.active_policies import ActivePolicies
 from flame.roles.dispatcher import Dispatcher

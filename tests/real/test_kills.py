@@ -1,4 +1,4 @@
-"""A sample of `bench/kill_matrix.py`: after any process is killed, no process stays behind.
+"""A sample of `bench/faults/kill_matrix.py`: after any process is killed, no process stays behind.
 
 The files that are left can be read.
 """
@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from bench.kill_matrix import BLOWS, MOMENTS, Blow, Outcome, right, struck
+from bench.faults.kill_matrix import BLOWS, MOMENTS, Blow, Outcome, right, struck
 
 SAMPLE = [
     (Blow("group", signal.SIGINT), "start"), (Blow("launcher", signal.SIGKILL), "middle"),

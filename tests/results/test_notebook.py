@@ -7,19 +7,19 @@ from IPython.core.interactiveshell import InteractiveShell
 from IPython.utils.capture import capture_output
 
 import flame
-from bench import tutorial
+from bench.manual import tutorial
 from flame.launch.results import notebook
 
 
 def test_the_notebook_is_that_of_the_page():
     stored = json.loads(tutorial.NOTEBOOK.read_text())
-    assert stored == tutorial.notebook(), "run `python -m bench.tutorial write`"
+    assert stored == tutorial.notebook(), "run `python -m bench.manual.tutorial write`"
     nbformat.validate(stored)
     assert len(tutorial.lines_of_code()) <= 50
 
 
 def test_the_tutorial_has_one_condition_in_python_and_in_yaml(tmp_path, monkeypatch):
-    from bench.walkthroughs import BLOCK
+    from bench.manual.walkthroughs import BLOCK
     from flame.config.differences import differences
     from flame.config.experiments import load
 

@@ -6,8 +6,14 @@ import numpy as np
 import pytest
 
 import flame
-from bench.links.comparisons import Sharing, error_on_traces, highest_rate, simulate, times_of
-from bench.stragglers import broken_laws
+from bench.real.stragglers import broken_laws
+from bench.references.links.comparisons import (
+    Sharing,
+    error_on_traces,
+    highest_rate,
+    simulate,
+    times_of,
+)
 from flame.config.fingerprint import condition_fp, run_fp
 from flame.launch.run import resume
 from flame.launch.ui import Ui

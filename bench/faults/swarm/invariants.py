@@ -1,0 +1,156 @@
+"""What must be true of any run, written from the manual without the code of `parity`."""
+
+from collections.abc import Iterator
+from itertools import pairwise
+from math import inf, isclose
+from typing import Any
+
+from bench.faults.swarm.outcomes import RunHistory
+from flame.config import Condition
+from flame.config.availability import traces
+from flame.core.time import seconds
+
+Fault = tuple[str, str]
+"""Its kind, and what was seen."""
+
+
+def broken_invariants(condition: Condition, history: RunHistory) -> Iterator[Fault]:
+    for check in (_order, _presence, _cohorts, _limits, _evaluations, _work):
+        yield from check(condition, history)
+
+
+def _order(condition: Condition, history: RunHistory) -> Iterator[Fault]:
+    if any(one["now"] > two["now"] for one, two in pairwise(history.records)):
+        yield "time-backwards", "the clock"
+    for kind in ("dispatch", "agg_round", "agg_eval"):
+        for one, two in pairwise(history.by_kind[kind]):
+            if one["stamp_ns"] > two["stamp_ns"]:
+                yield "time-backwards", f"{kind} at {one['stamp_ns']}, then at {two['stamp_ns']}"
+
+
+def _presence(condition: Condition, history: RunHistory) -> Iterator[Fault]:
+    kinds, people = history.by_kind, condition.population
+    dropped = {each["id"]: each["stamp_ns"] for each in kinds["straggler"] if each["dropped"]}
+    arrived = {each["id"]: each["interval_ns"][1] for each in kinds["accepted"]}
+    online, busy_until = traces(condition), {}
+    for job in kinds["dispatch"]:
+        who, start, key = job["trainer"], job["stamp_ns"], job["id"]
+        joins = seconds(people.joins.get(who, 0))
+        leaves = seconds(people.leaves[who]) if who in people.leaves else inf
+        what = f"job {key} of {who}, sent at {start}"
+        if start < busy_until.get(who, 0):
+            yield "two-jobs-at-once", what
+        busy_until[who] = dropped.get(key, arrived.get(key, inf))
+        if busy_until[who] < start:
+            yield "ended-before-sent", what
+        if not joins <= start <= leaves or arrived.get(key, 0) > leaves:
+            yield "work-of-absent", what
+        noticed = max(0, start - condition.notice_ns)
+        if condition.awareness != "none" and not online[who].available(noticed):
+            yield "job-for-offline", what
+        if key in arrived and not online[who].available(job["due_ns"] - job["up_ns"]):
+            yield "upload-while-offline", what
+        if key in arrived and key in dropped:
+            yield "dropped-and-counted", what
+
+
+def _cohorts(condition: Condition, history: RunHistory) -> Iterator[Fault]:
+    kinds = history.by_kind
+    accepted = [each["id"] for each in kinds["accepted"] if each["accepted"]]
+    used = [each["id"] for close in kinds["agg_round"] for each in close["cohort"]]
+    if used != accepted[: len(used)]:
+        yield "cohorts", "they aren't the accepted updates in their order"
+    may_vary = condition.deadline_s or condition.dropouts == "drop"
+    for close in () if may_vary or condition.stragglers == "carry" else kinds["agg_round"]:
+        if len(close["cohort"]) != close["goal"]:
+            yield "cohort-size", f"{len(close['cohort'])} updates for a goal of {close['goal']}"
+    downloads = [each["id"] for each in kinds["comm"] if each["direction"] == "down"]
+    if sorted(downloads) != [job["id"] for job in kinds["dispatch"]]:
+        yield "downloads", "they aren't one for each job"
+
+
+def _limits(condition: Condition, history: RunHistory) -> Iterator[Fault]:
+    closes, stop = history.by_kind["agg_round"], condition.stop
+    commits = sum(close["committed"] for close in closes)
+    if len(closes) > (stop.cycles or inf) or commits > (stop.commits or inf):
+        yield "beyond-limit", f"{len(closes)} cycles and {commits} commits"
+    if stop.runtime_s and any(close["stamp_ns"] > seconds(stop.runtime_s) + 1 for close in closes):
+        yield "beyond-limit", f"a cycle closed after {stop.runtime_s} s"
+
+
+def _evaluations(condition: Condition, history: RunHistory) -> Iterator[Fault]:
+    every = condition.eval.every
+    commits = sum(close["committed"] for close in history.by_kind["agg_round"])
+    wanted = [*range(every, commits + 1, every)] if every else []
+    made = [each["version"] for each in history.by_kind["agg_eval"] if each["version"]]
+    if history.verdict == "COMPLETED" and made != wanted:
+        yield "evaluations", f"of the versions {made}, and not {wanted}"
+
+
+def _work(condition: Condition, history: RunHistory) -> Iterator[Fault]:
+    """A cycle costs the FLOPs of the updates that came in it. Work that is cut short adds some."""
+    if not condition.counts_work:
+        return
+    kinds = history.by_kind
+    planned = {job["id"]: job["flops"] for job in kinds["dispatch"]}
+    is_disturbed = condition.faults or condition.availability.trace != "syn_0"
+    is_exact = not (is_disturbed or kinds["straggler"] or kinds["poll"] or kinds["peer"])
+    for close in kinds["agg_round"]:
+        came = (each["id"] for each in kinds["accepted"] if each["at"] == close["at"])
+        least = sum(planned[key] for key in came)
+        if close["flops"] < least or (is_exact and close["flops"] != least):
+            yield "flops", f"{close['flops']} in cycle {close['at']['cycle']} for work of {least}"
+
+
+def wrong_curve(history: RunHistory, curve: list[dict[str, Any]]) -> Iterator[Fault]:
+    """Hold the rows of a learning curve against the records."""
+    evaluations = history.by_kind["agg_eval"]
+    if len(curve) != len(evaluations):
+        yield "curve", f"{len(curve)} rows for {len(evaluations)} evaluations"
+        return
+    for row, evaluation in zip(curve, evaluations, strict=True):
+        wanted = {name: evaluation[name] for name in ("version", "score", "loss", "stamp_ns")}
+        wanted |= _traffic_until(history, row["version"]) | _work_until(history, row["version"])
+        for name, value in wanted.items():
+            if not _is_same(row[name], value):
+                yield "curve", f"{name} of version {row['version']} is {row[name]}, not {value}"
+
+
+def _traffic_until(history: RunHistory, version: int) -> dict[str, int]:
+    """Add up what the server had dealt with when it made this version."""
+    sizes = {(c["direction"], c["id"]): c["message_bytes"] for c in history.by_kind["comm"]}
+    totals = {"down_bytes": 0, "up_bytes": 0}
+    for record in history.records:
+        if "at" not in record or record["at"]["model_version"] >= version:
+            continue
+        if record["kind"] == "dispatch":
+            totals["down_bytes"] += sizes["down", record["id"]]
+        if record["kind"] == "accepted":
+            totals["up_bytes"] += sizes["up", record["id"]]
+        for name in totals:
+            totals[name] += record.get(name, 0)  # of questions, and of dropped assignments
+    if any(not peer["up"] for peer in history.by_kind["peer"]):
+        del totals["up_bytes"]  # the server never sees the last upload of one who has left
+    return totals
+
+
+def _work_until(history: RunHistory, version: int) -> dict[str, float]:
+    closes = [c for c in history.by_kind["agg_round"] if c["at"]["model_version"] < version]
+    totals = {"flops": sum, "joules": sum, "peak_bytes": max}
+    return {
+        name: total(close[name] for close in closes)
+        for name, total in totals.items()
+        if any(close[name] for close in closes)
+    }
+
+
+def _is_same(one: float | None, two: float | None) -> bool:
+    return one == two or (one is not None and two is not None and isclose(one, two, rel_tol=1e-12))
+
+
+def differing_rows(short: list[dict[str, Any]], long: list[dict[str, Any]]) -> Iterator[Fault]:
+    """The curve of a run must be the beginning of that of a longer one."""
+    for one, two in zip(short, long, strict=False):
+        for name in sorted(one.keys() - {"wall_s", "compute_s"}):
+            if not _is_same(a := one[name], b := two.get(name)):
+                yield "curve-depends-on-stop", f"{name} of version {one['version']}: {a} or {b}"

@@ -1,0 +1,291 @@
+"""Holds one random condition to flame's promises.
+
+The condition first runs straight through, in memory. Then a shorter run of it is made in a folder,
+interrupted, resumed, and extended to the whole length. That must give the same records, and it is
+the run that is checked, replayed and tabulated.
+"""
+
+import shutil
+import signal
+import traceback
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+from random import Random
+from typing import Any
+
+import flame
+from bench.faults.swarm.drawing import ConditionDrawer, Plain
+from bench.faults.swarm.invariants import Fault, broken_invariants, differing_rows, wrong_curve
+from bench.faults.swarm.outcomes import Jitter, RunHistory, run_in_memory, stored_history
+from flame.config import Condition, World
+from flame.errors import ConfigError
+from flame.launch.carrying_out import run_at
+from flame.launch.earlier import EXTENDABLE
+from flame.launch.resuming import resume_run
+from flame.launch.ui import Ui
+from flame.runtime.replay import replay
+from flame.telemetry.rundir import RunDir
+from flame.telemetry.slots import slots_of
+from parity.invariants.check import check_run
+
+HANG_CPU_S = 60
+"""CPU seconds, so that load can't cause a hang. A usual condition takes less than one."""
+MOST_REFUSALS = 10
+JITTERED = 0.3
+"""Share of the conditions that also run with random delays of their messages."""
+
+
+@dataclass
+class SeedTrial:
+    """What became of one seed.
+
+    end: the run's verdict, or `refused`. why: its reason.
+    did: the steps that applied to it.
+    faults: the first of each kind.
+    """
+
+    seed: int
+    end: str = "raised"
+    why: str = ""
+    did: list[str] = field(default_factory=list)
+    faults: dict[str, str] = field(default_factory=dict)
+
+
+class Hang(BaseException):
+    """No handler of flame may catch it."""
+
+
+class Killed(BaseException):
+    """Ends a run whose folder was copied as `kill -9` would have left it."""
+
+
+def try_seed(
+    seed: int, files: Path, attempt: Callable[[Plain], SeedTrial]
+) -> tuple[Plain, SeedTrial]:
+    """Try the first condition of a seed that its task doesn't refuse."""
+    drawer = ConditionDrawer(seed, files)
+    for _ in range(MOST_REFUSALS):
+        trial = attempt(plain := drawer.condition())
+        if trial.end != "refused":
+            return plain, trial
+    trial.faults["refused"] = f"{MOST_REFUSALS} conditions in a row; the last: {trial.why}"
+    return plain, trial
+
+
+def try_simulation(plain: Plain, folder: Path) -> SeedTrial:
+    trial = SeedTrial(plain["seed"])
+    with _collecting(trial):
+        if (straight := _first_run(plain, trial)) is not None:
+            for kind, what in _promises(plain, straight, folder, trial.did):
+                trial.faults.setdefault(kind, what)
+    return trial
+
+
+def try_in_memory(plain: Plain, folder: Path) -> SeedTrial:
+    """Check only the invariants, and that random delays of messages change no decision."""
+    trial = SeedTrial(plain["seed"])
+    with _collecting(trial):
+        if (straight := _first_run(plain, trial)) is not None:
+            condition = Condition(**plain)
+            trial.faults.update(broken_invariants(condition, straight))
+            trial.faults.update(_jittered(condition, straight, trial.did))
+    return trial
+
+
+def try_pair(plain: Plain, folder: Path) -> SeedTrial:
+    """Run the condition for real too, in the exact tier and without waiting."""
+    exact = {name: value for name, value in plain.items() if name not in ("commit_order", "pacing")}
+    trial = SeedTrial(plain["seed"])
+    with _collecting(trial):
+        straight = _first_run(exact, trial)
+        if straight is not None and not straight.by_kind["agg_round"]:
+            trial.end, trial.why = "refused", "it closes no cycle that a pair could compare"
+        elif straight is not None:
+            condition = Condition(**exact)
+            pair = flame.pair(condition, runs=folder, wait=False, workers=condition.faults.workers)
+            _stop_if_interrupted(pair.sim, pair.real)
+            trial.did.append("pair")
+            if pair.verdict != "EQUAL":
+                reasons = (f"{name}: {pair.report.of(name).reason}" for name in pair.failed)
+                trial.faults["pair"] = f"{pair.verdict}: {'; '.join(reasons):.400}"
+            trial.faults.update(_broken_laws(pair.real.path, straight))
+    return trial
+
+
+@contextmanager
+def _collecting(trial: SeedTrial) -> Iterator[None]:
+    """Turn a hang or an exception into a fault of the trial."""
+
+    def expire(*_: Any) -> None:
+        raise Hang
+
+    before = signal.signal(signal.SIGPROF, expire)
+    signal.setitimer(signal.ITIMER_PROF, HANG_CPU_S)
+    try:
+        yield
+    except Hang:
+        trial.faults["hang"] = f"over {HANG_CPU_S} CPU seconds after {trial.did}"
+    except Exception as error:
+        where = traceback.extract_tb(error.__traceback__)[-1]
+        trial.faults["raised"] = f"{error!r:.300} at {Path(where.filename).name}:{where.lineno}"
+    finally:
+        signal.setitimer(signal.ITIMER_PROF, 0)
+        signal.signal(signal.SIGPROF, before)
+
+
+def _first_run(plain: Plain, trial: SeedTrial) -> RunHistory | None:
+    """Returns None if the task refuses the condition, or if the run crashes."""
+    try:
+        history = run_in_memory(Condition(**plain))
+    except ConfigError as error:
+        trial.end, trial.why = "refused", f"{error!s:.200}"
+        return None
+    trial.end, trial.why = history.verdict, history.reason.partition("\n")[0][:200]
+    if history.verdict == "CRASH":
+        trial.faults["crash"] = f"{history.reason:.300}"
+        return None
+    return history
+
+
+def _promises(plain: Plain, straight: RunHistory, folder: Path, did: list[str]) -> Iterator[Fault]:
+    condition, rng = Condition(**plain), Random(f"trial {plain['seed']}")
+    yield from broken_invariants(condition, straight)
+    if rng.random() < JITTERED:
+        yield from _jittered(condition, straight, did)
+    short_stop = _shorter(condition, straight, rng)
+    short = _interrupted(plain | {"stop": plain["stop"] | short_stop}, folder, rng, did)
+    whole = short
+    if short_stop and short.verdict in EXTENDABLE:
+        did.append("extension")
+        whole = _resume(short.path, [f"stop.{n}={getattr(condition.stop, n)}" for n in short_stop])
+    if differs := straight.difference(stored_history(whole.path)):
+        yield "other-records", f"after {', '.join(did)}: {differs}"
+    yield from _broken_laws(whole.path, straight)
+    for node in replay(whole.path):
+        if why := node.difference or node.skipped:
+            yield "replay", why
+    yield from _wrong_slots(straight, whole.path)
+    yield from _wrong_results(straight, short, whole)
+
+
+def _jittered(condition: Condition, straight: RunHistory, did: list[str]) -> Iterator[Fault]:
+    if condition.tier != "exact":
+        return
+    did.append("jitter")
+    jittered = run_in_memory(condition, Jitter())
+    if differs := straight.decisions().difference(jittered.decisions()):
+        yield "jitter", differs
+
+
+def _shorter(condition: Condition, straight: RunHistory, rng: Random) -> dict[str, int]:
+    """Return a limit that ends the run before its last cycle; none if it is too short for that."""
+    closes = straight.by_kind["agg_round"][:-1]
+    if not closes:
+        return {}
+    last = rng.choice(closes[1:] or closes)
+    if condition.stop.commits and last["committed"]:
+        return {"commits": last["at"]["model_version"] + 1}
+    if condition.stop.accepts:
+        return {"accepts": last["accepts"]}
+    return {"cycles": last["at"]["cycle"] + 1}
+
+
+class AtCycle(Ui):
+    """Interrupts a run when so many cycles have closed."""
+
+    def __init__(self, cycle: int, runs: Path, copy: Path | None) -> None:
+        """copy: where to leave the run as a kill would; None to press Ctrl-C."""
+        self._cycle, self._runs, self._copy = cycle, runs, copy
+
+    def closed(self, now_ns: int, wall_s: float, at: Any, in_flight: int) -> None:
+        if at.cycle != self._cycle:
+            return
+        if self._copy is None:
+            signal.raise_signal(signal.SIGINT)
+            return
+        of_the_process = shutil.ignore_patterns("launcher.json", "lock")
+        shutil.copytree(self._runs, self._copy, ignore=of_the_process)
+        raise Killed
+
+
+def _interrupted(plain: Plain, folder: Path, rng: Random, did: list[str]) -> flame.Run:
+    """Run with an interruption, and resume. Half of the time the checkpoint is spoilt."""
+    world = World(
+        checkpoint=rng.choice([None, 0, 1, 2]),
+        blobs=rng.choice(["1GiB", "1GiB", "0", "2KiB"]),
+        wire=rng.choice(["reference", "roundtrip"]),
+        executor=rng.choice([None, None, None, "stacked"]),
+    )
+    runs, copy = folder / "runs", folder / "copy" if rng.random() < 0.6 else None
+    ui = AtCycle(rng.choice([1, 1, 2, 3]), runs, copy)
+    with suppress(Killed, KeyboardInterrupt):
+        ended = flame.run(Condition(**plain), world, runs=runs, ui=ui)
+        if ended.verdict != "INTERRUPTED":
+            return ended
+    (path,) = (each for each in (copy or runs).iterdir() if each.is_dir())
+    if copy is None and RunDir(path).verdict.verdict != "INTERRUPTED":
+        return run_at(path, RunDir(path).verdict)
+    did.append("resume after a kill" if copy else "resume after Ctrl-C")
+    if copy and rng.random() < 0.5:
+        (path / "checkpoint").write_bytes(b"of another machine")
+    return _resume(path, [])
+
+
+def _resume(path: Path, sets: list[str]) -> flame.Run:
+    resumed = resume_run(path, lambda condition: Ui(), print, sets)
+    _stop_if_interrupted(resumed)
+    return resumed
+
+
+def _stop_if_interrupted(*runs: flame.Run) -> None:
+    """A run takes Ctrl-C and TERM for itself, but they are meant for the whole swarm."""
+    if any(run.verdict == "INTERRUPTED" for run in runs):
+        raise KeyboardInterrupt
+
+
+def _broken_laws(path: Path, straight: RunHistory) -> Iterator[Fault]:
+    """flame's laws fail a run that has hardly begun, or whose loss isn't finite."""
+    if len(straight.by_kind["agg_round"]) < 2:
+        return
+    is_finite = all(each["loss"] is not None for each in straight.by_kind["agg_eval"])
+    for ruling in check_run(RunDir(path)):
+        if (ruling.broke or ruling.result.faults) and (
+            is_finite or ruling.law.name != "evaluations"
+        ):
+            yield f"law-{ruling.law.name}", f"{ruling.broke or ruling.result.faults[0]:.300}"
+
+
+def _wrong_slots(straight: RunHistory, path: Path) -> Iterator[Fault]:
+    """The table of slots must leave those open that the server held at its last close."""
+    last = [record for record in straight.records if record["writer"] == "aggregator"]
+    last = [record for record in last if record["kind"] not in ("agg_eval", "run_end")][-1:]
+    if last and last[0]["kind"] == "agg_round":
+        still_open = sum(slot.ending == "open" for slot in slots_of(RunDir(path)))
+        if still_open != last[0]["in_flight"]:
+            yield "slots", f"{still_open} are open, but the server held {last[0]['in_flight']}"
+
+
+def _wrong_results(straight: RunHistory, short: flame.Run, whole: flame.Run) -> Iterator[Fault]:
+    if not straight.by_kind["agg_eval"]:
+        return
+    curve = whole.curve().to_dicts()
+    yield from wrong_curve(straight, curve)
+    if short is not whole:
+        yield from differing_rows(short.curve().to_dicts(), curve)
+    trained = [row for row in curve if row["commits"]]  # the first model reaches no target
+    best = max((row for row in trained if row["score"] is not None), key=_score, default=None)
+    if best is None:
+        return
+    table = flame.open_runs(whole.path).table(target=best["score"])
+    table.latex()
+    row = table.frame.row(0, named=True)
+    wanted = {f"{name}_to_target_mean": best[name] for name in ("commits", "time_s", "bytes")}
+    for name, value in (wanted | {"score_mean": curve[-1]["score"]}).items():
+        if row[name] != value:
+            yield "table", f"{name} is {row[name]}, but the curve has {value}"
+
+
+def _score(row: dict[str, Any]) -> float:
+    return row["score"]

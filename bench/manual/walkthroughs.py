@@ -1,0 +1,165 @@
+"""Follows pages of the manual exactly as they are written, and checks what they promise.
+
+    python -m bench.manual.walkthroughs [NAME ...]
+
+A fenced block with a file name is saved, and one of `sh` or `python` without a name is run. All
+walk-throughs take some minutes; tests/docs follows those that aren't `long`.
+"""
+
+import os
+import re
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import NamedTuple
+
+from tests.waiting import COMMAND_S
+
+ROOT = Path(__file__).parents[2]
+BLOCK = re.compile(r"^```(\w+)(?: (\S+))?\n(.*?)^```", re.MULTILINE | re.DOTALL)
+INTERPRETERS = {"sh": ["sh", "-ec"], "python": [sys.executable, "-c"]}
+
+
+class Walkthrough(NamedTuple):
+    """Pages that are read one after the other, in one folder.
+
+    promised: patterns for what the commands print, and for the files that they leave.
+    only: run just the blocks that contain this text.
+    """
+
+    pages: list[str]
+    promised: list[str]
+    only: str = ""
+    long: bool = False
+
+    def blocks(self) -> list[tuple[str, str, str]]:
+        """Return language, file name and content of each block."""
+        found = BLOCK.findall("".join((ROOT / page).read_text() for page in self.pages))
+        return [(kind, name, text) for kind, name, text in found if name or self.only in text]
+
+
+WALKTHROUGHS = {
+    "readme": Walkthrough(
+        ["README.md"],
+        [
+            r"fwdllm +1 +real +COMPLETED +24 .* equal, bit for bit",
+            r"async_goal +1 +real +COMPLETED +24 .* equal, bit for bit",
+            r"my-idea/experiments\.yaml",
+            r"\(EQUAL\)\s+. Same decisions in 10 of 10 ",
+            r"accuracy 0\.[89]",
+            r"in_features=32, out_features=10",
+        ],
+    ),
+    "start": Walkthrough(
+        ["docs/start.md"],
+        [
+            r"Same decisions in 86 of 86 ",
+            r"fedbuff +3 +0\.9[34]\d ± ",
+            r"accuracy-time\.pdf",
+            r"time-to-target\.pdf",
+        ],
+        only="flame run mine",
+        long=True,
+    ),
+    "symbols": Walkthrough(
+        ["docs/symbols.md"], [rf"{arm} .* 0\.\d" for arm in ("centralized", "fedavg", "local_only")]
+    ),
+    "own-algorithm": Walkthrough(
+        ["docs/own-algorithm.md"], [r"\(EQUAL\)\s+. Same decisions in 5 of 5 ", "averaged"]
+    ),
+    "plug-ins": Walkthrough(
+        ["docs/plug-ins.md", "docs/parity.md"],
+        [
+            r"(?s)(equal, bit for bit.*){2}",
+            r"middle +1 +sim +COMPLETED +10 ",
+            r"= 1 passed",
+            r"forgotten: 0 forgotten",
+        ],
+    ),
+    "experiments": Walkthrough(
+        ["docs/experiments.md"], [r"gentle +2 +sim +COMPLETED +20 ", r"score\.pdf"]
+    ),
+    "classifier": Walkthrough(
+        ["docs/language-models.md"], [r"fedavg +1 +sim +COMPLETED +5 "], only="run shops"
+    ),
+    "generative": Walkthrough(
+        ["docs/language-models.md"],
+        [r"after +test loss 0\.", r"after +ORDER 5 x tulip"],
+        only=" orders",
+        long=True,
+    ),
+    "digits": Walkthrough(
+        ["examples/digits/README.md"],
+        [
+            r"Same decisions in 15 of 15 ",
+            r"fedavg +1 +sim +COMPLETED( +15)+ +0\.9[5-9]",
+            r"scaffold +1 +sim +COMPLETED( +15)+ +0\.9[5-9]",
+            r"score\.pdf",
+        ],
+        long=True,
+    ),
+    "pictures": Walkthrough(
+        ["examples/async_cifar10/README.md"],
+        [
+            r"Same decisions in 30 of 30 ",
+            r"fedavg +1 +sim +COMPLETED( +30)+ +0\.[89]",
+            r"fedbuff +1 +sim +COMPLETED( +30)+ +0\.[89]",
+            r"score\.pdf",
+        ],
+        long=True,
+    ),
+}
+
+
+def follow(walkthrough: Walkthrough, folder: Path) -> str | None:
+    """Do in `folder` what the pages say. Return what went wrong, with the output, or None."""
+    if walkthrough.pages[0].startswith("examples/"):
+        source = (ROOT / walkthrough.pages[0]).parent
+        for file in [*source.glob("*.py"), *source.glob("*.yaml")]:
+            shutil.copy(file, folder)
+    environment = os.environ | {
+        "COLUMNS": "140",
+        "FLAME_DATA": str(folder / "data"),
+        "PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}",
+    }
+    output = ""
+    for kind, name, text in walkthrough.blocks():
+        if name:
+            (folder / name).write_text(text)
+            continue
+        ended = subprocess.run(
+            [*INTERPRETERS[kind], text],
+            cwd=folder,
+            env=environment,
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            text=True,
+            timeout=COMMAND_S,
+            check=False,
+        )
+        output += ended.stdout + ended.stderr
+        if ended.returncode:
+            return f"{output}\nexit code {ended.returncode}:\n{text}"
+    left = "\n".join(map(str, folder.rglob("*")))
+    missing = [each for each in walkthrough.promised if not re.search(each, output + left)]
+    return f"{output}\nnot found: {missing}" if missing else None
+
+
+def main(names: list[str]) -> int:
+    """Follow the named walk-throughs, or all. Return the exit code."""
+    if not set(names) <= set(WALKTHROUGHS):
+        print(f"{__doc__}\nNames: {', '.join(WALKTHROUGHS)}", file=sys.stderr)
+        return 2
+    failed = False
+    for name in names or WALKTHROUGHS:
+        with TemporaryDirectory() as folder:
+            problem = follow(WALKTHROUGHS[name], Path(folder))
+        print(f"{name}: {problem or 'as promised'}", flush=True)
+        failed = failed or problem is not None
+    return int(failed)
+
+
+if __name__ == "__main__":
+    raise SystemExit(main(sys.argv[1:]))

@@ -1,0 +1,87 @@
+"""Runs a baseline by its name on the clients of `bench.references.conformance.work`."""
+
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import numpy as np
+from torch import Tensor, nn
+
+import flame
+from bench.references.conformance import work
+from bench.references.conformance.seeds_and_lora import with_lora
+from bench.references.conformance.work import SIZES, Cycles, Update, Weights, X, Y
+from flame.methods.method import Key
+
+DELAYS = (0.01, 0.013, 0.029, 0.07)
+ROUNDS, COHORT, SLOTS = 8, 4, 7
+
+
+class Unequal(flame.Task):
+    """double: train in float64. lora: train an adapter and the head."""
+
+    double: bool = False
+    lora: bool = False
+
+    def model(self) -> nn.Module:
+        """The network."""
+        network = work.network().double() if self.double else work.network()
+        return with_lora(network) if self.lora else network
+
+    def train(self) -> Any:
+        """Each client's sample, as often as its size says."""
+        return self._typed(np.repeat(X, SIZES, 0), np.repeat(Y, SIZES, 0))
+
+    def client_test(self, client: int) -> Any:
+        """The same points for all clients, so that their scores show their models."""
+        return self._typed(-X, Y)
+
+    def clients(self, count: int) -> Any:
+        """The rows of each client."""
+        return np.split(np.arange(sum(SIZES)), np.cumsum(SIZES)[:-1])
+
+    def metrics(self, outputs: Tensor, y: Tensor) -> dict[str, Tensor]:
+        """A score that changes with every weight."""
+        return {"log_likelihood": -work.losses(outputs, y).mean()}
+
+    def _typed(self, x: Any, y: Any) -> Any:
+        return x.astype("float64" if self.double else "float32"), y
+
+
+class Simulated(NamedTuple):
+    """The final weights of a run, and who contributed to them."""
+
+    weights: Weights
+    cycles: Cycles
+    run: flame.Run
+
+
+def simulate(
+    baseline: str, runs: Path, double: bool = False, lora: bool = False, **changes: Any
+) -> Simulated:
+    """Run rounds of four; asynchronously, seven clients work at a time."""
+    fields = {
+        "baseline": baseline,
+        "task": Unequal(double=double, lora=lora),
+        "delays": {"values": DELAYS},
+        "eval": {"every": 0},
+        "stop": {"accepts": ROUNDS * COHORT},
+    }
+    named = flame.Condition(**fields)
+    goal = 1 if named.goal == 1 else COHORT
+    sizes = {"goal": goal, "concurrency": SLOTS if named.loop == "async" else goal}
+    condition = flame.Condition(**fields | sizes | changes)
+    run = flame.run(condition, runs=runs)
+    assert run.verdict == "COMPLETED", run.reason
+    model = run.model().merge_and_unload() if lora else run.model()
+    return Simulated(work.weights_of(model), _cycles(run, condition), run)
+
+
+def _cycles(run: flame.Run, condition: flame.Condition) -> Cycles:
+    draws = dict(run.frame("dispatch").select("id", "draw").rows())
+    updates = {}
+    accepted = run.frame("accepted").select("id", "trainer", "version", "own_bin")
+    for number, trainer, version, bin_number in accepted.rows():
+        key = Key(condition.seed, trainer, version, bin_number, draws[number], number)
+        updates[number] = Update(int(trainer[1:]), version, bin_number, condition.method.seed(key))
+    cohorts = run.frame("agg_round")["cohort"].to_list()
+    return [[updates[member["id"]] for member in cohort] for cohort in cohorts]
