@@ -10,11 +10,12 @@ journal, it is read from the telemetry, without effects. Intrusions are rows too
 change decisions. A `View` says what is compared.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
+from functools import partial
 from hashlib import blake2b
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import orjson
 
@@ -110,8 +111,11 @@ class View:
         return effect["kind"] != "emit" or effect["record"]["kind"] in self.kinds
 
     def same_key(self, one: Key, two: Key) -> bool:
-        """Return whether two rows are the same in this view."""
+        """Return whether two keys are the same in this view."""
         return one[1:] == two[1:] if self.logical else one == two
+
+    def same_row(self, one: "Row", two: "Row") -> bool:
+        return self.same_key(one.key, two.key) and one.content == two.content
 
     def _handle(self, key: str, item: Any) -> Any:
         """Drop the stamp from a timer's key in a logical view."""
@@ -148,12 +152,19 @@ class Row:
         return f"{what} of {node}" if node else what
 
 
+class StepEffect(NamedTuple):
+    """An effect of the aggregator, as a view shows it."""
+
+    step: int
+    cycle: int
+    plain: dict[str, Any]
+
+
 @dataclass(slots=True)
 class ReleasedUpdates:
     """The released rows of one run, in order.
 
-    effects: (step, digest) of each effect, in order.
-    marks: after each step, the number of rows so far -> the number of effects so far.
+    effects: reads them from the journal, in order. They are too large to keep.
     received: id of each update that arrived -> the step in which it did.
     last: the last step of the journal, None without one.
     note: why there is no journal.
@@ -161,12 +172,15 @@ class ReleasedUpdates:
     """
 
     rows: list[Row] = field(default_factory=list)
-    effects: list[tuple[int, str]] = field(default_factory=list)
-    marks: dict[int, int] = field(default_factory=dict)
+    effects: Callable[[], Iterable[StepEffect]] = tuple
     received: dict[int, int] = field(default_factory=dict)
     last: int | None = None
     note: str | None = None
     hashes: dict[int, set[str]] = field(default_factory=dict)
+
+    def rows_until(self, step: int) -> int:
+        """Return how many rows were released by the end of a step."""
+        return sum(row.step is not None and row.step <= step for row in self.rows)
 
     def find(self, rank: int, node: str, id: int) -> Row | None:
         """Return the row with this rank, trainer and id; None if there is none."""
@@ -230,7 +244,7 @@ def _has(path: Path, node: str) -> bool:
 def _from_journal(run: Run, view: View) -> ReleasedUpdates:
     if why := why_not_replayed(run):
         return ReleasedUpdates(note=why)
-    found, reader = ReleasedUpdates(), _Steps(view)
+    found, reader = ReleasedUpdates(effects=partial(_effects, run, view)), _Steps(view)
     try:
         for step in journal_steps(run, "aggregator"):
             reader.take(step, found)
@@ -242,7 +256,7 @@ def _from_journal(run: Run, view: View) -> ReleasedUpdates:
 
 
 class _Steps:
-    """Turns journal steps into rows and effects.
+    """Turns journal steps into rows.
 
     An update arrives in one step and is released in another, so arrived content is kept until then.
     """
@@ -266,8 +280,6 @@ class _Steps:
             found.rows.append(
                 Row((now, INTRUSION, event.get("node", ""), 0), why, self._cycle, number, now)
             )
-        elif event["kind"] in ("peer_down", "peer_up"):  # in a twin, a part of the step before
-            found.marks.pop(len(found.rows), None)
         for stamp, rank, node, row in step["released"]:
             if rank != EVAL or self._view.evals:
                 content = self._arrived.pop((rank, node, row), "")
@@ -276,8 +288,6 @@ class _Steps:
                         (stamp, rank, node, row), content, cycles.get(row, self._cycle), number, now
                     )
                 )
-        found.effects += [(number, self._view.digest(effect)) for effect in effects]
-        found.marks[len(found.rows)] = len(found.effects)
         found.last = number
         self._cycle += sum(_emits(effect, "agg_round") for effect in effects)
 
@@ -294,19 +304,12 @@ class _Steps:
             self._arrived.setdefault((EVAL, "", event["job"]), self._view.digest(event["result"]))
 
 
-def effect_of(run: Run, view: View, number: int) -> dict[str, Any] | None:
-    """Return the aggregator's effect `number` as `view` shows it; None after the last one.
-
-    `ReleasedUpdates` keeps only digests, so this reads the journal again.
-    """
-    seen = 0
+def _effects(run: Run, view: View) -> Iterator[StepEffect]:
+    cycle = 0
     for step in journal_steps(run, "aggregator"):
-        effects = [effect for effect in step["effects"] or [] if view.judges(effect)]
-        if number < seen + len(effects):
-            bare: dict[str, Any] = view.bare(effects[number - seen])
-            return bare
-        seen += len(effects)
-    return None
+        for effect in filter(view.judges, step["effects"] or ()):
+            yield StepEffect(step["seq"], cycle, view.bare(effect))
+            cycle += _emits(effect, "agg_round")
 
 
 def _emits(effect: dict[str, Any], kind: str) -> bool:

@@ -16,15 +16,15 @@ from typing import Any
 
 import polars as pl
 
+from flame.telemetry.mismatch import first_mismatch, in_words
 from flame.telemetry.replays import NodeReplay
 from parity.derived.code import edits_since
 from parity.derived.lateness import disturbances, end_ns, is_on_time, jitter_s, span_of
-from parity.derived.released import INTRUSION, UPDATE, ReleasedUpdates, Row, View, effect_of
+from parity.derived.released import INTRUSION, UPDATE, ReleasedUpdates, Row, View
 from parity.derived.replayed import replayed_if_readable
 from parity.evidence import Pair, Run
 from parity.explainer.parting import Parting
 from parity.explainer.story import Cause, Names
-from parity.measures.compare import show
 from parity.rounding import host_difference
 
 RECENT = 2
@@ -122,37 +122,14 @@ def _replays_differently(case: Case) -> Evidence | None:
 
 
 def _other_effects(case: Case) -> Evidence | None:
-    parted = case.parting
-    if parted is None or parted.what != "effects" or parted.effect is None:
+    if case.parting is None or not case.parting.effects:
         return None
-    real, sim = (effect_of(run, case.view, parted.effect) for run in case.pair.runs)
+    real, sim = (each and each.plain for each in case.parting.effects)
     one, two = case.names
-    return [
-        f"the same updates had different effects: {one} {_what(real)}, {two} {_what(sim)}",
-        *_differing(case.names, real, sim),
-    ]
-
-
-def _what(effect: dict[str, Any] | None) -> str:
-    if effect is None:
-        return "nothing more"
-    kind = f"emit {effect['record']['kind']}" if effect["kind"] == "emit" else effect["kind"]
-    return f"{kind} to {effect['to']}" if "to" in effect else kind
-
-
-def _differing(names: Names, real: Any, sim: Any, path: str = "", most: int = 3) -> list[str]:
-    if isinstance(real, dict) and isinstance(sim, dict):
-        lines = [
-            line
-            for key in real
-            for line in _differing(names, real[key], sim.get(key), f"{path}.{key}" if path else key)
-        ]
-        return lines[:most]
-    return (
-        [f"`{path}` {names[0]} {show(real)}   {names[1]} {show(sim)}"]
-        if path and real != sim
-        else []
-    )
+    lines = [f"equal updates had different effects: {one} {in_words(real)}, {two} {in_words(sim)}"]
+    if (found := first_mismatch(real, sim)) and found.path:
+        lines.append(f"`{found.field}` {one} {in_words(found.one)}   {two} {in_words(found.two)}")
+    return lines
 
 
 def _another_result(case: Case) -> Evidence | None:

@@ -10,7 +10,7 @@ and one of these differs first, that is the answer.
 
 from collections.abc import Iterator
 from contextlib import suppress
-from itertools import chain, zip_longest
+from itertools import chain
 from typing import Any, NamedTuple
 
 import polars as pl
@@ -28,12 +28,11 @@ from parity.derived.released import (
     TIMER,
     UPDATE,
     View,
-    effect_of,
     journal_steps,
 )
 from parity.evidence import Pair, Run
 from parity.explainer.deciders import in_causal_order
-from parity.explainer.parting import Parting
+from parity.explainer.parting import Parting, first_unequal
 
 Plain = dict[str, Any]
 
@@ -64,8 +63,8 @@ def first_split(pair: Pair, view: View, parted: Parting | None) -> Split | None:
     """Return where the runs first differ; None if their records and journals don't."""
     recorded = _in_records(pair, view)
     row = parted.real if parted else None
-    if parted is not None and parted.effect is not None:
-        return _in_effects(pair, view, parted.effect, recorded) or recorded
+    if parted is not None and parted.effects:
+        return _in_effects(parted, recorded) or recorded
     has_journals = parted is not None and None not in parted.step
     if not (parted and row and has_journals and parted.what == "content" and row.key[1] == UPDATE):
         return recorded
@@ -97,19 +96,20 @@ def _split(cycle: int, one: Plain | None, two: Plain | None) -> Split | None:
 
 def _in_records(pair: Pair, view: View) -> Split | None:
     of_clients = _differing_jobs(pair, view)
-    mine, theirs = (_decisions(run, view) for run in pair.runs)
-    for one, two in zip_longest(mine, theirs):
-        record = one or two
+
+    def difference(one: Plain | None, two: Plain | None) -> Split | None:
         cycle = min(each["at"]["cycle"] for each in (one, two) if each)
-        if one and two and (one["kind"], one.get("id")) == (two["kind"], two.get("id")):
-            results = of_clients.get(record["id"]) if record["kind"] == "accepted" else None
-            if results and (found := _split(cycle, *results)):
-                return found
-        if found := _split(cycle, one, two):
-            if found.mismatch is None:
-                return found._replace(one=_or_end(one, mine), two=_or_end(two, theirs))
-            return found
-    return None
+        results = None
+        if one and two and one["kind"] == two["kind"] == "accepted" and one["id"] == two["id"]:
+            results = of_clients.get(one["id"])
+        return (results and _split(cycle, *results)) or _split(cycle, one, two)
+
+    mine, theirs = (_decisions(run, view) for run in pair.runs)
+    place, one, two = first_unequal(mine, theirs, lambda a, b: difference(a, b) is None)
+    found = None if place is None else difference(one, two)
+    if found is not None and found.mismatch is None:
+        return found._replace(one=_or_end(one, mine), two=_or_end(two, theirs))
+    return found
 
 
 def _or_end(record: Plain | None, rest: Iterator[Plain]) -> Plain | None:
@@ -154,16 +154,16 @@ def _differing_jobs(pair: Pair, view: View) -> dict[int, tuple[Plain, Plain]]:
 # ---- journals
 
 
-def _in_effects(pair: Pair, view: View, number: int, recorded: Split | None) -> Split | None:
+def _in_effects(parted: Parting, recorded: Split | None) -> Split | None:
     """Return the first effects that differ, unless the records say the same in better words."""
-    effects = [effect_of(run, view, number) for run in pair.runs]
+    effects = [each.plain if each else None for each in parted.effects]
     if all(effect is None or effect["kind"] in ("emit", "stop") for effect in effects):
         return None
     one, two = (effect and _as_record(effect) for effect in effects)
     is_assigning = any(each and each["kind"] == "assign" for each in (one, two))
     if is_assigning and recorded and _is_about_dispatch(recorded, one or two or {}):
         return None
-    return _split(_cycle_of_effect(pair.real, view, number), one, two)
+    return _split(min(each.cycle for each in parted.effects if each), one, two)
 
 
 def _is_about_dispatch(recorded: Split, assign: Plain) -> bool:
@@ -186,16 +186,6 @@ def _as_record(effect: Plain) -> Plain:
             timer = {"kind": kind, "timer": action, "timer_ns": at[0] if at else None}
             return timer | ({"trainer": trainer, "id": job} if trainer else {})
     return effect
-
-
-def _cycle_of_effect(run: Run, view: View, number: int) -> int:
-    cycle = 0
-    for step in journal_steps(run, AGGREGATOR):
-        for effect in filter(view.judges, step["effects"] or ()):
-            if (number := number - 1) < 0:
-                return cycle
-            cycle += effect.get("record", {}).get("kind") == "agg_round"
-    return cycle
 
 
 def _in_transit(run: Run, trainer: str, job: int, cycle: int) -> Split | None:

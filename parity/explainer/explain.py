@@ -8,18 +8,17 @@ with the command that shows the aggregator's state at that step.
 from dataclasses import replace
 from typing import Any
 
+from flame.core.messages import AGGREGATOR
 from flame.system.quoting import shell_word
-from parity.derived.released import Row, View, released_updates
-from parity.evidence import Pair, Run
+from parity.derived.released import View, released_updates
+from parity.evidence import Pair
 from parity.explainer.causes import Case, first_replay_difference, judge
 from parity.explainer.difference import describe_split
 from parity.explainer.earliest import first_split
 from parity.explainer.inputs import other_inputs
 from parity.explainer.parting import Parting, parting
-from parity.explainer.story import Cohort, Member, Names, Place, Story
-from parity.rungs.cohort_sequence import compared_aspects, parted_aspects
-
-AGGREGATOR = "aggregator"
+from parity.explainer.story import Cause, Cohort, Member, Place, Story
+from parity.rungs.cohort_sequence import close_of, parted_cycles
 
 SEQUENCES = ("P0", "L1", "P1", "U5")
 """Rungs whose failures are explained."""
@@ -47,136 +46,70 @@ def explain(pair: Pair, *, logical: bool = False) -> Story | None:
 
     logical: ignore everything that depends on the clock.
     """
+    return story_of(case_of(pair, logical=logical))
+
+
+def case_of(pair: Pair, *, logical: bool) -> Case:
+    """Read what both runs have released, and find where that parts."""
     for run in pair.runs:
         run.dir.telemetry.load(*READ)
     view = View.of(pair, logical)
     sequences = released_updates(pair, view)
-    case = Case(pair, names_of(pair), view, sequences, parting(*sequences, view))
-    differs = first_replay_difference(case)
-    cycle = _first_cycle(pair, view)
-    if case.parting is None and differs is None and cycle is None:
-        return None
-    story = _with_cause(case, cycle)
-    is_by_chance = not pair.exact or story.cause not in ("LOGIC", "INPUTS", "UNKNOWN")
-    split = None if is_by_chance else first_split(pair, view, case.parting)
-    same_inputs = not other_inputs(pair, case.names)
-    return replace(
-        story,
-        first=split and describe_split(pair, case.names, split, same_inputs=same_inputs),
-        has_parted=case.parting is not None or cycle is not None,
-    )
-
-
-def _with_cause(case: Case, cycle: int | None) -> Story:
-    inputs, differs = other_inputs(case.pair, case.names), first_replay_difference(case)
-    if case.parting is None and differs is None:
-        return _with_inputs(_without_rows(case, cycle or 0), inputs)
-    cause, evidence = judge(case)
-    notes = (sequence.note for sequence in case.sequences if sequence.note)
-    story = _make_story(case, cycle, (*evidence, *notes))
-    if cause == "LOGIC" and differs is not None:
-        run, _, node = differs
-        return _pointing(story, run, node.node, node.step)
-    return _with_inputs(replace(story, cause=cause), inputs)
-
-
-def _with_inputs(story: Story, inputs: list[str]) -> Story:
-    """Add the inputs in which the runs differ. They are the cause unless an event explains it."""
-    if inputs and story.cause in ("LOGIC", "UNKNOWN"):
-        return replace(story, cause="INPUTS", evidence=tuple(inputs))
-    return replace(story, evidence=(*story.evidence, *inputs))
-
-
-def names_of(pair: Pair) -> Names:
-    """Return what to call the two runs, such as `real` and `sim`."""
     kinds = (pair.real.dir.world.kind, pair.sim.dir.world.kind)
-    return ("real", "sim") if kinds == ("real", "sim") else ("first", "second")
+    names = ("real", "sim") if kinds == ("real", "sim") else ("first", "second")
+    return Case(pair, names, view, sequences, parting(*sequences, view))
 
 
-def _make_story(case: Case, cycle: int | None, evidence: tuple[str, ...]) -> Story:
+def story_of(case: Case) -> Story | None:
+    """Return where and why the runs differ; None if they don't."""
+    pair, replayed = case.pair, first_replay_difference(case)
+    cycle, aspects = next(parted_cycles(pair, timed=not case.view.logical), (None, list[str]()))
+    if case.parting is not None or replayed is not None:
+        cause, evidence = judge(case)
+    elif cycle is not None:
+        cause, listed = "LOGIC", ", ".join(aspects)
+        evidence = [f"both runs released the same updates; the cycle differs in: {listed}"]
+    else:
+        return None
+    evidence += [sequence.note for sequence in case.sequences if sequence.note]
+    # Other inputs are the cause, unless a replay or an event explains the difference.
+    inputs = other_inputs(pair, case.names)
+    if inputs and replayed is None and cause in ("LOGIC", "UNKNOWN"):
+        cause, evidence = "INPUTS", []
+    story = _make_story(case, cycle, cause, (*evidence, *inputs))
+    if not pair.exact or cause not in ("LOGIC", "INPUTS", "UNKNOWN"):  # chance has parted them
+        return story
+    split = first_split(pair, case.view, case.parting)
+    first = split and describe_split(pair, case.names, split, same_inputs=not inputs)
+    return replace(story, first=first)
+
+
+def _make_story(case: Case, cycle: int | None, cause: Cause, evidence: tuple[str, ...]) -> Story:
     parted = case.parting or Parting(None, "row", None, None, (None, None))
     row = parted.real or parted.sim
     where = cycle if cycle is not None else row.cycle if row is not None else 0
-    rows = [
-        _place(row, step) for row, step in zip((parted.real, parted.sim), parted.step, strict=True)
-    ]
-    story = Story(
-        "LOGIC",
-        where,
-        _at(case.pair, where),
-        _cohorts(case.pair, where),
-        parted.index,
-        rows[0],
-        rows[1],
-        evidence,
-        AGGREGATOR,
-        None,
-        "",
-        case.names,
-    )
-    return _pointing(story, case.pair.real, AGGREGATOR, parted.step[0])
-
-
-def _without_rows(case: Case, cycle: int) -> Story:
-    """Tell that a cycle differs although all known rows are equal."""
-    aspects = _differing_aspects(case.pair, case.view, cycle)
-    notes = [sequence.note for sequence in case.sequences if sequence.note]
-    return _make_story(
-        case,
-        cycle,
-        (
-            f"both runs released the same updates; the cycle differs in: {', '.join(aspects)}",
-            *notes,
-        ),
-    )
-
-
-def _pointing(story: Story, run: Run, node: str, step: int | None) -> Story:
+    real, sim = (close_of(run, where) for run in case.pair.runs)
+    close = real or sim
+    run, node, step = case.pair.real, AGGREGATOR, parted.step[0]
+    if (replayed := first_replay_difference(case)) is not None:
+        run, _, replay = replayed
+        node, step = replay.node, replay.step
     until = "" if step is None else f" --until {step} --print"
-    return replace(
-        story,
+    return Story(
+        cause=cause,
+        cycle=where,
+        at=(close["round"], close["bin"], close["iteration"]) if close else None,
+        cohorts=(_cohort(real), _cohort(sim)),
+        row=parted.index,
+        real=parted.real and Place(str(parted.real), parted.step[0]),
+        sim=parted.sim and Place(str(parted.sim), parted.step[1]),
+        evidence=evidence,
         node=node,
         step=step,
         command=f"flame replay {shell_word(run.dir.path)} --node {node}{until}",
+        names=case.names,
+        has_parted=case.parting is not None or cycle is not None,
     )
-
-
-def _place(row: Row | None, step: int | None) -> Place | None:
-    return None if row is None else Place(str(row), step)
-
-
-# ---- cycles
-
-
-def _first_cycle(pair: Pair, view: View) -> int | None:
-    """Return the first cycle that differs, or that only one run has closed."""
-    real, sim = (_cycles(run) for run in pair.runs)
-    cycles = sorted(real.keys() | sim.keys())
-    return next((cycle for cycle in cycles if _differing_aspects(pair, view, cycle)), None)
-
-
-def _differing_aspects(pair: Pair, view: View, cycle: int) -> list[str]:
-    names = compared_aspects(pair, timed=not view.logical)
-    real, sim = (_cycles(run).get(cycle) for run in pair.runs)
-    return parted_aspects(real, sim, names)
-
-
-def _cycles(run: Run) -> dict[int, dict[str, Any]]:
-    return run.derived(_by_number)
-
-
-def _by_number(run: Run) -> dict[int, dict[str, Any]]:
-    return {row["cycle"]: row for row in run.rounds.iter_rows(named=True)}
-
-
-def _at(pair: Pair, cycle: int) -> tuple[int, int, int] | None:
-    row = next((found for run in pair.runs if (found := _cycles(run).get(cycle))), None)
-    return None if row is None else (row["round"], row["bin"], row["iteration"])
-
-
-def _cohorts(pair: Pair, cycle: int) -> tuple[Cohort, Cohort]:
-    real, sim = (_cohort(_cycles(run).get(cycle)) for run in pair.runs)
-    return real, sim
 
 
 def _cohort(row: dict[str, Any] | None) -> Cohort:

@@ -1,11 +1,13 @@
-"""Finds the first difference between the released sequences of two runs."""
+"""Finds the first difference between two runs: in the rows they released, or in what followed."""
 
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from itertools import zip_longest
-from typing import Literal
+from typing import Literal, TypeVar
 
-from parity.derived.released import ReleasedUpdates, Row, View
+from parity.derived.released import ReleasedUpdates, Row, StepEffect, View
 
+Item = TypeVar("Item")
 What = Literal["row", "content", "effects"]
 
 
@@ -16,8 +18,8 @@ class Parting:
     what: `row` for different rows, `content` for the same row with different content, `effects` for
         equal rows with different effects.
     index: number of the row; for `effects` of the last row before them, None if there is none.
-    effect: number of the first effect that differs.
     step: journal step of both runs, real first; None without a journal.
+    effects: for `effects`, the first two that differ; None for a run that has no more.
     """
 
     index: int | None
@@ -25,76 +27,38 @@ class Parting:
     real: Row | None
     sim: Row | None
     step: tuple[int | None, int | None]
-    effect: int | None = None
+    effects: tuple[StepEffect | None, ...] = ()
+
+
+def first_unequal(
+    real: Iterable[Item], sim: Iterable[Item], is_same: Callable[[Item, Item], bool]
+) -> tuple[int | None, Item | None, Item | None]:
+    """Return the first place at which two sequences differ, and what each has there.
+
+    The place is None if they are equal. Neither is read beyond it.
+    """
+    for place, (one, two) in enumerate(zip_longest(real, sim)):
+        if one is None or two is None or not is_same(one, two):
+            return place, one, two
+    return None, None, None
 
 
 def parting(real: ReleasedUpdates, sim: ReleasedUpdates, view: View) -> Parting | None:
     """Return the first difference between two sequences; None when they are equal."""
-    rows = list(zip_longest(real.rows, sim.rows))
-    index = next(
-        (number for number, (one, two) in enumerate(rows) if not _same(one, two, view)), None
-    )
-    by_effects = _by_effects(real, sim, len(rows) if index is None else index)
-    if by_effects is not None or index is None:
-        return by_effects
-    one, two = rows[index]
+    index, one, two = first_unequal(real.rows, sim.rows, view.same_row)
+    _, mine, theirs = first_unequal(real.effects(), sim.effects(), lambda a, b: a.plain == b.plain)
+    # Other rows have other effects, so effects count only if they came before these rows.
+    rows_before = [run.rows_until(each.step) for run, each in ((real, mine), (sim, theirs)) if each]
+    if rows_before and (index is None or min(rows_before) <= index):
+        index = min(rows_before) - 1 if min(rows_before) else None
+        one, two = (None, None) if index is None else (real.rows[index], sim.rows[index])
+        steps = _step(real, mine or one), _step(sim, theirs or two)
+        return Parting(index, "effects", one, two, steps, (mine, theirs))
+    if index is None:
+        return None
     what: What = "content" if one and two and view.same_key(one.key, two.key) else "row"
     return Parting(index, what, one, two, (_step(real, one), _step(sim, two)))
 
 
-def _same(one: Row | None, two: Row | None, view: View) -> bool:
-    return (
-        one is not None
-        and two is not None
-        and view.same_key(one.key, two.key)
-        and one.content == two.content
-    )
-
-
-def _by_effects(real: ReleasedUpdates, sim: ReleasedUpdates, until: int) -> Parting | None:
-    """Return the first effect that differs although the rows before it are equal.
-
-    Effects belong to steps, and a step can release several rows. So effects are compared only where
-    a step ended in both runs.
-    """
-    done = 0
-    for rows in sorted(real.marks.keys() & sim.marks.keys()):
-        if rows > until:
-            return None
-        mine, theirs = real.effects[done : real.marks[rows]], sim.effects[done : sim.marks[rows]]
-        offset = next(
-            (
-                number
-                for number, (one, two) in enumerate(zip_longest(mine, theirs))
-                if _digest(one) != _digest(two)
-            ),
-            None,
-        )
-        if offset is not None:
-            effect, row = done + offset, rows - 1 if rows else None
-            one, two = (None, None) if row is None else (real.rows[row], sim.rows[row])
-            return Parting(
-                row,
-                "effects",
-                one,
-                two,
-                (_done_at(real, effect, row), _done_at(sim, effect, row)),
-                effect,
-            )
-        done = real.marks[rows]
-    return None
-
-
-def _digest(effect: tuple[int, str] | None) -> str | None:
-    return None if effect is None else effect[1]
-
-
-def _done_at(sequence: ReleasedUpdates, effect: int, row: int | None) -> int | None:
-    """Return the step of an effect; if the run has fewer effects, the step of the row."""
-    if effect < len(sequence.effects):
-        return sequence.effects[effect][0]
-    return sequence.last if row is None else sequence.rows[row].step
-
-
-def _step(sequence: ReleasedUpdates, row: Row | None) -> int | None:
-    return sequence.last if row is None else row.step
+def _step(sequence: ReleasedUpdates, at: Row | StepEffect | None) -> int | None:
+    return sequence.last if at is None else at.step

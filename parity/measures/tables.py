@@ -1,27 +1,27 @@
-"""Exact comparison of two tables, like `parity.measures.compare`, without a Python object per row.
+"""Exact comparison of two tables, with reports in the style of numpy.testing.
 
     equal_rows("accepted updates", "id {id}", real, sim)
 
 The columns in braces are the key of a row, and the others its value. If several rows have the same
-key, the last one counts.
+key, the last one counts. A report has the number and the share of the differences, the first five
+with both values, and the largest absolute and relative difference of numbers.
 """
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from string import Formatter
 from typing import Any
 
-import numpy as np
 import polars as pl
-from numpy.typing import NDArray
 
-from parity.exhibits import Rows, Sequences
-from parity.measures.compare import NOTHING, SHOWN, differing
-from parity.rung import Finding, passed, skipped
+from parity.exhibits import Sequences
+from parity.measures.compare import SHOWN, describe_difference, mismatch
+from parity.rung import Finding, failed, passed, skipped
 
 SIM = ":sim"
 """Suffix of the simulation's columns."""
 HERE = ":here"
+NOTHING = "nothing"
 
 
 def equal_rows(what: str, place: str, real: pl.DataFrame, sim: pl.DataFrame) -> Finding:
@@ -36,12 +36,7 @@ def equal_rows(what: str, place: str, real: pl.DataFrame, sim: pl.DataFrame) -> 
     if not both.height:
         return skipped(f"no {what} to compare", n=0)
     parted = both.select(_apart(values))["apart"]
-    exhibit = Sequences(
-        what,
-        Rows(both.select(keys), lambda row: place.format(**row)),
-        *_sides(both, values),
-        parted.to_list(),
-    )
+    exhibit = Sequences(what, parted.to_list())
     wrong, n = int(parted.sum()), both.height
     if not wrong:
         return replace(passed(f"{n} {what} equal", effect=0.0, tol=0.0, n=n), exhibit=exhibit)
@@ -50,7 +45,18 @@ def equal_rows(what: str, place: str, real: pl.DataFrame, sim: pl.DataFrame) -> 
         place.format(**row): (_value(row, values, ""), _value(row, values, SIM))
         for row in apart.head(SHOWN).rows(named=True)
     }
-    return replace(differing(what, wrong, n, first, _numbers(apart, values)), exhibit=exhibit)
+    detail = [f"{label}: {describe_difference(*sides)}" for label, sides in first.items()]
+    detail += [f"and {wrong - len(first)} more"] if wrong > len(first) else []
+    detail += _largest(apart, values)
+    reason = f"{mismatch(wrong, n, what)}, first at {next(iter(first))}"
+    return replace(failed(reason, effect=wrong / n, tol=0.0, n=n, detail=detail), exhibit=exhibit)
+
+
+def equal(what: str, real: Mapping[str, object], sim: Mapping[str, object]) -> Finding:
+    """Like `equal_rows`, for values by labels such as `cycle 12`."""
+    columns = {"label": [*real, *sim], "value": [*real.values(), *sim.values()]}
+    both = pl.DataFrame(columns, schema_overrides={"label": pl.String}, strict=False)
+    return equal_rows(what, "{label}", both.head(len(real)), both.tail(len(sim)))
 
 
 def in_order(frame: pl.DataFrame) -> pl.DataFrame:
@@ -83,18 +89,6 @@ def _apart(values: Sequence[str]) -> pl.Expr:
     )
 
 
-def _sides(both: pl.DataFrame, values: Sequence[str]) -> tuple[Rows[object], Rows[object]]:
-    """Return the values of each run, None where it lacks the key."""
-
-    def side(end: str) -> Rows[object]:
-        def tell(row: dict[str, Any]) -> object:
-            return None if (value := _value(row, values, end)) is NOTHING else value
-
-        return Rows(both.select(HERE + end, *(name + end for name in values)), tell)
-
-    return side(""), side(SIM)
-
-
 def _value(row: dict[str, Any], values: Sequence[str], end: str) -> object:
     """Return one run's value, a mapping if there are several, or NOTHING if it lacks the key."""
     if row[HERE + end] is None:
@@ -102,9 +96,13 @@ def _value(row: dict[str, Any], values: Sequence[str], end: str) -> object:
     return row[values[0] + end] if len(values) == 1 else {name: row[name + end] for name in values}
 
 
-def _numbers(apart: pl.DataFrame, values: Sequence[str]) -> NDArray[np.float64] | None:
-    """Return both values of each difference, shape (differences, 2); None for other types."""
+def _largest(apart: pl.DataFrame, values: Sequence[str]) -> list[str]:
+    """Return a line with the largest absolute and relative difference, if numbers differ."""
     if len(values) != 1 or not apart.schema[values[0]].is_numeric():
-        return None
-    pairs = apart.select(pl.col(values[0], values[0] + SIM).cast(pl.Float64)).drop_nulls()
-    return pairs.to_numpy() if pairs.height else None
+        return []
+    real, sim = (apart[values[0] + end].cast(pl.Float64) for end in ("", SIM))
+    gaps = (real - sim).abs()
+    if not gaps.count():
+        return []
+    absolute, relative = (each.drop_nulls().to_numpy().max() for each in (gaps, gaps / real.abs()))
+    return [f"largest absolute difference {absolute:.6g}, relative {relative:.3g}"]

@@ -15,13 +15,13 @@ from rich.table import Table
 from rich.text import Text
 
 from flame.telemetry.rundir import RunDir
-from parity.derived.released import ReleasedUpdates, Row, View, released_updates
+from parity.derived.released import Row, View
 from parity.derived.replayed import allow_training
 from parity.engine import pair_of
 from parity.evidence import Pair, Run
-from parity.explainer.explain import explain, names_of
-from parity.explainer.parting import Parting, parting
-from parity.explainer.story import Names, Story
+from parity.explainer.causes import Case
+from parity.explainer.explain import case_of, story_of
+from parity.explainer.story import Story
 from parity.reports.layout import console, hanging
 from parity.reports.verbose import story_lines
 
@@ -45,29 +45,21 @@ def show_diff(paths: Sequence[Path], options: DiffOptions) -> int:
     """Compare two runs. Returns the exit code. Raises TelemetryError."""
     runs = pair_of(*map(RunDir, paths))
     pair = Pair(Run("real", runs.real), Run("sim", runs.sim))
-    view = View.of(pair, options.logical)
-    story = explain(pair, logical=options.logical)
-    if story is not None and allow_training(pair):
-        story = explain(pair, logical=options.logical)
-    sequences = released_updates(pair, view)
+    case = case_of(pair, logical=options.logical)
+    if case.parting is not None and allow_training(pair):
+        case = case_of(pair, logical=options.logical)
+    story = story_of(case)
     if options.json:
         print(orjson.dumps(story.plain() if story else None, option=orjson.OPT_INDENT_2).decode())
     else:
-        _show(console(), pair, view, sequences, story, options)
+        _show(console(), case, story, options)
     return 1 if story else 0
 
 
-def _show(
-    out: Console,
-    pair: Pair,
-    view: View,
-    sequences: tuple[ReleasedUpdates, ReleasedUpdates],
-    story: Story | None,
-    options: DiffOptions,
-) -> None:
-    names = names_of(pair)
+def _show(out: Console, case: Case, story: Story | None, options: DiffOptions) -> None:
+    view, sequences = case.view, case.sequences
     out.print(Text("diff  ", style="bold").append(_describe(view, options.logical), style="dim"))
-    for name, run, sequence in zip(names, pair.runs, sequences, strict=True):
+    for name, run, sequence in zip(case.names, case.pair.runs, sequences, strict=True):
         out.print(hanging(Text(f"{name:6}"), f"{run.dir.label}  {len(sequence.rows)} rows", 2))
         if sequence.note is not None:
             out.print(
@@ -77,8 +69,7 @@ def _show(
                 ),
                 soft_wrap=True,
             )
-    found = parting(*sequences, view)
-    if (table := _table(names, view, sequences, found, options)).row_count:
+    if (table := _table(case, options)).row_count:
         out.print()
         out.print(table)
     if story is None:
@@ -101,27 +92,23 @@ def _describe(view: View, logical: bool) -> str:
     )
 
 
-def _table(
-    names: Names,
-    view: View,
-    sequences: tuple[ReleasedUpdates, ReleasedUpdates],
-    found: Parting | None,
-    options: DiffOptions,
-) -> Table:
+def _table(case: Case, options: DiffOptions) -> Table:
     """Return the rows side by side. `=`: equal. `≠`: different. `→`: equal with other effects."""
     table = Table(box=None, padding=(0, 2, 0, 0))
     for title, justify in (
         ("row", "right"),
         ("cycle", "right"),
-        (names[0], "left"),
+        (case.names[0], "left"),
         ("", "left"),
-        (names[1], "left"),
+        (case.names[1], "left"),
     ):
         table.add_column(title, justify=justify, overflow="fold")  # type: ignore[arg-type]
-    parted = found.index if found is not None and found.index is not None else None
-    for number, (real, sim) in enumerate(zip_longest(*(sequence.rows for sequence in sequences))):
+    parted = case.parting.index if case.parting else None
+    for number, (real, sim) in enumerate(
+        zip_longest(*(sequence.rows for sequence in case.sequences))
+    ):
         if options.all or (parted is not None and abs(number - parted) <= options.around):
-            mark = _mark(number, parted, found, real, sim, view)
+            mark = _mark(case, number, real, sim)
             one, two = (_text(row, options.logical) for row in (real, sim))
             table.add_row(
                 str(number),
@@ -134,23 +121,10 @@ def _table(
     return table
 
 
-def _mark(
-    number: int,
-    parted: int | None,
-    found: Parting | None,
-    real: Row | None,
-    sim: Row | None,
-    view: View,
-) -> str:
-    if number == parted and found is not None and found.what == "effects":
+def _mark(case: Case, number: int, real: Row | None, sim: Row | None) -> str:
+    if case.parting and (case.parting.index, case.parting.what) == (number, "effects"):
         return "→"
-    same = (
-        real is not None
-        and sim is not None
-        and view.same_key(real.key, sim.key)
-        and real.content == sim.content
-    )
-    return "=" if same else "≠"
+    return "=" if real and sim and case.view.same_row(real, sim) else "≠"
 
 
 def _text(row: Row | None, logical: bool) -> str:

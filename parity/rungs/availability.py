@@ -14,9 +14,9 @@ import polars as pl
 from parity.derived.pools import selections
 from parity.derived.presence import STATES, closes, time_in_state, watched_traces, without_absences
 from parity.evidence import Pair, Run, Window
-from parity.measures.compare import equal
 from parity.measures.pace import lead_measure, span_measure
 from parity.measures.statistics import mean
+from parity.measures.tables import equal
 from parity.rung import DIAG, DIST, Finding, measured, rung, skipped
 
 PARTS = 10

@@ -11,8 +11,8 @@ from flame.core.time import clock_text
 from parity.derived.advance import advances, clock
 from parity.evidence import Pair, Run, Window
 from parity.exhibits import Samples
-from parity.measures.compare import equal
 from parity.measures.statistics import mean, ratio
+from parity.measures.tables import equal
 from parity.rung import (
     DIAG,
     DIST,

@@ -9,14 +9,11 @@ import polars as pl
 from flame.system.quoting import shell_word
 from flame.tensors.results import mark_of
 from parity.evidence import BY_RULES, Pair, Run, Window
-from parity.exhibits import Rows, Sequences
-from parity.measures.compare import mismatch, same, show, show_both
+from parity.exhibits import Sequences
+from parity.measures.compare import describe_difference, mismatch, same
 from parity.rung import DIAG, EXACT, Finding, failed, passed, rung
 
 Plain = dict[str, Any]
-
-HELD = 256
-"""How many cycles are turned into Python objects at a time, which limits memory."""
 
 CADENCE = (
     "round",
@@ -41,13 +38,13 @@ ASPECTS: dict[str, Callable[[Plain], object]] = {
     "trainers": lambda row: sorted(member["trainer"] for member in row["cohort"]),
     "order": lambda row: [member["trainer"] for member in row["cohort"]],
     "assigns": lambda row: {
-        member["trainer"]: [member[name] for name in ASSIGN] for member in row["cohort"]
+        member["trainer"]: {name: member[name] for name in ASSIGN} for member in row["cohort"]
     },
     "stamps": lambda row: (
         {member["trainer"]: [member[name] for name in STAMPS] for member in row["cohort"]}
-        | {"": row["stamp_ns"]}
+        | {"the close": row["stamp_ns"]}
     ),
-    "progress": lambda row: [row[name] for name in CADENCE],
+    "progress": lambda row: {name: row[name] for name in CADENCE},
     "uploads": lambda row: _if_recorded(row["sent"]),
     "variance": lambda row: row["variance"],
     "model": lambda row: row["model"],
@@ -98,30 +95,27 @@ def cohort_sequence(pair: Pair, window: Window) -> Finding:
 
     In the fidelity tier nothing is enforced, and the rung shows where the runs first differ.
     """
-    aspects = compared_aspects(pair, timed=pair.exact)
-    real, sim = (
-        window.in_cycles(run.rounds).unique("cycle", keep="last", maintain_order=True)
-        for run in pair.runs
-    )
-    parted = {
-        cycle: found
-        for cycle, one, two in suspects(real, sim, window.cycles)
-        if (found := parted_aspects(one, two, aspects))
-    }
-    finding = (
-        _differing_cycles(pair, window, real, sim, parted) if parted else _complete(pair, window)
-    )
-    return replace(
-        finding,
-        exhibit=_exhibit(window, real, sim, parted),
-        facts=_equal_cycles(window, real, sim, parted),
-    )
+    parted = dict(parted_cycles(pair, timed=pair.exact, cycles=window.cycles))
+    finding = _differing_cycles(pair, window, parted) if parted else _complete(pair, window)
+    exhibit = Sequences("cycles", [cycle in parted for cycle in range(window.cycles)])
+    return replace(finding, exhibit=exhibit, facts=_equal_cycles(pair, window, parted))
 
 
-def compared_aspects(pair: Pair, *, timed: bool) -> list[str]:
-    """Return the aspects in which a pair must agree. timed: whether its stamps must."""
-    names = [name for name in ASPECTS if timed or name not in IN_TIME]
-    return [name for name in names if name != "ledger" or not pair.spans_first_release]
+def parted_cycles(
+    pair: Pair, *, timed: bool, cycles: int | None = None
+) -> Iterator[tuple[int, list[str]]]:
+    """Yield each cycle that differs, with the aspects in which it does.
+
+    timed: whether the stamps must agree.
+    cycles: how many to compare; None for all that either run has closed.
+    """
+    aspects = [name for name in ASPECTS if timed or name not in IN_TIME]
+    aspects = [name for name in aspects if name != "ledger" or not pair.spans_first_release]
+    real, sim = map(_closes, pair.runs)
+    cycles = max(real.height, sim.height) if cycles is None else cycles
+    for cycle, one, two in suspects(real, sim, cycles):
+        if found := parted_aspects(one, two, aspects):
+            yield cycle, found
 
 
 def suspects(
@@ -131,40 +125,27 @@ def suspects(
 
     They may still agree in every aspect.
     """
-    one, two = (side.select(LOOKED_AT) for side in (real, sim))
-    both = pl.DataFrame({"cycle": range(cycles)}, schema={"cycle": pl.Int64}).join(
-        one, on="cycle", how="left", maintain_order="left"
-    )
-    both = both.join(two, on="cycle", how="left", suffix="_sim", maintain_order="left")
-    unlike = pl.any_horizontal(
-        pl.col("cohort").is_null(),
-        *(pl.col(name).ne_missing(pl.col(f"{name}_sim")) for name in LOOKED_AT[1:]),
-    )
-    for cycle in _slices(both.filter(unlike)["cycle"].to_list()):
-        here, there = (
-            {
-                row["cycle"]: row
-                for row in side.filter(pl.col("cycle").is_in(cycle)).iter_rows(named=True)
-            }
-            for side in (one, two)
-        )
-        yield from ((number, here.get(number), there.get(number)) for number in cycle)
+    both = pl.DataFrame({"cycle": range(cycles)}, schema={"cycle": pl.Int64})
+    for name, side in (("real", real), ("sim", sim)):
+        rows = side.select("cycle", pl.struct(LOOKED_AT).alias(name))
+        both = both.join(rows, on="cycle", how="left", maintain_order="left")
+    one, two = pl.col("real").struct, pl.col("sim").struct
+    unlike = [one[name].ne_missing(two[name]) for name in LOOKED_AT]
+    return both.filter(pl.any_horizontal(one["cohort"].is_null(), *unlike)).iter_rows()
 
 
-def _slices(cycles: list[int]) -> Iterator[list[int]]:
-    yield from (cycles[start : start + HELD] for start in range(0, len(cycles), HELD))
+def _closes(run: Run) -> pl.DataFrame:
+    return run.rounds.unique("cycle", keep="last", maintain_order=True)
 
 
-def _row(side: pl.DataFrame, cycle: int) -> Plain | None:
-    rows = side.filter(pl.col("cycle") == cycle).select(LOOKED_AT)
-    return rows.row(0, named=True) if rows.height else None
+def close_of(run: Run, cycle: int) -> Plain | None:
+    """Return the record of a cycle's close; None if the run has none."""
+    return next(_closes(run).filter(cycle=cycle).iter_rows(named=True), None)
 
 
-def _differing_cycles(
-    pair: Pair, window: Window, real: pl.DataFrame, sim: pl.DataFrame, parted: dict[int, list[str]]
-) -> Finding:
+def _differing_cycles(pair: Pair, window: Window, parted: dict[int, list[str]]) -> Finding:
     first = min(parted)
-    one, two = _row(real, first), _row(sim, first)
+    one, two = (close_of(run, first) for run in pair.runs)
     reason = (
         f"{mismatch(len(parted), window.cycles, 'cycles')}, first at"
         f" {_place(first, one or two or {})}"
@@ -175,14 +156,13 @@ def _differing_cycles(
     )
 
 
-def _equal_cycles(
-    window: Window, real: pl.DataFrame, sim: pl.DataFrame, parted: dict[int, list[str]]
-) -> dict[str, int]:
+def _equal_cycles(pair: Pair, window: Window, parted: dict[int, list[str]]) -> dict[str, int]:
     """Return how many cycles have the same decisions, and how many the same model.
 
     Cycles without a recorded digest don't count for the model.
     """
-    one, two = (side.select("cycle", "model").drop_nulls() for side in (real, sim))
+    closes = (window.in_cycles(_closes(run)) for run in pair.runs)
+    one, two = (side.select("cycle", "model").drop_nulls() for side in closes)
     other = sum(bool({"presence", *DECISIONS} & {*found}) for found in parted.values())
     return {
         "cycles": window.cycles,
@@ -192,27 +172,6 @@ def _equal_cycles(
         "first": min(parted, default=window.cycles),
         "arrays": sum(bool({"uploads", "server's memory"} & {*found}) for found in parted.values()),
     }
-
-
-def _exhibit(
-    window: Window, real: pl.DataFrame, sim: pl.DataFrame, parted: dict[int, list[str]]
-) -> Sequences:
-    """Return the cohorts in commit order, and where the cycles differ."""
-    cycles = pl.DataFrame({"cycle": range(window.cycles)}, schema={"cycle": pl.Int64})
-    places = Rows(cycles, lambda row: f"cycle {row['cycle']}")
-    orders = pl.col("cohort").list.eval(pl.element().struct.field("trainer"))
-    one, two = (
-        Rows(
-            cycles.join(
-                side.select("cycle", orders), on="cycle", how="left", maintain_order="left"
-            ),
-            lambda row: row["cohort"],
-        )
-        for side in (real, sim)
-    )
-    return Sequences(
-        "cycles", places, one, two, [cycle in parted for cycle in range(window.cycles)]
-    )
 
 
 def _complete(pair: Pair, window: Window) -> Finding:
@@ -276,56 +235,12 @@ def _place(cycle: int, row: Plain) -> str:
 
 
 def _describe(real: Plain | None, sim: Plain | None, aspects: list[str]) -> list[str]:
-    """Return both cohorts with their stamps, and the other differences of that cycle."""
+    """Return both cohorts, and the other differences of that cycle."""
     if real is None or sim is None:
         return [f"{'real' if real is None else 'sim'} has no record of that cycle"]
-    one, two = show_both(ASPECTS["order"](real), ASPECTS["order"](sim))  # type: ignore[arg-type]
-    lines = [f"real {one}   sim {two}   differs in: {', '.join(aspects)}", *_stamps(real, sim)]
-    for name in ("variance", "model"):
-        if name in aspects:
-            lines.append(f"{name}: real {show(real[name])}   sim {show(sim[name])}")
-    if "progress" in aspects:
-        lines += [
-            f"{name}: real {show(real[name])}   sim {show(sim[name])}"
-            for name in CADENCE
-            if real[name] != sim[name]
-        ]
-    if "assigns" in aspects:
-        others = {member["trainer"]: member for member in sim["cohort"]}
-        pairs = [
-            (member, others[member["trainer"]])
-            for member in real["cohort"]
-            if member["trainer"] in others
-        ]
-        lines += [
-            f"{one['trainer']}: {_differing(one, two)}"
-            for one, two in pairs
-            if _differing(one, two)
-        ][:3]
-    return lines
-
-
-def _differing(one: Plain, two: Plain) -> str:
-    return ", ".join(
-        f"{name} real {one[name]} sim {two[name]}" for name in ASSIGN if one[name] != two[name]
-    )
-
-
-def _stamps(real: Plain, sim: Plain) -> list[str]:
-    one, two = (
-        [_seconds(member["stamp_ns"], 3) for member in row["cohort"]] for row in (real, sim)
-    )
-    first, second = show_both(one, two)
-    if one == two and real["stamp_ns"] == sim["stamp_ns"]:
-        return [f"stamps {first[1:-1]}"]
-    return [
-        f"stamps: real {first} closed {_seconds(real['stamp_ns'], 6)}   sim {second} closed"
-        f" {_seconds(sim['stamp_ns'], 6)}"
-    ]
-
-
-def _seconds(ns: int | None, digits: int) -> str:
-    return "-" if ns is None else f"{ns / 1e9:.{digits}f}"
+    sides = {name: describe_difference(of(real), of(sim)) for name, of in ASPECTS.items()}
+    others = [f"{name}: {sides[name]}" for name in aspects if name not in ("trainers", "order")]
+    return [f"{sides['order']}   differs in: {', '.join(aspects)}", *others]
 
 
 def _tally(parted: dict[int, list[str]], cycles: int) -> str:

@@ -15,8 +15,8 @@ import polars as pl
 from numpy.typing import NDArray
 
 from parity.evidence import AT_A_BOUND, Pair, Run, Window
-from parity.measures.compare import equal
 from parity.measures.statistics import gap, mean
+from parity.measures.tables import equal
 from parity.rung import (
     DIAG,
     DIST,

@@ -14,7 +14,6 @@ from flame.core.trace import Trace
 from parity.derived import pools as columnar_pools
 from parity.derived.phases import MEASURED, phases_of
 from parity.derived.presence import NO_TIME, available_at, next_available_at, traces_of
-from parity.measures.compare import equal
 from parity.measures.statistics import quantile_share
 from parity.measures.tables import equal_rows
 from parity.rungs.choices import jaccard
@@ -194,12 +193,12 @@ def test_equality_of_tables(data: st.DataObject, columns: list[str]) -> None:
         }
         for side in sides
     )
-    found, plain = equal_rows("updates", "id {key}", *frames), equal("updates", one, two)
-    assert found == plain
-    if plain.exhibit is not None:
-        assert [
-            list(getattr(found.exhibit, name)) for name in ("places", "real", "sim", "parted")
-        ] == [list(getattr(plain.exhibit, name)) for name in ("places", "real", "sim", "parted")]
+    parted = {label: one.get(label, ...) != two.get(label, ...) for label in one | two}
+    wrong = [label for label in parted if parted[label]]
+    found = equal_rows("updates", "id {key}", *frames)
+    assert (found.ok, found.n) == (not wrong if parted else None, len(parted))
+    assert [line.partition(":")[0] for line in found.detail if line.startswith("id ")] == wrong[:5]
+    assert not parted or found.exhibit.parted == [*parted.values()]
 
 
 @MANY

@@ -2,7 +2,8 @@
 
 from math import nan
 
-from parity.measures.compare import equal, show, show_both
+from parity.measures.compare import show, show_both
+from parity.measures.tables import equal
 
 
 def _series(*values: object) -> dict[str, object]:

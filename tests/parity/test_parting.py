@@ -1,5 +1,6 @@
 """The first difference of two sequences, and what a view leaves out."""
 
+from dataclasses import replace
 from typing import Any
 
 from hypothesis import given
@@ -7,7 +8,7 @@ from hypothesis import strategies as st
 
 from flame.roles import inbox
 from parity.derived import released as rows
-from parity.derived.released import ReleasedUpdates, Row, View
+from parity.derived.released import ReleasedUpdates, Row, StepEffect, View
 from parity.explainer.parting import parting
 
 EXACT = View(False, True, frozenset({"accepted"}))
@@ -23,11 +24,11 @@ steps = st.lists(
 
 def sequence(steps: list[tuple[Any, str, list[str]]]) -> ReleasedUpdates:
     """Return a sequence with one row and its effects in each step."""
-    found = ReleasedUpdates()
+    done: list[StepEffect] = []
+    found = ReleasedUpdates(effects=lambda: done)
     for number, (key, content, effects) in enumerate(steps):
         found.rows.append(Row(key, content, 0, number, number))
-        found.effects += [(number, effect) for effect in effects]
-        found.marks[number + 1] = len(found.effects)
+        done += [StepEffect(number, 0, {"kind": effect, "id": number}) for effect in effects]
         found.last = number
     return found
 
@@ -56,21 +57,21 @@ def test_a_logical_view_ignores_the_clock(one: Any) -> None:
     assert (parting(sequence(one), sequence(later), EXACT) is None) == (not one)
 
 
-def test_effects_are_compared_where_both_runs_ended_a_step() -> None:
+def test_it_does_not_matter_which_rows_share_a_step() -> None:
     """One run released two rows in one step, the other one in two steps."""
     apart = sequence([((1, 5, "t0", 1), "a", ["x"]), ((2, 5, "t1", 2), "a", ["y"])])
-    together = sequence([((1, 5, "t0", 1), "a", []), ((2, 5, "t1", 2), "a", [])])
-    together.effects, together.marks = [(0, "x"), (0, "y")], {2: 2}
+    done = [effect._replace(step=0) for effect in apart.effects()]
+    together = ReleasedUpdates([replace(row, step=0) for row in apart.rows], lambda: done)
     assert parting(apart, together, EXACT) is None
-    together.effects[1] = (0, "z")
+    done[1] = StepEffect(0, 0, {"kind": "z"})
     found = parting(apart, together, EXACT)
     assert found is not None
-    assert (found.index, found.what, found.effect, found.step) == (1, "effects", 1, (1, 0))
+    assert (found.index, found.what, found.step) == (1, "effects", (1, 0))
 
 
 def test_effects_before_the_first_row_differ_at_no_row() -> None:
-    one = ReleasedUpdates(effects=[(0, "x")], marks={0: 1}, last=0)
-    two = ReleasedUpdates(effects=[(0, "y")], marks={0: 1}, last=0)
+    one = ReleasedUpdates(effects=lambda: [StepEffect(0, 0, {"kind": "x"})], last=0)
+    two = ReleasedUpdates(effects=lambda: [StepEffect(0, 0, {"kind": "y"})], last=0)
     found = parting(one, two, EXACT)
     assert found is not None
     assert (found.index, found.what, found.step) == (None, "effects", (0, 0))
