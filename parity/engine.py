@@ -132,6 +132,11 @@ class Report:
         return found
 
     @property
+    def caveats(self) -> list[str]:
+        """What a reader must know before the verdict, changed code first."""
+        return [*filter(None, [self.changed_code]), *self.notes]
+
+    @property
     def verdict(self) -> PairVerdict:
         """The verdict on the pair."""
         return verdict_of(self)
@@ -312,9 +317,7 @@ def attempt(rung: Rung, pair: Pair, window: Window) -> Result:
     ) as error:  # a rung asked for the condition's traces or devices, and their file isn't here
         finding = skipped(f"the condition can't be read: {error.what}")
     except Exception as error:  # any error becomes a verdict, so that the other rungs still run
-        where = traceback.extract_tb(error.__traceback__)[-1]
-        reason = f"{type(error).__name__}: {error} ({where.name}, line {where.lineno})"
-        return Result(rung, tier, "ERROR", Finding(None), reason)
+        return Result(rung, tier, "ERROR", Finding(None), _with_place(error))
     return Result(rung, tier, _verdict(tier, finding), finding, finding.reason)
 
 
@@ -461,11 +464,12 @@ def _explain(report: Report) -> None:
     except TelemetryError:
         raise
     except Exception as error:  # as for a rung: the verdicts are worth printing without a story
-        where = traceback.extract_tb(error.__traceback__)[-1]
-        report.notes.append(
-            f"the explainer failed: {type(error).__name__}: {error} ({where.name}, line"
-            f" {where.lineno})"
-        )
+        report.notes.append(f"the explainer failed: {_with_place(error)}")
+
+
+def _with_place(error: Exception) -> str:
+    where = traceback.extract_tb(error.__traceback__)[-1]
+    return f"{type(error).__name__}: {error} ({where.name}, line {where.lineno})"
 
 
 def pair_of(real: RunDir, sim: RunDir) -> RunPair:

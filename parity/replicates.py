@@ -4,6 +4,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from itertools import groupby, permutations
 
+from flame.errors import ConfigError
 from flame.system.quoting import shell_word
 from flame.telemetry.rundir import RunDir
 from parity.engine import attempt, gather, statistical
@@ -13,25 +14,22 @@ from parity.ladder import Ladder
 from parity.rung import Finding
 
 
-class FloorError(Exception):
-    """The runs aren't replicates. str() gives the reason and the remedy."""
-
-
 def floors(runs: Sequence[RunDir], ladder: Ladder, max_bin: int | None = None) -> dict[str, Floor]:
     """Return the floor of each condition: fingerprint -> floor.
 
-    Raises FloorError for a run without a replicate among `runs`.
+    Raises ConfigError for a run without a replicate among `runs`.
     """
     distinct = {run.path.resolve(): run for run in runs}
     ordered = sorted(distinct.values(), key=_kin)
     groups = [(kin, list(group)) for kin, group in groupby(ordered, _kin)]
     for (fingerprint, world), group in groups:
         if world != "real":
-            raise FloorError(f"`{group[0].label}` is a {world} run\nhint: give real runs")
+            raise ConfigError(f"`{group[0].label}` is a {world} run", "give real runs")
         if len(group) < 2:
-            raise FloorError(
+            raise ConfigError(
                 f"none of the other runs repeats the condition of `{group[0].label}` (fingerprint"
-                f" {fingerprint})\nhint: flame replicate {shell_word(group[0].path)} -n 3"
+                f" {fingerprint})",
+                f"flame replicate {shell_word(group[0].path)} -n 3",
             )
     return {fingerprint: _floor(group, ladder, max_bin) for (fingerprint, _), group in groups}
 

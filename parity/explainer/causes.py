@@ -12,7 +12,6 @@ Most witnesses look at the row that one run *lacks*: the other run released it a
 
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
-from typing import Any
 
 import polars as pl
 
@@ -20,6 +19,7 @@ from flame.telemetry.mismatch import first_mismatch, in_words
 from flame.telemetry.replays import NodeReplay
 from parity.derived.code import edits_since
 from parity.derived.lateness import disturbances, end_ns, is_on_time, jitter_s, span_of
+from parity.derived.phases import with_phases
 from parity.derived.released import INTRUSION, UPDATE, ReleasedUpdates, Row, View
 from parity.derived.replayed import replayed_if_readable
 from parity.evidence import Pair, Run
@@ -253,18 +253,18 @@ def _overran_before(case: Case) -> Evidence | None:
 
 def _overruns(side: RunAtParting, ids: list[int]) -> Evidence:
     """Return a line for each update in `ids` whose computation took longer than modelled."""
-    rounds = side.run.frame("trainer_round").filter(pl.col("overran") & pl.col("id").is_in(ids))
+    jobs = with_phases(side.run, "id", "trainer", "delay_ns", "overran")
+    rounds = jobs.filter(pl.col("overran") & pl.col("id").is_in(ids))
     return [
-        f"{side.name} `{row['trainer']}` computed update {row['id']} for {_seconds(row, 'compute')}"
-        f" (after {_seconds(row, 'queue')} in the queue), which is modelled to take"
+        f"{side.name} `{row['trainer']}` computed update {row['id']} for {_seconds(row['compute'])}"
+        f" (after {_seconds(row['queue'])} in the queue), which is modelled to take"
         f" {row['delay_ns'] / 1e9:.3f} s"
         for row in rounds.head(2).iter_rows(named=True)
     ]
 
 
-def _seconds(row: dict[str, Any], phase: str) -> str:
-    measured = pl.Series([row["phases"] or "{}"]).str.json_path_match(f"$.{phase}")[0]
-    return "- s" if measured is None else f"{float(measured):.3f} s"
+def _seconds(measured: float | None) -> str:
+    return "- s" if measured is None else f"{measured:.3f} s"
 
 
 def _recent(case: Case, side: RunAtParting) -> list[Row]:

@@ -171,16 +171,11 @@ def quantile_share(values: ArrayLike, limit: float, share: float) -> tuple[int, 
     """
     array = _array(values)
     over = int(np.count_nonzero(array > limit))
-    return over, _binomial_tail(over, array.size, share)
-
-
-def _binomial_tail(least: int, n: int, share: float) -> float:
-    """Return the probability of at least `least` successes in n trials."""
-    if least == 0:
-        return 1.0
+    if over == 0:
+        return 0, 1.0
     from scipy.special import bdtrc  # half a second of imports, which most reports don't need
 
-    return float(bdtrc(least - 1, n, share))
+    return over, float(bdtrc(over - 1, array.size, share))
 
 
 def holm(chances: Sequence[float], alpha: float = ALPHA) -> list[bool]:

@@ -55,11 +55,6 @@ def render(report: Report) -> Text:
     return Text("\n").join([*lines, *asked_for])
 
 
-def caveats(report: Report) -> list[str]:
-    """Return what a reader must know before the verdict, changed code first."""
-    return [*filter(None, [report.changed_code]), *report.notes]
-
-
 def extent(report: Report) -> list[Text]:
     """Return what a row in a table of pairs leaves out: what has acted, and what wasn't proved."""
     unproved = [each.text for each in essentials(report) if each.holds is None]
@@ -77,7 +72,7 @@ def _is_shown(result: Result) -> bool:
 
 def _passing(report: Report) -> list[Text]:
     """Return the four most important lines."""
-    warnings, sentences = caveats(report), essentials(report)
+    warnings, sentences = report.caveats, essentials(report)
     proved = " ".join(sentence.text for sentence in sentences)
     if is_in_rounds(report.pair.condition):
         proved = re.sub(r"\bcycle", "round", proved)
@@ -90,7 +85,7 @@ def _passing(report: Report) -> list[Text]:
 
 
 def _failing(report: Report) -> Iterator[Text]:
-    yield from map(_warning, caveats(report)[:NOTES])
+    yield from map(_warning, report.caveats[:NOTES])
     yield _verdict(report)
     failed = [each for each in report.results if each.verdict in ("FAIL", "ERROR")]
     failed = [each for each in failed if not each.rounded]

@@ -34,7 +34,7 @@ def _pair(report: Report) -> Plain:
         "outcome": _marked(mark_of(report), said[0].upper() + said[1:]),
         "more": rest,
         "proved": [_marked(verdict, words) for verdict, words in sentences],
-        "notes": [*filter(None, [report.changed_code]), *report.notes],
+        "notes": report.caveats,
         "story": report.story and {"cycle": report.story.cycle, "lines": report.story.lines()},
         "stages": [
             stage for number, name in STAGES.items() if (stage := _stage(report, number, name))

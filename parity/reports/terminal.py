@@ -41,7 +41,7 @@ def show(
 
 def _table(reports: Sequence[Report]) -> Iterator[Text]:
     """Yield a row for each pair, and then the report of the first that fails."""
-    warnings = [brief.caveats(report) for report in reports]
+    warnings = [report.caveats for report in reports]
     common = [each for each in warnings[0] if all(each in others for others in warnings)]
     yield from (Text(f"! {each}", "yellow") for each in common)
     titles = [describe(report.pair.condition) for report in reports]

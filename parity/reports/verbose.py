@@ -44,7 +44,7 @@ def head(report: Report) -> Iterator[RenderableType]:
     yield Text(describe(condition), style="bold").append(f" ({tier_of(report)})", style="not bold")
     for run in pair.runs:
         yield hanging(Text(f"{run.side:4}", style="dim"), Text(run.dir.label, style="dim"), 2)
-    for note in filter(None, [report.changed_code, *report.notes]):
+    for note in report.caveats:
         yield hanging(Text("!", style="bold yellow"), Text(note, style="yellow"))
     yield Text()
     outcome = Text(f"{outcome_of(report)} ({report.verdict})", style=STYLES[mark_of(report)])

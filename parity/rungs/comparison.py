@@ -5,7 +5,7 @@ it; for physical quantities they do so in both tiers. `parity.rungs.table` lists
 """
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import polars as pl
 
@@ -26,6 +26,7 @@ from parity.rung import (
     headline,
     measured,
     passed,
+    rung,
     skipped,
 )
 
@@ -106,20 +107,18 @@ class Comparison:
             DIST: " in the fidelity tier" if self.domain == LOGICAL else "",
         }[self.tier]
         doc = f"{self.says}\n\n{self.why}\n\nTolerance{where}: {', '.join(map(str, self.by))}."
-        needs, upstream = tuple(self.needs.split()), tuple(self.upstream.split())
-        declared = (
+        declare = rung(
             self.id,
             self.name,
-            self.stage,
-            self.tier,
-            self.domain,
-            needs,
-            (),
-            upstream,
-            self.over,
-            self.tier,
+            stage=self.stage,
+            tier=self.tier,
+            domain=self.domain,
+            needs=self.needs,
+            upstream=self.upstream,
+            over=self.over,
+            unless=self.unless,
         )
-        return Rung(*declared, check=self._check, doc=doc, unless=self.unless)
+        return replace(declare(self._check), doc=doc)
 
     def _check(self, pair: Pair, window: Window) -> Finding:
         if pair.exact and self.domain == LOGICAL and self.tier != DIAG:

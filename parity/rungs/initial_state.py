@@ -1,7 +1,7 @@
 """The initial state of each process."""
 
 from flame.migrations.partitions import SPLIT_CHANGED, may_split_apart
-from parity.evidence import Pair, Run, Window
+from parity.evidence import Pair, Window
 from parity.measures.compare import show
 from parity.rung import EXACT, Finding, failed, passed, rung
 
@@ -18,7 +18,7 @@ def initial_state(pair: Pair, window: Window) -> Finding:
         digests = {
             digest: f"{run.side} {node}"
             for run in reversed(pair.runs)
-            for node, digest in _digests(run, what)
+            for node, digest in run.frame("run_meta").select("_node", what).iter_rows()
         }
         if len(digests) > 1:
             detail = [f"{what} {show(digest)} in {where}" for digest, where in digests.items()]
@@ -35,9 +35,3 @@ def initial_state(pair: Pair, window: Window) -> Finding:
                 detail=detail,
             )
     return passed(f"{n} processes start alike", effect=0.0, tol=0.0, n=n)
-
-
-def _digests(run: Run, what: str) -> list[tuple[str, str | None]]:
-    return [
-        (node, digest) for node, digest in run.frame("run_meta").select("_node", what).iter_rows()
-    ]

@@ -1,6 +1,7 @@
 """Fixtures with equal pairs, and a replacement for the replay of their journals."""
 
 from collections.abc import Callable
+from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -63,8 +64,9 @@ def good(tmp_path: Path) -> RunPair:
 def only(*ids: str) -> Ladder:
     """Return a ladder with only these rungs."""
     return Ladder(
-        [rung for rung in LADDER.rungs if rung.id in ids],
-        {rung.id: () for rung in LADDER.rungs if rung.id not in ids},
+        replace(rung, upstream=tuple(above for above in rung.upstream if above in ids))
+        for rung in LADDER.rungs
+        if rung.id in ids
     )
 
 

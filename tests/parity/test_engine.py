@@ -122,11 +122,6 @@ def test_root_cause_and_downstream(good: RunPair) -> None:
     assert report.exit_code == 1
 
 
-def test_a_planned_upstream_is_replaced_by_its_own() -> None:
-    ladder = Ladder([make_rung("A"), make_rung("D", upstream=("C",))], {"C": ("B",), "B": ("A",)})
-    assert ladder.upstream("D") == ["A"]
-
-
 @pytest.mark.parametrize(
     ("rungs", "reason"),
     [
@@ -134,7 +129,7 @@ def test_a_planned_upstream_is_replaced_by_its_own() -> None:
         ([make_rung("A", upstream=("Z",))], "unknown upstream `Z`"),
         (
             [make_rung("A", upstream=("B",)), make_rung("B", upstream=("A",))],
-            "rest on each other: A -> B -> A",
+            "`A` is listed before `B`",
         ),
         ([make_rung("A", upstream=("B",)), make_rung("B")], "`A` is listed before `B`"),
     ],

@@ -6,12 +6,13 @@ from pathlib import Path
 import orjson
 import pytest
 
+from flame.errors import ConfigError
 from flame.telemetry.rundir import RunDir, RunPair
 from parity.cli import main
 from parity.engine import Options, Report, check
 from parity.floor import OWN, Floor
 from parity.ladder import Ladder
-from parity.replicates import FloorError, floors
+from parity.replicates import floors
 from parity.rung import DIST, LOGICAL, PHYSICAL, Finding, Measure, Rung, failed, measured, passed
 from parity.rungs import LADDER
 from tests.parity.fixtures import condition, fidelity, write_pair, write_run
@@ -117,11 +118,11 @@ def test_the_floor_is_the_largest_effect_of_all_ordered_pairs(replicates: list[R
 
 
 def test_runs_that_are_not_replicates_are_refused(replicates: list[RunDir], tmp_path: Path) -> None:
-    with pytest.raises(FloorError, match="repeats the condition of"):
+    with pytest.raises(ConfigError, match="repeats the condition of"):
         floors(replicates[:1], LADDER)
-    with pytest.raises(FloorError, match="repeats the condition of"):
+    with pytest.raises(ConfigError, match="repeats the condition of"):
         floors([replicates[0], replicates[0]], LADDER)
-    with pytest.raises(FloorError, match="is a sim run"):
+    with pytest.raises(ConfigError, match="is a sim run"):
         floors([write_run(tmp_path, condition(), "sim")], LADDER)
 
 

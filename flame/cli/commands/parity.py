@@ -93,7 +93,7 @@ def parity(
     from flame.launch.folder import watching
     from parity.custom_rungs import CustomRungError, with_custom_rungs
     from parity.engine import Options, check_all
-    from parity.replicates import FloorError, floors
+    from parity.replicates import floors
     from parity.rounding import TOLERANCE
     from parity.rungs import LADDER
 
@@ -114,7 +114,7 @@ def parity(
                 say("warning: `--floor` has no effect, since its runs repeat another condition")
             output = screen.Output(verbose, rung or [], json, junit, html)
             return screen.report(*check_all(pairs, ladder, rules, known), output)
-        except (ConfigError, TelemetryError, FloorError, CustomRungError) as error:
+        except (ConfigError, TelemetryError, CustomRungError) as error:
             say(f"error: {str(error).removeprefix('config error: ')}")  # a watch goes on
             return REFUSED
 
