@@ -27,6 +27,10 @@ def uncopied_modules(settings: Iterable[Any], apart: Iterable[str]) -> list[str]
     copies = running_code().modules
     imported = imported_beside(running_code().sources)
     found = {*imported, *_named_in([*settings])} - copies.keys() - read_modules(apart).keys()
+    # A library imports hundreds of its modules late, so each package is looked for only once.
+    packages = {name.partition(".")[0] for name in found}
+    libraries = {package for package in packages - {"flame"} if not is_users(package)}
+    found = {name for name in found if name.partition(".")[0] not in libraries}
     return sorted(name for name in found if is_users(name) and file_of(name) is not None)
 
 
