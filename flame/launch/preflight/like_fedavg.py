@@ -20,7 +20,7 @@ def acting_settings(method: Method) -> list[str]:
     if not isinstance(method, Algorithm) or isinstance(method, Scheduler):
         return []
     settings = own_settings(method).items()
-    kinds = int | float | list | tuple | dict
+    kinds = (int, float, list, tuple, dict)
     return [name for name, value in settings if isinstance(value, kinds) and value]
 
 
