@@ -5,7 +5,7 @@
 
 from collections.abc import Sequence
 from dataclasses import asdict
-from typing import Any, Literal, NotRequired, cast
+from typing import Any, Literal, cast
 
 import orjson
 from pydantic import ConfigDict, TypeAdapter, with_config
@@ -138,8 +138,8 @@ class PairEntry(TypedDict):
     passed: bool
     outcome: str
     proved: list[SentenceEntry]
-    exercised: NotRequired[dict[str, int | None]]  # reports of earlier releases lack these two
-    unmet: NotRequired[list[str]]
+    exercised: dict[str, int | None]
+    unmet: list[str]
     baseline: str
     seed: int
     tier: Literal["exact", "fidelity"]
