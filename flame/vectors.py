@@ -253,13 +253,12 @@ def sum_of_squares(function: Callable[..., Vector], *vectors: Vector) -> float:
 
     Long vectors are halved where NumPy's pairwise sum does: the same bits, without a wide copy.
     """
-    if len(vectors[0]) > BLOCK:
+    if len(vectors[0]) > 2 * BLOCK:
         half = len(vectors[0]) // 16 * 8
         first = sum_of_squares(function, *(each[:half] for each in vectors))
         return first + sum_of_squares(function, *(each[half:] for each in vectors))
     wide = function(*vectors)
-    wide *= wide
-    return float(np.add.reduce(wide))
+    return float(np.add.reduce(np.square(wide, out=wide)))
 
 
 def clip_norm(values: Vector, most: float) -> Vector:

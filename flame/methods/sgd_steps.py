@@ -12,17 +12,30 @@ from torch.optim.sgd import sgd
 
 from flame.methods.optimizer import Optimizer
 
+LONG = 1 << 16
+"""Tensors with fewer values take their step in one call, which holds all their products at once."""
+
 
 def take_plain_step(parameters: Sequence[Tensor], lr: float) -> None:
-    """x <- x - lr g, for the parameters that have a gradient. Call it without gradient mode."""
+    """x <- x - lr g, for the parameters that have a gradient. Call it without gradient mode.
+
+    The product is rounded before it is subtracted, as in NumPy.
+    """
+    short: list[Tensor] = []
+    gradients: list[Tensor] = []
     for parameter in parameters:
         gradient = parameter.grad
         if gradient is None:
             continue
         if gradient.is_sparse or parameter.element_size() < 4:
             parameter.sub_(gradient, alpha=lr)
+        elif parameter.numel() >= LONG:
+            parameter.sub_(gradient * lr)
         else:
-            parameter.sub_(gradient * lr)  # the product is rounded first, as in NumPy
+            short.append(parameter)
+            gradients.append(gradient)
+    if short:
+        torch._foreach_sub_(short, torch._foreach_mul(gradients, lr))
 
 
 def takes_momentum_steps(optimizer: Optimizer, parameters: Sequence[Tensor]) -> bool:

@@ -17,7 +17,6 @@ from warnings import warn
 
 import numpy as np
 import torch
-from torch import nn
 
 from flame.core.compute import Evaluated
 from flame.costs import COSTS
@@ -63,21 +62,17 @@ def _rows_within(limit: int, rows: int, size: int) -> int:
     return max(1, min(MOST_ROWS, limit * rows // size))
 
 
+@torch.no_grad()
 def _largest_tensor(model: Model, samples: Samples) -> int:
     sizes = [1, *(each.numel() * max(4, each.element_size()) for each in tensors(samples.x))]
-    outputs = _watched(model, samples, lambda part, _, out: sizes.append(size_of(out)))
-    return max(*sizes, 2 * size_of(outputs))  # the loss makes a copy
-
-
-@torch.no_grad()
-def _watched(model: Model, samples: Samples, hook: Callable[[nn.Module, Any, Any], None]) -> Any:
-    """Return the outputs, and call a forward hook for each part of the module."""
     model.set_mode(False)
     with ExitStack() as hooks:
         for each in model.module.modules():
             if not isinstance(each, torch.jit.ScriptModule):
-                hooks.callback(each.register_forward_hook(hook).remove)
-        return model.outputs(model.place(samples.x), model.place(samples.y))
+                hook = each.register_forward_hook(lambda part, _, out: sizes.append(size_of(out)))
+                hooks.callback(hook.remove)
+        outputs = model.outputs(model.place(samples.x), model.place(samples.y))
+    return max(*sizes, 2 * size_of(outputs))  # the loss makes a copy
 
 
 def evaluate(

@@ -70,11 +70,13 @@ class Recording(EagerMode):
     def __torch_dispatch__(self, func: Any, types: Any, args: Any = (), kwargs: Any = None) -> Any:
         keywords = kwargs or {}
         self._check(func, args, keywords)
+        read = {*map(_address, tensors((args, keywords)))}
+        if not read <= self._made.keys() | self._inputs | self._held:
+            raise Unrecordable(f"{func} reads a tensor that may not be constant")
         result = func(*args, **keywords)
         results = [*tensors(result)]
         if not results or any(each.layout != torch.strided for each in results):
             raise Unrecordable(f"{func} returns no dense tensor")
-        read = {*map(_address, tensors((args, keywords)))}
         if func._schema.is_mutable:
             self._calls.append(KernelCall(func, args, keywords, ()))
         elif any(_address(each) not in read for each in results):  # else they are views
@@ -87,13 +89,10 @@ class Recording(EagerMode):
     def _check(self, kernel: Any, args: Sequence[Any], keywords: dict[str, Any]) -> None:
         if kernel.namespace != "aten" or READS_VALUES.intersection(kernel.tags):
             raise Unrecordable(f"what follows {kernel} may depend on values")
-        renewed = self._made.keys() | self._inputs
-        if not {*map(_address, tensors((args, keywords)))} <= renewed | self._held:
-            raise Unrecordable(f"{kernel} reads a tensor that may not be constant")
         declared = kernel._schema.arguments
         given = dict(zip((each.name for each in declared), args, strict=False)) | keywords
         written = [given.get(each.name) for each in declared if each.is_write]
-        if not {*map(_address, tensors(written))} <= renewed:
+        if not {*map(_address, tensors(written))} <= self._made.keys() | self._inputs:
             raise Unrecordable(f"{kernel} changes the model")
 
     def redirect(self, result: Tensor, target: Tensor, may_move: bool) -> None:

@@ -4,7 +4,7 @@ A replay calls the same kernels as the pass, so it has the same bits. It leaves 
 Python, so that must have no other effect (`only_torch`).
 
 A recording is compared with the plain pass before its first use, and dropped if it differs. It is
-compared again at its replays number 1, 2, 4, 8 and so on. By then wrong steps may have been taken,
+compared again at its replays number 16, 32, 64 and so on. By then wrong steps may have been taken,
 so a difference ends the run.
 """
 
@@ -17,6 +17,7 @@ from typing import Any
 
 import numpy as np
 import torch
+from numpy.typing import ArrayLike
 from torch import Tensor, nn
 
 from flame.errors import ConfigError
@@ -33,6 +34,8 @@ from flame.tasks.task import Rows
 
 USES = 20
 """A size of batch is recorded when it has come so often. That costs about as many passes."""
+FIRST_CHECK = 16
+"""The replay at which a recording is first compared again. That costs about five replays."""
 PASS_BYTES, ALL_BYTES = 8 << 20, 64 << 20
 """The memory of one recording, and of all. A larger pass spends its time in the kernels."""
 
@@ -71,7 +74,7 @@ class RecordedPass:
         recording.spoil()
         self.nbytes, self._calls = recording.nbytes, recording.calls()
         self._losses = losses.detach().expand(samples.size).numpy()
-        self.replays, self.checked_at = 0, 0
+        self.replays, self.next_check = 0, FIRST_CHECK
 
     def run(self, data: InMemory) -> list[float]:
         """Compute the gradient, and return the losses."""
@@ -111,7 +114,7 @@ class Passes:
         if recorded is None:
             return None
         recorded.replays += 1
-        if recorded.replays >= 2 * recorded.checked_at:
+        if recorded.replays >= recorded.next_check:
             self._check_again(recorded, rows, data)
         return Replayed(recorded.run(data), self._gradient, self.gradients)
 
@@ -122,7 +125,7 @@ class Passes:
                 " so earlier steps of this run may be wrong",
                 "start a new run with the setting `replay_steps: false`",
             )
-        recorded.checked_at = recorded.replays
+        recorded.next_check *= 2
 
     def _record_when_due(self, kind: Hashable, rows: Rows, data: InMemory) -> RecordedPass | None:
         self._uses[kind] += 1
@@ -161,8 +164,8 @@ class Passes:
             gradient, states = self.parameters.take_gradient(), generator_states()
         with keep_generators():
             return (
-                np.array_equal(recorded.run(data), losses.numpy(), equal_nan=True)
-                and np.array_equal(self._gradient, gradient, equal_nan=True)
+                _are_equal(recorded.run(data), losses.numpy())
+                and _are_equal(self._gradient, gradient)
                 and generator_states() == states
             )
 
@@ -170,6 +173,11 @@ class Passes:
 def _has_one_label_each(criterion: Any) -> bool:
     """Whether the loss leaves out exactly the samples whose label is -100."""
     return type(criterion) is Classes and criterion == Classes()
+
+
+def _are_equal(one: ArrayLike, other: ArrayLike) -> bool:
+    """A model that diverges has NaN in both. Looking for those is slow, so it comes second."""
+    return np.array_equal(one, other) or np.array_equal(one, other, equal_nan=True)
 
 
 class ReplayableBatch(Batch):
