@@ -135,7 +135,8 @@ def _bound(
         return call
     writing, names = _with_out(kernel)
     # A loss would resize a scalar `out` to hold its terms, with a warning.
-    if len(names) == len(results) and all(each.dim() for each in results):
+    is_scalar = len(results) == 1 and not results[0].dim()
+    if len(names) == len(results) and not is_scalar:
         return partial(writing, *arguments, **keywords, **dict(zip(names, results, strict=True)))
     return lambda: torch._foreach_copy_([*results], [*tensors(call())])
 

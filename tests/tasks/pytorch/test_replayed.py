@@ -209,6 +209,8 @@ class Distances(Points):
         return (
             functional.mse_loss(outputs, wanted)
             + functional.smooth_l1_loss(outputs, wanted)
+            + functional.cross_entropy(outputs, y)
+            + functional.multilabel_margin_loss(outputs, wanted.long())
             + functional.huber_loss(outputs, wanted)
             + functional.soft_margin_loss(outputs, wanted)
             + functional.binary_cross_entropy(outputs.sigmoid(), wanted)
