@@ -3,11 +3,11 @@
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from itertools import zip_longest
-from typing import Literal, TypeVar
+from typing import Any, Literal, TypeVar
 
 from parity.derived.released import ReleasedUpdates, Row, StepEffect, View
 
-Item = TypeVar("Item")
+Item = TypeVar("Item", Row, StepEffect, dict[str, Any])
 What = Literal["row", "content", "effects"]
 
 
