@@ -2,7 +2,9 @@
 
 import gc
 import os
+import re
 import sys
+from contextlib import ExitStack
 from functools import cache
 
 import pytest
@@ -60,6 +62,19 @@ def signals_end_only_runs():
 
     with keeping_signals():
         yield
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_pyfunc_call(pyfuncitem):
+    """Fail a test with the mark `warns(text)` unless it gives a warning that contains the text.
+
+    With `warns(text, seed=2)`, only the cases with that parameter must warn.
+    """
+    with ExitStack() as expected:
+        for mark in pyfuncitem.iter_markers("warns"):
+            if all(pyfuncitem.funcargs[name] == value for name, value in mark.kwargs.items()):
+                expected.enter_context(pytest.warns(match=re.escape(*mark.args)))
+        return (yield)
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:

@@ -1,5 +1,6 @@
 """Random conditions keep flame's promises, and every setting is among them."""
 
+import warnings
 from itertools import count
 
 import pytest
@@ -10,11 +11,11 @@ from bench.faults.swarm.files import write_files
 from bench.faults.swarm.trials import try_pair, try_seed, try_simulation
 from bench.faults.swarm.values import NOT_DRAWN
 from flame.config import Condition
+from flame.config.baselines import AlgorithmWarning
 from flame.policies.policy import Frozen
 from flame.roles.dispatcher import Dispatcher
 from flame.roles.roster import Roster
-
-pytestmark = pytest.mark.filterwarnings("ignore")
+from flame.tasks.task import TaskWarning
 
 SEEDS = 50
 """About a minute of one core."""
@@ -28,8 +29,11 @@ def files(tmp_path_factory):
 
 @pytest.mark.parametrize("seed", range(SEEDS))
 def test_a_random_condition_keeps_the_promises(seed, files, tmp_path):
-    plain, trial = try_seed(seed, files, lambda plain: try_simulation(plain, tmp_path))
+    with warnings.catch_warnings(record=True) as said:
+        plain, trial = try_seed(seed, files, lambda plain: try_simulation(plain, tmp_path))
     assert trial.faults == {}, f"python -m bench.faults.swarm {seed} {seed + 1} --shrink\n{plain}"
+    advice = (AlgorithmWarning, TaskWarning)  # a random condition is seldom a sensible one
+    assert [str(each) for each in said if not issubclass(each.category, advice)] == []
 
 
 PLAIN = {

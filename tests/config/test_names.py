@@ -344,6 +344,7 @@ def test_of_the_shipped_run_sets_only_a_sketch_changes_an_algorithm():
     assert warned == {"original-short"}  # synchronous on purpose
 
 
+@pytest.mark.warns("a variance rule, but no cap")
 def test_a_run_from_python_warns_of_a_collapse(tmp_path):
     with pytest.warns(AlgorithmWarning, match="without normalisation layers"):
         flame.run(Condition(baseline="fedbn", **SIZES), runs=tmp_path)

@@ -57,9 +57,8 @@ def test_a_stored_run_keeps_its_split_and_its_fingerprint():
 def test_old_and_new_splits_are_never_mixed(tmp_path):
     def run(remainder):
         rule = Shards(per_client=3, remainder=remainder)
-        return RunDir(
-            flame.run(flame.Condition(partition=rule, stop={"cycles": 1}), runs=tmp_path).path
-        )
+        made = flame.Condition(partition=rule, commit=["agg_goal"], stop={"cycles": 1})
+        return RunDir(flame.run(made, runs=tmp_path).path)
 
     old, again, new = map(run, ("legacy", "last", "spread"))
     assert (old.pairs_with(again), again.pairs_with(new)) == (True, False)

@@ -131,6 +131,7 @@ def journal(runs: Path, changes: dict[str, Any]) -> bytes:
     return (done.path / "journal" / "sim-1.jsonl").read_bytes().split(b"\n", 1)[1]
 
 
+@pytest.mark.warns("is FedAvg with `mu: 0`", name="proximal term")
 @pytest.mark.parametrize("name", FEATURES)
 def test_an_explicit_off_gives_the_same_journal_as_an_absent_key(name: str, tmp_path: Path) -> None:
     feature = FEATURES[name]

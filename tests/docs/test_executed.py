@@ -8,6 +8,7 @@ in a page; one that can't be stands in `PARSED_ONLY`, with the reason.
 import re
 import shlex
 import sys
+import warnings
 from collections.abc import Iterator
 from glob import glob
 from pathlib import Path
@@ -21,6 +22,8 @@ from typer.testing import CliRunner
 from bench.manual.walkthroughs import WALKTHROUGHS
 from flame.cli import app, consoles
 from flame.config import testbed
+from flame.errors import ComparisonWarning
+from flame.migrations.deprecation import print_as_lines
 from tests.data.files import idx
 from tests.docs.pages import FOUND, ROOT
 
@@ -147,7 +150,9 @@ def typed(command: str) -> str:
     """What it said; it ends with exit code 0, and without a traceback."""
     first, *words = [name for word in shlex.split(command) for name in sorted(glob(word)) or [word]]
     assert first == "flame"
-    done = CliRunner().invoke(app, words)
+    with warnings.catch_warnings():
+        print_as_lines(ComparisonWarning)  # as `main` does before it calls `app`
+        done = CliRunner().invoke(app, words)
     told = done.output
     here = f"{Path.cwd()}/"
     for module in [name for name, each in sys.modules.items() if _is_of(here, each)]:

@@ -1,6 +1,7 @@
 """Fixtures: simulated runs of two baselines and a sweep, and figs.yaml files about them."""
 
 from collections.abc import Callable, Iterator
+from contextlib import nullcontext
 from pathlib import Path
 from typing import Any
 
@@ -81,11 +82,9 @@ def home(tmp_path_factory: pytest.TempPathFactory) -> Path:
     folder = tmp_path_factory.mktemp("paper")
     for baseline, fields in BASELINES.items():
         for seed in (1, 2, 3):
-            run(
-                Condition.model_validate(SHARED | fields | {"baseline": baseline, "seed": seed}),
-                runs=folder / "runs",
-                run_set="paper",
-            )
+            made = Condition.model_validate(SHARED | fields | {"baseline": baseline, "seed": seed})
+            with pytest.warns(match="`loop: async`") if baseline == "fwdllm" else nullcontext():
+                run(made, runs=folder / "runs", run_set="paper")
     (folder / "experiments.yaml").write_text(EXPERIMENTS)
     for _, each in load(folder / "experiments.yaml").swept("steps"):
         run(each.condition, runs=folder / "runs", run_set="tiny")

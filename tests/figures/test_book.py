@@ -29,6 +29,7 @@ def digests(folder: Path) -> dict[str, str]:
     return {path.name: sha256(path.read_bytes()).hexdigest() for path in sorted(folder.iterdir())}
 
 
+@pytest.mark.warns("the loss drop starts from an estimate")
 def test_drawing_again_gives_the_same_bytes(figs: Callable[..., Path], tmp_path: Path) -> None:
     file = figs()
     here = digests(make(file, tmp_path / "here", Choice(), silent))

@@ -55,6 +55,7 @@ def of(home: Path, baseline: str) -> list[Path]:
     return sorted((home / "runs").glob(f"*_{baseline}_*"))
 
 
+@pytest.mark.warns("the loss drop starts from an estimate")
 def test_plot_run_draws_five_figures_and_writes_a_summary(
     script: Callable[..., subprocess.CompletedProcess[str]], home: Path, tmp_path: Path
 ) -> None:

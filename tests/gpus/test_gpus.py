@@ -120,7 +120,8 @@ def test_a_stored_run_on_a_gpu_keeps_tf32_and_its_fingerprint(where, tf32, tmp_p
     ],
 )
 def test_a_run_is_computed_again_where_its_trainers_were(setting, used, again, tmp_path):
-    run = RunDir(flame.run(flame.Condition(stop={"cycles": 1}), runs=tmp_path).path)
+    short = flame.Condition(commit=["agg_goal"], stop={"cycles": 1})
+    run = RunDir(flame.run(short, runs=tmp_path).path)
     Edit(run).stored(lambda stored: stored["world"].update(device=setting))
     Edit(run).set("run_meta", device=used)
     assert device_of(RunDir(run.path)) == again

@@ -92,6 +92,7 @@ def with_small_devices(tmp_path, **changes):
     return condition(task=TwoLayers(sizes=(20, 50, 20, 10)), hardware=hardware, **changes)
 
 
+@pytest.mark.warns("a round asks 4 trainers and takes 2")
 @pytest.mark.parametrize("more", [{}, {"population": {"joins": {"t1": 0.01, "t2": 0.02}}}])
 def test_a_client_without_the_memory_is_left_out(tmp_path, more):
     made = with_small_devices(tmp_path, goal=2, stop={"rounds": 4}, **more)
@@ -106,7 +107,7 @@ def test_too_few_devices_with_the_memory_are_refused(tmp_path):
 
 
 @pytest.mark.real
-@pytest.mark.filterwarnings("ignore:2 of 4 clients")
+@pytest.mark.warns("2 of 4 clients are left out")
 def test_a_pair_is_exact(tmp_path):
     made = with_small_devices(tmp_path, goal=1, concurrency=2, loop="async", stop={"rounds": 6})
     sim, real = flame.run(made, runs=tmp_path), run_for_real(made, tmp_path, workers=1)

@@ -49,6 +49,7 @@ def finished(tmp_path_factory: pytest.TempPathFactory) -> Path:
         concurrency=3,
         delays={"values": [0.05, 0.06, 0.08]},
         eval={"rows": 64},
+        commit=[{"type": "variance", "threshold": 0.1}, {"type": "cap", "max": 60}],
         stop={"cycles": 5},
     )
     return package.run(condition, runs=tmp_path_factory.mktemp("runs")).path

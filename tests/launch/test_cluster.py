@@ -248,7 +248,9 @@ def test_one_living_host_must_have_everything() -> None:
 def test_a_run_moves_in_parts_and_only_a_trusted_checkpoint_is_signed(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_changed: bool
 ) -> None:
-    here = run(condition(trainers=4, goal=2, stop={"cycles": 4}), runs=tmp_path).path
+    here = run(
+        condition(trainers=4, goal=2, select="random", stop={"cycles": 4}), runs=tmp_path
+    ).path
     with (here / "checkpoint").open("ab") as file:
         file.write(b" " * is_changed)
     monkeypatch.setattr(transfer, "PART_BYTES", 1000)

@@ -44,6 +44,7 @@ def foreign(run):
     return run
 
 
+@pytest.mark.warns("has no effect, since the run ends with cycle 11", shape=CHOOSING)
 @pytest.mark.parametrize(
     ("shape", "world", "how"),
     [

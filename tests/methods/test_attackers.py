@@ -113,7 +113,7 @@ def lying(honest: Any, lie: dict[str, Any]) -> Any:
 
 @pytest.mark.parametrize("lie", LIES)
 @pytest.mark.parametrize("goal", [1, 2])
-@pytest.mark.filterwarnings("ignore::RuntimeWarning")
+@pytest.mark.filterwarnings("ignore:invalid value:RuntimeWarning")  # FedNova divides 0 by 0
 def test_no_number_of_one_trainer_ends_a_run(lie: str, goal: int) -> None:
     """Where each cycle has a single update, that of the liar is all there is."""
     for each in METHODS:

@@ -73,6 +73,7 @@ def test_buffers_are_refused_with_differential_privacy() -> None:
         federation(of)
 
 
+@pytest.mark.warns("rows of `test` are also in `train`")
 @pytest.mark.parametrize(("buffers", "share"), [("by_method", 0.6), ("mean", 1.0)])
 def test_fedasync_mixes_buffers_as_it_mixes_weights(buffers: str, share: float, tmp_path) -> None:
     """The second update was computed on the first model, so its share is divided by sqrt(2)."""

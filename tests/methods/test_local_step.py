@@ -129,6 +129,7 @@ def test_a_correction_moves_an_unused_parameter():
     assert unused_head(deltas(Pushed(lr=0.1, steps=2))) == pytest.approx(0.2)
 
 
+@pytest.mark.warns("rows of `test` are also in `train`")
 def test_a_stacked_run_in_arrival_order_keeps_the_unused_head(tmp_path):
     stacked = condition(flame.FedAvg(**DECAY), **ARRIVAL)
     learner = Learner(stacked)

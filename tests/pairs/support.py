@@ -54,7 +54,7 @@ WIDE: dict[str, Any] = {"features": 200, "samples": 64}
 """A toy whose weights are longer than a log of some commits."""
 
 SCALARS: dict[str, Any] = ASYNC | {
-    "baseline": "scalars",
+    "baseline": "own_scalars",
     "task": {"type": "toy", **WIDE},
     "method": {
         "type": "forward_gradient",
@@ -76,7 +76,7 @@ LOCAL: dict[str, Any] = ASYNC | {
 """Local training: two steps each."""
 
 SCAFFOLD: dict[str, Any] = LOCAL | {
-    "baseline": "scaffold",
+    "baseline": "own_scaffold",
     "loop": "async",
     "concurrency": 6,
     "method": {"type": "scaffold", "batch_size": 32},

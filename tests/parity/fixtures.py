@@ -87,9 +87,9 @@ def asynchronous(**changes: Any) -> Condition:
 
     Each cycle commits, and assignments are open when the run ends.
     """
+    sizes = {"trainers": 6, "goal": 3, "concurrency": 5}
     return condition(
-        **{"loop": "async", "trainers": 6, "goal": 3, "concurrency": 5, "commit": ["agg_goal"]}
-        | changes
+        **{"baseline": "async", "loop": "async", "commit": ["agg_goal"]} | sizes | changes
     )
 
 

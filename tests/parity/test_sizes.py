@@ -21,6 +21,7 @@ from tests.parity.fixtures import condition
 from tests.parity.printing import text
 
 TRACKING: dict[str, Any] = {
+    "baseline": "tracking",
     "loop": "async",
     "trainers": 6,
     "goal": 2,

@@ -12,8 +12,8 @@ class WithCommonTest(OwnSets):
         return self.client_train(0)
 
 
+@pytest.mark.warns("rows of `test` are also in `client_train(0)`")
 @pytest.mark.parametrize(("method", "metric"), [("fedrep", "held_out"), ("local_sgd", "score")])
-@pytest.mark.filterwarnings("ignore::flame.tasks.task.TaskWarning")
 def test_personal_models_are_ranked_by_the_clients_own_test_sets(method, metric, tmp_path):
     run = flame.run(condition(WithCommonTest(), method), flame.World(pool=0), runs=tmp_path)
     last = run.curve().row(-1, named=True)

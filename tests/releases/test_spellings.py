@@ -23,8 +23,6 @@ from flame.tasks.text.data.shards import read_shards
 from flame.tasks.text.pretrained import locate
 from tests.releases.commands import command
 
-pytestmark = pytest.mark.filterwarnings("ignore:.*is deprecated; use")
-
 STOP = {"stop": {"cycles": 6}, "commit": ["agg_goal"]}
 OLD = {"batch_size": 4, "perturb": {"type": "mean_of", "probes": 2}, "toy": {"features": 5}}
 NEW = {
@@ -40,6 +38,7 @@ def resolve(fields, *sets, defaults=None):
     return registry.resolve("some", patches=[*map(Patch.parse, sets)])[0].condition
 
 
+@pytest.mark.warns("is deprecated; use")
 @pytest.mark.parametrize(
     "make", [lambda plain: Condition(**plain), Condition.model_validate, Condition.strict, resolve]
 )
@@ -53,6 +52,7 @@ def test_old_settings_warn_and_mean_the_same(make):
         make(STOP | {"tokens": 9})
 
 
+@pytest.mark.warns("is deprecated; use")
 @pytest.mark.parametrize(
     ("old", "new"),
     [
@@ -71,6 +71,7 @@ def test_set_takes_effect_in_either_spelling_on_either(old, new):
         resolve(NEW, old, new)
 
 
+@pytest.mark.warns("is deprecated; use")
 def test_an_old_default_waits_for_its_task():
     defaults = {"tokens": 9, "toy": {"features": 5}}
     assert resolve({}, defaults=defaults).task == flame.Toy(features=5)
@@ -79,12 +80,14 @@ def test_an_old_default_waits_for_its_task():
     assert resolve({}, "task=text", "data=r8", defaults=defaults).task == text
 
 
+@pytest.mark.warns("is deprecated; use")
 def test_the_old_backprop_keeps_its_old_defaults():
     found = Condition(estimator="backprop", stop={"cycles": 1})
     assert (found.method, found.server_opt) == (flame.Backprop(), Sgd(lr=0.01))
     assert found.commit[0].type == "variance"
 
 
+@pytest.mark.warns("is deprecated; use")
 def test_what_old_scripts_do(tmp_path):
     condition = Condition(**STOP, server_opt=Sgd(lr=0.1, decay="round"))
     changed = condition.model_copy(update={"batch_size": 2})
@@ -112,6 +115,7 @@ class Mine(Outside):
 """
 
 
+@pytest.mark.warns("is deprecated; use")
 def test_an_old_perturbation_gives_the_bits_of_flames_own(tmp_path, monkeypatch):
     (tmp_path / "old_probes.py").write_text(PERTURBATION)
     monkeypatch.syspath_prepend(tmp_path)

@@ -20,8 +20,6 @@ from tests.releases.commands import command
 from tests.releases.conftest import HERE
 from tests.releases.surface import broken
 
-pytestmark = pytest.mark.filterwarnings("ignore:.*is deprecated; use")
-
 
 def run_of(folder, kind):
     return RunDir(min(folder.glob(f"*_{kind}")))
@@ -31,6 +29,7 @@ def models(path):
     return RunDir(path).telemetry.frame("agg_round")["model"].to_list()
 
 
+@pytest.mark.warns("is deprecated; use", release="40803a5")
 def test_names_arguments_flags_and_fields_are_still_there(release):
     assert broken((HERE / f"{release}.txt").read_text().splitlines()) == []
 
@@ -102,6 +101,7 @@ def test_an_interrupted_run_goes_on_and_pairs_with_a_new_one(stored, kind):
         command("diff", cut.path, new)
 
 
+@pytest.mark.warns("is deprecated; use", release="40803a5")
 def test_its_run_sets_mean_what_they_meant(stored):
     registry = load(stored / "theirs.yaml")
     for name, recorded in json.loads((stored / "conditions.json").read_text()).items():
@@ -112,6 +112,7 @@ def test_its_run_sets_mean_what_they_meant(stored):
             assert run_fp(now.condition) == RunDir(stored).run_fp, (name, now.condition.baseline)
 
 
+@pytest.mark.warns("is deprecated; use", release="40803a5")
 def test_its_plug_ins_run(stored, monkeypatch):
     monkeypatch.syspath_prepend(stored / "outside")
     monkeypatch.setitem(sys.modules, "taking_turns", None)  # undone at the end

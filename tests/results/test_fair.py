@@ -47,7 +47,7 @@ def test_best_chooses_on_validation_data_even_if_the_test_set_disagrees(tmp_path
     assert "chosen on the test set" in str(best.table())
 
 
-@pytest.mark.filterwarnings("ignore:the best settings")
+@pytest.mark.warns("the best settings were chosen on the test set")
 @pytest.mark.parametrize(
     ("name", "other"),
     [
@@ -59,7 +59,7 @@ def test_best_chooses_on_validation_data_even_if_the_test_set_disagrees(tmp_path
     ],
 )
 def test_best_never_chooses_among_data_worlds_or_methods(name, other, tmp_path):
-    same = {"baseline": "mine", "delays": {"values": [1]}}
+    same = {"baseline": "my own", "delays": {"values": [1]}}
     for lr in (0.0001, 0.3):
         for changes in (same, same | other):
             simulate(tmp_path, lr=lr, **changes)
@@ -161,7 +161,11 @@ def test_an_arm_with_a_seed_that_missed_the_target_has_no_bar():
     [
         ("round,accuracy\n1,0.5\n20,0.75\n", {}),
         ("1, 0.5\n20, 0.75\n", {}),
-        ("\ufeffFigure 4b\r\nround;accuracy\r\n20;0,75\r\n\r\n1;0,5\r\n", {}),
+        pytest.param(
+            "\ufeffFigure 4b\r\nround;accuracy\r\n20;0,75\r\n\r\n1;0,5\r\n",
+            {},
+            marks=pytest.mark.warns("left out as a title"),
+        ),
         ("Accuracy\tRound\n50%\t1\n75 %\t20\n", {}),
         ("a,step,b\n9,1,50\n9,5,\n9,20,75\n", {"x": "step", "y": "b", "y_scale": 0.01}),
     ],

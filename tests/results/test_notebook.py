@@ -3,6 +3,7 @@
 import json
 
 import nbformat
+import pytest
 from IPython.core.interactiveshell import InteractiveShell
 from IPython.utils.capture import capture_output
 
@@ -38,6 +39,7 @@ def test_the_tutorial_has_one_condition_in_python_and_in_yaml(tmp_path, monkeypa
         assert not [*differences(written, names["condition"](written.baseline, 0.4, written.seed))]
 
 
+@pytest.mark.warns("so it is only a label")
 def test_the_runs_of_a_cell_share_one_bar_and_bad_endings_stay(tmp_path, monkeypatch):
     shell = InteractiveShell.instance()
     try:

@@ -15,8 +15,6 @@ from tests.cli.fixtures import terminal
 from tests.counting.small import TwoLayers
 from tests.results import own_policies as own
 
-pytestmark = pytest.mark.filterwarnings("ignore:flame has no baseline")
-
 SHARED = {
     "task": TwoLayers(),
     "trainers": 4,
@@ -56,7 +54,7 @@ NEEDING_A_GRID = {"ablation", "sweep"}
 def folder(tmp_path_factory):
     made = tmp_path_factory.mktemp("own")
     for name, settings in ARMS.items():
-        condition = flame.Condition(baseline=name, **SHARED, **settings)
+        condition = flame.Condition.model_validate(SHARED | settings | {"baseline": name})
         flame.run(condition, runs=made / "runs", run_set="own")
     return made
 
@@ -110,7 +108,7 @@ def test_a_run_is_checked_and_exported(arm):
 @pytest.mark.real
 @pytest.mark.parametrize("arm", ARMS)
 def test_a_pair_is_equal(arm, tmp_path):
-    condition = flame.Condition(baseline=arm, **SHARED, **ARMS[arm])
+    condition = flame.Condition.model_validate(SHARED | ARMS[arm] | {"baseline": arm})
     flame.pair(condition, wait=False, runs=tmp_path)
     assert "(EQUAL)" in typed(f"parity {tmp_path} --yes").stdout
 

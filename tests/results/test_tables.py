@@ -91,6 +91,7 @@ def test_the_table_has_mean_and_sample_deviation(here, stored):
     assert cell.replace("±", r"$\pm$") in typed("table --format latex").stdout
 
 
+@pytest.mark.warns("the best settings were chosen on the test set")
 def test_the_best_point_of_each_baseline_is_named(here, stored):
     means = stored.groupby(["baseline", "method.lr"]).score.mean()
     best = dict(means.groupby("baseline").idxmax().values)

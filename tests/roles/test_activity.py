@@ -83,7 +83,9 @@ def test_activity_has_crashed_work_but_not_the_wait_for_a_link():
 
 
 def test_a_rule_for_offline_work_needs_absences(tmp_path):
-    condition = flame.Condition(availability={"offline_work": "pause"}, stop={"cycles": 1})
+    condition = flame.Condition(
+        availability={"offline_work": "pause"}, commit=["agg_goal"], stop={"cycles": 1}
+    )
     with pytest.warns(UserWarning, match="offline_work: pause` has no effect"):
         flame.run(condition, runs=tmp_path)
 
@@ -97,7 +99,9 @@ def test_speeds_have_a_mean_of_one_and_the_given_spread():
 
 
 def test_trainer_and_aggregator_record_the_same_varied_work(tmp_path):
-    condition = flame.Condition(speed_variation={"sd": 0.3}, stop={"cycles": 3})
+    condition = flame.Condition(
+        speed_variation={"sd": 0.3}, commit=["agg_goal"], stop={"cycles": 3}
+    )
     run = flame.run(condition, runs=tmp_path)
     sent = dict(run.frame("dispatch").select("id", "work_ns").rows())
     assert dict(run.frame("trainer_round").select("id", "delay_ns").rows()) == sent

@@ -42,6 +42,7 @@ def test_a_run_is_the_same(fields: Any, summed: bool, monkeypatch: pytest.Monkey
     assert (kept.verdict, difference(kept, simulate(of))) == ("COMPLETED", None)
 
 
+@pytest.mark.warns("`loop: async` runs synchronous rounds")
 def test_memory_does_not_grow_with_the_goal(tmp_path: Path) -> None:
     task = {"type": "surrogate", "parameters": sums.LARGE, "computes": "all"}
     of = condition(task=task, trainers=40, goal=40, concurrency=40, stop={"cycles": 1})

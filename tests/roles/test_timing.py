@@ -83,6 +83,8 @@ def test_a_round_waits_for_trainers_whose_slot_was_abandoned(stragglers, tmp_pat
     assert broken_laws(run) == {}
 
 
+@pytest.mark.warns("this isn't the baseline `fedavg`", loop="async")
+@pytest.mark.warns("`loop: async` runs synchronous rounds", loop="async")
 @pytest.mark.parametrize("loop", ["sync", "async"])
 def test_a_busy_server_selects_among_those_who_are_there_afterwards(loop, tmp_path):
     population = {"leaves": {"t0": 0.5, "t1": 0.6, "t2": 1.0}, "joins": {"t3": 0.5, "t4": 0.9}}
@@ -118,7 +120,8 @@ class Line(flame.Task):
         return x, (x[:, 0] > 0).long()
 
     def test(self):
-        return self.train()
+        x, y = self.train()
+        return -x, 1 - y
 
 
 class SlowServer(flame.Algorithm):
@@ -186,6 +189,7 @@ def test_sparse_tensors_travel_dense_with_one_warning(where, since, tmp_path):
     assert sparse.curve()["loss", "bytes"].equals(dense.curve()["loss", "bytes"])
 
 
+@pytest.mark.warns("charges 2 forward passes for a backward pass")
 def test_declared_steps_are_charged_for_their_own_samples(tmp_path):
     delays = {"values": [1 / 3], "per_pass": {"batch_size": 1}}
     run = run_algorithm(TwoSteps(batch_size=20), tmp_path, delays=delays)  # 41 samples each

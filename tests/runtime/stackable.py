@@ -28,12 +28,16 @@ class Mlp(flame.Task):
             nn.Linear(6, 8), norm, nn.ReLU(), nn.Dropout(self.dropout), nn.Linear(8, 3)
         )
 
-    def train(self) -> Any:
-        x = np.random.default_rng(0).normal(size=(120, 6)).astype("float32")
+    def _draw(self, seed: int) -> Any:
+        x = np.random.default_rng(seed).normal(size=(120, 6)).astype("float32")
         y = (x @ np.arange(18.0).reshape(6, 3) % 7).argmax(1)
         return x, np.where(x[:, 0] > 1, -100, y) if self.unlabelled else y
 
-    test = train
+    def train(self) -> Any:
+        return self._draw(0)
+
+    def test(self) -> Any:
+        return self._draw(1)
 
     def clients(self, count: int) -> Any:
         if not self.uneven:

@@ -59,7 +59,7 @@ def test_in_a_command():
 
 def test_in_the_name_of_a_run(tmp_path):
     name = "../fedavg w/o momentum " + "é" * 200
-    condition = flame.Condition(baseline=name, stop={"cycles": 1})
+    condition = flame.Condition(baseline=name, method="fedavg", stop={"cycles": 1})
     run = RunDir(flame.run(condition, runs=tmp_path, run_set="a/b").path)
     assert (run.path.parent, run.name.run_set) == (tmp_path, "a-b")
     assert (run.condition.baseline, run.disagreement()) == (name, None)

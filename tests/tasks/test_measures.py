@@ -146,7 +146,6 @@ def tokens_right(outputs, y):
     return accuracy_score(y[y != -100], outputs.argmax(-1)[y != -100])
 
 
-@pytest.mark.filterwarnings("ignore:the test loss and the score depend")
 @pytest.mark.parametrize(
     ("task", "score"),
     [

@@ -8,6 +8,7 @@ import json
 import os
 import shutil
 import sys
+from contextlib import nullcontext
 from hashlib import blake2b
 from pathlib import Path
 
@@ -33,7 +34,6 @@ EDITS = {
     "comment": ("models.py", "def net(width):", 'def net(\n    width,  # why\n):\n    """Doc."""'),
     "data": ("data.txt", "1", "2"),
 }
-pytestmark = pytest.mark.filterwarnings("ignore:you have edited")
 
 
 @pytest.fixture
@@ -106,7 +106,9 @@ def under_a_live_kernel(flame, change, kind):
     change()
     simulate()
     simulate(task=old_class())
-    library.run(condition)
+    is_same_code = kind in ("comment", "data")
+    with nullcontext() if is_same_code else pytest.warns(match="you have edited"):
+        library.run(condition)
     return ["after", "after", "after" if kind == "data" else "before"]
 
 
@@ -128,6 +130,7 @@ def reference(edited, seed):
     return REFERENCES[edited, seed]
 
 
+@pytest.mark.warns("not one experiment", moment=between_seeds, kind="data")
 @pytest.mark.parametrize("kind", EDITS)
 @pytest.mark.parametrize(
     "moment", [before_a_resume, during_a_sweep, between_seeds, under_a_live_kernel]
@@ -191,9 +194,10 @@ def test_a_plug_in_that_only_a_change_names_counts_and_is_kept(project):
     text = "from flame.policies.server_opt import Sgd\nclass Own(Sgd):\n    lr: float = 0.5\n"
     Path("later.py").write_text(text)
     changes = [{"cycle": 1, "set": {"server_opt": "later:Own"}}]
-    first = library.run(library.Condition(changes=changes, stop={"cycles": 2})).path
+    settings = {"changes": changes, "commit": ["agg_goal"], "stop": {"cycles": 2}}
+    first = library.run(library.Condition(**settings)).path
     edit("later.py", "0.5", "0.25")
-    second = library.run(library.Condition(changes=changes, stop={"cycles": 2})).path
+    second = library.run(library.Condition(**settings)).path
     assert RunDir(first).run_fp != RunDir(second).run_fp
     assert (first / "code" / "later.py").read_text() == text
 

@@ -27,7 +27,7 @@ from flame.system import allocation
 from flame.telemetry.rundir import RunDir
 from tests.waiting import COMMAND_S, wait_until
 
-SHORT = Condition(task="surrogate", stop={"cycles": 3})
+SHORT = Condition(task="surrogate", commit=["agg_goal"], stop={"cycles": 3})
 THERE = {"host": "node7", "boot": "another", "pids": "another"}
 
 

@@ -20,7 +20,6 @@ from tests.policies.planned import epsilon
 FOUR = {"trainers": 4, "goal": 4, "concurrency": 4, "stop": {"commits": 3}}
 NOISY = {"type": "dp", "noise_multiplier": 5}
 POISSON = {"select": {"type": "poisson", "rate": 0.1}, "trainers": 20, "stop": {"commits": 30}}
-pytestmark = pytest.mark.filterwarnings("ignore:Optimal order")
 
 
 @pytest.fixture(autouse=True)

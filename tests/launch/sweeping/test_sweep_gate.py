@@ -74,6 +74,7 @@ def test_a_warning_names_its_points_and_can_be_forced(
     assert (started_processes, (tmp_path / "runs").exists()) == ([], False)
 
 
+@pytest.mark.warns("a variance rule, but no cap")
 def test_only_missing_runs_are_checked(
     set_sweep: Callable[..., None], flame: Flame, tmp_path: Path, started_processes: list[str]
 ) -> None:

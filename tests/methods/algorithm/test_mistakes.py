@@ -168,6 +168,7 @@ class Meddles(flame.Algorithm):
         return super().fit(client)
 
 
+@pytest.mark.warns("sets `client.model.mark`", how="attribute")
 @pytest.mark.parametrize(
     "how",
     ["frozen weight", "new frozen tensor", "forward hook", "gradient mask", "layer", "attribute"],

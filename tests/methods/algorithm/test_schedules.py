@@ -8,8 +8,6 @@ from flame.errors import ConfigError
 from flame.tasks.task import TaskWarning
 from tests.methods.algorithm.small import Small, condition
 
-pytestmark = pytest.mark.filterwarnings("ignore:`select. oort` has nothing to choose")
-
 
 class LastIsSlow(flame.Algorithm):
     """Every client takes two steps, and those of the last one take ten times as long."""
@@ -30,11 +28,13 @@ def penalties(run):
     return [[round(score["penalty"], 6) for score in selection] for selection in scores]
 
 
+@pytest.mark.warns("`select: oort` has nothing to choose")
 def test_oort_judges_a_client_by_its_last_message():
     run = flame.run(condition(LastIsSlow(), 2, select="oort"))
     assert penalties(run)[1] == [1, 1, 1, 0.01]
 
 
+@pytest.mark.warns("`select: oort` has nothing to choose")
 def test_oort_judges_a_trainer_by_the_samples_that_have_arrived():
     """At first each has one sample and takes one step. Later they take 2, 4, 6 and 8 steps."""
     run = flame.run(condition(flame.FedAvg(), 2, select="oort", streaming={"full_after_s": 0.01}))

@@ -14,6 +14,7 @@ ON_TOY = ["backprop", "ditto", "fedasync", "feddyn", "fednova", "fedprox", "feds
 ON_TOY += ["forward_gradient", "local_sgd", "qfedavg", "scaffold"]
 
 
+@pytest.mark.warns("charges 2 forward passes for a backward pass")
 def test_it_is_fedavg_in_plain_torch_on_the_samples_that_are_there():
     delays = {"values": [0.01], "per_pass": {"batch_size": 30}}
     method = flame.FedAvg(batch_size=100)
@@ -41,8 +42,10 @@ def test_it_is_fedavg_in_plain_torch_on_the_samples_that_are_there():
         *((Small(norm=True), name) for name in ("algorithm", "fedbn", "fedrep")),
     ],
 )
-@pytest.mark.filterwarnings("ignore::flame.config.baselines.AlgorithmWarning")
-@pytest.mark.filterwarnings("ignore:with `streaming` a batch may have only one sample")
+@pytest.mark.warns("a batch may have only one sample", task=Small(norm=True))
+@pytest.mark.warns("here it waits for a round", method="fedasync")
+@pytest.mark.warns("runs synchronous rounds", method="fedasync")
+@pytest.mark.warns("is FedAvg when all trainers take as many steps", method="fednova")
 def test_every_method_works_on_the_samples_that_are_there(task, method):
     settings = {"task": task, "delays": {"values": [1.0]}, "commit": ["agg_goal"]}
     streaming = {"full_after_s": 4.0, "at_start": 0.1}

@@ -21,7 +21,7 @@ def assert_replays(run):
 
 
 @pytest.mark.real
-@pytest.mark.filterwarnings("ignore:in arrival order the server")
+@pytest.mark.warns("in arrival order the server takes the time", world={"free": True})
 @pytest.mark.parametrize(
     ("settings", "world"),
     [
@@ -64,6 +64,7 @@ def test_the_server_keeps_its_state_and_adds_its_scores():
     assert curve["train_behind"].to_list() == [0, 0, 0]
 
 
+@pytest.mark.warns("isn't a function of its arguments")
 @pytest.mark.real
 def test_a_pair_differs_if_only_an_upload_does():
     pair = flame.pair(condition(ClockInLaterRounds()), workers=1, wait=False)
@@ -72,6 +73,7 @@ def test_a_pair_differs_if_only_an_upload_does():
     assert "Same models, but other uploads or server memory from cycle 1" in told
 
 
+@pytest.mark.warns("isn't a function of its arguments")
 @pytest.mark.parametrize(
     ("method", "named"),
     [

@@ -166,7 +166,7 @@ def test_the_upload_combines_slopes_and_probes_in_the_dtype_of_theta(
     got = answer(
         ForwardGradient(perturb=perturb, estimator=estimator), Quadratic(g), np.zeros(6, dtype)
     )
-    v = np.stack([direction(77, i, 6, "gaussian") for i in range(getattr(perturb, "probes", 1))])
+    v = np.stack([direction(77, i, 6, "gaussian") for i in range(dict(perturb).get("probes", 1))])
     each = (v @ g)[:, None] * v
     expected = each[np.argmax(np.abs(v @ g))] if perturb.type == "best_of" else each.mean(axis=0)
     assert got.sent["delta"] == pytest.approx(expected, rel=1e-4, abs=1e-4)

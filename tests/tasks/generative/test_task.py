@@ -45,6 +45,7 @@ def exported(run, folder, capsys):
     return names["model"]
 
 
+@pytest.mark.warns("20 of 20 test rows are also in the training rows")
 @pytest.mark.parametrize(("kind", "trainable"), [*MODELS, ("llama", HALF)])
 def test_the_export_has_the_loss_and_the_logits_of_the_run(
     condition, kind, trainable, tmp_path, capsys
@@ -61,6 +62,7 @@ def test_the_export_has_the_loss_and_the_logits_of_the_run(
         assert {"lora_" in name for name in file.offset_keys()} == {trainable != "all"}
 
 
+@pytest.mark.warns("20 of 20 test rows are also in the training rows")
 def test_the_export_keeps_the_privacy_spent(condition, tmp_path, capsys):
     private = {"type": "dp", "norm": 1, "noise_multiplier": 1}
     method = {"type": "local_sgd", "shares": "uniform"}
@@ -89,6 +91,7 @@ def test_a_step_that_bfloat16_rounds_away_is_refused(condition):
         self_check(first_bin(learner), off_start(learner), CentralDifference(h=1e-7))
 
 
+@pytest.mark.warns("20 of 20 test rows are also in the training rows")
 @pytest.mark.parametrize("kind", ["gpt2", "t5"])
 def test_a_model_that_has_learned_an_answer_gives_it(condition, kind, tmp_path):
     method = {"type": "local_sgd", "optimizer": "Adam", "lr": 0.03, "steps": 60}

@@ -12,8 +12,6 @@ from tests.tasks.pytorch import plain, workloads
 from tests.tasks.pytorch.plain import condition, gaps
 from tests.tasks.pytorch.small import Mlp
 
-pytestmark = pytest.mark.filterwarnings("ignore::flame.tasks.task.TaskWarning")
-
 
 @pytest.mark.parametrize("kind", workloads.WORKLOADS)
 def test_weights_and_metrics_are_those_of_a_plain_loop(kind, tmp_path):
