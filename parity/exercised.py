@@ -134,8 +134,8 @@ def _narrowed_selections(run: Run, window: Window) -> int:
         return 0
     made = _records(run, window, "selection", "stamp_ns", "candidates", "eligible", "in_flight")
     narrowed = made.filter(pl.col("eligible") + pl.col("in_flight") < pl.col("candidates"))
-    stamps = narrowed["stamp_ns"].drop_nulls().to_numpy()
-    away = [~available_at(traces[node], stamps) for node in spread(run.condition.nodes, WATCHED)]
+    noticed = np.maximum(0, narrowed["stamp_ns"].drop_nulls().to_numpy() - run.condition.notice_ns)
+    away = [~available_at(traces[node], noticed) for node in spread(run.condition.nodes, WATCHED)]
     return int(np.any(away, axis=0).sum())
 
 

@@ -53,6 +53,14 @@ def test_absences_count_only_if_the_run_meets_one(awareness, time_scale, has_act
     assert bool(counts_of(flame.run(chosen, runs=tmp_path))["absences"]) == has_acted
 
 
+def test_a_trainer_is_left_out_until_the_notice_of_its_return(tmp_path):
+    availability = {"trace": "syn_10", "time_scale": 2000, "notice_s": 3000}
+    run = flame.run(flame.Condition(**FLUXTUNE, availability=availability), runs=tmp_path)
+    made = run.frame("selection")
+    narrowed = (made["eligible"] + made["in_flight"] < made["candidates"]).sum()
+    assert counts_of(run)["absences"] == run.frame("withheld")["id"].n_unique() + narrowed
+
+
 def test_a_rule_that_a_change_switches_on_is_counted(tmp_path):
     chosen = flame.Condition(**FLUXTUNE, changes=[{"cycle": 1, "set": {"commit": ["agg_goal"]}}])
     counts = counts_of(flame.run(chosen, runs=tmp_path))
