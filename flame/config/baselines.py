@@ -26,6 +26,8 @@ from flame.policies.plugins import is_external
 FILE = "experiments.yaml"
 SHIPPED = SHIPPED_FILES / FILE
 BASELINES = Path(__file__).parents[1] / "baselines.yaml"
+STUDIES = "agnews asynchrony collapse comparison images original pairs probes toy zeroth-order"
+"""The folders of studies/ that come with flame. Any other one there is a user's own."""
 NOTE = "note"
 """Key of a baseline for what a user should know of it, such as a deviation from its paper."""
 DUMPED = {"loop", "select", "staleness", "rate", "commit", "payload", "server_opt", "awareness"}
@@ -43,7 +45,8 @@ class AlgorithmWarning(UserWarning):
 
 def shipped_files() -> list[Path]:
     """Return the files of flame's own registry. The first one that has a name wins."""
-    return [SHIPPED, BASELINES, *sorted(SHIPPED_FILES.glob(f"studies/*/{FILE}"))]
+    studies = (SHIPPED_FILES / "studies" / name / FILE for name in STUDIES.split())
+    return [SHIPPED, BASELINES, *filter(Path.is_file, studies)]
 
 
 def is_shipped(path: Path) -> bool:

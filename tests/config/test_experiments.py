@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 import yaml
 
-from flame.config.baselines import shipped_files
+from flame.config.baselines import SHIPPED, shipped_files
 from flame.config.experiments import (
     BASELINE,
     OTHER_TOKEN,
@@ -539,6 +539,21 @@ def test_names_of_the_shipped_file_are_whole_tokens() -> None:
 def test_no_shipped_file_hides_a_name_of_another(section):
     names = [name for file in shipped_files() for name in read_file(file).get(section, ())]
     assert names == [*getattr(shipped(), section)]
+
+
+def test_every_study_of_the_repository_is_shipped():
+    assert {*SHIPPED.parent.glob("studies/*/experiments.yaml")} < {*shipped_files()}
+
+
+def test_a_users_folder_beside_the_studies_has_its_own_run_sets(tmp_path, monkeypatch):
+    assert "family" in shipped().run_sets
+    own = tmp_path / "studies" / "toy-copy" / "experiments.yaml"
+    own.parent.mkdir(parents=True)
+    family = {"baselines": ["fedavg"], "seeds": [1], "stop": {"commits": 7}}
+    own.write_text(yaml.dump({"defaults": {"trainers": 33}, "run_sets": {"family": family}}))
+    monkeypatch.setattr("flame.config.baselines.SHIPPED_FILES", tmp_path)
+    assert own not in shipped_files()
+    assert [each.condition.trainers for each in load(own).resolve("family")] == [33]
 
 
 def test_every_baseline_is_run_and_every_run_set_resolves() -> None:
