@@ -184,7 +184,8 @@ def test_sparse_tensors_travel_dense_with_one_warning(where, since, tmp_path):
         dense = run_algorithm(Sparse(), tmp_path)
         usual = {str(each.message) for each in said}
         sparse = run_algorithm(Sparse(where=where, since=since), tmp_path)
-    (warning,) = [each for each in said if str(each.message) not in usual]
+    like_fedavg, warning = [each for each in said if str(each.message) not in usual]
+    assert "exactly FedAvg" in str(like_fedavg.message)
     assert "travel and count with all their zeros; send the `values()`" in str(warning.message)
     assert sparse.curve()["loss", "bytes"].equals(dense.curve()["loss", "bytes"])
 
