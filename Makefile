@@ -10,14 +10,14 @@ PIP := $(BIN)/pip install --quiet --disable-pip-version-check --constraint const
 R8 := data/r8/.ready
 CHECKED := flame parity
 DOCS := docs
-QUICK := $(addprefix tests/,core laws policies roles scenarios)
+PYTEST := $(BIN)/python -m pytest --dist worksteal
 CORE := $(addprefix tests/,user_code/test_scripts.py user_code/test_cells.py tasks/kernels \
 	tasks/pytorch/test_modules.py tasks/text/test_packed.py methods/test_local_step.py \
 	methods/algorithm/test_defaults.py methods/forward_gradient/test_estimators.py launch/test_resume.py)
 # Else each of the many processes that a test run starts would compile all of flame again.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: demo demo-all test test-core test-older quick check setup data docs site bench installs clean
+.PHONY: demo demo-all test test-slow test-all test-core test-older check setup data docs site bench installs clean
 
 setup: $(READY)
 
@@ -48,7 +48,14 @@ demo-all: $(RUNS) $(R8)
 	expt_scripts/demo_all.sh
 
 test: $(READY) $(R8)
-	$(BIN)/python -m pytest --numprocesses 3 --dist worksteal --durations 60
+	$(PYTEST) --numprocesses 2 -m 'not slow'
+
+# Many slow tests wait for other processes, so there are more workers than two cores would need.
+test-slow: $(READY) $(R8)
+	$(PYTEST) --numprocesses 3 -m slow
+
+test-all: $(READY) $(R8)
+	$(PYTEST) --numprocesses 3
 
 # What depends most on the versions of Python and torch, in the environment of $(PYTHON).
 test-core:
@@ -57,10 +64,6 @@ test-core:
 # All tests, with the routines that torch, NumPy and their libraries have for older processors.
 test-older: $(READY) $(R8)
 	$(BIN)/python -m tests.older_processor --numprocesses 3 --dist worksteal
-
-# About a minute on two cores: no broker, no download, and no pretrained model.
-quick: $(READY)
-	$(BIN)/python -m pytest --numprocesses 2 --dist worksteal -m 'not real and not text and not slow' $(QUICK)
 
 check: $(READY)
 	$(BIN)/ruff check .

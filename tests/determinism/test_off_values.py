@@ -131,10 +131,15 @@ def journal(runs: Path, changes: dict[str, Any]) -> bytes:
     return (done.path / "journal" / "sim-1.jsonl").read_bytes().split(b"\n", 1)[1]
 
 
+@pytest.fixture(scope="module")
+def plain_journal(tmp_path_factory):
+    return journal(tmp_path_factory.mktemp("plain"), {})
+
+
 @pytest.mark.warns("is FedAvg with `mu: 0`", name="proximal term")
 @pytest.mark.parametrize("name", FEATURES)
-def test_an_explicit_off_gives_the_same_journal_as_an_absent_key(name: str, tmp_path: Path) -> None:
+def test_an_explicit_off_gives_the_same_journal_as_an_absent_key(name, plain_journal, tmp_path):
     feature = FEATURES[name]
-    absent = journal(tmp_path, feature.within)
+    absent = journal(tmp_path, feature.within) if feature.within else plain_journal
     assert journal(tmp_path, feature.within | feature.off) == absent
     assert journal(tmp_path, feature.within | feature.on) != absent

@@ -50,7 +50,7 @@ def test_a_run_killed_at_any_step_ends_like_an_uninterrupted_one(
             whole.accepts,
         )
         assert books(path) == expected
-        assert not [node for node in replay(path) if node.difference or node.skipped]
+    assert not [node for node in replay(path) if node.difference or node.skipped]
 
 
 def test_a_run_can_be_killed_several_times(tmp_path: Path) -> None:

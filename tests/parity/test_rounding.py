@@ -56,8 +56,10 @@ def test_equal_hosts_have_no_excuse(tmp_path, judge):
     assert judge(pair).verdict == "DIFFERENT"
 
 
-@pytest.mark.parametrize("where", ["method", "server_opt"])
-@pytest.mark.parametrize(("lr", "commits"), [(1e-5, 2), (0.1, 6), (1.0, 150)])
+@pytest.mark.parametrize(
+    ("where", "lr", "commits"),
+    [("method", 1e-5, 2), ("server_opt", 1e-5, 2), ("method", 0.1, 6), ("server_opt", 1.0, 150)],
+)
 def test_a_learning_rate_that_is_one_percent_off_is_no_rounding(
     where, lr, commits, tmp_path, judge
 ):

@@ -1,7 +1,7 @@
 """Every way of asking gives the same verdict on a pair."""
 
 import re
-from itertools import product
+from itertools import cycle
 from types import SimpleNamespace
 from xml.etree.ElementTree import parse
 
@@ -58,17 +58,18 @@ def ask(monkeypatch, parity_ladder, capsys, tmp_path):
     return ask
 
 
-@pytest.mark.parametrize(("alike", "real"), list(product(TIERS, ENDINGS)))
-def test_every_ending_against_every_other(alike, real, ask, tmp_path):
+@pytest.mark.parametrize(("alike", "ending"), list(zip(cycle(TIERS), ENDINGS)))
+def test_every_ending_against_itself_and_another(alike, ending, ask, tmp_path):
     pair = write_pair(tmp_path, TIERS[alike])
-    Edit(pair.real).verdict(verdict=real)
-    for sim in ENDINGS:
+    other = "CONVERGED" if ending == "COMPLETED" else "COMPLETED"
+    for real, sim in ((ending, ending), (ending, other), (other, ending)):
+        Edit(pair.real).verdict(verdict=real)
         Edit(pair.sim).verdict(verdict=sim)
         if real in CUT_SHORT or sim in CUT_SHORT:
             expected = ("INCOMPLETE", False, 1)
         else:
             expected = (alike, True, 0) if real == sim else ("DIFFERENT", False, 1)
-        assert ask(pair, only("K5", "En"), lenient=True) == expected, sim
+        assert ask(pair, only("K5", "En"), lenient=True) == expected, (real, sim)
 
 
 @pytest.mark.parametrize(

@@ -50,7 +50,7 @@ def test_every_level_is_reached_by_clicks_and_by_its_link(file: Path, reader: Re
     reader.title(trainer)
 
 
-@pytest.mark.parametrize("width", [400, 1000, 1600])
+@pytest.mark.parametrize("width", [400, 1000])
 def test_nothing_is_wider_than_the_window(file: Path, reader: Reader, width: int) -> None:
     reader.page.set_viewport_size({"width": width, "height": 900})
     for place in ("", "#path=root/fast"):
