@@ -19,7 +19,7 @@ a run-set has no underscore, and no part of a baseline's name may look like one 
 
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cache
 from pathlib import Path
 from typing import Any, TypeVar
@@ -178,6 +178,19 @@ class Experiments:
         return f" in {self.file}{' and in that of flame' if self.below else ''}"
 
     def _resolve(
+        self, run_set: RunSet, baseline: str, seed: int, patches: Sequence[Patch]
+    ) -> Resolved:
+        """Another method drops what was set for the one before, but no flag that fits it."""
+        method_first = sorted(patches, key=lambda patch: patch.path[0] != "method")
+        try:
+            return self._resolve_in_order(run_set, baseline, seed, method_first)
+        except ConfigError as misfit:
+            why = str(misfit).splitlines()[0]
+        as_given = self._resolve_in_order(run_set, baseline, seed, patches)
+        caution = f"the new `method` drops the flags for the server that come before it: {why}"
+        return replace(as_given, cautions=[*as_given.cautions, caution])
+
+    def _resolve_in_order(
         self, run_set: RunSet, baseline: str, seed: int, patches: Sequence[Patch]
     ) -> Resolved:
         override = run_set.override.get(baseline, {})

@@ -125,8 +125,7 @@ def stack(
             merged[key] = merge(
                 unset(None if key == "method" else merged.get("method"))[key], merged[key]
             )
-    # Another method drops what was set for the one before, but not what other flags ask for.
-    for patch in sorted(patches, key=lambda patch: patch.path[0] != "method"):
+    for patch in patches:
         key, *inner = patch.path
         if (inner or _lacks_type(key, patch.value)) and merged.get(key) is None:
             merged |= {

@@ -81,6 +81,16 @@ def test_a_mapping_is_one_condition_in_every_way(fields, every_way):
     assert others == [first] * 3
 
 
+def test_a_flag_that_a_later_method_can_not_take_is_dropped_with_a_warning():
+    flags = [*map(Patch.parse, ["commit.variance.threshold=0.2", "method=fedavg"])]
+    run_set = SIZES | {"baselines": ["fwdllm"], "seeds": [1]}
+    registry = Experiments(Path("experiments.yaml"), {"run_sets": {"mine": run_set}}, shipped())
+    (dropped,), (plain,) = (registry.resolve("mine", patches=each) for each in (flags, flags[1:]))
+    assert dropped.condition == plain.condition
+    (caution,) = dropped.cautions
+    assert "commit.variance" in caution
+
+
 def test_a_name_is_found_in_any_spelling_and_in_the_folders_own_file(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     Path("experiments.yaml").write_text("baselines: {mine: {method: scaffold, note: new}}")
