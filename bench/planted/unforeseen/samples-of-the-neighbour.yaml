@@ -6,6 +6,6 @@ edits:
     old: "        stop = serve(spec, name, life, nodes, learner,"
     new: |2-
               shards = [learner.task.rows(node) for node in nodes]
-              learner.task._parts.update(zip(nodes, shards[1:] + shards[:1]))
+              learner.task._parts = dict(zip(nodes, shards[1:] + shards[:1]))
               stop = serve(spec, name, life, nodes, learner,
 cause: ["\\bdata\\b|samples|shard|partition"]
