@@ -129,6 +129,26 @@ def test_the_trial_leaves_nothing_in_a_setting():
     assert flame.run(condition(Logs()), resume=True).path == run.path
 
 
+SEEN = []
+
+
+class ThroughAGlobal(flame.Algorithm):
+    def fit(self, client):
+        SEEN.append(client.number)
+        return super().fit(client)
+
+    def combine(self, server, replies):
+        note(len(SEEN))
+        SEEN.clear()
+        super().combine(server, replies)
+
+
+def test_a_fit_that_changes_a_global_is_called_in_every_round():
+    with pytest.warns(UserWarning, match="changes the global `SEEN`"):
+        flame.run(condition(ThroughAGlobal()), flame.World(pool=0))
+    assert Path("calls").read_text().split()[-3:] == ["4", "4", "4"]
+
+
 class Proximal(flame.Algorithm):
     mu: float = 0.5
     slip: str = ""
