@@ -9,6 +9,8 @@ keep growing. glibc's own limit applies only to the top of the heap, and `Trimme
 """
 
 import ctypes
+import gc
+from math import inf
 from time import monotonic
 
 import psutil
@@ -52,6 +54,23 @@ class Trimmer:
             if malloc_trim := getattr(ctypes.CDLL(None), "malloc_trim", None):
                 malloc_trim(ctypes.c_size_t(0))
             self._limit = _resident_bytes() + KEPT
+
+
+class OlderGarbage:
+    """The cycles that a program drops between its runs.
+
+    Each run hides them with `gc.freeze`, which also resets the collector's counts, so Python would
+    never free them in a loop of runs. A search takes as long as a short run, so it must be rare.
+    """
+
+    def __init__(self) -> None:
+        self._least_bytes = inf
+
+    def collect_if_grown(self) -> None:
+        if _resident_bytes() > self._least_bytes + USUALLY_KEPT:
+            gc.collect()
+            self._least_bytes = inf
+        self._least_bytes = min(self._least_bytes, _resident_bytes())
 
 
 def _resident_bytes() -> int:

@@ -27,6 +27,7 @@ from flame.launch.preflight.notes import TrialNotes
 from flame.launch.preflight.trial import make_trial
 from flame.runtime.books.process_books import describe_host
 from flame.runtime.compute.learner import Learner
+from flame.system.heap import OlderGarbage
 from flame.tasks.generators import keep_generators
 from flame.telemetry.origin import Origin
 from flame.user_code.code import running_code
@@ -107,6 +108,7 @@ class PreparedRun:
         if vars(self).pop("learner", None) is not None:
             gc.collect()  # models and tasks have cycles
         gc.unfreeze()
+        _older_garbage.collect_if_grown()
 
 
 @dataclass
@@ -132,6 +134,7 @@ class SharedTrials:
 
 
 _shared = ContextVar[SharedTrials | None]("shared_trials", default=None)
+_older_garbage = OlderGarbage()
 
 
 @contextmanager

@@ -102,6 +102,17 @@ def test_an_ended_run_lets_go_of_its_task(method, monkeypatch):
         gc.enable()
 
 
+def test_a_loop_of_runs_frees_the_cycles_that_its_program_drops(monkeypatch):
+    flame.run(condition(flame.FedAvg(), 1))
+    data = X.clone()
+    data.itself, dropped = data, weakref.ref(data)
+    gc.collect(1)  # it has grown old
+    del data
+    monkeypatch.setattr("flame.system.heap._resident_bytes", lambda: 1 << 50)
+    flame.run(condition(flame.FedAvg(), 1))
+    assert dropped() is None
+
+
 class NeedsDevices(flame.Algorithm):
     def send(self, server, client):
         assert server.profile(client).device == "raspberry_pi_5"
