@@ -253,7 +253,7 @@ def sum_of_squares(function: Callable[..., Vector], *vectors: Vector) -> float:
 
     Long vectors are halved where NumPy's pairwise sum does: the same bits, without a wide copy.
     """
-    if len(vectors[0]) > 2 * BLOCK:
+    if len(vectors[0]) > BLOCK:  # before NumPy 2.3, the bits depend on this limit
         half = len(vectors[0]) // 16 * 8
         first = sum_of_squares(function, *(each[:half] for each in vectors))
         return first + sum_of_squares(function, *(each[half:] for each in vectors))
