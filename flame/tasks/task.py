@@ -284,7 +284,7 @@ class OpenTask(ABC):
         return NONE
 
     def row_work(self) -> float | None:
-        """Return about how many multiplications a sample's forward pass takes; None if unknown."""
+        """flame doesn't use this. It stays for tasks that were written for version 0.5."""
         return None
 
     def validation_rows(self, client: str) -> Rows:

@@ -15,11 +15,11 @@ from statistics import median
 import flame
 from flame.config.devices import Workloads
 from flame.examples.algorithms.handwriting import Digits
-from flame.launch.preflight import measure
+from flame.launch.preflight import preparing
 from flame.roles.spending import Spending
 
 PARTS = [
-    (measure, "count_before_run"),
+    (preparing.PreparedRun, "try_out"),
     (Workloads, "profile"),
     *((Spending, name) for name in ("planned", "end", "close")),
 ]

@@ -67,7 +67,7 @@ def make_runs(
     """Make the runs of some plans. After a plan whose runs didn't all end well, no other starts.
 
     out: for the closing tables.
-    carry_out: makes the points of a sweep, which share their processes, and says if all went well.
+    carry_out: makes the points of a sweep together, and says if all went well.
     """
     if carry_out is not None:
         _, found = _check(plans, flags)
