@@ -36,7 +36,9 @@ def test_the_upload_is_d_times_a_rademacher_probe(size):
 
 
 def test_its_updates_travel_in_16_bits_if_asked(tmp_path):
-    condition = Condition(task="surrogate", stop={"cycles": 2}, payload={"wire_dtype": "bf16"})
+    condition = Condition(
+        task="surrogate", commit=["agg_goal"], stop={"cycles": 2}, payload={"wire_dtype": "bf16"}
+    )
     assert flame.run(condition, runs=tmp_path).verdict == "COMPLETED"
 
 
