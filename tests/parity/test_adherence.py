@@ -227,6 +227,8 @@ def flame_check(run):
     return done.exit_code, " ".join(done.output.split())
 
 
+@pytest.mark.warns("weighs them by size again", bug="draws ignore the samples")
+@pytest.mark.warns("this isn't the baseline `fedbuff`", bug="REFL's weights aren't completed")
 @pytest.mark.parametrize("bug", BUGS)
 def test_a_bug_of_both_worlds_fails_and_its_setting_is_named(bug, tmp_path, monkeypatch):
     settings, patch, named = BUGS[bug]
