@@ -20,7 +20,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
 from time import perf_counter
 
-from flame.config.differences import differences as differing_fields
+from flame.config.checks.differences import differences as differing_fields
 from flame.errors import ConfigError, TelemetryError
 from flame.system.long_loops import track
 from flame.system.quoting import shell_word

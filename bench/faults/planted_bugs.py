@@ -34,7 +34,7 @@ from typing import Any, Literal
 
 from pydantic import BaseModel, ConfigDict
 
-from flame.config.yaml_files import read_file
+from flame.config.files.yaml_files import read_file
 from flame.system import source
 
 ROOT = Path(__file__).resolve().parents[2]

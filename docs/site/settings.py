@@ -15,7 +15,9 @@ from typing import Literal, get_args, get_origin
 from pydantic import BaseModel
 from pydantic.fields import FieldInfo
 
-from flame.config import Condition, World, link_traces, ranges, registry
+from flame.config import Condition, World, registry
+from flame.config.checks import ranges
+from flame.config.fleet import link_traces
 from flame.config.testbed import Testbed
 from flame.figures import spec
 from flame.figures.families import FAMILIES

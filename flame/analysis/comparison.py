@@ -16,9 +16,9 @@ from flame.analysis.learned import LearningRun
 from flame.analysis.measures import MEASURES
 from flame.analysis.productivity import productivity
 from flame.analysis.seeds import OverSeeds
-from flame.config.comparable import with_shared_goal
+from flame.config.checks.comparable import with_shared_goal
+from flame.config.checks.differences import differences as differing_fields
 from flame.config.condition import Condition
-from flame.config.differences import differences as differing_fields
 from flame.config.fingerprint import SHARED, condition_fp
 from flame.errors import ConfigError, shown
 from flame.migrations.partitions import SPLIT_CHANGED, may_split_apart

@@ -15,7 +15,7 @@ from flame.analysis.learned import LearningRun, apart_from_costs
 from flame.analysis.measures import MEASURES
 from flame.analysis.saved import read_learning
 from flame.analysis.settings import Settings, settings_of
-from flame.config.words import is_in_rounds
+from flame.config.wording.words import is_in_rounds
 from flame.costs import OPTIONAL
 from flame.errors import ConfigError, TelemetryError
 from flame.telemetry.curve_file import UNFINISHED, CurveFile, curve_files_in, is_curve_file, run_at

@@ -5,8 +5,8 @@ A stretch is [begin, end) in ns. Times outside the run, [0, end), are ignored.
 
 from collections.abc import Iterable, Iterator, Mapping
 
-from flame.config.availability import traces
 from flame.config.condition import Condition
+from flame.config.fleet.availability import traces
 from flame.core.time import seconds
 from flame.core.trace import Trace
 

@@ -5,7 +5,7 @@ from collections import defaultdict
 from collections.abc import Hashable, Iterable, Mapping, Sequence
 from typing import Any
 
-from flame.config.differences import flatten
+from flame.config.checks.differences import flatten
 from flame.config.fingerprint import SHARED
 from flame.telemetry.experiment import world_settings
 from flame.telemetry.rundir import RunDir

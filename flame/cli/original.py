@@ -18,7 +18,7 @@ class Missing:
 
 
 def _partition(name: str) -> list[str]:
-    from flame.config.original import partition_of
+    from flame.config.files.original import partition_of
 
     return ["--set", f"partition={json.dumps(partition_of(name))}"]
 

@@ -15,8 +15,8 @@ from typing import Any
 from pydantic import BaseModel
 
 from flame.config.errors import POLICIES
+from flame.config.files.yaml_files import read_file
 from flame.config.layers import BY_NAME, METHOD_NAMES, merge, spelled_out
-from flame.config.yaml_files import read_file
 from flame.errors import ConfigError, check_mapping, nearest
 from flame.folders import SHIPPED_FILES
 from flame.methods import BUILT_IN, Algorithm, LocalSgd

@@ -24,27 +24,27 @@ from pydantic import (
 from flame.config import rounds
 from flame.config.baselines import UNNAMED, method_by_name, with_baseline
 from flame.config.changes import Change, conditions_by_cycle
-from flame.config.delays import ONE_SECOND, Delays
+from flame.config.checks.privacy import leak
+from flame.config.checks.ranges import ANY_NUMBERS, range_misfit
 from flame.config.errors import explaining
-from flame.config.faults import Faults
+from flame.config.fleet.delays import ONE_SECOND, Delays
+from flame.config.fleet.faults import Faults
+from flame.config.fleet.offline import OfflineWork
+from flame.config.fleet.speed import SpeedVariation
+from flame.config.fleet.streaming import Streaming
+from flame.config.fleet.wan import Wan
 from flame.config.layers import OF_FILE
-from flame.config.naming import algorithm_name
-from flame.config.offline import OfflineWork
-from flame.config.privacy import leak
-from flame.config.ranges import ANY_NUMBERS, range_misfit
-from flame.config.speed import SpeedVariation
 from flame.config.stops import StopRules
-from flame.config.streaming import Streaming
-from flame.config.wan import Wan
+from flame.config.wording.naming import algorithm_name
 from flame.core.limits import MAX_TRAINERS
 from flame.core.population import Names
 from flame.core.time import seconds
 from flame.errors import ConfigError, plain_values
 from flame.hardware.fleet import Hardware
 from flame.methods import Algorithm, Flower, ForwardGradient, MethodChoice, Spec
+from flame.methods.baselines.personal import Personal
 from flame.methods.compression import Full, Int8, TopK, UpRule
 from flame.methods.forward_gradient.replay import Replay
-from flame.methods.personal import Personal
 from flame.methods.uploads import ANY_MODEL
 from flame.migrations.condition import AcceptsOldSettings
 from flame.migrations.settings import (

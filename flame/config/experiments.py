@@ -27,11 +27,11 @@ from typing import Any, TypeVar
 from flame.config.baselines import FILE, NOTE, SHIPPED, is_shipped, shipped_files, under_own_limits
 from flame.config.condition import Condition
 from flame.config.errors import POLICIES, Place, explaining, unknown_key
+from flame.config.files.original import for_loop, translated
+from flame.config.files.sweeps import KEYS, Point, Sweep, check_apart, patches, repeated, sweep
+from flame.config.files.yaml_files import read_file, refuse_denials
 from flame.config.layers import Layer, Patch, stack, writer
-from flame.config.original import for_loop, translated
 from flame.config.stops import cut_short
-from flame.config.sweeps import KEYS, Point, Sweep, check_apart, patches, repeated, sweep
-from flame.config.yaml_files import read_file, refuse_denials
 from flame.core.limits import MAX_RUNS
 from flame.errors import ConfigError, check_mapping, shown, unknown
 from flame.migrations.settings import new_path

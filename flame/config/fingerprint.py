@@ -17,8 +17,8 @@ from typing import Any
 import orjson
 
 from flame.config.condition import Condition
-from flame.config.hardware import file_of
-from flame.config.link_traces import trace_files
+from flame.config.fleet.hardware import file_of
+from flame.config.fleet.link_traces import trace_files
 from flame.migrations.added import without_unused_settings
 from flame.policies.plugins import outside
 from flame.user_code.code import source_now

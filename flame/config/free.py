@@ -3,8 +3,8 @@
 from typing import Any
 
 from flame.config.condition import Condition
+from flame.config.fleet.wan import Wan
 from flame.config.layers import Patch
-from flame.config.wan import Wan
 from flame.errors import ConfigError
 
 INSTANT_S = 1e-6

@@ -14,10 +14,10 @@ from dataclasses import dataclass
 from functools import reduce
 from typing import Any
 
-from flame.config.delays import SOURCES
 from flame.config.errors import Place
+from flame.config.files.yaml_files import read_yaml
+from flame.config.fleet.delays import SOURCES
 from flame.config.stops import rounds_as_commits
-from flame.config.yaml_files import read_yaml
 from flame.core.limits import MAX_DEPTH
 from flame.errors import ConfigError, shown
 from flame.migrations.settings import (

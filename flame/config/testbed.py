@@ -6,7 +6,7 @@ from typing import Annotated, Literal, Self
 from pydantic import Field, field_validator, model_validator
 
 from flame.config.condition import Condition
-from flame.config.delays import PerPass, tokens_of
+from flame.config.fleet.delays import PerPass, tokens_of
 from flame.errors import ConfigError
 from flame.methods.cost import Cost
 from flame.policies.policy import Frozen

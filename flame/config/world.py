@@ -19,7 +19,7 @@ from pydantic import (
     model_validator,
 )
 
-from flame.config.faults import Faults
+from flame.config.fleet.faults import Faults
 from flame.core.events import PeerChange
 from flame.errors import nearest
 from flame.policies.policy import Frozen

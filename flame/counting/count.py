@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
 from flame.config.condition import Condition
-from flame.config.hardware import read_hardware
+from flame.config.fleet.hardware import read_hardware
 from flame.counting.grid import BatchGrid
 from flame.counting.lengths import length_of, survey_lengths
 from flame.counting.meter import WorkMeter, unfused

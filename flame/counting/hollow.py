@@ -19,7 +19,7 @@ from torch.nn.modules.module import register_module_parameter_registration_hook
 from torch.utils._pytree import tree_leaves, tree_map_only
 
 from flame.counting.operations import is_free, name_of
-from flame.tasks.pytorch.recording import EagerMode
+from flame.tasks.pytorch.replay.recording import EagerMode
 from flame.tasks.pytorch.weights import HOLLOW, is_hollow
 
 REAL_BYTES = 256 << 20

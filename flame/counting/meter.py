@@ -18,7 +18,7 @@ from torch import Tensor
 from flame.counting import operations
 from flame.counting.operations import Operation, bytes_in, dense_parts, tensors_in
 from flame.hardware.counts import AMOUNTS, BYTES, CALLS, FLOPS, Counts
-from flame.tasks.pytorch.recording import EagerMode
+from flame.tasks.pytorch.replay.recording import EagerMode
 
 
 class WorkMeter(EagerMode):

@@ -19,9 +19,9 @@ from flame.hardware.counts import Counts
 from flame.hardware.work import CountsByShape, LoopCounts
 from flame.methods import Backprop, ForwardGradient, LocalSgd, Method
 from flame.methods.forward_gradient.estimators import ForwardAd, FromGradient
-from flame.methods.optimizer import Optimizer
-from flame.methods.resident import clip_gradients
-from flame.methods.torch_steps import create_optimizer
+from flame.methods.steps.optimizer import Optimizer
+from flame.methods.steps.resident import clip_gradients
+from flame.methods.steps.torch_steps import create_optimizer
 from flame.tasks.pytorch.model import Model, Way
 from flame.tasks.pytorch.task import Data
 from flame.tasks.task import Rows

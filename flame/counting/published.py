@@ -9,7 +9,7 @@ from typing import Annotated, Any
 import torch
 from pydantic import Field, JsonValue, PositiveFloat, PositiveInt, ValidationError
 
-from flame.config.yaml_files import read_file
+from flame.config.files.yaml_files import read_file
 from flame.counting.benchmark import counts_of, plain_update
 from flame.counting.hollow import Hollow
 from flame.errors import ConfigError, check_mapping

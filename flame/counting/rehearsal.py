@@ -22,7 +22,7 @@ from flame.hardware.work import LoopCounts
 from flame.methods import LocalSgd, Method
 from flame.runtime.compute.comparing import function_of
 from flame.runtime.compute.learner import Learner
-from flame.tasks.pytorch.samples import Samples
+from flame.tasks.pytorch.data.samples import Samples
 from flame.tasks.pytorch.task import Data, TorchTask
 from flame.tasks.task import Rows
 from flame.tasks.views import with_rows

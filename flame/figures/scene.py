@@ -11,7 +11,7 @@ from flame.analysis.activity import Activity
 from flame.analysis.learned import LearningRun
 from flame.analysis.measures import COLUMN_TITLES
 from flame.config.experiments import Experiments
-from flame.config.words import is_in_rounds
+from flame.config.wording.words import is_in_rounds
 from flame.errors import ConfigError
 from flame.figures.looks import Look
 from flame.telemetry.experiment import is_finished

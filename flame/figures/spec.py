@@ -28,7 +28,7 @@ from pydantic import BaseModel, Field, field_validator, model_validator
 
 from flame.config.errors import explaining
 from flame.config.experiments import Experiments, load, shipped
-from flame.config.yaml_files import read_file
+from flame.config.files.yaml_files import read_file
 from flame.errors import ConfigError, check_mapping, shown, unknown
 from flame.figures.families import FAMILIES, Family
 from flame.figures.families.sweep import Sweep

@@ -10,7 +10,7 @@ from flame.config.free import freed, is_free
 from flame.config.plug_in_code import with_its_code
 from flame.config.world import World
 from flame.errors import TelemetryError
-from flame.launch.preflight.checks import check_possible
+from flame.launch.preflight.checks.before_run import check_possible
 from flame.launch.preflight.preparing import sharing_trials
 from flame.launch.results.notebook import pair_as_html
 from flame.launch.run import Run, run

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 import polars as pl
 
 from flame.config.condition import Condition
-from flame.config.devices import Workloads, networks
+from flame.config.fleet.devices import Workloads, networks
 from flame.config.plug_in_code import with_its_code
 from flame.config.uploads import padding_for, uploads_of
 from flame.core.tensor import ITEM_BYTES
@@ -17,8 +17,8 @@ from flame.core.time import in_seconds
 from flame.errors import ConfigError
 from flame.hardware.device import DeviceModel
 from flame.hardware.work import CountedWork
-from flame.launch.preflight.counting import doubts_on_counts
-from flame.launch.preflight.trial import make_trial
+from flame.launch.preflight.trial.counting import doubts_on_counts
+from flame.launch.preflight.trial.running import make_trial
 from flame.methods.algorithm import Algorithm
 from flame.runtime.compute.evaluating import keep_aside
 from flame.runtime.compute.learner import Learner, setting_of

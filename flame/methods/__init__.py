@@ -7,25 +7,26 @@ from typing import Annotated, get_args
 
 from flame.methods.algorithm import Algorithm, Message, Scheduler
 from flame.methods.backprop import Backprop
-from flame.methods.centralized import Centralized
-from flame.methods.diloco import DiLoCo
-from flame.methods.ditto import Ditto
-from flame.methods.fedasync import FedAsync
-from flame.methods.fedbn import FedBn
-from flame.methods.feddyn import FedDyn
-from flame.methods.fednova import FedNova
-from flame.methods.fedprox import FedProx
-from flame.methods.fedrep import FedRep
-from flame.methods.fedsgd import FedSgd
+from flame.methods.baselines.centralized import Centralized
+from flame.methods.baselines.diloco import DiLoCo
+from flame.methods.baselines.ditto import Ditto
+from flame.methods.baselines.fedasync import FedAsync
+from flame.methods.baselines.fedbn import FedBn
+from flame.methods.baselines.feddyn import FedDyn
+from flame.methods.baselines.fednova import FedNova
+from flame.methods.baselines.fedprox import FedProx
+from flame.methods.baselines.fedrep import FedRep
+from flame.methods.baselines.fedsgd import FedSgd
+from flame.methods.baselines.local_only import LocalOnly
+from flame.methods.baselines.qfedavg import QFedAvg
+from flame.methods.baselines.scaffold import Scaffold
 from flame.methods.flower import Flower
 from flame.methods.forward_gradient import ForwardGradient
-from flame.methods.local_only import LocalOnly
 from flame.methods.local_sgd import FedAvg, LocalSgd
 from flame.methods.method import NUMBER, Answer, Given, Method, Server, Spec, Upload
-from flame.methods.optimizer import Optimizer
-from flame.methods.qfedavg import QFedAvg
-from flame.methods.scaffold import Scaffold
+from flame.methods.steps.optimizer import Optimizer
 from flame.methods.torch_method import TorchMethod
+from flame.migrations.modules import keep_first_names
 from flame.policies.plugins import slot
 
 MethodChoice = Annotated[
@@ -50,6 +51,8 @@ MethodChoice = Annotated[
 ]
 BUILT_IN = {kind.model_fields["type"].default for kind in get_args(get_args(MethodChoice)[0])}
 """The names of these methods."""
+
+keep_first_names(__name__)
 
 __all__ = [
     "NUMBER",

@@ -28,10 +28,10 @@ from flame.core.rng import derive
 from flame.errors import ConfigError
 from flame.methods.cost import Cost, DeviceLoop
 from flame.methods.method import Answer, Bag, Given, Method, Upload
-from flame.methods.optimizer import Optimizer, Step
-from flame.methods.partial_work import PartialWork
-from flame.methods.schedule import LrSchedule, ScheduleChoice
-from flame.methods.step_loop import Correction, StepLoop, Trained
+from flame.methods.steps.optimizer import Optimizer, Step
+from flame.methods.steps.partial_work import PartialWork
+from flame.methods.steps.schedule import LrSchedule, ScheduleChoice
+from flame.methods.steps.step_loop import Correction, StepLoop, Trained
 from flame.migrations.added import has_own_setting
 from flame.tasks.task import Objective, OpenTask, Rows, TorchObjective
 from flame.tensors.draws import shuffled
@@ -243,7 +243,8 @@ class LocalSgd(Method):
     ) -> tuple[Trained, Callable[[], Bag]]:
         """Take a step on each batch from x (p,). Also returns a getter of the optimizer's state.
 
-        A torch module takes the step of `flame.methods.resident`, whichever hooks are overridden.
+        A torch module takes the step of `flame.methods.steps.resident`, whichever hooks are
+        overridden.
 
         state: of the optimizer at the start.
         moving: names of the tensors that take steps; None for all.
@@ -268,7 +269,7 @@ class LocalSgd(Method):
         if parameters is None:
             return self._loop_on_vectors(layout, state, moving)
 
-        from flame.methods.resident import ResidentSteps, VectorStep  # imports torch
+        from flame.methods.steps.resident import ResidentSteps, VectorStep  # imports torch
 
         settings = (parameters, self.optimizer, self.lr, self._clipped_at, state, moving)
         if self._stays_in_module(batch):

@@ -12,8 +12,8 @@ from torch import Tensor, nn
 from flame.errors import ConfigError
 from flame.methods.local_sgd import LocalSgd
 from flame.methods.method import Bag, Given
-from flame.methods.resident import clip_gradients
-from flame.methods.torch_steps import create_optimizer
+from flame.methods.steps.resident import clip_gradients
+from flame.methods.steps.torch_steps import create_optimizer
 from flame.tasks.pytorch.model import as_pictures
 from flame.tasks.pytorch.objective import Batch
 from flame.tasks.pytorch.snapshot import copy_module

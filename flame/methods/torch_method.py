@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, ClassVar
 from flame.methods.cost import Cost
 from flame.methods.local_sgd import LocalSgd
 from flame.methods.method import Answer, Given
-from flame.methods.step_loop import Trained
+from flame.methods.steps.step_loop import Trained
 from flame.tasks.task import OpenTask
 
 if TYPE_CHECKING:

@@ -4,7 +4,7 @@ A policy declares its traits with `@declares(...)`. They hold for that class alo
 may do anything.
 
 A setting declares by its type whether epsilon still holds with it: `DpSafe[int]` or
-`DpUnsafe[int]`. One that declares nothing is unsafe (`flame.config.privacy`).
+`DpUnsafe[int]`. One that declares nothing is unsafe (`flame.config.checks.privacy`).
 """
 
 from collections.abc import Callable

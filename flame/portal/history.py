@@ -17,9 +17,9 @@ import orjson
 
 from flame.analysis.opened import open_run
 from flame.analysis.tuning import is_on_test_set, tuning_metric
-from flame.config.described import describe_parts
-from flame.config.differences import flatten
-from flame.config.words import is_in_rounds
+from flame.config.checks.differences import flatten
+from flame.config.wording.described import describe_parts
+from flame.config.wording.words import is_in_rounds
 from flame.errors import TelemetryError
 from flame.policies.plugins import is_external
 from flame.portal.records import ROOT, VERSION, Derivation, Record

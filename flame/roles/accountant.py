@@ -10,8 +10,13 @@ from collections.abc import Sequence
 
 import numpy as np
 
+from flame.config.checks.privacy import (
+    commit_divergence,
+    hidden_seed,
+    noise_seed,
+    sampling_rate_among,
+)
 from flame.config.condition import Condition
-from flame.config.privacy import commit_divergence, hidden_seed, noise_seed, sampling_rate_among
 from flame.core.rng import derive
 from flame.core.tensor import digest_of
 from flame.policies.aggregate import DpMean

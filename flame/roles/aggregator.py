@@ -26,10 +26,10 @@ from collections.abc import Callable, Sequence
 from statistics import fmean
 from typing import Any
 
-from flame.config.availability import unfolding_traces
 from flame.config.condition import Condition
-from flame.config.devices import Workloads, profiles
-from flame.config.offline import offline_rule
+from flame.config.fleet.availability import unfolding_traces
+from flame.config.fleet.devices import Workloads, profiles
+from flame.config.fleet.offline import offline_rule
 from flame.config.rounds import frees_slot_at_arrival, frees_trainer_at_arrival, straggler_rule
 from flame.config.uploads import uploads_of
 from flame.core.compute import Asked, Combined, Evaluated
@@ -56,11 +56,9 @@ from flame.policies.sizes import SizesView
 from flame.roles import records
 from flame.roles.accountant import accountant_of
 from flame.roles.active_policies import ActivePolicies
-from flame.roles.belief import Belief
+from flame.roles.candidates.belief import Belief
 from flame.roles.commits import Close, Commits
-from flame.roles.costs import Costs
 from flame.roles.cycle import Cycle, Upload
-from flame.roles.digests import upload_digest
 from flame.roles.dispatcher import Dispatcher
 from flame.roles.inbox import (
     ANSWER,
@@ -77,17 +75,19 @@ from flame.roles.inbox import (
     Inbox,
     Key,
 )
-from flame.roles.intake import Intake
 from flame.roles.model import Model
 from flame.roles.orders import AlgorithmOrders, orders_of
 from flame.roles.roster import Roster, Row
 from flame.roles.round_state import RoundState
 from flame.roles.scheduling import Scheduling
-from flame.roles.spending import Spending
 from flame.roles.stop_rules import Ending, EvalHistory, budget_exhausted, limit_reached
 from flame.roles.stragglers import Stragglers
 from flame.roles.stuck import stuck_table, why_stuck
-from flame.roles.sums import sums_for
+from flame.roles.timing.costs import Costs
+from flame.roles.timing.spending import Spending
+from flame.roles.updates.digests import upload_digest
+from flame.roles.updates.intake import Intake
+from flame.roles.updates.sums import sums_for
 from flame.tasks.task import Facts
 from flame.telemetry.records import (
     Abandoned,

@@ -14,10 +14,10 @@ from flame.policies.commit import KEEP, BinView
 from flame.roles import records
 from flame.roles.active_policies import ActivePolicies
 from flame.roles.cycle import Cycle, Upload
-from flame.roles.digests import cohort_digest
-from flame.roles.intake import Intake
 from flame.roles.model import Model
 from flame.roles.roster import Roster
+from flame.roles.updates.digests import cohort_digest
+from flame.roles.updates.intake import Intake
 from flame.telemetry.records import AggRound
 
 COMBINE_JOBS = -(1 << 40)

@@ -22,7 +22,7 @@ from flame.core.progress import Progress
 from flame.methods.method import Bag
 from flame.policies.commit import BinView
 from flame.roles.roster import Row
-from flame.roles.sums import Sums
+from flame.roles.updates.sums import Sums
 from flame.vectors import Vector, half_variance, mean_square, weighted_mean
 
 

@@ -8,7 +8,7 @@ If slots are free but no trainer is, a `wake` row is added for the next time at 
 believed to return. If none returns, there is no such row, and the aggregator finds that the run is
 stuck.
 
-When an assignment is sent, the due time of its update is known (`flame.roles.timetable`).
+When an assignment is sent, the due time of its update is known (`flame.roles.timing.timetable`).
 
 A selector may first ask trainers for their losses (`flame.policies.select.asks`). No slot is filled
 until the answer, an inbox row, is released. Those who are then chosen have the model already.
@@ -28,14 +28,14 @@ from flame.core.order import Order
 from flame.core.rng import derive
 from flame.policies.select import Question, SelectView
 from flame.roles.active_policies import ActivePolicies
-from flame.roles.costs import Costs
+from flame.roles.candidates.polls import OpenPoll
 from flame.roles.inbox import ANSWER, OWN, TIMER, UPDATE, Key
-from flame.roles.legs import Legs, Trip
 from flame.roles.orders import Orders
-from flame.roles.polls import OpenPoll
 from flame.roles.roster import Row
 from flame.roles.round_state import RoundState
-from flame.roles.timetable import Timetable
+from flame.roles.timing.costs import Costs
+from flame.roles.timing.legs import Legs, Trip
+from flame.roles.timing.timetable import Timetable
 from flame.telemetry.records import Dispatch, Selection, Withheld
 
 

@@ -9,9 +9,9 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
-from flame.config.client_models import ModelledClients
 from flame.config.condition import Condition
-from flame.config.devices import Workloads, networks
+from flame.config.fleet.client_models import ModelledClients
+from flame.config.fleet.devices import Workloads, networks
 from flame.config.rounds import plans_work
 from flame.core.messages import Payload
 from flame.core.order import Order

@@ -30,7 +30,7 @@ from operator import attrgetter
 from types import MappingProxyType
 from typing import Any
 
-from flame.config.offline import OfflineWork, ready_to_send, work_ends
+from flame.config.fleet.offline import OfflineWork, ready_to_send, work_ends
 from flame.core.order import Order
 from flame.core.plan import Plan
 from flame.core.population import Lazy, Names
@@ -38,9 +38,9 @@ from flame.core.profile import Profile
 from flame.core.progress import Progress
 from flame.core.trace import ALWAYS, AnyTrace
 from flame.policies.select.view import ACCURACIES, Miss, Table
-from flame.roles.belief import Belief
-from flame.roles.free_nodes import FreeNodes
-from flame.roles.legs import NO_LEGS, Activity, Legs, elapsed
+from flame.roles.candidates.belief import Belief
+from flame.roles.candidates.free_nodes import FreeNodes
+from flame.roles.timing.legs import NO_LEGS, Activity, Legs, elapsed
 
 UNKNOWN = -1
 """Stands for a time that hasn't been looked up."""

@@ -22,11 +22,11 @@ from flame.config.rounds import cancels_work, straggler_rule
 from flame.core.effects import CancelTimer, Effect, Emit, Send, SetTimer
 from flame.core.messages import Cancel
 from flame.core.time import seconds
-from flame.roles.costs import Costs
 from flame.roles.dispatcher import Dispatcher
 from flame.roles.inbox import DEADLINE, OWN, UPDATE, Key
 from flame.roles.roster import Row
 from flame.roles.round_state import RoundState
+from flame.roles.timing.costs import Costs
 from flame.telemetry.records import Straggler, StragglerReason
 
 PATIENCE = 100

@@ -18,7 +18,7 @@ from collections.abc import Mapping, Sequence
 from functools import partial
 
 from flame.config.condition import Condition
-from flame.config.devices import profiles
+from flame.config.fleet.devices import profiles
 from flame.config.rounds import cancels_work
 from flame.config.uploads import padded
 from flame.core.compute import PlannedWork, Work, Worked

@@ -115,7 +115,7 @@ class Task(Policy):
 
         Default: the model's own; else cross-entropy, or the squared error for a regression.
         """
-        from flame.tasks.pytorch.defaults import default_loss
+        from flame.tasks.pytorch.evaluation.defaults import default_loss
 
         return default_loss(outputs, y)
 
@@ -126,7 +126,7 @@ class Task(Policy):
         Default: accuracy, Matthews' coefficient and recall per class; for a regression r2, rmse and
             mae.
         """
-        from flame.tasks.pytorch.defaults import default_metrics
+        from flame.tasks.pytorch.evaluation.defaults import default_metrics
 
         return default_metrics(outputs, y)
 

@@ -147,7 +147,7 @@ class Objective(Protocol):
 
 
 class TorchObjective:
-    """Marks an objective whose module can train in place (`flame.methods.resident`).
+    """Marks an objective whose module can train in place (`flame.methods.steps.resident`).
 
     on_hits: is given the `hits` whenever losses are computed.
     """

@@ -30,10 +30,10 @@ import orjson
 from pydantic import TypeAdapter, ValidationError
 
 from flame.config import Condition, World
-from flame.config.devices import profiles
+from flame.config.checks.ranges import ANY_NUMBERS
 from flame.config.fingerprint import condition_fp, run_fp
+from flame.config.fleet.devices import profiles
 from flame.config.plug_in_code import as_released
-from flame.config.ranges import ANY_NUMBERS
 from flame.core.messages import AGGREGATOR
 from flame.errors import ConfigError, TelemetryError
 from flame.migrations import fingerprints

@@ -21,7 +21,7 @@ import numpy as np
 import polars as pl
 from numpy.typing import NDArray
 
-from flame.config.devices import device_delays
+from flame.config.fleet.devices import device_delays
 from flame.core.time import seconds
 from flame.errors import ConfigError
 from flame.telemetry.rundir import RunDir

@@ -6,7 +6,7 @@ import numpy as np
 import polars as pl
 from scipy.optimize import least_squares
 
-from flame.config.delays import tokens_of
+from flame.config.fleet.delays import tokens_of
 from flame.config.free import INSTANT_S
 from flame.config.testbed import Server, SlowStart, Testbed, Work, Worker
 from flame.errors import ConfigError

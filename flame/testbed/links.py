@@ -21,7 +21,7 @@ import polars as pl
 from numpy.typing import NDArray
 from scipy.optimize import least_squares
 
-from flame.config.faults import Direction
+from flame.config.fleet.faults import Direction
 from flame.config.testbed import SlowStart
 from flame.errors import ConfigError
 from flame.testbed.network import BYTES_PER_MBIT

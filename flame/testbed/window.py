@@ -10,7 +10,7 @@ The simulation and the fit use this one model.
 
 from dataclasses import dataclass
 
-from flame.config.faults import Direction
+from flame.config.fleet.faults import Direction
 from flame.config.testbed import SlowStart
 
 LEAST_TIMEOUT_S = 0.2

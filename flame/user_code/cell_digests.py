@@ -25,6 +25,7 @@ from blake3 import blake3
 from pydantic import BaseModel
 
 from flame.migrations.added import added_since_0_4
+from flame.migrations.modules import first_name
 from flame.user_code.modules import SCRIPTS, absolute_name, is_users
 from flame.user_code.script_settings import (
     SEED,
@@ -117,10 +118,10 @@ class CellDigest:
             yield from sorted(map(self._of, value))
         elif isinstance(value, ModuleType):
             self.imported.add(value.__name__)
-            yield value.__name__
+            yield first_name(value.__name__)
         elif isinstance(value, type | FunctionType) and is_importable(value):
             self.imported.add(value.__module__)
-            yield from (value.__module__, value.__qualname__)
+            yield from (first_name(value.__module__), value.__qualname__)
         elif isinstance(value, type):
             yield from _parts_of_class(value)
             for name, member in _members(value):

@@ -15,7 +15,7 @@ import numpy as np
 import polars as pl
 from numpy.typing import NDArray
 
-from flame.config.availability import traces
+from flame.config.fleet.availability import traces
 from flame.core.trace import State, Trace
 from flame.errors import ConfigError
 from parity.evidence import Pair, Run, Window

@@ -23,7 +23,7 @@ class Decider(NamedTuple):
 ROSTER, DISPATCHER, INBOX = "roles/roster", "roles/dispatcher", "roles/inbox"
 CYCLE, COMMITS, MODEL = "roles/cycle", "roles/commits", "roles/model"
 AGGREGATOR, TRAINER, ORDERS = "roles/aggregator", "roles/trainer", "roles/orders"
-TIMETABLE, LINKS = "roles/timetable", "roles/links"
+TIMETABLE, LINKS = "roles/timing/timetable", "roles/timing/links"
 SLOTS = Decider("the number of slots in use", "concurrency refill", ROSTER)
 FREE = Decider("the number of trainers that are neither busy nor away", "awareness refill", ROSTER)
 ORDER = Decider("the update that is next in order", "commit_order delays", INBOX)

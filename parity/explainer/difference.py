@@ -3,7 +3,7 @@
 from dataclasses import dataclass, replace
 from typing import Literal
 
-from flame.config.words import is_in_rounds
+from flame.config.wording.words import is_in_rounds
 from flame.telemetry.mismatch import Mismatch
 from parity.derived.changes import condition_in
 from parity.evidence import Pair

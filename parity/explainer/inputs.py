@@ -4,7 +4,7 @@
 about the determinism of either.
 """
 
-from flame.config.differences import differences
+from flame.config.checks.differences import differences
 from flame.telemetry.origin import compare, draws_of, origin_of
 from parity.evidence import Pair
 from parity.explainer.story import Names

@@ -12,8 +12,8 @@ from io import StringIO
 from rich.console import Console
 from rich.text import Text
 
-from flame.config.described import describe
-from flame.config.words import is_in_rounds
+from flame.config.wording.described import describe
+from flame.config.wording.words import is_in_rounds
 from parity.derived.code import edits_since
 from parity.derived.replayed import replayed_if_readable
 from parity.engine import Report, Result

@@ -11,7 +11,7 @@ import orjson
 from pydantic import ConfigDict, TypeAdapter, with_config
 from typing_extensions import TypedDict
 
-from flame.config.described import describe
+from flame.config.wording.described import describe
 from flame.telemetry.records import Level
 from parity.engine import Report, Result
 from parity.evidence import Run, Window

@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 from rich.console import Console
 from rich.text import Text
 
-from flame.config.described import describe
+from flame.config.wording.described import describe
 from parity.engine import Report
 from parity.reports import brief, verbose
 from parity.reports.layout import STYLES

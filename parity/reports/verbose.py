@@ -7,7 +7,7 @@ from rich.padding import Padding
 from rich.table import Table
 from rich.text import Text
 
-from flame.config.described import describe, describe_policies
+from flame.config.wording.described import describe, describe_policies
 from parity.engine import Report, Result
 from parity.evidence import Run
 from parity.explainer.story import Story

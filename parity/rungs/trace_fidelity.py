@@ -4,7 +4,7 @@ from typing import Any
 
 import polars as pl
 
-from flame.config.offline import OfflineWork, offline_rule, ready_to_send
+from flame.config.fleet.offline import OfflineWork, offline_rule, ready_to_send
 from flame.core.time import in_seconds
 from flame.core.trace import Trace
 from parity.derived.presence import NO_TIME, next_available_at, traces_of, without_absences

@@ -5,7 +5,7 @@ from typing import Any
 
 import polars as pl
 
-from flame.config.offline import offline_rule, ready_to_send
+from flame.config.fleet.offline import offline_rule, ready_to_send
 from flame.core.trace import Trace
 from parity.derived.ledger import ledger_of
 from parity.derived.presence import known_traces

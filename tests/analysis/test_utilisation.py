@@ -8,7 +8,7 @@ from flame.analysis.learned import LearningRun
 from flame.analysis.presence import Stretch, available, clip, common, length, merge
 from flame.analysis.sessions import sessions
 from flame.analysis.utilisation import SHARES, overall, utilisation
-from flame.config.availability import traces
+from flame.config.fleet.availability import traces
 from tests.analysis.conftest import records
 
 STRETCHES = st.lists(

@@ -6,7 +6,7 @@ import pytest
 from rich.console import Console
 
 from flame.cli.consoles import table
-from flame.config.sweeps import describe_point
+from flame.config.files.sweeps import describe_point
 
 POINT = describe_point(
     {

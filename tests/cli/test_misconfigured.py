@@ -171,7 +171,7 @@ MACHINES = [
     ("--force", "launch.preflight.gate.ROOM", 1 << 62, ["--runs", "disk"]),
     (
         "--force --mode real",
-        "launch.preflight.measure.available_memory",
+        "launch.preflight.estimates.measure.available_memory",
         lambda: 1 << 20,
         ["1 MiB", "--workers"],
     ),

@@ -14,7 +14,7 @@ from flame.config.experiments import Experiments
 from flame.config.fingerprint import condition_fp, run_fp
 from flame.config.layers import Patch
 from flame.config.world import World
-from flame.launch.preflight import measure
+from flame.launch.preflight.estimates import measure
 from flame.launch.preflight.findings import Findings, examine
 from flame.launch.preflight.issue import Issue, is_refused
 from flame.launch.preflight.plan import Plan

@@ -11,9 +11,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from flame.config import Condition, availability
-from flame.config.availability import GRID, HORIZON, traces
+from flame.config import Condition
 from flame.config.condition import Availability
+from flame.config.fleet import availability
+from flame.config.fleet.availability import GRID, HORIZON, traces
 from flame.core.time import SECOND, in_seconds, seconds
 from flame.core.trace import ALWAYS, NEVER, Event, State, Trace
 from tests.recorded import shared

@@ -13,8 +13,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from flame.config import Condition
-from flame.config.devices import profiles
-from flame.config.draws import Mixture, Piece
+from flame.config.fleet.devices import profiles
+from flame.config.fleet.draws import Mixture, Piece
 from flame.config.layers import merge
 from flame.core.time import in_seconds, seconds
 from tests.recorded import shared

@@ -17,9 +17,9 @@ from flame.config.experiments import (
     parse_seeds,
     shipped,
 )
+from flame.config.files.yaml_files import read_file
 from flame.config.fingerprint import condition_fp
 from flame.config.layers import Patch, read_yaml
-from flame.config.yaml_files import read_file
 from tests.refusals import assert_refused
 
 SHARED: dict[str, Any] = {

@@ -6,8 +6,8 @@ from typing import Any
 import pytest
 
 import flame
-from flame.config.faults import FaultModel, Faults
 from flame.config.fingerprint import condition_fp, run_fp
+from flame.config.fleet.faults import FaultModel, Faults
 from flame.core.time import SECOND
 from flame.errors import ConfigError
 from flame.telemetry.records import Dispatch

@@ -3,8 +3,8 @@
 import pytest
 
 import flame
-from flame.config.devices import networks
-from flame.config.link_traces import read_traces, trace_files
+from flame.config.fleet.devices import networks
+from flame.config.fleet.link_traces import read_traces, trace_files
 from flame.core.time import MILLISECOND, SECOND
 from flame.errors import ConfigError
 

@@ -3,8 +3,8 @@
 import pytest
 
 import flame
-from flame.config.devices import profiles
 from flame.config.experiments import shipped
+from flame.config.fleet.devices import profiles
 from flame.core.time import in_seconds
 from flame.telemetry.rundir import RunDir
 from parity.invariants.check import check_run

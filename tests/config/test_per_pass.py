@@ -3,7 +3,7 @@
 import pytest
 
 import flame
-from flame.config.devices import profiles
+from flame.config.fleet.devices import profiles
 from flame.core.compute import Work
 from flame.errors import ConfigError
 from flame.runtime.compute.learner import Learner

@@ -12,7 +12,7 @@ from flame.config import Condition
 from flame.config.experiments import condition_of
 from flame.config.fingerprint import run_fp
 from flame.config.world import World
-from flame.launch.preflight import checks
+from flame.launch.preflight.checks import before_run as checks
 from flame.policies.plugins import changed_policies, outside
 from flame.policies.policy import Policy
 from flame.runtime.compute.external import executor_class

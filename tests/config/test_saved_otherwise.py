@@ -8,10 +8,10 @@ import numpy as np
 import pytest
 
 import flame
-from flame.config.availability import traces
 from flame.config.experiments import Experiments, condition_of, shipped
+from flame.config.files.yaml_files import read_file, read_yaml
+from flame.config.fleet.availability import traces
 from flame.config.registry import delays
-from flame.config.yaml_files import read_file, read_yaml
 from flame.errors import ConfigError
 from flame.telemetry.rundir import RunDir
 from tests.refusals import assert_refused

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterator, Sequence
 from random import Random
 
-from flame.config.faults import Faults, Outage
+from flame.config.fleet.faults import Faults, Outage
 
 
 def random_plan(seed: int, nodes: Sequence[str], seconds: float = 10.0) -> Faults:

@@ -31,7 +31,7 @@ from time import perf_counter
 from typing import cast
 
 from flame.config.condition import Condition
-from flame.config.faults import Faults
+from flame.config.fleet.faults import Faults
 from flame.core.events import PeerChange, StopAsked
 from flame.roles.aggregator import Aggregator
 from flame.roles.trainer import trainers

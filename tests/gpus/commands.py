@@ -12,7 +12,7 @@ import torch
 import flame
 from flame.cli.entry import call
 from flame.launch.pair import compare
-from flame.launch.preflight.measure import measure
+from flame.launch.preflight.estimates.measure import measure
 from flame.tasks.device import choose_device, list_devices
 from flame.tasks.task import TaskWarning
 from flame.telemetry.rundir import RunDir

@@ -17,7 +17,7 @@ import flame
 from flame.config.fingerprint import run_fp
 from flame.core.compute import Evaluate, Work
 from flame.errors import ConfigError
-from flame.launch.preflight import measure
+from flame.launch.preflight.estimates import measure
 from flame.launch.preflight.placement import Gpu, crowded_gpus, seats
 from flame.runtime.compute import executors, pool, sizing
 from flame.runtime.compute.executors import Finished, Inline

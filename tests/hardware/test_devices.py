@@ -8,7 +8,7 @@ import torch
 import transformers
 
 import flame
-from flame.config.hardware import read_group, read_hardware, shipped_names, write_device
+from flame.config.fleet.hardware import read_group, read_hardware, shipped_names, write_device
 from flame.counting.benchmark import counts_of, training_step
 from flame.counting.hollow import Hollow
 from flame.hardware.counts import AMOUNTS, Counts

@@ -11,7 +11,7 @@ import numpy as np
 import pytest
 from pydantic import ValidationError
 
-from flame.config.devices import profiles
+from flame.config.fleet.devices import profiles
 from flame.core.compute import Work
 from flame.core.progress import Progress
 from flame.core.rng import derive

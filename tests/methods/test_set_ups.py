@@ -10,7 +10,7 @@ from torch.nn.utils import parameters_to_vector
 
 import flame
 from flame.config import Condition
-from flame.methods.partial_work import PartialWork
+from flame.methods.steps.partial_work import PartialWork
 from flame.policies.select import SelectView, WithReplacement
 from flame.roles import model as server_model
 from flame.telemetry.rundir import RunDir

@@ -5,7 +5,7 @@ import copy
 import pytest
 import torch
 
-from flame.methods.sgd_steps import MomentumSteps
+from flame.methods.steps.sgd_steps import MomentumSteps
 
 
 @pytest.mark.parametrize("options", [{"momentum": 0.9}, {"momentum": 0.5, "weight_decay": 0.01}])

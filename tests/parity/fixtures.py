@@ -20,9 +20,9 @@ from typing import Any, Literal
 import orjson
 
 from flame.config import Condition, World
-from flame.config.availability import traces
-from flame.config.devices import profiles
 from flame.config.fingerprint import condition_fp, run_fp
+from flame.config.fleet.availability import traces
+from flame.config.fleet.devices import profiles
 from flame.core.progress import Progress
 from flame.core.rng import derive
 from flame.core.time import SECOND

@@ -8,7 +8,7 @@ import pytest
 
 import flame
 from flame.core.compute import Evaluate, Work
-from flame.roles.links import OwnLinks
+from flame.roles.timing.links import OwnLinks
 from flame.runtime.compute.learner import Learner
 from flame.telemetry.mismatch import Mismatch
 from parity.explainer.computations import why_results_differ

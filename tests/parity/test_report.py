@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from rich.console import Console
 
-from flame.config.described import describe_policies
+from flame.config.wording.described import describe_policies
 from flame.telemetry.rundir import RunPair
 from parity.engine import Report
 from parity.reports.document import document

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from flame.config import Condition
-from flame.config.described import describe_policies
+from flame.config.wording.described import describe_policies
 from flame.launch.run import run
 from flame.telemetry.reader import COMPACTED
 from flame.telemetry.rundir import RunDir, RunPair

@@ -1,6 +1,6 @@
 """The privacy that a condition plans to spend, against which tests hold what runs have counted."""
 
-from flame.config.privacy import commit_divergence, fewest_candidates
+from flame.config.checks.privacy import commit_divergence, fewest_candidates
 
 
 def epsilon(condition, commits):

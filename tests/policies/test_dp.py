@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 
 from flame.config import Condition
-from flame.config.privacy import fewest_candidates, sampling_rate_among, summary
+from flame.config.checks.privacy import fewest_candidates, sampling_rate_among, summary
 from flame.core.progress import Progress
 from flame.errors import ConfigError
 from flame.policies.aggregate import AggregateView, DpMean

@@ -7,9 +7,9 @@ from pydantic import BaseModel
 
 import flame
 from flame.config import Condition
-from flame.config.collapse import collapses
+from flame.config.checks.collapse import collapses
+from flame.config.checks.privacy import doubts, leak, sampling_rate_among, summary
 from flame.config.condition import Limits
-from flame.config.privacy import doubts, leak, sampling_rate_among, summary
 from flame.errors import ConfigError
 from flame.policies.aggregate import DpMean, Median
 from flame.policies.commit import AggGoal

@@ -9,7 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from flame.config import Condition
-from flame.config.devices import profiles
+from flame.config.fleet.devices import profiles
 from flame.core.effects import Send
 from flame.core.events import StopAsked
 from flame.core.messages import (

@@ -21,7 +21,7 @@ def test_the_notebook_is_that_of_the_page():
 
 def test_the_tutorial_has_one_condition_in_python_and_in_yaml(tmp_path, monkeypatch):
     from bench.manual.walkthroughs import BLOCK
-    from flame.config.differences import differences
+    from flame.config.checks.differences import differences
     from flame.config.experiments import load
 
     monkeypatch.chdir(tmp_path)

@@ -8,7 +8,7 @@ from typer.testing import CliRunner
 
 import flame
 from flame.cli import app, consoles
-from flame.config.described import describe
+from flame.config.wording.described import describe
 from flame.figures.families import FAMILIES
 from flame.telemetry.rundir import RunDir
 from tests.cli.fixtures import terminal

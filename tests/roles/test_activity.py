@@ -7,17 +7,17 @@ import numpy as np
 import pytest
 
 import flame
-from flame.config.offline import work_ends
-from flame.config.speed import SpeedVariation
+from flame.config.fleet.offline import work_ends
+from flame.config.fleet.speed import SpeedVariation
 from flame.core.population import Names
 from flame.core.profile import Profile
 from flame.core.progress import Progress
 from flame.core.time import SECOND
 from flame.core.trace import Trace
 from flame.roles.cycle import Cycle
-from flame.roles.legs import Legs, Trip
 from flame.roles.roster import Roster
-from flame.roles.timetable import Timetable
+from flame.roles.timing.legs import Legs, Trip
+from flame.roles.timing.timetable import Timetable
 
 AWAY = Trace.of([(20, "UN_AVL"), (50, "AVL_TRAIN")])
 

@@ -9,7 +9,7 @@ import pytest
 
 import flame
 from flame.config import Condition
-from flame.config.availability import traces
+from flame.config.fleet.availability import traces
 from flame.launch.run import Run
 from tests.stage import Stage, condition
 

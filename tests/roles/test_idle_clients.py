@@ -11,17 +11,17 @@ from typer.testing import CliRunner
 
 import flame
 from flame.cli import app
-from flame.config import availability
-from flame.config.availability import HORIZON, traces, unfolding_traces
-from flame.config.devices import Workloads
+from flame.config.fleet import availability
+from flame.config.fleet.availability import HORIZON, traces, unfolding_traces
+from flame.config.fleet.devices import Workloads
 from flame.core.population import Names
 from flame.core.progress import Progress
 from flame.core.time import seconds
 from flame.policies.select.best import best
 from flame.policies.select.feddance import FedDance, utility
 from flame.policies.select.view import SelectView
-from flame.roles.belief import Belief
-from flame.roles.free_nodes import FreeNodes
+from flame.roles.candidates.belief import Belief
+from flame.roles.candidates.free_nodes import FreeNodes
 from flame.roles.roster import Member, Profile, Roster
 from flame.runtime.books import checkpoint
 from flame.runtime.sim import Simulation

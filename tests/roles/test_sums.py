@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 import flame
-from flame.roles import sums
+from flame.roles.updates import sums
 from tests.determinism.study import simulate
 from tests.determinism.trace import difference
 

@@ -5,8 +5,8 @@ import warnings
 import pytest
 
 import flame
-from flame.config.devices import Workloads
 from flame.config.fingerprint import run_fp
+from flame.config.fleet.devices import Workloads
 from flame.telemetry.rundir import RunDir
 from parity.invariants.check import check_run
 

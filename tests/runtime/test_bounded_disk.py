@@ -8,7 +8,7 @@ import pytest
 
 import flame
 from flame.config.experiments import load
-from flame.launch.preflight import disk
+from flame.launch.preflight.estimates import disk
 from flame.launch.preflight.findings import examine
 from flame.launch.preflight.plan import Plan
 from flame.launch.run import resume
@@ -56,7 +56,7 @@ def test_a_real_run_is_replayed_without_its_tensors(of, tmp_path):
 
 def test_other_bits_are_named_and_never_identical(tmp_path, monkeypatch):
     run = flame.run(wide(), flame.World(blobs="0"), runs=tmp_path)
-    monkeypatch.setattr("flame.methods.resident.difference", lambda a, b: (a - b) * 1.0001)
+    monkeypatch.setattr("flame.methods.steps.resident.difference", lambda a, b: (a - b) * 1.0001)
     [said] = outcomes(run)
     assert "now has other bits" in said
 

@@ -19,8 +19,8 @@ from flame.config.experiments import load
 from flame.config.fingerprint import run_fp
 from flame.core.compute import Work
 from flame.launch.folder.asking import request_stop
-from flame.launch.preflight.duration import runs_at_once
-from flame.launch.preflight.measure import LearnerFacts, Machine
+from flame.launch.preflight.estimates.duration import runs_at_once
+from flame.launch.preflight.estimates.measure import LearnerFacts, Machine
 from flame.launch.preflight.plan import Plan
 from flame.launch.sweeping.places import Processes
 from flame.runtime.compute import pool, pool_process, sizing

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 import flame as library
-from flame.launch.preflight.absences import typical_wait_s
+from flame.launch.preflight.checks.absences import typical_wait_s
 from flame.runtime.books import process_books
 from flame.runtime.compute.learner import Learner
 from flame.telemetry.origin import origin_of

@@ -15,7 +15,7 @@ from flame.config.fingerprint import run_fp
 from flame.config.plug_in_code import with_its_code
 from flame.errors import TelemetryError
 from flame.system.libraries import is_library
-from flame.tasks.pytorch import samples
+from flame.tasks.pytorch.data import samples
 from flame.telemetry.rundir import RunDir
 from flame.user_code import arrays, code
 from flame.user_code.cell_digests import CellDigest

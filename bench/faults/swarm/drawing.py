@@ -18,10 +18,10 @@ from pydantic import BaseModel, ValidationError
 from bench.faults.swarm import values
 from bench.faults.swarm.values import DRAW, NOT_DRAWN, STARTS, VALUES, WEIGHTS
 from flame.config import Condition
-from flame.config.availability import traces
 from flame.config.baselines import shipped_baselines
 from flame.config.changes import CHANGEABLE, Change
-from flame.config.devices import device_delays
+from flame.config.fleet.availability import traces
+from flame.config.fleet.devices import device_delays
 from flame.errors import ConfigError
 
 Plain = dict[str, Any]

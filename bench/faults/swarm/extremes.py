@@ -24,7 +24,7 @@ from bench.faults.swarm.drawing import ConditionDrawer, Plain, parts_of, row_of
 from bench.faults.swarm.files import write_files
 from bench.faults.swarm.values import DRAW, VALUES
 from flame.config import Condition
-from flame.config.ranges import range_of
+from flame.config.checks.ranges import range_of
 from flame.errors import ConfigError
 
 EXTREMES = (0, -1, 1e-300, 1e300, 10**300)

@@ -7,7 +7,7 @@ from typing import Any
 
 from bench.faults.swarm.outcomes import RunHistory
 from flame.config import Condition
-from flame.config.availability import traces
+from flame.config.fleet.availability import traces
 from flame.core.time import seconds
 
 Fault = tuple[str, str]

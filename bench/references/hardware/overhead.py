@@ -13,10 +13,10 @@ import warnings
 from statistics import median
 
 import flame
-from flame.config.devices import Workloads
+from flame.config.fleet.devices import Workloads
 from flame.examples.algorithms.handwriting import Digits
 from flame.launch.preflight import preparing
-from flame.roles.spending import Spending
+from flame.roles.timing.spending import Spending
 
 PARTS = [
     (preparing.PreparedRun, "try_out"),

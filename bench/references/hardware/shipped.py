@@ -16,7 +16,7 @@ from unittest.mock import MagicMock
 
 import yaml
 
-from flame.config.hardware import SHIPPED, write_device
+from flame.config.fleet.hardware import SHIPPED, write_device
 from flame.counting.published import read_published
 from flame.hardware.device import Watts
 from flame.hardware.fitting import fit_device, off_when_left_out

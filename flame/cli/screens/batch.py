@@ -23,7 +23,7 @@ from flame.cli.screens.debugging import display
 from flame.cli.screens.progress import Applies, Live, Plain, Printed, progress, span
 from flame.cli.screens.slopes import show_slope_differences
 from flame.config.condition import Condition
-from flame.config.words import is_in_rounds
+from flame.config.wording.words import is_in_rounds
 from flame.config.world import World
 from flame.launch.pair import Runner, compare, run_both
 from flame.launch.preflight.plan import Plan

@@ -9,10 +9,10 @@ import orjson
 from rich.console import Console
 
 from flame.cli.consoles import BAD, WELL, table
+from flame.config.checks.differences import differences
 from flame.config.condition import Condition
-from flame.config.differences import differences
-from flame.config.editor import schema
 from flame.config.experiments import Experiments, load
+from flame.config.files.editor import schema
 from flame.config.fingerprint import condition_fp, run_fp
 from flame.errors import ConfigError, reading_runs
 from flame.telemetry.rundir import RunDir

@@ -13,7 +13,7 @@ from rich.text import Text
 
 from flame.cli import consoles
 from flame.config.experiments import load
-from flame.config.hardware import read_group, shipped_names, write_device
+from flame.config.fleet.hardware import read_group, shipped_names, write_device
 from flame.config.layers import Patch
 from flame.costs import BYTES, FLOPS, JOULES, SECONDS, Scale
 from flame.errors import ConfigError

@@ -12,8 +12,8 @@ from numpy.typing import NDArray
 
 from flame.analysis.tables import into, markdown, write_csv
 from flame.config.experiments import condition_of, load
+from flame.config.files.yaml_files import read_yaml
 from flame.config.layers import Patch
-from flame.config.yaml_files import read_yaml
 from flame.data import fednlp
 from flame.data.prepared import find, partition_file, read_prepared
 from flame.errors import ConfigError

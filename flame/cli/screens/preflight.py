@@ -18,20 +18,20 @@ from rich.rule import Rule
 from rich.table import Table
 from rich.text import Text
 
-from flame.config.comparable import shared_fps
+from flame.config.checks.comparable import shared_fps
 from flame.config.condition import Condition
-from flame.config.devices import profiles
 from flame.config.errors import POLICIES
 from flame.config.experiments import Resolved
 from flame.config.fingerprint import run_fp
+from flame.config.fleet.devices import profiles
 from flame.config.world import World
 from flame.core.time import in_seconds
-from flame.launch.preflight.disk import describe_disk, disk_needed
-from flame.launch.preflight.duration import SAMPLED, describe
+from flame.launch.preflight.estimates.disk import describe_disk, disk_needed
+from flame.launch.preflight.estimates.duration import SAMPLED, describe
+from flame.launch.preflight.estimates.fits import fit
+from flame.launch.preflight.estimates.measure import LearnerFacts, Machine, place_processes
 from flame.launch.preflight.findings import Findings
-from flame.launch.preflight.fits import fit
 from flame.launch.preflight.issue import Issue
-from flame.launch.preflight.measure import LearnerFacts, Machine, place_processes
 from flame.launch.preflight.placement import report
 from flame.launch.preflight.plan import Plan
 from flame.migrations.added import LEGACY

@@ -13,7 +13,7 @@ from rich.text import Text
 from flame.analysis.settings import describe, differing, settings_of
 from flame.cli.consoles import BAD, REFUSED, WELL, confirm, table
 from flame.cli.screens.progress import span
-from flame.config.words import is_in_rounds
+from flame.config.wording.words import is_in_rounds
 from flame.launch.folder.clean import Trace, trace
 from flame.launch.folder.listing import (
     format_bytes,

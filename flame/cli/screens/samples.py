@@ -14,7 +14,7 @@ from flame.data.owners import Owners
 from flame.tasks.generative import Generative
 from flame.tasks.generative.data import Encoded
 from flame.tasks.generative.encoding import Sample
-from flame.tasks.pytorch.criteria import IGNORED
+from flame.tasks.pytorch.evaluation.criteria import IGNORED
 from flame.tasks.task import Setting
 from flame.tasks.text.pretrained import locate
 

@@ -7,12 +7,12 @@ from rich.console import Console
 from rich.text import Text
 
 from flame.cli.screens.preflight import gate, grid_of, in_words, machine_rows
-from flame.config.comparable import shared_fps
-from flame.config.described import describe_parts
+from flame.config.checks.comparable import shared_fps
 from flame.config.stops import StopRules
-from flame.config.words import is_in_rounds
-from flame.launch.preflight.disk import describe_disk, disk_needed
-from flame.launch.preflight.duration import describe_all
+from flame.config.wording.described import describe_parts
+from flame.config.wording.words import is_in_rounds
+from flame.launch.preflight.estimates.disk import describe_disk, disk_needed
+from flame.launch.preflight.estimates.duration import describe_all
 from flame.launch.preflight.findings import Findings
 from flame.launch.preflight.issue import is_refused
 from flame.launch.preflight.plan import Plan

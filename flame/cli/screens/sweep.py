@@ -18,14 +18,14 @@ from flame.cli.consoles import BAD, REFUSED, WELL, say, table
 from flame.cli.screens.making import Made, MakingFlags, make_runs
 from flame.cli.screens.sweep_results import best_points, different_hosts, read_scores, rows
 from flame.config.experiments import load
+from flame.config.files.sweeps import check_apart
 from flame.config.free import freed
-from flame.config.sweeps import check_apart
-from flame.config.words import is_in_rounds
+from flame.config.wording.words import is_in_rounds
 from flame.config.world import RAY, World
 from flame.errors import ConfigError
+from flame.launch.preflight.estimates.holding import memory_of_run
 from flame.launch.preflight.findings import Findings
 from flame.launch.preflight.flags import ONLY_REAL, ONLY_SIM, worlds
-from flame.launch.preflight.holding import memory_of_run
 from flame.launch.results.live.following import VARIABLE as LOG
 from flame.launch.sweeping.arms import Arm, find, plans_of
 from flame.launch.sweeping.crew import Crew, End, Place

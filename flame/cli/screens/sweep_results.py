@@ -15,7 +15,7 @@ from flame.analysis.tuning import (
     is_on_test_set,
     tuning_metric,
 )
-from flame.config.sweeps import Point
+from flame.config.files.sweeps import Point
 from flame.errors import TelemetryError
 from flame.launch.sweeping.arms import Arm
 from flame.telemetry.origin import host_differences

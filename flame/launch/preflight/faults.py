@@ -6,7 +6,7 @@ A run must go on as if nothing had happened, and `--mode both` shows whether it 
 from random import Random
 
 from flame.config.condition import Condition
-from flame.config.faults import BROKER, LONGEST_S, Faults, Outage, worker_of
+from flame.config.fleet.faults import BROKER, LONGEST_S, Faults, Outage, worker_of
 from flame.config.world import OWN_BROKERS, World
 from flame.core.messages import AGGREGATOR
 from flame.errors import ConfigError

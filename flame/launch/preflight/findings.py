@@ -5,19 +5,19 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from flame.config.collapse import collapses
+from flame.config.checks.collapse import collapses
 from flame.config.condition import Condition
 from flame.launch.earlier import earlier_runs
 from flame.launch.folder.clean import Trace, clean, traces
-from flame.launch.preflight.absences import long_waits
-from flame.launch.preflight.disk import full_disk
-from flame.launch.preflight.duration import runs_at_once
-from flame.launch.preflight.fairness import unequal_updates, unequal_work
+from flame.launch.preflight.checks.absences import long_waits
+from flame.launch.preflight.checks.fairness import unequal_updates, unequal_work
+from flame.launch.preflight.estimates.disk import full_disk
+from flame.launch.preflight.estimates.duration import runs_at_once
+from flame.launch.preflight.estimates.holding import bytes_held, room_for_runs
+from flame.launch.preflight.estimates.measure import LearnerFacts, Machine, machine, measure
 from flame.launch.preflight.gate import issues
 from flame.launch.preflight.gpu_lanes import gpu_lanes
-from flame.launch.preflight.holding import bytes_held, room_for_runs
 from flame.launch.preflight.issue import Issue
-from flame.launch.preflight.measure import LearnerFacts, Machine, machine, measure
 from flame.launch.preflight.plan import Plan
 
 SHAPE = {"baseline", "task", "method", "partition", "trainers", "eval"}

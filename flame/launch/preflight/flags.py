@@ -7,10 +7,10 @@ from pathlib import Path
 from typing import Any
 
 from flame.config.errors import explaining
-from flame.config.faults import Faults
+from flame.config.files.yaml_files import read_file
+from flame.config.fleet.faults import Faults
 from flame.config.layers import Patch
 from flame.config.world import World
-from flame.config.yaml_files import read_file
 from flame.errors import ConfigError
 from flame.launch.preflight.stopping import stopping
 

@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 
 from flame.config.world import World
-from flame.launch.preflight.measure import LearnerFacts
+from flame.launch.preflight.estimates.measure import LearnerFacts
 from flame.runtime.compute.host import processor
 from flame.runtime.compute.sizing import gpu_places
 from flame.tasks.device import free, list_devices

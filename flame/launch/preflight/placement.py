@@ -1,8 +1,8 @@
 """Assigns the processes of a real run to devices and cores.
 
 Workers are assigned in turn. The aggregator gets the device or core with the fewest workers and,
-among several, the most free memory. This module only decides; `flame.launch.preflight.measure`
-looks at the machine.
+among several, the most free memory. This module only decides;
+`flame.launch.preflight.estimates.measure` looks at the machine.
 """
 
 from collections import Counter

@@ -15,16 +15,16 @@ from contextvars import ContextVar
 from dataclasses import dataclass, field
 from functools import cached_property
 
+from flame.config.checks.privacy import read_secret
 from flame.config.condition import Condition
 from flame.config.plug_in_code import with_its_code
-from flame.config.privacy import read_secret
 from flame.config.world import World
 from flame.core.tensor import digest_of
 from flame.errors import ConfigError
-from flame.launch.preflight.doubts import judge
-from flame.launch.preflight.message_size import oversized_message
-from flame.launch.preflight.notes import TrialNotes
-from flame.launch.preflight.trial import make_trial
+from flame.launch.preflight.checks.doubts import judge
+from flame.launch.preflight.checks.message_size import oversized_message
+from flame.launch.preflight.trial.notes import TrialNotes
+from flame.launch.preflight.trial.running import make_trial
 from flame.runtime.books.process_books import describe_host
 from flame.runtime.compute.learner import Learner
 from flame.system.heap import OlderGarbage

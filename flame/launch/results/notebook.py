@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, ClassVar
 
 from flame.analysis.learned import LearningRun
 from flame.config.condition import Condition
-from flame.config.words import is_in_rounds
+from flame.config.wording.words import is_in_rounds
 from flame.errors import TelemetryError
 from flame.launch.results.progress import Applies, State, Stateful, columns, span
 from flame.launch.ui import Ui

@@ -5,7 +5,7 @@ from time import monotonic
 
 from flame.config.condition import Condition
 from flame.config.stops import StopRules
-from flame.config.words import in_rounds
+from flame.config.wording.words import in_rounds
 from flame.core.progress import Progress
 from flame.core.time import in_seconds
 from flame.launch.ui import Ui

@@ -8,8 +8,8 @@ from pathlib import Path
 
 from flame.config.condition import Condition
 from flame.config.experiments import Resolved
+from flame.config.files.sweeps import Point, describe_point
 from flame.config.plug_in_code import run_fps
-from flame.config.sweeps import Point, describe_point
 from flame.config.world import World
 from flame.errors import TelemetryError
 from flame.launch.carrying_out import run_set_of

@@ -59,7 +59,7 @@ class Job:
 
 
 class ClientModels(Protocol):
-    """The modelled clients of a condition (`flame.config.client_models`)."""
+    """The modelled clients of a condition (`flame.config.fleet.client_models`)."""
 
     def profile(self, client: int, stamp: int) -> ClientProfile: ...
 

@@ -9,7 +9,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Protocol
 
-from flame.config.faults import Direction, FaultModel
+from flame.config.fleet.faults import Direction, FaultModel
 from flame.core.messages import Assign, Message, Update
 from flame.core.time import in_seconds
 from flame.telemetry.records import Fault

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-from flame.config.faults import Direction
+from flame.config.fleet.faults import Direction
 from flame.core.time import SECOND, in_seconds
 from flame.real.transport.gauge import Arriving
 

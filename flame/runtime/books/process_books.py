@@ -17,8 +17,8 @@ from typing import Any
 import orjson
 
 from flame.config.condition import Condition
-from flame.config.devices import profiles
 from flame.config.fingerprint import condition_fp, run_fp
+from flame.config.fleet.devices import profiles
 from flame.config.latency import read_law
 from flame.config.world import World
 from flame.core.messages import AGGREGATOR, Presence

@@ -6,8 +6,8 @@ from pathlib import Path
 
 from safetensors import SafetensorError, safe_open
 
+from flame.config.checks.privacy import commit_divergence, fewest_candidates, summary
 from flame.config.condition import Condition
-from flame.config.privacy import commit_divergence, fewest_candidates, summary
 from flame.policies.aggregate.dp import ORDERS, DpMean
 from flame.roles.accountant import Accountant
 from flame.tasks.task import Facts

@@ -19,9 +19,9 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
-from flame.config.collapse import collapses
+from flame.config.checks.collapse import collapses
 from flame.config.condition import Condition
-from flame.config.devices import Workloads, unit_delays
+from flame.config.fleet.devices import Workloads, unit_delays
 from flame.config.plug_in_code import pickle_with_code
 from flame.config.uploads import uploads_of
 from flame.core.compute import (
@@ -45,9 +45,9 @@ from flame.errors import ConfigError
 from flame.hardware.work import CountedWork
 from flame.methods.algorithm import Algorithm
 from flame.methods.algorithm.wire import Wire
+from flame.methods.baselines.fedbn import FedBn
+from flame.methods.baselines.fedrep import FedRep
 from flame.methods.bins import OnBins
-from flame.methods.fedbn import FedBn
-from flame.methods.fedrep import FedRep
 from flame.methods.local_sgd import LocalSgd
 from flame.methods.method import Answer, Bag, Given, Method
 from flame.methods.uploads import UNSENT
@@ -440,7 +440,7 @@ class Learner:
     def _try_task(self, client: str) -> None:
         """Run one of flame's methods on a few samples of a user's task. Raises ConfigError.
 
-        A user's method is tried in a whole round (`flame.launch.preflight.first_round`).
+        A user's method is tried in a whole round (`flame.launch.preflight.trial.first_round`).
         """
         condition, method = self._condition, self._condition.method
         count = method.batch_size if isinstance(method, OnBins) else TRIED

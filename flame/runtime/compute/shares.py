@@ -19,7 +19,7 @@ from flame.system.tracebacks import describe_error
 
 @runtime_checkable
 class Sharing(Protocol):
-    """A task whose evaluations can be shared (`flame.tasks.pytorch.shares`)."""
+    """A task whose evaluations can be shared (`flame.tasks.pytorch.evaluation.shares`)."""
 
     def compute_share(self, weights: Mapping[str, Tensor], number: int, count: int) -> Any: ...
 

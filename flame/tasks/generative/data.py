@@ -23,10 +23,10 @@ from flame.tasks.generative.encoding import Causal, Encoding, Ids, Sample, Seq2S
 from flame.tasks.generative.faults import REMEDIES, Fault
 from flame.tasks.generative.settings import GenerativeSettings
 from flame.tasks.generative.tables import Contents, read_tables
-from flame.tasks.pytorch.criteria import IGNORED
-from flame.tasks.pytorch.dealing import BY_LABEL, WITHOUT_LABELS
+from flame.tasks.pytorch.data.dealing import BY_LABEL, WITHOUT_LABELS
+from flame.tasks.pytorch.data.samples import Samples
+from flame.tasks.pytorch.evaluation.criteria import IGNORED
 from flame.tasks.pytorch.nested import digest
-from flame.tasks.pytorch.samples import Samples
 from flame.tasks.pytorch.task import Data
 from flame.tasks.task import Rows, Setting
 from flame.tasks.text.pretrained import Pretrained

@@ -17,7 +17,7 @@ from flame.tasks.generative.conversations import (
 )
 from flame.tasks.generative.faults import Checker, Fault
 from flame.tasks.generative.template import Template, common_length
-from flame.tasks.pytorch.criteria import IGNORED
+from flame.tasks.pytorch.evaluation.criteria import IGNORED
 
 Ids = NDArray[np.int32]
 FEW_ANSWERS = 4

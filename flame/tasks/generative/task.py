@@ -11,7 +11,7 @@ from flame.core.tensor import Tensor
 from flame.errors import ConfigError
 from flame.tasks.generative.data import Encoded
 from flame.tasks.generative.settings import GenerativeSettings
-from flame.tasks.pytorch.criteria import Classes
+from flame.tasks.pytorch.evaluation.criteria import Classes
 from flame.tasks.pytorch.model import Model
 from flame.tasks.pytorch.task import Data
 from flame.tasks.task import Setting

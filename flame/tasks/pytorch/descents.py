@@ -14,11 +14,11 @@ from numpy.typing import NDArray
 from torch import Tensor
 from torch.func import vmap
 
-from flame.tasks.pytorch.criteria import predictions
+from flame.tasks.pytorch.data.samples import Samples
+from flame.tasks.pytorch.evaluation.criteria import predictions
 from flame.tasks.pytorch.model import Model, run_backward
 from flame.tasks.pytorch.nested import map_tensors
 from flame.tasks.pytorch.objective import Function
-from flame.tasks.pytorch.samples import Samples
 from flame.tasks.pytorch.weights import Parameters
 from flame.tasks.task import Descent, Rows
 from flame.vectors import Vector

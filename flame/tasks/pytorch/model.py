@@ -15,9 +15,9 @@ from torch.nn.utils.rnn import PackedSequence
 
 from flame.tasks.device import Device
 from flame.tasks.kernels import Kernels
-from flame.tasks.pytorch.criteria import IGNORED, Criterion, predictions
-from flame.tasks.pytorch.defaults import RUNNING, Defaults
-from flame.tasks.pytorch.joining import Joiner
+from flame.tasks.pytorch.evaluation.criteria import IGNORED, Criterion, predictions
+from flame.tasks.pytorch.evaluation.defaults import RUNNING, Defaults
+from flame.tasks.pytorch.evaluation.joining import Joiner
 from flame.tasks.pytorch.nested import Path, map_tensors, widened
 
 Way = Literal["either", "forward", "recomputing"]

@@ -13,16 +13,16 @@ from flame.errors import ConfigError
 from flame.tasks.device import Device
 from flame.tasks.generators import seeded
 from flame.tasks.kernels import choose_kernels
-from flame.tasks.pytorch.data import TRAIN, VALIDATION
+from flame.tasks.pytorch.data.datasets import TRAIN, VALIDATION
+from flame.tasks.pytorch.data.overlap import is_by_chance, shared_rows
 from flame.tasks.pytorch.descents import Descents, may_pad
-from flame.tasks.pytorch.last_layer import last_layer
+from flame.tasks.pytorch.inference.last_layer import last_layer
+from flame.tasks.pytorch.inference.summary import summary_of
+from flame.tasks.pytorch.inference.trial import Trial
 from flame.tasks.pytorch.nested import digest, tensors
 from flame.tasks.pytorch.objective import Batch
-from flame.tasks.pytorch.overlap import is_by_chance, shared_rows
-from flame.tasks.pytorch.replayed import Passes, ReplayableBatch, can_replay
-from flame.tasks.pytorch.summary import summary_of
+from flame.tasks.pytorch.replay.replayed import Passes, ReplayableBatch, can_replay
 from flame.tasks.pytorch.task import TorchTask
-from flame.tasks.pytorch.trial import Trial
 from flame.tasks.pytorch.user_task import UserTask
 from flame.tasks.pytorch.weights import rest_of_state
 from flame.tasks.task import TRIED, Rows, Setting

@@ -18,16 +18,16 @@ from flame.tasks.device import Device
 from flame.tasks.generators import seeded
 from flame.tasks.grad_mode import with_gradients
 from flame.tasks.kernels import Kernels
-from flame.tasks.pytorch import evaluation
+from flame.tasks.pytorch.data.samples import InMemory, Samples
+from flame.tasks.pytorch.evaluation import in_batches as evaluation
+from flame.tasks.pytorch.evaluation.packs import Pack, by_dataset, packs_of
 from flame.tasks.pytorch.frozen import FrozenWeights
+from flame.tasks.pytorch.inference.summary import summary_of
 from flame.tasks.pytorch.isolation import Isolation
 from flame.tasks.pytorch.model import Model
 from flame.tasks.pytorch.objective import Batch, Batches
-from flame.tasks.pytorch.packs import Pack, by_dataset, packs_of
-from flame.tasks.pytorch.samples import InMemory, Samples
 from flame.tasks.pytorch.sharing import share_frozen
 from flame.tasks.pytorch.snapshot import copy_module
-from flame.tasks.pytorch.summary import summary_of
 from flame.tasks.pytorch.weights import Buffers, Parameters, is_hollow
 from flame.tasks.task import FROZEN, NONE, TRIED, Facts, Objective, OpenTask, Rows
 from flame.vectors import Vector, tensor, vector

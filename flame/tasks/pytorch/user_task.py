@@ -7,7 +7,7 @@ from typing import Any
 from flame.core.rng import derive
 from flame.errors import ConfigError
 from flame.system.tracebacks import user_line
-from flame.tasks.pytorch.samples import Unreadable
+from flame.tasks.pytorch.data.samples import Unreadable
 
 
 class UserTask:

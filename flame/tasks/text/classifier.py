@@ -24,10 +24,10 @@ from flame.system.heap import keep_freed_memory
 from flame.system.long_loops import track
 from flame.tasks.device import Device
 from flame.tasks.kernels import choose_kernels
-from flame.tasks.pytorch.criteria import Classes
+from flame.tasks.pytorch.data.samples import Samples
+from flame.tasks.pytorch.evaluation.criteria import Classes
+from flame.tasks.pytorch.evaluation.shares import SharingTask
 from flame.tasks.pytorch.model import Arguments, Model
-from flame.tasks.pytorch.samples import Samples
-from flame.tasks.pytorch.shares import SharingTask
 from flame.tasks.pytorch.task import SPAN, Data
 from flame.tasks.task import PLAIN, Rows, Setting
 from flame.tasks.text.data import load

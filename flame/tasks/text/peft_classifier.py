@@ -4,8 +4,8 @@ import numpy as np
 import torch
 from numpy.typing import NDArray
 
-from flame.tasks.pytorch.criteria import Classes
-from flame.tasks.pytorch.samples import Samples
+from flame.tasks.pytorch.data.samples import Samples
+from flame.tasks.pytorch.evaluation.criteria import Classes
 from flame.tasks.pytorch.task import SPAN
 from flame.tasks.task import PLAIN, Rows, Setting
 from flame.tasks.text.classifier import EVAL_BATCH, Texts, sorted_by_length, token_ids

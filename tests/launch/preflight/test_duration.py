@@ -6,8 +6,8 @@ import pytest
 
 import flame
 from flame.config.world import World
-from flame.launch.preflight.duration import describe, wall_time
-from flame.launch.preflight.measure import LearnerFacts, measure
+from flame.launch.preflight.estimates.duration import describe, wall_time
+from flame.launch.preflight.estimates.measure import LearnerFacts, measure
 from flame.telemetry.rundir import RunDir
 
 WORK_S, EVALUATION_S = 1.0, 3.0

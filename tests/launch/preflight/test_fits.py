@@ -13,8 +13,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from flame.config import Condition
-from flame.launch.preflight.fits import LOAD, Fit, Job, first_late, fit, fitting_factor
-from flame.launch.preflight.measure import LearnerFacts
+from flame.launch.preflight.estimates.fits import LOAD, Fit, Job, first_late, fit, fitting_factor
+from flame.launch.preflight.estimates.measure import LearnerFacts
 
 DELAYS = st.lists(st.integers(1, 60), min_size=1, max_size=12)
 JOBS = st.lists(st.builds(Job, st.integers(1, 60), st.integers(1, 20)), min_size=1, max_size=12)

@@ -6,9 +6,10 @@ from typing import Any
 import pytest
 
 from flame.config import Condition
-from flame.launch.preflight import gate, measure
-from flame.launch.preflight.holding import bytes_held, most_uploads
-from flame.launch.preflight.measure import Machine
+from flame.launch.preflight import gate
+from flame.launch.preflight.estimates import measure
+from flame.launch.preflight.estimates.holding import bytes_held, most_uploads
+from flame.launch.preflight.estimates.measure import Machine
 
 BARE: dict[str, Any] = {
     "task": "surrogate",

@@ -4,7 +4,7 @@ import pytest
 
 import flame
 from flame.errors import ConfigError
-from flame.launch.preflight.message_size import oversized_message
+from flame.launch.preflight.checks.message_size import oversized_message
 from flame.real.transport import chunks
 from flame.runtime.compute.learner import Learner
 

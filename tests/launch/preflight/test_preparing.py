@@ -61,7 +61,9 @@ def test_a_run_reuses_only_the_very_same_jobs(settings, repeated, monkeypatch):
 
 
 def test_the_wall_time_counts_the_reused_jobs(monkeypatch):
-    monkeypatch.setattr("flame.launch.preflight.first_round.perf_counter", count(0, 1e6).__next__)
+    monkeypatch.setattr(
+        "flame.launch.preflight.trial.first_round.perf_counter", count(0, 1e6).__next__
+    )
     assert flame.run(condition(Counts())).wall_s // 1e6 == 8
 
 

@@ -10,7 +10,7 @@ from safetensors.numpy import load_file, save_file
 from scipy.stats import binom, norm
 
 import flame
-from flame.config.privacy import commit_divergence
+from flame.config.checks.privacy import commit_divergence
 from flame.core.events import PeerChange
 from flame.errors import ConfigError
 from flame.policies.aggregate.dp import ORDERS, renyi_divergence

@@ -14,9 +14,10 @@ import pytest
 from flame.config import Condition
 from flame.config.experiments import Resolved, load
 from flame.config.world import World
-from flame.launch.preflight import findings, holding, measure
-from flame.launch.preflight.holding import BOOKS_BYTES, room_for_runs
-from flame.launch.preflight.measure import LearnerFacts, Machine
+from flame.launch.preflight import findings
+from flame.launch.preflight.estimates import holding, measure
+from flame.launch.preflight.estimates.holding import BOOKS_BYTES, room_for_runs
+from flame.launch.preflight.estimates.measure import LearnerFacts, Machine
 from flame.launch.preflight.plan import Plan
 from flame.launch.run import run
 from flame.launch.sweeping.arms import Arm, find, plans_of

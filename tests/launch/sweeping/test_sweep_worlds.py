@@ -9,8 +9,8 @@ from flame.config.experiments import Resolved, load
 from flame.config.free import freed
 from flame.config.world import World
 from flame.launch.preflight import gpu_lanes
-from flame.launch.preflight.duration import runs_at_once
-from flame.launch.preflight.measure import LearnerFacts, Machine
+from flame.launch.preflight.estimates.duration import runs_at_once
+from flame.launch.preflight.estimates.measure import LearnerFacts, Machine
 from flame.launch.preflight.plan import Plan
 from flame.launch.run import make_directory
 from flame.launch.sweeping.arms import Arm, find

@@ -14,7 +14,7 @@ from torch import nn
 from torch.nn.functional import cross_entropy
 
 import flame
-from flame.config.speed import SpeedVariation
+from flame.config.fleet.speed import SpeedVariation
 
 SIZES = [12, 20, 9, 16, 14, 18]
 STEP_S = [0.011_003, 0.017_041, 0.029_107, 0.041_233, 0.073_571, 0.131_917]

@@ -6,7 +6,7 @@ import torch
 from torch.nn.functional import cross_entropy
 
 import flame
-from flame.config.streaming import Streaming
+from flame.config.fleet.streaming import Streaming
 from tests.methods.algorithm.small import PARTS, Small, X, Y, condition, weights
 
 GIVEN = {"streaming": {"full_after_s": 0.1, "at_start": 0.25, "order": "given"}}

@@ -16,7 +16,7 @@ import numpy as np
 
 import flame
 from flame.core.compute import Evaluate, EvaluateServer, Work
-from flame.launch.preflight.trial import make_trial
+from flame.launch.preflight.trial.running import make_trial
 from flame.methods import MethodChoice
 from flame.runtime.compute.learner import Learner
 from flame.tasks.pytorch.nested import size_of

@@ -17,7 +17,7 @@ from flame.launch.simulating import executor_of
 from flame.runtime.compute.cluster import inputs_of
 from flame.runtime.compute.executors import Inline
 from flame.runtime.compute.sizing import local_executor
-from flame.tasks.pytorch import changes
+from flame.tasks.pytorch.inference import changes
 from flame.tasks.task import TaskWarning
 from flame.vectors import vector
 from tests.refusals import assert_refused

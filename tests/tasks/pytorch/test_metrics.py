@@ -12,7 +12,7 @@ import flame
 from flame.cli.screens.progress import Plain
 from flame.config.layers import Layer, Patch, stack
 from flame.config.stops import StopRules
-from flame.tasks.pytorch import evaluation
+from flame.tasks.pytorch.evaluation import in_batches as evaluation
 from flame.tasks.task import TaskWarning
 from tests.refusals import assert_refused
 from tests.tasks.pytorch.tasks import X, Y, condition, evaluate, first_model, learner, task, work

@@ -8,8 +8,9 @@ import torch
 
 from flame.data import owners
 from flame.launch.preflight.preparing import origin_here
-from flame.tasks.pytorch import nested, overlap
-from flame.tasks.pytorch.samples import source_of
+from flame.tasks.pytorch import nested
+from flame.tasks.pytorch.data import overlap
+from flame.tasks.pytorch.data.samples import source_of
 from flame.telemetry.origin import Origin, compare
 from tests.tasks.pytorch.tasks import X, Y, learner, task
 

@@ -13,7 +13,7 @@ import flame
 from flame.core.compute import Work
 from flame.runtime.compute.learner import Learner
 from flame.runtime.replay import replay
-from flame.tasks.pytorch import replayed
+from flame.tasks.pytorch.replay import replayed
 from flame.vectors import vector
 
 SCALE = 2

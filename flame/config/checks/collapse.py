@@ -1,0 +1,221 @@
+"""Finds conditions under which an algorithm is another one than its name says.
+
+Each is valid, and somebody may want it, so it is a warning that prevents no run.
+"""
+
+from collections.abc import Iterator, Mapping
+
+from flame.config import rounds
+from flame.config.baselines import shipped_baselines
+from flame.config.checks.privacy import doubts
+from flame.config.checks.without_effect import without_effect
+from flame.config.condition import Condition
+from flame.config.layers import METHOD_NAMES
+from flame.methods import FedAsync, FedBn, FedNova, FedProx, FedSgd, Flower, LocalSgd, QFedAvg
+from flame.methods.algorithm import Scheduler
+from flame.policies.aggregate.clip import ClipEach
+from flame.policies.select import CohortRule, PowerOfChoice, Random, WithReplacement
+from flame.policies.traits import Trait, has_trait
+
+
+def collapses(condition: Condition, samples: Mapping[str, int], has_norms: bool) -> list[str]:
+    """Return a warning, with its remedy, for each way in which the algorithm isn't itself.
+
+    samples: of each trainer.
+    has_norms: whether the model has normalisation layers or buffers.
+    """
+    return [
+        *_name(condition),
+        *_loop(condition),
+        *_rate(condition),
+        *_selection(condition),
+        *_method(condition, {*samples.values()}, has_norms),
+        *_limits(condition, {*samples.values()}),
+        *_sizes_twice(condition, {*samples.values()}),
+        *_absences(condition),
+        *without_effect(condition),
+        *doubts(condition),
+    ]
+
+
+def _name(condition: Condition) -> Iterator[str]:
+    name = condition.baseline
+    baseline = shipped_baselines().get(name)
+    if baseline is None:
+        if "method" not in condition.model_fields_set and ":" in condition.task.type:
+            yield (
+                "no `method` is given, so the model is trained with forward gradients; give one,"
+                " such as `method: fedavg`"
+            )
+        return
+    replaced = {}
+    usual_loop = baseline.get("loop") or condition.method.defaults.get("loop", "sync")
+    if condition.loop != usual_loop:
+        replaced["loop"] = usual_loop, str(condition.loop)
+    for field in ("method", "select", "rate", "server_opt"):
+        wanted, found = baseline.get(field, {}).get("type"), getattr(condition, field).type
+        is_namesake = wanted is not None and METHOD_NAMES.get(name, name).endswith(wanted)
+        is_namesake |= (name, field) == ("fedavgm", "server_opt")
+        is_equivalent = ":" in found or (wanted, found) == ("fedbuff", "random")
+        if is_namesake and found != wanted and not is_equivalent:
+            replaced[field] = wanted, found
+    for field, (wanted, found) in replaced.items():
+        yield (
+            f"`{field}: {found}` replaces `{field}: {wanted}`, so this isn't the baseline `{name}`;"
+            " give the run another name"
+        )
+
+
+def _absences(condition: Condition) -> Iterator[str]:
+    given = condition.availability
+    if given.offline_work != "continue" and given.trace == "syn_0":
+        yield (
+            f"`availability.offline_work: {given.offline_work}` has no effect, since no trainer is"
+            " ever offline; give an `availability.trace`"
+        )
+
+
+def _loop(condition: Condition) -> Iterator[str]:
+    if isinstance(condition.method, Scheduler):
+        return
+    if condition.sizes.type != "static" or isinstance(condition.select, CohortRule):
+        return
+    goal, slots = condition.goal, min(condition.start.concurrency, condition.trainers)
+    if condition.loop == "async":
+        if slots == 1 and condition.trainers > 1:
+            yield "with one trainer at a time no update is ever stale; raise `concurrency`"
+        elif slots > 1 and goal == slots and not rounds.frees_slot_at_arrival(condition):
+            yield (
+                f"`loop: async` runs synchronous rounds, because `goal` equals the {slots} slots"
+                " and these are free only at a close; raise `concurrency`, or give `refill:"
+                " at_arrival`"
+            )
+        return
+    has_stragglers = slots > goal or condition.deadline_s is not None
+    may_lose_trainers = condition.availability.trace != "syn_0" or bool(condition.faults)
+    accepts_late = condition.stragglers != "drop" and (has_stragglers or may_lose_trainers)
+    if has_trait(condition.rate, Trait.BY_AGE) and not accepts_late:
+        yield (
+            f"`rate: {condition.rate.type}` has no effect, since no late update is accepted; give"
+            " `over_select: 1.3` with `stragglers: carry`, or `loop: async`"
+        )
+    counts_late_fully = condition.staleness.type == "accept" and condition.rate.type == "constant"
+    keeps_stragglers = has_stragglers and condition.stragglers == "keep"
+    if keeps_stragglers and counts_late_fully and isinstance(condition.method, LocalSgd):
+        yield (
+            f"a round asks {slots} trainers and takes {goal}, and the late updates count fully in"
+            f" later rounds; give `concurrency: {goal}`, or `stragglers: drop`"
+        )
+
+
+def _rate(condition: Condition) -> Iterator[str]:
+    rate, aggregate = condition.rate.type, condition.aggregate
+    rule = aggregate.before if isinstance(aggregate, ClipEach) else aggregate
+    if rate != "constant" and has_trait(rule, Trait.UNWEIGHTED):
+        yield (
+            f"`rate: {rate}` has no effect, since `aggregate: {rule.type}` weighs all updates"
+            " alike; give `rate: constant`, or `aggregate: mean`"
+        )
+
+
+def _selection(condition: Condition) -> Iterator[str]:
+    if condition.method.pools_samples:  # it makes no difference who trains
+        return
+    select, trainers, slots = condition.select, condition.trainers, condition.start.concurrency
+    is_static = condition.sizes.type == "static"
+    is_everyone_there = condition.availability.trace == "syn_0" and not condition.population.leaves
+    if select.type == "all" and slots < trainers and is_static and is_everyone_there:
+        yield (
+            f"`select: all` takes trainers in the order of their names, so only the first {slots}"
+            f" of {trainers} train; give `select: random`"
+        )
+    if select.type in ("poisson", "with_replacement") and condition.over_select > 1:
+        yield (
+            f"`over_select` has no effect, since a round of `select: {select.type}` waits for all"
+            " that it draws; give `deadline_s`, or `select: random`"
+        )
+    trains_locally = isinstance(condition.method, LocalSgd)
+    prefers_some = not has_trait(select, Trait.IMPARTIAL) and not isinstance(select, CohortRule)
+    if prefers_some and slots >= trainers and is_static and trains_locally:
+        yield (
+            f"`select: {select.type}` has nothing to choose, since all {trainers} trainers have a"
+            " slot; give more `trainers`, or lower `goal` and `concurrency`"
+        )
+    candidates = select.candidates if isinstance(select, PowerOfChoice) else None
+    if candidates is not None and candidates <= slots and condition.loop == "sync":
+        yield (
+            "`select: power_of_choice` takes all its candidates, so it ignores their losses; give"
+            f" more than {slots} as `select.candidates`"
+        )
+
+
+def _method(condition: Condition, sizes: set[int], has_norms: bool) -> Iterator[str]:
+    method, select = condition.method, condition.select
+    if not isinstance(method, LocalSgd) or not sizes:
+        return
+    steps = (
+        None
+        if method.seconds or method.draws_work
+        else {method.count_steps(size, 1.0) for size in sizes}
+    )
+    as_fedavg = f"`method: {method.type}` is FedAvg"
+    if isinstance(method, FedAsync) and (condition.goal > 1 or condition.loop != "async"):
+        yield (
+            "FedAsync mixes in each model as it arrives, but here it waits for a round; give"
+            " `loop: async` and `goal: 1`"
+        )
+    if type(method) is FedProx and not method.mu:
+        yield f"{as_fedavg} with `mu: 0`; give a positive `method.mu`"
+    elif type(method) is FedProx and steps == {1}:
+        yield f"{as_fedavg} with one local step; give more `method.epochs` or `method.steps`"
+    if type(method) is FedNova and not method.mu and steps is not None and len(steps) == 1:
+        yield (
+            f"{as_fedavg} when all trainers take as many steps; give them unequal sizes, or limit"
+            " their work by `method.seconds`"
+        )
+    if type(method) is FedBn and not has_norms:
+        yield f"{as_fedavg} for a model without normalisation layers; use a model with some"
+    if type(method) is QFedAvg:
+        if not method.q:
+            yield f"{as_fedavg} with `q: 0`; give a positive `method.q`"
+        draws_by_size = isinstance(select, Random | WithReplacement) and select.by == "samples"
+        takes_all = isinstance(select, Random) and condition.goal >= condition.trainers
+        if len(sizes) > 1 and (takes_all or not draws_by_size):
+            yield (
+                "`method: qfedavg` ignores the trainers' sizes unless it draws some of them by"
+                " size; give `select: {type: random, by: samples}` and a `goal` below `trainers`"
+            )
+
+
+def _limits(condition: Condition, sizes: set[int]) -> Iterator[str]:
+    method = condition.method
+    if not isinstance(method, LocalSgd) or not sizes or method.steps is None or method.seconds:
+        return
+    most = max(method.count_steps(size, 1.0) for size in sizes)
+    if method.epochs is not None and most < method.steps:
+        yield (
+            f"no trainer takes the {method.steps} of `method.steps`, since `method.epochs:"
+            f" {method.epochs}` ends its work after at most {most}; give `epochs: null`, or remove"
+            " `steps`"
+        )
+
+
+def _sizes_twice(condition: Condition, sizes: set[int]) -> Iterator[str]:
+    method, aggregate = condition.method, condition.aggregate
+    rule = aggregate.before if isinstance(aggregate, ClipEach) else aggregate
+    draws_by_size = getattr(condition.select, "by", None) == "samples"
+    takes_all = isinstance(condition.select, Random) and condition.goal >= condition.trainers
+    is_drawn = condition.goal > 1 and not takes_all
+    uses_shares = rule.type in ("mean", "geometric_median")
+    if not (draws_by_size and is_drawn and uses_shares) or len(sizes) < 2:
+        return
+    if isinstance(method, LocalSgd) and method.shares == "samples":
+        remedy = "give `method.shares: uniform`, or `select.by: uniform`"
+    elif isinstance(method, FedSgd | Flower):
+        remedy = f"`method: {method.type}` has no other `shares`, so give `select.by: uniform`"
+    else:
+        return
+    yield (
+        "trainers are drawn by their sizes, and the mean weighs them by size again, so large ones"
+        f" count twice; {remedy}"
+    )

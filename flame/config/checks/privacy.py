@@ -1,0 +1,222 @@
+"""Privacy accounting for `aggregate: dp`, and checks for policies that would void the guarantee.
+
+Epsilon limits what all models of a run together reveal about one trainer: whether its updates or
+zeros were used. It doesn't cover the telemetry, which contains the losses of each trainer.
+
+Nothing is safe unless it is declared so (`flame.policies.traits`). What isn't declared is refused,
+or gets a warning where releases ran it.
+"""
+
+import os
+from collections.abc import Iterable, Iterator
+from hashlib import blake2b
+from operator import attrgetter
+from pathlib import Path
+from typing import Any, cast, get_args
+
+import numpy as np
+from pydantic import BaseModel
+from pydantic.fields import FieldInfo
+
+from flame.errors import ConfigError
+from flame.methods import Algorithm
+from flame.methods.baselines.personal import Personal
+from flame.methods.method import Method
+from flame.methods.uploads import ANY_MODEL
+from flame.migrations.added import RAN_WITH_DP
+from flame.policies.aggregate import DpMean
+from flame.policies.aggregate.dp import ORDERS, Divergence, renyi_divergence
+from flame.policies.plugins import is_external, outside
+from flame.policies.policy import Policy, name_of
+from flame.policies.select import Poisson
+from flame.policies.traits import Trait, UnderDp, has_trait
+
+SECRET_BYTES = 16
+VOIDS = "voids the guarantee of `aggregate: dp`: it may depend on what trainers compute"
+DECLARE = "if your class is safe, give it `@declares(Trait.DP_SAFE)` of `flame.policies.traits`"
+
+
+def leak(condition: Any) -> str | None:
+    """Return what would void the guarantee of a condition, as `reason; remedy`; None if nothing
+    does.
+    """
+    if not isinstance(condition.aggregate, DpMean):
+        return None
+    method = condition.method
+    more = sorted(method.upload(ANY_MODEL).keys() - {"delta"})
+    if more or type(method).merge is not Method.merge:
+        what = f"sends `{more[0]}` too" if more else "takes more from the uploads than their mean"
+        return (
+            f"`aggregate: dp` only protects `delta`, but `method: {method.type}` {what}; use"
+            " `local_sgd` or `fedprox`"
+        )
+    if isinstance(method, Personal):
+        return (
+            "`aggregate: dp` adds noise to the whole model, but with `method:"
+            f" {method.type}` trainers keep a part of it; use `local_sgd` or `fedprox`"
+        )
+    if (undeclared := next(_undeclared(condition), None)) is not None:
+        return undeclared
+    changed = next((each for each in condition.changes if each.fields & {"select", "sizes"}), None)
+    if changed is not None:
+        return (
+            "`aggregate: dp` needs a constant sampling rate, but `changes` has another one from"
+            f" cycle {changed.cycle} on; start a separate run instead"
+        )
+    return None
+
+
+def _undeclared(settings: BaseModel, prefix: str = "") -> Iterator[str]:
+    """Yield a refusal for each setting in use, and each policy, that isn't declared safe."""
+    values = vars(settings)
+    for name, field in type(settings).model_fields.items():
+        if name == "type" or UnderDp.SAFE in field.metadata:
+            continue
+        path, value = prefix + name, values[name]
+        parts = value if isinstance(value, tuple) else (value,)
+        is_group = parts and all(isinstance(part, BaseModel) for part in parts)
+        if is_group and UnderDp.UNSAFE not in field.metadata:
+            for part in parts:
+                yield from _undeclared_in(part, path, field)
+        elif value != field.get_default(call_default_factory=True, validated_data=values):
+            yield f"`{path}` {VOIDS}; leave it out"
+
+
+def _undeclared_in(part: BaseModel, path: str, field: FieldInfo) -> Iterator[str]:
+    is_users = is_external(part)
+    if is_users and path in RAN_WITH_DP:
+        return
+    if isinstance(part, Policy) and not has_trait(part, Trait.DP_SAFE):
+        remedy = " or ".join(f"`{name}`" for name in _safe_choices(field.annotation))
+        own = f", or {DECLARE}" if is_users else ""
+        yield f"`{path}: {name_of(part)}` {VOIDS}; use {remedy or 'another'}{own}"
+    elif not is_users:  # the declaration of a user's class covers its settings
+        yield from _undeclared(part, f"{path}.")
+
+
+def _safe_choices(annotation: Any) -> Iterator[str]:
+    if isinstance(annotation, type) and has_trait(annotation, Trait.DP_SAFE):
+        yield cast(type[Policy], annotation).model_fields["type"].default
+    for inner in get_args(annotation):
+        yield from _safe_choices(inner)
+
+
+def _unchecked(condition: Any) -> dict[str, str]:
+    """Return the users' classes that may void the guarantee but aren't refused, with settings."""
+    chosen = [
+        (path, attrgetter(path)(phase))
+        for phase in condition.phases.values()
+        for path in RAN_WITH_DP
+    ]
+    return {
+        part.type: path
+        for path, policy in chosen
+        if not isinstance(policy, Algorithm)  # its server is stopped if it reads a single reply
+        for part in (policy, *outside(policy))
+        if is_external(part) and not has_trait(part, Trait.DP_SAFE)
+    }
+
+
+def doubts(condition: Any) -> Iterator[str]:
+    """Yield a warning for each class of a user on which epsilon depends without a declaration."""
+    if isinstance(condition.aggregate, DpMean):
+        for name, path in _unchecked(condition).items():
+            yield (
+                f"epsilon holds only if `{path}: {name}` lets no update reach a decision or"
+                f" the model except through the noisy sum, which flame can't check; {DECLARE}"
+            )
+
+
+def _poisson_rate(condition: Any) -> float:
+    """Return q; 1 unless trainers are sampled independently and none is planned to be replaced."""
+    replaced = condition.population.leaves or condition.availability.abandon_s is not None
+    replaced = replaced or condition.deadline_s is not None or condition.dropouts == "drop"
+    return condition.select.rate if type(condition.select) is Poisson and not replaced else 1.0
+
+
+def sampling_rate_among(condition: Any, candidates: int) -> float:
+    """Return the chance of one of so many trainers to be in a cohort, which is never empty."""
+    rate = _poisson_rate(condition)
+    return rate / (1 - (1 - rate) ** candidates) if candidates > 1 else 1.0
+
+
+def commit_divergence(condition: Any, candidates: int) -> Divergence:
+    """Return a bound for one commit whose cohort was drawn among so many trainers.
+
+    An empty cohort is drawn again. So if any other trainer is in the cohort, this one is in it with
+    the chance q, and otherwise for sure. exp((order - 1) divergence) is jointly convex, so the mean
+    over both cases is a bound. The mean chance alone, taken for a Poisson rate, is none.
+    """
+    rate, noise = _poisson_rate(condition), condition.aggregate.noise_multiplier
+    certain, sampled = renyi_divergence(1.0, noise), renyi_divergence(rate, noise)
+    if rate == 1 or candidates == 1:
+        return certain
+    alone = np.log(sampling_rate_among(condition, candidates)) + (candidates - 1) * np.log1p(-rate)
+    scale = np.array(ORDERS) - 1
+    mean = np.logaddexp(alone + scale * certain, np.log1p(-np.exp(alone)) + scale * sampled)
+    return np.asarray(mean / scale)
+
+
+def fewest_candidates(condition: Any) -> int:
+    """Return the fewest trainers among which a cohort may be drawn, if none is lost."""
+    if condition.availability.trace != "syn_0":
+        return 1
+    return max(1, int(condition.trainers) - len(condition.population.joins))
+
+
+def summary(condition: Any, spent: float | None, rate: float) -> str:
+    """Return the privacy spent, for the last line of a run.
+
+    rate: the highest sampling rate of its commits.
+    """
+    rule, notes = condition.aggregate, [f"sampling rate at most {rate:.3g}"]
+    if _poisson_rate(condition) == 1:
+        notes = ["sampling rate 1, as cohorts aren't Poisson"]
+    if condition.start_from is not None:
+        notes.append("with what `start_from` says that it has spent")
+    notes += [f"only if `{name}` is safe" for name in _unchecked(condition)]
+    if rule.delta * condition.trainers >= 1:
+        notes.append("a delta of 1 / N or more protects nobody")
+    bound = "no bound on epsilon" if spent is None else f"epsilon {spent:.3g}"
+    return f"; {bound} at delta {rule.delta:g} ({'; '.join(notes)})"
+
+
+def read_secret(condition: Any) -> bytes | None:
+    """Return the key in `aggregate.secret_file`; None if there is none. Raises ConfigError."""
+    rule = condition.aggregate
+    if not isinstance(rule, DpMean) or rule.secret_file is None:
+        return None
+    path = Path(rule.secret_file).expanduser()
+    secret = path.read_bytes() if path.is_file() and os.access(path, os.R_OK) else b""
+    if len(secret) < SECRET_BYTES:
+        raise ConfigError(
+            f"`aggregate.secret_file`: `{path}` isn't a readable file of {SECRET_BYTES} bytes or"
+            " more",
+            "make one with `head -c 32 /dev/urandom`; an earlier run needs the one that it had",
+        )
+    return blake2b(secret).digest()
+
+
+def hidden_seed(condition: Any, seed: int, parts: Iterable[bytes]) -> int:
+    """Return a seed that depends on the secret and on `parts`; without a secret, `seed`."""
+    secret = read_secret(condition)  # never kept, so that no checkpoint has it
+    if secret is None:
+        return seed
+    hasher = blake2b(f"{seed};".encode(), key=secret, digest_size=32)
+    for part in parts:
+        hasher.update(part)
+    return int.from_bytes(hasher.digest())
+
+
+def noise_seed(condition: Any, seed: int, uploads: Iterable[tuple[float, bytes]]) -> int:
+    """Return the seed of a commit's noise, given the rate and the content of each upload.
+
+    A secret seed depends on the uploads. Otherwise a fork, or a second try with another learning
+    rate, would add the same noise to another sum, and their difference would have none.
+    """
+    rule = condition.aggregate
+    if not isinstance(rule, DpMean):
+        return seed
+    scale = rule.norm, rule.noise_multiplier
+    parts = (repr((scale, rate)).encode() + content for rate, content in uploads)
+    return hidden_seed(condition, seed, parts)

@@ -1,0 +1,1 @@
+"""The modelled clients: their devices, links, data, availability and faults."""

@@ -1,0 +1,60 @@
+"""Tells an algorithm what its clients are like, and what a message would cost them."""
+
+from collections.abc import Mapping
+
+from flame.config.condition import Condition
+from flame.config.fleet.devices import Workloads, networks
+from flame.core.profile import Profile
+from flame.core.time import in_seconds
+from flame.methods.algorithm import Algorithm
+from flame.methods.algorithm.jobs import ClientProfile, MessageCost
+
+
+class ModelledClients:
+    """It has the same numbers as the timetable, wherever speeds and links are constant.
+
+    samples: of each trainer, when all have arrived.
+    """
+
+    def __init__(
+        self, condition: Condition, workloads: Workloads, samples: Mapping[str, int]
+    ) -> None:
+        assert isinstance(condition.method, Algorithm)
+        self._condition, self._method = condition, condition.method
+        self._workloads, self._samples, self._networks = workloads, samples, networks(condition)
+
+    def profile(self, client: int, stamp: int) -> ClientProfile:
+        usual, counted = self._usual(client, stamp), self._workloads.counted
+        link, steps = self._networks[usual.node], self.steps(usual)
+        device = counted.device(usual.node) if counted else None
+        return ClientProfile(
+            usual.samples,
+            steps,
+            in_seconds(usual.delay_ns) / steps,
+            device.name if device else None,
+            device.memory_gb if device else None,
+            link.down_mbit,
+            link.up_mbit,
+            link.seconds,
+        )
+
+    def cost(
+        self, client: int, stamp: int, sizes: tuple[int, int], steps: int | None, work: float
+    ) -> MessageCost:
+        """sizes: the bytes of the message, and of its reply."""
+        usual = self._usual(client, stamp)
+        link, work_ns = self._networks[usual.node], self._workloads.message_ns(usual, steps, work)
+        legs = link.down(sizes[0]), work_ns, link.up(sizes[1])
+        return MessageCost(*map(in_seconds, (*legs, sum(legs))))
+
+    def steps(self, usual: Profile) -> int:
+        """Return the steps that the method's settings give a trainer."""
+        unit_s = self._workloads.unit_s(usual.node, usual.samples)
+        return self._method.count_steps(usual.samples, unit_s)
+
+    def _usual(self, client: int, stamp: int) -> Profile:
+        node, streaming = self._condition.nodes[client], self._condition.streaming
+        samples = self._samples[node]
+        if streaming is not None:
+            samples = streaming.arrived(samples, stamp, 1)
+        return self._workloads.profile(node, samples)

@@ -1,0 +1,320 @@
+"""Modelled devices: how long a unit of work takes on each trainer.
+
+Devices belong to the condition, not to the seed, so replicates differ in everything but their
+devices. There are four sources, in seconds, all divided by `delays.factor`:
+
+- `values`: trainer i gets entry i, in turn.
+- `lognormal`: drawn by name (`flame.config.fleet.draws`), and limited to `low` and `high`.
+- `registry`: read from a file (`flame.config.registry`).
+- `ai_benchmark`: each trainer is one of the phones measured by AI-Benchmark, drawn by name. A score
+  is a speed, so the delay is `reference_s` x median score / score. (For the 333 phones of the
+  reference this gives 0.36 to 14.7 times `reference_s`.)
+
+A delay is that of one unit of work: a local step, or else an assignment. With `delays.per_pass` it
+is that of one forward pass, and a unit takes as long as its passes do. With `hardware`, the counted
+work takes the place of all this (`flame.config.fleet.counted`).
+"""
+
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
+from math import ceil
+from statistics import median
+from typing import TypeVar
+
+from flame.config.condition import Condition
+from flame.config.fleet.counted import ClientCosts
+from flame.config.fleet.delays import Lognormal, tokens_of
+from flame.config.fleet.draws import lognormal, uniform
+from flame.config.fleet.faults import Direction
+from flame.config.fleet.link_traces import read_traces
+from flame.config.fleet.wan import Wan
+from flame.config.registry import bandwidths, delays, scores
+from flame.core.link_trace import LinkTrace
+from flame.core.population import Derived, Same
+from flame.core.profile import Profile
+from flame.core.rng import derive
+from flame.core.time import seconds
+from flame.errors import ConfigError
+from flame.hardware.counts import Counts
+from flame.hardware.work import CountedWork
+from flame.methods.cost import Cost
+from flame.methods.local_sgd import LocalSgd
+
+T = TypeVar("T")
+
+
+def profiles(
+    condition: Condition, samples: Mapping[str, int], work: CountedWork | None = None
+) -> Mapping[str, Profile]:
+    """Return the profile of each trainer, by name, created when it is first used.
+
+    Raises ConfigError for an invalid file.
+    """
+    if condition.hardware and work is None:
+        raise ValueError("with `hardware`, a profile depends on the counted work")
+    return Derived(samples, partial(_of_all_samples, Workloads(condition, work).profile, samples))
+
+
+def _of_all_samples(
+    of_trainer: Callable[[str, int], T], samples: Mapping[str, int], node: str
+) -> T:
+    return of_trainer(node, samples[node])
+
+
+def _profile(
+    condition: Condition, delays: Mapping[str, float], samples: Mapping[str, int], node: str
+) -> Profile:
+    delay, held = delays[node], samples[node]
+    batch = getattr(condition.method, "batch_size", None)
+    evaluation = _passes(condition, Cost(held, forward=1)) or (ceil(held / batch) if batch else 1)
+    work = delays_per_assignment(condition, held, delay)
+    return Profile(node, seconds(delay * work), held, seconds(delay * evaluation))
+
+
+class Workloads:
+    """The time of each trainer's work, for any number of samples.
+
+    counted: None if the work isn't counted, or not yet. Then times come from `delays`.
+    """
+
+    def __init__(self, condition: Condition, work: CountedWork | None = None) -> None:
+        self._condition, self._delays = condition, device_delays(condition)
+        self.counted = None if work is None else ClientCosts(condition, work)
+        self._priced = self.counted if condition.hardware else None
+        self._usual_steps: dict[tuple[str, int], int] = {}
+
+    def profile(self, node: str, samples: int) -> Profile:
+        if self._priced is None:
+            return _profile(self._condition, self._delays, {node: samples}, node)
+        evaluation = self._priced.evaluation(node, samples)
+        work_ns, pass_ns = (
+            self._ns(node, each) for each in (self.counts(node, samples), evaluation)
+        )
+        return Profile(node, work_ns, samples, pass_ns)
+
+    def unit_s(self, node: str, samples: int) -> float:
+        """Return the modelled seconds of one unit of work."""
+        if self._priced is not None:
+            return self._priced.unit_s(node, samples)
+        if self._condition.delays.per_pass is None:
+            return self._delays[node]
+        return _unit_delay(self._condition, self._delays, {node: samples}, node)
+
+    def counts(self, node: str, samples: int, steps: int | None = None) -> Counts:
+        """Return the counts of an assignment. steps: None for those of the method's settings."""
+        assert self.counted is not None
+        return self.counted.assignment(node, samples, steps or self._steps(node, samples))
+
+    def message_ns(self, usual: Profile, steps: int | None, work: float) -> int:
+        """Return the time of the `steps` and the `work` that an algorithm's message declares."""
+        node, samples = usual.node, usual.samples
+        if self._priced is not None:
+            times = work / self._priced.work.loop(node).declared_work
+            return max(1, round(times * self._ns(node, self.counts(node, samples, steps))))
+        if steps is not None:
+            batches = partial(mean_batches, self._condition, samples)
+            work *= batches(steps) / batches(self._steps(node, samples))
+        return round(usual.delay_ns * work)
+
+    def steps_ns(self, usual: Profile, steps: int) -> int:
+        """Return the time of an assignment with so many local steps. Its other work remains."""
+        condition, node, samples = self._condition, usual.node, usual.samples
+        if self._priced is not None:
+            return self._ns(node, self.counts(node, samples, steps))
+        assert isinstance(condition.method, LocalSgd)
+        shorter = {"method": condition.method.with_steps(steps, samples)}
+        condition = condition.model_copy(update=shorter)
+        return _profile(condition, self._delays, {node: samples}, node).delay_ns
+
+    def _steps(self, node: str, samples: int) -> int:
+        method = self._condition.method
+        if not isinstance(method, LocalSgd):
+            return 1
+        if (node, samples) not in self._usual_steps:
+            self._usual_steps[node, samples] = method.count_steps(
+                samples, self.unit_s(node, samples)
+            )
+        return self._usual_steps[node, samples]
+
+    def _ns(self, node: str, counts: Counts) -> int:
+        assert self._priced is not None
+        return max(1, seconds(self._priced.seconds(node, counts)))
+
+
+def delays_per_assignment(condition: Condition, samples: int, delay: float) -> float:
+    """Return how many times its device's delay an assignment takes.
+
+    samples: of the trainer.
+    delay: of its device, in seconds; it matters only to work that `method.seconds` limits.
+    """
+    method = condition.method
+    if condition.delays.per_pass is None:
+        return method.units(samples, delay)
+    unit = _passes(condition, method.unit_cost(samples))
+    extra = _passes(condition, method.extra_cost(samples))
+    unit_s = _within_seconds(condition, samples, delay * unit)
+    units = method.units(samples, unit_s)
+    if isinstance(method, LocalSgd):
+        steps = method.count_steps(samples, unit_s)
+        units += mean_batches(condition, samples, steps) - method.steps_per_step * steps
+    return unit * units + extra
+
+
+def mean_batches(condition: Condition, samples: int, steps: int) -> float:
+    """Return how many units of work K = `steps` of local training are charged for.
+
+    Where time follows work, a unit is the mean batch of an epoch, but steps that end within an
+    epoch have larger ones. A method that declares another batch than that is taken at its word.
+    """
+    method = condition.method
+    assert isinstance(method, LocalSgd)
+    if condition.delays.per_pass is not None and condition.timing != "legacy":
+        declared, mean = method.unit_cost(samples), LocalSgd.unit_cost(method, samples)
+        if declared and mean and declared.samples == mean.samples:
+            return method.mean_batches(samples, steps)
+    return method.steps_per_step * steps
+
+
+def _within_seconds(condition: Condition, samples: int, mean_s: float) -> float:
+    """Return the seconds of a unit by which `count_steps` keeps within `method.seconds`.
+
+    mean_s: of a step on the mean batch, by which too many steps with full batches would fit.
+    """
+    method = condition.method
+    if not isinstance(method, LocalSgd) or method.seconds is None:
+        return mean_s
+    steps = by_mean = method.count_steps(samples, mean_s)
+    while steps > 1 and mean_batches(condition, samples, steps) > method.seconds / mean_s + 1e-8:
+        steps -= 1
+    return mean_s if steps == by_mean else method.seconds / (steps * method.steps_per_step)
+
+
+def _passes(condition: Condition, cost: Cost | None) -> float:
+    """Return a cost in passes of the reference batch; 0 where time doesn't follow work."""
+    per_pass = condition.delays.per_pass
+    return per_pass.passes(cost, tokens_of(condition.task)) if per_pass and cost else 0.0
+
+
+def unit_delays(
+    condition: Condition, samples: Mapping[str, int] | None = None, work: CountedWork | None = None
+) -> Mapping[str, float]:
+    """Return the modelled seconds of one unit of work for each trainer.
+
+    samples: of each trainer; needed with `delays.per_pass` and with `hardware`.
+
+    Raises ConfigError for an invalid file.
+    """
+    if condition.hardware and work is not None and samples is not None:
+        return Derived(
+            samples, partial(_of_all_samples, Workloads(condition, work).unit_s, samples)
+        )
+    delays = device_delays(condition)
+    if condition.delays.per_pass is None:
+        return delays
+    if samples is None:
+        raise ValueError("with `delays.per_pass`, a unit of work depends on the trainers' samples")
+    return Derived(samples, partial(_unit_delay, condition, delays, samples))
+
+
+def _unit_delay(
+    condition: Condition, delays: Mapping[str, float], samples: Mapping[str, int], node: str
+) -> float:
+    mean_s = delays[node] * _passes(condition, condition.method.unit_cost(samples[node]))
+    return _within_seconds(condition, samples[node], mean_s)
+
+
+def device_delays(condition: Condition) -> Mapping[str, float]:
+    """Return the delay of each trainer's device, in seconds.
+
+    Raises ConfigError for an invalid file.
+    """
+    given = _delays_of_source(condition)
+    shortest_s = condition.delays.shortest_s(condition.method)
+    return Derived(condition.nodes, partial(_at_least, shortest_s, given)) if shortest_s else given
+
+
+def _at_least(shortest_s: float, delays: Mapping[str, float], node: str) -> float:
+    return max(shortest_s, delays[node])
+
+
+def _delays_of_source(condition: Condition) -> Mapping[str, float]:
+    source, nodes = condition.delays, condition.nodes
+    networks(condition)  # they come from the same file, and are refused before a run too
+    if source.values is not None:
+        return Derived(nodes, partial(_in_turn, nodes, source.values, source.factor))
+    if source.registry is not None:
+        batch = source.per_pass.batch_size if source.per_pass else None
+        read = delays(source.registry, nodes, source.reuse, batch)
+        return Derived(nodes, partial(_in_turn, nodes, read, source.factor))
+    if source.ai_benchmark is not None:
+        measured = scores(source.ai_benchmark.path, source.ai_benchmark.score)
+        typical = source.ai_benchmark.reference_s * median(measured)
+        return Derived(nodes, partial(_by_score, measured, typical, source.factor))
+    return Derived(nodes, partial(_draw, source.lognormal or Lognormal(), source.factor))
+
+
+def networks(condition: Condition) -> Mapping[str, Wan]:
+    """Return the constant network that stands for each trainer's in estimates.
+
+    It has the mean of a trace, and at most the server's bandwidth. Raises ConfigError for an
+    invalid file.
+    """
+    own, wan = own_networks(condition), condition.wan
+    if not wan.varies:
+        return own
+    return Derived(condition.nodes, partial(_usual_network, condition, own, traces_of_links(wan)))
+
+
+def _usual_network(
+    condition: Condition,
+    own: Mapping[str, Wan],
+    traces: Mapping[Direction, Sequence[LinkTrace]],
+    node: str,
+) -> Wan:
+    def mbit(way: Direction, constant: float | None) -> float | None:
+        if files := traces[way]:
+            constant = files[condition.nodes.index(node) % len(files)].mean_mbit
+        return min(filter(None, (constant, condition.wan.server_mbits.get(way))), default=None)
+
+    down, up = mbit("down", own[node].down_mbit), mbit("up", own[node].up_mbit)
+    return Wan(seconds=condition.wan.seconds, down_mbit=down, up_mbit=up)
+
+
+def traces_of_links(wan: Wan) -> dict[Direction, list[LinkTrace]]:
+    """Return the traces that trainers get in turn. Raises ConfigError for an invalid file."""
+    return {
+        "down": read_traces(wan.down_trace, "wan.down_trace"),
+        "up": read_traces(wan.up_trace, "wan.up_trace"),
+    }
+
+
+def own_networks(condition: Condition) -> Mapping[str, Wan]:
+    """Return the constant limits of each trainer's own link. Raises ConfigError."""
+    wan, source, nodes = condition.wan, condition.delays, condition.nodes
+    if not wan.of_devices:
+        return Same(nodes, wan)
+    if source.registry is None:
+        what = "`wan.of_devices` has no effect without `delays.registry`"
+        raise ConfigError(what, "give FedScale's device capacities there, or remove it")
+    return Derived(
+        nodes, partial(_network, wan, nodes, bandwidths(source.registry, nodes, source.reuse))
+    )
+
+
+def _network(wan: Wan, nodes: Sequence[str], mbits: Sequence[float], node: str) -> Wan:
+    own = mbits[nodes.index(node) % len(mbits)]
+    down, up = (min(own, limit or own) for limit in (wan.down_mbit, wan.up_mbit))
+    return Wan(seconds=wan.seconds, down_mbit=down, up_mbit=up)
+
+
+def _in_turn(nodes: Sequence[str], values: Sequence[float], factor: float, node: str) -> float:
+    return values[nodes.index(node) % len(values)] / factor
+
+
+def _draw(law: Lognormal, factor: float, node: str) -> float:
+    drawn = lognormal(law.mean, law.sd, uniform("delay", node))
+    return min(max(drawn, law.low), law.high) / factor
+
+
+def _by_score(measured: Sequence[float], typical: float, factor: float, node: str) -> float:
+    return typical / measured[derive(0, "phone", node) % len(measured)] / factor

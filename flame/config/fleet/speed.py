@@ -1,0 +1,23 @@
+"""Speeds that change from round to round."""
+
+from typing import Annotated
+
+from pydantic import Field
+
+from flame.config.fleet.draws import lognormal, uniform
+from flame.policies.policy import Frozen
+
+
+class SpeedVariation(Frozen):
+    """Multiplies the time of each trainer's work by a new factor in each round
+    (docs/devices.md#speeds-that-vary). The factor is lognormal with a mean of 1.
+
+    sd: of the factor's logarithm. With 0.3, nine of ten factors lie between 0.58 and 1.57.
+    """
+
+    sd: Annotated[float, Field(gt=0, le=2)]
+
+    def vary(self, work_ns: int, seed: int, node: str, version: int, iteration: int) -> int:
+        """Return the ns that work takes in the cycle of this model version and iteration."""
+        quantile = uniform("speed", seed, node, version, iteration)
+        return max(1, round(work_ns * lognormal(-self.sd * self.sd / 2, self.sd, quantile)))

@@ -1,0 +1,86 @@
+"""The modelled network."""
+
+from typing import Annotated, Self
+
+from pydantic import Field, NonNegativeFloat, PositiveFloat, model_validator
+
+from flame.config.fleet.faults import LONGEST_S, Direction
+from flame.core.time import seconds
+from flame.policies.policy import Frozen
+
+Mbit = Annotated[float, Field(ge=1e-6, le=1e9)]
+
+
+class Wan(Frozen):
+    """Modelled network between the aggregator and each trainer; by default it takes no time.
+
+    seconds: latency of one way.
+    down_mbit, up_mbit: bandwidth of each trainer's link in Mbit/s; None for unlimited.
+    of_devices: whether each trainer is also limited to its bandwidth in `delays.registry`.
+    down_trace, up_trace: the bandwidth over time instead, from a file, a folder of files, or a list
+        of these (docs/devices.md#links-that-follow-a-trace). Trainers get the files in turn.
+    trace_offset_s: trainer i begins i times so many seconds into its trace.
+    server_down_mbit, server_up_mbit: the bandwidth that all downloads, and all uploads, share at
+        the server (docs/devices.md#the-servers-link); None for unlimited.
+    """
+
+    seconds: NonNegativeFloat = 0.0
+    down_mbit: PositiveFloat | None = None
+    up_mbit: PositiveFloat | None = None
+    of_devices: bool = False
+    down_trace: str | tuple[str, ...] | None = None
+    up_trace: str | tuple[str, ...] | None = None
+    trace_offset_s: Annotated[float, Field(ge=0, le=LONGEST_S)] = 0.0
+    server_down_mbit: Mbit | None = None
+    server_up_mbit: Mbit | None = None
+
+    @model_validator(mode="after")
+    def _check_traces(self) -> Self:
+        for way, trace in self.traces.items():
+            if not trace or "" in tuple(trace):
+                raise ValueError(f"`{way}_trace` is empty; name a file or a folder, or give `null`")
+            if getattr(self, f"{way}_mbit") is not None:
+                raise ValueError(
+                    f"`{way}_trace` and `{way}_mbit` both give the bandwidth of a trainer's link;"
+                    " remove one of them with `null`"
+                )
+            if self.of_devices:
+                raise ValueError(
+                    f"`{way}_trace` and `of_devices` both give the bandwidth of a trainer's link;"
+                    " remove one of them"
+                )
+        if self.trace_offset_s and not self.traces:
+            raise ValueError(
+                "`trace_offset_s` has no effect without `down_trace` or `up_trace`; remove it"
+            )
+        return self
+
+    @property
+    def traces(self) -> dict[Direction, str | tuple[str, ...]]:
+        """The paths of the directions that follow traces."""
+        both: dict[Direction, str | tuple[str, ...] | None]
+        both = {"down": self.down_trace, "up": self.up_trace}
+        return {way: paths for way, paths in both.items() if paths is not None}
+
+    @property
+    def server_mbits(self) -> dict[Direction, float]:
+        """The limits of the directions in which the server has one."""
+        both: dict[Direction, float | None]
+        both = {"down": self.server_down_mbit, "up": self.server_up_mbit}
+        return {way: mbit for way, mbit in both.items() if mbit is not None}
+
+    @property
+    def varies(self) -> bool:
+        """Whether the time of a transfer depends on when it begins."""
+        return bool(self.traces or self.server_mbits)
+
+    def down(self, size: int) -> int:
+        """Return the ns that a payload of `size` bytes takes to a trainer."""
+        return self._leg(size, self.down_mbit)
+
+    def up(self, size: int) -> int:
+        """Return the ns that a payload of `size` bytes takes to the aggregator."""
+        return self._leg(size, self.up_mbit)
+
+    def _leg(self, size: int, mbit: float | None) -> int:
+        return seconds(self.seconds) + (0 if mbit is None else round(size * 8_000 / mbit))

@@ -1,0 +1,1 @@
+"""How screens, titles and the names of runs speak of a condition."""

@@ -1,0 +1,1 @@
+"""Reasons to refuse a run, or to warn of it."""

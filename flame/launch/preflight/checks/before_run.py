@@ -1,0 +1,133 @@
+"""The checks of a condition and its world before a run, for Python and the command line alike.
+
+An error makes the run impossible, so both refuse it. An objection leaves it possible but pointless
+or endless: the command line refuses it, and `flame.run` warns.
+"""
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+
+from flame.config.condition import Condition
+from flame.config.fleet.availability import traces
+from flame.config.fleet.devices import device_delays
+from flame.config.fleet.hardware import read_hardware
+from flame.config.plug_in_code import code_of
+from flame.config.world import World
+from flame.errors import ConfigError
+from flame.launch.preflight.checks.goals import growing, waiting
+from flame.launch.preflight.faults import plan_of
+from flame.launch.preflight.issue import Issue, cannot, unwise
+from flame.launch.preflight.pacing import check_pacing
+from flame.policies.select import CohortRule
+from flame.runtime.compute.external import executor_class
+from flame.runtime.compute.latency import latency_of
+from flame.runtime.compute.learner import device_for
+from flame.user_code.code import running_code
+
+
+def check_possible(condition: Condition, world: World) -> None:
+    """Raise the first error that can be found before any data are loaded."""
+    for errors in (errors_of_world, errors_of_condition):
+        for error in errors(condition, world):
+            raise error
+
+
+def errors_of_world(condition: Condition, world: World) -> Iterator[ConfigError]:
+    """Yield the errors that are the same for all baselines."""
+    yield from _caught(_check_remote_code, world)
+    yield from _caught(latency_of, world)
+    yield from _caught(_check_access, world)
+    yield from _caught(_check_executor, condition, world)
+
+
+def errors_of_condition(condition: Condition, world: World) -> Iterator[ConfigError]:
+    yield from _caught(code_of, condition)
+    yield from _caught(plan_of, condition, world)
+    yield from _caught(check_pacing, condition, world)
+    # This reads files. Generated traces are only created when a run needs them.
+    yield from _caught(traces, condition)
+    yield from _caught(device_delays, condition)
+    yield from _caught(read_hardware, condition.hardware or ())
+
+
+def objections(condition: Condition, changed: Mapping[str, str] | None = None) -> Iterator[Issue]:
+    """Yield the settings that have no effect, or that may keep the run from ending.
+
+    changed: the flag that has set each field, if one has.
+    """
+    yield from _endless(condition, changed or {})
+    yield from _policies(condition)
+    yield from _availability(condition)
+
+
+def broker_issues(world: World, conditions: Sequence[Condition]) -> Iterator[Issue]:
+    """Try the broker of a real run, unless its credentials are among the errors."""
+    from flame.real import preflight
+
+    if not any(_caught(_check_access, world)):
+        yield from preflight.broker_issues(world, conditions)
+
+
+def _caught(check: Callable[..., object], *arguments: object) -> Iterator[ConfigError]:
+    try:
+        check(*arguments)
+    except ConfigError as error:
+        yield error
+
+
+def _check_remote_code(world: World) -> None:
+    if world.remote and running_code().cells:
+        raise ConfigError(
+            "workers on other hosts run only their own files, but the condition has a class of a"
+            " notebook, a script or a function",
+            "move the class to a module's top level, and put that on all hosts",
+        )
+
+
+def _check_access(world: World) -> None:
+    if world.broker_user or world.broker_ca or world.kind == "real":
+        from flame.real import preflight
+
+        preflight.check_access(world)
+
+
+def _check_executor(condition: Condition, world: World) -> None:
+    if world.executor is not None:
+        device = device_for(condition, world.device)
+        executor_class(world.executor, world.gpus, condition.threads, device)
+
+
+def _availability(condition: Condition) -> Iterator[Issue]:
+    given = condition.availability
+    if given.trace == "syn_0" and given.abandon_s is None and given.time_scale != 1:
+        yield cannot(
+            f"{condition.name}: `availability.time_scale` has no effect with `trace: syn_0`,"
+            " since all trainers are always available",
+            "use another trace (`--avail-trace`), or `--trace-time-scale 1`",
+        )
+
+
+def _endless(condition: Condition, changed: Mapping[str, str]) -> Iterator[Issue]:
+    """Find a gate without a cap, unless a flag has removed the cap or a budget ends the run."""
+    if changed.get("commit", "").startswith("--var-") or condition.stop.runtime_s is not None:
+        return
+    kinds, name = {rule.type for rule in condition.commit}, condition.name
+    if kinds <= {"variance", "n_eff"}:
+        gate = "a variance" if "variance" in kinds else "an n_eff"
+        yield unwise(
+            f"{name}: `commit` has {gate} rule, but no cap: a bin whose updates never agree would"
+            " continue for ever",
+            "add `{type: cap, max: 60}` to `commit`",
+        )
+
+
+def _policies(condition: Condition) -> Iterator[Issue]:
+    name = condition.name
+    for rule in ("target", "stall"):
+        if getattr(condition.stop, rule) is not None and condition.eval.every == 0:
+            yield cannot(
+                f"{name}: `stop.{rule}` needs evaluations, but `eval.every` is 0",
+                "set `eval.every: 1`",
+            )
+    if not isinstance(condition.select, CohortRule):  # their K adapts to the available trainers
+        yield from growing(condition)
+        yield from waiting(condition)

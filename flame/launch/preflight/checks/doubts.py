@@ -1,0 +1,141 @@
+"""The warnings and refusals that follow from the notes of a trial. Nothing here computes."""
+
+from collections.abc import Iterator
+
+from flame.config.condition import Condition
+from flame.errors import ConfigError, unknown
+from flame.launch.preflight.trial.counting import doubts_on_work
+from flame.launch.preflight.trial.like_fedavg import acting_settings
+from flame.launch.preflight.trial.notes import TrialNotes
+from flame.methods.algorithm import Algorithm, Scheduler
+from flame.policies.partition import Uniform
+from flame.roles.model import TAKE_ALL
+from flame.tasks.task import Facts
+
+WITH_ONE_REPLY = {
+    "aggregate": "pass several replies at once",
+    "rate": "use `server.mean_change`, or multiply by `reply.rate`",
+    "shares": "pass several replies at once, or multiply by `reply.share`",
+}
+
+
+def judge(condition: Condition, facts: Facts, notes: TrialNotes) -> list[str]:
+    """Return the warnings. Raises ConfigError for a setting that can't apply."""
+    metric = condition.stop.target.metric if condition.stop.target else None
+    if metric is not None and notes.metrics is not None and metric not in notes.metrics:
+        raise unknown("metric", metric, notes.metrics, " in `stop.target`")
+    warnings = [*notes.warnings, *_wrong_steps(condition, notes)]
+    if notes.ignores_rows:
+        warnings += ignored_rows(condition)
+    if notes.rounds:
+        warnings += _doubts_on_algorithm(condition, notes)
+    if notes.work is not None:
+        warnings += doubts_on_work(condition, notes.work, facts.samples)
+    return warnings
+
+
+def _wrong_steps(condition: Condition, notes: TrialNotes) -> Iterator[str]:
+    """The records of the run tell of later rounds, with their number."""
+    mistimed = [job for job in notes.jobs if job.timed_steps is not None and job.version == 0]
+    for job in mistimed[:1]:
+        yield (
+            f"`{job.node}` takes {job.steps} steps, but its modelled time is that of"
+            f" {job.timed_steps:g}; {declare_steps(condition)}"
+        )
+
+
+def ignored_rows(condition: Condition) -> Iterator[str]:
+    """Yield a warning for each setting that needs a Flower client to use the rows that it gets."""
+    cause = f"the client of `method: {condition.method.type}` loads its own data"
+    remedy = 'let it train on the samples `context.node_config["rows"]` of the task\'s `train`'
+    if not isinstance(condition.partition, Uniform):
+        yield f"`partition: {condition.partition.type}` has no effect, since {cause}; {remedy}"
+    for name in ("held_out", "validation"):
+        if getattr(condition.eval, name):
+            yield (
+                f"{cause}, so it may train on the rows that `eval.{name}` keeps aside, and their"
+                f" scores may be far too high; {remedy}"
+            )
+
+
+def _doubts_on_algorithm(condition: Condition, notes: TrialNotes) -> Iterator[str]:
+    method = f"`method: {condition.method.type}`"
+    for setting, remedy in _without_effect(condition, notes):
+        raise ConfigError(f"{setting} has no effect with {method}", remedy)
+    for setting, why in _without_effect_so_far(condition, notes):
+        yield f"{setting} has had no effect in the first rounds of {method}: {why}"
+    if notes.is_fedavg:
+        settings = "`, `".join(acting_settings(condition.method))
+        yield (
+            f"{method} gave exactly FedAvg's results in a sample of its first rounds; unless it is"
+            f" meant to differ only later or on other clients, check the use of `{settings}`"
+        )
+    if notes.unused_room is not None:
+        node, sent, planned = notes.unused_room
+        yield (
+            f"the reply of `{node}` has {sent} bytes, but its upload is timed for {planned}; return"
+            f" `flame.Message(..., reply_bytes={sent})` from `send` of {method}"
+        )
+    if notes.sent_sparse:
+        yield sparse_warning(condition)
+    if notes.has_charged and condition.commit_order == "arrival":
+        yield (
+            "in arrival order the server takes the time that it really takes, so the seconds of"
+            " `server.charge` aren't waited for"
+        )
+
+
+def declare_steps(condition: Condition) -> str:
+    """Return how a method says how many steps it takes."""
+    if isinstance(condition.method, Algorithm):
+        return "return `flame.Message(..., steps=...)` from `send`, or give it `work`"
+    return "override `units` of the method, or derive it from `flame.Algorithm`"
+
+
+def sparse_warning(condition: Condition) -> str:
+    """Return the warning for sparse tensors in a message or a reply."""
+    return (
+        f"`method: {condition.method.type}` sends sparse tensors, but they travel and count with"
+        " all their zeros; send the `values()` and `indices()` of each as two tensors, or call"
+        " `.to_dense()` if the zeros should count"
+    )
+
+
+def _without_effect(condition: Condition, notes: TrialNotes) -> Iterator[tuple[str, str]]:
+    """Yield the settings that the algorithm has ignored, each with a remedy."""
+    used = {each.partition(" ")[0] for each in notes.used}
+    if notes.has_met_stale:  # staler ones may use it
+        used.add("rate")
+    if condition.aggregate.type != "mean" and "aggregate" not in used:
+        remedy = "average with `server.mean` or `server.mean_change` in `combine`, or remove it"
+        yield f"`aggregate: {condition.aggregate.type}`", remedy
+    if condition.rate.type != "constant" and "rate" not in used:
+        remedy = "use `reply.rate` or `server.mean_change` in `combine`, or remove it"
+        yield f"`rate: {condition.rate.type}`", remedy
+    if condition.server_opt != TAKE_ALL and not notes.sends_weights:
+        remedy = "it moves `server.weights`, which `send` doesn't use; remove it"
+        yield f"`server_opt: {condition.server_opt.type}`", remedy
+    if condition.payload.wire_dtype == "bf16" and not notes.rounds_weights:
+        remedy = "it rounds only tensors with the names of weights; remove it"
+        yield "`payload.wire_dtype: bf16`", remedy
+
+
+def _without_effect_so_far(condition: Condition, notes: TrialNotes) -> Iterator[tuple[str, str]]:
+    """Yield the settings that only later rounds could use, each with the reason."""
+    method = condition.method
+    assert isinstance(method, Algorithm)
+    chosen = {
+        "aggregate": condition.aggregate.type != "mean" and condition.aggregate.type,
+        "rate": condition.rate.type != "constant" and condition.rate.type,
+        "shares": method.shares != type(method).model_fields["shares"].default and method.shares,
+    }
+    for setting, value in chosen.items():
+        if not value or setting in notes.used:
+            continue
+        if any(each.startswith(setting) for each in notes.used):
+            why = "it cancels in the mean of a single reply; " + WITH_ONE_REPLY[setting]
+        else:
+            why = f"`combine` hasn't read `reply.{setting.removesuffix('s')}`, or taken a mean"
+        yield f"`{setting}: {value}`", why
+    if isinstance(method, Scheduler) and condition.goal > 1 and not notes.reads_goal:
+        yield f"`goal: {condition.goal}`", "it hasn't read `server.goal`"

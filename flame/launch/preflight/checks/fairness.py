@@ -1,0 +1,43 @@
+"""Finds baselines that are compared in virtual time although they do unequal work in it."""
+
+from collections.abc import Iterator, Mapping
+from math import isclose
+from statistics import median_low
+
+from flame.config.checks.comparable import has_rounds
+from flame.config.fleet.delays import PerPass
+from flame.launch.preflight.estimates.measure import LearnerFacts
+from flame.launch.preflight.plan import Plan
+
+
+def unequal_work(plan: Plan, measured: Mapping[str, LearnerFacts]) -> Iterator[str]:
+    """Yield a warning if one delay stands for more work in one baseline than in another."""
+    work = {}
+    for name, resolved in plan.baselines.items():
+        condition, samples = resolved.condition, measured[name].samples
+        follows_work = condition.delays.per_pass is not None or condition.hardware
+        if len(plan.baselines) > 1 and not follows_work and samples:
+            cost = condition.method.unit_cost(median_low(samples.values()))
+            if cost is not None:
+                work[name] = PerPass().passes(cost, None)
+    ranked = sorted(work, key=work.__getitem__)
+    if ranked and not isclose(least := work[ranked[0]], most := work[ranked[-1]]):
+        yield (
+            f"{ranked[-1]} does {most / least:.3g} times the work of {ranked[0]} for the same"
+            " delay, so virtual time favours it; let time follow work with"
+            " `--set delays.per_pass.batch_size=8`"
+        )
+
+
+def unequal_updates(plan: Plan) -> Iterator[str]:
+    """Yield a warning if a limit on commits gives a baseline without rounds fewer updates."""
+    conditions = {name: resolved.condition for name, resolved in plan.baselines.items()}
+    goal = max(condition.goal for condition in conditions.values())
+    for name, condition in conditions.items():
+        counts_commits = condition.stop.commits or condition.stop.cycles
+        commits_each = not (has_rounds(condition) or condition.method.pools_samples)
+        if goal > 1 and counts_commits and commits_each:
+            yield (
+                f"{name} commits every update, so `stop` gives the others {goal} times as many"
+                " updates; limit the runs by `stop.accepts` or `stop.runtime_s`"
+            )

@@ -1,0 +1,243 @@
+"""Estimates the wall time of a run before it starts.
+
+The stop rules give a number of cycles. A simulation takes as long as their work and evaluations
+take on this machine, and a real run at least as long as the modelled devices need. The result is a
+range where the length of bins depends on the updates, or where a selector may prefer fast devices.
+Where gradients are reused, only a trainer's first update of a commit takes the full time.
+Nothing is known here about other hosts and their links, so runs that use them get no estimate.
+"""
+
+import re
+from collections.abc import Mapping, Sequence
+from heapq import heapreplace
+from itertools import islice
+from math import ceil, inf
+from statistics import fmean
+from typing import NamedTuple
+
+from flame.config import free
+from flame.config.condition import Condition
+from flame.config.fleet.devices import networks, profiles, unit_delays
+from flame.config.world import OWN_BROKERS, RAY, World
+from flame.core.time import in_seconds
+from flame.errors import ConfigError
+from flame.launch.preflight.estimates.holding import most_uploads, room_for_runs
+from flame.launch.preflight.estimates.measure import LearnerFacts, Machine
+from flame.launch.preflight.gpu_lanes import gpu_lanes
+from flame.launch.preflight.plan import Plan
+from flame.policies.select import Random
+from flame.policies.traits import Trait, has_trait
+from flame.runtime.compute.sizing import START_S, is_worth_sending, most_processes
+from flame.tasks.device import list_devices
+
+UPDATE_S, BYTE_S = 5e-4, 1e-9
+"""Rough seconds that flame itself spends on an update, and on each of its bytes."""
+SAMPLED = 1000
+"""Trainers that stand for a larger population."""
+THIS_HOST = re.compile(r"(localhost|127(\.\d+){3}|\[::1\]):\d+")
+UNKNOWN = "depends on other hosts and their links"
+
+
+class Extent(NamedTuple):
+    """One way in which a run may go.
+
+    modelled_s: its length on the clock of the devices.
+    per_commit: updates that are computed for one commit.
+    """
+
+    updates: float
+    commits: float
+    modelled_s: float
+    per_commit: float
+
+
+def wall_time(
+    condition: Condition, measured: LearnerFacts, world: World, cores: int
+) -> tuple[float, float]:
+    """Return the least and the most seconds until a limit ends the run, without its start-up."""
+    waits = world.kind == "real" and world.wait
+    found = [
+        max(extent.modelled_s if waits else 0.0, extent.commits * seconds)
+        for extent in extents(condition, measured)
+        for seconds in _commit_times(condition, measured, world, cores, extent.per_commit)
+    ]
+    return min(found), max(found)
+
+
+def commit_time(
+    condition: Condition, measured: LearnerFacts, world: World, cores: int
+) -> tuple[float, float]:
+    """Return the least and the most seconds of computing for a commit."""
+    found = [
+        seconds
+        for extent in extents(condition, measured)
+        for seconds in _commit_times(condition, measured, world, cores, extent.per_commit)
+    ]
+    return min(found), max(found)
+
+
+def _commit_times(
+    condition: Condition, measured: LearnerFacts, world: World, cores: int, updates: float
+) -> list[float]:
+    """Return the extremes of the seconds for a commit of so many updates."""
+    every, at_once = condition.eval.every, processes(condition, measured, world, cores)
+    evaluation_s = (measured.evaluate_s or 0.0) / every if every else 0.0
+    own_s = updates * (UPDATE_S + BYTE_S * measured.vector) + evaluation_s
+    work_s = _work_s(condition, measured) / at_once
+    if measured.reusing_s is None or not measured.unit_s:
+        return [own_s + updates * work_s]
+    reusing_s = work_s * measured.reusing_s / measured.unit_s
+    return [
+        own_s + fresh * work_s + (updates - fresh) * reusing_s
+        for fresh in _trainers_of_commit(condition, updates)
+    ]
+
+
+def _trainers_of_commit(condition: Condition, updates: float) -> list[float]:
+    """Return the extremes of how many different trainers make the updates of a commit."""
+    trainers, select = condition.trainers, condition.select
+    fewest, most = min(updates, condition.concurrency, trainers), min(updates, trainers)
+    if isinstance(select, Random) and select.every != "cycle":
+        return [fewest]
+    if isinstance(select, Random):
+        never_drawn = (1 - fewest / trainers) ** (updates / fewest)
+        return [trainers * (1 - never_drawn)]
+    return [fewest, most]
+
+
+def processes(condition: Condition, measured: LearnerFacts, world: World, cores: int) -> int:
+    """Return how many processes of a run compute at the same time."""
+    room = cores // condition.threads
+    if world.kind == "real":
+        return max(1, min(world.workers, room) + world.remote)
+    if world.pool != "auto":
+        return max(1, min(world.pool, room))
+    if world.executor or not is_worth_sending(_work_s(condition, measured), measured.vector):
+        return 1
+    most = most_processes(condition, cores)
+    return most if measured.device == "cpu" else min(most, len(list_devices(world.device)))
+
+
+def _work_s(condition: Condition, measured: LearnerFacts) -> float:
+    nodes, samples = islice(condition.nodes, SAMPLED), measured.samples
+    units = unit_delays(condition, samples, measured.work)
+    return measured.unit_s * fmean(condition.method.units(samples[n], units[n]) for n in nodes)
+
+
+def extents(condition: Condition, measured: LearnerFacts) -> list[Extent]:
+    """Return the extremes of how far a run gets until a limit ends it."""
+    devices, wans = profiles(condition, measured.samples, measured.work), networks(condition)
+    goal, stop, size = condition.expected_uploads, condition.stop, measured.vector
+    delays = [
+        in_seconds(devices[n].delay_ns + wans[n].down(size) + wans[n].up(size))
+        for n in islice(condition.nodes, SAMPLED)
+    ]
+    longest = max(1, most_uploads(condition) // max(each.goal for each in condition.possible_sizes))
+    fixed = all(has_trait(rule, Trait.COUNTING) for rule in condition.commit)
+    slots = max(ceil(goal), min(condition.concurrency, condition.trainers))
+    # Where late updates are rejected, all C may be computed for the K that count.
+    updates = {goal} if condition.staleness.type == "accept" else {goal, slots}
+    found = []
+    for cycle_s in _cycle_times(condition, delays, slots):
+        for per_commit in {longest} if fixed else {1, longest}:
+            cycles = min(
+                stop.cycles or inf,
+                (stop.commits or inf) * per_commit,
+                (stop.accepts or inf) / goal,
+                (stop.runtime_s or inf) / max(cycle_s, 1e-9),
+            )
+            found += [
+                Extent(cycles * n, cycles / per_commit, cycles * cycle_s, n * per_commit)
+                for n in updates
+            ]
+    return found
+
+
+def _cycle_times(condition: Condition, delays: Sequence[float], slots: int) -> list[float]:
+    """Return the modelled seconds of a cycle, for each group that the selector may draw from."""
+    goal, groups = condition.expected_uploads, [delays]
+    if condition.select.type == "all":
+        groups = [delays[:slots]]
+    elif not has_trait(condition.select, Trait.IMPARTIAL):
+        groups.append(sorted(delays)[:slots])
+    if goal >= slots:  # a cycle waits for the slowest of its cohort
+        return [sorted(each)[len(each) * slots // (slots + 1)] for each in groups]
+    # Slots are held until the cycle closes, so on average half of K are idle.
+    return [goal * fmean(each) / (slots - (goal - 1) / 2) for each in groups]
+
+
+def uses_other_hosts(world: World) -> bool:
+    if world.kind == "sim":
+        return re.fullmatch(RAY, world.executor or "") is not None
+    is_near = world.broker in OWN_BROKERS or THIS_HOST.fullmatch(world.broker)
+    return world.remote > 0 or not is_near
+
+
+def describe(condition: Condition, measured: LearnerFacts, world: World, cores: int) -> str:
+    """Say how long one run takes, and what the estimate leaves out."""
+    if uses_other_hosts(world):
+        remedy = "; `flame forecast` predicts a free run" if free.is_free(condition) else ""
+        return f"{condition.baseline}, {world.kind}: {UNKNOWN}{remedy}"
+    try:
+        least, most = wall_time(condition, measured, world, cores)
+    except ConfigError:  # of a file of devices, which the gate reports
+        return f"{condition.baseline}: unknown"
+    stop, span = condition.stop, " to ".join(dict.fromkeys(map(_rounded, (least, most))))
+    parts = [f"{condition.baseline}, {world.kind}: about {span} for each seed, after start-up"]
+    if stop.target or stop.stall:
+        parts.append("less if it converges or stalls")
+        least_s, most_s = commit_time(condition, measured, world, cores)
+        if most_s >= 1:
+            pace = " to ".join(dict.fromkeys(map(_rounded, (least_s, most_s))))
+            parts.append(f"a commit computes for {pace}")
+    if condition.availability.trace != "syn_0" or condition.faults or world.executor:
+        parts.append("absences, faults and executors aren't counted")
+    if stop.wall_s is not None and most > stop.wall_s:
+        parts.append(f"`stop.wall_s` ends it after {_rounded(stop.wall_s)}")
+    return "; ".join(parts)
+
+
+def runs_at_once(plan: Plan, measured: Mapping[str, LearnerFacts], machine: Machine) -> int:
+    """Return how many simulations to run side by side; 1 if each is better off with all cores."""
+    world, most = plan.worlds[0], room_for_runs(plan.conditions, machine)
+    is_free = plan.real is None and world.pool == "auto" and world.executor in (None, "stacked")
+    if most < 2 or not is_free:
+        return 1
+    cores = machine.cores
+    if gpus := gpu_lanes(world, measured.values()):  # then a run has no pool
+        most = min(most, len(gpus))
+        cores = most * max(condition.threads for condition in plan.conditions)
+    start_s = START_S + max(each.opening_s for each in measured.values())
+    in_turn = min(_all_s(plan, measured, machine.cores, 1))
+    return most if min(_all_s(plan, measured, cores, most)) + start_s < in_turn else 1
+
+
+def _all_s(
+    plan: Plan, measured: Mapping[str, LearnerFacts], cores: int, at_once: int
+) -> tuple[float, float]:
+    """Return the least and the most seconds for all runs, of which so many share the cores."""
+    lanes = ([0.0] * at_once, [0.0] * at_once)
+    for name, resolved in plan.baselines.items():
+        for world in plan.worlds:
+            times = wall_time(resolved.condition, measured[name], world, cores // at_once)
+            for _ in plan.seeds:
+                for ends, seconds in zip(lanes, times, strict=True):
+                    heapreplace(ends, ends[0] + seconds)
+    return max(lanes[0]), max(lanes[1])
+
+
+def describe_all(plan: Plan, measured: Mapping[str, LearnerFacts], machine: Machine) -> str:
+    """Say how long all runs take."""
+    if any(map(uses_other_hosts, plan.worlds)):
+        return f"the time {UNKNOWN}"
+    at_once = runs_at_once(plan, measured, machine)
+    ends = map(_rounded, _all_s(plan, measured, machine.cores, at_once))
+    how = f", {at_once} runs at a time" if at_once > 1 else ""
+    return f"about {' to '.join(dict.fromkeys(ends))} in all{how}, plus start-up"
+
+
+def _rounded(seconds: float) -> str:
+    for size, unit in ((86_400, "days"), (3600, "h"), (60, "min")):
+        if seconds >= 2 * size:
+            return f"{seconds / size:.0f} {unit}"
+    return f"{max(seconds, 1):.0f} s"

@@ -1,0 +1,66 @@
+"""Estimates how much memory the state machines of a run need at most.
+
+Each trainer of a real run keeps the weights that it was last sent; those of a simulation share the
+few versions that still count. The pool of a bin keeps its uploads, and each slot has weights and an
+upload at both ends.
+"""
+
+from collections.abc import Sequence
+from math import ceil
+
+from flame.config.condition import Condition
+from flame.launch.preflight.estimates.measure import Machine
+from flame.policies.commit import Cap, PoolSize
+from flame.runtime.books.spill import IN_RAM, VERSIONS
+from flame.runtime.compute.pool import AHEAD_BYTES
+from flame.runtime.held_weights import reach_of
+from flame.system.allocation import peak_memory
+
+TRAINER, TRACED = 1 << 10, 30 << 10
+"""Bytes for a trainer, and for one with an availability trace."""
+CYCLES = 60
+"""Assumed cycles of a bin without a cap, as in FwdLLM."""
+BOOKS_BYTES = 64 << 20
+"""Memory of a simulation for journal and telemetry."""
+
+
+def bytes_held(condition: Condition, vector: int, *, real: bool = False) -> int:
+    """Return the estimate in bytes. vector: size of theta."""
+    sizes, trainers = condition.possible_sizes, condition.trainers
+    slots = min(max(each.concurrency for each in sizes), trainers)
+    if real:
+        vectors = trainers + 5 * slots
+    else:
+        vectors = 2 * versions_held(condition) + min(slots, AHEAD_BYTES // max(vector, 1))
+    each = TRAINER if condition.availability.trace == "syn_0" else TRACED
+    memory = min(IN_RAM, VERSIONS * trainers * vector) if condition.remembers else 0
+    return trainers * each + (vectors + most_uploads(condition)) * vector + memory
+
+
+def versions_held(condition: Condition) -> int:
+    """Return about how many models the trainers of a simulation have between them."""
+    if reach_of(condition):  # each has computed its own
+        return int(min(condition.trainers, (reach_of(condition) + 1) * condition.concurrency))
+    return min(condition.trainers, 2 * ceil(condition.concurrency / condition.goal))
+
+
+def most_uploads(condition: Condition) -> int:
+    """Return the maximum number of uploads in the pool of a bin."""
+    goal, most = max(sizes.goal for sizes in condition.possible_sizes), []
+    for rule in condition.commit:
+        if isinstance(rule, PoolSize):
+            most.append(rule.n + goal - 1)
+        elif rule.type in ("cap", "agg_goal"):
+            most.append(goal * (rule.max if isinstance(rule, Cap) else 1))
+    return min(most, default=CYCLES * goal)
+
+
+def memory_of_run(machine: Machine) -> int:
+    """Return the bytes that the largest simulation needs."""
+    return max(machine.needed, peak_memory()) + machine.held + BOOKS_BYTES
+
+
+def room_for_runs(conditions: Sequence[Condition], machine: Machine) -> int:
+    """Return how many of these simulations this machine can run at once."""
+    cores = machine.cores // max(condition.threads for condition in conditions)
+    return max(1, min(len(conditions), cores, machine.available // memory_of_run(machine)))

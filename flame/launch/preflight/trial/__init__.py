@@ -1,0 +1,1 @@
+"""Runs a little of a condition's work before the run."""

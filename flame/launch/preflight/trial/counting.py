@@ -1,0 +1,139 @@
+"""Counts the work of a condition before its run, and says what follows from the counts."""
+
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
+from functools import partial
+from typing import TYPE_CHECKING
+
+from flame.config.condition import Condition
+from flame.config.fleet.counted import ClientCosts
+from flame.config.fleet.delays import ONE_SECOND, Delays
+from flame.core.compute import PlannedWork, Work
+from flame.errors import ConfigError
+from flame.hardware.counts import Counts
+from flame.hardware.device import GIGA
+from flame.hardware.work import CountedWork, LoopCounts
+from flame.policies.select import CohortRule
+from flame.roles.aggregator import Aggregator
+from flame.runtime.compute.learner import Learner
+
+if TYPE_CHECKING:
+    from flame.counting.rehearsal import TrialAssignment
+
+
+def count_plain_steps(condition: Condition, learner: Learner) -> CountedWork:
+    """Count steps that stand in for a user's. They need no memory, so they leave no client out."""
+    from flame.counting.count import WorkCounter
+
+    work = WorkCounter(condition, learner.task).by_declaration()
+    step = work.loops[0].step
+    counts = tuple(tuple(replace(each, peak_bytes=0) for each in row) for row in step.counts)
+    return replace(work, loops=(LoopCounts(replace(step, counts=counts)),))
+
+
+def count_work(condition: Condition, learner: Learner, trial: Aggregator | None) -> CountedWork:
+    from flame.counting.count import WorkCounter, needs_rehearsal
+
+    counter = WorkCounter(condition, learner.task)
+    if not needs_rehearsal(condition):
+        return counter.by_declaration()
+    if trial is None and condition.has_users_method:
+        raise ConfigError(
+            f"the work of `method: {condition.method.type}` is counted in a trial round, which"
+            " needs the data of all clients on this host",
+            "give `delays` in place of `hardware` and `count_work`",
+        )
+    vary = trial is not None and trial.orders.vary
+    return counter.by_rehearsal(learner, partial(_assignment, learner, trial), vary)
+
+
+def _assignment(learner: Learner, trial: Aggregator | None, node: str) -> "TrialAssignment":
+    """Return what a client would be sent for the second round."""
+    from flame.counting.rehearsal import TrialAssignment
+
+    if trial is None:
+        return TrialAssignment(Work(node, 0, 0, 0, dict(learner.facts.init)))
+    stamp, version = trial.inbox.frontier, trial.cycle.progress.model_version
+    order = trial.orders.order(trial.roster.devices[node], None, stamp)
+    parts, plan = (node, version, 0, 0, order.payload.tensors), order.payload.plan
+    work = Work(*parts) if plan is None else PlannedWork(*parts, {}, plan=plan, stamp=stamp)
+    return TrialAssignment(work, order.work)
+
+
+def doubts_on_work(
+    condition: Condition, work: CountedWork, samples: Mapping[str, int]
+) -> Iterator[str]:
+    """Yield what a reader of the run's costs should know. Raises ConfigError if too few fit."""
+    costs = ClientCosts(condition, work)
+    too_small = costs.too_small(samples)
+    _check_enough_fit(condition, too_small)
+    yield from doubts_on_counts(costs, samples)
+    if not condition.hardware:
+        return
+    given = condition.delays.model_copy(update={"factor": 1.0})
+    if given != Delays.model_validate(ONE_SECOND) and not condition.wan.of_devices:
+        yield "of `delays` only `factor` has an effect, since `hardware` gives the time of the work"
+    if too_small:
+        share = sum(samples[node] for node in too_small) / sum(samples.values())
+        yield (
+            f"{len(too_small)} of {len(samples)} clients are left out, with {share:.0%} of the"
+            f" samples: their work needs {_memory_of(too_small)}, which their devices don't have"
+        )
+
+
+def doubts_on_counts(costs: ClientCosts, samples: Mapping[str, int]) -> Iterator[str]:
+    """Yield what wasn't counted, and how the work is unlike that which devices were fitted to."""
+    yield from costs.work.notes
+    node = next(iter(samples))
+    step = costs.step(node, samples[node])
+    firsts = dict(zip(costs.names, costs.work.devices, strict=True))
+    by_doubt: dict[str, list[str]] = {}
+    for name, group in firsts.items():
+        if doubt := group[0].doubt(step):
+            by_doubt.setdefault(doubt, []).append(f"`{name}`")
+    for doubt, names in by_doubt.items():
+        yield f"times on {', '.join(names)} are uncertain: {doubt}"
+    without = [name for name, group in firsts.items() if not all(each.watts for each in group)]
+    if 0 < len(without) < len(firsts):
+        yield f"the run has no joules, since `{without[0]}` has no `watts`"
+
+
+def _memory_of(clients: Mapping[str, Counts]) -> str:
+    peaks = [counts.peak_bytes / GIGA for counts in clients.values()]
+    least, most = f"{min(peaks):.3g}", f"{max(peaks):.3g}"
+    return f"{most} GB" if least == most else f"{least} to {most} GB"
+
+
+def _check_enough_fit(condition: Condition, too_small: Mapping[str, Counts]) -> None:
+    fitting = condition.trainers - len(too_small)
+    needed = 1 if isinstance(condition.select, CohortRule) else condition.goal
+    if too_small and fitting < needed:
+        fewer = f"lower `goal` to {fitting}, " if fitting else ""
+        raise ConfigError(
+            f"the work of `{condition.name}` needs {_memory_of(too_small)}, which {fitting} of"
+            f" the {condition.trainers} devices have, but `goal` is {condition.goal}",
+            f"{fewer}lower `method.batch_size`, train fewer weights, or give larger devices;"
+            " `flame hardware price` shows what fits where",
+        )
+
+
+def verify_passes(condition: Condition, learner: Learner, trial: Aggregator | None) -> list[str]:
+    """Return warnings if `delays.per_pass` charges other passes than the model or method has."""
+    cost = condition.method.unit_cost(1)
+    has_model = hasattr(learner.task, "on_device") and learner.task.is_repeatable
+    if not has_model or cost is None or not (cost.backward or trial):
+        return []
+    from flame.counting.count import WorkCounter
+    from flame.counting.declared import wrong_passes, wrong_price_of_backward
+
+    try:
+        counter = WorkCounter(condition, learner.task)
+        gradient = counter.gradient()
+        found = [*wrong_price_of_backward(condition, gradient)] if cost.backward else []
+        if trial is not None:
+            sent = _assignment(learner, trial, condition.nodes[0])
+            step, size = counter.step(learner, sent), counter.grid.sizes[-1]
+            found += wrong_passes(condition, gradient, step, size, sent.declared_work)
+    except ConfigError as error:  # the run doesn't need the counts
+        return [f"the passes of `delays.per_pass` aren't verified, since {error.what}"]
+    return found

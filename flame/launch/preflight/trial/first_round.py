@@ -1,0 +1,242 @@
+"""Tries a user's method before the run, in its first true rounds.
+
+They are simulated by the run's own roles, on the clients' whole data, and leave no file. So the
+method meets exactly what the run will give it. Its first piece of work and its server's steps are
+computed twice, to see that they are functions of their arguments.
+
+An algorithm has two rounds, since the second begins with what the first has kept. While older work
+is still out, it has more, until a stale reply has been combined.
+"""
+
+from collections import Counter
+from copy import copy
+from dataclasses import dataclass, field
+from functools import partial
+from time import perf_counter
+
+from flame.config.condition import Condition
+from flame.config.fleet.faults import Faults
+from flame.config.stops import StopRules
+from flame.core.compute import (
+    Combine,
+    Combined,
+    Evaluate,
+    Evaluated,
+    PlannedWork,
+    Request,
+    Result,
+    Work,
+    Worked,
+)
+from flame.errors import ConfigError
+from flame.launch.preflight.checks.doubts import ignored_rows
+from flame.launch.preflight.trial.like_fedavg import acting_settings, fedavg_agrees
+from flame.launch.preflight.trial.notes import JobNote, TrialNotes
+from flame.methods import Flower
+from flame.methods.algorithm import Algorithm, Scheduler
+from flame.policies.commit import AggGoal
+from flame.policies.plugins import outside
+from flame.roles.aggregator import Aggregator
+from flame.roles.orders import AlgorithmOrders
+from flame.roles.stop_rules import metrics_of
+from flame.roles.trainer import trainers
+from flame.runtime.books.journal import NoJournal
+from flame.runtime.compute.comparing import PURE, first_difference, function_of
+from flame.runtime.compute.executors import Finished, OnDemand, Ticket
+from flame.runtime.compute.learner import Learner
+from flame.runtime.sim import Simulation
+from flame.system.tracebacks import user_line
+from flame.tasks.generators import generator_states
+from flame.tasks.surrogate import Surrogate
+from flame.tasks.views import with_rows
+from flame.telemetry.writer import NoTelemetry
+
+ROUNDS, MOST_ROUNDS = 2, 8
+COMPARED_JOBS = 3
+"""Of each round, so many are compared with FedAvg's, until one differs."""
+
+
+def needs_rounds(condition: Condition, learner: Learner) -> bool:
+    """Whether the method is a user's, and this host has the data to try it."""
+    method, has_all_data = condition.method, len(learner.at_hand) == condition.trainers
+    if isinstance(condition.task, Surrogate) or not has_all_data:  # a surrogate runs no method
+        return False
+    if isinstance(method, Algorithm):
+        return type(method) is not Algorithm
+    return condition.has_users_method
+
+
+def try_first_rounds(condition: Condition, learner: Learner, notes: TrialNotes) -> Aggregator:
+    """Return the aggregator as the rounds have left it. Raises ConfigError if the method fails."""
+    if not learner.task.is_repeatable:
+        notes.results.discard()
+    if not isinstance(condition.method, Algorithm):
+        return _simulate(condition, learner, notes)
+    from flame.methods.algorithm.watch import on_trial
+
+    notes.is_fedavg = bool(acting_settings(condition.method))
+    with on_trial(condition.method) as guards:
+        aggregator = _simulate(condition, learner, notes)
+    if guards.has_side_effects:  # then the run's own calls must have them too
+        notes.results.discard()
+    notes.warnings += guards.warnings
+    notes.reads_goal = guards.reads_goal
+    orders = aggregator.orders
+    assert isinstance(orders, AlgorithmOrders)
+    notes.sends_weights = orders.sends_weights
+    notes.sent_sparse |= orders.sent_sparse
+    notes.unused_room = orders.unused_room if orders.was_oversized_at_first else None
+    return aggregator
+
+
+def _simulate(condition: Condition, learner: Learner, notes: TrialNotes) -> Aggregator:
+    short, computer = _first_rounds(condition), _Computer(condition, learner, notes)
+    try:
+        aggregator = computer.aggregator = Aggregator(short, learner.facts, "summary")
+        roles = trainers(short, learner.facts, "summary")
+        outcome = Simulation(aggregator, roles, computer, NoJournal(), NoTelemetry()).run()
+    except (ConfigError, ArithmeticError):
+        raise
+    except Exception as error:  # user code may raise anything
+        who = computer.running or f"{_deciding(condition)} of `method: {condition.method.type}`"
+        line = user_line(error, outside(condition))
+        raise ConfigError(
+            f"{who} fails on `task: {condition.task.type}`: {type(error).__name__}: {error}",
+            f"fix {line}" if line else "no line of yours raised this; check what it returns",
+        ) from error
+    if outcome.verdict == "CRASH":
+        what, _, remedy = outcome.reason.partition("; ")
+        raise ConfigError(what, remedy)
+    return aggregator
+
+
+def _deciding(condition: Condition) -> str:
+    """Name the code of a method that runs in the aggregator."""
+    if isinstance(condition.method, Scheduler):
+        return "`schedule` or `send`"
+    return "`send`" if isinstance(condition.method, Algorithm) else "the server's step"
+
+
+def _first_rounds(condition: Condition) -> Condition:
+    method = condition.method
+    evaluates = isinstance(method, Algorithm) and type(method).evaluate is not Algorithm.evaluate
+    changes: dict[str, object] = {
+        "stop": StopRules(commits=1),
+        "eval": condition.eval.model_copy(update={"every": int(evaluates)}),
+        "faults": Faults(),
+    }
+    if not isinstance(method, Algorithm):  # a gate may take dozens of cycles to commit
+        changes["commit"] = (AggGoal(),)
+    else:
+        changes["stop"] = StopRules(commits=min(MOST_ROUNDS, condition.stop.commits or MOST_ROUNDS))
+    return condition.model_copy(update=changes)
+
+
+@dataclass
+class _Computer:
+    """An executor that lets errors through, and takes notes.
+
+    running: the function that is being computed.
+    """
+
+    condition: Condition
+    learner: Learner
+    notes: TrialNotes
+    running: str | None = None
+    aggregator: Aggregator = field(init=False)
+    _calls: Counter[tuple[str, bool]] = field(default_factory=Counter)
+    _generators: bytes = field(default_factory=generator_states)
+
+    def submit(self, task: Request) -> Ticket:
+        method = self.condition.method
+        if isinstance(method, Algorithm):
+            self._check_send()
+            has_own_send = type(method).send is not Algorithm.send
+            if self.notes.is_fedavg and has_own_send and isinstance(task, PlannedWork):
+                model = self.aggregator.model.shelf.full().tensors
+                self.notes.is_fedavg = task.given == model and task.plan.steps is None
+        return OnDemand(partial(self._compute, task))
+
+    def _check_send(self) -> None:
+        """In a real run, `send` shares the global generators with a thread that evaluates."""
+        if generator_states() != self._generators:
+            raise ConfigError(
+                f"{_deciding(self.condition)} of `method: {self.condition.method.type}` draws from"
+                " a global generator, which isn't seeded there",
+                "pass `generator=server.generator` to torch's random functions",
+            )
+
+    def _compute(self, request: Request) -> Finished:
+        method, notes = self.condition.method, self.notes
+        self.running = function_of(request, method)
+        call = self.running, notes.rounds > 0
+        self._calls[call] += 1
+        result, seconds = self._timed(request)
+        if self._calls[call] == 1 and not isinstance(request, Evaluate):
+            again, seconds = self._timed(request)  # the first time has also filled caches
+            self._check_repeat(result, again)
+        finished = Finished(result, None, seconds, self.learner.moved())
+        is_sampled = self._calls[call] <= COMPARED_JOBS and isinstance(request, Work | Combine)
+        if notes.is_fedavg and is_sampled:
+            notes.is_fedavg = fedavg_agrees(method, self.learner, request, result)
+        if isinstance(request, Work) and isinstance(result, Worked):
+            self._note_job(request, result, seconds)
+            notes.results.keep(request, finished)
+        elif isinstance(request, Combine) and request.replies and isinstance(result, Combined):
+            self._note_round(request, result)
+        elif isinstance(result, Evaluated):
+            notes.metrics = [*metrics_of(result, self.learner.facts.score)]
+        self.running, self._generators = None, generator_states()
+        return finished
+
+    def _timed(self, request: Request) -> tuple[Result, float]:
+        self.learner.gradients.clear()
+        started = perf_counter()
+        return self.learner.run(request), perf_counter() - started
+
+    def _check_repeat(self, first: Result, second: Result) -> None:
+        if (part := first_difference(first, second)) is None:
+            return
+        what = f"{self.running} isn't a function of its arguments: computed twice, {part} differs"
+        # Older methods ran that way in earlier releases, and some kernels of GPUs round at random.
+        is_strict = self.learner.facts.device == "cpu" and not self.notes.rounds
+        if isinstance(self.condition.method, Algorithm) and is_strict:
+            raise ConfigError(what, PURE)
+        self.notes.warnings.append(f"{what}, so this run can't be repeated; {PURE}")
+        self.notes.results.discard()
+
+    def _note_job(self, work: Work, worked: Worked, seconds: float) -> None:
+        notes, condition = self.notes, self.condition
+        if not notes.jobs and isinstance(condition.method, Flower) and any(ignored_rows(condition)):
+            notes.ignores_rows = self._is_same_on_half(work, worked)
+        notes.jobs.append(JobNote.of(work, worked, seconds / (self.learner.units(work) or 1)))
+        travelled = [*work.given.values(), *worked.sent.values()]
+        notes.rounds_weights |= any(tensor.dtype == "bfloat16" for tensor in travelled)
+        notes.sent_sparse |= worked.sent_sparse
+
+    def _is_same_on_half(self, work: Work, worked: Worked) -> bool:
+        """Whether a client's update stays the same when it gets only half of its rows."""
+        rows, halved = self.learner.task.rows(work.node), copy(self.learner)
+        halved.task = with_rows(halved.task, rows[: len(rows) // 2])
+        try:
+            other = halved.run(work)
+        except Exception:  # then it has read them
+            return False
+        return isinstance(other, Worked) and other.sent == worked.sent
+
+    def _note_round(self, request: Combine, combined: Combined) -> None:
+        """End the trial with this round, unless a later one can show more."""
+        notes, version = self.notes, request.progress.model_version
+        notes.rounds += 1
+        notes.used.update(combined.used)
+        notes.has_charged |= combined.charged_ns > 0
+        notes.has_met_stale |= any(reply.version < version for reply in request.replies)
+        is_work_out = bool(self.aggregator.roster.open)
+        if version + 1 >= ROUNDS and (notes.has_met_stale or not is_work_out):
+            enough = {"stop": StopRules(commits=version + 1)}
+            self.aggregator.condition = self.aggregator.condition.model_copy(update=enough)
+
+    def counts(self) -> dict[str, int]:
+        return {}
+
+    def close(self) -> None: ...

@@ -1,0 +1,58 @@
+"""The one trial before a run. It computes and takes notes; `doubts` draws the conclusions."""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from copy import deepcopy
+
+from flame.config.condition import Condition
+from flame.core.compute import Evaluate, Evaluated
+from flame.launch.preflight.trial.counting import count_plain_steps, count_work, verify_passes
+from flame.launch.preflight.trial.first_round import needs_rounds, try_first_rounds
+from flame.launch.preflight.trial.like_fedavg import own_settings
+from flame.launch.preflight.trial.notes import TrialNotes
+from flame.methods.algorithm import Algorithm
+from flame.methods.method import Method
+from flame.roles.aggregator import Aggregator
+from flame.roles.stop_rules import metrics_of
+from flame.runtime.compute.learner import Learner
+from flame.tasks.generators import keep_generators
+
+
+@keep_generators()
+def make_trial(condition: Condition, learner: Learner) -> tuple[TrialNotes, Aggregator | None]:
+    """Also returns the aggregator as the rounds have left it, if there were any.
+
+    Raises ConfigError if the user's code fails.
+    """
+    notes, aggregator = TrialNotes(), None
+    with _scratch_settings(condition.method):
+        if needs_rounds(condition, learner):
+            if condition.hardware:
+                # The method's own work is counted with the messages of these rounds. So their
+                # devices take the time of plain steps, and their jobs aren't those of the run.
+                learner.use_work(count_plain_steps(condition, learner))
+                notes.results.discard()
+            aggregator = try_first_rounds(condition, learner, notes)
+        if condition.counts_work:
+            notes.work = count_work(condition, learner, aggregator)
+        if condition.delays.per_pass is not None and not condition.hardware:
+            notes.warnings += verify_passes(condition, learner, aggregator)
+    target, facts = condition.stop.target, learner.facts
+    is_usual = target is None or target.metric in (None, "loss", "score", facts.score)
+    if not is_usual and notes.metrics is None:  # only an evaluation tells which there are
+        evaluated = learner.run(Evaluate(1, dict(facts.init)))
+        assert isinstance(evaluated, Evaluated)
+        notes.metrics = [*metrics_of(evaluated, facts.score)]
+    notes.warnings[:0] = learner.trial_warnings
+    return notes, aggregator
+
+
+@contextmanager
+def _scratch_settings(method: Method) -> Iterator[None]:
+    """Keep what an algorithm adds to its settings, such as a log, out of the run's condition."""
+    settings = own_settings(method) if isinstance(method, Algorithm) else {}
+    vars(method).update(deepcopy(settings))
+    try:
+        yield
+    finally:
+        vars(method).update(settings)

@@ -1,0 +1,1 @@
+"""The relatives of FedAvg and their references, one to a file."""

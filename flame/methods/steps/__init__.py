@@ -1,0 +1,1 @@
+"""The steps of local training: their optimizer, their learning rate and their number."""

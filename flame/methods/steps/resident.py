@@ -1,0 +1,253 @@
+"""The local step of every torch task: clip, correct, and call the optimizer.
+
+The step is taken on the module's own parameters, so it has their device and their dtype. As in
+torch, a parameter that the loss didn't depend on has no gradient, and neither weight decay nor
+momentum moves it, unless a correction gives it a gradient other than zero.
+
+`ResidentSteps.descend` is the usual loop: weights go to the device before the first step, and come
+back after the last. `VectorStep` is the same step for loops that hold x as a NumPy vector.
+"""
+
+from collections.abc import Collection, Iterable
+from dataclasses import replace
+from functools import cached_property
+from typing import Any
+
+import numpy as np
+import torch
+from torch import Tensor
+
+from flame.methods.method import Bag, Given
+from flame.methods.steps.optimizer import Optimizer
+from flame.methods.steps.sgd_steps import MomentumSteps, take_plain_step, takes_momentum_steps
+from flame.methods.steps.step_loop import Correction, Trained
+from flame.methods.steps.torch_steps import create_optimizer, state_of
+from flame.tasks.pytorch.nested import is_plain
+from flame.tasks.pytorch.objective import Batch, Replayed
+from flame.tasks.pytorch.weights import Parameters
+from flame.vectors import Vector, difference
+
+
+class ResidentSteps:
+    """An optimizer on the module's own parameters.
+
+    state: of the optimizer, as `state` returned it.
+    moving: names of the tensors that take steps; None for all.
+    only_delta: the new x is used at once, and the state never, so neither is copied.
+    """
+
+    def __init__(
+        self,
+        parameters: Parameters,
+        optimizer: Optimizer,
+        lr: float,
+        max_grad_norm: float | None,
+        state: Bag,
+        moving: Collection[str] | None = None,
+        only_delta: bool = False,
+    ) -> None:
+        self._moving = parameters.tensors
+        if moving is not None:
+            named = zip(parameters.layout.names, parameters.tensors, strict=True)
+            self._moving = [each for name, each in named if name in moving]
+        self._parameters, self._lr, self._most = parameters, lr, max_grad_norm
+        self._wants_sparse = optimizer.type == "SparseAdam"
+        self._optimizer: Any = None
+        self._copies = not only_delta
+        if only_delta and not state and takes_momentum_steps(optimizer, self._moving):
+            self._optimizer = MomentumSteps(self._moving, lr, **optimizer.options)
+        elif not optimizer.is_plain:
+            self._optimizer = create_optimizer(
+                optimizer.type, optimizer.options, lr, self._moving, state
+            )
+
+    def descend(
+        self, correction: Correction | None, batches: Iterable[Batch], given: Given, x: Vector
+    ) -> Trained:
+        """Take a step on each batch from x (p,)."""
+        parameters = self._parameters
+        correct = Correcting(parameters, correction, given) if correction else None
+        parameters.load(x)
+        parameters.release()
+        own = parameters.as_vector()
+        is_plain_sgd = not (self._optimizer or self._most) and self._moving is parameters.tensors
+        is_on_vector = is_plain_sgd and (correct is None or correct.suits_vectors)
+        losses, steps = _Losses(), 0
+        for batch in batches:
+            steps += 1
+            replayed = None if own is None else batch.replay()
+            losses.add(batch.backward() if replayed is None else replayed.losses)
+            if replayed is None or own is None or not is_on_vector:
+                self._step_on_module(replayed, correct)
+            else:
+                gradient = correct.vector(replayed.gradient, own) if correct else replayed.gradient
+                gradient *= self._lr  # nobody reads it after this step
+                own -= gradient
+        x = parameters.read(copy=self._copies)
+        return Trained(difference(given.theta, x), losses.as_vector(parameters), steps, x)
+
+    def _step_on_module(self, replayed: Replayed | None, correct: "Correcting | None") -> None:
+        tensors = self._parameters.tensors
+        for tensor, gradient in zip(tensors, replayed.parts, strict=True) if replayed else ():
+            tensor.grad = gradient
+        if self._most:
+            clip_gradients(tensors, self._most)
+        if correct:
+            correct.module()
+        self.step()
+        self._parameters.release()
+
+    def state(self) -> Bag:
+        """Return the optimizer's state as arrays."""
+        return state_of(self._optimizer, self._moving) if self._optimizer else {}
+
+    def step(self) -> None:
+        """Move the parameters along the gradients that they have."""
+        with torch.set_grad_enabled(False):  # in a third of the time of `no_grad`
+            if self._optimizer:
+                self._optimizer_step()
+            else:
+                take_plain_step(self._moving, self._lr)
+
+    def _optimizer_step(self) -> None:
+        for each in self._moving:
+            gradient = each.grad
+            if gradient is not None and gradient.is_sparse != self._wants_sparse:
+                each.grad = gradient.to_sparse(1) if self._wants_sparse else gradient.to_dense()
+        self._optimizer.step()
+
+
+class _Losses:
+    """Those on the host are numbers: a small tensor for each step would fragment the heap."""
+
+    def __init__(self) -> None:
+        self._numbers: list[float] = []
+        self._on_device: list[Tensor] = []
+
+    def add(self, losses: Tensor | list[float]) -> None:
+        if isinstance(losses, list):
+            self._numbers += losses
+        elif is_plain(losses):
+            self._numbers += losses.tolist()
+        else:
+            self._on_device.append(losses)
+
+    def as_vector(self, parameters: Parameters) -> Vector:
+        dtype = parameters.layout.dtype
+        if self._on_device:
+            return parameters.device.get(torch.cat(self._on_device)).astype(dtype)
+        return np.array(self._numbers, dtype)
+
+
+class Correcting:
+    """Applies a `correct_gradient` in each step of one assignment.
+
+    suits_vectors: whether it gives the same bits in NumPy as in torch, as flame's own do.
+    """
+
+    def __init__(self, parameters: Parameters, correct: Correction, given: Given) -> None:
+        self._parameters, self._correct, self._given = parameters, correct, given
+        self._is_per_tensor = hasattr(correct, "per_tensor")
+        self.suits_vectors = self._is_per_tensor and correct.__module__.startswith("flame.methods.")
+
+    def vector(self, gradient: Vector, x: Vector) -> Vector:
+        """Return the corrected gradient (p,) at x (p,)."""
+        corrected: Vector = self._correct(gradient, x, self._given)
+        return corrected
+
+    def module(self) -> None:
+        """Correct the gradients that the parameters have."""
+        with torch.set_grad_enabled(False):
+            if self._is_per_tensor:
+                self._each_tensor()
+            else:
+                self._as_one_vector()
+
+    def _as_one_vector(self) -> None:
+        parameters = self._parameters
+        gradients = [tensor.grad for tensor in parameters.tensors]
+        x = parameters.read()
+        corrected = self.vector(parameters.take_gradient(), x)
+        parameters.load(x)  # the hook may have used the module at another point
+        parameters.release()
+        parts = _as_gradients(parameters, corrected)
+        for tensor, gradient, part in zip(parameters.tensors, gradients, parts, strict=True):
+            tensor.grad = _changed(gradient, part)
+
+    def _each_tensor(self) -> None:
+        for tensor, given in zip(self._parameters.tensors, self._givens, strict=True):
+            gradient = tensor.grad
+            dense = torch.zeros_like(tensor) if gradient is None else gradient.to_dense()
+            corrected = self._correct(dense, tensor, given).to(tensor.dtype)
+            tensor.grad = corrected if given.old_step else _changed(gradient, corrected)
+
+    @cached_property
+    def _givens(self) -> list[Given]:
+        """For each tensor its part of all that was given."""
+        parameters, given = self._parameters, self._given
+
+        def parts(bag: Bag) -> list[Any]:
+            split = {
+                name: parameters.split(parameters.device.put(values))
+                for name, values in bag.items()
+                if values.shape == given.theta.shape
+            }
+            places = range(len(parameters.tensors))
+            return [{name: each[place] for name, each in split.items()} for place in places]
+
+        bags = zip(*map(parts, ({"theta": given.theta}, given.server, given.memory)), strict=True)
+        return [replace(given, **at, server=server, memory=memory) for at, server, memory in bags]
+
+
+class VectorStep:
+    """The step of `ResidentSteps` as a function of x (p,) and a gradient (p,).
+
+    The module only lends its parameters for each call, so several trainers may take turns.
+    """
+
+    def __init__(self, parameters: Parameters, steps: ResidentSteps) -> None:
+        self._parameters, self._steps = parameters, steps
+
+    def __call__(self, x: Vector, gradient: Vector) -> Vector:
+        self._parameters.load(x)
+        self._set_gradients(gradient)
+        self._steps.step()
+        self._parameters.release()
+        return self._parameters.read()
+
+    def clip(self, gradient: Vector, most: float) -> Vector:
+        """Return the gradient (p,) with a norm of at most `most`."""
+        self._set_gradients(gradient)
+        clip_gradients(self._parameters.tensors, most)
+        return self._parameters.take_gradient()
+
+    def _set_gradients(self, gradient: Vector) -> None:
+        parameters = self._parameters
+        parts = _as_gradients(parameters, gradient)
+        for tensor, unused, part in zip(parameters.tensors, parameters.unused, parts, strict=True):
+            tensor.grad = _changed(None, part) if unused else part
+
+
+def _as_gradients(parameters: Parameters, gradient: Vector) -> list[Tensor]:
+    """Return a copy of a vector (p,) as tensors in the shapes and dtypes of the parameters."""
+    flat = np.empty(parameters.layout.size, parameters.layout.dtype)
+    flat[:] = gradient
+    parts = parameters.split(parameters.device.put(flat))
+    return [part.to(tensor.dtype) for part, tensor in zip(parts, parameters.tensors, strict=True)]
+
+
+def _changed(gradient: Tensor | None, corrected: Tensor) -> Tensor | None:
+    """Return the corrected gradient. A missing or sparse one stays so if it has the same values."""
+    if gradient is None:
+        return corrected if corrected.any() else None
+    if gradient.is_sparse and torch.equal(gradient.to_dense(), corrected):
+        return gradient
+    return corrected
+
+
+def clip_gradients(tensors: Collection[Tensor], most: float) -> None:
+    """Clip the norm of all gradients together. torch has no norm of sparse ones."""
+    for each in tensors:
+        if each.grad is not None and each.grad.is_sparse:
+            each.grad = each.grad.to_dense()
+    torch.nn.utils.clip_grad_norm_(tensors, most)

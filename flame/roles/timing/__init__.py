@@ -1,0 +1,1 @@
+"""When each part of an assignment happens, and what it costs."""

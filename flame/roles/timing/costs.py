@@ -1,0 +1,93 @@
+"""What an assignment costs a trainer, as modelled before it is done.
+
+The numbers follow from the condition, and from what an algorithm has declared. So they are the same
+in both worlds, and known also for work that is cancelled or never assigned.
+"""
+
+from math import ceil
+from typing import NamedTuple
+
+from flame.config.condition import Condition
+from flame.config.fleet.devices import Workloads, networks
+from flame.core.order import Order
+from flame.core.plan import Plan
+from flame.core.profile import Profile
+from flame.methods.cost import Cost
+from flame.roles.timing.legs import Activity
+from flame.roles.timing.spending import Spending
+
+
+class _Declared(NamedTuple):
+    round_trip: int
+    steps: int | None
+
+
+class Costs:
+    """down_bytes, up_bytes: of the full model, and the largest upload."""
+
+    def __init__(
+        self,
+        condition: Condition,
+        down_bytes: int,
+        up_bytes: int,
+        workloads: Workloads,
+        spending: Spending,
+    ) -> None:
+        self.down_bytes, self.up_bytes = down_bytes, up_bytes
+        self.spending = spending
+        self.networks = networks(condition)
+        self._method, self._workloads = condition.method, workloads
+        self._declared: dict[str, _Declared] = {}
+        self._last_round_trips: dict[str, int] = {}
+
+    def note(self, node: str, order: Order) -> None:
+        """Expect a trainer's next assignments to cost what this message of an algorithm does."""
+        network, plan = self.networks[node], order.payload.plan
+        assert plan is not None
+        transfers = network.down(order.payload.nbytes) + network.up(order.reply_bytes)
+        self._declared[node] = _Declared(transfers + plan.duration_ns, plan.steps)
+
+    def note_round_trip(self, node: str, ns: int) -> None:
+        """Where times vary, a server knows only how long a trainer took the last time."""
+        self._last_round_trips[node] = ns
+
+    def round_trip(self, device: Profile) -> int:
+        """Return the ns for the download, the work, and the upload."""
+        if device.node in self._last_round_trips:
+            return self._last_round_trips[device.node]
+        if device.node in self._declared:
+            return self._declared[device.node].round_trip
+        network = self.networks[device.node]
+        return network.down(self.down_bytes) + device.delay_ns + network.up(self.up_bytes)
+
+    def samples_used(self, device: Profile) -> int:
+        """Return how many different samples an assignment trains on."""
+        declared, samples = self._declared.get(device.node), device.samples
+        units = self._units(device.node, samples, declared.steps if declared else None)
+        batch_size = getattr(self._method, "batch_size", None) or samples
+        return min(samples, round(units * batch_size))
+
+    def passes(self, device: Profile, plan: Plan | None) -> float:
+        """Return the passes of an assignment. A unit of work of unknown cost counts as one."""
+        samples = device.samples if plan is None or plan.samples is None else plan.samples
+        units = self._units(device.node, samples, plan.steps if plan else None)
+        unit = self._method.unit_cost(samples) or Cost(samples, forward=1)
+        return units * _count(unit) + _count(self._method.extra_cost(samples))
+
+    def evaluation_passes(self, samples: int, rows: int | None) -> int:
+        """Return the passes for the loss on `rows` of a trainer's samples; None for all."""
+        batch_size = getattr(self._method, "batch_size", None) or max(samples, 1)
+        return ceil(min(samples, rows or samples) / batch_size)
+
+    def charge_poll(self, device: Profile, rows: int | None, model_bytes: int) -> None:
+        """Let a candidate spend what it takes to download the model, and to evaluate it."""
+        network, samples = self.networks[device.node], min(device.samples, rows or device.samples)
+        activity = Activity(network.down(model_bytes), device.evaluation(rows), network.up(0))
+        self.spending.poll(device.node, samples, activity)
+
+    def _units(self, node: str, samples: int, steps: int | None) -> float:
+        return steps or self._method.units(samples, self._workloads.unit_s(node, samples))
+
+
+def _count(cost: Cost) -> float:
+    return cost.forward + cost.backward + cost.jvp

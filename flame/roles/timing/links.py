@@ -1,0 +1,27 @@
+"""How long a transfer takes on a trainer's own link, at the stamp at which it begins."""
+
+from flame.config.condition import Condition
+from flame.config.fleet.devices import own_networks, traces_of_links
+from flame.config.fleet.faults import Direction
+from flame.core.time import seconds
+
+
+class OwnLinks:
+    """The links of all trainers, each of which only its trainer uses.
+
+    latency: of one way, in ns.
+    """
+
+    def __init__(self, condition: Condition) -> None:
+        self.latency = seconds(condition.wan.seconds)
+        self._nodes, self._networks = condition.nodes, own_networks(condition)
+        self._traces = traces_of_links(condition.wan)
+        self._offset = seconds(condition.wan.trace_offset_s)
+
+    def duration(self, direction: Direction, node: str, start: int, size: int) -> int:
+        """Return the ns for which `size` bytes occupy the link, which is without the latency."""
+        if traces := self._traces[direction]:
+            number = self._nodes.index(node)
+            return traces[number % len(traces)].duration(start + number * self._offset, size)
+        network = self._networks[node]
+        return (network.down(size) if direction == "down" else network.up(size)) - self.latency

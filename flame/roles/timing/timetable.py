@@ -1,0 +1,115 @@
+"""The timetable: says when each part of an assignment will happen, before it is sent.
+
+The time of the work comes from the trainer's profile or the assignment's plan, whatever has priced
+these. The timetable adds this round's speed, the links and the planned faults. The roster adds the
+trainer's absences.
+"""
+
+from collections.abc import Callable, Sequence
+
+from flame.config.condition import Condition
+from flame.config.fleet.faults import Direction, FaultModel
+from flame.config.rounds import frees_slot_at_arrival, straggler_rule
+from flame.core.order import Order
+from flame.core.progress import Progress
+from flame.roles.cycle import Cycle
+from flame.roles.roster import Roster
+from flame.roles.timing.legs import Faulted, Legs, Trip
+from flame.roles.timing.links import OwnLinks
+from flame.roles.timing.outlook import Refill
+from flame.roles.timing.server_link import ServerLink
+
+
+class Timetable:
+    """Times the assignments of one run.
+
+    varies: whether equal assignments of one trainer may differ in their time.
+    """
+
+    def __init__(self, condition: Condition, roster: Roster, cycle: Cycle) -> None:
+        self._condition, self._roster, self._cycle = condition, roster, cycle
+        self._seed, self._speed = condition.seed, condition.speed_variation
+        wan, plan = condition.wan, condition.faults
+        self._own = OwnLinks(condition)
+        self._server = ServerLink(wan, self._own) if wan.server_mbits else None
+        self._faults = FaultModel(plan, condition.nodes, condition.seed) if plan else None
+        self.varies = wan.varies or self._speed is not None
+
+    def trip(self, node: str, order: Order, at: Progress, *, has_payload: bool) -> Trip:
+        """Return what an order asks of a trainer in this cycle."""
+        device = self._roster.members[node].profile
+        work_ns = device.delay_ns + order.extra_ns(device)
+        if self._speed is not None:
+            work_ns = self._speed.vary(work_ns, self._seed, node, at.model_version, at.iteration)
+        return Trip(node, 0 if has_payload else order.payload.nbytes, work_ns, order.reply_bytes)
+
+    def legs(self, trips: Sequence[Trip], stamp: int) -> list[Legs | None]:
+        """Return the legs of the next assignments; None where a trainer could never answer."""
+        self._expect(stamp, trips, self._upload_start, self._refill())
+        found: list[Legs | None] = []
+        assign = self._roster.next_id
+        for trip in trips:
+            found.append(self._legs(trip, assign, stamp))
+            assign += found[-1] is not None
+        return found
+
+    def poll_ns(self, trips: Sequence[Trip], stamp: int) -> int:
+        """Return how long the slowest answer to a selector's question takes.
+
+        Neither absences nor faults delay it.
+        """
+        self._expect(stamp, trips, lambda trip, arrives: None, Refill(None))
+        downloads = (self._transfer("down", trip, stamp) + trip.work_ns for trip in trips)
+        return max(downloads) + self._own.latency
+
+    def _legs(self, trip: Trip, assign: int, stamp: int) -> Legs | None:
+        node, faults = trip.node, self._faults
+        extra = trip.work_ns - self._roster.members[node].duration
+        sent = stamp if faults is None else faults.arrival("down", node, assign, stamp)
+        start = arrives = sent + self._transfer("down", trip, sent)
+        if faults is not None:
+            crashed, start = faults.attempts(node, arrives, trip.work_ns)
+        ready = self._roster.ready(node, start, trip.work_ns)
+        if ready is None:
+            return None
+        leaves = ready if faults is None else faults.arrival("up", node, assign, ready)
+        sending = self._transfer("up", trip, leaves, is_sent=not self._drops(trip, start, ready))
+        faulted = None if faults is None else Faulted(range(sent, arrives), crashed, sending)
+        return Legs(start - stamp, leaves - ready + sending, extra, faulted)
+
+    def _drops(self, trip: Trip, start: int, ready: int) -> bool:
+        """Whether a trainer will be dropped because it is away."""
+        return ready > start + trip.work_ns and self._condition.dropouts == "drop"
+
+    def _transfer(self, way: Direction, trip: Trip, start: int, *, is_sent: bool = True) -> int:
+        """Return the ns of a transfer, with the latency. One that is sent books the server."""
+        size = trip.down_bytes if way == "down" else trip.up_bytes
+        duration = self._own.duration(way, trip.node, start, size)
+        if self._server is not None and is_sent:
+            duration = self._server.duration(way, trip, start, size, duration)
+        return duration + self._own.latency
+
+    # ---- what the server's link needs to look ahead
+
+    def _expect(
+        self,
+        stamp: int,
+        trips: Sequence[Trip],
+        upload_start: Callable[[Trip, int], int | None],
+        refill: Refill,
+    ) -> None:
+        if self._server is not None and trips:
+            at_work = {row.node for row in self._roster.open.values()}
+            has_others = len(self._roster.free) > len(trips)
+            self._server.expect(stamp, trips, upload_start, at_work, refill, has_others=has_others)
+
+    def _upload_start(self, trip: Trip, arrives: int) -> int | None:
+        ready = self._roster.ready(trip.node, arrives, trip.work_ns)
+        return None if ready is None or self._drops(trip, arrives, ready) else ready
+
+    def _refill(self) -> Refill:
+        if self._server is None or straggler_rule(self._condition) == "drop":
+            return Refill(None)
+        if frees_slot_at_arrival(self._condition):
+            return Refill(1)
+        return Refill(self._cycle.goal, len(self._cycle.accepted))

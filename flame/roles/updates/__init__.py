@@ -1,0 +1,1 @@
+"""Checks, digests and running sums of the updates that arrive."""

@@ -1,0 +1,92 @@
+"""Running sums that replace the uploads of a cycle, so that large ones needn't wait in memory.
+
+They add in the same order as `weighted_mean` and `half_variance`, and give the same bits.
+"""
+
+import numpy as np
+from numpy.typing import DTypeLike
+
+from flame.config.condition import Condition
+from flame.config.rounds import may_close_short, straggler_rule
+from flame.methods.algorithm import Algorithm
+from flame.methods.baselines.scaffold import Scaffold
+from flame.methods.method import Method, Upload
+from flame.policies.rate import CohortRate
+from flame.policies.select import CohortRule
+from flame.tensors.recycling import blank
+from flame.vectors import Vector, blocks, elementwise, sum_of_squares
+
+LARGE = 1 << 20
+"""Number of values in the uploads of a cycle from which they are summed as they come."""
+COPIES = 6
+"""The three sums, in float64, take as much memory as so many uploads."""
+FEW, FEW_KEPT = 16, 64
+"""So few uploads are kept until they have FEW_KEPT times LARGE values: that is faster than sums."""
+SUMMED: dict[object, tuple[str, ...]] = {Method.merge: (), Scaffold.merge: ("change",)}
+"""The ways to merge that need only the mean of `delta`, and the sums of these other arrays."""
+
+
+def sums_for(condition: Condition, size: int) -> "Sums | None":
+    """Return sums if they save memory for so many parameters, and nothing needs single uploads."""
+    is_useful = (
+        size * condition.goal >= LARGE * (FEW_KEPT if condition.goal <= FEW else 1)
+        and condition.goal > COPIES
+        and type(condition.method).merge in SUMMED
+        and not isinstance(condition.method, Algorithm)
+        and condition.aggregate.type == "mean"
+        and condition.commit[0].type == "agg_goal"
+        and condition.sizes.type == "static"
+        and not isinstance(condition.select, CohortRule)
+        and not (may_close_short(condition) or straggler_rule(condition) == "carry")
+        and not (condition.rate.wants_running or isinstance(condition.rate, CohortRate))
+        and not (condition.changes or condition.payload.down.keeps)
+    )
+    return Sums(condition.method, condition.goal) if is_useful else None
+
+
+class Sums:
+    """The sums of one cycle after the other, each of `goal` uploads."""
+
+    def __init__(self, method: Method, goal: int) -> None:
+        self._method, self._goal = method, goal
+        self._shares: list[float] = []
+        self._sums: dict[str, Vector] = {}
+
+    def add(self, upload: Upload) -> None:
+        """Add an upload, and take its vector from it."""
+        delta, share = upload.delta, self._method.share(upload)
+        half = "first" if len(self._shares) < self._goal // 2 else "second"
+        plain, weighted = self._sum(half, len(delta)), self._sum("weighted", len(delta))
+        _add_to_sums(delta, upload.rate * share, plain, weighted)
+        for name in SUMMED[type(self._method).merge]:
+            total = self._sum(name, len(upload.sent[name]))
+            total += upload.sent[name]
+        self._shares.append(share)
+        upload.delta = np.empty(0, delta.dtype)
+        upload.sent = {name: each for name, each in upload.sent.items() if name == "buffers"}
+
+    def _sum(self, name: str, size: int) -> Vector:
+        if name not in self._sums:
+            self._sums[name] = blank(size, np.float64)
+            self._sums[name].fill(0.0)
+        return self._sums[name]
+
+    def take_variance(self) -> float:
+        """Return V of the full cycle. This uses up its sums, so call it once."""
+        first, second = self._sums.pop("first"), self._sums.pop("second")
+        half, rest = self._goal // 2, self._goal - self._goal // 2
+        return sum_of_squares(lambda a, b: a / half - b / rest, first, second) / (2 * first.size)
+
+    def take_mean(self, dtype: DTypeLike) -> tuple[Vector, dict[str, Vector]]:
+        """Return G (p,) and the sums of the other arrays, and begin the next cycle."""
+        sums, shares = self._sums, sum(self._shares) or 1.0
+        self._sums, self._shares = {}, []
+        return elementwise(lambda part: (part / shares).astype(dtype), sums.pop("weighted")), sums
+
+
+def _add_to_sums(delta: Vector, weight: float, plain: Vector, weighted: Vector) -> None:
+    for part in blocks(len(delta)):
+        wide = delta[part].astype(np.float64)
+        plain[part] += wide
+        wide *= weight
+        weighted[part] += wide

@@ -1,0 +1,293 @@
+"""The datasets of a `flame.Task`, and who has which rows.
+
+There is either one training set, which every process opens and splits, or one for each client. Then
+a process opens a dataset only when it reads from it, and processes compare only the sizes.
+"""
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import replace
+from functools import cache, cached_property, lru_cache
+from hashlib import blake2b
+from operator import index
+from typing import Any
+
+import numpy as np
+import torch
+
+from flame.core.population import InTurn
+from flame.core.rng import derive
+from flame.data.owners import doubts_about
+from flame.errors import ConfigError
+from flame.policies.partition import Column, Uniform
+from flame.tasks.generators import seeded
+from flame.tasks.pytorch.data.dealing import by_owner, by_partition, doubts_on_split
+from flame.tasks.pytorch.data.overlap import is_by_chance, shared_rows
+from flame.tasks.pytorch.data.samples import InMemory, Samples, Source, read_across, source_of
+from flame.tasks.pytorch.model import as_pictures
+from flame.tasks.pytorch.nested import (
+    block_head,
+    digest,
+    hasher_after,
+    map_tensors,
+    size_of,
+    tensors,
+)
+from flame.tasks.pytorch.task import SPAN, Data
+from flame.tasks.pytorch.user_task import UserTask
+from flame.tasks.task import NONE, Rows, Setting
+
+TRAIN, TEST = 0, 1
+"""Numbers of the common datasets. Those of client c are 2 (c + 1) more."""
+VALIDATION = -1
+OPEN = 32
+"""Datasets of clients that a process keeps open."""
+KEPT_BYTES = 64 << 20
+"""Of clients' test sets that stay in memory besides, as every evaluation goes over all of them."""
+SURVEYED = 32
+"""Rows of a lazy dataset that stand for it, in its digest and in the trial."""
+SAMPLED = "-sampled"
+"""Ends such a digest."""
+ONE_PASS = "-2"
+"""Ends a digest of contents that shares its pass with `digest`. Releases had another order."""
+
+
+class UserData(Data):
+    """inputs: picks what the module takes from a batch's columns."""
+
+    def __init__(
+        self, task: UserTask, setting: Setting, inputs: Callable[[dict[str, Any]], Any]
+    ) -> None:
+        """Raises ConfigError."""
+        self._task, self._setting, self._inputs = task, setting, inputs
+        self._common, self._of_clients = lru_cache(3)(self._open), lru_cache(OPEN)(self._open)
+        self._numbers = InTurn(setting.clients, range(len(setting.clients)))
+        self._kept: dict[int, Source] = {}
+        self._room = KEPT_BYTES
+        self.per_client = task.own("client_train") is not None
+        self._client_tests = task.own("client_test") is not None
+        self.samples, self.is_in_memory = {}, False
+        self._is_dealt_by_task = False
+        if self.per_client:
+            self.samples = self._sizes()
+            self.digest = digest([torch.tensor([*self.samples.values()])])
+            return
+        with seeded(task.seed), task.blame("`train`"):
+            self._parts = self._deal()
+            self.samples = InTurn(setting.clients, [*map(len, self._parts)])
+            common = (TRAIN, TEST) if self._has_common_test() else (TRAIN,)
+            is_lazy = any(self.source(each).arrays is None for each in common)
+            hasher = hasher_after(self._blocks(common))
+            self._contents = hasher.hexdigest() + ONE_PASS
+            _hash_parts(hasher, self._parts)
+            self.digest = hasher.hexdigest() + SAMPLED * is_lazy
+            self.is_in_memory = not (is_lazy or self._client_tests)
+
+    def rows(self, client: str) -> Rows:
+        number = self._numbers[client]
+        if not self.per_client:
+            return self._parts[number]
+        return _dataset(number, TRAIN) * SPAN + np.arange(self.samples[client])
+
+    def held_out(self, client: str) -> Rows:
+        return self.all_rows(_dataset(self._numbers[client], TEST)) if self._client_tests else NONE
+
+    def test(self) -> Sequence[Rows]:
+        return self._test
+
+    def read(self, rows: Rows) -> Samples:
+        rows = np.asarray(rows, np.int64)
+        number = int(rows[0]) // SPAN
+        if number and (rows // SPAN != number).any():
+            return self._finish(read_across(self.source, *np.divmod(rows, SPAN)))
+        return self._finish(self.source(number)[rows - number * SPAN if number else rows])
+
+    def form(self, dataset: int) -> str | None:
+        return self.source(dataset).form
+
+    def in_memory(self, rows: Rows) -> InMemory | None:
+        number = int(rows[0]) // SPAN
+        if number and (rows // SPAN != number).any():
+            return None
+        arrays = self.source(number).as_numpy
+        return arrays and InMemory(*arrays, rows - number * SPAN if number else rows)
+
+    def read_ahead(self, batches: Sequence[Rows]) -> Iterator[Samples] | None:
+        number = int(batches[0][0]) // SPAN
+        source = self.source(number)
+        if not source.workers or any((rows // SPAN != number).any() for rows in batches):
+            return None
+        return map(self._finish, source.read_ahead([rows % SPAN for rows in batches]))
+
+    def source(self, number: int) -> Source:
+        """Return a dataset, which is opened if it isn't."""
+        if number <= TEST:
+            return self._common(number)
+        if number not in self._kept:
+            source = self._of_clients(number)
+            if number % 2 != TEST or source.arrays is None or size_of(source.arrays) > self._room:
+                return source
+            self._room -= size_of(source.arrays)
+            # Copies, since a slice would keep all of the client's data alive.
+            self._kept[number] = replace(source, arrays=map_tensors(torch.clone, source.arrays))
+        return self._kept[number]
+
+    def all_rows(self, number: int) -> Rows:
+        """Return the rows of a dataset."""
+        return number * SPAN + np.arange(self.source(number).size)
+
+    def at_hand(self) -> list[int]:
+        """Return the numbers of a training set and a test set, as far as this process has them."""
+        hosted = self._setting.hosted
+        first = self._numbers[hosted[0]] if hosted else 0
+        test = TEST if self._has_common_test() else _dataset(first, TEST)
+        if not self.per_client:
+            return [TRAIN, test]
+        train = _dataset(first, TRAIN)
+        return [train, test] if hosted is None else [train] if hosted else [test]
+
+    def survey(self, number: int) -> Iterator[tuple[Any, Any]]:
+        """Yield inputs and labels that stand for a dataset: all, if they are in memory."""
+        source = self.source(number)
+        if source.arrays is not None:
+            yield source.arrays
+            return
+        rows = source.spread(SURVEYED)
+        with self._task.blame(f"`{source.name}`"):
+            for start in range(0, len(rows), 8):
+                yield source[rows[start : start + 8]][:2]
+
+    def notes(self) -> Iterator[str]:
+        """Yield what the user should know about the data."""
+        sources = [*map(self.source, self.at_hand())]
+        yield from (note for each in sources for note in each.notes)
+        rule = self._setting.partition
+        if self._is_dealt_by_task and not isinstance(rule, Uniform):
+            yield "`partition` has no effect, as the task's `clients` deals the samples; remove one"
+        elif not self.per_client:
+            yield from doubts_on_split(sources[0], self._setting, self.samples)
+        if isinstance(rule, Column) and sources and rule.by in sources[0].columns:
+            yield from doubts_about(sources[0].columns[rule.by], rule.by)
+        if len(sources) < 2:
+            return
+        train, test = sources
+        if test.columns:
+            yield f"columns of `{test.name}` have no effect; `client_test` gives clients their own"
+        with self._task.blame("reading its data"):
+            both, tested = shared_rows(train, test)
+            is_leak = both > 0 and not is_by_chance(train, both, tested)
+        if is_leak:
+            yield (
+                f"{both} of {tested} compared rows of `{test.name}` are also in"
+                f" `{train.name}`, so scores may be too high. Both are called with the same seed:"
+                " draw random data once, and split them"
+            )
+
+    def contents(self) -> str | None:
+        """Return a digest of the samples, without their split. None if others host the clients."""
+        if not self.per_client:
+            return self._contents
+        if self._setting.hosted is not None:
+            return None
+        numbers = [TEST] if self._has_common_test() else []
+        # With `client_size` there may be too many to open them all.
+        clients = range(len(self.samples) if self._task.own("client_size") is None else 1)
+        numbers += [_dataset(client, TRAIN) for client in clients]
+        with seeded(self._task.seed):
+            return digest(self._blocks(numbers))
+
+    def has_digest(self, stored: str) -> bool:
+        """Compare with a run's digest. Version 0.2 read all rows of lazy datasets for it."""
+        if stored.endswith(SAMPLED) or not self.digest.endswith(SAMPLED):
+            return stored == self.digest
+        with seeded(self._task.seed):
+            whole = [each[np.arange(each.size)] for each in map(self.source, (TRAIN, TEST))]
+        return stored == digest([*tensors(whole), *map(torch.tensor, self._parts)])
+
+    def _finish(self, samples: Samples) -> Samples:
+        x = self._inputs(samples.x) if isinstance(samples.x, dict) else samples.x
+        y = samples.y
+        if y is None:  # the loss gets the inputs as the model does
+            has_bytes = any(part.dtype == torch.uint8 for part in tensors(x))
+            y = as_pictures(x) if has_bytes and self._setting.inference == "verified" else x
+        return Samples(x, y, samples.size, samples.gap)
+
+    def _has_common_test(self) -> bool:
+        return self._task.own("test") is not None or not self._client_tests
+
+    def _open(self, number: int) -> Source:
+        client, split = number // 2 - 1, ("train", "test")[number % 2]
+        split = "validation" if number == VALIDATION else split
+        part, args = (split, ()) if client < 0 else (f"client_{split}", (client,))
+        name = part if client < 0 else f"{part}({client})"
+        # `train` and `test` get the same seed, so that both draw the same random split.
+        seed = self._task.seed if client < 0 else derive(self._task.seed, client)
+        with seeded(seed), self._task.blame(f"`{name}`"):
+            source = source_of(self._task.call(part, *args), name, self._task.own("collate"))
+        if part == "client_train" and self.samples:
+            stated = self.samples[self._setting.clients[client]]
+            if stated != source.size:
+                raise self._task.wrong(
+                    f"returns {source.size} samples from `{name}`, but {stated} were expected",
+                    "return their number from `client_size`, and don't change data during a run",
+                )
+        return source
+
+    def _sizes(self) -> Mapping[str, int]:
+        if not isinstance(self._setting.partition, Uniform) or self._task.own("clients"):
+            raise self._task.wrong(
+                "has a dataset for each client, so `partition` and `clients` have no effect",
+                "remove them, or define `train` instead of `client_train`",
+            )
+        return InTurn(self._setting.clients, [*map(self._size, self._numbers.values())])
+
+    def _size(self, client: int) -> int:
+        with self._task.blame("`client_size`"):
+            size = self._task.call("client_size", client)
+            if size is not None:
+                if index(size) < 1:
+                    raise ValueError(f"client {client} has {size} samples, but needs at least one")
+                return index(size)
+        try:
+            return self.source(_dataset(client, TRAIN)).size
+        except ConfigError as error:
+            if not isinstance(error.__cause__, OSError):
+                raise
+            hint = f"{error.hint}. If these data are on another host, define `client_size`"
+            raise ConfigError(error.what, hint) from error
+
+    def _deal(self) -> list[Rows]:
+        source, count = self.source(TRAIN), len(self._numbers)
+        own = self._task.call("clients", count)
+        if own is None:
+            return by_partition(source, self._setting)
+        self._is_dealt_by_task = True
+        return by_owner(own, source.size, count)
+
+    @cached_property
+    def _test(self) -> list[Rows]:
+        """The sample doesn't depend on the run's seed, so all runs are scored on the same rows."""
+        if self._has_common_test():
+            rows = self.all_rows(TEST)
+        else:
+            rows = np.concatenate([*map(self.held_out, self._numbers)])
+        wanted = self._setting.eval_rows
+        if wanted and wanted < len(rows):
+            draw = np.random.Generator(np.random.Philox(key=derive(0, "eval_rows")))
+            rows = np.sort(draw.choice(rows, wanted, replace=False))
+        return np.split(rows, np.flatnonzero(np.diff(rows // SPAN)) + 1)
+
+    def _blocks(self, numbers: Sequence[int]) -> Iterator[torch.Tensor]:
+        for number in numbers:
+            for batch in self.survey(number):
+                yield from tensors(batch)
+
+
+def _dataset(client: int, split: int) -> int:
+    return 2 * (client + 1) + split
+
+
+def _hash_parts(hasher: blake2b, parts: Sequence[Rows]) -> None:
+    """Add the parts as `digest` would add their tensors, which are slow to make."""
+    head = cache(block_head)
+    for part in map(np.ascontiguousarray, parts):
+        hasher.update(head(part.dtype, part.shape) + part.tobytes())

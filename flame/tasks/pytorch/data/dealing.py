@@ -1,0 +1,131 @@
+"""Splits one dataset among the trainers, by the task's `clients` or by the `partition`."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any
+
+import numpy as np
+from numpy.typing import NDArray
+from torch import Tensor
+
+from flame.core.rng import derive
+from flame.data.owners import count_owners
+from flame.policies import partition as rules
+from flame.policies.partition.doubts import merged_owners, unused_samples
+from flame.system.long_loops import track
+from flame.tasks.pytorch.data.samples import SCAN, Source, Unreadable
+from flame.tasks.pytorch.nested import widened
+from flame.tasks.task import Rows, Setting
+
+BY_LABEL = (rules.Dirichlet, rules.Labels, rules.NiidLabel, rules.Shards)
+WITHOUT_LABELS = (rules.Column, rules.UnequalSizes, rules.Uniform)
+
+
+def by_partition(source: Source, setting: Setting) -> list[Rows]:
+    """Return the rows of each trainer. Raises Unreadable."""
+    rule, columns = setting.partition, source.columns
+    labels = None if type(rule) in WITHOUT_LABELS else _labels(source)
+    if isinstance(rule, BY_LABEL):
+        labels = None if labels is None else _classes(labels)
+        if labels is None:
+            raise Unreadable(
+                f"has no class for each sample, so `partition: {rule.type}` can't skew its labels",
+                "use `partition: uniform` or `column`, or define `clients`",
+            )
+    if labels is None:
+        labels = np.zeros(source.size, np.int64)
+    if isinstance(rule, rules.Column) and rule.by not in columns:
+        source.inner_columns = _column(source, rule.by)
+        columns = columns | source.inner_columns
+    try:
+        return rules.deal(rule, labels, len(setting.clients), derive(setting.seed, "deal"), columns)
+    except ValueError as error:
+        least = "`partition.min_samples` or " if "min_samples" in str(error) else ""
+        raise Unreadable(
+            f"can't be split: {error}", f"lower {least}`trainers`, or use another `partition`"
+        ) from None
+
+
+def doubts_on_split(source: Source, setting: Setting, samples: Mapping[str, int]) -> Iterator[str]:
+    """Yield what the user may not expect of `by_partition`. samples: of each trainer."""
+    rule = setting.partition
+    yield from unused_samples(rule, samples, source.size)
+    columns = source.columns | source.inner_columns
+    if isinstance(rule, rules.Column) and rule.by in columns:
+        yield from merged_owners(rule, count_owners(columns[rule.by]), len(samples))
+
+
+def by_owner(given: Sequence[Any], size: int, count: int) -> list[Rows]:
+    """Return what `Task.clients` gave as row numbers. Raises Unreadable."""
+    parts = []
+    for each in given.values() if isinstance(given, Mapping) else given:
+        rows = np.asarray(sorted(each) if isinstance(each, set) else each)
+        if rows.dtype == np.bool_ and rows.shape == (size,):
+            rows = np.flatnonzero(rows)
+        is_whole = rows.dtype.kind in "iu" or (rows.dtype.kind == "f" and not (rows % 1).any())
+        if rows.ndim != 1 or not is_whole:
+            raise Unreadable(
+                f"returns {rows.dtype}{list(rows.shape)} for a trainer from `clients`",
+                f"return row numbers, or a mask of {size} booleans",
+            )
+        parts.append(rows.astype(np.int64))
+    if len(parts) != count or not all(map(len, parts)):
+        raise Unreadable(
+            f"gives samples to {sum(len(part) > 0 for part in parts)} of {count} trainers",
+            "return at least one for each",
+        )
+    every = np.concatenate(parts)
+    if every.min() < 0 or every.max() >= size:
+        raise Unreadable(
+            f"gives its trainers rows from {every.min()} to {every.max()}, but there are {size}",
+            "count rows from 0",
+        )
+    return parts
+
+
+def _labels(source: Source) -> NDArray[Any] | None:
+    """Return the labels of all samples; None if they aren't one array."""
+    if source.arrays is not None:
+        y = source.arrays[1]
+        return widened(y).numpy() if isinstance(y, Tensor) else None
+    some = source.spread(SCAN)
+    first = source[some].y
+    if not isinstance(first, Tensor) or first.dim() > 2:
+        return None
+    # Datasets of pictures list their labels, which spares decoding them all.
+    listed = np.asarray(getattr(source.dataset, "targets", ()) if first.dim() == 1 else ())
+    is_final = not getattr(source.dataset, "target_transform", None)
+    if is_final and listed.shape == (source.size,) and listed[some].tolist() == first.tolist():
+        return listed
+    labels = np.empty((source.size, *first.shape[1:]), widened(first).numpy().dtype)
+    for rows in track(source.scan(), "reading the labels", source.size / SCAN):
+        y = source[rows].y
+        if y.shape != (len(rows), *first.shape[1:]):
+            return None
+        labels[rows] = widened(y).numpy()
+    return labels
+
+
+def _classes(labels: NDArray[Any]) -> NDArray[Any] | None:
+    """Return a class for each sample: its label, or the rarest of its labels."""
+    if labels.size == len(labels):
+        if labels.dtype.kind != "f":
+            return labels.ravel()
+        values, classes = np.unique(labels.ravel(), return_inverse=True)
+        return classes if 2 * len(values) <= len(labels) else None
+    if labels.ndim > 2 or not np.isin(labels, (0, 1)).all():
+        return None
+    rarest = np.where(labels, labels.sum(0), np.inf).argmin(1)
+    return np.asarray(np.where(labels.any(1), rarest, labels.shape[1]))
+
+
+def _column(source: Source, name: str) -> dict[str, NDArray[Any]]:
+    """Return a column of samples that are mappings, if they have it."""
+    if source.arrays is not None:
+        x = source.arrays[0]
+        return {name: x[name].numpy()} if isinstance(x, dict) and name in x else {}
+    if name in getattr(source.dataset, "column_names", ()):
+        return {name: np.array([*source.dataset.with_format(None)[name]])}
+    first = source.fetch(np.arange(1))[0]
+    if not isinstance(first, Mapping) or name not in first:
+        return {}
+    return {name: np.array([each[name] for rows in source.scan() for each in source.fetch(rows)])}

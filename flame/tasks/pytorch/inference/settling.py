@@ -1,0 +1,265 @@
+"""Settles what a `flame.Task` doesn't declare, on a batch of its test set.
+
+calling     whether the module takes the labels, and computes its own loss
+scoring     which output predicts which labels, verified against the loss
+reduction   what the loss of a batch is a mean or a sum over
+batching    how batches are joined, and whether their size matters
+"""
+
+from contextlib import suppress
+from dataclasses import replace
+from typing import Any
+
+import numpy as np
+import torch
+from torch import Tensor
+
+from flame.errors import ConfigError
+from flame.tasks.generators import seeded
+from flame.tasks.pytorch.data.datasets import UserData
+from flame.tasks.pytorch.data.samples import LABELS, Samples
+from flame.tasks.pytorch.evaluation.criteria import (
+    Binary,
+    Classes,
+    Criterion,
+    Regression,
+    logits_of,
+    predictions,
+)
+from flame.tasks.pytorch.evaluation.defaults import Defaults
+from flame.tasks.pytorch.evaluation.in_batches import batch_size
+from flame.tasks.pytorch.inference.batching import batch_warnings, find_joiner
+from flame.tasks.pytorch.inference.calling import Caller
+from flame.tasks.pytorch.inference.declarations import declarations_of, line
+from flame.tasks.pytorch.inference.legacy import old_reading
+from flame.tasks.pytorch.inference.probe import Probe
+from flame.tasks.pytorch.inference.readings import Labels
+from flame.tasks.pytorch.inference.reduction import default_reduction, find_reduction
+from flame.tasks.pytorch.inference.scoring import Scorer, Scoring, holds_probabilities
+from flame.tasks.pytorch.model import Model, returned_loss
+from flame.tasks.pytorch.nested import at_path, tensors
+from flame.tasks.pytorch.task import SPAN
+from flame.tasks.pytorch.user_task import UserTask
+from flame.tasks.task import Rows
+
+PROBED, PROBED_IF_LARGE = 16, 3
+"""Rows of the batch on which inferences are verified. `reduction` cuts it into parts."""
+
+
+class Inference:
+    """Sets up the caller's `Model`.
+
+    labels: those that stand for the datasets. is_old: read outputs as earlier releases did.
+    """
+
+    def __init__(
+        self, task: UserTask, caller: Caller, data: UserData, labels: list[Any], *, is_old: bool
+    ) -> None:
+        self._task, self._caller, self._data, self._is_old = task, caller, data, is_old
+        self._declared, self._has_labels = declarations_of(task), labels[0] is not None
+        ignored = self._declared.ignored_label
+        self._ignored: tuple[float, ...] = () if ignored is None else (ignored,)
+        blocks = [y for y in labels if isinstance(y, Tensor)]
+        self._labels = Labels(blocks, self._ignored, is_complete=data.is_in_memory)
+        self.model.defaults = self._defaults()
+        self.trains_another_output = False
+        """Whether the default loss reads another output than `logits`, or else the first."""
+
+    @property
+    def model(self) -> Model:
+        return self._caller.model
+
+    def run(self, rows: dict[str, Rows], tried: dict[str, Samples]) -> None:
+        """rows, tried: some samples of each dataset, the training set first. Raises ConfigError."""
+        self._rows, self._tried = rows, tried
+        self._scoring, self._others = Scoring(), list[str]()
+        trained = self._find_loss(*next(iter(tried.items())))
+        with seeded(0):
+            probed = self._probed_rows()
+            self._find_scoring(probed, trained)
+            self.try_losses()
+            with self._task.blame("a batch of several samples"):
+                self._find_batching(probed)
+
+    def warnings(self) -> list[str]:
+        """Return what couldn't be verified."""
+        has_default_score = not self.model.metrics or self.model.defaults.has_scored
+        doubts = self._scoring.doubts if has_default_score else []
+        return [*doubts, *self._scoring.warnings, *self._others]
+
+    @torch.no_grad()
+    def try_losses(self) -> None:
+        """Raise ConfigError unless each dataset has a finite loss."""
+        for name, samples in self._tried.items():
+            losses = self._caller.finite_losses(name, samples)
+        if self.model.loss:
+            self.model.has_sample_losses = bool(losses.dim())
+
+    def _probed_rows(self) -> Rows:
+        """Return rows of the test set if it is here: the telling ones, then others, unsorted."""
+        name, telling = [*self._rows.items()][-1]
+        number = int(telling[0]) // SPAN
+        self._caller.outputs(name, self._tried[name])
+        fit = batch_size(self.model, self._tried[name])
+        others = np.random.default_rng(0).permutation(self._data.source(number).spread(PROBED))
+        rows = np.concatenate([telling, number * SPAN + others])
+        if fit >= 2 * PROBED:
+            return np.resize(rows, PROBED)
+        try:
+            with torch.no_grad():
+                alone = self._read(name, rows[:1])
+                if self.model.loss:
+                    self._caller.losses(name, alone, self._caller.outputs(name, alone))
+        except ConfigError:  # such as after `squeeze()`; then no part may be a single row
+            return np.resize(rows, PROBED // 2)
+        return np.resize(rows, PROBED_IF_LARGE)
+
+    def _read(self, name: str, rows: Rows) -> Samples:
+        with self._task.blame(f"`{name}`"):
+            return self._data.read(rows)
+
+    def _defaults(self) -> Defaults:
+        declared, labels = self._declared, self._labels
+        kinds = {"classes": Classes(one_hot=True), "binary": Binary(), "values": Regression()}
+        kind = declared.label_kind or "values"
+        if declared.label_kind is None and self.model.loss and not labels.odd:
+            kind = "classes" if labels.are_rows_one_hot() else "binary"
+        floats: Criterion = kinds.get(kind, Regression())
+        has_probabilities = declared.output_kind == "probabilities"
+        return Defaults(floats, declared.prediction_output, self._ignored, has_probabilities)
+
+    def _find_loss(self, name: str, samples: Samples) -> Any:
+        """Find out how the module is called, and whether it computes the loss.
+
+        Returns its outputs in training mode; None if it fails there.
+        """
+        model, caller = self.model, self._caller
+        outputs = caller.find_call(name, samples, self._has_labels)
+        may_return_loss = model.labels_as or not self._has_labels
+        if model.loss is None and may_return_loss and returned_loss(outputs) is not None:
+            model.loss = returned_loss
+        has_loss = isinstance(samples.y, Tensor) and self._has_labels
+        if model.loss is not None:
+            try:
+                caller.losses(name, samples, outputs)
+            except ConfigError:
+                has_loss = False
+            else:
+                has_loss = True
+        trained = caller.find_training_call(name, samples, has_loss)
+        is_detector = model.labels_in_training or not has_loss
+        if model.loss is None and is_detector and returned_loss(trained) is not None:
+            model.loss, has_loss = returned_loss, False
+        model.loss_in_training = bool(model.loss and trained is not None and not has_loss)
+        model.set_mode(False)
+        if model.loss is None and not self._has_labels:
+            raise self._task.wrong(
+                f"has no labels in `{name}`, and its model returns no loss",
+                f"return (x, y), call a column {' or '.join(LABELS)}, or define `loss`",
+            )
+        return trained
+
+    def _find_scoring(self, rows: Rows, trained: Any) -> None:
+        model, name = self.model, [*self._rows][-1]
+        samples, model.criterion = self._read(name, rows), None
+        if model.loss_in_training or not self._has_labels:
+            return
+        with self._task.blame(f"`model` on {samples.size} samples of `{name}`"):
+            probe = Probe(model, samples)
+        try:
+            scorer = Scorer(probe, self._labels, self._declared)
+            self._scoring = scorer.by_loss() if model.loss else scorer.without_loss()
+        except ValueError as error:
+            if model.loss:
+                raise self._task.wrong(f"can't be scored: {error}", "correct that line") from None
+            raise self._task.wrong(
+                f"has no default loss for `{name}`: {error}", "convert the labels, or define `loss`"
+            ) from None
+        if self._is_old:
+            self._read_as_before(probe)
+        if (reading := self._scoring.reading) is not None:
+            model.criterion = reading.criterion
+            if isinstance(reading.criterion, Regression):
+                model.defaults.floats = Regression()
+            model.prediction = reading.path or self._declared.prediction_output
+            if model.loss is None:
+                usual = logits_of(probe.outputs)
+                self.trains_another_output = probe.tensors[reading.path] is not usual
+                self._check_default_loss(probe, samples, trained)
+                self._find_training_criterion(trained)
+        self._check_bytes(samples)
+
+    def _read_as_before(self, probe: Probe) -> None:
+        verified = self._scoring.reading
+        old = old_reading(probe, self._labels, verified if self.model.loss else None)
+        if old != verified and (old or self.model.loss):
+            self._scoring = Scoring(old)
+            self._others.append(
+                "this run reads the outputs and labels by their shapes, as earlier releases did, so"
+                " its score may be wrong; a new run with `inference: verified` reads them otherwise"
+            )
+
+    def _check_default_loss(self, probe: Probe, samples: Samples, trained: Any) -> None:
+        """Raise ConfigError if training mode has its predictions in another place."""
+        model = self.model
+        batches = [samples, *self._tried.values()]
+        model.has_sample_losses = all(len(batch.y) == batch.size for batch in batches)
+        if trained is None or isinstance(trained, Tensor):
+            return
+        if self._is_old:
+            model.prediction = None
+            return
+        wanted = predictions(probe.outputs, model.prediction)
+        with suppress(AttributeError, LookupError, TypeError, ValueError):
+            found = predictions(trained, model.prediction)
+            axis = model.criterion.axis if isinstance(model.criterion, Classes) else None
+            if found.dim() == wanted.dim() and (
+                not axis or found.shape[axis] == wanted.shape[axis]
+            ):
+                return
+        raise self._task.wrong(
+            "has a `model` whose predictions in training mode aren't where they are in evaluation",
+            f"say which output has them, as in {line('prediction_output', 1)}, or define `loss`",
+        )
+
+    def _find_training_criterion(self, trained: Any) -> None:
+        model, criterion = self.model, self.model.criterion
+        if trained is None or self._declared.output_kind is not None or self._is_old:
+            return
+        if isinstance(criterion, Classes | Binary) and criterion.probabilities:
+            probe = Probe(model, next(iter(self._tried.values())), training=True)
+            output = at_path(probe.outputs, model.prediction or ())
+            path = next((path for path in probe.tensors if probe.tensors[path] is output), None)
+            if path is not None and not holds_probabilities(probe, path, criterion):
+                model.training_criterion = replace(criterion, probabilities=False)
+
+    def _check_bytes(self, samples: Samples) -> None:
+        def has_pictures(batch: Any) -> bool:
+            return any(part.dtype == torch.uint8 and part.dim() == 4 for part in tensors(batch))
+
+        are_bytes = has_pictures(samples.x) and has_pictures(samples.y)
+        if are_bytes and not self.model.criterion and self._labels.odd:
+            self._others.append(
+                "inputs and labels are pictures of bytes. The model gets inputs between 0 and 1,"
+                " but `loss` gets the labels up to 255; divide them there, or give floats"
+            )
+
+    def _find_batching(self, rows: Rows) -> None:
+        model, read, warning = self.model, self._data.read, None
+        if model.loss is None:
+            model.reduction = default_reduction(model, read(rows))
+            if self._declared.loss_reduction == "sum":
+                raise self._task.wrong(
+                    f"has {line('loss_reduction', 'sum')}, but the default loss is a mean",
+                    "remove that line, or define `loss`",
+                )
+        else:
+            weights, declared = self._scoring.class_weights, self._declared.loss_reduction
+            model.reduction, warning = find_reduction(model, read, rows, weights, declared)
+            self._others += [warning] if warning else []
+        if model.metrics:
+            model.joiner = find_joiner(model, read, rows)
+        is_known = warning is not None or self._declared.loss_reduction is not None
+        dependences = [*batch_warnings(model, read, rows, checks_loss=not is_known)]
+        model.mixes_samples = bool(dependences or warning)
+        self._others += dependences

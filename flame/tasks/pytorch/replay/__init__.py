@@ -1,0 +1,1 @@
+"""Training passes that are recorded once, and then replayed."""
