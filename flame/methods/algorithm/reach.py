@@ -16,7 +16,8 @@ import numpy as np
 from torch import Tensor, nn
 from torch.optim import Optimizer
 
-from flame.methods.algorithm import Scheduler
+from flame.methods.torch_method import TorchMethod
+from flame.policies.plugins import is_built_in
 from flame.user_code.modules import SCRIPTS, is_users
 
 DEPTH, FOLLOWED, LISTED, SAMPLED = 4, 32, 4096, 1024
@@ -32,7 +33,9 @@ class Reach:
     """
 
     def __init__(self, kind: type) -> None:
-        self._classes = [base for base in kind.__mro__ if base not in Scheduler.__mro__]
+        self._classes = [
+            base for base in kind.__mro__ if not (is_built_in(base) or base in TorchMethod.__mro__)
+        ]
         self.methods: dict[str, FunctionType] = {}
         self.names: set[str] = set()
         self._globals: dict[str, dict[str, Any]] = {}
