@@ -17,8 +17,7 @@ from flame.roles.dispatcher import Dispatcher
 from flame.roles.roster import Roster
 from flame.tasks.task import TaskWarning
 
-SEEDS = 50
-"""About a minute of one core."""
+SEEDS = [*range(3), *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(3, 20))]
 MOST_DRAWS = 1000
 
 
@@ -27,7 +26,7 @@ def files(tmp_path_factory):
     return write_files(tmp_path_factory.mktemp("files"))
 
 
-@pytest.mark.parametrize("seed", range(SEEDS))
+@pytest.mark.parametrize("seed", SEEDS)
 def test_a_random_condition_keeps_the_promises(seed, files, tmp_path):
     with warnings.catch_warnings(record=True) as said:
         plain, trial = try_seed(seed, files, lambda plain: try_simulation(plain, tmp_path))

@@ -108,8 +108,14 @@ def kinds(folder: Path) -> dict[tuple[str, str], int]:
     return found
 
 
-@pytest.mark.parametrize("name", SHAPES)
-@pytest.mark.parametrize("down", ["always_full", "once_per_version", "replay"])
+@pytest.mark.parametrize(
+    ("down", "name"),
+    [
+        ("always_full", "guided"),
+        ("once_per_version", "away"),
+        *(("replay", name) for name in SHAPES),
+    ],
+)
 def test_a_compact_payload_gives_the_same_run_as_full_vectors(
     name: str, down: str, tmp_path: Path
 ) -> None:

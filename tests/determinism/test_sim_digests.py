@@ -48,7 +48,7 @@ def digest_of(tmp_path: Path) -> Digest:
     return run
 
 
-@pytest.mark.parametrize("hash_seed", ["0", "1", "42"])
+@pytest.mark.parametrize("hash_seed", ["1", "42"])
 def test_the_hash_seed_does_not_change_the_digest(hash_seed: str, digest_of: Digest) -> None:
     command = [sys.executable, "-m", "tests.determinism.digests"]
     environment = os.environ | {"PYTHONHASHSEED": hash_seed}

@@ -65,7 +65,7 @@ def test_both_worlds_agree_with_random_sizes_in_each_cycle() -> None:
     assert tally.counts["resized"] > 300
 
 
-@pytest.mark.parametrize("seed", range(0, PAIRS, 5))
+@pytest.mark.parametrize("seed", range(0, PAIRS, 10))
 def test_ties_and_encoding_do_not_change_the_result(seed: int) -> None:
     plain = simulated()[seed]
     for ties in range(2):

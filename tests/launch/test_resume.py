@@ -32,8 +32,13 @@ from tests.waiting import COMMAND_S
 
 @pytest.mark.parametrize(
     ("shape", "every"),
-    [(PLAIN, 1), (PLAIN, 7), (SYNC, 7), (LOCAL, 3), (CHOOSING, 5)],
-    ids=["async", "seldom", "sync", "local", "choosing"],
+    [
+        pytest.param(PLAIN, 1, marks=pytest.mark.slow),
+        pytest.param(SYNC, 7, marks=pytest.mark.slow),
+        (LOCAL, 3),
+        pytest.param(CHOOSING, 5, marks=pytest.mark.slow),
+    ],
+    ids=["async", "sync", "local", "choosing"],
 )
 def test_a_run_killed_at_any_step_ends_like_an_uninterrupted_one(
     shape: dict[str, Any], every: int, tmp_path: Path

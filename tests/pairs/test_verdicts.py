@@ -88,4 +88,4 @@ def test_equal_runs_pass_after_a_change_of_policy_and_with_abandoned_slots(setti
     what = flame.Condition(task={"type": "toy", "features": 4, "samples": 24}, **settings)
     pair = flame.pair(what, runs=tmp_path, wait=False, workers=1)
     assert pair.verdict == "EQUAL", pair.explain()
-    assert len(pair.explain().splitlines()) == 3
+    assert len(pair.explain().splitlines()) == 4

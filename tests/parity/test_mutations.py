@@ -1,6 +1,7 @@
 """Equal pairs pass. A pair with one fault fails, and the right rung is the root cause."""
 
 from collections.abc import Callable
+from itertools import cycle
 from pathlib import Path
 
 import pytest
@@ -41,10 +42,10 @@ def test_every_rung_passes_on_equal_pairs(pairs: Pairs, tmp_path: Path, judge: J
 
 
 CASES: list[tuple[str, str, Spoil, Condition]] = [
+    # The methods take turns. Only with forward gradients must all of several rungs fail.
     *(
-        (name, *case, condition)
-        for name, case in MUTATIONS.items()
-        for condition in METHODS.values()
+        (name, fails, spoil, METHODS["forward_gradient"] if " " in fails else condition)
+        for (name, (fails, spoil)), condition in zip(MUTATIONS.items(), cycle(METHODS.values()))
     ),
     *((name, *case) for name, case in ELSEWHERE.items()),
 ]

@@ -5,9 +5,15 @@ import pytest
 
 HERE = Path(__file__).parent
 RELEASES = sorted(file.stem for file in HERE.glob("*.txt"))
+BETWEEN_FIRST_AND_LAST = {"87a93e2", "6fb9403", "5e97f08"}
 
 
-@pytest.fixture(params=RELEASES)
+@pytest.fixture(
+    params=[
+        pytest.param(name, marks=pytest.mark.slow) if name in BETWEEN_FIRST_AND_LAST else name
+        for name in RELEASES
+    ]
+)
 def release(request) -> str:
     return request.param
 

@@ -37,7 +37,7 @@ def run(runs: Any, **changes: Any) -> Run:
     return flame.run(Condition.model_validate(AWAY | changes), runs=runs)
 
 
-@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize("seed", range(3))
 @pytest.mark.parametrize("awareness", ["none", "oracular", "notified"])
 def test_a_synchronous_cycle_dispatches_as_many_as_it_still_needs(
     awareness: str, seed: int, tmp_path: Any

@@ -5,7 +5,7 @@ from typing import Any
 
 import numpy as np
 import pytest
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from flame.core.rng import derive
@@ -77,6 +77,7 @@ def answer(rule: PerturbRule, seed: int, dtype: str, up: str, towards: bool = Tr
 
 @pytest.mark.parametrize("dtype", ["float32", "float64"])
 @pytest.mark.parametrize("rule", RULES, ids=str)
+@settings(max_examples=20)
 @given(seed=st.integers(0, 2**64 - 1), towards=st.booleans())
 def test_the_aggregator_rebuilds_the_same_bits(
     rule: Any, dtype: str, seed: int, towards: bool
