@@ -37,6 +37,7 @@ def uploads_of(rows: list[list[float]], dtype: str = "float32"):
     return [np.array(row, dtype) for row in rows]
 
 
+@pytest.mark.slow
 @settings(max_examples=50, deadline=None)
 @given(
     st.lists(
@@ -105,6 +106,7 @@ def test_half_variance_depends_only_on_which_half_an_upload_is_in():
     assert abs(over - plain) > 1e-3 * plain
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("n", [2, 5, 10])
 def test_half_variance_of_single_probes_has_the_expected_mean(n):
     size, trials = 12, 3000
@@ -186,6 +188,7 @@ def test_nan_stays_nan(word: int) -> None:
     assert np.isnan(vector(from_bfloat16(to_bfloat16(tensor(values)), "float32"))).all()
 
 
+@pytest.mark.slow
 @given(arrays(np.uint16, st.integers(1, 40)), st.sampled_from(["float32", "float64"]))
 def test_rounding_twice_changes_nothing(halves: np.ndarray, dtype: str) -> None:
     values = Tensor("bfloat16", halves.shape, halves.tobytes())

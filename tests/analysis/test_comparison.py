@@ -39,6 +39,7 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return runs
 
 
+@pytest.mark.slow
 def test_the_newest_completed_run_is_used(folder: Path) -> None:
     all_ended = list(finished_runs(folder))
     assert len(all_ended) == 5
@@ -54,6 +55,7 @@ def test_the_newest_completed_run_is_used(folder: Path) -> None:
     assert set(by_fingerprint(folder)) == {run.run_fp for run in all_ended}
 
 
+@pytest.mark.slow
 def test_a_run_with_latencies_does_not_replace_a_plain_one(tmp_path):
     (law := tmp_path / "law.json").write_text('{"latency": {"legs_s": [0, 1], "hold_s": [0, 0]}}')
 
@@ -95,6 +97,7 @@ def test_a_row_has_the_means_of_its_seeds(folder: Path) -> None:
         )
 
 
+@pytest.mark.slow
 def test_mixed_conditions_are_refused_with_their_difference(
     simulate: Callable[..., RunDir],
 ) -> None:
@@ -109,6 +112,7 @@ def test_a_seed_is_counted_once(simulate: Callable[..., RunDir]) -> None:
     assert_refused(lambda: one_arm("plain", [simulate(), simulate()]), "`plain`", "seed 1")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("changes", "field"),
     [
@@ -167,6 +171,7 @@ def mixed(tmp_path_factory: pytest.TempPathFactory) -> tuple[Experiments, Path]:
     return registry, folder / "runs"
 
 
+@pytest.mark.slow
 def test_a_run_set_selects_the_runs_that_it_would_start(mixed: tuple[Experiments, Path]) -> None:
     registry, runs = mixed
     its = own(runs, "tiny", registry)
@@ -191,6 +196,7 @@ def test_an_unknown_run_set_is_defined_by_its_newest_run(
     }  # type: ignore[union-attr]
 
 
+@pytest.mark.slow
 def test_a_summary_is_json_and_has_the_verdict(plain: LearningRun) -> None:
     told = orjson.loads(orjson.dumps(summary(plain, (0.1, 1.01))))
     assert told["verdict"]["verdict"] == "COMPLETED"

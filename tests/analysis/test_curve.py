@@ -91,6 +91,7 @@ def test_a_score_is_reached_at_the_first_evaluation_at_or_over_it() -> None:
     ]
 
 
+@pytest.mark.slow
 @given(st.lists(st.floats(0, 1), min_size=1, max_size=60))
 def test_sustained_lies_between_the_lowest_and_the_peak(scores: list[float]) -> None:
     table = of(list(scores))

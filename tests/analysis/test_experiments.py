@@ -39,6 +39,7 @@ def lengths(run):
     return sorted((table["end_ns"] - table["begin_ns"]) / 1e9)
 
 
+@pytest.mark.slow
 def test_costs_to_target_and_peak_are_those_of_whole_rounds(made):
     run = made()
     scores = run.evaluations["score"].to_list()[1:]
@@ -57,6 +58,7 @@ def test_fast_clients_wait_for_the_slowest(made):
     assert measured(run, "server_busy", "server_busy_measured") == [None, None]
 
 
+@pytest.mark.slow
 def test_clients_that_are_not_selected_are_idle(made):
     run = made(trainers=30, delays={"values": [2]})
     assert run.activity.shares == pytest.approx(
@@ -72,6 +74,7 @@ def test_the_server_is_busy_while_it_evaluates(made):
     assert lengths(run) == [4] * 18
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("every", "cycles"), [("cycle", [1] * 12), ("commit", [2] * 6), ("round", [4, 8])]
 )
@@ -86,6 +89,7 @@ def test_a_kept_cohort_is_engaged_until_the_next_is_drawn(made, every, cycles):
     assert lengths(run) == sorted([3 * each for each in cycles] * 3)
 
 
+@pytest.mark.slow
 def test_an_asynchronous_client_is_engaged_for_its_own_work(made):
     run = made(loop="async", goal=1, delays={"values": [1, 2.2, 100]}, stop={"runtime_s": 4.5})
     assert lengths(run) == pytest.approx([0.4, 1, 1, 1, 1, 2.2, 2.2, 4.4])
@@ -105,6 +109,7 @@ def test_unfinished_lengths_are_lower_bounds():
     assert shares[values == 1].max() == 0.5
 
 
+@pytest.mark.slow
 def test_bytes_by_kind_end_with_the_last_evaluation(made):
     run = made(eval={"rows": 64, "every": 4})
     first_four = [each for each in records(run.run.path, "comm") if each["id"] < 12 + first_id(run)]
@@ -131,6 +136,7 @@ def test_the_loss_drop_starts_at_the_first_model():
     assert drop([None, 1.9, 1.5, 1.25, 1.0]) is None
 
 
+@pytest.mark.slow
 def test_the_loss_drop_per_pass(made):
     run = made()
     drop = run.evaluations["loss"][0] - run.evaluations["loss"][-1]

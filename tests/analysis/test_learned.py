@@ -12,6 +12,7 @@ from flame.telemetry.rundir import RunDir
 from tests.analysis.conftest import AWAY, PLAIN, records
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("changes", [{}, AWAY])
 def test_costs_at_each_evaluation_are_sums_of_the_records(
     simulate: Callable[..., RunDir], changes: dict[str, object]
@@ -66,6 +67,7 @@ def test_the_curve_agrees_with_what_was_spent_by_then(plain: LearningRun) -> Non
         assert spent.compute_s == pytest.approx(row["compute_s"])
 
 
+@pytest.mark.slow
 def test_laps_end_where_the_round_changes(simulate: Callable[..., RunDir]) -> None:
     learned = LearningRun(simulate(method=PLAIN["method"] | {"max_bins": 3}, stop={"commits": 10}))
     commits = [each for each in records(learned.run.path, "agg_round") if each["committed"]]
@@ -79,6 +81,7 @@ def test_laps_end_where_the_round_changes(simulate: Callable[..., RunDir]) -> No
     ]
 
 
+@pytest.mark.slow
 def test_without_full_telemetry_costs_are_absent_and_not_zero(
     tmp_path_factory: pytest.TempPathFactory,
 ) -> None:
@@ -98,6 +101,7 @@ def test_without_full_telemetry_costs_are_absent_and_not_zero(
     assert gain.loss_drop is not None
 
 
+@pytest.mark.slow
 def test_productivity_is_the_drop_over_the_cost_of_the_last_evaluation(plain: LearningRun) -> None:
     jobs, comm = (records(plain.run.path, kind) for kind in ("trainer_round", "comm"))
     version = plain.evaluations["version"][-1]

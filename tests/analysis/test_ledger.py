@@ -38,6 +38,7 @@ def simulate(runs, rounds, kind):
     return flame.run(condition, runs=runs)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", KINDS)
 def test_a_shorter_run_has_the_first_costs_of_a_longer_one(tmp_path, kind):
     long = simulate(tmp_path, 8, kind).curve().select(MODELLED)
@@ -47,6 +48,7 @@ def test_a_shorter_run_has_the_first_costs_of_a_longer_one(tmp_path, kind):
     assert all(long[name].is_sorted() and long[name][0] > 0 for name in ("passes", "bytes"))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["equal dues", "slow evaluation", "carried stragglers"])
 def test_a_shorter_run_has_the_first_scores_and_numbers_of_its_clients(tmp_path, kind):
     settings = SMALL | KINDS[kind] | {"method": Logging(steps=1)}

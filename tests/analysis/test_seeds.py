@@ -36,6 +36,7 @@ POINTS = st.lists(
 )
 
 
+@pytest.mark.slow
 @given(st.lists(POINTS, min_size=1, max_size=4))
 def test_the_mean_is_within_the_band_and_the_band_within_the_values(
     seeds: list[list[tuple[float, float]]],

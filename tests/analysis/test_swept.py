@@ -45,6 +45,7 @@ def runs(registry: Experiments, tmp_path_factory: pytest.TempPathFactory) -> Pat
     return folder
 
 
+@pytest.mark.slow
 def test_each_point_has_its_runs_and_a_missing_run_gives_no_mean(
     registry: Experiments, runs: Path
 ) -> None:
@@ -77,6 +78,7 @@ def test_a_run_that_the_sweep_doesnt_count_isnt_shown(registry, runs, tmp_path):
     assert table["run"].drop_nulls().to_list() == [own.name]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "measure", ["sustained", "peak", "loss_drop", "time_to", "passes_to", "bytes_to"]
 )

@@ -21,6 +21,7 @@ def instants(stretches: list[Stretch]) -> set[int]:
     return {instant for begin, end in stretches for instant in range(begin, end)}
 
 
+@pytest.mark.slow
 @given(STRETCHES, STRETCHES, st.integers(0, 40), st.integers(0, 40))
 def test_stretches_are_sets_of_instants(
     one: list[Stretch], other: list[Stretch], begin: int, end: int

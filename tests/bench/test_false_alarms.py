@@ -34,6 +34,7 @@ def pair(tmp_path_factory: pytest.TempPathFactory) -> ComparedPair:
     return compare_pair(file, "sync", 20, 0)
 
 
+@pytest.mark.slow
 def test_a_pair_that_differs_by_chance_passes(pair: ComparedPair) -> None:
     assert summarize(pair.report)["failed"] == {}
     assert pair.recorded

@@ -29,6 +29,7 @@ def test_a_model_is_held_against_what_training_changed(progress, fault):
     assert fault in found if fault else not found
 
 
+@pytest.mark.slow
 def test_an_interval_covers_the_true_ratio_however_the_machine_drifts():
     draws, covered = np.random.default_rng(0), 0
     for _ in range(200):

@@ -47,12 +47,14 @@ PLAIN = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.real
 def test_a_pair_is_tried(tmp_path):
     trial = try_pair(PLAIN, tmp_path)
     assert (trial.did, trial.faults) == (["pair"], {})
 
 
+@pytest.mark.slow
 def test_a_state_that_no_checkpoint_has_is_found(tmp_path, monkeypatch):
     calls, view = count(), Dispatcher._view
 
@@ -64,6 +66,7 @@ def test_a_state_that_no_checkpoint_has_is_found(tmp_path, monkeypatch):
     assert {"other-records", "replay"} <= try_simulation(PLAIN, tmp_path).faults.keys()
 
 
+@pytest.mark.slow
 def test_work_of_a_trainer_that_has_left_is_found(tmp_path, monkeypatch):
     monkeypatch.setattr(Roster, "leave", lambda self, node: None)
     leaving = PLAIN | {"population": {"leaves": {"t1": 0.015, "t2": 0.015}}}
@@ -107,6 +110,7 @@ def never_drawn(kind, files):
     return sorted(missing)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "kind", sorted(classes_under(Condition), key=repr), ids=lambda kind: kind.__name__
 )

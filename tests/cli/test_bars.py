@@ -37,6 +37,7 @@ def loop(seconds: float) -> None:
     assert [sleep(seconds) or item for item in track("abcd", "writing texts", 4)] == list("abcd")
 
 
+@pytest.mark.slow
 def test_a_long_loop_has_a_bar_with_the_time_left(monkeypatch: pytest.MonkeyPatch) -> None:
     out = screen(monkeypatch, 0.0)
     for item in track("abcd", "writing texts", 4):

@@ -23,6 +23,7 @@ from tests.cli.fixtures import terminal
 HEAVY = ("torch", "transformers", "polars", "numpy", "scipy", "h5py", "matplotlib")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("arguments", [["--help"], ["run", "--help"]])
 def test_help_imports_nothing_heavy(arguments: list[str]) -> None:
     code = (
@@ -53,6 +54,7 @@ def test_a_dry_run_prints_and_starts_nothing(flame: Any, tmp_path: Path) -> None
     assert not (tmp_path / "runs").exists()
 
 
+@pytest.mark.slow
 def test_a_run_set_ends_with_a_table(flame: Any, tmp_path: Path) -> None:
     result = flame("run", "small", "--seeds", "1,2", "--level", "commits")
     assert result.exit_code == 0, result.output
@@ -73,6 +75,7 @@ def test_a_run_set_ends_with_a_table(flame: Any, tmp_path: Path) -> None:
     assert all(RunDir(path).disagreement() is None for path in (tmp_path / "runs").iterdir())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("width", "shown"), [(140, True), (70, False)])
 def test_a_narrow_terminal_shows_the_most_important_columns(
     flame: Any, monkeypatch: pytest.MonkeyPatch, width: int, shown: bool
@@ -90,6 +93,7 @@ def test_a_narrow_terminal_shows_the_most_important_columns(
     assert ("virtual" in listed[0]) == shown
 
 
+@pytest.mark.slow
 def test_flags_reach_the_stored_condition(flame: Any, tmp_path: Path) -> None:
     flags = [
         "--set",
@@ -184,6 +188,7 @@ def test_a_run_replays_from_the_command_line(flame: Any, refused: Any, tmp_path:
     assert flame("replay", str(tmp_path)).exit_code == 2
 
 
+@pytest.mark.slow
 def test_a_run_without_blobs_cannot_be_replayed(flame: Any, tmp_path: Path) -> None:
     flame("run", "small", "--only", "gated", "--blobs", "none")
     (path,) = (tmp_path / "runs").iterdir()
@@ -197,6 +202,7 @@ def test_parity_has_its_own_help_and_exit_codes(flame: Any) -> None:
     assert flame("parity", "nowhere").exit_code == 2
 
 
+@pytest.mark.slow
 @pytest.mark.real
 def test_a_pair_is_run_compared_and_scored(flame: Any, tmp_path: Path) -> None:
     result = flame("run", "small", "--mode", "both", "--only", "plain", "--yes", "--no-wait")
@@ -207,6 +213,7 @@ def test_a_pair_is_run_compared_and_scored(flame: Any, tmp_path: Path) -> None:
         assert (pair["verdict"], result.exit_code) == ("EQUAL", 0), result.output
 
 
+@pytest.mark.slow
 def test_clean_ends_leftover_processes_and_the_run_starts(
     flame: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -234,6 +241,7 @@ def test_without_a_terminal_nothing_is_asked(monkeypatch: pytest.MonkeyPatch) ->
     assert consoles.confirm("start 1 run?")
 
 
+@pytest.mark.slow
 def test_an_error_in_the_comparison_is_reported_and_the_runs_stay(
     flame: Any, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
@@ -255,6 +263,7 @@ def test_every_command_is_in_one_group() -> None:
     assert sorted(names) == sorted(get_command(app).commands)  # type: ignore[attr-defined]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("how", [{"LC_ALL": "C"}, {"PYTHONIOENCODING": "ascii"}])
 def test_help_on_a_terminal_without_unicode(how: dict[str, str]) -> None:
     code = "from flame.cli import main; main()"

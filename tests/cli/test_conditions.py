@@ -26,6 +26,7 @@ def output_of(*args: str, code: int = 0) -> str:
     return done.output
 
 
+@pytest.mark.slow
 def test_every_baseline_of_every_run_set_is_listed_with_its_fingerprints() -> None:
     rows = [line.split() for line in output_of().splitlines()[1:]]
     registry = load(SHIPPED)
@@ -105,6 +106,7 @@ class TestSchema:
             for error in Draft202012Validator(schema()).iter_errors(read_yaml(text, "it"))
         ]
 
+    @pytest.mark.slow
     def test_it_is_valid_and_accepts_the_shipped_files(self) -> None:
         Draft202012Validator.check_schema(schema())
         for file in shipped_files():
@@ -113,6 +115,7 @@ class TestSchema:
             method = f"{{type: diloco, optimizer: {optimizer}}}"
             assert self.faults(f"baselines: {{mine: {{method: {method}}}}}") == []
 
+    @pytest.mark.slow
     @pytest.mark.parametrize(
         "text",
         [
@@ -133,6 +136,7 @@ class TestSchema:
     def test_it_refuses_invalid_files(self, text: str) -> None:
         assert self.faults(text)
 
+    @pytest.mark.slow
     @pytest.mark.parametrize(
         "text",
         [

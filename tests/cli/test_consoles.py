@@ -27,6 +27,7 @@ def shown(width: int) -> str:
     return console.file.getvalue()  # type: ignore[attr-defined, no-any-return]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("width", range(50, 150, 3))
 def test_a_long_cell_is_folded_before_a_number_is_cut_or_left_out(width: int) -> None:
     text = shown(width)

@@ -17,6 +17,7 @@ JARGON = r"\b(lap|bin|it|version) \d|\b(acc|V|K|C|D|cap|trainers?|in flight|note
 SETTING = r"(?<![\w/.])[a-z]+_[a-z_]+(?![\w/])"
 
 
+@pytest.mark.slow
 @pytest.mark.text
 def test_a_newcomer_can_read_the_demo(flame, monkeypatch):
     monkeypatch.setenv("FLAME_DATA", str(ROOT / "data"))

@@ -34,6 +34,7 @@ def test_parquet_holds_the_records_and_the_curve(flame: Any, path: Path, tmp_pat
     assert_frame_equal(pl.read_parquet(out / "curve.parquet"), LearningRun(run).curve)
 
 
+@pytest.mark.slow
 def test_csv_holds_the_same_with_lists_as_json(flame: Any, path: Path, tmp_path: Path) -> None:
     assert flame("export", "csv", str(path), "--out", str(tmp_path / "out")).exit_code == 0
     rounds = RunDir(path).telemetry.frame("agg_round")
@@ -67,6 +68,7 @@ def events(file: Path) -> Iterator[bytes]:
         raw = raw[16 + size :]
 
 
+@pytest.mark.slow
 def test_tensorboard_events_are_read_back(flame: Any, path: Path, tmp_path: Path) -> None:
     pytest.importorskip("tensorboardX", reason="the extra `tensorboard` isn't installed")
     from tensorboardX.proto.event_pb2 import Event
@@ -101,6 +103,7 @@ def kinds_in(folder: Path) -> set[str]:
     return {file.stem for file in folder.iterdir()} - {"curve"}
 
 
+@pytest.mark.slow
 def test_each_run_is_exported_into_its_own_folder(
     flame: Any, refused: Any, path: Path, tmp_path: Path
 ) -> None:
@@ -119,6 +122,7 @@ def test_each_run_is_exported_into_its_own_folder(
     assert {file.suffix for file in (out / path.name).iterdir()} == {".csv"}
 
 
+@pytest.mark.slow
 def test_a_failed_export_leaves_no_files(
     flame: Any, path: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -134,6 +138,7 @@ def test_a_failed_export_leaves_no_files(
     assert list((tmp_path / "out").iterdir()) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("form", ["csv", "parquet"])
 def test_a_target_that_is_not_a_folder_is_refused(
     refused: Any, path: Path, tmp_path: Path, form: str

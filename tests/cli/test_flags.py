@@ -73,6 +73,7 @@ def test_hooks_are_parsed(text: str | None, mode: str, hooks: set[str]) -> None:
     assert follow.parse_hooks(text, mode) == hooks
 
 
+@pytest.mark.slow
 def test_the_check_and_the_plot_run_afterwards(
     flame: Any, tmp_path: Path, capfd: pytest.CaptureFixture[str]
 ) -> None:

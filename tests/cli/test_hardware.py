@@ -48,6 +48,7 @@ class Billion(TwoLayers):
         return nn.Sequential(nn.Linear(8, 10_000), *wide, nn.Linear(10_000, 3))
 
 
+@pytest.mark.slow
 def test_a_billion_parameters_are_priced_without_their_memory(monkeypatch):
     process, sizes = psutil.Process(), []
     step = nn.Linear.forward

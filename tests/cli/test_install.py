@@ -58,6 +58,7 @@ def installed(tmp_path_factory: pytest.TempPathFactory) -> Installed:
     return python
 
 
+@pytest.mark.slow
 @pytest.mark.real
 def test_the_wheel_runs_a_pair_in_an_empty_folder(installed: Installed, tmp_path: Path) -> None:
     run = "run toy --mode both --only async_goal --set stop.cycles=8 --workers 1 --yes --no-parity"
@@ -67,6 +68,7 @@ def test_the_wheel_runs_a_pair_in_an_empty_folder(installed: Installed, tmp_path
     assert (tmp_path / "page.html").stat().st_size > 10_000
 
 
+@pytest.mark.slow
 @pytest.mark.real
 def test_a_new_project_passes_its_test(installed: Installed, tmp_path: Path) -> None:
     installed(tmp_path, "flame.cli", "new", "my-idea")
@@ -97,6 +99,7 @@ def test_an_invalid_project_name_is_refused(
     assert [*(tmp_path / "taken").iterdir()] == []
 
 
+@pytest.mark.slow
 def test_the_wheel_has_the_examples_and_the_code_of_the_checkout(installed, tmp_path):
     """A worker that runs the wheel may join a launcher that runs the checkout."""
     (tmp_path / "look.py").write_text("""

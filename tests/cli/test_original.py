@@ -52,6 +52,7 @@ def planned(flame, monkeypatch):
     return conditions
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("theirs", "field"),
     [

@@ -92,6 +92,7 @@ def test_fednlp_files_of_other_projects_keep_their_partitions(tmp_path):
     assert got.parts["t1"].tolist() == list(range(15, 30))
 
 
+@pytest.mark.slow
 def test_partitions_may_be_in_another_file_which_must_exist(tmp_path):
     data = wild(tmp_path / "wild")
     elsewhere = (tmp_path / "wild" / "partition_files" / "ag_partition.h5").rename(

@@ -55,6 +55,7 @@ def text(plan: Plan, found: Findings | None = None, *, width: int = 200, **optio
     return out.getvalue()
 
 
+@pytest.mark.slow
 def test_the_sections_come_in_order_with_solid_headers() -> None:
     screen = text(plan())
     heads = [line.split(" ")[0] for line in screen.splitlines() if "━━━" in line]
@@ -130,6 +131,7 @@ def test_useless_settings_are_reported() -> None:
         assert said in screen
 
 
+@pytest.mark.slow
 def test_gpus_and_memory_are_always_shown(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -171,6 +173,7 @@ def test_the_gain_of_the_server_step_is_shown() -> None:
     )
 
 
+@pytest.mark.slow
 def test_a_problem_is_shown_with_its_remedy() -> None:
     chosen = plan()
     found = examine(chosen)

@@ -43,6 +43,7 @@ def clone(tmp_path):
     return run
 
 
+@pytest.mark.slow
 def test_the_active_environment_is_used(clone, tmp_path):
     shortcut = "method.estimator={type: from_gradient, compare_every: 5}"
     done = clone("", "toy", "--only", "fwdllm", "--set", shortcut)

@@ -3,6 +3,7 @@
 import pytest
 
 
+@pytest.mark.slow
 def test_a_run_starts_with_a_few_lines(flame):
     result = flame("run", "small", "--blobs", "none")
     start = result.stderr.partition("[sim] started")[0]
@@ -15,6 +16,7 @@ def test_a_run_starts_with_a_few_lines(flame):
     assert "accuracy" in result.stdout
 
 
+@pytest.mark.slow
 def test_verbose_shows_all_settings(flame):
     result = flame("run", "small", "--only", "plain", "--verbose")
     assert result.exit_code == 0
@@ -30,6 +32,7 @@ def test_a_free_run_is_not_told_to_become_one(refused):
     assert "--free" not in refused(["run", "small", "--free", "--no-wait"], "remove it")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("flags", [[], ["--dry-run"]])
 def test_an_error_of_several_baselines_is_said_once(refused, flags):
     missing = ["--set", "availability={trace: file, path: gone.json}"]

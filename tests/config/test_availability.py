@@ -90,6 +90,7 @@ def test_without_a_trace_trainers_are_always_available(availability: dict[str, A
     assert make_traces(**availability) == {"t0": ALWAYS, "t1": ALWAYS, "t2": ALWAYS}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", GENERATED)
 def test_a_trace_depends_only_on_the_trainer(kind: str) -> None:
     few, more = make_traces(11, trace=kind), make_traces(12, seed=2, trace=kind)
@@ -98,6 +99,7 @@ def test_a_trace_depends_only_on_the_trainer(kind: str) -> None:
     assert len(set(few.values())) == 11
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", GENERATED)
 @given(scale=st.sampled_from([1, 2, 60, 3600, 0.5]), t=st.integers(0, 2 * HORIZON))
 def test_time_scale_divides_every_instant(kind: str, scale: float, t: int) -> None:
@@ -119,6 +121,7 @@ def test_time_scale_divides_the_abandon_timeout() -> None:
 # ---- synthetic
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("kind", "share"), [("syn_10", 0.1), ("syn_20", 0.2), ("syn_50", 0.5)])
 def test_a_synthetic_trace_is_away_for_its_share_of_a_grid(kind: str, share: float) -> None:
     found = list(make_traces(40, trace=kind).values())
@@ -163,6 +166,7 @@ def test_generated_phones_with_an_evaluation_state_have_the_published_shares(
     )
 
 
+@pytest.mark.slow
 @given(number=st.integers(0, 299), t=st.integers(0, HORIZON * SECOND))
 def test_the_evaluation_state_does_not_change_the_sessions_of_a_phone(number: int, t: int) -> None:
     node = f"t{number:03}"
@@ -179,6 +183,7 @@ EACH = {
 }
 
 
+@pytest.mark.slow
 def test_generated_phones_are_in_steady_state_from_the_start() -> None:
     quarters = [
         sum(trace.available(seconds(HORIZON * part / 8)) for trace in EACH["phone_2st"].values())

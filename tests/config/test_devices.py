@@ -61,6 +61,7 @@ def store(tmp_path: Path) -> Callable[[Any], str]:
 # ---- values and laws
 
 
+@pytest.mark.slow
 @given(
     st.lists(st.floats(0.01, 1000), min_size=1, max_size=5), st.integers(1, 12), st.floats(0.1, 10)
 )
@@ -88,6 +89,7 @@ def test_devices_belong_to_the_condition_and_not_to_the_seed() -> None:
     assert len(set(delays_of(20, lognormal={}))) == 20
 
 
+@pytest.mark.slow
 def test_a_mixture_has_its_mean_and_a_length_biased_draw_is_longer() -> None:
     law = Mixture((Piece(0.3, 5.0, 0.5), Piece(0.7, 50.0, 0.8)))
     values = [law.draw("test", number) for number in range(20_000)]

@@ -535,6 +535,7 @@ def test_names_of_the_shipped_file_are_whole_tokens() -> None:
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("section", ["baselines", "run_sets", "sweeps"])
 def test_no_shipped_file_hides_a_name_of_another(section):
     names = [name for file in shipped_files() for name in read_file(file).get(section, ())]
@@ -556,6 +557,7 @@ def test_a_users_folder_beside_the_studies_has_its_own_run_sets(tmp_path, monkey
     assert [each.condition.trainers for each in load(own).resolve("family")] == [33]
 
 
+@pytest.mark.slow
 def test_every_baseline_is_run_and_every_run_set_resolves() -> None:
     known = shipped()
     assert {

@@ -27,6 +27,7 @@ def condition(**faults: Any) -> flame.Condition:
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "outages", "dues"),
     [
@@ -47,6 +48,7 @@ def test_outages_move_dues(kind: str, outages: list[Any], dues: list[int]) -> No
     assert [each.due_ns / SECOND for each in simulate(condition(**plan)).of(Dispatch)] == dues
 
 
+@pytest.mark.slow
 def test_messages_take_as_long_as_expected() -> None:
     """Attempts are geometric: 0.2 / 0.8 retries of 2 s, and 0.3 of the messages take 2 s more."""
     model = FaultModel(Faults(lost=0.2, retry_s=2, late=0.3, late_s=4, doubled=0.5), ["t0"], 1)

@@ -255,6 +255,7 @@ def test_every_field_of_a_condition_has_a_test_value() -> None:
     assert OTHERS.keys() | ONE_VALUE == Condition.model_fields.keys()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("field", OTHERS)
 def test_each_value_of_a_field_changes_the_fingerprint(field: str) -> None:
     conditions = [make(), *(make(**{field: value}) for value in OTHERS[field])]
@@ -298,6 +299,7 @@ CASES = st.lists(
 ).map(dict)
 
 
+@pytest.mark.slow
 @given(CASES, CASES)
 def test_equal_fingerprints_are_equal_conditions(
     mine: dict[str, Any], yours: dict[str, Any]
@@ -310,6 +312,7 @@ def test_equal_fingerprints_are_equal_conditions(
     assert run_fp(Condition.model_validate_json(one.model_dump_json())) == run_fp(one)
 
 
+@pytest.mark.slow
 def test_both_worlds_store_the_same_fingerprints(tmp_path: Path) -> None:
     worlds = [
         World(),
@@ -328,6 +331,7 @@ def test_both_worlds_store_the_same_fingerprints(tmp_path: Path) -> None:
     assert found == {(run_fp(make()), condition_fp(make()))}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "naming",
     [

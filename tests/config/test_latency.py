@@ -15,6 +15,7 @@ from tests.refusals import assert_refused
 LAWS = st.lists(st.floats(0, 10), min_size=2, max_size=20).map(lambda values: tuple(sorted(values)))
 
 
+@pytest.mark.slow
 @given(LAWS, st.integers(0, 1 << 20))
 def test_a_draw_is_within_the_distribution_and_depends_only_on_its_path(
     law: tuple[float, ...], place: int

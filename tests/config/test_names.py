@@ -58,6 +58,7 @@ def every_way(parity_ladder, monkeypatch):
     return conditions
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", shipped_baselines())
 def test_a_baseline_is_one_condition_in_every_way(name, every_way):
     fields = STOP | {"trainers": 30, "concurrency": 12, "method": {"batch_size": 4}}
@@ -122,6 +123,7 @@ def limits_of(condition):
     return {name: value for name in LIMITS if (value := getattr(condition.method, name))}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["fedavg", "scaffold", "oort", "diloco"])
 @pytest.mark.parametrize(
     "own", [{"steps": 30}, {"seconds": 2}, {"epochs": 900}, {"steps": 30, "epochs": 3}]
@@ -174,6 +176,7 @@ def test_a_run_is_named_after_its_algorithm(fields, name):
     assert condition.name == Condition.stored(condition.model_dump(mode="json")).name == name
 
 
+@pytest.mark.slow
 def test_tables_and_legends_have_that_name(tmp_path):
     methods = [flame.FedAvg(lr=0.1), flame.FedAvg(lr=0.2), flame.Scaffold()]
     for method in methods:
@@ -264,12 +267,14 @@ def test_the_usual_words_lead_to_flames(fields, hint):
     assert_refused(lambda: from_yaml("fedavg", **STOP, **fields), hint)
 
 
+@pytest.mark.slow
 def test_more_clients_than_slots_take_turns(tmp_path):
     run = flame.run(Condition(method="fedavg", **SIZES | {"stop": {"commits": 20}}), runs=tmp_path)
     assert run.frame("accepted")["trainer"].n_unique() == 20
     assert Condition(**STOP).select.type == "all"
 
 
+@pytest.mark.slow
 def test_qfedavg_draws_by_size(tmp_path):
     fields = {"task": "bench.references.conformance.runs:Unequal", "goal": 1, "concurrency": 1}
     of = Condition(
@@ -288,6 +293,7 @@ def test_fedasync_keeps_its_goal_unless_it_is_overridden():
     assert from_yaml("fedasync", override={"fedasync": {"goal": 2}}, **SIZES).goal == 2
 
 
+@pytest.mark.slow
 def test_fedasync_is_compared_with_rounds_of_one_size(tmp_path):
     conditions = [from_yaml(name, **SIZES) for name in ("fedasync", "fedavg")]
     conditions.append(from_yaml("fedavg", "goal=4", "concurrency=4", **SIZES))
@@ -343,6 +349,7 @@ def test_sizes_that_count_once_get_no_warning(fields):
     assert not any("count twice" in each for each in collapses(condition, UNEQUAL, True))
 
 
+@pytest.mark.slow
 def test_of_the_shipped_run_sets_only_a_sketch_changes_an_algorithm():
     registry = shipped()
     warned = {
@@ -354,6 +361,7 @@ def test_of_the_shipped_run_sets_only_a_sketch_changes_an_algorithm():
     assert warned == {"original-short"}  # synchronous on purpose
 
 
+@pytest.mark.slow
 @pytest.mark.warns("a variance rule, but no cap")
 def test_a_run_from_python_warns_of_a_collapse(tmp_path):
     with pytest.warns(AlgorithmWarning, match="without normalisation layers"):

@@ -40,6 +40,7 @@ class Counted:
         return self.objective.gradient(theta)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "method",
     [
@@ -69,6 +70,7 @@ def test_a_device_is_charged_for_what_the_method_computes(method, monkeypatch):
     assert charged == pytest.approx(PASS_S * sum(done) / 8)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("probes", [1, 10, 40])
 def test_virtual_time_is_in_proportion_to_the_probes(probes, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)

@@ -106,6 +106,7 @@ def make_condition(**fields: Any) -> Condition:
     return condition_of({"stop": {"cycles": 1}, **fields})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("slot", SLOTS)
 def test_a_field_accepts_a_valid_class_and_refuses_an_invalid_one(
     module: Callable[[str], None], slot: str

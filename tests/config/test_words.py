@@ -88,6 +88,7 @@ def nodes(schema: Any) -> Iterator[str]:
             yield from nodes(value)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("model", WRITTEN, ids=lambda model: model.__name__)
 def test_every_kind_of_error_in_the_schemas_is_listed(model: type[BaseModel]) -> None:
     assert set(nodes(model.__pydantic_core_schema__)) <= FAULTS_OF.keys() | SILENT_NODES

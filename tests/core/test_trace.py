@@ -26,6 +26,7 @@ def scanned(events: list[Event], period: int | None, t: int) -> State:
     return held
 
 
+@pytest.mark.slow
 @given(EVENTS, PERIODS, st.integers(0, 100))
 def test_the_last_event_holds(events: list[Event], period: int | None, t: int) -> None:
     trace = Trace.of(events, period)
@@ -33,6 +34,7 @@ def test_the_last_event_holds(events: list[Event], period: int | None, t: int) -
     assert trace.available(t) == (trace.state(t) == "AVL_TRAIN")
 
 
+@pytest.mark.slow
 @given(EVENTS, PERIODS, st.integers(0, 100))
 def test_the_next_change_is_the_first_other_state(
     events: list[Event], period: int | None, t: int
@@ -44,6 +46,7 @@ def test_the_next_change_is_the_first_other_state(
     assert Trace.of(events, period).next_change(t) == wanted
 
 
+@pytest.mark.slow
 @given(EVENTS, PERIODS, st.integers(0, 100))
 def test_the_next_available_instant_is_the_first_for_training(
     events: list[Event], period: int | None, t: int
@@ -55,6 +58,7 @@ def test_the_next_available_instant_is_the_first_for_training(
     assert Trace.of(events, period).next_available(t) == wanted
 
 
+@pytest.mark.slow
 @given(EVENTS, EVENTS, PERIODS)
 def test_traces_with_equal_behaviour_are_equal(
     mine: list[Event], yours: list[Event], period: int | None

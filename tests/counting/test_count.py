@@ -75,6 +75,7 @@ def test_the_peak_has_what_optimizer_and_method_keep(method, vectors):
     assert more / WEIGHT_BYTES == pytest.approx(vectors, abs=0.6 if vectors == 2 else 0.01)
 
 
+@pytest.mark.slow
 def test_a_forward_gradient_keeps_no_activations():
     def deep():
         return nn.Sequential(nn.Linear(4, 8), *(nn.Tanh() for _ in range(20)), nn.Linear(8, 2))
@@ -86,6 +87,7 @@ def test_a_forward_gradient_keeps_no_activations():
     assert backward > 20 * 10 * 8 * 4 > 3 * forward
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("client", range(4))
 def test_longer_samples_cost_more(client):
     counts = counts_of(condition(flame.FedAvg(batch_size=5), Sentences()), client)
@@ -140,6 +142,7 @@ class TwoLosses(flame.Method):
         return flame.Answer({"delta": 0 * given.theta}, objective.losses(given.theta))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("method", "client", "flops"),
     [
@@ -163,6 +166,7 @@ class SameLoop(flame.Algorithm):
             client.step(client.loss(client.model(x), y))
 
 
+@pytest.mark.slow
 def test_the_same_loop_needs_about_the_same_memory_whoever_wrote_it():
     many = TwoLayers(sizes=(2500,) * 4)
     own, users = (counts_of(condition(each(steps=3), many)) for each in (flame.FedAvg, SameLoop))
@@ -170,6 +174,7 @@ def test_the_same_loop_needs_about_the_same_memory_whoever_wrote_it():
     assert users.peak_bytes == pytest.approx(own.peak_bytes, rel=0.1)
 
 
+@pytest.mark.slow
 def test_counting_changes_no_bit():
     def noisy():
         return nn.Sequential(nn.Linear(4, 8), nn.BatchNorm1d(8), nn.Dropout(), nn.Linear(8, 2))
@@ -220,10 +225,12 @@ class DeclaredTwice(TwoGradients):
     forward_passes, backward_passes = 2, 2
 
 
+@pytest.mark.slow
 def test_declared_passes_that_are_right_get_no_warning():
     assert warnings_of(condition(DeclaredTwice(), **PER_PASS)) == []
 
 
+@pytest.mark.slow
 def test_passes_are_verified_with_three_steps_on_one_full_batch(monkeypatch):
     full_batches = []
     run = Rehearsal._run

@@ -11,6 +11,7 @@ FOLDER = ROOT / "examples" / "algorithms"
 EXAMPLES = load(FOLDER / "experiments.yaml")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("baseline", EXAMPLES.run_sets["algorithms"].baselines)
 def test_an_example_is_priced_without_a_doubt_about_its_counts(baseline, recwarn, monkeypatch):
     monkeypatch.chdir(FOLDER)

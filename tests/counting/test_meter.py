@@ -47,6 +47,7 @@ def test_a_transposed_convolution_and_one_of_sequences():
     assert passes(lambda: along(inputs(3, 4, 10))) == (forward, 2 * forward)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_fused", [True, False])
 @pytest.mark.parametrize(("kind", "gates"), [(nn.LSTM, 4), (nn.GRU, 3)])
 def test_recurrent_layers(kind, gates, is_fused, monkeypatch):

@@ -173,6 +173,7 @@ def test_a_broken_sample_of_leaf_is_refused(tmp_path, x, message):
         read_leaf(leaf(tmp_path / "a.json", user=(x, [0, 1])))
 
 
+@pytest.mark.slow
 def test_leaf_takes_little_more_memory_than_its_arrays(tmp_path):
     x = np.random.default_rng(0).random((200, 784))
     path = leaf(tmp_path / "a.json", user=(x.tolist(), [0] * len(x)))

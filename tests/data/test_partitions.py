@@ -91,6 +91,7 @@ def test_the_partition_of_any_task_is_shown():
     assert [[int(cell) > 0 for cell in row.split("|")[3:-1]] for row in rows] == np.eye(3).tolist()
 
 
+@pytest.mark.slow
 def test_the_drawn_partition_is_that_of_a_run(news, tmp_path):
     data("partition news --type niid_label --clients 3 --out drawn")
     got = loaded("news", NiidLabel())

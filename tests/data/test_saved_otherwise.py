@@ -46,6 +46,7 @@ SAME = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", SAME)
 def test_the_rows_are_those_of_the_clean_file(tmp_path, name):
     assert read_rows(write(tmp_path / name, SAME[name]), "text", "label") == ROWS

@@ -136,6 +136,7 @@ def plain_journal(tmp_path_factory):
     return journal(tmp_path_factory.mktemp("plain"), {})
 
 
+@pytest.mark.slow
 @pytest.mark.warns("is FedAvg with `mu: 0`", name="proximal term")
 @pytest.mark.parametrize("name", FEATURES)
 def test_an_explicit_off_gives_the_same_journal_as_an_absent_key(name, plain_journal, tmp_path):

@@ -108,6 +108,7 @@ def kinds(folder: Path) -> dict[tuple[str, str], int]:
     return found
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("down", "name"),
     [
@@ -128,6 +129,7 @@ def test_a_compact_payload_gives_the_same_run_as_full_vectors(
     assert ("down", "replay") in sent or down != "replay"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["mean_of", "guided"])
 @pytest.mark.parametrize(
     "payload", [{"down": "replay", "up": "seeds"}, {"wire_dtype": "bf16"}], ids=["replay", "bf16"]
@@ -142,6 +144,7 @@ def test_the_run_can_be_replayed_and_survives_encoding(
     assert [node for node in nodes if node.difference or node.skipped or not node.steps] == []
 
 
+@pytest.mark.slow
 def test_rounding_changes_the_run(tmp_path: Path) -> None:
     assert (
         run(tmp_path / "bf16", shape("mean_of", wire_dtype="bf16"))[3]
@@ -183,6 +186,7 @@ def test_a_method_whose_updates_cannot_be_rebuilt_is_refused(
         Condition.model_validate({"stop": {"cycles": 1}} | changes)
 
 
+@pytest.mark.slow
 def test_payload_sizes_change_the_dues_on_a_modelled_network(tmp_path: Path) -> None:
     """Another size gives another run, which can still be replayed."""
     of, plain = (

@@ -21,6 +21,8 @@ from flame.runtime.compute.pool import Pool
 
 from .digests import CONDITIONS, condition, digest, sequence, simulate
 
+pytestmark = pytest.mark.slow
+
 ROOT = Path(__file__).parents[2]
 Digest = Callable[..., str]
 

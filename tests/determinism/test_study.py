@@ -42,6 +42,7 @@ def simulated() -> list[Trace]:
 # ---- with all the rules
 
 
+@pytest.mark.slow
 def test_both_worlds_make_the_same_decisions() -> None:
     tally = pairs()
     assert (tally.unequal, tally.stuck, tally.second, tally.sizes, tally.raised) == (
@@ -53,6 +54,7 @@ def test_both_worlds_make_the_same_decisions() -> None:
     ), "\n".join(tally.examples)
 
 
+@pytest.mark.slow
 def test_both_worlds_agree_with_random_sizes_in_each_cycle() -> None:
     tally = run_pairs(range(60), WILD)
     assert (tally.unequal, tally.stuck, tally.second, tally.sizes, tally.raised) == (
@@ -65,6 +67,7 @@ def test_both_worlds_agree_with_random_sizes_in_each_cycle() -> None:
     assert tally.counts["resized"] > 300
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(0, PAIRS, 10))
 def test_ties_and_encoding_do_not_change_the_result(seed: int) -> None:
     plain = simulated()[seed]
@@ -73,6 +76,7 @@ def test_ties_and_encoding_do_not_change_the_result(seed: int) -> None:
     assert difference(plain, simulate(random_condition(seed), wire_roundtrip=True)) is None
 
 
+@pytest.mark.slow
 def test_all_kinds_of_faults_happened() -> None:
     counts = pairs().counts
     for what in (
@@ -101,6 +105,7 @@ def test_all_kinds_of_faults_happened() -> None:
         assert counts[what] > 0, what
 
 
+@pytest.mark.slow
 def test_the_conditions_cover_all_rules() -> None:
     traces = simulated()
     assert {trace.verdict for trace in traces} == ENDS
@@ -135,6 +140,7 @@ def test_the_conditions_cover_all_rules() -> None:
     assert all(each == sorted(each) for each in stamps)
 
 
+@pytest.mark.slow
 def test_k_and_c_change_in_the_middle_of_bins_and_c_falls_below_what_is_in_flight() -> None:
     with WILD.applied():
         wild = [simulate(random_condition(seed)) for seed in range(40)]
@@ -146,6 +152,7 @@ def test_k_and_c_change_in_the_middle_of_bins_and_c_falls_below_what_is_in_fligh
         assert any(one.in_flight > other.concurrency for one, other in pairs)
 
 
+@pytest.mark.slow
 def test_no_accepted_update_is_left_over_at_a_close() -> None:
     """K is sampled as soon as the previous cycle is complete, so a smaller K finds no surplus."""
     with WILD.applied():
@@ -171,6 +178,7 @@ HARSH = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("network", HARSH)
 def test_the_worst_networks_do_not_change_the_result(network: str) -> None:
     for seed in range(PAIRS, PAIRS + 25):
@@ -180,6 +188,7 @@ def test_the_worst_networks_do_not_change_the_result(network: str) -> None:
         )
 
 
+@pytest.mark.slow
 def test_on_a_good_network_nothing_is_late() -> None:
     good = replace(ROUGH, loss=0.0, duplicates=0.0, most=0, scales=(0.01,))
     for seed in range(20):
@@ -189,6 +198,7 @@ def test_on_a_good_network_nothing_is_late() -> None:
         assert frontier <= world.trace.wall <= frontier + 200 * MILLISECOND
 
 
+@pytest.mark.slow
 def test_a_worker_that_is_lost_for_good_is_an_intrusion_and_the_run_goes_on() -> None:
     lossy = replace(ROUGH, faults=("crash",), every=6000, respawns=0)
     traces = [live(random_condition(seed), lossy).trace for seed in range(40)]
@@ -202,6 +212,7 @@ def test_a_worker_that_is_lost_for_good_is_an_intrusion_and_the_run_goes_on() ->
 # ---- without one
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "mutant", [*MUTANTS, *SIZES], ids=[mutant.name for mutant in [*MUTANTS, *SIZES]]
 )
@@ -233,6 +244,7 @@ def test_a_difference_is_located() -> None:
     assert difference(ours, theirs) == "release 1 of 1 and 2\n  nothing\n  (2, 5, 't2', 2)"
 
 
+@pytest.mark.slow
 def test_the_audit_of_sizes_finds_each_fault() -> None:
     trace = next(trace for trace in simulated() if len(trace.of(AggRound)) > 3)
     assert not list(faults_of_sizes(trace))

@@ -18,7 +18,7 @@ from flame.runtime.compute.pool import Pool
 
 from .digests import digest, sequence, simulate
 
-pytestmark = pytest.mark.text
+pytestmark = [pytest.mark.slow, pytest.mark.text]
 
 LABELS = ("earn", "acq", "grain", "ship")
 TEXT = {"type": "text", "data": "small", "tokens": 64}

@@ -26,6 +26,7 @@ def ids(found: list[tuple[Path, str]]) -> list[str]:
     return [f"{page.name}: {command}" for page, command in found]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("page", "command"), named("flame"), ids=ids(named("flame")))
 def test_a_flame_command_can_be_typed(page: Path, command: str) -> None:
     words = shlex.split(re.sub(r"^(?:[A-Z_]+=\S+ )*", "", command))[1:]
@@ -55,6 +56,7 @@ def run_sets() -> set[str]:
     return set(shipped().run_sets)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("page", "command"), named("python"), ids=ids(named("python")))
 def test_a_script_or_module_is_there(page: Path, command: str) -> None:
     words = shlex.split(command)[1:]

@@ -185,6 +185,7 @@ EXECUTED = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.real
 @pytest.mark.parametrize(
     ("command", "page"),

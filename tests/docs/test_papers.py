@@ -31,6 +31,7 @@ def test_the_page_has_the_table_of_the_committed_results(script):
     assert table in (FOLDER / "README.md").read_text()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("paper", ["mcmahan", "convergence", "stragglers", "selection"])
 def test_a_result_needs_30_lines_and_no_class_but_the_task(paper, monkeypatch):
     monkeypatch.syspath_prepend(str(FOLDER))

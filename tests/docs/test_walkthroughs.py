@@ -7,6 +7,7 @@ import pytest
 from bench.manual.walkthroughs import WALKTHROUGHS, Walkthrough, follow
 
 
+@pytest.mark.slow
 @pytest.mark.real
 @pytest.mark.parametrize("name", [name for name, each in WALKTHROUGHS.items() if not each.long])
 def test_a_newcomer_gets_what_the_page_promises(name: str, tmp_path: Path) -> None:

@@ -18,6 +18,8 @@ from tests.figures.conftest import FIGURES
 from tests.figures.reading import drawn, words
 from tests.waiting import COMMAND_S
 
+pytestmark = pytest.mark.slow
+
 UNIT = re.compile(r".+\(.+\)$")
 
 

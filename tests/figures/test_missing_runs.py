@@ -35,6 +35,7 @@ def test_without_consent_it_says_what_is_missing_and_how_long_that_takes(draw, t
     assert not (tmp_path / "figures").exists()
 
 
+@pytest.mark.slow
 def test_only_missing_runs_are_made(draw, tmp_path):
     assert draw("--yes", seeds=[2])[::2] == (0, [2])
     code, said, seeds = draw()
@@ -44,6 +45,7 @@ def test_only_missing_runs_are_made(draw, tmp_path):
     assert (tmp_path / "figures" / "latest" / "curve.pdf").is_file()
 
 
+@pytest.mark.slow
 def test_the_user_may_agree_when_asked(draw, monkeypatch):
     questions = []
     monkeypatch.setattr(consoles, "confirm", lambda text, unasked: not questions.append(text))

@@ -67,6 +67,7 @@ def in_legend(figure, word):
     return [float(found[1]) for label in labels if (found := re.search(rf"{word} ([\d.]+)", label))]
 
 
+@pytest.mark.slow
 def test_table_and_figure_rank_alike(figs, folders):
     metrics = [*MEASURES, "bytes", "passes"]
     table = read_results(folders).table(TARGET, metrics).frame
@@ -102,6 +103,7 @@ def test_table_and_figure_rank_alike(figs, folders):
         assert medians == pytest.approx(script[f"{name}_median"].to_list(), rel=5e-3)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", sorted(FIGURES.keys() - {"stays", "parts", "map", "lines"}))
 def test_curve_files_give_the_figures_of_their_runs(figs, curves, name):
     one = {name: FIGURES[name] | ({"y": "score"} if name == "mcc-bytes" else {})}
@@ -109,6 +111,7 @@ def test_curve_files_give_the_figures_of_their_runs(figs, curves, name):
     assert shown(drawn(figs(one, arms=ARMS, runs=str(curves)), name)) == from_folders
 
 
+@pytest.mark.slow
 def test_curve_files_give_the_tables_of_their_runs(folders, curves):
     saved, whole = flame.open_runs(curves), flame.open_runs(folders)
     assert saved.table(TARGET, [*MEASURES]).csv() == whole.table(TARGET, [*MEASURES]).csv()
@@ -220,6 +223,7 @@ def test_a_curve_file_may_have_passed_through_windows(curves, tmp_path, encoding
     assert read_results(tmp_path).table().csv() == read_results(file).table().csv()
 
 
+@pytest.mark.slow
 def test_blind_says_what_it_has_not_hidden(figs, tmp_path):
     blind, curve = Choice(style=Style(blind=True)), {"family": "bytes"}
     with pytest.warns(ComparisonWarning, match="hidden nothing"):
@@ -237,6 +241,7 @@ def test_a_published_peak_stands_beside_the_own(figs):
     assert [[2, 0.9]] in [line.get_xydata().tolist() for line in figure.axes[0].lines]
 
 
+@pytest.mark.slow
 def test_a_resumed_run_has_the_curve_of_a_whole_one(tmp_path):
     condition = Condition.model_validate(SHARED | {"stop": {"commits": 12}})
 

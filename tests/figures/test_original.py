@@ -25,6 +25,7 @@ def test_its_file_and_command_line_draw_figures(home, tmp_path):
     assert CliRunner().invoke(app, [*arguments, "--smooth", "2.5"]).exit_code == 2
 
 
+@pytest.mark.slow
 def test_a_weight_below_one_gives_an_exponential_average(figs):
     raw, smooth, *_ = drawn(figs(), "accuracy-time", Style(smooth=0.7)).figure.axes[0].lines
     wanted = [*raw.get_ydata()[:1]]

@@ -46,6 +46,7 @@ def script(tmp_path_factory, monkeypatch, capsys):
     return run
 
 
+@pytest.mark.slow
 def test_a_script_runs_in_a_process_of_its_own(home, tmp_path):
     line = [sys.executable, SCRIPTS / "plot_step_timing.py", of(home, "paper_fwdllm")[0]]
     assert b"| trainer | compute" in subprocess.check_output(line, cwd=tmp_path, timeout=COMMAND_S)
@@ -55,6 +56,7 @@ def of(home: Path, baseline: str) -> list[Path]:
     return sorted((home / "runs").glob(f"*_{baseline}_*"))
 
 
+@pytest.mark.slow
 @pytest.mark.warns("the loss drop starts from an estimate")
 def test_plot_run_draws_five_figures_and_writes_a_summary(
     script: Callable[..., subprocess.CompletedProcess[str]], home: Path, tmp_path: Path
@@ -74,6 +76,7 @@ def test_plot_run_draws_five_figures_and_writes_a_summary(
     )
 
 
+@pytest.mark.slow
 def test_baselines_are_compared_and_mixed_conditions_refused(
     script: Callable[..., subprocess.CompletedProcess[str]], home: Path, tmp_path: Path
 ) -> None:

@@ -99,6 +99,7 @@ def test_an_invalid_file_is_refused_and_nothing_is_written(
     assert not (tmp_path / "out").exists()
 
 
+@pytest.mark.slow
 def test_mixed_conditions_are_refused_unless_allowed(
     figs: Callable[..., Path], home: Path, tmp_path: Path
 ) -> None:
@@ -141,6 +142,7 @@ def test_looks_change_only_the_given_fields(figs: Callable[..., Path]) -> None:
     assert (looks["new"].name, looks["new"].colour) == ("new", "#123456")
 
 
+@pytest.mark.slow
 def test_arms_of_one_baseline_look_different_by_default(
     figs: Callable[..., Path], home: Path
 ) -> None:
@@ -173,6 +175,7 @@ def test_runs_on_the_command_line(figs: Callable[..., Path], tmp_path: Path) -> 
         assert (done.exit_code, name in done.output) == (2, True), done.output
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "name", ["figs.yaml", *sorted(path.name for path in ROOT.glob("studies/*/figs*.yaml"))]
 )
@@ -194,6 +197,7 @@ def test_the_shipped_files_are_valid(name: str) -> None:
                 assert field(resolved.condition, figure.y) is not None
 
 
+@pytest.mark.slow
 def test_an_arm_selects_the_runs_of_its_run_set_and_not_those_of_a_sweep(
     figs: Callable[..., Path], home: Path, tmp_path: Path
 ) -> None:
@@ -267,6 +271,7 @@ def test_figures_need_a_folder(figs: Callable[..., Path], tmp_path: Path) -> Non
         assert (done.exit_code, "`taken`" in done.output) == (2, True), done.output
 
 
+@pytest.mark.slow
 def test_a_run_without_telemetry_is_named(
     figs: Callable[..., Path], home: Path, tmp_path: Path
 ) -> None:

@@ -38,6 +38,7 @@ def workspace(monkeypatch):
     monkeypatch.setenv("CUBLAS_WORKSPACE_CONFIG", ":4096:8")
 
 
+@pytest.mark.slow
 @pytest.mark.real
 def test_whole_runs_on_pretended_gpus():
     command = [sys.executable, "-m", "tests.gpus", "pretended", "-k", "not stays_on_the_device"]
@@ -69,6 +70,7 @@ def test_the_switches_are_set_only_while_flame_computes(monkeypatch):
     assert switches() == (0, True, True)
 
 
+@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore:put_ does not have a deterministic")
 def test_only_the_task_with_a_nondeterministic_kernel_is_let_off():
     mode = TorchMode("cuda:0")
@@ -88,11 +90,13 @@ class ModeMeter(MeanMetric):
         super().update(float(torch.are_deterministic_algorithms_enabled()))
 
 
+@pytest.mark.slow
 def test_meters_count_outside_the_deterministic_mode():
     learner = Learner(condition(Watched(), threads=2))
     assert learner.run(Evaluate(0, dict(learner.facts.init))).score == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("where", "tf32"), [("cpu", "off"), ("auto", "legacy"), ("cuda", "legacy")]
 )
@@ -109,6 +113,7 @@ def test_a_stored_run_on_a_gpu_keeps_tf32_and_its_fingerprint(where, tf32, tmp_p
 # ---- which device
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("setting", "used", "again"),
     [
@@ -214,6 +219,7 @@ def test_a_mac_forks_nothing(monkeypatch):
     assert executors.fork_server().get_start_method() == "spawn"
 
 
+@pytest.mark.slow
 def test_a_gpu_that_older_torch_has_used_before_gets_a_warning():
     def multiply():
         if torch.get_deterministic_debug_mode() == 2:

@@ -101,6 +101,7 @@ def test_the_pi_predicts_the_published_time_of_a_resnet():
     assert "times shorter" in pi.doubt(Counts({"product.flops": 1e6}))
 
 
+@pytest.mark.slow
 def test_a_fit_finds_the_prices_and_says_which_it_could_not(tmp_path):
     draw, used = np.random.default_rng(0), [key for key in AMOUNTS if "pooling" not in key]
     true = {key: 7 * USUAL.seconds_for_one[key] * draw.uniform(0.7, 1.4) for key in AMOUNTS}

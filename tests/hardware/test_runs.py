@@ -31,6 +31,7 @@ def boards(tmp_path):
     return [device_file(tmp_path), device_file(tmp_path, "slow", speed=0.5)]
 
 
+@pytest.mark.slow
 def test_time_and_energy_of_rounds(boards, tmp_path):
     curve = flame.run(condition(hardware=boards, wan=LINK), runs=tmp_path).curve()
     round_s = 1 + 2 * EPOCH_S + 2
@@ -56,6 +57,7 @@ def test_the_losses_that_a_selector_asks_for_count(boards, tmp_path):
     assert curve["time_s"][0] == pytest.approx(25 * FORWARD / 1e6 + EPOCH_S)
 
 
+@pytest.mark.slow
 def test_a_limit_in_seconds_gives_a_slow_device_fewer_steps(boards, tmp_path):
     method = flame.FedAvg(seconds=4.5 * 5 * GRADIENT / 1e6, batch_size=5)
     run = flame.run(condition(method, hardware=boards), runs=tmp_path)
@@ -68,12 +70,14 @@ class Longer(flame.Algorithm):
         return flame.Message(server.weights, steps=1 + server.version)
 
 
+@pytest.mark.slow
 def test_the_steps_of_a_message_are_charged(boards, tmp_path):
     curve = flame.run(condition(Longer(), hardware=boards[0]), runs=tmp_path).curve()
     assert curve["flops"].to_list() == pytest.approx([40 * GRADIENT, 120 * GRADIENT])
     assert curve["time_s"][1] == pytest.approx(30 * GRADIENT / 1e6)
 
 
+@pytest.mark.slow
 def test_without_watts_or_devices_there_are_no_joules(boards, tmp_path):
     unknown = device_file(tmp_path, "unknown", watts=None)
     with pytest.warns(TaskWarning, match="no joules"):
@@ -106,6 +110,7 @@ def test_too_few_devices_with_the_memory_are_refused(tmp_path):
     assert_refused(lambda: flame.run(made, runs=tmp_path), "2 of the 4", "lower `goal` to 2")
 
 
+@pytest.mark.slow
 @pytest.mark.real
 @pytest.mark.warns("2 of 4 clients are left out")
 def test_a_pair_is_exact(tmp_path):
@@ -116,6 +121,7 @@ def test_a_pair_is_exact(tmp_path):
     assert real.curve()[costs].equals(sim.curve()[costs])
 
 
+@pytest.mark.slow
 def test_a_resume_is_exact_and_keeps_the_stored_counts(boards, tmp_path, monkeypatch):
     made = condition(Longer(), hardware=boards, wan=LINK, stop={"rounds": 4})
     whole = flame.run(made, runs=tmp_path / "whole")

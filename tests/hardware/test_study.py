@@ -26,6 +26,7 @@ def test_a_device_has_no_cached_layers_and_no_gradient_for_its_probes(monkeypatc
     assert prices["peak_bytes"][0] > 4 * 22e6
 
 
+@pytest.mark.slow
 @pytest.mark.text
 def test_only_the_large_batch_is_too_large_for_most_phones(monkeypatch):
     monkeypatch.chdir(ROOT)

@@ -61,6 +61,7 @@ def run(finished: Path, tmp_path: Path) -> Path:
     return Path(shutil.copytree(finished, tmp_path / "runs" / finished.name))
 
 
+@pytest.mark.slow
 def test_a_copy_of_a_run_is_intact(flame: Any, run: Path) -> None:
     for command in ("check", "replay", "plot"):
         result = flame(command, str(run))
@@ -70,6 +71,7 @@ def test_a_copy_of_a_run_is_intact(flame: Any, run: Path) -> None:
     assert kinds == COMMANDS.keys() - {"blobs", NAME} | {"model.json", "origin.json"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("damage", [flip, cut], ids=["flipped", "cut"])
 @pytest.mark.parametrize("kind", COMMANDS)
 def test_a_damaged_file_is_named(

@@ -42,6 +42,8 @@ from tests.pairs.support import Harm
 from tests.refusals import assert_refused
 from tests.stage import condition, numbers
 
+pytestmark = pytest.mark.slow
+
 
 class DiesOnce(Learner):
     """A learner whose process dies at its first task. mark: is written when that has happened."""
@@ -74,7 +76,6 @@ def ray() -> Iterator[Any]:
         ray.shutdown()
 
 
-@pytest.mark.slow
 def test_a_lost_process_changes_no_bit(ray: Any, tmp_path: Path) -> None:
     of, theta = condition(trainers=2, goal=1), {"theta": numbers(0.0, 0.0)}
     tasks: list[Request] = [Work(f"t{seed % 2}", 0, 0, seed, theta) for seed in range(9)]
@@ -94,7 +95,6 @@ def on_cluster(of: Condition, runs: Path, ui: Ui | None = None) -> Any:
     return end
 
 
-@pytest.mark.slow
 def test_the_runs_of_a_sweep_come_back_from_the_cluster(
     ray: Any, flame: Any, sections: dict[str, Any], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -111,7 +111,6 @@ def test_the_runs_of_a_sweep_come_back_from_the_cluster(
     assert "the hosts differ (numpy" in flame("sweep", "it", "--executor", "ray").output
 
 
-@pytest.mark.slow
 def test_a_sweep_leaves_out_the_runs_of_a_host_with_other_inputs(
     ray: Any, flame: Any, sections: dict[str, Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -161,7 +160,6 @@ def model_of(path: Path) -> bytes:
     return (path / "model.safetensors").read_bytes()
 
 
-@pytest.mark.slow
 def test_modules_travel_as_they_were(ray: Any, own: Condition, tmp_path: Path) -> None:
     away = partial(run, own, World(executor="ray"), runs=tmp_path)
     assert model_of(away().path) == model_of(run(own, runs=tmp_path).path)
@@ -171,7 +169,6 @@ def test_modules_travel_as_they_were(ray: Any, own: Condition, tmp_path: Path) -
         assert model_of(away().path) == model_of(min(tmp_path.glob("2*")))
 
 
-@pytest.mark.slow
 def test_an_algorithm_gives_the_same_bits_on_ray(ray: Any, tmp_path: Path) -> None:
     of = small.condition(Everything(), 2)
     here, away = (run(of, World(executor=name), runs=tmp_path) for name in (None, "ray"))
@@ -179,7 +176,6 @@ def test_an_algorithm_gives_the_same_bits_on_ray(ray: Any, tmp_path: Path) -> No
     assert digests(away) == digests(here)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("differs", [False, True])
 def test_a_host_of_another_kind_is_recorded_and_named(
     ray: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, differs: bool
@@ -193,14 +189,12 @@ def test_a_host_of_another_kind_is_recorded_and_named(
     assert [f"numpy {there['numpy']} against 0.1" in note for note in ui.notes] == [True] * differs
 
 
-@pytest.mark.slow
 def test_a_host_with_other_data_is_refused(ray: Any) -> None:
     executor = Ray(partial(Learner, condition(trainers=2, goal=1)), ray)
     executor.data = "other"
     assert "other data" in executor.submit(Work("t0", 0, 0, 0, {})).wait().error
 
 
-@pytest.mark.slow
 def test_a_lost_simulation_resumes_from_its_copy(
     ray: Any, own: Condition, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -215,7 +209,6 @@ def test_a_lost_simulation_resumes_from_its_copy(
     assert model_of(away) == model_of(run(own, runs=tmp_path).path)
 
 
-@pytest.mark.slow
 def test_an_interrupted_simulation_comes_back(
     ray: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -229,7 +222,6 @@ def test_an_interrupted_simulation_comes_back(
     Checkpoint.read(back)
 
 
-@pytest.mark.slow
 def test_what_no_host_has_is_refused(ray: Any) -> None:
     assert_refused(lambda: executor_class("ray", 999), "999 GPU", "--gpus")
     assert_refused(lambda: Cluster("ray", 10**15), "1000000.0 GB", "ray start")

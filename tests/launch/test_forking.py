@@ -58,6 +58,7 @@ def fork_of(parent: Run, flame: Flame, *sets: str) -> StopRules:
     return fork.condition.stop
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "change",
     [
@@ -91,6 +92,7 @@ def test_a_fork_differs_only_after_the_cycle_of_the_change(
     assert not [node for node in replay(changed.path) if node.difference or node.skipped]
 
 
+@pytest.mark.slow
 def test_a_change_can_be_reverted_and_its_effect_remains(
     tmp_path: Path,
 ) -> None:
@@ -104,6 +106,7 @@ def test_a_change_can_be_reverted_and_its_effect_remains(
     assert closed_cycles(done)[:5] == closed_cycles(simulated(tmp_path))[:5]
 
 
+@pytest.mark.slow
 def test_changing_momentum_keeps_its_state(tmp_path: Path) -> None:
     """Setting beta to 0 forgets the state at once, like a change to sgd.
 
@@ -150,6 +153,7 @@ def test_changes_of_a_replayed_server_step_are_refused() -> None:
         )
 
 
+@pytest.mark.slow
 def test_the_command_reports_up_to_which_cycle_both_are_equal(flame: Flame, tmp_path: Path) -> None:
     parent = simulated(tmp_path / "runs")
     done = flame(
@@ -178,6 +182,7 @@ def test_the_command_reports_up_to_which_cycle_both_are_equal(flame: Flame, tmp_
     assert "the same bits up to cycle 2" in again.stderr.replace("\n", " "), again.output
 
 
+@pytest.mark.slow
 def test_a_change_without_effect_is_reported(flame: Flame, tmp_path: Path) -> None:
     parent = simulated(tmp_path / "runs")
     assert (
@@ -186,6 +191,7 @@ def test_a_change_without_effect_is_reported(flame: Flame, tmp_path: Path) -> No
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("cycles", "said"),
     [
@@ -202,6 +208,7 @@ def test_a_fork_with_another_stop_rule_equals_its_parent(
     assert "nothing" not in forked.stderr
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("before", "arguments", "stall"),
     [
@@ -226,6 +233,7 @@ def test_a_new_target_adds_a_stall_guard(
     assert stop.stall == stall
 
 
+@pytest.mark.slow
 def test_a_fork_may_end_right_after_its_cycle(flame: Flame, tmp_path: Path) -> None:
     parent = simulated(tmp_path / "runs")
     assert (
@@ -252,6 +260,7 @@ def test_a_fork_that_ends_before_its_cycle_fails(flame: Flame, tmp_path: Path) -
     assert "before the change at 20: CONVERGED" in done.stderr.replace("\n", " ")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("arguments", "names"),
     [

@@ -16,6 +16,8 @@ from tests.cli.fixtures import Flame
 from tests.refusals import assert_refused
 from tests.waiting import COMMAND_S
 
+pytestmark = pytest.mark.slow
+
 FIELDS: dict[str, Any] = {
     "task": "toy", "method": LocalSgd(lr=0.1, epochs=2), "trainers": 6, "goal": 3, "concurrency": 3,
     "delays": {"values": [0.03, 0.05]}, "stop": {"cycles": 6},

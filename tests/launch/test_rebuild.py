@@ -44,6 +44,7 @@ def foreign(run):
     return run
 
 
+@pytest.mark.slow
 @pytest.mark.warns("has no effect, since the run ends with cycle 11", shape=CHOOSING)
 @pytest.mark.parametrize(
     ("shape", "world", "how"),
@@ -63,6 +64,7 @@ def test_a_rebuilt_simulation_ends_like_a_whole_one(shape, world, how, tmp_path)
     assert how in notes.text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("lost", ["blobs", "journal"])
 def test_a_simulation_killed_at_its_very_end_keeps_its_measured_times(lost, tmp_path):
     whole = flame.run(SCAFFOLD, runs=tmp_path)
@@ -73,6 +75,7 @@ def test_a_simulation_killed_at_its_very_end_keeps_its_measured_times(lost, tmp_
     assert again.frame("agg_round")["wall_s"][:11].equals(times[:11])
 
 
+@pytest.mark.slow
 def test_a_damaged_blob_fails_a_replay_and_is_computed_again_by_a_rebuild(tmp_path):
     whole = flame.run(SCAFFOLD, runs=tmp_path)
     cut, notes = foreign(cut_short(SCAFFOLD, World(), tmp_path, 70)), Notes()
@@ -111,6 +114,7 @@ def test_a_rebuild_can_be_stopped(tmp_path):
     assert files(cut) == before | {cut / "stop": b"enough"}
 
 
+@pytest.mark.slow
 @pytest.mark.real
 def test_a_rebuilt_real_run_equals_its_simulation(tmp_path):
     plain = LOCAL | {"commit": ["agg_goal"], "availability": {}, "stop": {"cycles": 100}}

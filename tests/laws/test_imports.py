@@ -38,6 +38,7 @@ def lint(file: Path) -> tuple[int, str]:
     return status, said.getvalue()
 
 
+@pytest.mark.slow
 def test_the_contracts_are_kept() -> None:
     status, said = lint(ROOT / ".importlinter")
     assert status == EXIT_STATUS_SUCCESS, said
@@ -63,6 +64,7 @@ def cycles(graph: grimp.ImportGraph) -> list[str]:
     ]
 
 
+@pytest.mark.slow
 def test_there_are_no_import_cycles() -> None:
     assert cycles(grimp.build_graph("flame", "parity")) == []
 
@@ -74,6 +76,7 @@ def test_an_import_cycle_is_found() -> None:
     assert cycles(graph) == ["b -> c", "c -> b"]
 
 
+@pytest.mark.slow
 def test_importing_conditions_and_machines_does_not_import_torch() -> None:
     """Importing torch takes seconds, and most commands don't need it."""
     check = (
@@ -82,6 +85,7 @@ def test_importing_conditions_and_machines_does_not_import_torch() -> None:
     assert subprocess.run([sys.executable, "-c", check], check=False).returncode == 0
 
 
+@pytest.mark.slow
 def test_the_core_needs_the_standard_library_only() -> None:
     graph = grimp.build_graph("flame", include_external_packages=True)
     imported = {

@@ -16,6 +16,8 @@ from flame.methods import LocalSgd
 from flame.vectors import tensor, vector
 from tests.methods.parabolas import condition, federation
 
+pytestmark = pytest.mark.slow
+
 
 class Attacked(LocalSgd):
     """Local SGD in which the first `attackers` clients attack."""

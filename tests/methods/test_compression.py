@@ -96,6 +96,7 @@ def steady(client: str, size: int) -> Any:
     return np.sin(np.arange(size) + int(client[1:])) * 10.0 ** -(np.arange(size) % 7)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("up", ["int8", {"type": "top_k", "share": 0.1}])
 def test_what_was_not_sent_is_sent_later(up: Any) -> None:
     """What the server got and what the clients keep add up to their accepted answers.
@@ -135,6 +136,7 @@ def test_the_memory_of_a_method_does_not_contain_the_unsent_part() -> None:
     assert "unsent" in kept
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("up", ["int8", {"type": "top_k", "share": 0.1}])
 @pytest.mark.parametrize("method", ["local_sgd", "fedprox"])
 def test_the_model_learns_as_well_as_with_full_uploads(method: str, up: Any) -> None:

@@ -66,6 +66,7 @@ def test_the_learning_curve_is_that_of_fedavg(
     assert losses[-1] < losses[0]
 
 
+@pytest.mark.slow
 @pytest.mark.real
 def test_the_pair_of_the_page_is_exact(app: Any) -> None:
     pair = flame.pair(import_module("compare").condition, wait=False)

@@ -54,6 +54,7 @@ METHODS = [{"type": name} for name in sorted(BUILT_IN - {"algorithm"})]
 OPTIMIZERS = ["Adam", {"type": "SGD", "momentum": 0.9}]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "method", [*METHODS, *({"type": "fedprox", "optimizer": each} for each in OPTIMIZERS)], ids=str
 )

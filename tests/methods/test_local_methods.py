@@ -164,6 +164,7 @@ class Unequal(Policy):
         )
 
 
+@pytest.mark.slow
 def test_local_sgd_equals_fedavg_in_plain_numpy() -> None:
     """Clients have unequal sizes, an incomplete last batch, and a new order in each epoch.
 
@@ -231,6 +232,7 @@ def largest_gap(commits: int, type: str, at_server: str, at_client: str, **chang
     return max(gaps)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("commits", "type", "names", "changes"),
     [
@@ -420,6 +422,7 @@ def test_a_variant_with_a_bug_gives_another_model(
     assert abs(theta(commits, f"{__name__}:{faulty.__name__}", **method) - right) > 0.01
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("faulty", "names"),
     [(OverTheSampled, ("c", "c")), (SendsItsOwn, ("c", "c")), (ThetaOnce, ("h", "g"))],

@@ -90,6 +90,7 @@ def unused_head(updates):
     return updates[:, -(16 * 4 + 4) :]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("half", "settings"), ROWS.values(), ids=ROWS)
 def test_methods_that_add_nothing_have_the_bits_of_fedavg(half, settings):
     wanted = deltas(flame.FedAvg(**settings), half)
@@ -119,6 +120,7 @@ def test_a_stack_takes_the_same_step(half, settings, monkeypatch):
     assert run_together(learner, works(learner)) == [*map(learner.run, works(learner))]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("half", "settings"), ROWS.values(), ids=ROWS)
 def test_a_hook_has_the_same_bits_on_vectors_and_on_tensors(half, settings):
     own, shipped = (deltas(kind(mu=0.5, **settings), half) for kind in (Pulled, flame.FedProx))

@@ -86,6 +86,7 @@ def test_personal_statistics_continue_from_their_last_state(method: str) -> None
     np.testing.assert_allclose(two, 1.9 * one, rtol=1e-5)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "server_opt", [{"type": "sgd", "lr": 1.0}, {"type": "adam", "lr": 0.1}, "nesterov"]
 )
@@ -136,6 +137,7 @@ def test_buffers_are_averaged_without_the_server_optimizer() -> None:
     np.testing.assert_allclose(buffers, np.average(sent, axis=0, weights=[32, 8]), rtol=1e-6)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("method", [methods.FedSgd(), *(kind(steps=2) for kind in LOCAL)])
 def test_a_model_in_single_precision_stays_one(method: methods.Method) -> None:
     goal = 1 if method.pools_samples else 2

@@ -89,6 +89,7 @@ def test_partial_work_has_the_stated_distribution():
     assert drawn == pytest.approx(expected, abs=150)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["fedavg", "algorithm"])
 def test_drawn_epochs_are_trained_and_timed(kind):
     method = {"type": kind, "epochs": 6, "batch_size": "full", "partial_work": {"chance": 0.7}}
@@ -142,6 +143,7 @@ def test_draws_with_replacement_are_independent(by):
     assert {key: n / 4000 for key, n in counts.items()} == pytest.approx(expected, abs=0.025)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "by", "shares"),
     [
@@ -198,6 +200,7 @@ class OneTestSet(Small):
         return X[200:], Y[200:]
 
 
+@pytest.mark.slow
 def test_local_models_are_trained_alone_and_share_nothing():
     method = {"type": "local_only", "batch_size": "full", "steps": 10, "lr": 0.5}
     run, scores = flame.run(condition(method, 3, task=OneTestSet())), []

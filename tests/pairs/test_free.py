@@ -46,6 +46,7 @@ def assert_twin_is_equal(real):
     assert (twin.verdict, cycles(twin), model(twin)) == (real.verdict, cycles(real), model(real))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "shape",
     [GATED, SCAFFOLD | PHONES, LOCAL | {"select": "power_of_choice", "stop": {"runtime_s": 1}}],
@@ -59,6 +60,7 @@ def test_a_free_run_equals_its_twin(shape, tmp_path):
     assert main([str(tmp_path), "--yes"]) == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("harm", "respawns"), [(kill_worker, 0), (kill_aggregator, 3)])
 def test_a_twin_follows_a_run_that_lost_a_process(harm, respawns, tmp_path):
     what = freed(condition(ASYNC, limits={"respawns": respawns}, stop={"cycles": 150}))
@@ -67,6 +69,7 @@ def test_a_twin_follows_a_run_that_lost_a_process(harm, respawns, tmp_path):
     assert_twin_is_equal(real)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("change", [freed, lambda same: same], ids=["free", "exact"])
 def test_a_twin_ends_where_its_run_was_cut_short(change, tmp_path, monkeypatch):
     what = change(condition(ASYNC, stop={"cycles": 10**6, "wall_s": COMMAND_S}))
@@ -77,6 +80,7 @@ def test_a_twin_ends_where_its_run_was_cut_short(change, tmp_path, monkeypatch):
     assert_twin_is_equal(real)
 
 
+@pytest.mark.slow
 def test_slots_are_given_up_when_their_timers_fire(tmp_path):
     slow = {"method": "tests.pairs.troubled:Slow", "availability": {"abandon_s": 0.1}}
     real = run_for_real(freed(condition(LOCAL | slow, stop={"cycles": 2})), tmp_path)
@@ -84,6 +88,7 @@ def test_slots_are_given_up_when_their_timers_fire(tmp_path):
     assert_twin_is_equal(real)
 
 
+@pytest.mark.slow
 def test_a_twin_takes_no_result_from_the_real_run(tmp_path):
     real = run_for_real(freed(condition(LOCAL)), tmp_path)
     Edit(RunDir(real.path)).stored(lambda stored: stored["condition"]["method"].update(lr=0.5))
@@ -96,6 +101,7 @@ def test_a_crashed_run_has_a_twin_but_does_not_pass(tmp_path):
     assert (pair.verdict, cycles(pair.sim)) == ("INCOMPLETE", cycles(pair.real))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("flags", "free"),
     [

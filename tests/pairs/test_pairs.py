@@ -24,7 +24,7 @@ from .support import (
     simulate,
 )
 
-pytestmark = pytest.mark.real
+pytestmark = [pytest.mark.slow, pytest.mark.real]
 NO_MOSQUITTO = pytest.mark.skipif(
     shutil.which("mosquitto") is None, reason="mosquitto isn't installed: apt-get install mosquitto"
 )

@@ -23,6 +23,8 @@ from .support import (
     simulate,
 )
 
+pytestmark = pytest.mark.slow
+
 STATEFUL = SCAFFOLD | {
     "select": "async_oort",
     "server_opt": {"type": "momentum", "lr": 0.05},

@@ -15,6 +15,7 @@ pytestmark = pytest.mark.real
 COSTS = ("passes", "down_bytes", "up_bytes")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("rule", ["async_dropouts", "over_select", "carry"])
 def test_an_exact_pair_with_absences_is_equal_and_has_equal_costs(rule, tmp_path):
     pair = pair_of(rule, "absences", tmp_path)
@@ -24,6 +25,7 @@ def test_an_exact_pair_with_absences_is_equal_and_has_equal_costs(rule, tmp_path
     assert pair.real.curve().select(COSTS).equals(pair.sim.curve().select(COSTS))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("rule", ["refill", "deadline"])
 def test_a_free_run_equals_its_twin(rule, tmp_path):
     pair = pair_of(rule, "free", tmp_path)

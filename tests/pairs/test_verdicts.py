@@ -21,6 +21,7 @@ SLOW = TWO | {
 }
 
 
+@pytest.mark.slow
 def test_a_real_run_that_crashed_does_not_pass(tmp_path):
     what = condition(TWO, method="tests.pairs.troubled:Crashes")
     pair = flame.pair(what, runs=tmp_path, wait=False)
@@ -38,6 +39,7 @@ def test_a_slow_machine_fails_the_fidelity_tier(tmp_path):
     assert main([str(tmp_path), "--yes", "--lenient"]) == 1
 
 
+@pytest.mark.slow
 def test_without_waiting_hours_of_delays_take_seconds(tmp_path):
     away = {"trace": "phone_2st", "abandon_s": 3000}
     what = condition(SCAFFOLD | PHONES, delays={"values": [600, 2000]}, availability=away)
@@ -55,6 +57,7 @@ def test_arrival_order_can_not_do_without_waiting(tmp_path):
     assert list(tmp_path.iterdir()) == []
 
 
+@pytest.mark.slow
 def test_a_pair_is_compared_after_its_plug_in_is_gone(tmp_path, monkeypatch, capsys):
     module = tmp_path / "soon_gone.py"
     module.write_text("import flame\n\nclass Mine(flame.LocalSgd):\n    pass\n")
@@ -76,6 +79,7 @@ CARRY = {
 }  # fmt: skip
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "settings",
     [

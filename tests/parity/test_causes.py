@@ -22,6 +22,7 @@ from tests.parity.made_up import SHAPE, sides
 from tests.parity.printing import text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "where", "change", "named"),
     [
@@ -65,6 +66,7 @@ def test_a_timer_is_found_before_any_record_differs(tmp_path, monkeypatch):
     assert first.settings == ("availability.abandon_s: 3.0",)
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("real_replay")
 def test_the_cause_is_found_in_a_run_that_does_not_replay(tmp_path, monkeypatch):
     condition = flame.Condition(**SHAPE, rate="felix")
@@ -91,6 +93,7 @@ def made_before_an_edit_of(run, file):
     Edit(run).set("run_meta", code="0.4.0+other")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("file", "again"),
     [
@@ -155,6 +158,7 @@ def test_a_run_that_only_waits_for_its_last_evaluation_has_ended(tmp_path, monke
     assert (first.values[1], first.settings) == ("ends as COMPLETED (too soon)", ("stop",))
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("real_replay")
 def test_a_message_that_changed_on_its_way_is_blamed_on_the_transport(tmp_path):
     def change(steps):

@@ -47,6 +47,7 @@ def lengthen(pair: RunPair, shares: np.ndarray) -> None:
     Edit(pair.sim).lines(change)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("rung", ["A4", "A4dur", "A5"])
 def test_a_random_lead_passes_and_another_speed_fails(rung: str, tmp_path: Path) -> None:
     """Cycles whose durations differ by 60 % in both directions add up to a lead.

@@ -31,6 +31,7 @@ class Terminal(StringIO):
         return True
 
 
+@pytest.mark.slow
 def test_two_named_runs_are_compared_in_any_order_without_asking(
     good: RunPair, capsys: Capture
 ) -> None:
@@ -64,6 +65,7 @@ def test_it_asks_whether_to_compare_the_newest_pairs(
     assert "compare these? [Y/n]" in asked
 
 
+@pytest.mark.slow
 def test_without_a_terminal_it_names_the_pairs_and_compares_them(
     good: RunPair, monkeypatch: pytest.MonkeyPatch, capsys: Capture
 ) -> None:
@@ -74,18 +76,21 @@ def test_without_a_terminal_it_names_the_pairs_and_compares_them(
     assert len((out + err).splitlines()) == 4
 
 
+@pytest.mark.slow
 def test_stdout_contains_only_json(good: RunPair, capsys: Capture) -> None:
     assert main([*_paths(good), "--json"]) == 0
     (pair,) = orjson.loads(capsys.readouterr().out)["pairs"]
     assert pair["summary"]["fail"] == 0
 
 
+@pytest.mark.slow
 def test_a_failure_exits_with_one(good: RunPair) -> None:
     Edit(good.sim).set("agg_round", cycle_is(9), model="x")
     assert main(_paths(good)) == 1
     assert main([*_paths(good), "--max-bin", "1"]) == 0
 
 
+@pytest.mark.slow
 def test_options_reach_the_engine(good: RunPair) -> None:
     Edit(good.sim).verdict(wall_s=40.0)
     assert main(_paths(good)) == 1
@@ -95,6 +100,7 @@ def test_options_reach_the_engine(good: RunPair) -> None:
     assert [main([*_paths(good), *more]) for more in ([], ["--strict"])] == [0, 1]
 
 
+@pytest.mark.slow
 def test_a_refused_pair_exits_with_two_and_force_lifts_it(tmp_path: Path, capsys: Capture) -> None:
     paths = [
         str(write_run(tmp_path, condition(seed=seed), kind).path)
@@ -156,6 +162,7 @@ def _spoil_lines(pair: RunPair, change: Callable[[list[bytes]], list[bytes]]) ->
         file.write_bytes(b"".join(change(file.read_bytes().splitlines(keepends=True))))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("change", [_cut_in_the_middle, _interleaved])
 @pytest.mark.parametrize("flags", [[], ["--validate"]])
 def test_invalid_lines_are_named_by_file_and_number(
@@ -207,6 +214,7 @@ def test_a_running_run_is_compared_up_to_now(good: RunPair, capsys: Capture) -> 
     assert "it has no verdict: it is still running, or it crashed" in capsys.readouterr().out
 
 
+@pytest.mark.slow
 def test_other_pairs_are_compared_although_one_is_unreadable(
     tmp_path: Path, capsys: Capture
 ) -> None:
@@ -219,6 +227,7 @@ def test_other_pairs_are_compared_although_one_is_unreadable(
     assert "line 1 is corrupt" in err
 
 
+@pytest.mark.slow
 def test_no_older_pair_passes_in_place_of_a_crashed_run(good: RunPair, capsys: Capture) -> None:
     write_pair(good.real.path.parent, condition(), time="20260102T101500Z")
     crashed = write_run(good.real.path.parent, condition(), "real", time="20260103T101500Z")
@@ -236,6 +245,7 @@ def test_a_run_without_telemetry_is_named(good: RunPair, capsys: Capture) -> Non
     assert "no telemetry" in capsys.readouterr().err
 
 
+@pytest.mark.slow
 def test_single_runs_are_validated(good: RunPair, capsys: Capture) -> None:
     assert main([str(good.real.path), "--validate"]) == 0
     out = capsys.readouterr().out
@@ -246,6 +256,7 @@ def test_single_runs_are_validated(good: RunPair, capsys: Capture) -> None:
     assert "and 43 more" in capsys.readouterr().out
 
 
+@pytest.mark.slow
 def test_all_ended_runs_of_a_folder_are_validated(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: Capture
 ) -> None:
@@ -268,6 +279,7 @@ def test_a_folder_without_ended_runs_is_named(tmp_path: Path, capsys: Capture) -
     assert f"no finished run in `{tmp_path}`" in capsys.readouterr().err
 
 
+@pytest.mark.slow
 def test_other_runs_are_validated_although_one_is_unreadable(
     good: RunPair, capsys: Capture
 ) -> None:
@@ -278,12 +290,14 @@ def test_other_runs_are_validated_although_one_is_unreadable(
     assert "line 1 is corrupt" in err
 
 
+@pytest.mark.slow
 def test_the_script_does_the_same_as_the_command(good: RunPair) -> None:
     script = Path(__file__).parents[2] / "expt_scripts" / "run_parity.py"
     done = execute([executable, str(script), "--help"], capture_output=True, text=True, check=True)
     assert "--max-bin" in done.stdout
 
 
+@pytest.mark.slow
 def test_no_older_pair_passes_in_place_of_a_killed_run(good, capsys):
     folder = good.real.path.parent
     killed = write_run(folder, condition(), "real", time="20260103T101500Z")
@@ -305,6 +319,7 @@ def test_options_may_be_shortened_and_floor_takes_several_runs():
     assert (given["lenient"], given["seconds"], given["max_bin"]) == (True, 2, 3)
 
 
+@pytest.mark.slow
 def test_a_pair_is_compared_without_runtime_and_portal(good):
     code = """
 import pathlib, sys

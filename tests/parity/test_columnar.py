@@ -36,12 +36,14 @@ traces = st.builds(
 )
 
 
+@pytest.mark.slow
 @MANY
 @given(records())
 def test_overlapping_assignments(table: Table) -> None:
     assert check_overlaps(Tabled(table)).faults == naive.overlaps(table)
 
 
+@pytest.mark.slow
 @MANY
 @given(records())
 def test_accounting_of_updates(table: Table) -> None:
@@ -58,6 +60,7 @@ def test_stamps(table: Table, exact: bool) -> None:
     )
 
 
+@pytest.mark.slow
 @MANY
 @given(records())
 def test_pools(table: Table) -> None:
@@ -125,6 +128,7 @@ def closes(draw: st.DrawFn) -> tuple[list[Row], list[Row]]:
     return one, two
 
 
+@pytest.mark.slow
 @MANY
 @given(closes())
 def test_cycles_that_differ(both: tuple[list[Row], list[Row]]) -> None:
@@ -143,6 +147,7 @@ def test_cycles_that_differ(both: tuple[list[Row], list[Row]]) -> None:
     assert columnar == {cycle: found for cycle, found in plain.items() if found}
 
 
+@pytest.mark.slow
 @MANY
 @given(
     st.lists(
@@ -201,6 +206,7 @@ def test_equality_of_tables(data: st.DataObject, columns: list[str]) -> None:
     assert not parted or found.exhibit.parted == [*parted.values()]
 
 
+@pytest.mark.slow
 @MANY
 @given(
     st.lists(

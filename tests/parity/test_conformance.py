@@ -37,6 +37,7 @@ judges by them.
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "kind", sorted(KINDS.keys() - {"peer", "intrusion", "fault", "resource", "lateness"})
 )
@@ -59,6 +60,7 @@ def test_a_simulated_run_satisfies_every_law(simulated: RunDir) -> None:
     assert unkept == {"belief": [], "withheld": []}
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("real_replay")
 def test_a_simulated_run_agrees_with_itself(simulated: RunDir) -> None:
     report = check(RunPair(simulated, simulated), LADDER, Options(force=True))

@@ -58,6 +58,7 @@ def passed(report: str) -> int:
     return int(count)
 
 
+@pytest.mark.slow
 def test_custom_rungs_run_after_the_ladder(pair: list[str], capsys: Capture) -> None:
     pair = [*pair, "--verbose"]
     assert main(pair) == 0
@@ -77,6 +78,7 @@ def test_a_custom_rung_can_fail_and_be_a_root_cause(
     assert "1 check fails as a result: q2" in out
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["cohort_sequence", "L1"])
 def test_a_built_in_rung_is_explained_by_name_or_code(
     name: str, pair: list[str], capsys: Capture

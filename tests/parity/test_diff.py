@@ -36,6 +36,7 @@ def sends(steps: list[Line]) -> list[Line]:
     ]
 
 
+@pytest.mark.slow
 def test_two_runs_of_one_condition_are_equal(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -70,6 +71,7 @@ def test_other_delays_are_logically_equal(
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("change", "named"),
     [

@@ -23,6 +23,7 @@ def checked(reports: list[Report]) -> Any:
     return ADAPTER.validate_json(text(reports))
 
 
+@pytest.mark.slow
 def test_equal_failing_and_crashed_pairs_match_the_schema(good: RunPair, judge: Judge) -> None:
     assert checked([]) == {"pairs": []}
     checked([judge(good)])
@@ -47,6 +48,7 @@ SPOILS: dict[str, Callable[[dict[str, Any]], object]] = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("spoil", SPOILS)
 def test_an_invalid_document_does_not_match(spoil: str, good: RunPair, judge: Judge) -> None:
     made = orjson.loads(text([judge(good)]))

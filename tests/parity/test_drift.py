@@ -37,6 +37,7 @@ def test_equal_series_pass_from_a_dozen_values_on() -> None:
     assert few.needs >= 10
 
 
+@pytest.mark.slow
 def test_equal_distributions_are_rarely_rejected() -> None:
     chances = [
         drift(_series(40, 2 * seed), _series(40, 2 * seed + 1), 0.05).p for seed in range(40)

@@ -44,6 +44,7 @@ def run(pair: RunPair, *rungs: Rung, **options: object) -> Report:
 # ---- verdicts
 
 
+@pytest.mark.slow
 def test_a_missing_field_gives_a_skip_that_names_it(good: RunPair, judge: Judge) -> None:
     Edit(good.sim).forget("agg_eval", "loss")
     report = judge(good)
@@ -52,6 +53,7 @@ def test_a_missing_field_gives_a_skip_that_names_it(good: RunPair, judge: Judge)
     assert report.of("TC1").verdict == "FAIL"
 
 
+@pytest.mark.slow
 def test_a_missing_kind_of_record_is_named(good: RunPair, judge: Judge) -> None:
     Edit(good.real).drop("comm")
     assert judge(good).of("Cm").reason == "real has no `comm.message_bytes`: no comm record"
@@ -78,6 +80,7 @@ def test_a_need_can_be_limited_to_one_run(good: RunPair) -> None:
     assert [result.verdict for result in report.results] == ["PASS", "SKIP", "PASS"]
 
 
+@pytest.mark.slow
 def test_rungs_that_need_a_verdict_are_skipped_without_one(good: RunPair, judge: Judge) -> None:
     (good.sim.path / "verdict.json").unlink()
     report = judge(good)
@@ -219,6 +222,7 @@ def test_the_worst_measure_gives_the_verdict(good: RunPair) -> None:
 # ---- what may be compared
 
 
+@pytest.mark.slow
 def test_different_fingerprints_are_refused_with_the_difference(
     tmp_path: Path, judge: Judge
 ) -> None:
@@ -232,6 +236,7 @@ def test_different_fingerprints_are_refused_with_the_difference(
     assert judge(pair, force=True).notes[0].startswith("FORCED: fingerprints differ")
 
 
+@pytest.mark.slow
 def test_two_real_runs_are_refused(tmp_path: Path, judge: Judge) -> None:
     pair = RunPair(
         write_run(tmp_path / "a", condition(), "sim"), write_run(tmp_path / "b", condition(), "sim")
@@ -252,6 +257,7 @@ def test_the_real_run_comes_first(good: RunPair) -> None:
     assert pair_of(good.real, good.sim).real is good.real
 
 
+@pytest.mark.slow
 def test_an_incomplete_last_line_is_noted(good: RunPair, judge: Judge) -> None:
     file = good.real.path / "telemetry" / "w0-1.jsonl"
     file.write_bytes(file.read_bytes()[:-9])
@@ -284,6 +290,7 @@ def test_an_intrusion_cuts_the_window(good: RunPair, judge: Judge) -> None:
     assert report.of("L1").finding.n == 8
 
 
+@pytest.mark.slow
 def test_max_bin_cuts_the_window(good: RunPair, judge: Judge) -> None:
     Edit(good.sim).set("agg_round", cycle_is(9), model="other")
     assert judge(good).of("L1").verdict == "FAIL"
@@ -301,6 +308,7 @@ def test_an_empty_window_blocks_and_is_no_success(good: RunPair, judge: Judge) -
     assert report.exit_code == 2
 
 
+@pytest.mark.slow
 def test_cycles_without_a_completed_bin_block_only_what_needs_bins(
     good: RunPair, judge: Judge
 ) -> None:

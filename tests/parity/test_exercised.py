@@ -44,6 +44,7 @@ def test_the_counts_agree_with_other_records(tmp_path):
     assert unmet("all", counts_of(run, max_bin=0)) == ["stale_updates", "variance", "plateau"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("awareness", ["none", "oracular"])
 @pytest.mark.parametrize(("time_scale", "has_acted"), [(2000, True), (1, False)])
 def test_absences_count_only_if_the_run_meets_one(awareness, time_scale, has_acted, tmp_path):
@@ -100,8 +101,8 @@ def test_a_misspelt_mechanism_is_refused():
         Options(require=["platau"])
 
 
-@pytest.mark.text
 @pytest.mark.slow
+@pytest.mark.text
 def test_the_default_pairs_leave_nothing_untested(tmp_path):
     for resolved in shipped().resolve("quick-pairs"):
         with pytest.warns(UserWarning, match="also in the training rows"):

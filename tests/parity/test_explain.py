@@ -49,6 +49,7 @@ def explanation_of(pair: RunPair) -> Story:
     return story
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("cycle", [0, 4, 9])
 @pytest.mark.parametrize(("cause", "make"), CAUSES, ids=[make.__name__ for _, make in CAUSES])
 def test_each_cause_is_found_with_its_cycle_and_row(
@@ -63,6 +64,7 @@ def test_each_cause_is_found_with_its_cycle_and_row(
     assert story.evidence
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shape", [condition, asynchronous, lambda: arriving(condition())])
 def test_equal_runs_have_no_story(shape: Any, tmp_path: Path) -> None:
     pair = write_pair(tmp_path, shape())
@@ -165,6 +167,7 @@ def test_a_run_that_was_asked_to_stop(good: RunPair) -> None:
     assert "real has no more rows" in str(story)
 
 
+@pytest.mark.slow
 def test_the_verbose_report_ends_with_the_story(good: RunPair, judge: Judge) -> None:
     overtaken(good, 4, 0.0)
     report = judge(good)
@@ -188,6 +191,7 @@ def test_the_verbose_report_ends_with_the_story(good: RunPair, judge: Judge) -> 
     ]
 
 
+@pytest.mark.slow
 def test_a_report_without_a_difference_has_no_story(good: RunPair, judge: Judge) -> None:
     report = judge(good)
     assert report.story is None
@@ -195,6 +199,7 @@ def test_a_report_without_a_difference_has_no_story(good: RunPair, judge: Judge)
     assert document([report])["pairs"][0]["story"] is None
 
 
+@pytest.mark.slow
 def test_an_error_in_the_explainer_changes_no_verdict(
     good: RunPair, judge: Judge, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -88,6 +88,7 @@ def test_different_requests_are_named_and_not_computed(clean, run_with, monkeypa
     assert "`request.seed` is 7 in one" in why_results_differ(pair, ("one", "two"), job)
 
 
+@pytest.mark.slow
 def test_neither_of_two_conditions_is_blamed(clean, tmp_path):
     other = flame.Condition(**CONDITION | {"method": METHOD | {"lr": 0.123}})
     first = explain(sides(flame.run(other, runs=tmp_path).path, clean)).first

@@ -36,6 +36,7 @@ def report_with_floor(pair: RunPair, rung: Rung, *effects: float, name: str = "K
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("measure", "effects", "verdict", "said"),
     [
@@ -60,6 +61,7 @@ def test_a_measure_is_compared_with_the_floor(
     assert result.floor == max(effects, default=None)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("finding", "effects", "verdict", "floor"),
     [

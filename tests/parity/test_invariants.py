@@ -90,6 +90,7 @@ def _ruling(run: RunDir, law: str) -> Ruling:
     return ruling
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("made", [condition, asynchronous, away, fidelity])
 @pytest.mark.parametrize("kind", ["real", "sim"])
 def test_every_law_holds_for_a_correct_run(

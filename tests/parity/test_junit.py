@@ -22,6 +22,7 @@ def cases(suite: Element) -> dict[str, Element]:
     return {case.attrib["name"].split()[1].strip("()"): case for case in suite.iter("testcase")}
 
 
+@pytest.mark.slow
 def test_counts_are_those_of_the_report(good: RunPair, judge: Judge) -> None:
     report = judge(good)
     (suite,) = suites([report])
@@ -36,6 +37,7 @@ def test_counts_are_those_of_the_report(good: RunPair, judge: Judge) -> None:
     assert said["outcome"] == "equal, bit for bit"
 
 
+@pytest.mark.slow
 def test_a_failure_has_its_cause_and_evidence(good: RunPair, judge: Judge) -> None:
     Edit(good.sim).each(
         "agg_round", lambda record: record.update(model="[x]\x1b\x00", variance=0.25), cycle_is(5)
@@ -60,6 +62,7 @@ def test_skipped_rungs_have_a_reason(good: RunPair, judge: Judge) -> None:
     assert skipped["C2w"].get("message", "").startswith("SKIP: ")
 
 
+@pytest.mark.slow
 def test_a_warning_is_not_a_failure(good: RunPair, judge: Judge) -> None:
     Edit(good.sim).verdict(wall_s=40.0)
     assert suites([judge(good)])[0].get("failures") == "1"
@@ -79,6 +82,7 @@ def test_a_refused_pair_is_an_error(tmp_path: Path) -> None:
     assert "fingerprints differ" in (root.findtext(".//error") or "")
 
 
+@pytest.mark.slow
 def test_each_pair_is_a_suite_with_unique_test_names(tmp_path: Path, judge: Judge) -> None:
     pairs = [
         write_pair(tmp_path, each)
@@ -97,6 +101,7 @@ def test_each_pair_is_a_suite_with_unique_test_names(tmp_path: Path, judge: Judg
         assert root.get(name) == str(sum(int(suite.get(name, "0")) for suite in root))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", [[], ["--json"]])
 def test_it_can_be_combined_with_any_report(
     options: list[str], good: RunPair, tmp_path: Path

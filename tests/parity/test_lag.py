@@ -130,6 +130,7 @@ def test_lenient_does_not_excuse_a_cost(good, judge, monkeypatch):
     assert "The server works 2 s for each commit" in text(report).splitlines()[1]
 
 
+@pytest.mark.slow
 def test_a_sleeping_simulation_is_no_slow_machine(good, judge):
     Edit(good.sim).verdict(wall_s=5.0)
     Edit(good.sim).add(StepTiming("loop", 5.0, asleep_s=4.0), lambda record: "verdict" in record)

@@ -57,6 +57,7 @@ def forget(edit: Edit, field: str) -> None:
     edit.each(kind, lambda record: (record["at"] if "at" in path else record).pop(path[-1], None))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("field", sorted(FIELDS - {SCORES}))
 def test_a_missing_field_is_named(field: str, good: RunPair, judge: Judge) -> None:
     side = "real" if field in REAL_ONLY else "sim"
@@ -101,6 +102,7 @@ def test_a_missing_field_of_the_verdict_is_named_or_refused(
     }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("kind", "name"), ABSENCES)
 def test_fields_about_absences_may_be_missing(
     kind: str, name: str, tmp_path: Path, judge: Judge

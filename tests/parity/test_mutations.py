@@ -15,6 +15,8 @@ from tests.parity.edits import Edit
 from tests.parity.mutations import ASYNC, AWAY, ELSEWHERE, GUIDED, METHODS, MUTATIONS, SHIFTS, Spoil
 from tests.parity.pairs import Pairs
 
+pytestmark = pytest.mark.slow
+
 Judge = Callable[..., Report]
 RUNGS = {rung.id: rung for rung in LADDER.rungs}
 SHOWN = {"K3a", "Wd", "Aa", "F", "Sx", "Tph"}

@@ -3,6 +3,7 @@
 from dataclasses import replace
 from typing import Any
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -33,6 +34,7 @@ def sequence(steps: list[tuple[Any, str, list[str]]]) -> ReleasedUpdates:
     return found
 
 
+@pytest.mark.slow
 @given(steps, steps)
 def test_the_first_difference_is_found(one: Any, two: Any) -> None:
     """The key of a row differs, or its content, or, after equal rows, an effect."""
@@ -50,6 +52,7 @@ def test_the_first_difference_is_found(one: Any, two: Any) -> None:
     assert (None if found is None else (found.index, found.what)) == naive
 
 
+@pytest.mark.slow
 @given(steps)
 def test_a_logical_view_ignores_the_clock(one: Any) -> None:
     later = [((key[0] + 7, *key[1:]), content, effects) for key, content, effects in one]

@@ -1,5 +1,7 @@
 """The eligible trainers at a selection that assigns nothing."""
 
+import pytest
+
 import flame
 from flame.config.experiments import load
 from flame.config.layers import Patch
@@ -15,6 +17,7 @@ def wrong_pools(path):
     return (table["fingerprint"] != table["written"]).sum()
 
 
+@pytest.mark.slow
 def test_a_step_may_end_later_than_its_empty_selection(tmp_path):
     """In a real run one step can release several rows, and its records get the last stamp."""
     short = [Patch.parse("stop.cycles=6")]

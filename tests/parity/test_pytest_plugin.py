@@ -13,6 +13,8 @@ from flame.pytest_parity import Ladder
 from tests.parity.edits import Edit, cycle_is
 from tests.parity.fixtures import condition, write_run
 
+pytestmark = pytest.mark.slow
+
 pytest_plugins = ["flame.pytest_parity"]
 
 

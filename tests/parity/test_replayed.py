@@ -32,6 +32,7 @@ def computed(monkeypatch):
     return requests
 
 
+@pytest.mark.slow
 def test_equal_runs_are_not_trained_again(unstored, computed, judge):
     report = judge(unstored, "P0", "L1", force=True)
     assert (report.verdict, report.of("P0").verdict) == ("EQUAL", "SKIP")
@@ -46,6 +47,7 @@ def test_runs_that_differ_are_replayed(unstored, computed, judge):
     assert computed
 
 
+@pytest.mark.slow
 def test_runs_of_other_code_are_replayed(unstored, judge, monkeypatch):
     monkeypatch.setattr("parity.derived.code.code_digest", lambda: "other")
     assert judge(unstored, "P0", "L1", force=True).of("P0").verdict == "PASS"

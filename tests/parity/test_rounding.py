@@ -24,6 +24,7 @@ FOUR = {"trainers": 4, "goal": 4, "concurrency": 4, "stop": {"commits": 6}}
 SIMULATE = "import flame, sys; flame.run(flame.Condition.model_validate_json(sys.argv[1]))"
 
 
+@pytest.mark.slow
 @pytest.mark.real
 def test_other_kernels_are_named_with_the_size_of_the_gap(tmp_path, real_replay, capsys):
     what = flame.Condition(**FOUR, task="tests.pairs.small:Small", method="local_sgd")
@@ -56,6 +57,7 @@ def test_equal_hosts_have_no_excuse(tmp_path, judge):
     assert judge(pair).verdict == "DIFFERENT"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("where", "lr", "commits"),
     [("method", 1e-5, 2), ("server_opt", 1e-5, 2), ("method", 0.1, 6), ("server_opt", 1.0, 150)],

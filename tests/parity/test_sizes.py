@@ -52,6 +52,7 @@ def reread(path: Path) -> Run:
     return Run("sim", RunDir(path))
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("real_replay")
 def test_a_run_with_changing_sizes_satisfies_every_law_and_equals_itself(tracked: RunDir) -> None:
     sizes = sizes_of(Run("sim", tracked))

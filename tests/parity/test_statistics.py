@@ -58,6 +58,7 @@ def test_an_empty_sample_is_refused() -> None:
         ks([], [1.0], 0.2)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("phi", [0.0, 0.5, 0.8, 0.95])
 @pytest.mark.parametrize("aligned", [False, True])
 def test_equal_dependent_series_are_rarely_rejected(
@@ -73,6 +74,7 @@ def test_equal_dependent_series_are_rarely_rejected(
     assert rejected <= 12
 
 
+@pytest.mark.slow
 def test_a_shift_is_found() -> None:
     generator = np.random.default_rng(8)
     one, two = generator.standard_normal(200), generator.normal(1.0, 1, 200)

@@ -58,6 +58,7 @@ def ask(monkeypatch, parity_ladder, capsys, tmp_path):
     return ask
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("alike", "ending"), list(zip(cycle(TIERS), ENDINGS)))
 def test_every_ending_against_itself_and_another(alike, ending, ask, tmp_path):
     pair = write_pair(tmp_path, TIERS[alike])
@@ -72,6 +73,7 @@ def test_every_ending_against_itself_and_another(alike, ending, ask, tmp_path):
         assert ask(pair, only("K5", "En"), lenient=True) == expected, (real, sim)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("alike", "pace", "lenient", "expected"),
     [
@@ -94,11 +96,13 @@ def test_a_check_of_time_that_raises_an_error_is_no_slow_machine(good, ask):
     assert ask(good, Ladder([broken]), lenient=True) == ("ERROR", False, 2)
 
 
+@pytest.mark.slow
 def test_runs_without_a_common_cycle_do_not_pass(good, ask):
     Edit(good.real).drop("agg_round")
     assert ask(good, only("L1", "En"), lenient=True) == ("ERROR", False, 2)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("ending", CUT_SHORT)
 def test_a_window_passes_if_both_runs_have_reached_its_end(ending, good, judge):
     Edit(good.real).verdict(verdict=ending)

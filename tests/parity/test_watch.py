@@ -85,6 +85,7 @@ def test_ctrl_c_in_the_first_comparison_gives_no_traceback(tmp_path: Path) -> No
     assert watch(interrupted, [tmp_path], 60, Pauses()) == 2
 
 
+@pytest.mark.slow
 def test_the_command_waits_for_a_pair_without_asking(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: Capture
 ) -> None:

@@ -26,6 +26,7 @@ def test_uploads_are_clipped_and_divided_by_the_expected_number() -> None:
     np.testing.assert_allclose(g, [0.2, 0.2], rtol=0, atol=1e-12)
 
 
+@pytest.mark.slow
 def test_the_noise_is_drawn_once_for_the_sum() -> None:
     """Its standard deviation in G is z C / K.
 

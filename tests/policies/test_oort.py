@@ -335,6 +335,7 @@ class TestShares:
         assert self.hows(Oort(), nodes, 10, cycle=100) == {"exploit": 8, "explore": 2}
         assert self.hows(Oort(), nodes, 1, cycle=100) == {"explore": 1}
 
+    @pytest.mark.slow
     def test_a_single_slot_is_exploited_as_often_as_the_share_says(self) -> None:
         nodes = {f"a{value}": seen(1.0) for value in range(5)} | {
             f"b{value}": Node() for value in range(5)
@@ -365,6 +366,7 @@ class TestShares:
             "fill": 5
         }
 
+    @pytest.mark.slow
     def test_filling_is_uniform(self) -> None:
         """The only unexplored trainer is busy, and utilities differ by a factor of 100."""
         nodes = {f"a{value}": seen(10.0**value) for value in range(4)} | {"b": Node()}
@@ -399,6 +401,7 @@ class TestWhoIsSampled:
             for node in policy.choose(view(nodes, ordinal=ordinal, **at), want, None)[0]
         }
 
+    @pytest.mark.slow
     @pytest.mark.parametrize(
         ("cut_off", "want", "ever"),
         [
@@ -423,6 +426,7 @@ class TestWhoIsSampled:
         _, state = Oort().choose(view(nodes), 3, None)
         assert [score.how for score in state.scores] == ["exploit"] * 3
 
+    @pytest.mark.slow
     def test_the_probability_is_proportional_to_the_score(self) -> None:
         """Only a and b are above the cut-off, with the scores 1 and 89.001 / 99.001."""
         chosen = Counter[str]()
@@ -451,6 +455,7 @@ class TestWhoIsSampled:
         nodes = {f"t{value}": Node(value + 10) for value in range(6)}
         assert Oort(percentile=5, window=0.1).choose(view(nodes), 3, None)[0] == ["t0", "t1", "t2"]
 
+    @pytest.mark.slow
     def test_slow_trainers_are_explored_less(self) -> None:
         nodes, chosen = {"a": Node(10), "b": Node(20)}, Counter[str]()
         for ordinal in range(4000):
@@ -804,6 +809,7 @@ class TestRun:
         assert max(selection.in_flight for selection in trace.of(Selection)) > 3
         assert list(faults_of_slots(trace)) == []
 
+    @pytest.mark.slow
     def test_the_order_of_simultaneous_events_does_not_matter(self) -> None:
         first = self.trace(self.of)
         assert [difference(first, self.trace(self.of, Ties(seed))) for seed in range(6)] == [
@@ -814,6 +820,7 @@ class TestRun:
         uniform = self.of.model_copy(update={"select": FedBuff()})
         assert difference(self.trace(self.of), self.trace(uniform)) is not None
 
+    @pytest.mark.slow
     def test_it_can_be_replayed(self, tmp_path: Path) -> None:
         simulate(tmp_path / "first", self.of)
         simulate(tmp_path / "again", self.of, ties=Ties(3))
@@ -829,6 +836,7 @@ class TestRun:
         assert list(faults_of_slots(trace)) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(20))
 def test_the_kept_table_selects_like_a_new_one(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     of = random_condition(seed).model_copy(update={"select": AsyncOort(blacklist=4)})

@@ -39,6 +39,7 @@ def test_every_sample_goes_to_one_client_and_sizes_are_equal(labels, clients, ru
     assert len(parts[-1]) == len(labels) - (clients - 1) * (len(labels) // clients)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("alpha", "share", "room"),
     [
@@ -114,6 +115,7 @@ def test_a_rule_that_leaves_a_client_without_samples_is_an_error():
 TEN = np.repeat(np.arange(10), 600)
 
 
+@pytest.mark.slow
 @settings(max_examples=60, deadline=None)
 @given(
     labels=st.lists(st.integers(0, 4), min_size=40, max_size=120),

@@ -116,6 +116,7 @@ RULES = st.builds(
 )
 
 
+@pytest.mark.slow
 @given(
     RULES, st.integers(0, 8), st.lists(st.tuples(st.integers(0, 90), st.booleans()), max_size=40)
 )
@@ -132,6 +133,7 @@ def test_k_changes_by_at_most_one_step_and_both_stay_within_bounds(
     assert set(found) <= set(rule.possible(start, 15))
 
 
+@pytest.mark.slow
 @given(RULES, st.integers(1, 80))
 def test_with_a_constant_need_k_reaches_the_target_and_stays(rule: VarTracking, need: int) -> None:
     """All bins commit after `need` uploads, whatever K is."""

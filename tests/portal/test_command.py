@@ -27,6 +27,7 @@ from tests.parity.fixtures import asynchronous, away, write_run
 from tests.waiting import EVENT_S
 
 
+@pytest.mark.slow
 def test_it_serves_until_it_is_stopped(good: RunPair) -> None:
     words = ("portal", "--runs", str(good.real.path.parent), "--port", "0")
     command = [sys.executable, "-m", "flame.cli", *words]
@@ -53,6 +54,7 @@ def test_only_the_default_port_gives_way(tmp_path: Path, monkeypatch: pytest.Mon
     assert CliRunner().invoke(app, [*words, "--port", "8265"]).exit_code == 2
 
 
+@pytest.mark.slow
 def test_a_run_may_bring_its_portal(tmp_path: Path) -> None:
     words = ("run", "toy", "--only", "async_goal", "--yes", "--portal", "--runs", str(tmp_path))
     command = [sys.executable, "-m", "flame.cli", *words]
@@ -62,6 +64,7 @@ def test_a_run_may_bring_its_portal(tmp_path: Path) -> None:
     assert re.search(r"portal: http://127\.0\.0\.1:\d+/", done.stderr)
 
 
+@pytest.mark.slow
 def test_runs_are_saved_by_the_start_of_their_names(good: RunPair, tmp_path: Path) -> None:
     folder, out = good.real.path.parent, tmp_path / "new" / "page.html"
     names = (good.real.label[:-2], good.sim.label)
@@ -145,6 +148,7 @@ def test_a_log_stays_in_its_folder(tmp_path: Path, path: str) -> None:
     assert file_of(tmp_path, "root/v1.2") == tmp_path / "root" / "v1.2.log"
 
 
+@pytest.mark.slow
 def test_an_archive_of_a_long_run_is_small_and_its_sums_are_whole(tmp_path: Path) -> None:
     run = write_run(tmp_path, asynchronous(stop={"cycles": 1700}), "sim")
     packed = pack(History(run).load(), 400_000)
@@ -154,6 +158,7 @@ def test_an_archive_of_a_long_run_is_small_and_its_sums_are_whole(tmp_path: Path
     assert sum(rows["m"]["accepts"]) == run.telemetry.frame("accepted").filter("accepted").height
 
 
+@pytest.mark.slow
 def test_an_archive_of_many_trainers_is_small(tmp_path: Path) -> None:
     delays = {"values": [1, 2, 3, 5]}
     run = write_run(tmp_path, asynchronous(trainers=20_000, delays=delays), "sim")

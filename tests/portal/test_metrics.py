@@ -22,6 +22,7 @@ def are_equal(one: Metrics, other: Metrics) -> bool:
     )
 
 
+@pytest.mark.slow
 @given(NODES, st.integers(1, 7))
 def test_groups_change_nothing(nodes: list[Metrics], groups: int) -> None:
     size = -(-len(nodes) // groups) or 1
@@ -29,6 +30,7 @@ def test_groups_change_nothing(nodes: list[Metrics], groups: int) -> None:
     assert are_equal(roll_up(map(roll_up, parts)), roll_up(nodes))
 
 
+@pytest.mark.slow
 @given(NODES)
 def test_time_may_be_cut_anywhere(rows: list[Metrics]) -> None:
     whole = Total()

@@ -11,7 +11,7 @@ from tests.parity.edits import Edit, Line, cycle_is
 from tests.parity.fixtures import asynchronous, condition, write_pair
 from tests.portal.browsing import Reader, needs_chromium
 
-pytestmark = needs_chromium
+pytestmark = [pytest.mark.slow, needs_chromium]
 EVIL = "</script><script>hacked = 1</script><img src=x onerror='hacked = 1'>"
 
 

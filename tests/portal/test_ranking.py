@@ -12,6 +12,7 @@ class WithCommonTest(OwnSets):
         return self.client_train(0)
 
 
+@pytest.mark.slow
 @pytest.mark.warns("rows of `test` are also in `client_train(0)`")
 @pytest.mark.parametrize(("method", "metric"), [("fedrep", "held_out"), ("local_sgd", "score")])
 def test_personal_models_are_ranked_by_the_clients_own_test_sets(method, metric, tmp_path):

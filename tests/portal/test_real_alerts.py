@@ -23,6 +23,7 @@ def alerts(run: Run) -> list[tuple[str, str]]:
     ]
 
 
+@pytest.mark.slow
 @pytest.mark.real
 @pytest.mark.parametrize(
     ("harm", "expected"),

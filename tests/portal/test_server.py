@@ -198,6 +198,7 @@ def test_prometheus_gets_the_last_values_of_runs_that_go_on(growing: Growing) ->
     assert asyncio.run(get(growing.app(), "/metrics")) == (200, b"")
 
 
+@pytest.mark.slow
 def test_the_costs_to_targets_follow_a_run_that_goes_on(growing: Growing) -> None:
     def scores(part: float) -> list[float]:
         growing.grow(part)

@@ -385,6 +385,7 @@ ANYTHING: dict[str, st.SearchStrategy[Any]] = {
 """What a peer may send: each message has any value in any field."""
 
 
+@pytest.mark.slow
 @settings(max_examples=150)
 @given(st.data())
 def test_nothing_that_a_peer_sends_raises_or_changes_the_run(data: st.DataObject) -> None:

@@ -57,6 +57,7 @@ def gone(processes: list[psutil.Process]) -> bool:
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", KINDS)
 def test_a_private_broker_starts_answers_restarts_on_its_port_and_stops(
     kind: str, tmp_path: Path
@@ -83,6 +84,7 @@ def test_a_private_broker_starts_answers_restarts_on_its_port_and_stops(
     made.stop()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", KINDS)
 def test_a_broker_ends_with_its_parent_even_after_sigkill(kind: str, tmp_path: Path) -> None:
     code = (
@@ -102,6 +104,7 @@ def test_a_broker_ends_with_its_parent_even_after_sigkill(kind: str, tmp_path: P
     wait_until(lambda: gone(processes))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", KINDS)
 def test_a_broker_joins_the_group_of_the_run(kind: str, tmp_path: Path) -> None:
     with subprocess.Popen(
@@ -177,6 +180,7 @@ def test_an_address_is_parsed(tmp_path: Path) -> None:
     assert open_broker("[::1]:1884", tmp_path, Limits()) == ExternalBroker("::1", 1884)
 
 
+@pytest.mark.slow
 @pytest.mark.real
 def test_an_external_broker_is_only_probed(tmp_path: Path) -> None:
     made = opened("embedded", tmp_path)
@@ -194,6 +198,7 @@ def test_an_external_broker_is_only_probed(tmp_path: Path) -> None:
         external.start(1.0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("answer", "says"),
     [
@@ -236,6 +241,7 @@ def test_the_probe_knows_its_own_packets(limit: int, largest: int) -> None:
         assert largest_packet("127.0.0.1", port, EVENT_S, 1 << 20) == largest
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("drops", "largest"), [(False, 16_384), (True, 2048)])
 def test_a_late_packet_is_told_from_a_dropped_one(drops: bool, largest: int) -> None:
     """The large packets take longer than a small one may."""

@@ -25,6 +25,7 @@ def feed(reassembly: Reassembly, packets: list[bytes], now: float = 0.0) -> list
     return [bytes(data) for data in taken if data is not None]
 
 
+@pytest.mark.slow
 @given(
     st.lists(st.binary(max_size=40), max_size=5),
     st.integers(1, 9),

@@ -74,6 +74,7 @@ class Plain:
         connection.shutdown(socket.SHUT_RDWR)
 
 
+@pytest.mark.slow
 def test_a_client_gets_retained_messages_only_on_its_topics(broker: PrivateBroker) -> None:
     first = Plain(broker, "only-1", ["only/a"])
     first.publish("only/a", "for a", retain=True)
@@ -119,6 +120,7 @@ def test_subscriptions_may_change_during_an_iteration() -> None:
     assert sorted(snapshots) == ["a", "aa", "aaaa", "b", "bb", "bbbb"]
 
 
+@pytest.mark.slow
 def test_clients_may_reconnect_while_others_connect(broker: PrivateBroker) -> None:
     """Otherwise amqtt's tasks fail, because a dictionary changes during an iteration.
 
@@ -161,6 +163,7 @@ PACKETS = {
 }
 
 
+@pytest.mark.slow
 def test_malformed_packets_do_not_disturb_others(broker: PrivateBroker) -> None:
     """Any program of this host can connect. These clients stay."""
     reader = Plain(broker, "undisturbed", ["calm/#"])

@@ -10,6 +10,8 @@ import pytest
 
 from bench.faults.kill_matrix import BLOWS, MOMENTS, Blow, Outcome, right, struck
 
+pytestmark = pytest.mark.slow
+
 SAMPLE = [
     (Blow("group", signal.SIGINT), "start"), (Blow("launcher", signal.SIGKILL), "middle"),
     (Blow("aggregator", signal.SIGKILL), "middle"), (Blow("launcher", signal.SIGTERM), "end"),
@@ -17,7 +19,6 @@ SAMPLE = [
 
 
 @pytest.mark.real
-@pytest.mark.slow
 @pytest.mark.parametrize(("blow", "moment"), SAMPLE, ids=lambda value: str(value).replace(" ", "-"))
 def test_no_process_stays_behind(blow: Blow, moment: str, tmp_path: Path) -> None:
     outcome = struck(blow, moment, tmp_path)

@@ -82,6 +82,7 @@ class End:
         return list(dict.fromkeys(int(packet.payload) for packet in self.packets))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("lose", ["sender", "receiver", "broker"])
 def test_messages_stay_in_order_through_lost_connections(broker: PrivateBroker, lose: str) -> None:
     """Messages that the broker had may be lost, but none may overtake another."""
@@ -165,6 +166,7 @@ def test_a_link_with_unsent_messages_closes_in_time(broker: PrivateBroker) -> No
     os.kill(broker.pid, signal.SIGCONT)
 
 
+@pytest.mark.slow
 def test_closing_without_a_broker_ends_in_time(broker: PrivateBroker) -> None:
     end = End(broker, "closing")
     broker.stop()

@@ -489,6 +489,7 @@ def finished_walk(seed: int) -> Walk:
     return walk
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("start", range(0, 200, 50))
 def test_every_assignment_is_computed_once_and_answered(start: int) -> None:
     for seed in range(start, start + 50):

@@ -64,6 +64,7 @@ def weights(run):
     return (run.path / "model.safetensors").read_bytes()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "world",
     [flame.World(), pytest.param(flame.World(kind="real", wait=False), marks=pytest.mark.real)],
@@ -144,6 +145,7 @@ def test_the_three_libraries_store_the_curve_and_the_settings(tmp_path):
     assert json.loads(read) == [path.name, "FINISHED", "0.25", [list(row) for row in curve]]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("method", ["on_start", "on_evaluation", "on_end"])
 @pytest.mark.parametrize("error", [OSError("disk full"), SystemExit("disk full")])
 def test_a_callback_that_raises_is_dropped_and_the_others_go_on(method, error):
@@ -197,7 +199,6 @@ def test_the_flag_does_not_outlive_its_command(command):
     assert "FLAME_LOG" not in os.environ
 
 
-@pytest.mark.slow
 def test_a_trial_of_a_sweep_gets_the_metrics_and_stays_open(monkeypatch):
     wandb = pytest.importorskip("wandb")
     monkeypatch.setenv("WANDB_SWEEP_ID", "sweep1")

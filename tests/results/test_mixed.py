@@ -49,6 +49,7 @@ def test_a_table_says_if_the_last_round_has_no_score(tmp_path):
     assert "as at round 3 of 5" in note
 
 
+@pytest.mark.slow
 def test_a_simulation_with_latencies_is_an_arm_of_its_own(tmp_path):
     plain = simulate(tmp_path)
     later = shutil.copytree(plain, plain.with_name(f"3{plain.name[1:]}"))
@@ -60,6 +61,7 @@ def test_a_simulation_with_latencies_is_an_arm_of_its_own(tmp_path):
 class TestInThePortal:
     pytestmark = needs_chromium
 
+    @pytest.mark.slow
     def test_other_data_are_named_and_forks_are_not_ranked(self, rivals, tmp_path, reader):  # noqa: F811
         fork_run(rivals[1], 2, ["server_opt.lr=0.5"], lambda _: Ui(), print)
         runs = [RunDir(path) for path in sorted((tmp_path / "runs").iterdir())]

@@ -23,6 +23,8 @@ from flame.launch.ui import Ui
 from flame.portal.history import summarize
 from flame.telemetry.rundir import RunDir
 
+pytestmark = pytest.mark.slow
+
 EXPERIMENTS = """
 run_sets:
   mine: {task: {type: toy, features: 4, samples: 24}, trainers: 6, goal: 2, concurrency: 4,

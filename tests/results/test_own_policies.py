@@ -105,6 +105,7 @@ def test_a_run_is_checked_and_exported(arm):
         assert out.exists()
 
 
+@pytest.mark.slow
 @pytest.mark.real
 @pytest.mark.parametrize("arm", ARMS)
 def test_a_pair_is_equal(arm, tmp_path):

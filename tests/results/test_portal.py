@@ -22,6 +22,7 @@ def cells(page):
     return [[cell.strip() for cell in row.split("\t")] for row in rows]
 
 
+@pytest.mark.slow
 @pytest.mark.warns("the best settings were chosen on the test set")
 def test_the_list_names_sorts_and_filters_by_settings(page, project, reader):  # noqa: F811
     results = flame.open_runs(project / "runs")

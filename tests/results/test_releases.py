@@ -9,6 +9,7 @@ from flame.launch.folder.listing import last_score
 from tests.releases.conftest import HERE
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("archive", sorted(HERE.glob("*.tar.xz")), ids=lambda path: path.name[:7])
 def test_the_runs_of_a_release_open_as_a_table(archive, tmp_path):
     with tarfile.open(archive) as packed:

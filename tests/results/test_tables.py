@@ -55,6 +55,7 @@ def stored(project):
     return pd.DataFrame(rows, columns=["baseline", "method.lr", "seed", "score", "reached"])
 
 
+@pytest.mark.slow
 def test_finals_and_curves_have_the_settings_as_columns(project, stored):
     results = flame.open_runs(project / "runs")
     assert results.differing == ["method.lr"]
@@ -68,6 +69,7 @@ def test_finals_and_curves_have_the_settings_as_columns(project, stored):
     assert "trainers" not in results.curves(["goal"]).columns
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("stop", [{"rounds": 3}, {"cycles": 3}, {"accepts": 30}])
 def test_a_final_score_that_is_not_the_last_models_gets_a_note(stop, tmp_path):
     flame.run(flame.Condition(method="fedavg", eval={"every": 2}, stop=stop), runs=tmp_path)
@@ -75,6 +77,7 @@ def test_a_final_score_that_is_not_the_last_models_gets_a_note(stop, tmp_path):
     assert "at round 2 of 3" in note
 
 
+@pytest.mark.slow
 def test_the_table_has_mean_and_sample_deviation(here, stored):
     table = pd.read_csv(io.StringIO(typed(f"table --target {TARGET} --format csv").stdout))
     groups = stored.groupby(["baseline", "method.lr"])
@@ -111,6 +114,7 @@ def test_runs_are_listed_with_score_and_the_setting_that_differs(here, stored):
         assert line.split()[-1] == f"method.lr={rate}"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("where", "rows"), [("method.lr=1e-4", 2), ("baseline=fedavg", 3), ("stop.rounds=6", 6)]
 )
@@ -149,6 +153,7 @@ def test_unfinished_repeated_and_damaged_runs_are_never_averaged(here):
         flame.open_runs(second)
 
 
+@pytest.mark.slow
 def test_a_run_without_its_condition_is_left_out_with_a_warning(here):
     first, *others = sorted(Path("runs").iterdir())
     (first / "condition.json").unlink()
@@ -157,6 +162,7 @@ def test_a_run_without_its_condition_is_left_out_with_a_warning(here):
     assert len(results.paths) == len(others)
 
 
+@pytest.mark.slow
 def test_opening_imports_no_code_of_a_run(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.syspath_prepend(tmp_path)
@@ -216,6 +222,7 @@ def test_cells_say_how_many_seeds_reached_a_target_and_names_stay_text():
     assert "'=1+1" in table.csv()
 
 
+@pytest.mark.slow
 def test_a_figure_of_fedavg_has_rounds_and_nothing_but_its_curves(project, stored):
     with mpl.rc_context({"font.size": 31}):
         drawing = flame.open_runs(project / "runs").where({"method.lr": 0.27}).plot()
@@ -230,6 +237,7 @@ def test_a_figure_of_fedavg_has_rounds_and_nothing_but_its_curves(project, store
         flame.open_runs(project / "runs").plot(x="epochs")
 
 
+@pytest.mark.slow
 def test_a_bare_plot_draws_the_newest_run_set(here):
     assert typed("plot --best").stdout.count("fed") == 2
     condition = RunDir(min(Path("runs").iterdir())).runnable
@@ -250,6 +258,7 @@ def test_the_figure_of_a_sweep_has_a_line_for_each_baseline(here, stored):
     assert {"FedAvg", "FedProx"} <= words(figure)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("target", [{}, {"target": {"at_least": 1.0}}], ids=["completed", "missed"])
 def test_a_last_round_without_a_score_is_noted(target, tmp_path):
     stop = {"rounds": 5} | target

@@ -37,6 +37,7 @@ def run(runs: Any, **changes: Any) -> Run:
     return flame.run(Condition.model_validate(AWAY | changes), runs=runs)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 @pytest.mark.parametrize("awareness", ["none", "oracular", "notified"])
 def test_a_synchronous_cycle_dispatches_as_many_as_it_still_needs(
@@ -50,6 +51,7 @@ def test_a_synchronous_cycle_dispatches_as_many_as_it_still_needs(
     assert (done.verdict, done.cycles) == ("COMPLETED", 20), done.reason
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shape", [SYNC, ASYNC], ids=["sync", "async"])
 def test_a_withheld_update_counts_when_its_trainer_is_back(
     shape: dict[str, Any], tmp_path: Any
@@ -66,6 +68,7 @@ def test_a_withheld_update_counts_when_its_trainer_is_back(
         )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shape", [SYNC, ASYNC], ids=["sync", "async"])
 def test_a_slot_is_abandoned_after_the_exact_timeout_and_its_trainer_stays_busy(
     shape: dict[str, Any], tmp_path: Any
@@ -153,6 +156,7 @@ def test_a_return_is_known_when_its_notice_has_come(awareness, notice_s, dispatc
     assert (done.frame("dispatch")["stamp_ns"][:4] / 1e9).to_list() == pytest.approx(dispatched)
 
 
+@pytest.mark.slow
 @pytest.mark.real
 def test_late_notices_send_work_to_absent_trainers_in_both_worlds(parity_ladder):
     late = {"awareness": "notified", "availability": AWAY["availability"] | {"notice_s": 3000}}

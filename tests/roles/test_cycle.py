@@ -25,6 +25,7 @@ def cycle_of(goal: int, *uploads: Upload, bins: int = 3) -> Cycle:
     return cycle
 
 
+@pytest.mark.slow
 @given(st.lists(st.booleans(), max_size=40), st.integers(1, 4))
 def test_progress_advances_correctly(commits: list[bool], bins: int) -> None:
     """Without a commit, only the iteration advances.

@@ -29,6 +29,8 @@ from flame.telemetry.rundir import RunDir
 from flame.tensors import draws
 from tests.stage import condition
 
+pytestmark = pytest.mark.slow
+
 PHONES = {
     str(n): {"active": [n * 10], "inactive": [n * 10 + 40], "finish_time": 300} for n in range(25)
 }

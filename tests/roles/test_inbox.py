@@ -32,6 +32,7 @@ def drain(inbox: Inbox) -> list[Key]:
     return released
 
 
+@pytest.mark.slow
 @given(KEYS, st.randoms(use_true_random=False))
 def test_rows_are_released_in_the_order_of_their_keys(keys: list[Key], rng: Any) -> None:
     arrivals = rng.sample(keys, len(keys))
@@ -45,6 +46,7 @@ def test_rows_are_released_in_the_order_of_their_keys(keys: list[Key], rng: Any)
     assert len(inbox) == 0
 
 
+@pytest.mark.slow
 @given(KEYS, st.data())
 def test_a_missing_row_blocks_all_later_ones(keys: list[Key], data: st.DataObject) -> None:
     arrived = data.draw(st.lists(st.sampled_from(keys), unique=True)) if keys else []

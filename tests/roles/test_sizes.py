@@ -15,6 +15,8 @@ from tests.determinism.digests import writing_every_step
 from tests.stage import Stage
 from tests.stage import condition as stage_condition
 
+pytestmark = pytest.mark.slow
+
 TOY: dict[str, Any] = {
     "trainers": 9,
     "goal": 2,

@@ -151,6 +151,7 @@ def test_carried_updates_come_on_top_of_k(simulate):
     assert rounds(run) == [(2, ["t0", "t1"]), (4, ["t0", "t2", "t1"])]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("dropouts", "first"), [("wait", (50, 2)), ("drop", (2, 1))])
 def test_a_round_waits_for_a_trainer_that_went_away_or_drops_it(
     dropouts, first, simulate, tmp_path
@@ -164,6 +165,7 @@ def test_a_round_waits_for_a_trainer_that_went_away_or_drops_it(
     assert (closed_s, len(cohort)) == first
 
 
+@pytest.mark.slow
 def test_oort_explores_a_straggler_once(simulate):
     delays = {"lognormal": {}}
     run = simulate(trainers=30, select="oort", over_select=2, delays=delays, stop={"commits": 30})
@@ -172,6 +174,7 @@ def test_oort_explores_a_straggler_once(simulate):
     assert explored.n_unique() == explored.len() == 30
 
 
+@pytest.mark.slow
 @pytest.mark.warns("`select: oort` has nothing to choose")
 @pytest.mark.parametrize(
     ("selectors", "slow_is_seen"), [("published", True), ("simplified", False)]
@@ -187,6 +190,7 @@ def test_oort_sees_slow_links(selectors, slow_is_seen, simulate, tmp_path):
     assert (penalties[3] < 0.01) == slow_is_seen
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("selectors", "downloads"), [("published", 1), ("simplified", 2)])
 def test_candidates_download_once_and_pay(selectors, downloads, simulate):
     slow = {"wan": {"down_mbit": 0.01}, "delays": {"values": [1e-9]}, "concurrency": 2}

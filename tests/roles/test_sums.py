@@ -19,6 +19,7 @@ def condition(**fields: Any) -> flame.Condition:
     return flame.Condition(**usual | {"loop": "async", "delays": {"lognormal": {}}} | fields)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("fields", "summed"),
     [

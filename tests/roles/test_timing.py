@@ -60,6 +60,7 @@ def test_stored_runs_keep_the_mean_batch():
 # ---- rounds
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("stragglers", ["drop", "carry"])
 def test_a_round_waits_for_trainers_whose_slot_was_abandoned(stragglers, tmp_path):
     condition = fedavg(
@@ -83,6 +84,7 @@ def test_a_round_waits_for_trainers_whose_slot_was_abandoned(stragglers, tmp_pat
     assert broken_laws(run) == {}
 
 
+@pytest.mark.slow
 @pytest.mark.warns("this isn't the baseline `fedavg`", loop="async")
 @pytest.mark.warns("`loop: async` runs synchronous rounds", loop="async")
 @pytest.mark.parametrize("loop", ["sync", "async"])
@@ -163,6 +165,7 @@ def run_algorithm(method, folder, **settings):
     return flame.run(flame.Condition(method=method, **usual | settings), runs=folder)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("timing", "late"), [("corrected", False), ("legacy", True)])
 def test_no_combine_begins_after_the_limit(timing, late, tmp_path):
     settings = {"goal": 1, "loop": "async", "refill": "at_arrival", "stop": {"runtime_s": 5}}
@@ -177,6 +180,7 @@ def test_replies_that_shrink_later_get_a_warning(tmp_path):
         run_algorithm(Shrinks(), tmp_path, wan={"up_mbit": 0.01})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("since", [0, 2])
 @pytest.mark.parametrize("where", [("send",), ("fit",), ("send", "fit")])
 def test_sparse_tensors_travel_dense_with_one_warning(where, since, tmp_path):
@@ -190,6 +194,7 @@ def test_sparse_tensors_travel_dense_with_one_warning(where, since, tmp_path):
     assert sparse.curve()["loss", "bytes"].equals(dense.curve()["loss", "bytes"])
 
 
+@pytest.mark.slow
 @pytest.mark.warns("charges 2 forward passes for a backward pass")
 def test_declared_steps_are_charged_for_their_own_samples(tmp_path):
     delays = {"values": [1 / 3], "per_pass": {"batch_size": 1}}

@@ -36,6 +36,7 @@ def interrupted(condition, world, runs):
     return run.path
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("budget", "least", "most"), [("0", 0, 0), ("9MB", 7e6, 9e6)])
 def test_what_is_beyond_the_budget_is_computed_again(budget, least, most, tmp_path, monkeypatch):
     monkeypatch.setattr(blobs, "FEWEST", 2)
@@ -47,6 +48,7 @@ def test_what_is_beyond_the_budget_is_computed_again(budget, least, most, tmp_pa
     assert one == two
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("of", [wide("scaffold"), wide(payload={"down": "delta"})])
 def test_a_real_run_is_replayed_without_its_tensors(of, tmp_path):
     pair = flame.pair(of, runs=tmp_path, wait=False, workers=1, blobs="0")
@@ -54,6 +56,7 @@ def test_a_real_run_is_replayed_without_its_tensors(of, tmp_path):
     assert (size(pair.real.path / "blobs"), outcomes(pair.real)) == (0, {"identical"})
 
 
+@pytest.mark.slow
 def test_other_bits_are_named_and_never_identical(tmp_path, monkeypatch):
     run = flame.run(wide(), flame.World(blobs="0"), runs=tmp_path)
     monkeypatch.setattr("flame.methods.steps.resident.difference", lambda a, b: (a - b) * 1.0001)
@@ -79,6 +82,7 @@ def test_spilled_memory_is_resumed_in_another_place(is_damaged, tmp_path, monkey
     assert size(path) < 2 * MODEL
 
 
+@pytest.mark.slow
 def test_idle_trainers_keep_no_outdated_weights(tmp_path):
     of = wide(trainers=24, stop={"commits": 11})
     run = flame.run(of, flame.World(checkpoint=10), runs=tmp_path)
@@ -86,6 +90,7 @@ def test_idle_trainers_keep_no_outdated_weights(tmp_path):
     assert (run.path / "checkpoint").stat().st_size // MODEL == 1, "only the current model"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("budget", ["all", "0"])
 def test_the_estimate_is_close_and_refuses_what_cannot_fit(budget, tmp_path, monkeypatch):
     of, world = wide(stop={"commits": 12}), flame.World(blobs=budget)

@@ -175,6 +175,7 @@ class TestPool:
         finally:
             pool.close()
 
+    @pytest.mark.slow
     @pytest.mark.parametrize("value", ["one", "two"])
     def test_its_processes_get_the_current_environment(
         self, value: str, monkeypatch: pytest.MonkeyPatch
@@ -188,6 +189,7 @@ class TestPool:
         finally:
             pool.close()
 
+    @pytest.mark.slow
     def test_removed_variables_are_removed_in_its_processes(
         self, monkeypatch: pytest.MonkeyPatch
     ) -> None:

@@ -69,6 +69,7 @@ def test_equality_does_not_depend_on_the_hash(protocol):
     assert len({model, result, again, vectors.tensor(np.ones(300_001, "f4"))}) == 2
 
 
+@pytest.mark.slow
 def test_each_tensor_is_hashed_once_and_models_as_in_the_releases(tmp_path, monkeypatch):
     hashed = []
     for kind in (Tensor, ResultTensor):

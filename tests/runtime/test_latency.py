@@ -9,6 +9,8 @@ from flame.config import Condition, World
 from flame.launch.run import Run, run
 from tests.pairs.support import ASYNC, GATED, condition
 
+pytestmark = pytest.mark.slow
+
 LAW = {
     "latency": {"legs_s": [0.0, 0.01, 0.3], "hold_s": [0.0, 0.002, 0.2], "eval_s": [0.0, 0.05, 1.0]}
 }

@@ -12,6 +12,8 @@ from flame.runtime.compute.learner import Learner
 from flame.tasks import gradients
 from tests.runtime.wide import models, wide
 
+pytestmark = pytest.mark.slow
+
 METHOD = {"type": "forward_gradient", "estimator": "from_gradient", "batch_size": 4}
 
 

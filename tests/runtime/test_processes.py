@@ -40,6 +40,7 @@ def inline(tmp_path_factory):
     return models(flame.run(UNEVEN, runs=tmp_path_factory.mktemp("inline")))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("machine", "processes"),
     [
@@ -111,6 +112,7 @@ def test_frozen_weights_are_mapped_only_where_they_are_equal(tmp_path, monkeypat
     assert is_mapped == [True, True, False]
 
 
+@pytest.mark.slow
 def test_threads_are_part_of_the_condition(tmp_path):
     of = wide(threads=2, stop={"commits": 2})
     assert run_fp(of) != run_fp(wide(stop={"commits": 2}))
@@ -158,6 +160,7 @@ def test_a_run_beside_others_is_the_same_and_survives_their_errors(inline, tmp_p
     assert ended.score == ended.run.curve()["score"][-1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("by", ["Ctrl-C", "flame stop"])
 def test_an_interruption_ends_the_runs_in_order_and_starts_no_more(by, tmp_path, monkeypatch):
     started = []

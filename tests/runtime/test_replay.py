@@ -49,6 +49,7 @@ def differences(folder: Path) -> dict[str, str]:
     return {node.node: node.difference for node in replay(folder) if node.difference}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["gated", "async", "remembering"])
 @pytest.mark.parametrize("level", ["full", "summary"])
 def test_every_step_of_every_node_gives_the_same_effects(
@@ -275,6 +276,7 @@ class Done:
         return Finished(self.result, None, 0.0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("delta", [0.0, float("nan")])
 def test_numbers_that_are_not_finite_are_replayed_too(delta: float, tmp_path: Path) -> None:
     """JSON has no NaN, but a run that diverged is the one that a user wants to replay."""
@@ -299,6 +301,7 @@ class Breaks(flame.Policy):
 class TestRepeatedSimulation:
     """A simulation's journal has only inputs. Its telemetry shows whether the rest is the same."""
 
+    @pytest.mark.slow
     @pytest.mark.parametrize("name", CONDITIONS)
     @pytest.mark.parametrize("level", ["full", "summary"])
     def test_it_has_the_same_steps(self, name: str, level: str, tmp_path: Path) -> None:

@@ -62,6 +62,7 @@ LOCAL: list[Any] = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("method", "uneven"),
     [*product(LOCAL, (False, True)), ({"type": "backprop"}, False), ("forward_gradient", False)],
@@ -127,6 +128,7 @@ def test_a_failure_is_the_one_trainers_alone() -> None:
     assert errors == [None] * 7
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("norm", [False, True])
 def test_a_simulation_gives_the_same_model(tmp_path: Path, norm: bool) -> None:
     of = condition({"type": "local_sgd", "epochs": 2, "batch_size": 4}, norm=norm)
@@ -158,6 +160,7 @@ def test_more_than_rounding_is_never_allowed(monkeypatch: pytest.MonkeyPatch) ->
     assert "more than rounding" in why_alone(of, Learner(of), allow_rounding=True)
 
 
+@pytest.mark.slow
 @pytest.mark.real
 def test_rounding_is_chosen_recorded_and_named(tmp_path: Path, monkeypatch: Any) -> None:
     skew_stacks(monkeypatch, 1e-5)
@@ -172,6 +175,7 @@ def test_rounding_is_chosen_recorded_and_named(tmp_path: Path, monkeypatch: Any)
     assert "against stacked" in report.gap.hosts
 
 
+@pytest.mark.slow
 def test_stacked_results_are_computed_again_in_a_stack(tmp_path: Path, monkeypatch: Any) -> None:
     skew_stacks(monkeypatch, 1e-5)
     of, world = condition("local_sgd"), flame.World(executor="stacked", allow_rounding=True)
@@ -183,6 +187,7 @@ def test_stacked_results_are_computed_again_in_a_stack(tmp_path: Path, monkeypat
 JVP = {"type": "forward_gradient", "perturb": {"type": "mean_of", "probes": 3}}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("task", ["toy", "tests.runtime.stackable:Mlp"])
 @pytest.mark.parametrize("method", [JVP, "scaffold"], ids=["slopes", "gradients"])
 def test_nothing_is_computed_alone(task: str, method: Any, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -199,6 +204,7 @@ def test_nothing_is_computed_alone(task: str, method: Any, monkeypatch: pytest.M
     assert task != "toy" or together == alone
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("short_s", "small", "done"), [(60, 9999, 8), (0, 9999, 1), (60, 9, 1)])
 def test_only_short_work_on_small_models_is_done_ahead(
     short_s: float, small: int, done: int, monkeypatch: pytest.MonkeyPatch

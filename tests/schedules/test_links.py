@@ -32,6 +32,7 @@ def write_traces(folder):
     return rates, packets
 
 
+@pytest.mark.slow
 def test_traces_give_the_times_of_the_model(tmp_path):
     rates, packets = write_traces(tmp_path)
     sizes = {"size": 160_000, "clients": 4, "updates": 40}
@@ -43,6 +44,7 @@ def test_recorded_traces_give_the_times_of_the_model(tmp_path):
     assert error_on_traces(tmp_path, files, files, size=400_000, clients=4, updates=40) < 1e-3
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("loop", "bar"), [("rounds", 1e-6), ("async", 0.05), ("async, at close", 0.05)]
 )
@@ -52,6 +54,7 @@ def test_a_hundred_clients_share_the_servers_link_fairly(loop, bar, tmp_path):
     assert 0.9 < use < 1 + 1e-5
 
 
+@pytest.mark.slow
 def test_equal_uploads_take_as_long_as_all_their_bytes(tmp_path):
     settings = {"goal": 50, "concurrency": 50, "stop": {"rounds": 2}}
     run = simulate(tmp_path, 8000, [1.0] * 50, wan={"server_up_mbit": 0.64}, **settings)
@@ -129,6 +132,7 @@ def history(run):
     return run.frame("agg_round").select("stamp_ns", "model", "state").rows()
 
 
+@pytest.mark.slow
 @pytest.mark.warns("a round asks 5 trainers and takes 3", seed=2)
 @pytest.mark.parametrize("seed", range(6))
 def test_a_mixture_keeps_to_the_laws_and_the_limit_and_resumes(seed, tmp_path):
@@ -144,6 +148,7 @@ def test_a_mixture_keeps_to_the_laws_and_the_limit_and_resumes(seed, tmp_path):
     assert history(resume(cut.path, condition, world)) == history(run)
 
 
+@pytest.mark.slow
 @pytest.mark.real
 @pytest.mark.parametrize("offline_work", ["pause", "lose"])
 def test_a_pair_is_exact(offline_work, tmp_path):

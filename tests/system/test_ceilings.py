@@ -5,10 +5,14 @@ import subprocess
 import sys
 from itertools import count
 
+import pytest
+
 import flame
 from flame.system import ceilings
 from flame.system.ceilings import Ceilings
 from tests.waiting import COMMAND_S
+
+pytestmark = pytest.mark.slow
 
 BURN = "import time\nwhile time.process_time() < 1.5: pass\nprint(flush=True)\ninput()"
 

@@ -29,6 +29,7 @@ def page_faults(how: str) -> int:
     return int(done.stdout)
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="glibc's allocator is Linux's")
 def test_freed_blocks_are_used_again() -> None:
     """8 MiB are 2048 pages. If blocks are kept, no array is mapped a second time."""

@@ -69,6 +69,7 @@ def test_the_clients_own_model_is_scored(method: str) -> None:
     assert answer.scored == ("personal" if method in ("ditto", "fedrep") else "shared")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("method", ["local_sgd", "ditto", "fedbn"])
 def test_a_model_is_scored_with_its_own_buffers(method: str) -> None:
     """Clients of FedBN and Ditto have their own statistics. What is sent doesn't change."""
@@ -106,6 +107,7 @@ def test_each_trainer_counts_once_with_its_last_score() -> None:
     assert table["held_out_high"].to_list() == pytest.approx([0.95, None, 0.45, 0.9])
 
 
+@pytest.mark.slow
 def test_a_shared_model_is_scored_on_all_trainers_also_those_that_never_train(tmp_path) -> None:
     of = toy(trainers=8, goal=2, concurrency=2, stop={"commits": 2})
     run = flame.run(of, flame.World(level="summary"), runs=tmp_path)
@@ -118,6 +120,7 @@ def test_a_shared_model_is_scored_on_all_trainers_also_those_that_never_train(tm
     assert (last["held_out_low"], last["held_out_high"]) == pytest.approx(wanted)
 
 
+@pytest.mark.slow
 def test_personal_models_and_stored_runs_are_scored_after_assignments(tmp_path) -> None:
     today = toy(stop={"commits": 1})
     plain = today.model_dump(mode="json", exclude={"eval": {"held_out_after"}})

@@ -70,6 +70,7 @@ class Shifted(flame.Algorithm):
         return {"first_bias": server.weights["0.bias"][0]}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "changes",
     [
@@ -100,6 +101,7 @@ def test_measures_change_no_bit_of_training(changes, tmp_path):
     assert summaries[0] == summaries[1]
 
 
+@pytest.mark.slow
 def test_the_first_model_of_an_algorithm_is_that_after_its_start(tmp_path):
     of = condition(measured.Points(), Shifted(batch_size=64), commits=1, initial=True)
     learner = Learner(of)
@@ -121,6 +123,7 @@ class Without(measured.Points):
         return self.kept
 
 
+@pytest.mark.slow
 def test_a_share_for_validation_trains_as_a_task_without_these_rows(tmp_path):
     of = condition(measured.Validated(), validation=0.25, held_out=0.2, train_set=True)
     run = flame.run(of, runs=tmp_path)
@@ -176,6 +179,7 @@ def test_the_score_of_each_client_equals_a_plain_loop(task, score, batch_size, t
         assert [*map(found.metrics.get, PER_CLIENT)] == spread(scores, sizes)
 
 
+@pytest.mark.slow
 def test_the_datasets_of_clients_are_evaluated_together(tmp_path):
     run = flame.run(condition(measured.OwnSets(), train_set=True, per_client=True), runs=tmp_path)
     wanted = loss_and_accuracy(run.model(), slice(TRAINING))
@@ -186,6 +190,7 @@ def test_the_datasets_of_clients_are_evaluated_together(tmp_path):
     assert scores["score"].mean() == pytest.approx(run.held_out())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("measuring", "calls"), [("current", 2), ("legacy", 13)])
 def test_small_clients_share_a_batch(measuring, calls):
     learner = Learner(condition(measured.Points(), held_out=0.3, measuring=measuring))
@@ -235,6 +240,7 @@ class Local(flame.Algorithm):
     personal = True
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("method", ["ditto", Local(batch_size=64, lr=0.3)], ids=["ditto", "own"])
 def test_personal_models_have_the_same_measures(method, tmp_path):
     of = condition(measured.Points(), method, 9, held_out=0.2, validation=0.2, per_client=True)
@@ -257,6 +263,7 @@ def test_a_personal_model_is_validated_on_its_own_rows():
     assert worked.validation == accuracy_score(Y[rows], module(X[rows]).argmax(1))
 
 
+@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore::sklearn.exceptions.UndefinedMetricWarning")
 @pytest.mark.parametrize("method", ["local_sgd", "ditto"])
 def test_a_client_on_which_the_metric_fails_is_left_out(method, tmp_path):
@@ -293,6 +300,7 @@ class Helper(measured.Points):
         return share
 
 
+@pytest.mark.slow
 def test_a_task_may_use_the_name_validation_for_something_else(tmp_path):
     assert "validation_score" not in flame.run(condition(Setting()), runs=tmp_path).curve().columns
     with pytest.warns(TaskWarning, match="no validation data.*fails in `validation`"):
@@ -336,6 +344,7 @@ class Logged(flame.Algorithm):
             client.log(loss=7.0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("when", ["before", "after", "end"])
 def test_a_logged_loss_beside_a_step_is_a_column_and_no_step(when, tmp_path):
     silent, logged = (
@@ -350,6 +359,7 @@ def test_a_logged_loss_beside_a_step_is_a_column_and_no_step(when, tmp_path):
     assert work[1].filter(pl.col("steps") != 3).is_empty()
 
 
+@pytest.mark.slow
 def test_epsilon_is_a_column_of_a_private_run(tmp_path):
     private = {"select": {"type": "poisson", "rate": 0.5}, "aggregate": "dp", "trainers": 20}
     of = flame.Condition(baseline="fedavg", eval={"every": 2}, stop={"commits": 4}, **private)

@@ -61,6 +61,7 @@ def delta(learner: Learner, seed: int = 0, node: str = "t0") -> Any:
     return array(worked.sent["delta"])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("server_opt", ["sgd", "adam"])
 def test_statistics_are_averaged_by_samples_and_the_counter_stays_an_integer(
     server_opt: str,
@@ -130,6 +131,7 @@ def test_a_branch_gives_the_same_result_alone(example: Any) -> None:
     assert branches.weight.grad.abs().sum((1, 2)).bool().tolist() == [False, True, False, False]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("task", "parameters"),
     [("Cnn", 15_626), ("RoutedCnn", 18_516), ("ResNet20", 272_186)],

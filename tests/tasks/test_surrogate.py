@@ -35,6 +35,7 @@ def test_the_upload_is_d_times_a_rademacher_probe(size):
     assert (got.norm, got.utility) == pytest.approx((norm(delta), got.samples * got.loss))
 
 
+@pytest.mark.slow
 def test_its_updates_travel_in_16_bits_if_asked(tmp_path):
     condition = Condition(
         task="surrogate", commit=["agg_goal"], stop={"cycles": 2}, payload={"wire_dtype": "bf16"}
@@ -59,6 +60,7 @@ def test_the_answer_depends_only_on_seed_client_and_theta():
     assert all(built.run(other) != built.run(work) for other in others)
 
 
+@pytest.mark.slow
 def test_its_updates_lead_to_the_optimum():
     built, theta = learner(), np.zeros(4)
     for step in range(300):
@@ -109,6 +111,7 @@ def large(computes, **changes):
     return Condition(baseline="fedbuff", task=task, stop={"accepts": 12}, **links | changes)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("payload", [{}, {"wire_dtype": "bf16"}, {"down": "once_per_version"}])
 def test_a_large_model_travels_as_if_all_its_values_were_computed(payload, tmp_path):
     world = flame.World(wire="roundtrip")

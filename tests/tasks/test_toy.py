@@ -38,6 +38,7 @@ def test_gradient_and_slopes_agree_with_finite_differences():
     assert np.array_equal(same, losses)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("method", "lr", "steps"),
     [
@@ -124,6 +125,7 @@ print([name for name in ("torch", "transformers") if name in sys.modules])
 """
 
 
+@pytest.mark.slow
 def test_every_process_gives_the_same_bits_without_heavy_imports():
     outputs = [
         subprocess.run(

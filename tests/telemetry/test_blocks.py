@@ -45,6 +45,7 @@ def write(folder: Path, name: str, records: list[Record]) -> Telemetry:
     return Telemetry(path)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", RECORDS)
 @given(data=st.data())
 @settings(max_examples=10, deadline=None, suppress_health_check=[HealthCheck.too_slow])

@@ -42,14 +42,17 @@ def pair(request: pytest.FixtureRequest, tmp_path: Path) -> RunPair:
     return write_pair(tmp_path, CONDITIONS[request.param])
 
 
+@pytest.mark.slow
 def test_the_trace_follows_the_rules_of_its_format(pair: RunPair) -> None:
     assert faults(timeline_of(pair.real, pair.sim)) == []
 
 
+@pytest.mark.slow
 def test_exporting_again_gives_the_same_bytes(pair: RunPair) -> None:
     assert trace([pair.real, pair.sim]) == trace([RunDir(pair.real.path), RunDir(pair.sim.path)])
 
 
+@pytest.mark.slow
 def test_the_runs_of_an_exact_pair_have_equal_timelines(pair: RunPair) -> None:
     events = timeline_of(pair.real, pair.sim)["traceEvents"]
     sides = [
@@ -64,6 +67,7 @@ def test_the_runs_of_an_exact_pair_have_equal_timelines(pair: RunPair) -> None:
     assert sides[0] == sides[1]
 
 
+@pytest.mark.slow
 def test_each_assignment_is_drawn_once_in_each_form(pair: RunPair) -> None:
     made = timeline_of(pair.sim)
     ids = [f"1.{key}" for key in pair.sim.telemetry.frame("dispatch")["id"]]
@@ -74,11 +78,13 @@ def test_each_assignment_is_drawn_once_in_each_form(pair: RunPair) -> None:
     assert len(of(made, "t")) == closed
 
 
+@pytest.mark.slow
 def test_each_trainer_has_a_lane_without_overlaps(pair: RunPair) -> None:
     names = [event["args"]["name"] for event in of(timeline_of(pair.sim), "M", name="thread_name")]
     assert names == ["cycles", "dispatches", "commits", *pair.sim.condition.nodes]
 
 
+@pytest.mark.slow
 def test_the_counter_in_flight_equals_that_of_the_aggregator(pair: RunPair) -> None:
     """The counter follows from the slots.
 
@@ -96,6 +102,7 @@ def test_the_counter_in_flight_equals_that_of_the_aggregator(pair: RunPair) -> N
     assert {stamp: held[stamp] for stamp in written} == written
 
 
+@pytest.mark.slow
 def test_counters_follow_the_rounds(pair: RunPair) -> None:
     made, rounds = timeline_of(pair.sim), pair.sim.telemetry.frame("agg_round").sort("cycle")
     variances = [(ns(event), event["args"]["V"]) for event in of(made, "C", name="V")]
@@ -170,6 +177,7 @@ BREAKS: dict[str, Callable[[list[Event]], object]] = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("fault", BREAKS)
 def test_a_broken_rule_is_found(fault: str, tmp_path: Path) -> None:
     made = timeline_of(write_run(tmp_path, condition(), "sim"))
@@ -184,6 +192,7 @@ def test_a_flow_must_lie_in_a_slice(tmp_path: Path) -> None:
     assert any("lies in no slice" in each for each in faults(made))
 
 
+@pytest.mark.slow
 def test_the_command_writes_real_before_sim(pair: RunPair, tmp_path: Path) -> None:
     paths = [str(pair.sim.path), str(pair.real.path)]
     done = CliRunner().invoke(

@@ -6,6 +6,7 @@ import pytest
 from flame.telemetry.columns import KINDS, _dtype, columns, schema
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", KINDS)
 def test_every_record_has_columns_of_distinct_names(kind: str) -> None:
     names = [column.name for column in columns(kind)]

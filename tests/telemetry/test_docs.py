@@ -3,6 +3,7 @@
 from pathlib import Path
 
 import orjson
+import pytest
 from pydantic import TypeAdapter
 
 from flame.telemetry import docs
@@ -20,6 +21,7 @@ def test_the_page_names_every_record_and_explains_its_fields() -> None:
     assert "| up_ns | int | The part for the upload. |" in page
 
 
+@pytest.mark.slow
 def test_written_lines_match_the_schema(tmp_path: Path) -> None:
     schema = orjson.loads(docs.schema())
     assert set(schema["properties"]["record"]["discriminator"]["mapping"]) == set(KINDS)

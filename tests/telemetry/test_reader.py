@@ -165,6 +165,7 @@ def test_missing_telemetry_is_an_error_and_an_empty_file_is_not(tmp_path: Path) 
     assert Telemetry(tmp_path / "telemetry").frame("agg_round").height == 0
 
 
+@pytest.mark.slow
 def test_compaction_keeps_every_frame(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     run = write_run(tmp_path, condition(), "real")
     lines = {kind: run.telemetry.frame(kind) for kind in KINDS}
@@ -207,6 +208,7 @@ def test_a_compaction_of_an_older_schema_has_nulls_where_fields_were_added(tmp_p
     assert Telemetry(path).frame("fault").height == 0
 
 
+@pytest.mark.slow
 def test_renamed_fields_are_read(tmp_path: Path) -> None:
     """In lines and in compactions."""
     run = write_run(tmp_path, condition(), "sim")

@@ -121,6 +121,7 @@ def test_a_pair_has_one_fingerprint(tmp_path: Path) -> None:
     assert pair.sim.label.startswith("20260101")
 
 
+@pytest.mark.slow
 def test_other_baselines_seeds_and_run_sets_are_separate_pairs(tmp_path: Path) -> None:
     write_pair(tmp_path, condition())
     write_pair(tmp_path, condition(baseline="fwdllm_plus"))

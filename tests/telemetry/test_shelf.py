@@ -33,6 +33,7 @@ rows = st.lists(
 )
 
 
+@pytest.mark.slow
 @settings(max_examples=50, deadline=None)
 @given(
     st.lists(rows, max_size=5),

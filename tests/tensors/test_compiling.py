@@ -32,6 +32,7 @@ def test_hashlib_draws_without_a_compiler(first_use, monkeypatch, compiler):
     assert draws.derive_by_number(draws.MANY, 5)[7] == derive(5, 7)
 
 
+@pytest.mark.slow
 def test_the_library_is_compiled_once(first_use, monkeypatch):
     assert (draws.library() is not None) == HAS_COMPILER
     monkeypatch.setenv("PATH", "")
@@ -43,6 +44,7 @@ def test_the_state_folder_need_not_be_writable(first_use):
     assert (draws.library() is not None) == HAS_COMPILER
 
 
+@pytest.mark.slow
 def test_a_library_that_draws_differently_is_refused(first_use, monkeypatch, tmp_path):
     other = draws.SOURCE.read_text().replace("0x01010008", "0x01010009")
     monkeypatch.setattr(draws, "SOURCE", tmp_path / "draws.c")

@@ -26,12 +26,14 @@ def way(request, monkeypatch):
         assert draws.library() is not None
 
 
+@pytest.mark.slow
 @given(st.lists(NAME), st.lists(st.integers() | st.text()))
 def test_any_names_get_the_numbers_that_they_get_alone(names, path):
     alone = [derive(3, *path, name) for name in names]
     assert draws.derive_by_name(draws.as_texts(names), 3, *path).tolist() == alone
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("count", [0, 1, 7, 10, 11, 1001])
 def test_trainers_and_numbers_get_their_own_draws(way, count):
     names = Names(count)

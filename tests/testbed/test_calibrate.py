@@ -70,6 +70,7 @@ def test_the_written_file_can_be_used_as_a_device_registry(real: RunDir, tmp_pat
     assert delays(str(file), real.condition.nodes, reuse=False) == pytest.approx(list(DELAYS))
 
 
+@pytest.mark.slow
 @pytest.mark.real
 @pytest.mark.parametrize(("per_pass", "delay"), [(None, 0.03), ({"batch_size": 32}, 0.015)])
 def test_measured_devices_take_their_measured_time(tmp_path: Path, per_pass, delay) -> None:
@@ -116,6 +117,7 @@ def test_replicates_have_the_same_condition_and_world(real: RunDir, tmp_path: Pa
     assert (plan.run_set, plan.runs) == ("quick", tmp_path / "replicates")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("at_once", [1, 2])
 def test_the_command_makes_each_replicate(at_once, tmp_path, monkeypatch):
     monkeypatch.setattr("flame.launch.preflight.findings.runs_at_once", lambda *_: at_once)
@@ -146,6 +148,7 @@ def test_a_run_whose_files_have_changed_cant_be_replicated(real: RunDir, tmp_pat
     assert_refused(lambda: plan_of(RunDir(real.path), 2, tmp_path), real.label, "0" * 12)
 
 
+@pytest.mark.slow
 def test_residuals_list_each_statistical_rung(real: RunDir, tmp_path: Path) -> None:
     sims = [
         write_run(tmp_path / str(noise), real.condition, "sim", noise=noise) for noise in (4, 3)

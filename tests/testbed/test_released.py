@@ -28,6 +28,7 @@ COMPARED = {
 """For each kind of record: the fields that are equal on any processor, and those that it rounds."""
 
 
+@pytest.mark.slow
 def test_an_old_file_keeps_its_forecast():
     what = condition(
         select="all", loop="async", trainers=8, goal=2, concurrency=6, stop={"cycles": 8}

@@ -88,6 +88,7 @@ def test_they_train_like_the_same_classes_in_a_module(kernel):
     assert type(in_cell.model()).__name__ == "Net"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("old", "new", "counts"),
     [
@@ -109,6 +110,7 @@ def test_the_fingerprint_covers_what_they_use_in_any_kernel(kernel, old, new, co
     assert (sources[0] != sources[1]) == counts
 
 
+@pytest.mark.slow
 def test_a_run_takes_the_values_of_its_start_and_changes_none(kernel):
     main = kernel()(CELL)
     condition = main.condition()
@@ -122,6 +124,7 @@ def test_a_run_takes_the_values_of_its_start_and_changes_none(kernel):
     assert [len(set(column)) for column in zip(*results, strict=True)] == [3, 3]
 
 
+@pytest.mark.slow
 def test_a_run_goes_on_when_its_kernel_is_gone(kernel, monkeypatch):
     main = kernel()(CELL)
     condition = main.condition(changes=[{"cycle": 1, "set": {"server_opt.lr": 0.5}}])
@@ -140,6 +143,7 @@ def test_a_value_that_cannot_be_copied_is_named(kernel):
     assert_refused(main.condition, "`Mine.width` uses `NAMES`", "inside the function")
 
 
+@pytest.mark.slow
 @pytest.mark.real
 def test_a_script_gives_an_equal_pair_and_the_same_bits_in_a_pool(project):
     Path("paper.py").write_text(

@@ -130,6 +130,7 @@ def reference(edited, seed):
     return REFERENCES[edited, seed]
 
 
+@pytest.mark.slow
 @pytest.mark.warns("not one experiment", moment=between_seeds, kind="data")
 @pytest.mark.parametrize("kind", EDITS)
 @pytest.mark.parametrize(
@@ -156,6 +157,7 @@ def test_a_module_that_the_user_has_reloaded_alone_is_not_mixed_with_its_old_par
     assert after == reference("imported module", 1)
 
 
+@pytest.mark.slow
 def test_old_bytecode_of_a_file_with_the_same_size_and_second_is_not_run(project, monkeypatch):
     monkeypatch.setattr(sys, "dont_write_bytecode", False)
     os.utime("models.py", (1000.1, 1000.1))
@@ -231,6 +233,7 @@ def test_a_copied_run_repeats_to_the_same_bits_but_only_on_request(colleague, fl
     assert "other data" in said(flame("repeat", str(colleague)))
 
 
+@pytest.mark.slow
 def test_looking_executes_nothing_even_if_it_is_trusted(colleague, flame, monkeypatch):
     monkeypatch.chdir(colleague.parents[1])
     RunDir(colleague).trust_code()

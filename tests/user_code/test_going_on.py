@@ -53,6 +53,7 @@ def condition(rounds, **more):
     return library.Condition(**STATEFUL | {"stop": {"rounds": rounds}} | more)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("world", "more", "first"),
     [
@@ -84,6 +85,7 @@ def test_twenty_rounds_extended_to_forty(flame, computed, world, more, first):
         assert flame(*map(str, command)).exit_code == 0, command
 
 
+@pytest.mark.slow
 def test_a_longer_budget_of_time_extends_a_run(flame):
     short, whole = (library.run(condition(None, stop={"runtime_s": limit})) for limit in (3, 6))
     assert flame("resume", str(short.path), "--set", "stop.runtime_s=6").exit_code == 0
@@ -146,6 +148,7 @@ def test_an_interruption_prints_the_command_that_goes_on(project, flame, monkeyp
     assert len([*Path("my runs").iterdir()]) == 5
 
 
+@pytest.mark.slow
 def test_a_run_that_goes_on_elsewhere_says_and_records_it(project, flame, monkeypatch):
     monkeypatch.setenv("INTERRUPT", "1")
     flame("run", "mine", "--seeds", "1", "--pool", "0", "--checkpoint", "1")
@@ -156,6 +159,7 @@ def test_a_run_that_goes_on_elsewhere_says_and_records_it(project, flame, monkey
     assert [flame(command, str(run)).exit_code for command in ("check", "replay")] == [0, 0]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "flags",
     [

@@ -88,6 +88,7 @@ def test_a_file_that_came_with_a_run_is_not_the_projects(by_path, project):
     assert not Path("ran").exists()
 
 
+@pytest.mark.slow
 def test_the_classes_of_a_factory_are_told_apart(project):
     Path("factory.py").write_text(FACTORY)
     from factory import make
@@ -124,6 +125,7 @@ def made_in_a_function(project):
     return library.Condition(**SETTINGS | make(4, 0.5))
 
 
+@pytest.mark.slow
 def test_classes_in_a_function_of_a_module_are_resumed_and_run_again(made_in_a_function, project):
     condition, world = made_in_a_function, library.World(checkpoint=1)
     whole = library.run(condition, world)
@@ -133,6 +135,7 @@ def test_classes_in_a_function_of_a_module_are_resumed_and_run_again(made_in_a_f
     assert model_of(library.run(RunDir(whole.path).runnable).path) == model_of(whole.path)
 
 
+@pytest.mark.slow
 @pytest.mark.real
 def test_classes_in_a_function_of_a_module_run_for_real(made_in_a_function):
     assert library.pair(made_in_a_function, workers=1, wait=False).verdict == "EQUAL"
@@ -156,6 +159,7 @@ def test_a_run_is_not_extended_with_other_devices(project, flame, blobs):
     assert flame("resume", str(run), "--set", "stop.rounds=8").exit_code == 0
 
 
+@pytest.mark.slow
 def test_a_simulation_resumes_with_the_devices_that_it_had(project, flame, monkeypatch):
     Path("delays.json").write_text(json.dumps([1.0, 2.0]))
     settings = {"method": "method:Late", "delays": {"registry": "delays.json"}}

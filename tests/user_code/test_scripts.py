@@ -48,6 +48,7 @@ def rates(run):
     return set(run.frame("accepted")["rate"])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "maker",
     [
@@ -208,6 +209,7 @@ def test_a_module_that_ran_without_a_copy_is_named_by_each_run(kernel, start, na
             flame.run(main.condition(rate=main.Share(), seed=seed))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "reading",
     [
@@ -256,6 +258,7 @@ def with_data(kernel, monkeypatch):
     return kernel()(HEAD + LARGE + RATE.format("share()"))
 
 
+@pytest.mark.slow
 def test_large_values_are_stored_once_for_all_runs(with_data, project, monkeypatch):
     runs = [flame.run(with_data.condition(rate=with_data.Share(), seed=seed)) for seed in (1, 2)]
     assert [*map(rates, runs)] == [{0.25}, {0.25}]
@@ -280,6 +283,7 @@ def test_a_changed_array_is_refused_and_mended_by_the_script(with_data):
     assert rates(flame.run(condition)) == rates(flame.run(RunDir(run.path).runnable)) == {0.25}
 
 
+@pytest.mark.slow
 def test_without_a_folder_for_data_the_run_keeps_them(with_data):
     Path("data").touch()
     run = flame.run(with_data.condition(rate=with_data.Share()))
@@ -329,6 +333,7 @@ def interrupted(number, handler, **more):
         signal.signal(number, before)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("number", "handler", "end", "text"),
     [

@@ -74,6 +74,7 @@ def test_without_locks_the_heartbeat_keeps_a_run(unfinished, monkeypatch):
         assert not is_pruned(unfinished)
 
 
+@pytest.mark.slow
 def test_resume_waits_until_the_lease_of_a_killed_job_has_expired(unfinished):
     (unfinished / "lock").write_text(json.dumps(THERE))
     assert not is_pruned(unfinished)

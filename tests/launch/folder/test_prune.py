@@ -66,6 +66,7 @@ def test_running_runs_are_never_removed(tmp_path: Path) -> None:
     assert choose_runs(tmp_path, PruneRules(keep=0), NOW) == []
 
 
+@pytest.mark.slow
 @given(st.integers(0, 500), st.sampled_from("smhdw"))
 def test_ages_are_parsed(number: int, unit: str) -> None:
     seconds = {"s": 1, "m": 60, "h": 3600, "d": 86400, "w": 604800}

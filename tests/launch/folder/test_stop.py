@@ -68,6 +68,7 @@ def launch(launchers: list[subprocess.Popen[bytes]], folder: Path, mode: str) ->
     return wait_until(with_a_cycle, launchers[-1])[0]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("mode", ["sim", pytest.param("real", marks=pytest.mark.real)])
 def test_flame_stop_ends_a_run_properly(
     flame: Any, launchers: list[subprocess.Popen[bytes]], tmp_path: Path, mode: str
@@ -94,6 +95,7 @@ def test_flame_stop_ends_a_run_properly(
     assert "no run is going on" in flame("status").stdout
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("signum", [signal.SIGTERM, signal.SIGINT], ids=lambda signum: signum.name)
 def test_a_signal_is_handled_as_soon_as_the_run_has_a_directory(
     signum: signal.Signals, tmp_path: Path, monkeypatch: pytest.MonkeyPatch

@@ -85,6 +85,7 @@ def test_a_corrupt_run_is_listed_as_corrupt(flame: Any, tmp_path: Path) -> None:
     assert "verdict.json`" in status
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("paths", [["runs"], ["{mine}", "{theirs}"]])
 def test_runs_are_checked_although_one_is_inaccessible(
     flame: Any, inaccessible: Any, pair: Any, paths: list[str]
@@ -99,6 +100,7 @@ def test_runs_are_checked_although_one_is_inaccessible(
     assert "Permission denied" in result.stderr
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", ["replay", "resume", "replicate"])
 def test_a_command_on_an_inaccessible_run_is_refused(
     refused: Any, inaccessible: Any, pair: Any, command: str
@@ -106,6 +108,7 @@ def test_a_command_on_an_inaccessible_run_is_refused(
     refused([command, str(inaccessible(pair[0]))], pair[0].name, "Permission denied")
 
 
+@pytest.mark.slow
 def test_a_sweep_has_no_score_of_a_run_without_telemetry(
     flame: Any, pair: Any, sections: dict[str, Any]
 ) -> None:
@@ -123,6 +126,7 @@ def test_a_sweep_has_no_score_of_a_run_without_telemetry(
     assert flame("runs").stdout.count("COMPLETED") == 2
 
 
+@pytest.mark.slow
 def test_corrupt_telemetry_gives_one_message(flame: Any, pair: Any, tmp_path: Path) -> None:
     shutil.rmtree(pair[0] / "telemetry" / "compacted")
     (pair[0] / CHECKSUMS).unlink()

@@ -32,6 +32,7 @@ def refused_by_command(condition, world, runs):
     return examine(Plan("it", [Resolved("it", condition, {})], [world], runs)).issues[0]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("words", OBJECTIONS)
 def test_python_warns_of_what_the_command_line_refuses(words, tmp_path, recwarn):
     condition = flame.Condition(**SMALL | OBJECTIONS[words])

@@ -25,6 +25,7 @@ def facts(given):
     return LearnerFacts(unit_s=WORK_S, evaluate_s=EVALUATION_S, samples=samples)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "fields",
     [

@@ -1,6 +1,9 @@
 """The warning about baselines that do unequal work for one delay."""
 
+import pytest
 
+
+@pytest.mark.slow
 def test_unequal_work_is_warned_of_until_the_remedy_is_taken(flame, sections):
     sections["baselines"]["gated"]["method"] = {"perturb": {"type": "mean_of", "probes": 30}}
     warned = flame("run", "small", "--dry-run")

@@ -35,6 +35,7 @@ def late(delays: list[int], compute: int, cores: int, cohort: int) -> tuple[int,
     return first_late([Job(delay, compute) for delay in delays], cores, cohort)
 
 
+@pytest.mark.slow
 @given(JOBS, st.integers(1, 4))
 def test_the_check_agrees_with_the_simulation(jobs: list[Job], cores: int) -> None:
     jobs = sorted(jobs)
@@ -46,6 +47,7 @@ def test_the_check_agrees_with_the_simulation(jobs: list[Job], cores: int) -> No
     assert first_late(jobs, cores, len(jobs)) == (missed[0] if missed else None)
 
 
+@pytest.mark.slow
 @given(st.lists(st.integers(1, 12), min_size=1, max_size=6), st.integers(1, 4), st.integers(1, 3))
 def test_if_the_earliest_deadline_first_fails_every_order_fails(
     delays: list[int], compute: int, cores: int
@@ -57,6 +59,7 @@ def test_if_the_earliest_deadline_first_fails_every_order_fails(
     assert (late(delays, compute, cores, len(delays)) is None) == some_order_fits
 
 
+@pytest.mark.slow
 @given(DELAYS, st.integers(1, 20), st.integers(1, 4), st.integers(1, 12))
 def test_the_fastest_cohort_is_the_hardest(
     delays: list[int], compute: int, cores: int, cohort: int

@@ -17,6 +17,7 @@ def small_messages(monkeypatch):
     monkeypatch.setattr(chunks, "OPEN_BYTES", 2 * 100_000)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("fields", "says"),
     [

@@ -28,6 +28,7 @@ def cards(*free: int) -> list[Gpu]:
     return [Gpu(f"cuda:{number}", each * GIB) for number, each in enumerate(free)]
 
 
+@pytest.mark.slow
 @given(
     st.integers(0, 20),
     st.lists(st.integers(1, 80), max_size=5),

@@ -50,6 +50,7 @@ def are_unrelated(one, two):
     return abs(np.corrcoef(one, two)[0, 1]) < 0.5
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("order", [2, 3, 5])
 def test_the_bound_holds_for_cohorts_that_are_never_empty(order):
     """By integration: nine others send -1 along one axis, and this trainer 1 along another."""
@@ -69,6 +70,7 @@ def test_with_large_cohorts_epsilon_is_that_of_opacus():
     assert epsilon(what, 100) == pytest.approx(by_opacus([(1.0, 0.1, 100)]))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("changes", "lost"),
     [
@@ -86,6 +88,7 @@ def test_fewer_trainers_spend_more(changes, lost):
     assert epsilon(private(**POISSON), 30) < spent(run) < by_opacus([(5, 1.0, 30)])
 
 
+@pytest.mark.slow
 def test_a_continued_run_draws_new_noise_and_adds_to_the_account():
     first = flame.run(private())  # the toy starts at zero
     copyfile(first.path / "model.safetensors", "copy")
@@ -102,6 +105,7 @@ def test_a_model_file_without_an_account_is_counted_by_its_run():
     assert spent(flame.run(private(start_from=str(file)))) == pytest.approx(epsilon(private(), 6))
 
 
+@pytest.mark.slow
 @pytest.mark.real
 def test_a_secret_decides_the_noise_and_is_stored_nowhere(tmp_path):
     secret, rule = b"0123456789 known to the server", NOISY | {"secret_file": "secret"}
@@ -123,6 +127,7 @@ def aiming_at(metric):
     return private(aggregate="mean", stop=stop)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("metric", [None, "accuracy", "score", "loss"])
 def test_a_target_is_met_by_any_name_of_its_metric(metric):
     run = flame.run(aiming_at(metric))

@@ -47,6 +47,7 @@ def test_a_damaged_data_file_is_refused(refused: Refused, news: Path) -> None:
     refused(["run", "small"], "/attributes")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "arguments",
     [

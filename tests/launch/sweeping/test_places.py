@@ -1,5 +1,7 @@
 """No run of a sweep sees what another has left in its process."""
 
+import pytest
+
 import flame
 from flame.launch.sweeping.crew import Crew, Job
 from flame.launch.sweeping.places import Processes
@@ -18,6 +20,7 @@ class Leaving(Random):
 """
 
 
+@pytest.mark.slow
 def test_state_in_a_library_does_not_reach_the_next_run(tmp_path, monkeypatch):
     (tmp_path / "leaving.py").write_text(SELECTOR)
     monkeypatch.syspath_prepend(tmp_path)

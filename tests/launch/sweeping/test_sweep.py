@@ -101,6 +101,7 @@ def test_a_grid_has_every_combination_and_a_list_only_its_points(
     ]  # type: ignore[union-attr]
 
 
+@pytest.mark.slow
 def test_finished_runs_are_not_repeated(registry: Callable[[int], Path], tmp_path: Path) -> None:
     file, runs = registry(4), tmp_path / "runs"
     first = CliRunner().invoke(app, line(file, runs)[3:])
@@ -116,6 +117,7 @@ def test_finished_runs_are_not_repeated(registry: Callable[[int], Path], tmp_pat
     ] == [["one", "2/2"]] * 2
 
 
+@pytest.mark.slow
 def test_a_sweep_interrupted_twice_has_each_run_once(
     registry: Callable[[int], Path], tmp_path: Path
 ) -> None:
@@ -216,6 +218,7 @@ def test_a_killed_simulation_does_not_stop_the_others(
     assert ends[4].verdict == "COMPLETED"
 
 
+@pytest.mark.slow
 def test_runs_of_another_sweep_are_not_repeated(
     registry: Callable[[int], Path], tmp_path: Path
 ) -> None:

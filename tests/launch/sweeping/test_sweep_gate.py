@@ -61,6 +61,7 @@ def test_a_problem_of_all_points_is_reported_once(
     assert (started_processes, (tmp_path / "runs").exists()) == ([], False)
 
 
+@pytest.mark.slow
 def test_a_warning_names_its_points_and_can_be_forced(
     set_sweep: Callable[..., None], flame: Flame, tmp_path: Path, started_processes: list[str]
 ) -> None:
@@ -75,6 +76,7 @@ def test_a_warning_names_its_points_and_can_be_forced(
     assert (started_processes, (tmp_path / "runs").exists()) == ([], False)
 
 
+@pytest.mark.slow
 @pytest.mark.warns("a variance rule, but no cap")
 def test_only_missing_runs_are_checked(
     set_sweep: Callable[..., None], flame: Flame, tmp_path: Path, started_processes: list[str]
@@ -128,6 +130,7 @@ LARGE: dict[str, Any] = {
 GATED = [{"type": "variance", "threshold": 0.3}, {"type": "cap", "max": 6}]
 
 
+@pytest.mark.slow
 def test_the_size_of_a_sweep_is_that_of_its_largest_run(
     set_sweep: Callable[..., None],
     sections: dict[str, Any],

@@ -103,6 +103,7 @@ def test_a_run_counts_only_if_its_world_gives_the_same(is_free, stored, asked, c
     assert arm.well == counts
 
 
+@pytest.mark.slow
 @pytest.mark.real
 def test_a_free_sweep_makes_real_runs_once(flame, tmp_path):
     first = flame("sweep", "it", "--free", "--workers", "1")

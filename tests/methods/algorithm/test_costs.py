@@ -52,6 +52,7 @@ def test_each_client_has_the_bytes_and_the_time_of_its_own_message():
     assert headers.is_between(100, 300).all()
 
 
+@pytest.mark.slow
 def test_the_server_is_charged_time_and_bytes():
     curve = flame.run(condition(Everything())).curve()
     slowest_s, server_s = 5 * 0.01 * 0.5, 0.05
@@ -66,6 +67,7 @@ def test_the_server_is_charged_time_and_bytes():
     ]
 
 
+@pytest.mark.slow
 def test_a_reply_that_is_larger_than_declared_is_refused_where_it_would_take_longer():
     with pytest.raises(ConfigError, match="reply_bytes=400"):
         flame.run(condition(Sized(reply=100), **LINKS))
@@ -77,6 +79,7 @@ def test_a_reply_that_is_smaller_than_declared_gets_a_warning():
         flame.run(condition(Sized(declared=None), **LINKS))
 
 
+@pytest.mark.slow
 def test_undeclared_steps_are_reported_before_the_run():
     with pytest.warns(TaskWarning, match="`t0` takes 10 steps, but its modelled time is that of 2"):
         flame.run(condition(Repeats()))

@@ -7,6 +7,8 @@ from torch import nn
 import flame
 from tests.methods.algorithm.small import Small, condition, weights
 
+pytestmark = pytest.mark.slow
+
 ASYNC = {"loop": "async", "goal": 2, "concurrency": 3, "refill": "at_arrival", "rate": "fedbuff"}
 SETTINGS = {
     "plain": {},

@@ -134,6 +134,7 @@ def test_a_curve_of_the_untrained_model_gets_a_warning():
     assert run.server_state()["count"] == 1001.0
 
 
+@pytest.mark.slow
 def test_privacy_applies_to_the_defaults():
     run = flame.run(condition(flame.Algorithm(), **PRIVATE))
     reference = flame.run(condition(flame.FedAvg(shares="uniform"), **PRIVATE))
@@ -168,6 +169,7 @@ class Meddles(flame.Algorithm):
         return super().fit(client)
 
 
+@pytest.mark.slow
 @pytest.mark.warns("sets `client.model.mark`", how="attribute")
 @pytest.mark.parametrize(
     "how",
@@ -245,6 +247,7 @@ class FailsLater(flame.Algorithm):
         assert (self.where, server.version) != ("combine", 2)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("where", ["send", "combine"])
 def test_an_error_in_a_later_round_shows_its_line(where):
     run = flame.run(condition(FailsLater(where=where)))

@@ -48,6 +48,7 @@ class SendsOtherName(flame.FedAvg):
         return sent["change"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("method", [KeepsTheta, ReadsLater, Widens, SendsOtherName])
 def test_a_method_that_is_fedavg_gives_its_models(method):
     run, reference = flame.run(condition(method())), flame.run(condition(flame.FedAvg()))

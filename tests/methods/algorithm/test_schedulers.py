@@ -92,6 +92,7 @@ def test_times_and_models_are_those_of_simpy(name, sd):
         assert_lawful(run)
 
 
+@pytest.mark.slow
 @pytest.mark.real
 @pytest.mark.parametrize("name", EXAMPLES)
 def test_a_pair_is_exact(name):
@@ -101,6 +102,7 @@ def test_a_pair_is_exact(name):
     assert_lawful(pair.real)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", EXAMPLES)
 def test_a_resume_is_exact(name, tmp_path):
     chosen, world = EXAMPLES[name], flame.World(checkpoint=1)
@@ -111,6 +113,7 @@ def test_a_resume_is_exact(name, tmp_path):
     assert resumed.frame("scheduled")[decisions].equals(whole.frame("scheduled")[decisions])
 
 
+@pytest.mark.slow
 def test_a_cancelled_client_stops_and_sends_nothing():
     run = flame.run(EXAMPLES["papaya"])
     cancelled = run.frame("straggler").join(run.frame("dispatch"), on="id", suffix="_sent")
@@ -127,6 +130,7 @@ UNSTEADY = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", EXAMPLES)
 def test_the_laws_hold_while_clients_come_and_go(name):
     given = {field: getattr(EXAMPLES[name], field) for field in EXAMPLES[name].model_fields_set}
@@ -136,6 +140,7 @@ def test_the_laws_hold_while_clients_come_and_go(name):
     assert_lawful(run)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("column", "value", "named"),
     [
@@ -181,6 +186,7 @@ class Predicts(flame.Algorithm):
             assert (reply.duration_s, reply.steps) == (reply["cost"].item(), reply.client + 1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("is_whole", "payload"),
     [(True, {}), (True, {"up": "int8"}), (True, {"wire_dtype": "bf16"}), (False, {})],

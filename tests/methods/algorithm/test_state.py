@@ -72,6 +72,7 @@ class Caches(flame.Algorithm):
         return {name: each.sum() / WIDTH for name, each in server.state.items()}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("frozen_weights", ["loaded", "legacy"], ids=["in parts", "whole"])
 def test_a_run_has_the_right_state_also_when_resumed(frozen_weights, tmp_path):
     chosen, world = condition(Caches(), 5, frozen_weights=frozen_weights), flame.World(checkpoint=1)
@@ -89,6 +90,7 @@ def test_an_unseen_change_of_a_large_state_in_send_is_named():
         flame.run(condition(Caches(slips_at=3), 5))
 
 
+@pytest.mark.slow
 @pytest.mark.real
 def test_a_pair_is_exact():
     pair = flame.pair(condition(Caches()), workers=1, wait=False)

@@ -34,6 +34,7 @@ def test_it_is_fedavg_in_plain_torch_on_the_samples_that_are_there():
     assert run.curve()["time_s"].to_list() == pytest.approx(times)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("task", "method"),
     [
@@ -73,6 +74,7 @@ def test_a_trainer_always_has_enough_for_one_step():
     ]
 
 
+@pytest.mark.slow
 @pytest.mark.real
 def test_a_pair_is_exact_with_a_selector_that_asks_for_losses():
     select = {"type": "power_of_choice", "candidates": 3}

@@ -84,6 +84,7 @@ def probes(distribution: str, count: int, size: int) -> np.ndarray:
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("distribution", ["gaussian", "gaussian16", "rademacher", "sphere"])
 def test_the_forward_gradient_is_unbiased(distribution):
     g = np.array([1.0, -2.0, 0.5, 3.0])
@@ -92,6 +93,7 @@ def test_the_forward_gradient_is_unbiased(distribution):
     assert np.mean(d[:, None] * v, axis=0) == pytest.approx(g, abs=0.15)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("distribution", "factor"),
     [("gaussian", 1), ("gaussian16", 1), ("rademacher", -1), ("sphere", -1)],
@@ -106,6 +108,7 @@ def test_its_mean_squared_error_depends_on_distribution_and_probes(distribution,
     assert error == pytest.approx((size + factor) / k, rel=0.05)
 
 
+@pytest.mark.slow
 def test_cosine_of_one_probe_with_the_gradient():
     size = 50
     g = np.linspace(0.1, 1, size)

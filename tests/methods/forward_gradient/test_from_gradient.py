@@ -57,6 +57,7 @@ def test_passes_and_cost_are_those_of_the_device(device):
     assert shortcut.unit_cost(20) == method(device).unit_cost(20)
 
 
+@pytest.mark.slow
 def test_a_gradient_is_reused_only_for_the_same_samples_weights_and_buffers():
     own = task(model=network)
     trainer = learner(own, method=method())
@@ -175,6 +176,7 @@ def test_a_long_upload_has_the_bits_of_the_plain_sum(count):
     assert upload(slopes, probes).tobytes() == plain.tobytes()
 
 
+@pytest.mark.slow
 @pytest.mark.real
 def test_a_real_run_equals_its_simulation(tmp_path):
     condition = flame.Condition(

@@ -50,6 +50,7 @@ def test_probes_of_one_seed_do_not_overlap() -> None:
     assert direction(7, 0, 200, "gaussian").tolist() == long[:200].tolist()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("distribution", DISTRIBUTIONS)
 def test_the_second_moment_is_the_identity(distribution: Distribution) -> None:
     probes = np.stack([direction(3, index, 3, distribution) for index in range(20_000)])

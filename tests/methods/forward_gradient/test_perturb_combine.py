@@ -126,6 +126,7 @@ def order_statistic(rank: int, of: int) -> float:
     return float(quad(survival, 0, 60)[0])
 
 
+@pytest.mark.slow
 def test_the_expected_values_of_best_of_10() -> None:
     """E d^2 / ||g||^2 is 3.7996, and 2.9855 with the coin.
 
@@ -148,6 +149,7 @@ def uploads(policy: Any, g: NDArray[np.float64], seeds: range) -> NDArray[np.flo
     return np.stack([policy.combine(seed, probes @ g, probes).delta for seed, probes in drawn])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("policy", "gain"),
     [(Single(), 1.0), (MeanOf(), 1.0), (BestOf(), 3.7996), (BestOf(coin=True), 2.9855)],
@@ -158,6 +160,7 @@ def test_the_mean_upload_is_along_g(policy: Any, gain: float) -> None:
     np.testing.assert_allclose(mean, gain * g, atol=0.25)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("policy", "factor"), [(Single(), 1.0), (MeanOf(probes=10), 0.1), (BestOf(probes=10), 3.8)]
 )
@@ -239,6 +242,7 @@ def test_the_largest_squares_are_those_of_order_statistics(count: int) -> None:
         )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "policy",
     [Single(), MeanOf(probes=10), BestOf(probes=10), BestOf(probes=10, coin=True)],

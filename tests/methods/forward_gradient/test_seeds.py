@@ -75,6 +75,7 @@ def answer(rule: PerturbRule, seed: int, dtype: str, up: str, towards: bool = Tr
     return method.work(task, Given("t0", 1, 0, seed, theta, {"u": u} if towards else {}, {}))  # type: ignore[arg-type]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("dtype", ["float32", "float64"])
 @pytest.mark.parametrize("rule", RULES, ids=str)
 @settings(max_examples=20)

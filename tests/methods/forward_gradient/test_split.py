@@ -74,6 +74,7 @@ def test_one_share_is_the_whole_perturbation(seed: int) -> None:
         )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "inner", [Single(), Single(distribution="sphere"), MeanOf(probes=2, distribution="rademacher")]
 )
@@ -89,6 +90,7 @@ def test_the_mean_over_a_covering_cohort_is_an_unbiased_gradient(inner: Any) -> 
     assert np.all(error < 0.2)
 
 
+@pytest.mark.slow
 def test_the_variance_of_a_cohort_is_the_sum_over_its_shares() -> None:
     """For one gaussian probe each, E ||mean - g||^2 is the sum of (p_s + 1) ||g_s||^2.
 

@@ -41,6 +41,7 @@ def wrapped(data: bytes) -> bytes:
     return next(chunks.split([data], b"8 bytes.", 1, 1 << 20))
 
 
+@pytest.mark.slow
 @given(PLACES, st.binary(max_size=120), st.sampled_from(["aggregator", "w0"]))
 def test_random_bytes_are_never_accepted(place: str, data: bytes, name: str) -> None:
     end = transport(name)

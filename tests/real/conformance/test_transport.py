@@ -58,6 +58,7 @@ def test_a_message_arrives_unchanged(bench: Bench) -> None:
     assert got.at_ns > 0
 
 
+@pytest.mark.slow
 def test_each_senders_messages_arrive_once_and_in_order(bench: Bench) -> None:
     slots = {f"w{number}": (f"t{number}",) for number in range(3)}
     aggregator = bench.aggregator(slots)
@@ -85,6 +86,7 @@ def test_one_process_hosts_several_nodes(bench: Bench) -> None:
     assert {worker.inbound().dst for _ in range(3)} == {"t0", "t1", "t2"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("nbytes", "chunk"), [(300_000, 1_000), (3_000_000, 1 << 20), (0, 1), (1 << 20, 1 << 20)]
 )
@@ -158,6 +160,7 @@ def test_duplicates_and_any_order_of_chunks_give_one_message(bench: Bench) -> No
 # --- what is refused ---
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("place", ["from/w0", "presence/w0", "beat/w0"])
 @pytest.mark.parametrize(
     "payload", [b"x", b"\x80\x05garbage" * 30, b"{}" * 1000, chunks.MAGIC + b"\0" * 100]
@@ -286,6 +289,7 @@ def test_a_worker_does_not_receive_the_presence_of_others(bench: Bench) -> None:
     ] == []
 
 
+@pytest.mark.slow
 def test_the_last_will_of_a_killed_worker_clears_its_presence(bench: Bench) -> None:
     aggregator = bench.aggregator()
     bench.arm.kill_a_worker(
@@ -365,6 +369,7 @@ def test_after_a_broker_crash_all_reconnect_and_renew_retained_messages(
     assert bench.aggregator(incarnation="i2").inbound("presence").nodes == ["t0", "t1"]
 
 
+@pytest.mark.slow
 def test_a_lost_connection_is_restored_and_messages_continue(bench: Bench) -> None:
     aggregator, worker = bench.aggregator(), bench.worker()
     bench.arm.cut(worker)
@@ -382,6 +387,7 @@ def free_port() -> int:
         return int(trial.getsockname()[1])
 
 
+@pytest.mark.slow
 def test_without_a_broker_connecting_fails_in_time_and_says_where(arm: Arm, run: str) -> None:
     nowhere = Loopback() if isinstance(arm, Loopback) else None
     if nowhere:
@@ -417,6 +423,7 @@ def test_connecting_to_something_else_than_a_broker_fails_in_time(run: str) -> N
         assert monotonic() - start < EVENT_S
 
 
+@pytest.mark.slow
 @pytest.mark.real
 def test_thirty_workers_at_once(bench: Bench) -> None:
     """All connect at the same moment, and each receives and sends 110 kB."""

@@ -8,6 +8,7 @@ from torch.utils.flop_counter import FlopCounterMode
 from tests.counting.small import counts_of, opened
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["llama", "t5"])
 def test_a_step_has_the_flops_that_torch_counts_with_all_logits(condition, kind):
     rows = [{"q": f"question {number}", "a": "yes"} for number in range(10)]

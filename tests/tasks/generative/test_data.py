@@ -62,6 +62,7 @@ def test_an_encoder_reads_the_earlier_turns():
     ]
 
 
+@pytest.mark.slow
 def test_every_form_of_the_same_rows_gives_the_same_data(condition, tmp_path, monkeypatch):
     def digest(rows=ROWS, **task):
         return Learner(condition(rows=rows, task=task)).facts.data
@@ -93,12 +94,14 @@ def test_clients_by_a_column_and_a_tenth_for_the_test(condition):
     assert (sum(task.facts.samples.values()), task.test_size, len({*texts})) == (17, 2, 19)
 
 
+@pytest.mark.slow
 def test_categories_are_skewed_as_labels_are(condition):
     one_each = {"type": "labels", "per_client": 1}
     task = Learner(condition(task={"category": "a"}, partition=one_each)).task
     assert sorted([*{*task.rows(client) % 2}] for client in task.facts.samples) == [[0], [1]]
 
 
+@pytest.mark.slow
 def test_rows_that_are_cut_or_left_out_are_reported(condition):
     odd = [{"q": "x", "a": None}, {"q": "x" * 50, "a": "y"}, {"q": "x", "a": "y" * 50}]
     task = Learner(condition(rows=[*odd, *ROWS], task={"tokens": 40})).task

@@ -140,6 +140,7 @@ def test_what_a_tokenizer_loses_is_named(answer, count, faults):
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "template", [CHAT, None, THINKS, printing("{{ loop.index }}{{ m.content }}")]
 )

@@ -45,6 +45,7 @@ def exported(run, folder, capsys):
     return names["model"]
 
 
+@pytest.mark.slow
 @pytest.mark.warns("20 of 20 test rows are also in the training rows")
 @pytest.mark.parametrize(("kind", "trainable"), [*MODELS, ("llama", HALF)])
 def test_the_export_has_the_loss_and_the_logits_of_the_run(

@@ -7,7 +7,7 @@ from flame.runtime.compute.learner import Learner
 from flame.vectors import tensor
 from tests.tasks.text.learners import first_bin, off_start
 
-pytestmark = pytest.mark.text
+pytestmark = [pytest.mark.slow, pytest.mark.text]
 
 
 def results(learner):

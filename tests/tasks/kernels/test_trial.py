@@ -66,6 +66,7 @@ def test_later_processes_follow_the_first_verdict(monkeypatch, tmp_path):
     assert in_new_process(product) == "it is too slow"
 
 
+@pytest.mark.slow
 def test_a_run_records_its_fallback_and_learns_as_without(verdicts, tmp_path):
     verdicts["packed bfloat16"] = "it is too slow"
     fast, plain = (

@@ -56,6 +56,7 @@ def prunes():
     return prune.l1_unstructured(nn.Linear(4, 2), "weight", 0.5)
 
 
+@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore:.*weight_norm. is deprecated")
 @pytest.mark.parametrize(
     "model",
@@ -81,6 +82,7 @@ def test_the_saved_model_scores_what_the_curve_says(model, tmp_path):
     assert run.curve()["loss"][-1] != run.curve()["loss"][0]
 
 
+@pytest.mark.slow
 def test_a_run_trains_under_no_grad(tmp_path):
     with torch.no_grad():
         assert flame.run(condition(task()), runs=tmp_path).verdict == "COMPLETED"

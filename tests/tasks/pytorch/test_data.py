@@ -48,6 +48,7 @@ def test_every_form_gives_the_same_update(form):
     assert work(learner(task(train=FORMS[form]), **skew)) == work(learner(task(), **skew))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("draw", [random.random, np.random.rand, lambda: torch.rand(())])
 def test_transforms_draw_anew_and_are_seeded(draw):
     drawn = []
@@ -79,6 +80,7 @@ def test_a_run_that_digested_all_rows_had_the_same_data():
     assert not lazy.had_data(learner(task(x=X + 1)).facts.data)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("whole", [PAIRS, data.TensorDataset(X, Y)])
 def test_train_and_test_draw_the_same_split_and_a_leak_is_reported(whole, tmp_path):
     def split():
@@ -126,6 +128,7 @@ def sites(opened, **more):
     return task(**{name: each for name, each in (parts | more).items() if each})
 
 
+@pytest.mark.slow
 def test_each_process_opens_only_its_own_data():
     opened = []
     split, pooled = sites(opened), learner(task(clients=lambda count: [range(20), range(20, 40)]))
@@ -182,6 +185,7 @@ def warnings_of(train, test, **changes):
     return " ".join(learner(task(**parts), **changes).task.warnings())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("answers", [2, 6, 12])
 def test_rows_that_repeat_by_chance_are_no_leak(answers):
     survey = torch.randint(answers, (1500, 4), generator=torch.Generator().manual_seed(0)).float()

@@ -66,6 +66,7 @@ def towers(outputs, y):
     return functional.cross_entropy(outputs[0] @ outputs[1].T, torch.arange(len(y)))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "made",
     [
@@ -242,6 +243,7 @@ def test_tokens_that_are_flattened_in_another_order_get_no_accuracy():
     assert learner(sentences(model=lambda: TimeFirst(7, 9), loss=loss)).facts.score == "neg_loss"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "penalty", [lambda outputs: outputs**2, lambda outputs: outputs.logsumexp(-1) ** 2]
 )
@@ -306,6 +308,7 @@ def test_the_loss_gets_pictures_without_labels_as_the_model_does():
     assert "up to 255" in warned(learner(pairs))
 
 
+@pytest.mark.slow
 def test_a_run_says_and_records_what_it_trains_and_scores(tmp_path):
     made = task(y=THREE, model=ending(lambda net, z, x: (x, z)), ignored_label=0)
     said, of = io.StringIO(), condition(made)

@@ -88,6 +88,7 @@ def test_batches_shrink_as_outputs_grow():
     assert len(made.eval_batches(made.data.test()[0])[0]) == 4
 
 
+@pytest.mark.slow
 def test_metrics_keep_their_names_and_leave_those_of_flame(tmp_path):
     aside = {"eval": {"held_out": 0.2}}
     usual = flame.run(condition(task(metrics=lambda *_: {"dice": 0.5}), **aside), runs=tmp_path)

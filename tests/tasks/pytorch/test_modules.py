@@ -16,6 +16,7 @@ from tests.tasks.pytorch import workloads
 from tests.tasks.pytorch.tasks import X, Y, condition, evaluate, learner, subclass, task, work
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "returned",
     [
@@ -56,6 +57,7 @@ class Mixed(nn.Module):
         return self.out(x) * self.scale + self.mask.exp()
 
 
+@pytest.mark.slow
 def test_only_what_training_changes_is_sent_and_all_is_saved(tmp_path):
     of = {"task": task(model=Mixed), "method": flame.FedAvg(optimizer="AdamW")}
     made, run, saved = learner(**of), flame.run(condition(**of), runs=tmp_path), Mixed()
@@ -99,6 +101,7 @@ class Recurrent(nn.Module):
         return self.lstm(self.attend(x.view(-1, 2, 2)))[0][:, -1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("made", [workloads.Bert(), workloads.CausalLm(), task(model=Recurrent)])
 @pytest.mark.parametrize("probes", [1, 2])
 def test_slopes_pass_through_fused_kernels(made, probes):
@@ -109,6 +112,7 @@ def test_slopes_pass_through_fused_kernels(made, probes):
     assert slopes == pytest.approx(along @ batch.gradient(theta)[1], rel=1e-3)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", [flame.FedProx, flame.Scaffold, flame.FedRep, flame.DiLoCo])
 def test_steps_in_the_module_have_the_bits_of_steps_on_vectors(kind):
     made = task(model=lambda: nn.Sequential(nn.Linear(4, 3), nn.Linear(3, 2)))

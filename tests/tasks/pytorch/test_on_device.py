@@ -36,6 +36,7 @@ ORIGINAL = {
 """The task of the run-set `original`, beside its sizes."""
 
 
+@pytest.mark.slow
 @pytest.mark.text
 @pytest.mark.parametrize("device", DEVICES)
 def test_training_stays_on_the_device(device, text_condition, tiny, condition):  # noqa: F811

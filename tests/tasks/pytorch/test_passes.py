@@ -54,6 +54,7 @@ def test_contents_of_an_earlier_release_are_neither_equal_nor_different():
     assert compare(Origin("other", "0c-2"), new, same_draws=False).inputs == ["other data"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("dtype", [torch.uint8, torch.float16, torch.float32, torch.int64])
 @pytest.mark.parametrize("width", [1, 3, 8])
 @pytest.mark.parametrize("collides", [False, True])

@@ -249,16 +249,19 @@ def assert_replayed_alike(monkeypatch, task, method):
     assert fast == usual
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("net", REPLAYED)
 def test_a_replay_has_the_same_bits(net, monkeypatch):
     assert_replayed_alike(monkeypatch, Points(net=net), {})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("task", [OwnLoss(), Points(unlabelled=True), OwnLoss(unlabelled=True)])
 def test_so_it_has_with_other_losses(task, monkeypatch):
     assert_replayed_alike(monkeypatch, task, {})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "method",
     [
@@ -273,6 +276,7 @@ def test_so_it_has_with_other_steps(method, monkeypatch):
     assert_replayed_alike(monkeypatch, Points(), method)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("net", NOT_REPLAYED)
 def test_code_that_does_more_runs_in_every_step(net, monkeypatch):
     results, replays = trained(monkeypatch, Points(net=net), {}, 1)
@@ -280,11 +284,13 @@ def test_code_that_does_more_runs_in_every_step(net, monkeypatch):
     assert results == trained(monkeypatch, Points(net=net), {}, 0)[0]
 
 
+@pytest.mark.slow
 @pytest.mark.filterwarnings("error:An output with one or more elements was resized")
 def test_losses_that_reduce_in_their_kernel_give_no_warning(monkeypatch):
     assert_replayed_alike(monkeypatch, Distances(), {})
 
 
+@pytest.mark.slow
 def test_the_setting_turns_replays_off(monkeypatch):
     results, replays = trained(monkeypatch, Points(), {}, 1, replay_steps=False)
     assert replays == 0
@@ -310,24 +316,28 @@ def test_a_replay_that_goes_wrong_later_ends_the_run(monkeypatch, tmp_path):
     assert "replay_steps: false" in run.reason
 
 
+@pytest.mark.slow
 def test_computing_again_finds_a_wrong_step_between_the_checks(monkeypatch, tmp_path):
     run = run_with_wrong_replays(monkeypatch, tmp_path, [20])
     assert run.verdict == "COMPLETED"
     assert "now has other bits" in replay(run.path)[0].skipped
 
 
+@pytest.mark.slow
 def test_a_model_that_diverges_is_no_wrong_replay(monkeypatch):
     results, replays = trained(monkeypatch, Points(), {"lr": 1e6, "epochs": 4}, 1)
     assert replays > 100
     assert np.isnan(vector(results[0].sent["delta"])).any()
 
 
+@pytest.mark.slow
 def test_what_a_users_method_changes_in_the_model_takes_effect(monkeypatch):
     task, method = Points(net="tempered"), Annealing(batch_size=4)
     usual, fast = (trained(monkeypatch, task, method, uses)[0] for uses in (0, 1))
     assert fast == usual
 
 
+@pytest.mark.slow
 def test_a_recording_with_other_bits_is_not_used(monkeypatch):
     usual, _ = trained(monkeypatch, Points(), {}, 0)
     calls = replayed.Recording.calls

@@ -19,6 +19,7 @@ def test_weights_and_metrics_are_those_of_a_plain_loop(kind, tmp_path):
     assert gaps(kind(), run) == pytest.approx((0, 0), abs=1e-5)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", [workloads.Cnn, workloads.Vae])
 def test_the_pair_is_exact(kind, tmp_path):
     pair = flame.pair(condition(kind()), workers=1, wait=False, runs=tmp_path)

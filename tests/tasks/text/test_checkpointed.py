@@ -5,7 +5,7 @@ import pytest
 from flame.errors import ConfigError
 from tests.tasks.text.learners import first_bin, off_start
 
-pytestmark = pytest.mark.text
+pytestmark = [pytest.mark.slow, pytest.mark.text]
 torch = pytest.importorskip("torch")
 
 

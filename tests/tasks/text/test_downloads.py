@@ -83,6 +83,7 @@ def hub(tmp_path, monkeypatch, tiny):
         server.shutdown()
 
 
+@pytest.mark.slow
 def test_names_without_an_owner_and_revisions_also_work_offline(hub, monkeypatch):
     new, old = hub("bert"), hub("bert", "v1")
     (old / "added_tokens.json").write_text("{}")
@@ -106,6 +107,7 @@ def test_a_half_filled_cache_is_completed(hub, lacking):
     assert downloaded("some/bert") is not None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("safetensors", [True, False])
 def test_pickled_weights_are_used_only_if_there_are_no_others(hub, safetensors):
     folder = hub("some/bert")

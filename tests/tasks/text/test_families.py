@@ -76,6 +76,7 @@ def run_cycle(condition: Condition) -> tuple[Worked, Evaluated]:
     return learner.run(Work("t1", 0, 0, 7, weights)), learner.run(Evaluate(0, weights))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "trainable"),
     [
@@ -163,6 +164,7 @@ class TestCheckpoints:
         self.whole = Pretrained(bert).encoder().state_dict()
         return save
 
+    @pytest.mark.slow
     @pytest.mark.parametrize("prefix", ["student.", "module.bert.", "0.auto_model."])
     def test_weights_under_another_prefix_are_loaded(self, saved, prefix):
         got = saved(lambda name: prefix + name).encoder().state_dict()
@@ -184,6 +186,7 @@ class TestCheckpoints:
         with pytest.raises(ConfigError, match=message + r"[^$]*\nhint: give a complete checkpoint"):
             saved(rename).encoder()
 
+    @pytest.mark.slow
     def test_initial_weights_do_not_depend_on_the_process(self, text_condition, model):
         """SqueezeBERT uses its pooler, which checkpoints for masked words lack."""
         groups = ("q", "k", "v", "post_attention", "intermediate", "output")

@@ -74,6 +74,7 @@ def foreign_file(path: Path, attributes: dict, samples: dict[int, tuple[str, str
     return path
 
 
+@pytest.mark.slow
 def test_a_corpus_reads_back_as_written(tmp_path):
     write_corpus(tmp_path / "x_data.h5", corpus())
     got = read_corpus(tmp_path / "x_data.h5")
@@ -107,6 +108,7 @@ class TestInTheWild:
         )
         assert got.test.tolist() == [2]
 
+    @pytest.mark.slow
     def test_without_lists_nine_tenths_are_for_training(self, tmp_path):
         got = read_corpus(
             foreign_file(tmp_path / "d.h5", {}, {i: (f"t{i}", "ab"[i % 2]) for i in range(40)})
@@ -128,6 +130,7 @@ class TestInTheWild:
         with pytest.raises(ConfigError, match="label `b`, which its label_vocab lacks"):
             read_corpus(path)
 
+    @pytest.mark.slow
     @pytest.mark.parametrize(
         "name",
         [
@@ -160,6 +163,7 @@ class TestInTheWild:
         assert all(len(test) == 0 for _, test in got)
         assert methods(tmp_path / "p.h5") == [Method("uniform", "uniform", 12, None)]
 
+    @pytest.mark.slow
     def test_files_in_the_folders_of_fednlp_are_found(self, tmp_path):
         (tmp_path / "data_files").mkdir()
         data = tmp_path / "data_files" / "news_data.h5"
@@ -181,6 +185,7 @@ class TestPartitions:
         assert partition("news", "niid_label", 4, 0.5, folder) == name
         assert partition_file(data).read_bytes() == before
 
+    @pytest.mark.slow
     def test_they_depend_only_on_the_data(self, folder, tmp_path):
         data, other = find("news", folder), tmp_path / "other" / "news_data.h5"
         other.parent.mkdir()
@@ -199,6 +204,7 @@ class TestPartitions:
             assert set(train) <= set(range(80))
             assert set(test) <= set(range(80, 100))
 
+    @pytest.mark.slow
     def test_one_file_can_have_several(self, folder):
         data = find("news", folder)
         for clients in (2, 4):
@@ -215,6 +221,7 @@ class TestPartitions:
             "uniform_clients=4",
         ]
 
+    @pytest.mark.slow
     def test_one_made_on_demand_equals_the_stored_one(self, folder):
         made = load("news", setting(NiidLabel(alpha=0.1)), folder)
         assert not partition_file(find("news", folder)).exists()
@@ -229,6 +236,7 @@ class TestPartitions:
         with pytest.raises(ConfigError, match="names sample 5000, which the data file lacks"):
             load("news", setting(), folder)
 
+    @pytest.mark.slow
     def test_too_many_clients_is_an_error(self, folder):
         with pytest.raises(ConfigError, match="80 samples can't be split among 81 trainers"):
             ensure_partition(find("news", folder), "uniform", 81)
@@ -237,12 +245,14 @@ class TestPartitions:
 class TestLoad:
     """What a learner reads."""
 
+    @pytest.mark.slow
     def test_rows_and_digest(self, folder):
         ensure_partition(find("news", folder), "uniform", 4)
         got, again, other = (load("news", setting(eval_rows=rows), folder) for rows in (5, 5, 6))
         assert len(got.test) == 5
         assert again.digest == got.digest != other.digest
 
+    @pytest.mark.slow
     def test_the_evaluated_rows_do_not_depend_on_the_seed(self, folder):
         ensure_partition(find("news", folder), "uniform", 4)
         one, two = (load("news", setting(eval_rows=7, seed=seed), folder) for seed in (1, 2))
@@ -254,6 +264,7 @@ class TestLoad:
         with pytest.raises(ConfigError, match=r"`eval.rows` is 21, but `news` has 20 test rows"):
             load("news", setting(eval_rows=21), folder)
 
+    @pytest.mark.slow
     def test_a_custom_partition_needs_no_file(self, folder):
         parts = load("news", setting(Backwards()), folder).parts
         assert [part.tolist() for part in parts.values()] == [
@@ -273,6 +284,7 @@ class TestLoad:
         with pytest.raises(ConfigError, match=r"hint: run `flame data prepare agnews`"):
             load("agnews", setting(), tmp_path / "nowhere")
 
+    @pytest.mark.slow
     def test_the_folder_comes_from_the_environment(self, folder, monkeypatch):
         ensure_partition(find("news", folder), "uniform", 4)
         monkeypatch.setenv("FLAME_DATA", str(folder))
@@ -304,6 +316,7 @@ class TestLoad:
 class TestColumns:
     """The copy of the data in columns, for fast loading."""
 
+    @pytest.mark.slow
     def test_it_has_the_same_data_and_is_created_once(self, folder):
         data = find("news", folder)
         held = read_prepared(data)
@@ -313,6 +326,7 @@ class TestColumns:
         assert read_prepared(data).digest == held.digest
         assert next(held.folder.glob("*.parquet")).stat().st_mtime_ns == stamp
 
+    @pytest.mark.slow
     def test_a_changed_file_gets_a_new_one(self, folder):
         data = find("news", folder)
         before = read_prepared(data)
@@ -321,6 +335,7 @@ class TestColumns:
         write_corpus(data, changed)
         assert read_prepared(data).digest != before.digest
 
+    @pytest.mark.slow
     def test_token_ids_are_kept(self, folder):
         held, calls = read_prepared(find("news", folder)), []
 

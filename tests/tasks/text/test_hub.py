@@ -115,6 +115,7 @@ def test_errors_of_the_library_are_shown(tmp_path):
         from_hub(str(tmp_path))
 
 
+@pytest.mark.slow
 def test_the_library_reads_a_local_file(tmp_path, monkeypatch):
     monkeypatch.setattr("datasets.config.HF_DATASETS_CACHE", tmp_path / "cache")
     monkeypatch.setattr("datasets.config.HF_UPDATE_DOWNLOAD_COUNTS", False)

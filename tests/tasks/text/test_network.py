@@ -21,6 +21,7 @@ from tests.tasks.text.networks import count, rows, theta_of, trainable
 pytestmark = pytest.mark.text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["bert", "roberta", "distilbert"])
 @pytest.mark.parametrize("last_layers", [1, 2])
 def test_a_network_cut_between_layers_gives_the_same_bits(tiny, kind, last_layers):
@@ -73,6 +74,7 @@ def test_with_all_biases_trainable_there_is_no_prefix(tiny):
     assert "encoder.embeddings.LayerNorm.bias" in network.layout.names
 
 
+@pytest.mark.slow
 def test_the_initial_theta_has_pretrained_biases_and_a_zero_head(tiny):
     pretrained = Pretrained(tiny("bert"))
     network = Network(pretrained, trainable("bitfit", last_layers=1), 4)
@@ -114,6 +116,7 @@ class TestCounts:
             == 2 * layer + 4 * 769
         )
 
+    @pytest.mark.slow
     def test_minilm(self):
         config = transformers.AutoConfig.from_pretrained(locate("minilm").path)
         assert count("bert", config, "bitfit") == 27_268
@@ -162,6 +165,7 @@ class TestErrors:
             locate("minilm")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "chosen", [trainable("bitfit", last_layers=2), trainable("lora"), trainable("all")]
 )

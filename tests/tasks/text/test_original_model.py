@@ -94,6 +94,7 @@ def test_matrices_start_normal_and_biases_at_zero(condition):
         assert np.sqrt(np.mean(theta[part] ** 2)) == pytest.approx(expected, rel=0.2), name
 
 
+@pytest.mark.slow
 def test_the_first_token_saves_most_of_the_last_layer(condition):
     def operations(pooling):
         learner = Learner(condition("distilbert", padding="minimal", pooling=pooling))

@@ -45,6 +45,7 @@ def whole_logits(pretrained: Pretrained, network: Network, chosen: Trainable, th
         )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.parametrize("part", PARTS)
 @pytest.mark.parametrize("last_layers", [0, 1, 2])
@@ -114,6 +115,7 @@ class TestCounts:
         assert count("bert", config, "all") == 22_565_376 + 1_540
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["bert", "distilbert"])
 @pytest.mark.parametrize("part", PARTS)
 def test_cached_and_uncached_give_the_same_bits_and_slopes_agree(tiny_learner, kind, part):
@@ -135,6 +137,7 @@ def test_cached_and_uncached_give_the_same_bits_and_slopes_agree(tiny_learner, k
     )
 
 
+@pytest.mark.slow
 def test_the_adapter_of_minilm_is_cut_in_the_middle_of_a_layer(text_condition):
     learner = Learner(
         text_condition(trainable={"type": "adapter", "last_layers": 1}, method="backprop")
@@ -177,6 +180,7 @@ class TestProbesAtOnce:
 
         return make
 
+    @pytest.mark.slow
     @pytest.mark.parametrize("part", ["head", "bitfit", "lora", "adapter", "all"])
     def test_they_equal_the_loop(self, objective, part):
         batch, theta = objective(part)
@@ -190,12 +194,14 @@ class TestProbesAtOnce:
             assert got.passes == 7
         assert np.array_equal(others[-1].d, whole.d)
 
+    @pytest.mark.slow
     def test_a_loop_takes_each_probe_alone(self, objective):
         batch, theta = objective("bitfit")
         probes = np.random.default_rng(3).standard_normal((3, theta.size))
         alone = [ForwardAd().measure(batch, theta, probe[None]).d[0] for probe in probes]
         assert ForwardAd(chunk=1).measure(batch, theta, probes).d.tolist() == alone
 
+    @pytest.mark.slow
     def test_earlier_computations_do_not_change_the_result(self, objective):
         batch, theta = objective("adapter")
         probes = np.random.default_rng(3).standard_normal((5, theta.size))

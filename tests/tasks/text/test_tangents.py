@@ -51,6 +51,7 @@ def by_library(
         return batch.jvp(theta, probes)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("trainable", PARTS)
 @pytest.mark.parametrize("kind", ["bert", "distilbert"])
 def test_losses_have_the_same_bits_and_slopes_agree(made, trainable, kind, monkeypatch):

@@ -22,6 +22,7 @@ BITFIT = {"type": "bitfit", "last_layers": 1}
 DIFFERENCE = {"type": "forward_gradient", "estimator": {"type": "central_difference", "h": "auto"}}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("trainable", ["head", BITFIT])
 @pytest.mark.parametrize("method", ["forward_gradient", DIFFERENCE, "backprop", "local_sgd"])
 def test_cached_and_uncached_give_the_same_bits(tiny_learner, trainable, method):
@@ -45,6 +46,7 @@ def test_all_seeds_and_splits_have_one_digest_of_the_texts(tiny_learner):
     assert one.task.contents() == other.task.contents() is not None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["bert", "distilbert"])
 def test_the_estimators_agree_with_backprop(tiny_learner, kind):
     learners = [
@@ -63,6 +65,7 @@ def test_the_estimators_agree_with_backprop(tiny_learner, kind):
     assert forward.loss == back.loss == pytest.approx(difference.loss, abs=1e-3)
 
 
+@pytest.mark.slow
 def test_results_have_all_fields(tiny_learner):
     learner = tiny_learner(trainable=BITFIT, method="forward_gradient")
     got = learner.run(Work("t1", 0, 0, 7, learner.facts.init))
@@ -80,6 +83,7 @@ def test_results_have_all_fields(tiny_learner):
     assert learner.facts.bins == 5
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("method", "lr", "accuracy"), [("backprop", 0.5, 0.5), ("forward_gradient", 0.02, 0.35)]
 )
@@ -100,6 +104,7 @@ def touched(learner: Learner) -> list:
     return [*learner._bins(), *learner.task._eval_batches()]
 
 
+@pytest.mark.slow
 def test_warming_the_cache_computes_every_batch_of_the_run(tiny_learner, monkeypatch):
     monkeypatch.setattr(classifier, "ALONE", 6)
     monkeypatch.setattr(classifier, "usable_cores", lambda: 2)
@@ -152,6 +157,7 @@ class TestSelfCheck:
         with pytest.raises(ArithmeticError, match=r"by central difference, [^$]*drops tangents"):
             tiny_learner(trainable=BITFIT, method="forward_gradient")
 
+    @pytest.mark.slow
     def test_a_kernel_without_forward_mode(self, tiny_learner, monkeypatch):
         def refuse(*args):
             raise NotImplementedError(
@@ -177,6 +183,7 @@ print(learner.facts, worked, learner.run(Evaluate(1, learner.facts.init)))
 """
 
 
+@pytest.mark.slow
 def test_minilm_gives_the_same_bits_in_another_process(text_condition):
     """This uses the real model, with other hash seeds, numbers of threads and caches."""
     condition = text_condition(
