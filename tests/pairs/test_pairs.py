@@ -157,7 +157,7 @@ def test_a_pair_with_joins_leaves_and_a_time_budget_is_equal(tmp_path: Path):
     [
         GATED | AWAY | {"awareness": "oracular", "staleness": "accept"},
         ASYNC | AWAY,
-        LOCAL | PHONES,
+        pytest.param(LOCAL | PHONES, marks=pytest.mark.warns("late updates count fully")),
         SCAFFOLD | PHONES,
         LOCAL | PHONES | {"select": {"type": "poisson", "rate": 0.4}},
     ],
@@ -177,11 +177,14 @@ def test_a_pair_with_absent_trainers_is_equal(shape, tmp_path: Path):
     [
         {"select": "refl", "rate": "refl", "concurrency": 4},
         {"select": "feddance"},
-        {
-            "select": "oracle",
-            "loop": "async",
-            "changes": [{"cycle": 4, "set": {"select": "power_of_choice"}}],
-        },
+        pytest.param(
+            {
+                "select": "oracle",
+                "loop": "async",
+                "changes": [{"cycle": 4, "set": {"select": "power_of_choice"}}],
+            },
+            marks=pytest.mark.warns("runs synchronous rounds"),
+        ),
     ],
     ids=["refl", "feddance", "asking"],
 )
