@@ -96,12 +96,12 @@ def replicate(
     force: Force = False,
 ) -> int:
     """Run the condition of RUN again, for `flame parity --floor`."""
-    from flame.cli.screens.run import run as start
+    from flame.cli.screens.making import MakingFlags, make_runs
     from flame.launch.folder.listing import folder_of
     from flame.launch.replicate import FOLDER, open_run, plan_of
 
     plan = plan_of(open_run(run), count, runs or folder_of(run) / FOLDER)
-    return start(plan, dry_run=False, yes=yes, force=force, sweep=False)
+    return make_runs([plan], MakingFlags(yes=yes, force=force), consoles.out()).exit_code
 
 
 def calibrate(

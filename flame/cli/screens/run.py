@@ -44,18 +44,21 @@ def from_flags(given: Mapping[str, Any], typed: Collection[str], going_on: str =
         runs=given["runs"],
     )
     made = paced(planned, flags.patches(fields, given["sets"] or []), given, typed)
-    return run(
-        replace(made, resume=given["resume"]),
+
+    from flame.cli.screens.making import MakingFlags, make_runs
+
+    asked = MakingFlags(
         dry_run=given["dry_run"],
         yes=given["yes"],
         force=given["force"],
-        sweep=given["clean"],
+        clean=given["clean"],
         after=hooks,
         lenient=given["lenient"],
         require=_required(given["require"], is_compared=mode == "both" and "parity" in hooks),
         verbose=given["verbose"],
         going_on=going_on,
     )
+    return make_runs([replace(made, resume=given["resume"])], asked, consoles.out()).exit_code
 
 
 def _required(names: Sequence[str] | None, *, is_compared: bool) -> Sequence[str]:
@@ -89,35 +92,3 @@ def plan(
         worlds,
         runs,
     )
-
-
-def run(
-    plan: Plan,
-    *,
-    dry_run: bool,
-    yes: bool,
-    force: bool,
-    sweep: bool,
-    after: frozenset[str] = frozenset(),
-    lenient: bool = False,
-    require: Sequence[str] = (),
-    verbose: bool = False,
-    going_on: str = "",
-) -> int:
-    """Check, run, and run the hooks in `after` (`flame.cli.screens.follow`). Returns the exit
-    code.
-    """
-    from flame.cli.screens.making import MakingFlags, make_runs
-
-    asked = MakingFlags(
-        yes=yes,
-        dry_run=dry_run,
-        force=force,
-        clean=sweep,
-        verbose=verbose,
-        after=after,
-        lenient=lenient,
-        require=require,
-        going_on=going_on,
-    )
-    return make_runs([plan], asked, consoles.out()).exit_code
