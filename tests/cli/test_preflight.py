@@ -9,7 +9,7 @@ import pytest
 import yaml
 from rich.console import Console
 
-from flame.cli.screens.preflight import in_words, show, table_cells
+from flame.cli.screens.preflight import in_words, knob_rows, show
 from flame.config.experiments import Experiments
 from flame.config.fingerprint import condition_fp, run_fp
 from flame.config.layers import Patch
@@ -76,19 +76,18 @@ def test_shared_settings_are_printed() -> None:
 
 
 def test_different_and_overridden_settings_are_marked() -> None:
-    names, header, rows = table_cells(plan())
-    assert names == ["gated", "plain"]
-    assert {title for title in header if title.endswith("≠")} == {
+    rows = knob_rows(plan())
+    assert {title for title in rows if title.endswith("≠")} == {
         "concurrency ≠",
         "loop ≠",
         "commit ≠",
         "server_opt ≠",
     }
-    assert [row[0] for row in rows] == ["2", "! 3"]
-    assert rows[0][header.index("commit ≠")] == "variance, threshold 0.3, then cap, max 9"
+    assert rows["concurrency ≠"] == ["2", "! 3"]
+    assert rows["commit ≠"][0] == "variance, threshold 0.3, then cap, max 9"
 
 
-def test_a_field_that_an_override_made_different_gets_a_column() -> None:
+def test_a_field_that_an_override_made_different_gets_a_row() -> None:
     override = {"plain": {"task": {"type": "surrogate", "bins": 5}}}
     sections = SECTIONS | {
         "run_sets": {"small": SECTIONS["run_sets"]["small"] | {"override": override}}
@@ -96,17 +95,15 @@ def test_a_field_that_an_override_made_different_gets_a_column() -> None:
     chosen = Plan(
         "small", Experiments(Path("x"), sections).resolve("small"), [World()], Path("runs")
     )
-    _, header, rows = table_cells(chosen)
-    assert [row[header.index("task ≠")].partition(",")[0] for row in rows] == ["toy", "! surrogate"]
+    assert [cell.partition(",")[0] for cell in knob_rows(chosen)["task ≠"]] == [
+        "toy",
+        "! surrogate",
+    ]
     assert "can't be compared" in text(chosen)
 
 
-def test_a_narrow_terminal_gets_a_transposed_table() -> None:
-    chosen = plan(only=["plain"])
-    wide, narrow = text(chosen, width=300), text(chosen, width=60)
-    assert any(
-        line.split()[:3] == ["baseline", "concurrency", "method"] for line in wide.splitlines()
-    )
+def test_the_table_fits_a_narrow_terminal() -> None:
+    narrow = text(plan(only=["plain"]), width=60)
     assert any(line.split() == ["knob", "plain"] for line in narrow.splitlines())
     assert all(len(line) <= 60 for line in narrow.splitlines())
 

@@ -1,11 +1,11 @@
 """Prints the pre-flight check: what will be run, and problems.
 
     shared condition    fields that all runs have in common
-    baselines           a row for each; differences and overridden fields are marked
+    baselines           a column for each; differences and overridden fields are marked
     machine             cores, memory, broker, digests, compute times
     gate                each problem with its remedy
 
-Marks don't rely on colour. If the terminal is too narrow, the table of baselines is transposed.
+Marks don't rely on colour.
 """
 
 from collections.abc import Mapping, Sequence
@@ -13,7 +13,6 @@ from itertools import islice
 from typing import Any
 
 from rich.console import Console
-from rich.measure import Measurement
 from rich.rule import Rule
 from rich.table import Table
 from rich.text import Text
@@ -38,7 +37,7 @@ from flame.migrations.added import LEGACY
 from flame.tasks.device import visible
 
 KNOBS = ("concurrency", *POLICIES)
-"""Columns that the table always has."""
+"""Rows that the table always has."""
 DIFFERS, OVERRIDDEN = "≠", "!"
 
 
@@ -173,17 +172,13 @@ def in_words(name: str, value: Any) -> str:
 
 
 def _print_table(plan: Plan, console: Console) -> None:
-    names, header, rows = table_cells(plan)
-    wide = _table(
-        ["baseline", *header], [[name, *row] for name, row in zip(names, rows, strict=True)]
-    )
-    if Measurement.get(console, console.options, wide).minimum > console.width or _wraps(
-        console, wide
-    ):
-        turned = [[knob, *(row[place] for row in rows)] for place, knob in enumerate(header)]
-        wide = _table(["knob", *names], turned)
-    console.print(wide)
-    legend = [f"{DIFFERS} differs between baselines"] if len(names) > 1 else []
+    table = Table(box=None, padding=(0, 1), header_style="bold")
+    for title in ("knob", *plan.baselines):
+        table.add_column(Text(title), overflow="fold")
+    for knob, values in knob_rows(plan).items():
+        table.add_row(_cell(knob), *map(_cell, values))
+    console.print(table)
+    legend = [f"{DIFFERS} differs between baselines"] if len(plan.baselines) > 1 else []
     legend += (
         [f"{OVERRIDDEN} overridden by the run-set or a flag"]
         if any(resolved.changed for resolved in plan.resolved)
@@ -191,25 +186,6 @@ def _print_table(plan: Plan, console: Console) -> None:
     )
     if legend:
         console.print(Text(f"  {', '.join(legend)}", "dim"))
-
-
-def _wraps(console: Console, table: Table) -> bool:
-    """Whether cells would be too narrow to read."""
-    return (
-        Measurement.get(console, console.options.update(max_width=1000), table).maximum
-        > 1.6 * console.width
-    )
-
-
-def _table(header: Sequence[str], rows: Sequence[Sequence[str]]) -> Table:
-    table = Table(box=None, padding=(0, 1), pad_edge=True, header_style="bold")
-    for title in header:
-        table.add_column(
-            Text(title, "bold yellow" if title.endswith(DIFFERS) else "bold"), overflow="fold"
-        )
-    for row in rows:
-        table.add_row(*(_cell(text) for text in row))
-    return table
 
 
 def _cell(text: str) -> Text:
@@ -223,32 +199,21 @@ def _cell(text: str) -> Text:
     return Text(text, style)
 
 
-def table_cells(plan: Plan) -> tuple[list[str], list[str], list[list[str]]]:
-    """Return the baselines, the marked column titles, and a row of marked values for each
-    baseline.
-    """
-    baselines = list(plan.baselines.values())
+def knob_rows(plan: Plan) -> dict[str, list[str]]:
+    """Return the marked value of each baseline, by the marked name of a setting."""
+    baselines = plan.baselines.values()
     conditions = [resolved.condition for resolved in baselines]
-    extra = [
-        name
-        for name in _fields(conditions)
-        if name not in KNOBS and len({_plain(each, name) for each in conditions}) > 1
-    ]
-    knobs = [*KNOBS, *extra]
-    header = [
-        f"{knob} {DIFFERS}" if len({_plain(each, knob) for each in conditions}) > 1 else knob
-        for knob in knobs
-    ]
-    rows = [[_mark(resolved, knob) for knob in knobs] for resolved in baselines]
-    fingerprints = [
+    rows = {}
+    for knob in dict.fromkeys([*KNOBS, *_fields(conditions)]):
+        differs = len({_plain(each, knob) for each in conditions}) > 1
+        if differs or knob in KNOBS:
+            title = f"{knob} {DIFFERS}" if differs else knob
+            rows[title] = [_mark(resolved, knob) for resolved in baselines]
+    rows["run_fp"] = [
         " ".join(run_fp(each) for each in plan.conditions if each.baseline == name)
         for name in plan.baselines
     ]
-    return (
-        list(plan.baselines),
-        [*header, "run_fp"],
-        [[*row, prints] for row, prints in zip(rows, fingerprints, strict=True)],
-    )
+    return rows
 
 
 def _plain(condition: Condition, name: str) -> str:
