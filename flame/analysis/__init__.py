@@ -5,7 +5,7 @@
     ledger        adds up the costs that `flame.costs` declares
     measures      the numbers that sum up a run; the place for a new column of `flame table`
     productivity  loss drop per pass, per byte, per compute hour
-    activity      how trainers and server spent their time; utilisation: a row for each trainer
+    activity      how trainers and server spent their time
     engagements   how long selected trainers were tied up; distribution: a hundred percentiles
     traffic       bytes by direction and kind; weights that were sent twice
     sessions      when trainers were available, and how many updates each session gave

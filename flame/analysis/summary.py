@@ -8,7 +8,6 @@ from flame.analysis.learned import LearningRun
 from flame.analysis.productivity import cost_to, productivity
 from flame.analysis.sessions import sessions
 from flame.analysis.traffic import by_kind, redundancy
-from flame.analysis.utilisation import overall, utilisation
 from flame.analysis.variance import reasons
 from flame.telemetry.waste import wasted
 
@@ -51,7 +50,7 @@ def _details(learned: LearningRun) -> dict[str, Any]:
     held = sessions(learned)
     whole = held.filter(~held["cut"])
     return {
-        "utilisation": overall(utilisation(learned)),
+        "utilisation": learned.activity and learned.activity.shares,
         "activity": learned.activity and asdict(learned.activity),
         "bytes": by_kind(learned.run).to_dicts(),
         "weights": redundancy(learned.run).drop("run").to_dicts()[0],

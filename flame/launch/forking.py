@@ -16,6 +16,7 @@ from flame.config.plug_in_code import with_its_code
 from flame.config.world import World
 from flame.core.time import in_seconds
 from flame.errors import ConfigError, reading_runs
+from flame.launch.carrying_out import run_set_of
 from flame.launch.folder.listing import folder_of
 from flame.launch.resuming import with_resources
 from flame.launch.run import Run, run
@@ -57,11 +58,10 @@ def fork_run(
     world = with_resources(world, resources or {})
     shown = display(forked)
     try:
-        name = parent.name.run_set if parent.name else "custom"
         done = run(
             forked,
             world,
-            run_set=name,
+            run_set=run_set_of(parent),
             runs=folder_of(path),
             ui=shown,
             parent=Parent(parent.label, cycle),

@@ -12,6 +12,7 @@ from flame.config.world import World
 from flame.core.events import PeerChange, StopAsked
 from flame.core.messages import AGGREGATOR
 from flame.errors import ConfigError
+from flame.launch.carrying_out import run_set_of
 from flame.launch.resuming import with_resources
 from flame.launch.run import Run, run
 from flame.launch.ui import Ui
@@ -64,7 +65,7 @@ def twin(
     return run(
         condition,
         world.model_copy(update=repeated),
-        run_set=real.name.run_set if real.name else "custom",
+        run_set=run_set_of(real),
         runs=real.path.resolve().parent / TWINS,
         ui=ui,
         order=_recorded_order(real),

@@ -1,5 +1,6 @@
 """The global random generators of a process."""
 
+import pickle
 import random
 import sys
 from collections.abc import Iterator
@@ -23,12 +24,15 @@ def keep_generators() -> Iterator[None]:
             torch.default_generator.set_state(other)
 
 
-def generator_states() -> bytes:
+def generator_states(device: str = "cpu") -> list[object]:
     """Return a value that changes whenever one of the global generators is used."""
-    torch = sys.modules.get("torch")
-    of_torch = torch.default_generator.get_state().numpy().tobytes() if torch else b""
-    _, keys, position, *_ = np.random.get_state()
-    return repr((random.getstate(), position)).encode() + np.asarray(keys).tobytes() + of_torch
+    states: list[object] = [random.getstate(), pickle.dumps(np.random.get_state())]
+    if torch := sys.modules.get("torch"):
+        states.append(torch.default_generator.get_state().numpy().tobytes())
+        if device != "cpu":
+            state = torch.get_device_module(device.partition(":")[0]).get_rng_state(device)
+            states.append(state.numpy().tobytes())
+    return states
 
 
 def seed_generators(seed: int) -> None:

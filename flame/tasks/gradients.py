@@ -9,9 +9,6 @@ it must never change a result, so a gradient is kept only if nothing random went
   difference ends all reuse.
 """
 
-import pickle
-import random
-import sys
 from collections import OrderedDict
 from functools import cached_property
 from typing import Any
@@ -20,6 +17,7 @@ import numpy as np
 from blake3 import blake3
 from numpy.typing import NDArray
 
+from flame.tasks.generators import generator_states
 from flame.tasks.task import Objective, OpenTask, Rows
 from flame.vectors import Vector
 
@@ -66,10 +64,10 @@ class GradientCache:
             self._kept.move_to_end(key)
             return kept
 
-        before = _generator_states(self.task.facts.device)
+        before = generator_states(self.task.facts.device)
         is_fresh = not objective.has_read_samples
         found = objective.plain.gradient(theta)
-        has_drawn = _generator_states(self.task.facts.device) != before
+        has_drawn = generator_states(self.task.facts.device) != before
         self.computed += 1
         if kept is not None:
             self._verify(kept, found)
@@ -127,14 +125,3 @@ def _digest(*arrays: NDArray[Any] | None) -> bytes:
             hasher.update(f"{array.dtype.str}{array.shape}".encode())
             hasher.update(np.ascontiguousarray(array).view(np.uint8).data)
     return hasher.digest()
-
-
-def _generator_states(device: str) -> list[object]:
-    """Return the states of the generators that `OpenTask.start_request` seeds."""
-    states: list[object] = [random.getstate(), pickle.dumps(np.random.get_state())]
-    if torch := sys.modules.get("torch"):
-        states.append(torch.default_generator.get_state().numpy().tobytes())
-        if device != "cpu":
-            state = torch.get_device_module(device.partition(":")[0]).get_rng_state(device)
-            states.append(state.numpy().tobytes())
-    return states

@@ -257,7 +257,7 @@ def _measure(
         max(p, attainable),
         attainable,
         needs,
-        Samples.thinned(real, sim, aligned),
+        Samples(real, sim, aligned),
     )
 
 

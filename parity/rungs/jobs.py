@@ -130,7 +130,7 @@ def phases(pair: Pair, window: Window) -> Finding:
         text,
         effect=apart,
         n=min(real.size, sim.size),
-        exhibit=Samples.thinned(real, sim, aligned=False),
+        exhibit=Samples(real, sim, aligned=False),
     )
 
 

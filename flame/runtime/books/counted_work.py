@@ -11,7 +11,7 @@ from pydantic import TypeAdapter, ValidationError
 
 from flame.errors import TelemetryError
 from flame.hardware.work import CountedWork
-from flame.system.durable import move_durably
+from flame.system.durable import write_durably
 
 NAME = "work.json"
 
@@ -30,9 +30,7 @@ def work_from_text(text: str | bytes) -> CountedWork:
 
 
 def write_work(run: Path, work: CountedWork) -> None:
-    aside = run / f"{NAME}.part"
-    aside.write_text(work_as_text(work), encoding="utf-8")
-    move_durably(aside, run / NAME)
+    write_durably(run / NAME, work_as_text(work).encode())
 
 
 def read_work(run: Path, *, is_counted: bool) -> CountedWork | None:

@@ -19,6 +19,7 @@ from time import process_time
 import torch
 from torch.nn.functional import linear
 
+from flame.folders import state_folder
 from flame.tasks.kernels.products import Product
 
 PASSED = "passed"
@@ -89,5 +90,4 @@ def _verdict_file(product: Product) -> Path:
     features = sorted(getattr(torch.cpu, "get_capabilities", dict)().items())
     machine = [torch.__version__, platform.machine(), features or platform.node()]
     digest = blake2b(repr(machine).encode(), digest_size=8).hexdigest()
-    state = os.environ.get("XDG_STATE_HOME") or Path.home() / ".local" / "state"
-    return Path(state) / "flame" / "kernels" / f"{digest}-{product.name.replace(' ', '-')}"
+    return state_folder() / "kernels" / f"{digest}-{product.name.replace(' ', '-')}"

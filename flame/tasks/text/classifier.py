@@ -180,7 +180,7 @@ class OpenText(SharingTask):
             blocks,
         )
         super().__init__(
-            Model(self._network.top, device, Classes(), variant=self._network.variant),
+            Model(self._network.top, device, Classes(), variant=Variants(self._network.top)),
             Activations(self._data, self._mask, self._prefix, trims and stage != "pooled"),
             pretrained.digest,
             setting.eval_batch or EVAL_BATCH,

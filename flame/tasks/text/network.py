@@ -31,8 +31,6 @@ from flame.errors import ConfigError
 from flame.tasks.device import Device
 from flame.tasks.kernels import Kernels
 from flame.tasks.norms import norms_among
-from flame.tasks.pytorch.model import Way
-from flame.tasks.text.checkpointed import recomputing
 from flame.tasks.text.first_token import FirstTokenLayer
 from flame.tasks.text.packed import Packed, longest
 from flame.tasks.text.parts import (
@@ -46,7 +44,6 @@ from flame.tasks.text.parts import (
     trainable_names,
 )
 from flame.tasks.text.pretrained import Pretrained
-from flame.tasks.text.tangents import forward_mode
 from flame.tasks.text.trainable import Trainable
 from flame.vectors import Layout
 
@@ -176,20 +173,6 @@ class Network:
         for name in self.layout.names:
             whole.get_parameter(name).requires_grad_()
         return whole
-
-    def variant(self, way: Way) -> nn.Module:
-        """Return the top for a way of differentiating. No bit of its outputs depends on it."""
-        if way == "either":
-            return self.top
-        return self._forward if way == "forward" else self._recomputing
-
-    @cached_property
-    def _forward(self) -> nn.Module:
-        return forward_mode(self.top, frozenset(self.layout.names))
-
-    @cached_property
-    def _recomputing(self) -> nn.Module:
-        return recomputing(self.top)
 
     @cached_property
     def _frozen(self) -> nn.Module:

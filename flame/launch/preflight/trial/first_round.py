@@ -147,7 +147,7 @@ class _Computer:
     running: str | None = None
     aggregator: Aggregator = field(init=False)
     _calls: Counter[tuple[str, bool]] = field(default_factory=Counter)
-    _generators: bytes = field(default_factory=generator_states)
+    _generators: list[object] = field(default_factory=generator_states)
 
     def submit(self, task: Request) -> Ticket:
         method = self.condition.method
