@@ -16,7 +16,6 @@
 
 import traceback
 from collections.abc import Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
 from time import perf_counter
 
@@ -219,13 +218,12 @@ def _twin_notes(pair: Pair) -> list[str]:
 
 
 def gather(pair: Pair, ladder: Ladder) -> None:
-    """Read the telemetry that the rungs need, both runs at once."""
+    """Read the telemetry that the rungs need, in one pass for each run."""
     kinds = sorted(
         set(READ_ALWAYS).union(*(kinds_of(rung.needs) | set(rung.reads) for rung in ladder.rungs))
     )
-    with ThreadPoolExecutor(len(pair.runs)) as pool:
-        for _ in pool.map(lambda run: run.dir.telemetry.load(*kinds), pair.runs):
-            pass
+    for run in pair.runs:
+        run.dir.telemetry.load(*kinds)
 
 
 def statistical(rung: Rung, pair: Pair) -> bool:

@@ -8,6 +8,7 @@ Runs are found by their name in the list of known ones, so no path of a request 
 """
 
 import asyncio
+import socket
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
@@ -391,20 +392,13 @@ def _event(record: Record, name: str | None = None) -> bytes:
 
 async def serve(app: Guard, host: str, port: int, started: Callable[[int], None]) -> None:
     """Serve until Ctrl-C. `started` is called with the port. Raises OSError if it is in use."""
-    import socket
-
     import uvicorn
 
-    listener = socket.create_server((host, port), family=_family(host))
+    family = socket.AF_INET6 if ":" in host else socket.AF_INET
+    listener = socket.create_server((host, port), family=family)
     config = uvicorn.Config(
         app, log_level="warning", access_log=False, timeout_graceful_shutdown=1, lifespan="on"
     )
     started(listener.getsockname()[1])
     with suppress(KeyboardInterrupt, asyncio.CancelledError):
         await uvicorn.Server(config).serve([listener])
-
-
-def _family(host: str) -> Any:
-    import socket
-
-    return socket.AF_INET6 if ":" in host else socket.AF_INET

@@ -23,23 +23,6 @@ from parity.rungs.cohort_sequence import close_of, parted_cycles
 SEQUENCES = ("P0", "L1", "P1", "U5")
 """Rungs whose failures are explained."""
 
-READ = (
-    "abandoned",
-    "accepted",
-    "agg_eval",
-    "agg_round",
-    "dispatch",
-    "fault",
-    "intrusion",
-    "lateness",
-    "peer",
-    "run_end",
-    "run_meta",
-    "task_send",
-    "trainer_round",
-)
-"""Records that the explainer needs, read in one pass."""
-
 
 def explain(pair: Pair, *, logical: bool = False) -> Story | None:
     """Explain the first difference of a pair. Returns None when there is none.
@@ -51,8 +34,6 @@ def explain(pair: Pair, *, logical: bool = False) -> Story | None:
 
 def case_of(pair: Pair, *, logical: bool) -> Case:
     """Read what both runs have released, and find where that parts."""
-    for run in pair.runs:
-        run.dir.telemetry.load(*READ)
     view = View.of(pair, logical)
     sequences = released_updates(pair, view)
     kinds = (pair.real.dir.world.kind, pair.sim.dir.world.kind)

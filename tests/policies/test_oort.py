@@ -9,6 +9,7 @@ from pathlib import Path
 from random import Random as Ties
 from typing import Any, cast
 
+import numpy as np
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -19,7 +20,7 @@ from flame.config import Condition
 from flame.core.progress import Progress
 from flame.core.rng import derive
 from flame.policies.select import AsyncOort, FedBuff, Oort, Random, SelectView
-from flame.policies.select.draw import draw_names
+from flame.policies.select.draw import draw_places
 from flame.policies.select.oort import (
     How,
     PreferredDuration,
@@ -38,6 +39,7 @@ from flame.runtime.replay import replay
 from flame.runtime.sim import Simulation
 from flame.telemetry.records import Score, Selection
 from flame.telemetry.writer import NoTelemetry
+from flame.tensors.draws import as_texts
 from tests.determinism import study
 from tests.determinism.conditions import random_condition
 from tests.determinism.digests import condition, digest, simulate
@@ -485,6 +487,11 @@ class TestBlacklist:
         assert sorted(set(self.nodes) - set(self.chosen(Oort(blacklist=0)))) == ["t10", "t8", "t9"]
         assert len(self.chosen(Oort(blacklist=0, blacklist_share=0.5))) == 5
         assert self.chosen(Oort(blacklist=0, blacklist_share=1.0)) == []
+
+
+def draw_names(weights, *draw):
+    places = draw_places(as_texts(weights), np.array([*weights.values()]), *draw)
+    return [[*weights][place] for place in places]
 
 
 class TestDraws:

@@ -90,11 +90,7 @@ def report(placed: Mapping[str, Seat], visible: Sequence[str] = ()) -> list[str]
         f"{name} {','.join(map(str, seat.cores))}" for name, seat in placed.items() if seat.cores
     ]
     lines += [f"cores: {', '.join(pinned)}"] if pinned else []
-    counts = Counter(seat.device for name, seat in placed.items() if name != AGGREGATOR)
     used = {seat.device for seat in placed.values()}
-    spread = max(counts.values(), default=0) - min((counts[device] for device in used), default=0)
-    if spread > 1:
-        lines.append(f"uneven: the fullest device has {spread} workers more than the emptiest")
     idle = [name for name in visible if name not in used]
     return [*lines, f"idle: {', '.join(idle)}"] if idle else lines
 

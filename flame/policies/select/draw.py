@@ -5,22 +5,14 @@ ln(u) / weight win. This has the distribution of `numpy.random.choice(..., repla
 but the result doesn't depend on the order of the names.
 """
 
-from collections.abc import Mapping
-
 import numpy as np
 
 from flame.policies.select.view import SelectView
-from flame.tensors.draws import Texts, as_texts, derive_by_name
+from flame.tensors.draws import Texts, derive_by_name
 from flame.vectors import Vector
 
 MIN_WEIGHT = 1e-12
 """Weight used for zero weights: such names are drawn last."""
-
-
-def draw_names(weights: Mapping[str, float], size: int, seed: int, *path: int | str) -> list[str]:
-    """Return up to `size` names, drawn by weight, in the order of the draw."""
-    names, values = [*weights], np.array([*weights.values()], np.float64)
-    return [names[place] for place in draw_places(as_texts(names), values, size, seed, *path)]
 
 
 def draw_by_samples(view: SelectView, size: int, *path: int | str) -> list[str]:
@@ -30,7 +22,7 @@ def draw_by_samples(view: SelectView, size: int, *path: int | str) -> list[str]:
 
 
 def draw_places(names: Texts, weights: Vector, size: int, seed: int, *path: int | str) -> list[int]:
-    """Return the places of the names that `draw_names` draws. names, weights: (n,)."""
+    """Return the places of up to `size` names, in the order of the draw. names, weights: (n,)."""
     if size <= 0 or not len(names):
         return []
     uniform = (derive_by_name(names, seed, *path) + 1.0) / 2.0**64

@@ -104,8 +104,6 @@ def test_the_report_lists_the_placement_and_idle_devices() -> None:
     ]
     assert report(seats(names(3), [])) == []
     assert report(seats(names(1), [], [0, 4])) == ["cores: w0 0, aggregator 4"]
-    lopsided = {**{name: Seat("cuda:0") for name in names(3)}, AGGREGATOR: Seat("cuda:1")}
-    assert report(lopsided)[-1] == "uneven: the fullest device has 3 workers more than the emptiest"
 
 
 @pytest.mark.real
