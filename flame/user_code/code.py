@@ -93,8 +93,8 @@ class Code:
         edited = []
         for module in self.modules.values():
             with suppress(OSError):
-                now = Module(module.name, module.path, module.path.read_bytes())
-                if now.digest != module.digest:
+                source = module.path.read_bytes() if module.path.is_file() else module.source
+                if Module(module.name, module.path, source).digest != module.digest:
                     edited.append(module.file)
         return edited
 

@@ -1,7 +1,7 @@
 """Whether the code that made a run is still the code that is here: flame's, and the user's."""
 
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from flame.system.source import code_digest, files_changed_since
 from flame.telemetry.rundir import RunDirError
@@ -41,14 +41,10 @@ def edits_since(run: Run) -> Edits:
 
 def _edited_modules(run: Run) -> tuple[str, ...]:
     """Return the user's files that have other code now. Reading them executes nothing."""
-    edited = []
     with suppress(RunDirError):  # the replay reports a damaged copy
-        for module in run.dir.code.modules.values() if run.dir.code else ():
-            with suppress(OSError):
-                source = module.path.read_bytes() if module.path.is_file() else module.source
-                if replace(module, source=source).digest != module.digest:
-                    edited.append(module.file)
-    return tuple(edited)
+        if run.dir.code:
+            return tuple(run.dir.code.edited_files())
+    return ()
 
 
 def changed_code(pair: Pair) -> str | None:
