@@ -75,6 +75,7 @@ def test_a_new_project_passes_its_test(installed: Installed, tmp_path: Path) -> 
     assert "1 passed" in installed(tmp_path / "my-idea", "pytest", "-q")
 
 
+@pytest.mark.slow
 def test_the_wheel_has_the_run_sets_of_the_studies(installed: Installed, tmp_path: Path) -> None:
     assert "original-cpu" in installed(tmp_path, "flame.cli", "conditions")
 
