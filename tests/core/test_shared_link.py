@@ -8,8 +8,6 @@ import pytest
 from flame.core.shared_link import SharedLink
 from tests.testbed.made_up import plain_ends
 
-pytestmark = pytest.mark.slow
-
 
 def ends_of(rate, transfers):
     """transfers: (start, bytes, limit, weight), by start."""

@@ -30,14 +30,10 @@ from tests.launch.interrupted import (
 from tests.waiting import COMMAND_S
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("shape", "every"),
-    [
-        pytest.param(PLAIN, 1, marks=pytest.mark.slow),
-        pytest.param(SYNC, 7, marks=pytest.mark.slow),
-        (LOCAL, 3),
-        pytest.param(CHOOSING, 5, marks=pytest.mark.slow),
-    ],
+    [(PLAIN, 1), (SYNC, 7), (LOCAL, 3), (CHOOSING, 5)],
     ids=["async", "sync", "local", "choosing"],
 )
 def test_a_run_killed_at_any_step_ends_like_an_uninterrupted_one(

@@ -36,14 +36,12 @@ traces = st.builds(
 )
 
 
-@pytest.mark.slow
 @MANY
 @given(records())
 def test_overlapping_assignments(table: Table) -> None:
     assert check_overlaps(Tabled(table)).faults == naive.overlaps(table)
 
 
-@pytest.mark.slow
 @MANY
 @given(records())
 def test_accounting_of_updates(table: Table) -> None:
@@ -60,7 +58,6 @@ def test_stamps(table: Table, exact: bool) -> None:
     )
 
 
-@pytest.mark.slow
 @MANY
 @given(records())
 def test_pools(table: Table) -> None:

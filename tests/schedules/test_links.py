@@ -32,7 +32,6 @@ def write_traces(folder):
     return rates, packets
 
 
-@pytest.mark.slow
 def test_traces_give_the_times_of_the_model(tmp_path):
     rates, packets = write_traces(tmp_path)
     sizes = {"size": 160_000, "clients": 4, "updates": 40}
@@ -44,7 +43,6 @@ def test_recorded_traces_give_the_times_of_the_model(tmp_path):
     assert error_on_traces(tmp_path, files, files, size=400_000, clients=4, updates=40) < 1e-3
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("loop", "bar"), [("rounds", 1e-6), ("async", 0.05), ("async, at close", 0.05)]
 )

@@ -123,7 +123,6 @@ class Without(measured.Points):
         return self.kept
 
 
-@pytest.mark.slow
 def test_a_share_for_validation_trains_as_a_task_without_these_rows(tmp_path):
     of = condition(measured.Validated(), validation=0.25, held_out=0.2, train_set=True)
     run = flame.run(of, runs=tmp_path)
@@ -179,7 +178,6 @@ def test_the_score_of_each_client_equals_a_plain_loop(task, score, batch_size, t
         assert [*map(found.metrics.get, PER_CLIENT)] == spread(scores, sizes)
 
 
-@pytest.mark.slow
 def test_the_datasets_of_clients_are_evaluated_together(tmp_path):
     run = flame.run(condition(measured.OwnSets(), train_set=True, per_client=True), runs=tmp_path)
     wanted = loss_and_accuracy(run.model(), slice(TRAINING))
@@ -263,7 +261,6 @@ def test_a_personal_model_is_validated_on_its_own_rows():
     assert worked.validation == accuracy_score(Y[rows], module(X[rows]).argmax(1))
 
 
-@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore::sklearn.exceptions.UndefinedMetricWarning")
 @pytest.mark.parametrize("method", ["local_sgd", "ditto"])
 def test_a_client_on_which_the_metric_fails_is_left_out(method, tmp_path):

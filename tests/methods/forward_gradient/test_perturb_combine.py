@@ -126,7 +126,6 @@ def order_statistic(rank: int, of: int) -> float:
     return float(quad(survival, 0, 60)[0])
 
 
-@pytest.mark.slow
 def test_the_expected_values_of_best_of_10() -> None:
     """E d^2 / ||g||^2 is 3.7996, and 2.9855 with the coin.
 
