@@ -1,4 +1,4 @@
-"""Times flame and other simulators on the same work, for docs/benchmarks.md.
+"""Times flame and other simulators on the same work, for bench/peers/README.md.
 
     python -m bench.peers --write                                       everything
     python -m bench.peers cnn --entries torch:threads flame:default     a part

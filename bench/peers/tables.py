@@ -14,7 +14,7 @@ from bench.peers.launch import ROOT
 from bench.peers.turns import Measured
 from bench.peers.work import Workload, loss, trainable
 
-PAGE = ROOT / "docs" / "benchmarks.md"
+PAGE = ROOT / "bench" / "peers" / "README.md"
 NAMES = {
     "torch": "plain loop",
     "flame": "flame",

@@ -26,12 +26,14 @@ from bench.peers.launch import LIMIT_S, ROOT, Failed, pfl_workers, private_home,
 class Measured:
     """What a simulator has used and trained. wall_s, cpu_s: of each timed turn.
 
+    whole_cpu_s: from the start of Python until the trained model is there.
     peak_mb: the most memory that the processes which were started have ever held.
     disk_mb: of the runs that flame has left.
     """
 
     wall_s: list[float] = field(default_factory=list)
     cpu_s: list[float] = field(default_factory=list)
+    whole_cpu_s: float = 0.0
     memory_mb: float = 0.0
     peak_mb: float = 0.0
     disk_mb: float = 0.0
@@ -83,6 +85,8 @@ class Simulator:
         self.measured.peak_mb = sum(map(_peak_bytes, self._started)) / 1e6
         self._go_on()
         self.measured.version, self.measured.weights = self._receive()[0]
+        self._for_all(self._note_cpu_time)
+        self.measured.whole_cpu_s = sum(self._cpu_s.values())
         runs = [folder.parent for folder in self._log.parent.rglob("verdict.json")]
         files = [each for run in runs for each in run.rglob("*") if each.is_file()]
         self.measured.disk_mb = sum(each.stat().st_size for each in files) / 1e6
@@ -120,10 +124,13 @@ class Simulator:
         before, memory = sum(self._cpu_s.values()), 0
         for process in self._cpu_s:
             with suppress(psutil.Error):
-                self._cpu_s[process] = sum(process.cpu_times()[:2])
+                self._note_cpu_time(process)
                 memory += process.memory_full_info().pss
         self.measured.memory_mb = max(self.measured.memory_mb, memory / 1e6)
         return sum(self._cpu_s.values()) - before
+
+    def _note_cpu_time(self, process: psutil.Process) -> None:
+        self._cpu_s[process] = sum(process.cpu_times()[:2])
 
     def _find_processes(self) -> None:
         for started in self._started:

@@ -1,4 +1,4 @@
-"""Times flame and others on the workloads of cross-device papers, for docs/benchmarks.md.
+"""Times flame and others on the workloads of cross-device papers, for bench/peers/README.md.
 
     python -m bench.peers.many --write                    everything
     python -m bench.peers.many mlp --against torch pfl    a part
@@ -113,13 +113,22 @@ def row(name: str, measured: Mapping[str, Measured]) -> dict[str, str]:
     }
 
 
-def with_row(page: str, cells: Mapping[str, str]) -> str:
-    """Return the page with a new row for one workload."""
+def whole_run(name: str, measured: Mapping[str, Measured]) -> dict[str, str]:
+    rounds = (1 + len(measured[PLAIN].cpu_s)) * POPULATIONS[name].rounds
+    cells = {"workload": name, "rounds": str(rounds)}
+    for system, label in ({"flame": "flame"} | OTHERS).items():
+        result = measured.get(f"{system}:single")
+        cells[label] = f"{result.whole_cpu_s:.1f}" if result else ""
+    return cells
+
+
+def with_row(page: str, table: str, cells: Mapping[str, str]) -> str:
+    """Return the page with a new row for one workload in that table."""
     head, rule, new = markdown([cells]).splitlines()
-    lines = page.partition("<!-- many -->")[2].partition("<!-- end -->")[0].strip().splitlines()
+    lines = page.partition(f"<!-- {table} -->")[2].partition("<!-- end -->")[0].strip().splitlines()
     rows = {line.split()[1]: line for line in (*lines[2:], new)}
     ordered = [rows[name] for name in POPULATIONS if name in rows]
-    return with_table(page, "many", "\n".join([head, rule, *ordered, ""]))
+    return with_table(page, table, "\n".join([head, rule, *ordered, ""]))
 
 
 def main(given: Namespace) -> int:
@@ -127,10 +136,11 @@ def main(given: Namespace) -> int:
     wrong: list[str] = []
     for name in given.workloads:
         measured = measure(name, given)
-        found, cells = [*faults(name, measured)], row(name, measured)
-        print(markdown([cells]), flush=True)
-        if given.write and not found:
-            PAGE.write_text(with_row(PAGE.read_text(), cells))
+        found = [*faults(name, measured)]
+        for table, cells in (("many", row(name, measured)), ("whole", whole_run(name, measured))):
+            print(markdown([cells]), flush=True)
+            if given.write and not found:
+                PAGE.write_text(with_row(PAGE.read_text(), table, cells))
         wrong += found
     print(*wrong, sep="\n", file=sys.stderr)
     return bool(wrong)

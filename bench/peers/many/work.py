@@ -22,6 +22,7 @@ PULL = 1.0
 """Ditto's weight of the distance to the shared model."""
 DROPOUT = 1e-12
 """It costs as much as any other, but drops nothing, so that simulators with other masks agree."""
+ITEMS = 20_000
 FOLDER = "BENCH_FOLDER"
 """The variable that names the folder with the cohorts and the phones."""
 Batch = tuple[Tensor, Tensor]
@@ -39,6 +40,18 @@ class Lstm(nn.Module):
 
     def forward(self, x: Tensor) -> Tensor:
         return self.head(self.lstm(self.embedding(x))[0])
+
+
+class Recommender(nn.Module):
+    """Rates a few items. Nearly all its weights are a table, of which a step changes few rows."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.table = nn.Embedding(ITEMS, 64, sparse=True)
+        self.head = perceptron(64, 32, 2)
+
+    def forward(self, x: Tensor) -> Tensor:
+        return self.head(self.table(x).mean(1))
 
 
 def perceptron(*widths: int) -> nn.Module:
@@ -66,6 +79,10 @@ def pictures(count: int) -> Batch:
 
 def texts(tokens: int, length: int, count: int) -> Batch:
     return torch.randint(tokens, (count, length)), torch.randint(tokens, (count, length))
+
+
+def baskets(count: int) -> Batch:
+    return torch.randint(ITEMS, (count, 6)), torch.randint(2, (count,))
 
 
 @dataclass(frozen=True, eq=False)
@@ -157,6 +174,7 @@ POPULATIONS = {
     "stackoverflow": Population(
         partial(Lstm, 10_004, 96, 670, 1, True), partial(texts, 10_004, 20), 342_477, 8, 0.3, 10, 16
     ),
+    "recommender": Population(Recommender, baskets, 1000, 128, 0.3, 10, 32, rounds=10),
 }
 
 
