@@ -101,7 +101,7 @@ nav:
       - examples/outside/README.md
   - Results:
       - measurements.md
-      - benchmarks.md
+      - bench/peers/README.md
       - bench/README.md
       - studies/README.md
   - Reference:
