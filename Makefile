@@ -9,7 +9,7 @@ RUNS := $(if $(wildcard $(READY))$(filter-out demo demo-all data,$(MAKECMDGOALS)
 PIP := $(BIN)/pip install --quiet --disable-pip-version-check --constraint constraints.txt
 R8 := data/r8/.ready
 CHECKED := flame parity
-DOCS := docs
+DOCS := docs/reference
 PYTEST := $(BIN)/python -m pytest --dist worksteal
 CORE := $(addprefix tests/,user_code/test_scripts.py user_code/test_cells.py tasks/kernels \
 	tasks/pytorch/test_modules.py tasks/text/test_packed.py methods/test_local_step.py \
@@ -70,7 +70,7 @@ check: $(READY)
 	$(BIN)/ruff format --check .
 	$(BIN)/mypy --strict $(CHECKED)
 	$(BIN)/lint-imports
-	made=$$(mktemp -d) && $(MAKE) --silent docs DOCS=$$made && for page in $$made/*; do diff docs/$${page##*/} $$page || exit 1; done
+	made=$$(mktemp -d) && $(MAKE) --silent docs DOCS=$$made && for page in $$made/*; do diff $(DOCS)/$${page##*/} $$page || exit 1; done
 	$(MAKE) --silent site
 
 docs: $(READY)

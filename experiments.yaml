@@ -4,7 +4,7 @@
 #
 #   defaults < baseline < the run-set's own fields < its `override` for that baseline < flags (--set a.b.c=value)
 #
-# docs/settings.md has every field, with its meaning and default. Unknown keys are errors.
+# docs/reference/settings.md has every field, with its meaning and default. Unknown keys are errors.
 # K `goal`: accepts that close a cycle. C `concurrency`: assignments in flight. N `trainers`.
 
 defaults:

@@ -105,13 +105,13 @@ nav:
       - bench/README.md
       - studies/README.md
   - Reference:
-      - settings.md
-      - commands.md
-      - api.md
-      - interfaces.md
+      - reference/settings.md
+      - reference/commands.md
+      - reference/api.md
+      - reference/interfaces.md
       - scoring.md
-      - rungs.md
-      - telemetry.md
+      - reference/rungs.md
+      - reference/telemetry.md
       - glossary.md
       - compatibility.md
       - CHANGELOG.md

@@ -28,8 +28,9 @@ def with_custom_rungs(ladder: Ladder, named: Sequence[str]) -> Ladder:
         if ":" not in name and ladder.find(name) is None:
             known = [rung.name for rung in ladder.rungs]
             raise CustomRungError(
-                f"--rung: unknown rung `{name}`\nhint: {nearest(name, known)}docs/rungs.md lists"
-                " the rungs; write one of your own as MODULE:NAME, such as `my_rungs:fairness`"
+                f"--rung: unknown rung `{name}`\nhint: {nearest(name, known)}"
+                "docs/reference/rungs.md lists the rungs; write one of your own as MODULE:NAME,"
+                " such as `my_rungs:fairness`"
             )
     if not custom:
         return ladder
@@ -37,8 +38,8 @@ def with_custom_rungs(ladder: Ladder, named: Sequence[str]) -> Ladder:
         return Ladder([*ladder.rungs, *custom])
     except ValueError as error:
         raise CustomRungError(
-            f"--rung {' '.join(named)}: {error}\nhint: docs/rungs.md lists the rungs, with"
-            " their ids"
+            f"--rung {' '.join(named)}: {error}\nhint: docs/reference/rungs.md lists the rungs,"
+            " with their ids"
         ) from None
 
 

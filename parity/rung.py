@@ -5,7 +5,7 @@
         '''A trainer has at most one assignment in flight. ...'''
 
 The decorated function becomes a `Rung`. It returns a `Finding`, from which the engine makes the
-verdict. Its docstring is the rung's entry in `docs/rungs.md`. Arguments of the decorator:
+verdict. Its docstring is the rung's entry in `docs/reference/rungs.md`. Arguments of the decorator:
 
 - needs: fields of the telemetry that the rung needs, as `kind.column` or `verdict.field`. The
   prefix `real:` or `sim:` limits a need to one run. If a field is missing, the rung is a SKIP that

@@ -1,6 +1,6 @@
 """Arithmetic on parameter vectors, compared with independent code for the formulas.
 
-See docs/settings.md#commit and docs/settings.md#rate.
+See docs/reference/settings.md#commit and docs/reference/settings.md#rate.
 """
 
 from fractions import Fraction

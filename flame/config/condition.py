@@ -243,7 +243,7 @@ class Condition(AcceptsOldSettings):
     """The condition of a run: N trainers, K updates per cycle (`goal`), C assignments in flight
     (`concurrency`).
 
-    baseline: the name of the run. In Python, that of a [baseline](baselines.md) also gives its
+    baseline: the name of the run. In Python, that of a [baseline](../baselines.md) also gives its
         fields, below the other arguments. Without it, the run is named after its method.
     start_from: file with the initial weights: safetensors (`flame export model`), or a `state_dict`
         from `torch.save`. None for the task's own.
@@ -296,7 +296,7 @@ class Condition(AcceptsOldSettings):
     delays, rate, commit, server_opt: their defaults depend on the method. `commit` is a list: by
         default `agg_goal`, and for forward gradients `variance` with a threshold of 0.1.
 
-    docs/settings.md explains the other fields.
+    docs/reference/settings.md explains the other fields.
     """
 
     baseline: DpSafe[str] = UNNAMED

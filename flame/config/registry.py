@@ -132,7 +132,7 @@ def clients(path: str, nodes: Sequence[str], reuse: bool) -> list[tuple[str, Map
         if not isinstance(entry, Mapping):
             raise ConfigError(
                 f"`{field}`: client `{name}` of `{path}` is {shown(entry)}",
-                "give the clients traces in a format of docs/settings.md#device-files",
+                "give the clients traces in a format of docs/reference/settings.md#device-files",
             )
     return deal({name: (name, entry) for name, entry in entries.items()}, nodes, reuse, path, field)
 

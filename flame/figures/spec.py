@@ -222,7 +222,8 @@ class Figs:
 def _sections(path: Path, target: float | None) -> Mapping[str, Any]:
     if not path.is_file():
         raise ConfigError(
-            f"`{path}` not found", "write a figs.yaml, as shown in docs/settings.md#figsyaml"
+            f"`{path}` not found",
+            "write a figs.yaml, as shown in docs/reference/settings.md#figsyaml",
         )
     sections = check_mapping(read_file(path) or {}, path.name)
     if target is not None:

@@ -5,7 +5,7 @@ incarnation, clock, t_ns, stamp_ns, record`. `at` is the progress *before* the d
 record reports. Measured values, which differ from run to run, are filled in by a driver (`phases`,
 `vclock_ns`, `wall_s`, `lag_s`). Missing values are None, never 0.
 
-`docs/telemetry.md` and the JSON schema are generated from this file.
+`docs/reference/telemetry.md` and the JSON schema are generated from this file.
 """
 
 from dataclasses import dataclass, field

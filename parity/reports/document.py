@@ -1,6 +1,6 @@
 """The report as JSON: `flame parity --json`, and `parity.json` beside the HTML page.
 
-`docs/parity.schema.json` is generated from the types below. A missing value is null, never 0.
+`docs/reference/parity.schema.json` comes from the types below. A missing value is null, never 0.
 """
 
 from collections.abc import Sequence

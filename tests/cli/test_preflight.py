@@ -148,7 +148,7 @@ def test_gpus_and_memory_are_always_shown(
 def test_the_gain_of_the_server_step_is_shown() -> None:
     """In the limit, heavy ball moves theta ten times as far as its first step.
 
-    See docs/settings.md#server_opt.
+    See docs/reference/settings.md#server_opt.
     """
     rows = [
         " ".join(line.split())

@@ -7,10 +7,10 @@ from pathlib import Path
 ROOT = Path(__file__).parents[2]
 PAGES = [
     *sorted(ROOT.glob("*.md")),
-    *sorted((ROOT / "docs").glob("*.md")),
+    *sorted((ROOT / "docs").rglob("*.md")),
     *sorted((ROOT / "examples").glob("*/*.md")),
 ]
-OWN = {"docs/commands.md", "CHANGELOG.md"}
+OWN = {"docs/reference/commands.md", "CHANGELOG.md"}
 CODE = re.compile(r"^(?: {4,}|\t)([^\n]*)$|^```[^\n]*\n(.*?)^```", re.MULTILINE | re.DOTALL)
 START = re.compile(r"^(?:[A-Z_]+=\S+ )*(?:\$ )?(flame|python|expt_scripts/\S+|make)(?= |$)")
 

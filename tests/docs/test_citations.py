@@ -29,9 +29,8 @@ def broken(file: Path) -> list[str]:
     found = []
     for citation in CITATION.finditer(file.read_text()):
         name, anchor = citation.groups()
-        places = (
-            [folder / name for folder in (file.parent, ROOT, ROOT / "docs")] if name else [file]
-        )
+        folders = (file.parent, ROOT, ROOT / "docs", ROOT / "docs" / "reference")
+        places = [folder / name for folder in folders] if name else [file]
         page = next((place for place in places if place.is_file()), None)
         if page is None or (anchor and anchor not in anchors(page)):
             found.append(citation[0])

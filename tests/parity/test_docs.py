@@ -1,4 +1,4 @@
-"""`docs/rungs.md` is generated from the rungs."""
+"""`docs/reference/rungs.md` is generated from the rungs."""
 
 from parity.reports import docs
 from parity.rungs import LADDER

@@ -16,7 +16,7 @@ from tests.parity.fixtures import fidelity, write_pair
 
 Judge = Callable[..., Report]
 ADAPTER = TypeAdapter(Document)
-SCHEMA = Path(__file__).parents[2] / "docs" / "parity.schema.json"
+SCHEMA = Path(__file__).parents[2] / "docs" / "reference" / "parity.schema.json"
 
 
 def checked(reports: list[Report]) -> Any:

@@ -255,7 +255,7 @@ def effective(uploads: NDArray[np.float64]) -> float:
 
 
 def test_n_eff_of_independent_uploads_is_n_and_duplicates_halve_it() -> None:
-    """Duplicated uploads add no information (docs/settings.md#commit)."""
+    """Duplicated uploads add no information (docs/reference/settings.md#commit)."""
     rng = np.random.default_rng(4)
     alone = [effective(rng.normal(size=(40, 500))) for _ in range(100)]
     twice = [effective(np.repeat(rng.normal(size=(20, 500)), 2, axis=0)) for _ in range(100)]

@@ -41,7 +41,7 @@ def test_the_fedbuff_rate_is_one_over_the_root_of_1_plus_s(staleness: float, rat
 
 
 def test_felix_by_hand() -> None:
-    """s = 0 and U = 10.8 give 0.4 + 0.6 (1.5 - 11.8^-0.1) = 0.831 (docs/settings.md#rate)."""
+    """s = 0 and U = 10.8 give 0.4 + 0.6 (1.5 - 11.8^-0.1) = 0.831."""
     got = Felix().weigh(view(0, 10.8))
     assert got.value == pytest.approx(0.831, abs=5e-4)
     assert got.parts["staleness"] == 1.0

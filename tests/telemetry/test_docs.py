@@ -1,4 +1,4 @@
-"""docs/telemetry.md and its schema are generated from the records."""
+"""docs/reference/telemetry.md and its schema are generated from the records."""
 
 from pathlib import Path
 

@@ -125,7 +125,7 @@ def test_guided_may_use_different_candidates_for_different_tensors() -> None:
 
 
 def test_guided_is_as_close_to_u_as_the_best_of_ten() -> None:
-    """E z = 1.539 for the largest of ten normals (docs/settings.md#methodperturb)."""
+    """E z = 1.539 for the largest of ten normals (docs/reference/settings.md#methodperturb)."""
     u = direction(77, 0, 500, "gaussian")
     layout = Layout(("all",), ((500,),))
     along = [Guided().draw(seed, layout, u)[0] @ u / np.linalg.norm(u) for seed in range(400)]

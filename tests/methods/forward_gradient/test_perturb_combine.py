@@ -1,6 +1,6 @@
 """What clients upload with single, guided, mean_of and best_of.
 
-They are compared with plain loops and with docs/settings.md#methodperturb.
+They are compared with plain loops and with docs/reference/settings.md#methodperturb.
 """
 
 from collections import Counter
@@ -129,7 +129,7 @@ def order_statistic(rank: int, of: int) -> float:
 def test_the_expected_values_of_best_of_10() -> None:
     """E d^2 / ||g||^2 is 3.7996, and 2.9855 with the coin.
 
-    See docs/settings.md#methodperturb.
+    See docs/reference/settings.md#methodperturb.
     """
     largest, second = order_statistic(0, 10), order_statistic(1, 10)
     assert largest == pytest.approx(3.7996, abs=5e-4)

@@ -94,7 +94,7 @@ def test_the_mean_over_a_covering_cohort_is_an_unbiased_gradient(inner: Any) -> 
 def test_the_variance_of_a_cohort_is_the_sum_over_its_shares() -> None:
     """For one gaussian probe each, E ||mean - g||^2 is the sum of (p_s + 1) ||g_s||^2.
 
-    See docs/settings.md#methodperturb.
+    See docs/reference/settings.md#methodperturb.
     """
     split, g = Split(shares=3), np.linspace(-2, 3, LAYOUT.size)
     errors = [np.sum((cohort_mean(split, g, number) - g) ** 2) for number in range(8000)]
