@@ -2,6 +2,8 @@
 
 Runs with one seed have the same split of the data, first model and devices. So their difference
 varies less than either arm, and a few seeds tell more than two standard deviations would.
+
+Of several references, an arm takes the one with its data and devices, then with its other settings.
 """
 
 from collections.abc import Collection, Mapping, Sequence

@@ -4,6 +4,9 @@ The file has the values that `LearningRun` computes for tables and figures, so b
 numbers; only a task's further metrics are cut to four digits. Its size depends on the number of
 evaluations, and hardly on clients, cycles or updates. It is meant to be published, so it has no
 folder and no host of the machine that made it.
+
+A file has about 8 kB, and 0.2 kB for each evaluation. It lacks the model and the records, so it
+gives no resume, no figures of sessions or sweeps, and no `bins` in the family `variance`.
 """
 
 import re

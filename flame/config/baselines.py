@@ -3,6 +3,9 @@
 The fields of the baseline lie below the arguments, as they lie below those of a run-set. A name
 that is no baseline's is only a label. Only the constructor looks a name up, so a stored condition
 keeps what its baseline meant when it ran.
+
+An object such as `flame.FedProx(lr=0.05)` keeps all its numbers, and gets only the baseline's other
+choices, such as `shares`. A spelling such as `FedBuff` finds the baseline too.
 """
 
 import warnings

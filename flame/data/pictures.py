@@ -1,4 +1,9 @@
-"""Pictures as Pillow reads them: JPEG, PNG and some thirty other formats."""
+"""Pictures as Pillow reads them: JPEG, PNG and some thirty other formats.
+
+They are turned as their EXIF data say, and get 8 bits; white must be 65535 in 16 bits, and 1 in
+floats. They have one channel if the first file is greyscale and no other has a colour, else three.
+Transparency is dropped, unless the drawing consists of nothing else.
+"""
 
 from collections.abc import Iterable, Sequence
 from io import BytesIO

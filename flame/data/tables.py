@@ -1,4 +1,9 @@
-"""The one reader of tables: CSV, TSV, JSON lines, JSON, LEAF's JSON, Parquet and Arrow."""
+"""The one reader of tables: CSV, TSV, JSON lines, JSON, LEAF's JSON, Parquet and Arrow.
+
+Text may be UTF-8, -16 or -32, and compressed by gzip, bzip2 or xz. In a folder, compressed files
+count only for a split without plain ones. The separator is `,`, `;`, `|` or a tab. A `#` comment
+below the header is a row if it has enough fields. Short rows are filled with nulls.
+"""
 
 from collections.abc import Mapping, Sequence
 from functools import cached_property

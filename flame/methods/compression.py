@@ -3,6 +3,9 @@ entries.
 
 With error feedback: the trainer adds what it didn't send to its next upload (Seide et al.,
 Interspeech 2014; Stich et al., NeurIPS 2018). Other arrays of an upload aren't compressed.
+
+`feddyn`, `fedasync`, `fedrep`, `fedbn` and `up: seeds` can't be compressed. `wire_dtype` doesn't
+round slopes, the updates of `fedasync` and `feddyn`, or SCAFFOLD's change of a control variate.
 """
 
 from abc import abstractmethod

@@ -1,4 +1,7 @@
-"""A method whose local loop is written in plain torch."""
+"""A method whose local loop is written in plain torch.
+
+It calls `torch.optim` itself, so its plain SGD can differ from `fedavg` in the last bit.
+"""
 
 from dataclasses import replace
 from typing import TYPE_CHECKING, ClassVar

@@ -2,6 +2,11 @@
 
 Equal ones (same name and place) within ten seconds are counted together: the first is told at once,
 the rest as one event with their number.
+
+Besides the thresholds below, alerts name a lost client or broker, a crash, a dropped message or
+log, a client with two assignments (`residence_violation`), one given up without an absence
+(`trainer_evicted`), an update over 0.25 s early (`clock_skew`), and a simulation that is slower
+than its virtual time after a minute.
 """
 
 from collections.abc import Iterator

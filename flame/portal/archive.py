@@ -2,6 +2,8 @@
 
 Its size is bounded. In a long run one point stands for several cycles. If the trainers' rows don't
 fit, only the newest ones are kept. The page says so.
+
+The aim is 2 MB and 800 points, but no client, run or new best score is left out for that.
 """
 
 from collections import defaultdict

@@ -6,6 +6,9 @@ are rows too. So it decides the same in both worlds. Its whole state is in the a
 each checkpoint.
 
 Its timers have the rank of a deadline: an update at the very stamp comes first.
+
+A run starves if nobody works and no timer is set. It also does if no model is made within
+`limits.max_rejects` replies, or within 10 000 calls and 20 more for each of these replies.
 """
 
 from flame.config.condition import Condition

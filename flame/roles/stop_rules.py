@@ -1,4 +1,8 @@
-"""When a run ends: limits on counts, and rules about its evaluations."""
+"""When a run ends: limits on counts, and rules about its evaluations.
+
+Evaluations in progress are completed, and so is a `combine` that has begun, even after
+`stop.runtime_s`. Updates in progress are not.
+"""
 
 from dataclasses import dataclass, replace
 from math import inf

@@ -3,6 +3,9 @@
 A GPU has a generator of its own, so dropout draws other numbers there than on the CPU. What matters
 is thus where the trainers have really computed. The setting doesn't tell: `auto` depends on the
 host, and a worker or a resume may have had a `--device` of its own.
+
+Without the run's GPU, a twin warns and uses what is there. A resume refuses, unless it is given a
+device or the run has `auto`. Simulations that ran side by side have the name of their GPU.
 """
 
 from flame.core.messages import AGGREGATOR

@@ -2,6 +2,8 @@
 
 A rename makes a file appear whole to other processes, but its bytes may reach the disk later than
 its name, and the name later than a checkpoint that relies on it.
+
+The tests imitate a loss of power by emptying files; no power was cut.
 """
 
 import os

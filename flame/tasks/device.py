@@ -9,6 +9,8 @@
 
 A single process uses the first one of several. `flame.tasks.torch_mode` makes equal inputs give
 equal bits on the same kind of device.
+
+The launcher keeps a few hundred MB on the GPU, so one in exclusive mode needs `--pool 0`.
 """
 
 import gc

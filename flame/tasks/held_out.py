@@ -2,6 +2,8 @@
 
 A shared model is scored on the samples of all trainers whenever it is evaluated. A personal model
 exists only at its trainer, which scores it after each assignment.
+
+FedBN scores the model that it has trained, and FedRep its head on the layers that it was sent.
 """
 
 from collections.abc import Callable

@@ -6,6 +6,10 @@ On a GPU flame first demands deterministic kernels. Some operations have none, s
 of adaptive pooling. What meets one is computed again with a warning instead of an error, and so is
 everything after it. That can't be the mode from the start: in it, attention takes its
 nondeterministic kernel, although it has another.
+
+cuDNN's benchmark is off, and `tf32` replaces its `allow_tf32`; a user's matmul precision stays.
+CUBLAS_WORKSPACE_CONFIG is set if it is missing, and not put back, as cuBLAS reads it only once.
+`meters` are updated outside this mode, in which torchmetrics would need gigabytes.
 """
 
 import gc

@@ -5,6 +5,9 @@ frozen weights make another experiment. Another device, processor or library cha
 bits, so that is allowed, and said.
 
 A run has this in `origin.json`. For runs of version 0.3 and before it is read from the telemetry.
+
+Data in memory are compared whole, a lazy dataset by 32 rows, and those with `client_size` by the
+first client's. Frozen weights that differ between seeds get only a note.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence

@@ -3,6 +3,10 @@
 A class that reads only `args.width` doesn't depend on `args.out`. Its bytecode shows that: each
 load of `args` is followed by an attribute or a constant key. After any other load, such as that in
 `Net(args)`, all entries may be read.
+
+Such an object is a `Namespace`, dict, dataclass or named tuple, or one of pydantic or Hydra. An
+entry `seed` doesn't count if it is the condition's. Hydra's `${...}` are resolved at the start, and
+the modules in its `_target_` are copied.
 """
 
 import dis

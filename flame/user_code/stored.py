@@ -8,6 +8,9 @@ Large arrays of such classes are outside of the run (`arrays`), and so is a larg
 
 Reading the copy executes nothing. It is run only if its digest is in `$XDG_STATE_HOME/flame/
 trusted`, where it gets when this user starts a run with it, or asks for it with `--trust-code`.
+
+`flame check` and `flame parity` run the copy only if the current folder or Python's path has the
+same code, and otherwise skip the replay. In Python, `RunDir(path).trust_code()` allows it.
 """
 
 from contextlib import suppress

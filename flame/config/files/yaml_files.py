@@ -2,6 +2,7 @@
 
 `050` is fifty, `1e-3` is a number, `1:30` is a text, and a repeated key is an error. `no` and `off`
 are texts too, so they are refused wherever a text could pass for true.
+A file may have 50 levels, and 200 000 values with its aliases written out.
 """
 
 import re

@@ -3,6 +3,8 @@
 A task (`ray_task`) sends its run home in parts: when it ends, and now and then after a checkpoint.
 If its host is lost, another one resumes from what has arrived. The parts pass through a `Mailbox`
 on the head node. Ray's generators would stream them too, but not for `ray://`.
+
+A run sends at most one copy in 30 s, and spends at most a twentieth of its time on that.
 """
 
 from concurrent.futures import FIRST_COMPLETED, wait

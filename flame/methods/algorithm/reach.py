@@ -2,6 +2,7 @@
 
 These places are its attributes, those of its classes, and the global variables that its methods
 name. State in any other place shows only in results that differ when they are computed twice.
+So does a change through `.data`, or one deep inside a large container.
 """
 
 from collections import deque

@@ -5,6 +5,8 @@ unchanged stays the same object, so it isn't copied, hashed or written again. Th
 algorithm works on are kept from one call to the next, and only comparing them takes a whole pass.
 
 This module doesn't import torch.
+
+The server holds its state twice, or three times if `send` reads it.
 """
 
 from collections.abc import Iterator, Mapping, Sequence

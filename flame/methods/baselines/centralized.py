@@ -1,4 +1,7 @@
-"""Centralised training, the usual upper reference for federated methods."""
+"""Centralised training, the usual upper reference for federated methods.
+
+It needs all data in one process, and is slow with more than 32 separate datasets of clients.
+"""
 
 from collections.abc import Mapping
 from typing import Any, ClassVar, Literal

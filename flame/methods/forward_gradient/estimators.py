@@ -7,6 +7,8 @@
 All use the same probes. The reported loss is the one at theta; for central differences, the mean of
 L(theta + h v) and L(theta - h v). `self_check` compares them with backpropagation before a run
 starts.
+A slope may differ by 1 % of the gradient's norm, or 20 % with central differences or in 16 bits.
+Except in 16 bits that check takes a small step of its own, so it doesn't test `h`.
 """
 
 from dataclasses import dataclass

@@ -12,6 +12,9 @@ upload in canonical order: seeds (n,) int64, rates (n,) float64, and its numbers
 scalars (sum k,) in theta's dtype, choice (sum c,) uint8. If k differs between uploads, scalars_of
 (n,) int32 has each one's length. choice_of does the same for c, which differs if the shares of a
 `split` of `guided` have different numbers of tensors.
+
+This payload needs `wire_dtype: f32`, `aggregate: mean` and a server step without state. A client
+gets full weights if it has missed over 31 commits, or would have to draw over 60 million numbers.
 """
 
 from collections import OrderedDict

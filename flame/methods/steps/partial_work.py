@@ -1,6 +1,7 @@
 """Local work that is drawn anew for each trainer and round.
 
 The server draws it when it assigns the work, so the assignment's modelled time follows from it.
+Draws are independent, and with one seed a client gets the same ones under every algorithm.
 """
 
 from typing import Annotated

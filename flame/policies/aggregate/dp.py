@@ -5,6 +5,10 @@
 K is the expected number of uploads, not the actual one.
 
 `flame.roles.accountant` counts the privacy that a run spends, and chooses the seed of the noise.
+
+A `start_from` file without a record of its privacy counts as public, unless it lies in the folder
+of a private run. Forks spend privacy of their own, and so do the commits that a resumed run in
+arrival order repeats. With a secret, hosts that round differently get different noise.
 """
 
 import warnings

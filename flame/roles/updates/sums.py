@@ -1,6 +1,9 @@
 """Running sums that replace the uploads of a cycle, so that large ones needn't wait in memory.
 
 They add in the same order as `weighted_mean` and `half_variance`, and give the same bits.
+
+Uploads are kept instead if they are at most six, at most 16 with 256 MiB in all, or within 4 MiB;
+and if their number can vary, or the condition has `changes`.
 """
 
 import numpy as np

@@ -5,6 +5,8 @@ and then the bytes. A process that is killed leaves an incomplete last entry, wh
 
 A pack that has left a tensor out for its budget has an empty file `.partial` beside it. Without
 one, a missing tensor is damage.
+
+The processes of a real run divide the budget, and store no tensor above a 32nd of their part.
 """
 
 import os

@@ -2,6 +2,8 @@
 
 A spilled tensor is a file in the run's `spilled/`, which is deleted with the tensor. A checkpoint
 takes the files that it needs to `memory/`, instead of copying their content.
+
+The share of RAM is 256 MiB, or a quarter of the free memory if that is less.
 """
 
 import weakref

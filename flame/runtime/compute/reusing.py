@@ -1,4 +1,7 @@
-"""Lets a simulation begin with the results of its trial, which has computed the same work."""
+"""Lets a simulation begin with the results of its trial, which has computed the same work.
+
+Up to 64 MiB are kept. They count in the run's wall time, but not in its CPU time.
+"""
 
 from dataclasses import dataclass, replace
 

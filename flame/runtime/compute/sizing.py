@@ -6,6 +6,9 @@ computed for as long as that takes: a short run never pays for them. If its proc
 on without them.
 
 A GPU waits while its process draws probes or reads samples, so `auto` lets several share it.
+It starts up to four for each GPU of the first one's model, within three quarters of its free
+memory. Work of less than about 4 ms gets no pool. A fork needs Linux, no GPU, a built-in method,
+data in memory and one thread. Other processes share only frozen weights above 64 MiB.
 """
 
 import sys

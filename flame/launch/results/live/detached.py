@@ -2,6 +2,8 @@
 
 The run appends each call as a line to a file without a name, and the other process follows that
 file. A pipe would block the run once a stuck logger has let it fill up.
+
+The process's output isn't shown. At its end, a run waits at most a minute for it.
 """
 
 import json

@@ -2,6 +2,8 @@
 
 Each library is configured by its own environment variables. A run has the name of its directory,
 and a resumed run continues under it.
+
+`mlflow-skinny` serves too, with `sqlalchemy` and `alembic` for a local database.
 """
 
 import os

@@ -1,4 +1,7 @@
-"""Finds test rows that are also training rows."""
+"""Finds test rows that are also training rows.
+
+A run warns of more than chance explains. It searches 512 rows of a lazy dataset, and one client.
+"""
 
 from collections import Counter
 from collections.abc import Iterator

@@ -4,6 +4,9 @@ Default metrics and those of torchmetrics keep sums. A task's own `metrics` is a
 outputs, and gets them at once if they are small. Large outputs come in chunks, but only if in every
 chunk each metric proves to be a mean, over samples or over labels: the mean of the chunks' AUC or
 F1 would be a wrong number.
+
+Outputs are large above 24 MiB. On a CPU, a batch keeps its largest tensor within 4 MiB, but has at
+least 32 samples, unless that would exceed 64 MiB.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence

@@ -3,6 +3,9 @@
 The result is what one batch of all samples would be. A list may hold an item for each sample or a
 fixed number of parts, and the samples of a tensor needn't be on its first axis. Two batches of
 different sizes show which it is: what grows with the batch is joined end to end.
+
+Scalars are averaged. Narrower batches are padded on the right: outputs with 0, and labels as
+`collate` pads them, or else with the ignored label.
 """
 
 from collections.abc import Callable, Mapping, Sequence

@@ -4,6 +4,8 @@ The gradient of a loss shows which outputs and positions it uses, and where it w
 A probe puts values of its own in place of the outputs, so what it shows doesn't depend on the
 model's random weights. A loss that the model computes itself can't be given other values. It is
 differentiated at the real outputs, where the signs and zeros of its gradient are the same.
+
+The batch has up to 16 test samples. The loss may flatten or convert their labels.
 """
 
 import warnings

@@ -4,6 +4,9 @@ Of the readings that fit the shapes and the task's declarations, it takes one th
 agrees with. If there is none, nothing is called accuracy: the score is the negative loss. A task
 without a loss is trained and scored by the same criterion, so the two can't disagree; there flame
 warns where another reading would fit as well.
+
+Of several outputs it takes `logits`, `out`, `output`, `prediction` or `pred`, else the only one
+with an entry for each class, else the first. Shapes that fit only by broadcasting are refused.
 """
 
 from dataclasses import dataclass, field, replace
