@@ -2,6 +2,7 @@
 
 Two runs are also equal in what neither of them did. So a report gives these counts, and a gate can
 require that some aren't 0. Only the compared cycles count, and of the two runs the lower number.
+Stale updates, resends and absences need the telemetry level `full`.
 """
 
 from collections import Counter

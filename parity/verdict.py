@@ -12,6 +12,9 @@ The first row that applies is the verdict:
     ROUNDING     exact tier: hosts that round differently made the same decisions and close models
     EQUAL        exact tier: bit for bit
     AGREE        fidelity tier: within the tolerances, those of time included
+
+Two runs that diverge in the same cycle agree. With `--max-bin`, it doesn't matter how the runs
+ended if both got that far. Only an edit of code that a run's world uses outdates it.
 """
 
 from collections.abc import Sequence

@@ -72,14 +72,18 @@ from flame.vectors import Layout
 class Availability(Frozen):
     """When trainers are available (docs/devices.md#availability). By default always.
 
-    trace: a generator, or `file`.
+    trace: a generator, or `file`. Time that a trace marks as fit only for evaluation counts as
+        offline.
     path, key, skip_s, reuse: settings of a file; `skip_s` is the length of the start to leave out.
         By default that is 300 s in a file of phones, and 0 in a file of FedScale's intervals.
     time_scale: divides all times, also `abandon_s` and `notice_s`.
-    abandon_s: seconds after which a slot is given up; None for never.
-    notice_s: seconds after which a server with `awareness: notified` learns of a change.
+    abandon_s: seconds after which a slot is given up; None for never. Its update may still be taken
+        later.
+    notice_s: seconds after which a server with `awareness: notified` learns of a change. It knows
+        who is online at the start, and notices cost no bytes.
     offline_work: a trainer that goes offline during its work may `continue` it, `pause` it, or
-        `lose` it and begin again when it is back.
+        `lose` it and begin again when it is back. If no session is long enough for that, it gets no
+        more work. Transfers aren't interrupted, and `dropouts: drop` loses paused work too.
     """
 
     trace: Literal[

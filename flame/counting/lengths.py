@@ -2,6 +2,8 @@
 
 The length of a batch is the number of values in its tensors, divided by its size. For padded texts
 that follows the longest one; for samples that are joined end to end, their mean.
+
+A client is charged the mean over its batches, and needs the memory of its longest.
 """
 
 from collections.abc import Callable, Mapping, Sequence

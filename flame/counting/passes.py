@@ -2,6 +2,9 @@
 
 flame itself trains through flat vectors, caches and faster kernels, none of which is a device's
 work. So these loops are written out here, from what each method declares.
+
+A probe of `perturb: split` counts as one of all tensors. Replaying the server's steps isn't
+counted.
 """
 
 from collections.abc import Callable, Collection, Sequence

@@ -2,6 +2,11 @@
 
 FLOPs alone predict time badly: a depthwise convolution has few and is slow. So each kind of
 operation has three counts, and a device has a price for each.
+
+`product` is linear layers, and recurrent ones other than the fused LSTM (`recurrent`). `attention`
+includes batches of matrix products. `grouped` is convolutions with several groups, and `unfolded`
+their backward pass for kernels wider than 3, for which CPUs lack a fast routine. `function` is exp,
+GELU, softmax and the like.
 """
 
 from collections.abc import Iterable, Mapping

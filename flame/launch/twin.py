@@ -3,6 +3,7 @@
 Besides the condition, the decisions of a run depend on three things, all of which it records: after
 how many released rows trainers went and came back, where it was stopped, and, in arrival order,
 which row came when. A twin takes these from the real run, and computes everything else again.
+The twin of a crashed run shows how far that run was right, but the pair doesn't pass.
 """
 
 from pathlib import Path

@@ -12,6 +12,10 @@ Rules (docs/time.md#the-closed-world):
   - ids are compared as numbers, nodes as names; rows of the aggregator itself have the node "";
   - a row ends when it is released or voided; later arrivals for it are refused;
   - the frontier is the stamp of the last released row, and never decreases.
+
+Each release is followed by one complete decision. Only a busy server puts off its selection, until
+the joins and leaves before its end are released. The row of the time limit stands one nanosecond
+late, so that an update at the very end still counts.
 """
 
 from heapq import heappop, heappush

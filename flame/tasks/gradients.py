@@ -7,6 +7,9 @@ it must never change a result, so a gradient is kept only if nothing random went
   kept.
 - Other generators can't be watched. So the 1st, 8th, 64th, ... reuse is computed again, and a
   difference ends all reuse.
+
+A simulation sends a client's work to the process that has its gradient. None is kept if the
+selector needs the training accuracy.
 """
 
 from collections import OrderedDict

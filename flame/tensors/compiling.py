@@ -1,4 +1,4 @@
-"""Compiles a C file when it is first needed. The library is kept in flame's state folder."""
+"""Compiles a C file with `cc` or $CC at its first use, into `compiled` in flame's state folder."""
 
 import ctypes
 import logging

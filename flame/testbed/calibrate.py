@@ -11,6 +11,7 @@ Each value is measured with a single clock, so clocks of different hosts are nev
 The file can be used as a registry of devices (`--set delays.registry=FILE`: another condition, with
 the measured durations), or for its latencies (`--latency FILE`: the same condition, with the delays
 of this machine). Updates that waited for an availability trace or because of a fault are left out.
+A simulation draws each latency independently, whereas real ones come in bursts.
 """
 
 from collections.abc import Sequence

@@ -5,6 +5,10 @@ says. They are judgements, not confidence intervals: where the runs showed how t
 law is doubted a little, and where they didn't, the opposite of what flame assumes is allowed for.
 The forecast simulates the quickest and the slowest such testbed too, which widens its range by as
 much as the gaps matter to that run.
+
+Every range is 3 % wider than its simulations unless `stop.runtime_s` ends the run, and a gap adds 3
+% more. An edit of a fitted rate or time is a gap too, but not one of `work.spread`,
+`work.trainers`, `work.unit` or `work.tokens`.
 """
 
 from collections.abc import Iterator, Mapping, Sequence

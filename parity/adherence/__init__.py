@@ -6,4 +6,7 @@ decision. Calling the policies instead would repeat their bugs, and would import
 
 Each fault begins with the cycle, and names the setting. The note of a result says how often the
 setting took effect, and what couldn't be checked.
+
+Recorded variances, cosines and factors for `var_ref` are taken on trust, and so is the choice
+between a patch and the weights. Most checks need the telemetry level `full`.
 """

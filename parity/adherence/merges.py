@@ -2,6 +2,9 @@
 
 Each update records its value at one coordinate, and each commit records G and the model there. A
 weighted mean and a step of SGD treat all coordinates alike, so one is enough to follow them.
+
+The coordinate changes with each commit, so a commit with an update from before the last one is left
+out. So are robust and private aggregation, `feddyn`, `fednova`, `qfedavg`, and other optimizers.
 """
 
 from collections.abc import Iterator

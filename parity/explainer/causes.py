@@ -8,6 +8,9 @@ and the journals, and returns it as lines of text, or None. Stronger explanation
 3. Two updates that arrived almost together can swap. This explains only what nothing else does.
 
 Most witnesses look at the row that one run *lacks*: the other run released it at this place.
+
+Only one cause is named. A slow network looks like a RACE, one very late update widens what counts
+as normal for the whole run, and against a forecast OVERRUN can be blamed wrongly.
 """
 
 from collections.abc import Callable, Iterator

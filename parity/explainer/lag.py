@@ -8,6 +8,10 @@ harm where the modelled devices leave time for it, and piles up where they don't
 
 A job that queues behind others of its worker waits for a processor too. The longest few durations
 of each cost are counted apart: no setting models a warm-up, or one stall of the disk.
+
+A cost is unmodelled if more updates than chance explains would still be over 0.25 s late. The
+account needs Linux, the telemetry level `full` and a run without faults; otherwise a late run is
+TOO_SLOW. On a very busy machine, a small cost can pass for waiting.
 """
 
 from collections.abc import Collection, Iterator, Mapping

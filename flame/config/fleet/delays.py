@@ -74,8 +74,9 @@ class Delays(Frozen):
     registry: a JSON file of delays (format: `flame.config.registry`).
     ai_benchmark: a JSON file of scores.
     reuse: whether trainers may share the entries of a registry that is too short.
-    factor: divides all delays.
-    per_pass: makes the delays those of one forward pass, instead of one step or assignment.
+    factor: divides all delays. It also divides the times from `hardware`.
+    per_pass: makes the delays those of one forward pass, instead of one step or assignment. Time
+        then grows with samples and tokens, and every pass goes through the whole network.
     computing_s: seconds that one forward pass takes to compute; a backward or forward-mode pass
         counts twice. Work lasts as long as the longer of its delay and its passes.
     """

@@ -3,7 +3,8 @@
 In a condition the plan delays updates, by the same amounts in both worlds: like every modelled
 delay, it is part of the due of an assignment. A real run also suffers the faults of a plan
 (`flame.real.transport.faulty`, `flame.launch.preflight.faults`), which changes no decision.
-docs/devices.md has the rules.
+The selector doesn't know of the outages. If many messages are lost in a real run, lower
+`limits.resend_s` and `limits.heartbeat_s`.
 """
 
 from collections import Counter

@@ -10,6 +10,9 @@ A trace is a text file in one of two forms, which the number of columns tells ap
 
 Columns are separated by spaces, tabs, commas or semicolons. Empty lines, comments after `#`, and
 titles above the first number are left out. A trace repeats at its end.
+
+The latency comes on top. The files' contents count in the fingerprint, and remote workers need the
+files too.
 """
 
 import re

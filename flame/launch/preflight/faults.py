@@ -1,6 +1,11 @@
 """Faults on purpose: which plan a real run suffers, and which process is killed when.
 
 A run must go on as if nothing had happened, and `--mode both` shows whether it does.
+
+Without `--faults`, the exact tier suffers the condition's plan. The fidelity tier only models it,
+or its delays would count twice. A client crashes with its worker. Remote workers, and brokers that
+flame didn't start, are only cut off. Random kills end when each process has had `limits.respawns`.
+If faults have held up a run, its comparison skips the statistics of time.
 """
 
 from random import Random

@@ -11,6 +11,7 @@ where the last factor applies only if t > T. Over the free explored trainers, cl
 percentile of U, min is 0.999 x the smallest U, and range is max - min, at least 1e-4. Trainers with
 U = 0 are scored, but don't count for these bounds. T comes from the pacer (`pacer.py`): the 30th
 percentile of all durations, and infinite at 100.
+Where speeds or links vary, t is that of the last assignment, or the usual one before the first.
 
 Of `want` trainers
 

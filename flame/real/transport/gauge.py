@@ -1,4 +1,7 @@
-"""Measures a connection to the broker, so that a slow link isn't taken for a dead one."""
+"""Measures a connection to the broker, so that a slow link isn't taken for a dead one.
+
+A worker must be able to send 32 kB and a 256th of its update within `limits.grace_s`.
+"""
 
 from dataclasses import dataclass, field
 from typing import NamedTuple

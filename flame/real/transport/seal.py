@@ -7,6 +7,7 @@ never travels through the broker. All their packets end with a tag:
 
 The tag is a keyed BLAKE3 of topic and packet. So nobody can speak for a worker without its key, and
 no packet can be moved to another topic. The layers above drop old packets that are sent again.
+HMAC-SHA256 would limit the throughput.
 """
 
 import hmac

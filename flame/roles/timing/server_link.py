@@ -4,6 +4,9 @@ True fair sharing would move the due of an update whenever another transfer star
 promise. So an `Outlook` says which rates fair sharing will allow, and each transfer then books its
 rate, as far as earlier ones have left it (`Bookings`). A wrong outlook makes the shares unfair,
 but never exceeds the link.
+
+A client's trace limits a transfer to the mean rate that it would have alone. A cancelled assignment
+keeps its booking until the other promised transfers have ended.
 """
 
 from collections import deque

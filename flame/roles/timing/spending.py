@@ -3,6 +3,8 @@
 An assignment counts in the cycle in which it ends, whether its update is used or not. One that is
 cancelled counts with the part that was done, and work that is lost and repeated counts each time.
 A client whose update was accepted waits until the cycle closes, unless it is freed before.
+
+The losses that a selector asks for count too. An offline client spends nothing.
 """
 
 from collections.abc import Iterable

@@ -21,13 +21,15 @@ class Generative(GenerativeSettings):
     data: a table (file, folder or pattern), or a data set on Hugging Face.
     test_data: a table with the same columns; None for the data set's own, or a tenth of the rows.
     prompt, answer: columns of a question and its answer. Several prompt columns are joined.
-    messages: instead, the column of a conversation.
-    text: instead, the column of plain text.
+    messages: instead, the column of a conversation. An answer that opens it, or has `"weight": 0`,
+        is only context. The `arguments` of its `tool_calls` are an object or JSON text.
+    text: instead, the column of plain text. All of it is learned. It gets the tokenizer's start and
+        end tokens, unless it has them.
     category: the column that partitions by label skew.
     system: an instruction before each prompt, or the column that has one for each row.
     tools: the column that describes the functions which answers may call. None for a column `tools`
         beside `messages`, if there is one; false for none.
-    chat_template: use the model's, if it has one.
+    chat_template: use the model's, if it has one. Otherwise a line break follows the prompt.
     trainable: LoRA, or `all` parameters.
     tokens: length that samples are cut to.
     shown: number of test prompts whose answers are shown after a run.

@@ -1,4 +1,9 @@
-"""Conversations and texts as token ids, which of them count for the loss, and what was lost."""
+"""Conversations and texts as token ids, which of them count for the loss, and what was lost.
+
+Every process reads the whole table. A special token that a text spells out counts as that token.
+With an encoder-decoder model, or a template that rewrites earlier turns as Qwen 3's does, each
+answer is a sample with all turns before it, so the cost grows with the square of the turns.
+"""
 
 from collections.abc import Collection, Sequence
 from typing import Any, NamedTuple

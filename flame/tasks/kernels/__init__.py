@@ -3,6 +3,11 @@
 Fine-tuning spends most of its time multiplying by weights that never change. `products` has faster
 ways to do that, `trial` says which of them serve on this processor, and `frozen` puts one into a
 module. The setting says what may be used; `Kernels` says what is.
+
+`bfloat16` takes the first that serves of packed bfloat16, unpacked bfloat16 and packed float32. The
+field `kernels` of the record `run_meta` names it. Only `Linear` and GPT-2's `Conv1D` gain, not
+their subclasses, nor layers under autocast or `torch.compile`. Such clients can't be stacked. With
+a fast kernel, a text classifier also evaluates its rows in order of length.
 """
 
 from dataclasses import dataclass

@@ -3,7 +3,7 @@
 Times are noisy, and each product rounds in its own way. If every process of a run decided for
 itself, they could compute different bits. So the first verdict is kept in
 `$XDG_STATE_HOME/flame/kernels`, for this processor and this version of torch, and all later
-processes follow it.
+processes follow it. Delete that folder to try again; earlier runs may then not replay or resume.
 """
 
 import os
