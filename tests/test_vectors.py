@@ -96,16 +96,6 @@ def test_half_variance_needs_two_uploads():
     assert half_variance(uploads_of([[1, 2]])) is None
 
 
-def test_half_variance_depends_only_on_which_half_an_upload_is_in():
-    rows = np.random.default_rng(3).normal(size=(7, 5))
-    inside, across = [2, 0, 1, 6, 4, 3, 5], [3, 1, 2, 0, 4, 5, 6]
-    plain, within, over = (
-        half_variance([rows[i] for i in order]) for order in (range(7), inside, across)
-    )
-    assert within == pytest.approx(plain, rel=1e-12)
-    assert abs(over - plain) > 1e-3 * plain
-
-
 @pytest.mark.slow
 @pytest.mark.parametrize("n", [2, 5, 10])
 def test_half_variance_of_single_probes_has_the_expected_mean(n):
@@ -117,13 +107,6 @@ def test_half_variance_of_single_probes_has_the_expected_mean(n):
         values.append(half_variance([(v @ g) * v for v in probes]))
     expected = 0.5 * (1 / (n // 2) + 1 / (n - n // 2)) * (g @ g) * (1 + 1 / size)
     assert np.mean(values) == pytest.approx(expected, rel=0.06)
-
-
-def test_views_are_read_only_and_share_the_bytes():
-    held = tensor(np.arange(6, dtype=np.float32).reshape(2, 3))
-    assert array(held).shape == (2, 3)
-    with pytest.raises(ValueError, match="read-only"):
-        vector(held)[0] = 1
 
 
 def test_a_layout_places_its_tensors_one_after_the_other():

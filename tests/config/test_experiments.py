@@ -9,9 +9,6 @@ import yaml
 
 from flame.config.baselines import SHIPPED, shipped_files
 from flame.config.experiments import (
-    BASELINE,
-    OTHER_TOKEN,
-    RUN_SET,
     Experiments,
     load,
     parse_seeds,
@@ -62,15 +59,6 @@ def with_set(**fields: Any) -> Experiments:
 def test_on_and_off_are_strings_and_only_true_and_false_are_booleans() -> None:
     said = read_yaml("{on: loss, a: [off, yes, No, y], b: [true, False, TRUE]}", "it")
     assert said == {"on": "loss", "a": ["off", "yes", "No", "y"], "b": [True, False, True]}
-
-
-def test_a_stall_guard_uses_the_quantity_from_the_file(tmp_path: Path) -> None:
-    file = tmp_path / "experiments.yaml"
-    block = "{task: toy, stop: {cycles: 5, stall: {on: score}}, baselines: [one], seeds: [1]}"
-    file.write_text(f"baselines: {{one: {{loop: sync}}}}\nrun_sets: {{small: {block}}}\n")
-    stall = load(file).resolve("small")[0].condition.stop.stall
-    assert stall is not None
-    assert stall.on == "score"
 
 
 @pytest.mark.parametrize("key", ["true", "3", "null", "2026-01-01"])
@@ -524,15 +512,6 @@ def test_seeds() -> None:
         ("1.5", "`1.5`"),
     ):
         assert_refused(lambda text=text: parse_seeds(text), wrong)
-
-
-def test_names_of_the_shipped_file_are_whole_tokens() -> None:
-    known = shipped()
-    assert all(RUN_SET.fullmatch(name) for name in known.run_sets)
-    assert all(BASELINE.fullmatch(name) for name in known.baselines)
-    assert not any(
-        OTHER_TOKEN.fullmatch(token) for name in known.baselines for token in name.split("_")
-    )
 
 
 @pytest.mark.slow

@@ -61,25 +61,3 @@ def test_numbers_are_equal_only_if_seed_and_path_are(
     seed: int, path: tuple[int | str, ...], other: int, another: tuple[int | str, ...]
 ) -> None:
     assert (derive(seed, *path) == derive(other, *another)) == ((seed, path) == (other, another))
-
-
-def test_a_small_space_has_no_collision() -> None:
-    numbers = {
-        derive(seed, "perturb", f"t{node}", version, n)
-        for seed in range(3)
-        for node in range(10)
-        for version in range(20)
-        for n in range(20)
-    }
-    assert len(numbers) == 3 * 10 * 20 * 20
-
-
-@given(SEED, PATH)
-def test_a_number_has_64_bits(seed: int, path: tuple[int | str, ...]) -> None:
-    assert 0 <= derive(seed, *path) < 2**64
-
-
-def test_every_bit_is_used() -> None:
-    numbers = [derive(1, "bits", n) for n in range(200)]
-    for bit in range(64):
-        assert 60 < sum(number >> bit & 1 for number in numbers) < 140

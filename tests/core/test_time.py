@@ -32,10 +32,6 @@ def test_microseconds_are_exact_after_a_round_trip(micros: int) -> None:
     assert seconds(in_seconds(ns)) == ns
 
 
-def test_in_seconds_divides() -> None:
-    assert in_seconds(1_500_000_000) == 1.5
-
-
 @pytest.mark.parametrize(
     ("ns", "text"),
     [

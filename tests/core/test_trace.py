@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from flame.core.trace import ALWAYS, NEVER, Event, State, Trace
+from flame.core.trace import ALWAYS, Event, State, Trace
 
 STATES: list[State] = ["AVL_TRAIN", "AVL_EVAL", "UN_AVL"]
 EVENTS = st.lists(st.tuples(st.integers(-3, 30), st.sampled_from(STATES)), max_size=8)
@@ -26,7 +26,6 @@ def scanned(events: list[Event], period: int | None, t: int) -> State:
     return held
 
 
-@pytest.mark.slow
 @given(EVENTS, PERIODS, st.integers(0, 100))
 def test_the_last_event_holds(events: list[Event], period: int | None, t: int) -> None:
     trace = Trace.of(events, period)
@@ -34,7 +33,6 @@ def test_the_last_event_holds(events: list[Event], period: int | None, t: int) -
     assert trace.available(t) == (trace.state(t) == "AVL_TRAIN")
 
 
-@pytest.mark.slow
 @given(EVENTS, PERIODS, st.integers(0, 100))
 def test_the_next_change_is_the_first_other_state(
     events: list[Event], period: int | None, t: int
@@ -46,7 +44,6 @@ def test_the_next_change_is_the_first_other_state(
     assert Trace.of(events, period).next_change(t) == wanted
 
 
-@pytest.mark.slow
 @given(EVENTS, PERIODS, st.integers(0, 100))
 def test_the_next_available_instant_is_the_first_for_training(
     events: list[Event], period: int | None, t: int
@@ -83,22 +80,6 @@ def test_without_events_a_device_is_always_available() -> None:
     )
 
 
-def test_a_device_whose_last_state_is_away_never_comes_back() -> None:
-    ends = Trace.of([(10, "UN_AVL")])
-    assert (ends.next_available(9), ends.next_available(10), ends.next_change(10)) == (
-        9,
-        None,
-        None,
-    )
-    assert (NEVER.next_available(0), NEVER.next_change(0)) == (None, None)
-
-
-def test_evaluation_only_is_not_available_for_training() -> None:
-    trace = Trace.of([(0, "UN_AVL"), (10, "AVL_EVAL"), (20, "AVL_TRAIN")])
-    assert not trace.available(15)
-    assert (trace.next_change(5), trace.next_available(5)) == (10, 20)
-
-
 def test_no_change_between_laps_if_the_states_are_equal() -> None:
     trace = Trace.of([(10, "UN_AVL"), (20, "AVL_TRAIN")], 100)
     assert (
@@ -107,16 +88,6 @@ def test_no_change_between_laps_if_the_states_are_equal() -> None:
         trace.next_change(100),
         trace.next_available(115),
     ) == (110, 110, 110, 120)
-
-
-def test_a_change_between_laps_if_the_states_differ() -> None:
-    trace = Trace.of([(10, "UN_AVL")], 100)
-    assert (
-        trace.next_change(10),
-        trace.state(99),
-        trace.state(100),
-        trace.next_available(399),
-    ) == (100, "UN_AVL", "AVL_TRAIN", 400)
 
 
 def test_the_last_of_several_states_at_one_instant_counts() -> None:

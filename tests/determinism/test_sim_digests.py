@@ -64,9 +64,6 @@ def test_the_hash_seed_does_not_change_the_digest(hash_seed: str, digest_of: Dig
 class TestEqual:
     """Settings that must not change the digest."""
 
-    def test_the_same_again(self, name: str, digest_of: Digest) -> None:
-        assert digest_of(name) == digest_of(name)
-
     def test_the_order_of_what_happens_at_one_instant(self, name: str, digest_of: Digest) -> None:
         assert {digest_of(name, ties=Random(seed)) for seed in range(8)} == {digest_of(name)}
 

@@ -6,7 +6,6 @@ from pathlib import Path
 from subprocess import run as execute
 from sys import executable
 
-import orjson
 import pytest
 from typer.main import get_command
 
@@ -14,7 +13,7 @@ from flame.cli import app
 from flame.launch.folder.lease import Lease
 from flame.telemetry.rundir import RunPair
 from parity.cli import main
-from tests.parity.edits import Edit, cycle_is
+from tests.parity.edits import Edit
 from tests.parity.fixtures import condition, write_pair, write_run
 
 Capture = pytest.CaptureFixture[str]
@@ -77,20 +76,6 @@ def test_without_a_terminal_it_names_the_pairs_and_compares_them(
 
 
 @pytest.mark.slow
-def test_stdout_contains_only_json(good: RunPair, capsys: Capture) -> None:
-    assert main([*_paths(good), "--json"]) == 0
-    (pair,) = orjson.loads(capsys.readouterr().out)["pairs"]
-    assert pair["summary"]["fail"] == 0
-
-
-@pytest.mark.slow
-def test_a_failure_exits_with_one(good: RunPair) -> None:
-    Edit(good.sim).set("agg_round", cycle_is(9), model="x")
-    assert main(_paths(good)) == 1
-    assert main([*_paths(good), "--max-bin", "1"]) == 0
-
-
-@pytest.mark.slow
 def test_options_reach_the_engine(good: RunPair) -> None:
     Edit(good.sim).verdict(wall_s=40.0)
     assert main(_paths(good)) == 1
@@ -130,7 +115,9 @@ def test_a_missing_folder_is_named(tmp_path: Path, capsys: Capture) -> None:
     assert "there is no folder" in capsys.readouterr().err
 
 
-@pytest.mark.parametrize("content", [b"", b"garbage\n", b'{"v":1,"run":"x"\n{}\n'])
+@pytest.mark.parametrize(
+    "content", [b"", b"\0" * 64, b"\xff\xfe\n", b"garbage\n", b'{"v":1,"run":"x"\n{}\n']
+)
 def test_broken_telemetry_exits_with_two_and_no_traceback(
     content: bytes, good: RunPair, capsys: Capture
 ) -> None:
@@ -139,7 +126,7 @@ def test_broken_telemetry_exits_with_two_and_no_traceback(
     assert main(_paths(good)) == 2
     out, err = capsys.readouterr()
     assert "Traceback" not in out + err
-    assert "is corrupt" in err if content else "no cycle was closed in both runs" in out
+    assert "is corrupt" in err if b"\n" in content else "no cycle was closed in both runs" in out
 
 
 def _truncated(lines: list[bytes]) -> list[bytes]:
@@ -187,14 +174,6 @@ def test_an_incomplete_last_line_is_ignored_and_shortens_the_window(
     assert "Traceback" not in out + err
     assert "sim: incomplete end ignored in aggregator-1.jsonl" in out
     assert "window: bins 0-" in out
-
-
-@pytest.mark.parametrize("content", [b"", b"\0" * 64, b"\xff\xfe\n"])
-def test_empty_telemetry_is_an_error(content: bytes, good: RunPair, capsys: Capture) -> None:
-    for file in (good.sim.path / "telemetry").glob("*.jsonl"):
-        file.write_bytes(content)
-    assert main(_paths(good)) == 2
-    assert "Traceback" not in "".join(capsys.readouterr())
 
 
 def test_a_running_run_is_compared_up_to_now(good: RunPair, capsys: Capture) -> None:

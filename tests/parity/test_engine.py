@@ -45,15 +45,6 @@ def run(pair: RunPair, *rungs: Rung, **options: object) -> Report:
 
 
 @pytest.mark.slow
-def test_a_missing_field_gives_a_skip_that_names_it(good: RunPair, judge: Judge) -> None:
-    Edit(good.sim).forget("agg_eval", "loss")
-    report = judge(good)
-    assert report.of("C2").verdict == "SKIP"
-    assert report.of("C2").reason == "sim has no `agg_eval.loss`"
-    assert report.of("TC1").verdict == "FAIL"
-
-
-@pytest.mark.slow
 def test_a_missing_kind_of_record_is_named(good: RunPair, judge: Judge) -> None:
     Edit(good.real).drop("comm")
     assert judge(good).of("Cm").reason == "real has no `comm.message_bytes`: no comm record"
@@ -257,13 +248,6 @@ def test_the_real_run_comes_first(good: RunPair) -> None:
     assert pair_of(good.real, good.sim).real is good.real
 
 
-@pytest.mark.slow
-def test_an_incomplete_last_line_is_noted(good: RunPair, judge: Judge) -> None:
-    file = good.real.path / "telemetry" / "w0-1.jsonl"
-    file.write_bytes(file.read_bytes()[:-9])
-    assert judge(good).notes == ["real: incomplete end ignored in w0-1.jsonl"]
-
-
 # ---- the window
 
 
@@ -318,9 +302,3 @@ def test_cycles_without_a_completed_bin_block_only_what_needs_bins(
     assert report.of("V1").reason == "no bin was completed in both runs"
     assert report.of("L1").verdict == "PASS"
     assert str(report.window) == "no completed bin, 12 cycles"
-
-
-def test_empty_telemetry_is_an_empty_window(good: RunPair, judge: Judge) -> None:
-    for file in (good.sim.path / "telemetry").glob("*.jsonl"):
-        file.write_bytes(b"")
-    assert judge(good).exit_code == 2

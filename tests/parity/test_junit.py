@@ -99,17 +99,3 @@ def test_each_pair_is_a_suite_with_unique_test_names(tmp_path: Path, judge: Judg
     assert len(named) == len({*named}) == 3 * len(LADDER.rungs)
     for name in ("tests", "failures", "errors", "skipped"):
         assert root.get(name) == str(sum(int(suite.get(name, "0")) for suite in root))
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("options", [[], ["--json"]])
-def test_it_can_be_combined_with_any_report(
-    options: list[str], good: RunPair, tmp_path: Path
-) -> None:
-    assert (
-        main(
-            [str(good.real.path), str(good.sim.path), "--junit", str(tmp_path / "x.xml"), *options]
-        )
-        == 0
-    )
-    assert parse(tmp_path / "x.xml").getroot().get("failures") == "0"

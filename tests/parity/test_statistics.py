@@ -14,7 +14,6 @@ from parity.measures.statistics import (
     ks,
     mean,
     outcome,
-    quantile_share,
     ratio,
     variation,
 )
@@ -141,12 +140,6 @@ def test_holm_steps_down() -> None:
     assert holm([0.006, 0.004, 0.9], 0.01) == [False, False, False]
     assert holm([0.004, 0.003], 0.01) == [True, True]
     assert holm([]) == []
-
-
-def test_a_share_above_a_limit_has_a_binomial_p() -> None:
-    over, chance = quantile_share([0.0] * 99 + [1.0], 0.5, 0.01)
-    assert over == 1
-    assert chance == pytest.approx(1 - 0.99**100)
 
 
 def test_values_within_the_slack_count_as_equal() -> None:

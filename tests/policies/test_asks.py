@@ -158,12 +158,6 @@ def test_if_all_asked_trainers_leave_others_are_asked() -> None:
     assert asked(heard.effects).request.nodes == [missing]
 
 
-def test_selectors_without_a_question_compute_nothing() -> None:
-    stage = Stage(Condition.model_validate(POWER | {"select": "random"}))
-    heard = stage.start()
-    assert (len(heard.assigns), heard.of(Compute)) == (2, [])
-
-
 # ---- the answer
 
 

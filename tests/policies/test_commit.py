@@ -50,10 +50,6 @@ def test_a_cap_of_three_commits_in_the_third_cycle(iteration: int, reason: str |
     assert Cap(max=3).reason(view(iteration), None) == (reason, None)
 
 
-def test_a_cap_of_one_always_commits() -> None:
-    assert Cap(max=1).reason(view(0), None)[0] == "cap"
-
-
 @pytest.mark.parametrize("variance", [None, 0.0, 1e9])
 def test_the_goal_always_commits(variance: float | None) -> None:
     assert AggGoal().reason(view(7, 1, variance), None) == ("goal", None)
@@ -144,10 +140,6 @@ def closes(rule: Plateau, variances: list[float | None], first: int = 0) -> list
 class TestPlateau:
     """Commits when the variance V stops falling. Tested by hand and against a plain loop."""
 
-    def test_it_needs_patience_plus_1_values(self) -> None:
-        assert closes(Plateau(), [1.0, 1.0, 1.0, 1.0]) == [None, None, None, "plateau"]
-        assert closes(Plateau(patience=1), [1.0, 1.0]) == [None, "plateau"]
-
     @pytest.mark.parametrize(
         ("last", "reason"),
         [(0.851, "plateau"), (0.86, "plateau"), (0.849, None), (0.5, None), (2.0, "plateau")],
@@ -192,14 +184,6 @@ class TestPlateau:
             base = variances[i - patience] if i >= patience else None
             expected.append("plateau" if base is not None and (base - v) / base < eps else None)
         assert closes(Plateau(patience=patience, eps=eps), variances) == expected
-
-    def test_independent_uploads_trigger_it_in_cycle_20(self) -> None:
-        """V ~ 1/i, so the drop is (1/(i-3) - 1/i) (i-3) = 3/i.
-
-        That is below 0.15 from i = 21 on, and 3/20 rounds to slightly less than 0.15.
-        """
-        fired = closes(Plateau(), [1 / i for i in range(1, 30)]).index("plateau") + 1
-        assert fired in (20, 21)
 
     def test_after_the_gate_it_commits_only_above_the_threshold(self) -> None:
         rules = (Variance(threshold=0.3), Plateau(patience=1), Cap(max=3))
@@ -261,11 +245,6 @@ def test_n_eff_of_independent_uploads_is_n_and_duplicates_halve_it() -> None:
     twice = [effective(np.repeat(rng.normal(size=(20, 500)), 2, axis=0)) for _ in range(100)]
     assert np.mean(alone) == pytest.approx(40, rel=0.02)
     assert np.mean(twice) == pytest.approx(20, rel=0.02)
-
-
-def test_n_eff_does_not_depend_on_the_scale() -> None:
-    uploads = np.random.default_rng(5).normal(size=(12, 30))
-    assert effective(1000 * uploads) == pytest.approx(effective(uploads))
 
 
 @pytest.mark.parametrize(

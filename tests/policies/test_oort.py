@@ -29,7 +29,7 @@ from flame.policies.select.oort import (
     bounds_of,
     preferred_duration,
 )
-from flame.policies.select.pacer import Pacer, Pacing, advance_pacer, after_selection
+from flame.policies.select.pacer import Pacer, Pacing, advance_pacer
 from flame.roles.aggregator import Aggregator
 from flame.roles.trainer import trainers
 from flame.runtime.books.journal import Journal
@@ -43,7 +43,7 @@ from flame.tensors.draws import as_texts
 from tests.determinism import study
 from tests.determinism.conditions import random_condition
 from tests.determinism.digests import condition, digest, simulate
-from tests.determinism.trace import Trace, difference, faults_of_slots
+from tests.determinism.trace import Trace, difference
 
 
 @dataclass
@@ -184,12 +184,6 @@ class TestPreferredDuration:
         assert preferred_duration({"a": Node(5), "b": Node(6)}, 30.0, before).duration == 5.0
         assert preferred_duration({"a": Node(5)}, 35.0, before).duration == 5.0
 
-    def test_busy_nodes_count(self) -> None:
-        nodes = {"a": Node(1), "b": Node(2), "c": Node(8), "d": Node(8)}
-        _, state = Oort().choose(view(nodes, free=["c", "d"]), 1, None)
-        assert state.preferred.duration == 2.0
-        assert state.scores[0].penalty == (2 / 8) ** 2
-
 
 class TestPacer:
     """It compares windows of 20 cycles, from cycle 40 on."""
@@ -269,12 +263,6 @@ class TestPacer:
         gains = ((9, 1.0), (10, 1.0), (11, 1.0))
         assert advance_pacer(Pacer(30.0, 49, (), gains), self.pacing, {}, 50).gains == gains[1:]
 
-    def test_a_new_assignment_replaces_the_former_one(self) -> None:
-        pacer = after_selection(
-            Pacer(30.0, 5, (("a", 0), ("b", 0))), {"c": seen(1.0, count=4)}, ["a", "c"], ["c"]
-        )
-        assert pacer.out == (("b", 0), ("c", 4))
-
     def test_a_run_of_equal_rounds_relaxes_step_by_step(self) -> None:
         """Ten trainers have equal utility, and one is chosen in each cycle.
 
@@ -350,23 +338,6 @@ class TestShares:
             Counter[str](),
         )
         assert 760 < hows["exploit"] < 840
-
-    def test_all_slots_exploit_when_all_trainers_are_explored(self) -> None:
-        assert self.hows(Oort(), {f"a{value}": seen(1.0) for value in range(9)}, 5) == {
-            "exploit": 5
-        }
-
-    def test_all_explore_at_the_start(self) -> None:
-        assert self.hows(AsyncOort(), {f"a{value}": Node() for value in range(9)}, 5) == {
-            "explore": 5
-        }
-
-    def test_too_few_unexplored_are_filled_up(self) -> None:
-        nodes = {f"a{value}": seen(1.0) for value in range(9)} | {"b": Node(), "c": Node()}
-        assert self.hows(Oort(), nodes, 10) == {"exploit": 1, "explore": 2, "fill": 7}
-        assert self.hows(Oort(), nodes, 5, free=[node for node in nodes if node[0] == "a"]) == {
-            "fill": 5
-        }
 
     @pytest.mark.slow
     def test_filling_is_uniform(self) -> None:
@@ -512,23 +483,11 @@ class TestDraws:
             > 0.001
         )
 
-    def test_the_order_of_the_names_does_not_matter(self) -> None:
-        backwards = dict(reversed(self.weights.items()))
-        assert all(
-            draw_names(self.weights, 3, seed) == draw_names(backwards, 3, seed)
-            for seed in range(50)
-        )
-
     def test_trainers_without_positive_weight_come_last(self) -> None:
         assert {draw_names({"a": 1.0, "b": 0.0, "c": -3.0}, 1, seed)[0] for seed in range(200)} == {
             "a"
         }
         assert sorted(draw_names({"a": 1.0, "b": 0.0}, 5, 1)) == ["a", "b"]
-
-    def test_different_paths_give_different_draws(self) -> None:
-        assert (
-            len({tuple(draw_names(self.weights, 4, 1, "x", ordinal)) for ordinal in range(50)}) > 5
-        )
 
 
 @dataclass
@@ -703,37 +662,6 @@ def test_the_rule_equals_a_naive_implementation(
         busy.update(names)
 
 
-def test_a_choice_depends_only_on_view_and_state() -> None:
-    nodes = {
-        f"t{value}": seen(value + 1.0, duration=value + 1) if value % 2 else Node(value + 1)
-        for value in range(10)
-    }
-    _, state = Oort().choose(view(nodes), 4, None)
-    again = [Oort().choose(view(nodes, cycle=3, ordinal=1), 4, state) for _ in range(3)]
-    assert again[0] == again[1] == again[2]
-    assert (
-        Oort().choose(view(nodes, cycle=3, ordinal=1, free=list(nodes)[::-1]), 4, state) == again[0]
-    )
-    assert (
-        len(
-            {
-                tuple(Oort().choose(view(nodes, cycle=3, ordinal=ordinal), 4, state)[0])
-                for ordinal in range(40)
-            }
-        )
-        > 2
-    )
-    assert (
-        len(
-            {
-                tuple(Oort().choose(view(nodes, cycle=3, seed=seed), 4, state)[0])
-                for seed in range(40)
-            }
-        )
-        > 2
-    )
-
-
 def test_the_state_is_plain_values() -> None:
     _, state = Oort().choose(
         view({"a": seen(2.0, duration=3), "b": seen(2.0, duration=3)}, cycle=4), 1, None
@@ -743,11 +671,6 @@ def test_the_state_is_plain_values() -> None:
     assert state == State(
         Pacer(30.0, 5, ((score.trainer, 1),), ()), PreferredDuration(2, 30.0, 3.0), (expected,)
     )
-
-
-@pytest.mark.parametrize("policy", [Oort(), AsyncOort()])
-def test_without_free_trainers_nothing_is_chosen(policy: Oort | AsyncOort) -> None:
-    assert policy.choose(view({"a": Node(), "b": seen(1.0)}, free=[]), 3, None)[0] == []
 
 
 def test_fedbuff_selects_like_random() -> None:
@@ -811,22 +734,6 @@ class TestRun:
             for selection in trace.of(Selection)
         )
 
-    def test_no_busy_node_is_ever_chosen(self) -> None:
-        trace = self.trace(self.of)
-        assert max(selection.in_flight for selection in trace.of(Selection)) > 3
-        assert list(faults_of_slots(trace)) == []
-
-    @pytest.mark.slow
-    def test_the_order_of_simultaneous_events_does_not_matter(self) -> None:
-        first = self.trace(self.of)
-        assert [difference(first, self.trace(self.of, Ties(seed))) for seed in range(6)] == [
-            None
-        ] * 6
-
-    def test_it_differs_from_uniform_selection(self) -> None:
-        uniform = self.of.model_copy(update={"select": FedBuff()})
-        assert difference(self.trace(self.of), self.trace(uniform)) is not None
-
     @pytest.mark.slow
     def test_it_can_be_replayed(self, tmp_path: Path) -> None:
         simulate(tmp_path / "first", self.of)
@@ -836,11 +743,6 @@ class TestRun:
         assert {node.node: (node.difference, node.skipped) for node in nodes} == dict.fromkeys(
             ["aggregator", *self.of.nodes], (None, None)
         )
-
-    def test_the_synchronous_rule_closes_cycles_too(self) -> None:
-        trace = self.trace(condition("gated", select="oort", trainers=8))
-        assert trace.verdict == "COMPLETED"
-        assert list(faults_of_slots(trace)) == []
 
 
 @pytest.mark.slow

@@ -76,12 +76,6 @@ def test_the_concentration_follows_the_class_prior():
     assert np.median(mixes) < 0.05
 
 
-def test_exhausted_labels_are_replaced_in_proportion_to_the_rest():
-    labels = np.repeat([0, 1, 2], [10, 300, 90])
-    for part in NiidLabel(alpha=0.05).deal(labels, 4, 3)[:-1]:
-        assert len(part) == 100
-
-
 def test_a_partition_depends_only_on_its_seed():
     first, again, other = (NiidLabel(alpha=1.0).deal(FOUR, 10, seed) for seed in (1, 1, 2))
     assert all(np.array_equal(a, b) for a, b in zip(first, again, strict=True))

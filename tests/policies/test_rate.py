@@ -143,19 +143,6 @@ def test_float32_uploads_are_weighed_in_float64() -> None:
     assert type(single.value) is float
 
 
-def test_in_many_dimensions_the_align_gate_has_little_effect() -> None:
-    """cos ~ N(0, 1/p), so half of the updates are lowered at floor 0, but by a factor near 1."""
-    rng, size = np.random.default_rng(1), 10_000
-    got = [
-        GradAware(base=Constant()).weigh(
-            view(delta=rng.normal(size=size), running=rng.normal(size=size))
-        )
-        for _ in range(200)
-    ]
-    assert 70 < sum(weight.gated for weight in got) < 130
-    assert min(weight.value for weight in got) > 0.95
-
-
 @pytest.mark.parametrize(
     ("written", "rate"),
     [

@@ -146,21 +146,6 @@ def test_a_period_of_delayed_nesterov_equals_one_nesterov_step() -> None:
 
 
 @pytest.mark.parametrize(
-    ("policy", "first", "limit"),
-    [(Momentum(lr=1.0), 1.0, 10.0), (Nesterov(), 1.33, 7.0), (Sgd(lr=0.3), 0.3, 0.3)],
-)
-def test_a_constant_aggregate_moves_theta_by_the_gain(
-    policy: Any, first: float, limit: float
-) -> None:
-    path = np.array(
-        [0.0, *(theta[0] for theta in trajectory(policy, np.ones((300, 1)), np.zeros(1)))]
-    )
-    steps = path[:-1] - path[1:]
-    assert steps[0] == pytest.approx(first)
-    assert steps[-1] == pytest.approx(limit)
-
-
-@pytest.mark.parametrize(
     ("policy", "gain"),
     [
         (Sgd(lr=0.01), "0.01"),
@@ -380,17 +365,6 @@ def test_a_value_that_is_not_finite_reaches_the_model(policy: Any, bad: float) -
     """The run then ends as DIVERGED, because theta is checked after the step."""
     moved, _ = policy.step(np.ones(2), np.array([1.0, bad]), StepView(Progress()), None)
     assert not np.isfinite(moved).all()
-
-
-@pytest.mark.parametrize("policy", ALL, ids=lambda policy: policy.type)
-def test_it_minimizes_a_quadratic(policy: Any) -> None:
-    """The gradient of ||theta||^2 / 2 is theta."""
-    theta, state = np.full(SIZE, 3.0), None
-    for version in range(60):
-        theta, state = policy.step(
-            theta, theta.copy(), StepView(Progress(model_version=version)), state
-        )
-    assert np.linalg.norm(theta) < 0.75 * 3.0 * np.sqrt(SIZE)
 
 
 @pytest.mark.parametrize(

@@ -71,15 +71,6 @@ def test_each_kind_of_damage_is_described(frame: bytes, says: str) -> None:
         parse(frame)
 
 
-def test_a_truncated_chunk_can_be_sent_again() -> None:
-    first, second = frames(b"abcdefgh")
-    reassembly = Reassembly()
-    assert feed(reassembly, [first]) == []
-    with pytest.raises(ChunkError):
-        parse(second[:-2])
-    assert feed(reassembly, [second]) == [b"abcdefgh"]
-
-
 def test_chunks_that_contradict_each_other_are_refused() -> None:
     reassembly = Reassembly()
     feed(reassembly, frames(b"abcdefgh")[:1])

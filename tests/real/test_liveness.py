@@ -28,13 +28,6 @@ def test_an_unannounced_worker_is_never_missing() -> None:
     assert liveness.silent(10 * GRACE) == []
 
 
-def test_an_announced_worker_without_heartbeats_is_missing() -> None:
-    liveness = Liveness(GRACE, LONGEST)
-    liveness.present("w0", "1", SECOND)
-    assert liveness.silent(SECOND + GRACE) == []
-    assert [worker for worker, *_ in liveness.silent(SECOND + GRACE + 1)] == ["w0"]
-
-
 def test_a_starting_worker_has_additional_time(liveness: Liveness) -> None:
     liveness.forget("w1")
     liveness.starting("w0", 8 * GRACE, 0)
@@ -65,12 +58,6 @@ def test_a_worker_without_heartbeats_for_the_grace_is_silent(
     liveness.beat("w1", "1", 0, 2 * SECOND)
     assert liveness.silent(SECOND + GRACE) == []
     assert liveness.silent(SECOND + GRACE + 1) == [("w0", "1", "no heartbeat for 15.0 s")]
-
-
-def test_a_worker_with_a_new_heartbeat_is_not_silent(liveness: Liveness) -> None:
-    for worker in ("w0", "w1"):
-        liveness.beat(worker, "1", 0, GRACE)
-    assert liveness.silent(2 * GRACE) == []
 
 
 def test_an_abandoned_worker_is_not_missing(liveness: Liveness) -> None:

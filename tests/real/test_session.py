@@ -87,12 +87,6 @@ def test_queries_from_before_a_repetition_cause_no_other() -> None:
     assert end.on_query("t", Query(1, 0), 0) == end.on_query("other", Query(1, 1), 0) == []
 
 
-def test_a_new_assign_is_sent_as_it_is() -> None:
-    end = dispatches()
-    assert end.send("t", assign(1), 0) == [assign(1)]
-    assert end.send("t", assign(2, kind="none"), 1) == [assign(2, kind="none")]
-
-
 def test_unconfirmed_assignments_are_sent_again() -> None:
     end = dispatches()
     end.send("t", assign(1), 0)

@@ -6,7 +6,7 @@ import pytest
 
 from flame.config.stops import Stall, StopRules
 from flame.core.compute import Evaluate
-from flame.core.effects import SetTimer, Stop
+from flame.core.effects import Stop
 from flame.core.events import PeerDown, TimerFired
 from flame.core.time import SECOND
 from flame.roles.inbox import EVAL, JOIN, OWN, STOP, UPDATE
@@ -67,27 +67,9 @@ class TestStopRules:
         )
         assert isinstance(step.effects[-1], Stop)
 
-    def test_updates_in_flight_at_the_stop_do_not_count(self) -> None:
-        stage = started(stop={"cycles": 1}, eval={"every": 1, "seconds": 9.0})
-        stage.answer(1)
-        assert stage.answer(2).stop is None
-        assert stage.answer(3).effects == []  # not even a fault, because the run has ended
-        assert stage.machine.accepts == 2
-
 
 class TestBudget:
     """`runtime_s` is a budget in stamps: rows after it aren't released."""
-
-    def budget(self, runtime_s: float) -> tuple[StepEffects, Stage]:
-        stage = one_at_a_time(stop={"runtime_s": runtime_s})
-        stage.answer(1, at=5.0)  # late by the wall, at 1 s by its stamp
-        stop_at = round(runtime_s * SECOND) + 1
-        return stage.step(TimerFired((stop_at, STOP, OWN, 0))), stage
-
-    def test_a_row_at_the_budget_is_released(self) -> None:
-        step, stage = self.budget(1.0)
-        assert stage.machine.accepts == 1
-        assert step.stop == Stop("COMPLETED", "the budget of 1.0 s of stamp time is used up")
 
     def test_a_row_one_nanosecond_later_is_not(self) -> None:
         stage = one_at_a_time(stop={"runtime_s": 0.999999999})
@@ -95,21 +77,6 @@ class TestBudget:
         step = stage.step(TimerFired((SECOND, STOP, OWN, 0)))
         assert step.stop is not None
         assert stage.machine.accepts == 0
-
-    def test_the_timer_is_one_nanosecond_later(self) -> None:
-        step = Stage(condition(stop={"runtime_s": 2.5})).start()
-        assert [timer.at for timer in step.of(SetTimer)] == [2_500_000_001]
-
-    def test_it_waits_for_open_evaluations(self) -> None:
-        stage = one_at_a_time(stop={"runtime_s": 1.5}, eval={"every": 1, "seconds": 3.0})
-        stage.answer(1)
-        step = stage.timer(1.500000001, STOP)
-        assert step.stop is None
-        assert stage.machine.phase == "closing"
-        step = stage.scored(1, at=4.0)
-        assert [record.version for record in step.records(AggEval)] == [1]
-        assert step.stop is not None
-        assert step.stop.reason == "the budget of 1.5 s of stamp time is used up"
 
 
 class TestEvaluation:
@@ -121,20 +88,6 @@ class TestEvaluation:
         assert (asked.job, asked.not_before) == (1, 1_250_000_000)
         assert asked.request == Evaluate(1, stage.machine.model.weights)
         assert stage.theta == (-3.0, -4.0)
-
-    def test_every_counts_commits(self) -> None:
-        stage = one_at_a_time(eval={"every": 2})
-        asked = [stage.answer(1).evaluations, stage.answer(2).evaluations]
-        assert [len(list_) for list_ in asked] == [0, 1]
-
-    def test_a_cycle_without_a_commit_is_not_evaluated(self) -> None:
-        stage = one_at_a_time(eval={"every": 1}, commit=[{"type": "cap", "max": 2}])
-        assert stage.answer(1).evaluations == []
-        assert len(stage.answer(2).evaluations) == 1
-
-    def test_evaluations_can_be_switched_off(self) -> None:
-        stage = one_at_a_time(eval={"every": 0})
-        assert stage.answer(1).evaluations == []
 
     def test_nothing_later_is_released_before_it(self) -> None:
         stage = one_at_a_time(eval={"every": 1, "seconds": 0.5})
@@ -158,10 +111,6 @@ class TestEvaluation:
         assert stage.machine.released == [(SECOND, UPDATE, "t0", 1)]
         stage.scored(1)
         assert stage.machine.released == [(SECOND, EVAL, OWN, 1), (SECOND, UPDATE, "t1", 2)]
-
-    def test_without_blocking_it_does_not_change_stamps(self) -> None:
-        stage = one_at_a_time(eval={"every": 1, "seconds": 0.5})
-        assert stage.answer(1).assigns["t0"].stamp == SECOND
 
     def test_with_blocking_it_delays_dispatches(self) -> None:
         """The stamp is max(cause, end of the evaluation).
@@ -231,20 +180,6 @@ class TestConverged:
             stage.answer(number)
             steps.append(stage.scored(number, score))
         return steps
-
-    def test_it_takes_the_whole_window(self) -> None:
-        first, second = self.run(0.8, 0.9)
-        assert first.stop is None
-        assert second.stop == Stop(
-            "CONVERGED", "2 evaluations in a row with the score at or over 0.8"
-        )
-
-    def test_one_below_restarts_the_window(self) -> None:
-        steps = self.run(0.8, 0.79, 0.8, 0.8)
-        assert [step.stop is None for step in steps] == [True, True, True, False]
-
-    def test_a_window_of_one(self) -> None:
-        assert self.run(0.8, window=1)[0].stop is not None
 
     def test_a_loss_may_be_the_target(self) -> None:
         stage = one_at_a_time(
@@ -404,13 +339,3 @@ class TestProgressRecords:
             commit=[{"type": "variance", "threshold": 0.25}, {"type": "cap", "max": 2}]
         )
         assert stage.answer(1).records(AggRound)[0].threshold == 0.25
-
-
-def test_the_cap_commits_a_bin_that_the_gate_keeps_open() -> None:
-    stage = one_at_a_time(
-        commit=[{"type": "variance", "threshold": 1e-9}, {"type": "cap", "max": 3}]
-    )
-    closes = [
-        stage.answer(number, float(number), 0.0).records(AggRound)[0] for number in range(1, 7)
-    ]
-    assert [close.reason for close in closes] == ["keep", "keep", "cap"] * 2

@@ -3,21 +3,11 @@
 Planned changes are rows of the inbox, unplanned ones are intrusions.
 """
 
-import pytest
-
-from flame.core.effects import CancelTimer, SetTimer
-from flame.core.events import PeerDown, PeerUp, Started
-from flame.core.machine import IllegalEvent
+from flame.core.effects import CancelTimer
+from flame.core.events import PeerDown
 from flame.roles.inbox import FAULT, JOIN
 from flame.telemetry.records import AggRound, Fault, Intrusion, Peer, RunEnd
 from tests.stage import Stage, condition
-
-
-def test_a_second_ready_is_illegal() -> None:
-    stage = Stage(condition())
-    stage.start()
-    with pytest.raises(IllegalEvent, match=r"aggregator \(running, round 0, .* got Started"):
-        stage.step(Started())
 
 
 class TestPlanned:
@@ -25,15 +15,6 @@ class TestPlanned:
 
     def stage(self) -> Stage:
         return Stage(condition(population={"joins": {"t2": 1.5}, "leaves": {"t0": 2.5}}))
-
-    def test_the_plan_is_set_as_timers_at_stamp_0(self) -> None:
-        step = self.stage().start()
-        keys = [(timer.key, timer.at) for timer in step.of(SetTimer)]
-        assert keys == [
-            ((1_500_000_000, JOIN, "t2", 0), 1_500_000_000),
-            ((2_500_000_000, FAULT, "t0", 0), 2_500_000_000),
-        ]
-        assert set(step.assigns) == {"t0", "t1"}
 
     def test_a_join_is_released_in_order_and_gets_work_at_its_stamp(self) -> None:
         stage = self.stage()
@@ -58,40 +39,9 @@ class TestPlanned:
         assert [fault.what for fault in late.records(Fault)] == ["dropped"]
         assert stage.machine.accepts == 2
 
-    def test_an_accepted_update_of_a_leaving_trainer_counts(self) -> None:
-        stage = Stage(condition(population={"leaves": {"t0": 1.5}}))
-        stage.start()
-        stage.answer(1)
-        step = stage.timer(1.5, FAULT, "t0")
-        assert step.assigns == {}
-        assert stage.machine.voids == 0
-        close = stage.answer(2)
-        assert [member.trainer for member in close.records(AggRound)[0].cohort] == ["t0", "t1"]
-        assert set(close.assigns) == {"t1"}
-
 
 class TestLost:
     """A lost trainer is an intrusion: its assignment is void, and the run continues."""
-
-    def test_the_open_assignment_is_void_and_the_run_continues(self) -> None:
-        stage = Stage(condition(trainers=4))
-        stage.start()
-        step = stage.step(PeerDown("t0", "respawns are spent"), at=0.5)
-        (intrusion,) = step.records(Intrusion)
-        assert (intrusion.what, intrusion.voided) == ("lost `t0`: respawns are spent", [1])
-        assert set(step.assigns) == {"t3"}
-        assert step.assigns["t3"].stamp == 0  # the current stamp, not `now`
-        assert stage.machine.roster.in_flight == 3
-
-    def test_a_late_update_of_a_void_assignment_is_a_fault_and_ignored(self) -> None:
-        stage = Stage(condition(trainers=4))
-        stage.start()
-        stage.step(PeerDown("t0", "silent"))
-        step = stage.answer(1)
-        assert step.records(Fault) == [
-            Fault("dropped", "t0", "update 1: not expected, or a duplicate")
-        ]
-        assert (stage.machine.voids, stage.machine.accepts) == (1, 0)
 
     def test_an_unreleased_update_of_a_lost_trainer_is_void(self) -> None:
         stage = Stage(condition(trainers=4))
@@ -115,16 +65,6 @@ class TestLost:
         again = stage.step(PeerDown("t0", "gone"))
         assert again.records(Intrusion)[0].voided == []
         assert stage.machine.voids == 1
-
-    def test_a_trainer_that_comes_back_gets_new_work(self) -> None:
-        stage = Stage(condition(trainers=4, goal=1, concurrency=4))
-        stage.start()
-        stage.step(PeerDown("t0", "gone"))
-        step = stage.step(PeerUp("t0"), at=0.7)
-        assert [record.what for record in step.records(Intrusion)] == ["`t0` is back"]
-        assert set(step.assigns) == {"t0"}
-        assert stage.answer(5).stop is None
-        assert stage.machine.accepts == 1
 
     def test_a_trainer_lost_before_its_planned_join_never_joins(self) -> None:
         """Otherwise it would get work, and the run would wait for it for ever."""

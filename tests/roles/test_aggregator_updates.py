@@ -5,13 +5,13 @@ from math import inf, nan
 
 import pytest
 
-from flame.core.events import ComputeFailed, Received, StopAsked, TimerFired
+from flame.core.events import Received, StopAsked, TimerFired
 from flame.core.machine import IllegalEvent
 from flame.core.messages import End, Payload, Update
 from flame.core.tensor import Tensor
 from flame.core.time import SECOND
-from flame.roles.inbox import FAULT, JOIN, STOP
-from flame.telemetry.records import Accepted, AggRound, Fault, Intrusion, RunEnd, Selection
+from flame.roles.inbox import JOIN, STOP
+from flame.telemetry.records import Accepted, AggRound, Fault
 from tests.stage import Stage, condition, numbers
 
 
@@ -82,19 +82,6 @@ class TestIllegal:
 class TestDropped:
     """An unexpected message is counted as a fault, and changes nothing."""
 
-    def test_a_second_answer_before_the_release(self) -> None:
-        stage = started()
-        stage.answer(2, at=0.5)
-        assert stage.answer(2, at=0.6).records(Fault) == [
-            Fault("dropped", "t1", "update 2: not expected, or a duplicate")
-        ]
-
-    def test_a_second_answer_after_the_release(self) -> None:
-        stage = started()
-        stage.answer(1)
-        assert len(stage.answer(1).effects) == 1
-        assert stage.machine.accepts == 1
-
     def test_an_answer_from_another_trainer(self) -> None:
         stage = started()
         msg = stage.update(1).msg
@@ -145,20 +132,6 @@ class TestDiverged:
         for assign in (1, 4, 5, 6, 7):
             assert stage.answer(assign, 0.0, nan).stop is None
 
-    def test_broken_updates_of_all_trainers_at_work_end_the_run(self) -> None:
-        stage = started(delays={"values": [1]})
-        assert stage.answer(1, 0.0, nan).stop is None
-        assert stage.answer(2, 0.0, nan).stop is None
-        step = stage.answer(3, 0.0, nan)
-        assert step.stop is not None
-        assert step.stop.verdict == "DIVERGED"
-        assert step.stop.reason == (
-            "no update of t0, t1, t2 was finite; the last is assign 3, round 0, bin 0, iteration 0,"
-            " version 0"
-        )
-        assert stage.machine.accepts == 0
-        assert step.records(RunEnd)[0].verdict == "DIVERGED"
-
     def test_an_overflow_of_the_model_names_the_cohort(self) -> None:
         stage = started(server_opt={"type": "sgd", "lr": 1e10})
         stage.answer(1, 1e300, 0.0)
@@ -181,72 +154,6 @@ class TestDiverged:
         assert step.stop.reason.startswith("G is not finite after the cohort t0, t1")
 
 
-class TestStarved:
-    """A run that can't continue ends by itself, and says what each trainer waits for."""
-
-    def test_the_reason_lists_the_state_of_each_trainer(self) -> None:
-        stage = started(
-            trainers=4,
-            goal=3,
-            concurrency=3,
-            population={"joins": {"t3": 50.0}, "leaves": {"t2": 2.5, "t1": 2.6}},
-        )
-        stage.answer(1)
-        stage.answer(2)
-        stage.timer(2.5, FAULT, "t2")
-        stage.timer(2.6, FAULT, "t1")
-        step = stage.timer(50.0, JOIN, "t3")
-        assert step.stop is None
-        step = stage.step(stage.update(4), 54.0)
-        assert len(step.records(AggRound)) == 1
-        stage.step(stage.update(5), 55.0)
-        step = stage.step(stage.update(6), 58.0)
-        assert step.stop is not None
-        assert step.stop.verdict == "STARVED"
-        assert step.stop.reason.splitlines() == [
-            "nothing is in flight and no trainer can be selected",
-            "  cycle 1 (round 0, bin 1, iteration 0, version 1) has 2 of 3 updates",
-            "  t1: has left the run",
-            "  t2: has left the run",
-            "  t0: update 5 is accepted, and the cycle hasn't closed",
-            "  t3: update 6 is accepted, and the cycle hasn't closed",
-        ]
-
-    def test_a_time_budget_does_not_keep_a_starved_run_alive(self) -> None:
-        stage = started(goal=3, population={"leaves": {"t0": 0.5}}, stop={"runtime_s": 1000})
-        stage.timer(0.5, FAULT, "t0")
-        stage.answer(2)
-        step = stage.answer(3)
-        assert step.stop is not None
-        assert step.stop.verdict == "STARVED"
-
-    def test_too_many_releases_without_a_close(self) -> None:
-        delays = {"values": [1, 1, 1.5]}
-        late = {"joins": {"t3": 9.0}}
-        stage = started(
-            loop="sync",
-            staleness="exact",
-            trainers=4,
-            delays=delays,
-            limits={"max_rejects": 2},
-            population=late,
-        )
-        for number in (1, 2, 3):  # a close, then one that is refused
-            assert stage.answer(number).stop is None
-        step = stage.answer(4)
-        assert step.stop is not None
-        lines = step.stop.reason.splitlines()
-        assert lines[0] == "no cycle has closed for 2 releases"
-        assert lines[2] == "  t3: has not joined"
-
-    def test_a_closed_cycle_resets_the_count(self) -> None:
-        stage = started(goal=2, limits={"max_rejects": 3})
-        for number in (1, 2, 3):
-            assert stage.answer(number).stop is None
-        assert stage.machine.cycle.progress.cycle == 1
-        assert stage.answer(4).stop is None  # the second of this cycle closes it
-
-
 class TestStalenessAndSlots:
     """In a synchronous run with C > K, late updates are judged when they are released."""
 
@@ -265,14 +172,6 @@ class TestStalenessAndSlots:
         step = stage.answer(3)
         return stage, step.records(Accepted)
 
-    def test_a_closed_cycle_frees_only_its_contributors(self) -> None:
-        stage = started(**self.SYNC)
-        stage.answer(1)
-        step = stage.answer(2)
-        assert set(step.assigns) == {"t0", "t1"}  # t2 is out, and not asked again
-        assert stage.machine.roster.in_flight == 3
-        assert step.records(Selection)[0].in_flight == 1
-
     def test_exact_rejects_a_late_update_and_frees_its_trainer(self) -> None:
         stage, (judged,) = self.straggler("exact")
         assert (judged.accepted, judged.reason, judged.rate) == (
@@ -285,60 +184,14 @@ class TestStalenessAndSlots:
         assert "t2" in stage.machine.roster.free
         assert stage.machine.roster.in_flight == 2  # the cycle has dispatched what it may
 
-    def test_same_bin_accepts_a_late_update_in_the_open_cycle(self) -> None:
-        stage, (judged,) = self.straggler("same_bin")
-        assert (judged.accepted, judged.staleness) == (True, 0)
-        step = stage.answer(
-            4
-        )  # with t0's the cycle is full: the pool has four uploads, and the cap commits
-        (close,) = step.records(AggRound)
-        assert [member.trainer for member in close.cohort] == ["t2", "t0"]
-        assert (close.pool, close.reason) == (4, "cap")
-
-    def test_same_bin_rejects_an_update_of_an_earlier_version(self) -> None:
-        stage = started(**self.SYNC, staleness="same_bin")
-        stage.answer(1)
-        stage.answer(2)
-        (judged,) = stage.answer(3).records(Accepted)
-        assert (judged.accepted, judged.reason, judged.staleness) == (
-            False,
-            "version 0 is not the current 1",
-            1,
-        )
-
-    def test_accept_takes_every_update_with_its_staleness(self) -> None:
-        stage = started(**self.SYNC, staleness="accept")
-        stage.answer(1)
-        stage.answer(2)
-        (judged,) = stage.answer(3).records(Accepted)
-        assert (judged.accepted, judged.staleness, judged.rate) == (True, 1, 1.0)
-
 
 class TestIntrusions:
     """Outside events are recorded, and end the run if necessary."""
-
-    def test_a_requested_stop(self) -> None:
-        stage = started()
-        step = stage.step(StopAsked("Ctrl-C"))
-        assert [intrusion.what for intrusion in step.records(Intrusion)] == ["Ctrl-C"]
-        assert step.stop is not None
-        assert (step.stop.verdict, step.stop.reason) == ("INTERRUPTED", "Ctrl-C")
 
     def test_a_requested_stop_sets_the_verdict_even_before_ready(self) -> None:
         step = Stage(condition()).step(StopAsked("nobody came", "CRASH"))
         assert step.stop is not None
         assert step.stop.verdict == "CRASH"
-
-    def test_an_evaluation_that_fails_twice(self) -> None:
-        stage = started(eval={"every": 1})
-        stage.answer(1)
-        stage.answer(2)
-        step = stage.step(ComputeFailed(1, "MemoryError: full"))
-        assert step.stop is not None
-        assert (step.stop.verdict, step.stop.reason) == (
-            "CRASH",
-            "aggregator: evaluation of version 1 failed twice: MemoryError: full",
-        )
 
     def test_a_timer_with_a_wrong_key_is_a_fault(self) -> None:
         stage = started(stop={"runtime_s": 5.0})

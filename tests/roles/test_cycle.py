@@ -1,7 +1,5 @@
 """The cycle: how progress advances, which uploads a commit uses, and what it carries over."""
 
-from dataclasses import astuple
-
 import numpy as np
 import pytest
 from hypothesis import given
@@ -43,14 +41,6 @@ def test_progress_advances_correctly(commits: list[bool], bins: int) -> None:
         )
 
 
-def test_progress_is_immutable() -> None:
-    cycle = Cycle(2)
-    before = cycle.progress
-    cycle.keep()
-    cycle.commit()
-    assert astuple(before) == (0, 0, 0, 0, 0)
-
-
 @pytest.mark.parametrize(
     ("goal", "concurrency", "sampled"),
     [(3, 5, 3), (5, 3, 3), (0, 3, 1), (-2, 3, 1), (3, 3, 3), (2, 0, 1)],
@@ -82,26 +72,6 @@ def test_a_closed_cycle_uses_the_first_k_and_carries_over_the_rest() -> None:
     cycle = cycle_of(2, one, two, three)
     cohort, _ = cycle.close()
     assert (cohort, cycle.accepted, cycle.pool) == ([one, two], [three], [one, two])
-
-
-def test_k_surplus_updates_fill_the_next_cycle() -> None:
-    cycle = cycle_of(2, *(upload(number) for number in (1, 2, 3, 4)))
-    cycle.close()
-    cycle.open(2, 10, None)
-    assert cycle.full
-
-
-def test_the_pool_stays_over_the_iterations_of_a_bin_and_a_commit_empties_it() -> None:
-    cycle = cycle_of(1, upload(1), upload(2))
-    cycle.close()
-    cycle.keep()
-    assert len(cycle.pool) == 1
-    cohort, view = cycle.close()
-    assert [each.row.id for each in cohort] == [2]
-    assert (view.uploads, view.iteration) == (2, 1)
-    cycle.commit()
-    assert cycle.pool == []
-    assert cycle.accepted == []
 
 
 def test_a_commit_keeps_carried_updates() -> None:

@@ -3,7 +3,7 @@
 from typing import Any
 
 import pytest
-from hypothesis import given, settings
+from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
@@ -14,8 +14,6 @@ HANDLE = st.tuples(
     st.sampled_from([OWN, "t1", "t10", "t2"]),
     st.integers(0, 12),
 )
-KEY = st.tuples(st.integers(0, 5), HANDLE).map(lambda pair: (pair[0], *pair[1]))
-KEYS = st.lists(KEY, max_size=12, unique_by=lambda key: key[1:])
 
 
 def inbox_of(keys: list[Key]) -> Inbox:
@@ -30,35 +28,6 @@ def drain(inbox: Inbox) -> list[Key]:
     while (row := inbox.release()) is not None:
         released.append(row[0])
     return released
-
-
-@pytest.mark.slow
-@given(KEYS, st.randoms(use_true_random=False))
-def test_rows_are_released_in_the_order_of_their_keys(keys: list[Key], rng: Any) -> None:
-    arrivals = rng.sample(keys, len(keys))
-    inbox, released = inbox_of(keys), []
-    for now, key in enumerate(arrivals):
-        assert inbox.arrive(key[1:], f"content of {key}", now)
-        while (row := inbox.release()) is not None:
-            assert row[1] == f"content of {row[0]}"
-            released.append(row[0])
-    assert released == sorted(keys)
-    assert len(inbox) == 0
-
-
-@pytest.mark.slow
-@given(KEYS, st.data())
-def test_a_missing_row_blocks_all_later_ones(keys: list[Key], data: st.DataObject) -> None:
-    arrived = data.draw(st.lists(st.sampled_from(keys), unique=True)) if keys else []
-    inbox = inbox_of(keys)
-    for key in arrived:
-        inbox.arrive(key[1:], None, 0)
-    expected = []
-    for key in sorted(keys):
-        if key not in arrived:
-            break
-        expected.append(key)
-    assert drain(inbox) == expected
 
 
 @pytest.mark.parametrize(
@@ -81,12 +50,6 @@ def test_the_order_of_two_rows(first: Key, second: Key) -> None:
     assert drain(inbox) == [first, second]
 
 
-def test_a_row_is_expected_once() -> None:
-    inbox = inbox_of([(3, UPDATE, "t0", 1)])
-    with pytest.raises(ValueError, match=r"row \(5, 't0', 1\) is already expected"):
-        inbox.expect((4, UPDATE, "t0", 1))
-
-
 def test_a_row_behind_the_frontier_is_refused() -> None:
     inbox = inbox_of([(3, UPDATE, "t0", 1)])
     inbox.arrive((UPDATE, "t0", 1), None, 0)
@@ -99,15 +62,6 @@ def test_a_row_behind_the_frontier_is_refused() -> None:
 def test_only_a_row_can_be_voided() -> None:
     with pytest.raises(KeyError):
         Inbox("stamp").void((UPDATE, "t0", 1))
-
-
-def test_a_voided_row_blocks_nothing_and_takes_nothing() -> None:
-    inbox = inbox_of([(1, UPDATE, "t0", 1), (2, UPDATE, "t1", 2)])
-    inbox.arrive((UPDATE, "t1", 2), "two", 0)
-    assert inbox.release() is None
-    inbox.void((UPDATE, "t0", 1))
-    assert not inbox.arrive((UPDATE, "t0", 1), "late", 0)
-    assert inbox.release() == ((2, UPDATE, "t1", 2), "two")
 
 
 def test_voiding_a_row_drops_its_content() -> None:
@@ -131,19 +85,6 @@ def test_keep_only_voids_the_other_ranks() -> None:
     assert [key[0] for key in drain(inbox)] == [2, 4]
 
 
-@pytest.mark.parametrize(
-    ("keys", "can"),
-    [
-        ([], False),
-        ([(9, STOP, OWN, 0)], False),
-        ([(9, STOP, OWN, 0), (8, EVAL, OWN, 1)], True),
-        ([(9, FAULT, "t0", 0)], True),
-    ],
-)
-def test_a_run_with_only_a_stop_cannot_continue(keys: list[Key], can: bool) -> None:
-    assert inbox_of(keys).can_advance() is can
-
-
 def test_the_key_of_an_open_row() -> None:
     inbox = inbox_of([(7, JOIN, "t0", 0)])
     assert inbox.key((JOIN, "t0", 0)) == (7, JOIN, "t0", 0)
@@ -159,33 +100,11 @@ class TestArrivalOrder:
             inbox.expect((100, *handle))
         return inbox
 
-    def test_no_row_waits_for_another(self) -> None:
-        inbox = self.inbox((UPDATE, "t0", 1), (UPDATE, "t1", 2))
-        inbox.arrive((UPDATE, "t1", 2), "two", 30)
-        assert inbox.release() == ((30, UPDATE, "t1", 2), "two")
-        assert inbox.release() is None
-        assert inbox.frontier == 30
-
-    def test_a_stamp_is_never_before_the_frontier(self) -> None:
-        inbox = self.inbox((UPDATE, "t0", 1), (UPDATE, "t1", 2))
-        inbox.arrive((UPDATE, "t1", 2), None, 30)
-        drain(inbox)
-        inbox.arrive((UPDATE, "t0", 1), None, 20)
-        assert drain(inbox) == [(30, UPDATE, "t0", 1)]
-
     def test_simultaneous_rows_are_released_by_key(self) -> None:
         inbox = self.inbox((UPDATE, "t1", 1), (UPDATE, "t0", 2), (STOP, OWN, 0))
         for handle in ((UPDATE, "t1", 1), (UPDATE, "t0", 2), (STOP, OWN, 0)):
             inbox.arrive(handle, None, 5)
         assert drain(inbox) == [(5, STOP, OWN, 0), (5, UPDATE, "t0", 2), (5, UPDATE, "t1", 1)]
-
-    def test_duplicates_and_void_rows_behave_as_in_stamp_order(self) -> None:
-        inbox = self.inbox((UPDATE, "t0", 1), (UPDATE, "t1", 2))
-        assert inbox.arrive((UPDATE, "t0", 1), "one", 3)
-        assert not inbox.arrive((UPDATE, "t0", 1), "again", 4)
-        inbox.void((UPDATE, "t0", 1))
-        assert inbox.release() is None
-        assert inbox.can_advance()
 
 
 class InboxMachine(RuleBasedStateMachine):

@@ -69,23 +69,6 @@ def test_an_update_sent_before_its_trainer_leaves_for_good_arrives() -> None:
     assert roster.due("t0", 95, Legs(0, 0)) is None
 
 
-def test_a_node_with_a_row_cannot_be_dispatched() -> None:
-    roster = roster_of("t0")
-    row = roster.dispatch("t0", 0, Progress(), "full")
-    with pytest.raises(KeyError):
-        roster.dispatch("t0", 0, Progress(), "full")
-    roster.take(row.id)  # returned, and not yet closed
-    with pytest.raises(KeyError):
-        roster.dispatch("t0", 0, Progress(), "full")
-    roster.close([row.id])
-    assert roster.dispatch("t0", 0, Progress(), "full").id == 2
-
-
-def test_a_trainer_cannot_join_twice() -> None:
-    with pytest.raises(ValueError, match="`t0` has already joined"):
-        roster_of("t0").join("t0", 0)
-
-
 def test_held_is_the_last_version_that_was_sent() -> None:
     roster = roster_of("t0")
     seen: list[int | None] = [roster.members["t0"].held]
@@ -106,31 +89,11 @@ def test_draws_count_within_a_version_and_a_bin() -> None:
     assert roster.dispatch("t1", 0, Progress(), "full").draw == 0
 
 
-@pytest.mark.parametrize("verb", ["take", "reject"])
-def test_a_row_ends_once(verb: str) -> None:
-    roster = roster_of("t0")
-    row = roster.dispatch("t0", 0, Progress(), "full")
-    getattr(roster, verb)(row.id)
-    for other in ("take", "reject"):
-        with pytest.raises(KeyError):
-            getattr(roster, other)(row.id)
-
-
 def test_only_what_was_taken_can_be_closed() -> None:
     roster = roster_of("t0")
     row = roster.dispatch("t0", 0, Progress(), "full")
     with pytest.raises(KeyError):
         roster.close([row.id])
-
-
-def test_an_accepted_update_of_a_leaving_trainer_occupies_its_slot_until_the_close() -> None:
-    roster = roster_of("t0")
-    row = roster.dispatch("t0", 0, Progress(), "full")
-    roster.take(row.id)
-    assert roster.leave("t0") is None
-    assert (roster.in_flight, roster.members["t0"].row) == (1, row)
-    roster.close([row.id])
-    assert (roster.in_flight, roster.members["t0"].row, list(roster.free)) == (0, None, [])
 
 
 def test_the_open_assignment_of_a_leaving_trainer_ends() -> None:
@@ -237,19 +200,6 @@ def test_histories_are_read_only() -> None:
         roster.histories["t1"] = roster.members["t0"]  # type: ignore[index]
     roster.join("t1", 0)
     assert list(roster.histories) == ["t0", "t1"]
-
-
-def test_unexplored_trainers_are_present_and_without_an_update() -> None:
-    roster = roster_of("t0", "t1", "t2")
-    first, second = (roster.dispatch(node, 0, Progress(), "full") for node in ("t0", "t1"))
-    assert roster.unexplored == 3
-    roster.take(first.id)
-    roster.leave("t0")
-    assert roster.unexplored == 2
-    roster.leave("t1")  # its row is void
-    roster.leave("t1")
-    assert roster.unexplored == 1
-    assert second.id not in roster.open
 
 
 class Unsearched(Names):

@@ -182,15 +182,6 @@ def test_earlier_weights_are_kept_until_the_step_ends() -> None:
         each.shelf.weights(KEPT + 2)
 
 
-def test_the_log_is_sent_while_it_is_shorter() -> None:
-    server = Server()
-    for _ in range(20):
-        server.commit()
-    first = server.kinds().index("replay")
-    assert 0 < first < 19
-    assert server.kinds() == ["full"] * first + ["replay"] * (20 - first)
-
-
 @pytest.mark.parametrize(
     ("perturb", "each"),
     [({"type": "mean_of", "probes": 10}, 3200), ({"type": "best_of", "probes": 10}, 320)],

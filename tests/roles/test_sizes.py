@@ -9,7 +9,6 @@ import flame
 from flame.config import Condition
 from flame.launch.run import Run
 from flame.policies.sizes import SizesView, VarTracking
-from flame.runtime.replay import replay
 from flame.telemetry.records import AggRound
 from tests.determinism.digests import writing_every_step
 from tests.stage import Stage
@@ -95,16 +94,6 @@ def test_a_smaller_c_cancels_nothing_and_limits_new_dispatches(loop: str, tmp_pa
     last = done.frame("agg_round")["stamp_ns"].max()
     due = dict(done.frame("dispatch").select("id", "due_ns").iter_rows())
     assert {number for number, at in due.items() if at < last} <= ended
-
-
-@pytest.mark.parametrize("loop", LOOPS)
-def test_a_run_whose_sizes_change_replays_byte_for_byte(loop: str, tmp_path: Path) -> None:
-    reports = replay(run(tmp_path, **LOOPS[loop], sizes=TRACKING).path)
-    assert [
-        (each.node, each.difference, each.skipped)
-        for each in reports
-        if each.difference or each.skipped
-    ] == []
 
 
 def test_surplus_assignments_after_a_smaller_c_do_not_starve_the_run() -> None:

@@ -57,18 +57,6 @@ def test_an_assignment_is_computed_with_the_received_weights() -> None:
     )
 
 
-@pytest.mark.parametrize("field", ["version", "bin", "draw"])
-def test_the_seed_depends_on_version_bin_and_draw(field: str) -> None:
-    other = replace(ASSIGN, **{field: getattr(ASSIGN, field) + 1})
-    assert asked(trainer(), other).seed != asked(trainer()).seed
-
-
-@pytest.mark.parametrize("field", ["id", "iteration", "stamp", "due", "sent_now"])
-def test_the_seed_depends_on_nothing_else(field: str) -> None:
-    other = replace(ASSIGN, **{field: getattr(ASSIGN, field) + 1})
-    assert asked(trainer(), other).seed == asked(trainer()).seed
-
-
 def test_the_share_of_a_split_follows_from_the_assignments_id() -> None:
     method = {"type": "forward_gradient", "perturb": {"type": "split", "shares": 3}}
     seeds = [

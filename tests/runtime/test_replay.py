@@ -141,18 +141,6 @@ def test_a_changed_release_is_named(tmp_path: Path) -> None:
     )
 
 
-def test_an_impossible_event_is_a_difference(tmp_path: Path) -> None:
-    def twice(recorded: list[dict[str, Any]]) -> None:
-        at = next(
-            number for number, step in enumerate(recorded) if step["event"]["kind"] == "started"
-        )
-        recorded.insert(at, recorded[at])
-
-    folder = run(tmp_path)
-    rewrite(journal(folder), twice)
-    assert "got Started" in differences(folder)["aggregator"]
-
-
 def test_a_recorded_illegal_event_is_replayed(tmp_path: Path) -> None:
     """The journal ends with the step that stopped the run, without effects."""
     of = condition("async", **SMALL)

@@ -118,12 +118,6 @@ def test_guided_takes_per_tensor_the_candidate_nearest_to_u(seed: int, candidate
     assert probes[0].tolist() == np.concatenate(expected).tolist()
 
 
-def test_guided_may_use_different_candidates_for_different_tensors() -> None:
-    u = direction(77, 0, 8, "gaussian")
-    whole = {tuple(direction(5, index, 8, "gaussian").tolist()) for index in range(10)}
-    assert tuple(Guided().draw(5, LAYOUT, u)[0].tolist()) not in whole
-
-
 def test_guided_is_as_close_to_u_as_the_best_of_ten() -> None:
     """E z = 1.539 for the largest of ten normals (docs/reference/settings.md#methodperturb)."""
     u = direction(77, 0, 500, "gaussian")

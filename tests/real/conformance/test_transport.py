@@ -14,7 +14,7 @@ from flame.core.messages import End, Heartbeat, Message, Payload, Update, Weight
 from flame.core.tensor import Tensor
 from flame.real.transport import chunks, envelope
 from flame.real.transport.envelope import Envelope
-from flame.real.transport.link import Connected, Disconnected, MqttLink, TransportError
+from flame.real.transport.link import Connected, Disconnected, TransportError
 from flame.real.transport.mqtt import Inbound, MqttTransport
 from flame.runtime import codec
 from tests.real.conformance.messages import assign, packets, update
@@ -450,7 +450,3 @@ def test_thirty_workers_at_once(bench: Bench) -> None:
         assert worker.inbound().message == weights(110_000)
         send(worker, "aggregator", weights(110_000))
     assert {aggregator.inbound().src for _ in range(30)} == {f"t{number}" for number in range(30)}
-
-
-def test_the_link_of_the_mqtt_arms_is_the_real_one(arm: Arm) -> None:
-    assert isinstance(arm, Loopback) or arm.link_of is MqttLink

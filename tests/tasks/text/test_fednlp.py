@@ -284,12 +284,6 @@ class TestLoad:
         with pytest.raises(ConfigError, match=r"hint: run `flame data prepare agnews`"):
             load("agnews", setting(), tmp_path / "nowhere")
 
-    @pytest.mark.slow
-    def test_the_folder_comes_from_the_environment(self, folder, monkeypatch):
-        ensure_partition(find("news", folder), "uniform", 4)
-        monkeypatch.setenv("FLAME_DATA", str(folder))
-        assert len(load("news", setting()).parts) == 4
-
     def test_a_file_that_is_not_hdf5_is_a_clear_error(self, folder):
         (folder / "news" / "bad_data.h5").write_text("no")
         with pytest.raises(

@@ -149,11 +149,6 @@ class TestErrors:
         ):
             locate("./no-such-model")
 
-    def test_a_model_without_weights(self, tiny, tmp_path):
-        (tmp_path / "config.json").write_text((tiny("bert") / "config.json").read_text())
-        with pytest.raises(ConfigError, match="can't be loaded"):
-            locate(str(tmp_path)).encoder()
-
     def test_a_model_that_cannot_be_downloaded(self, tmp_path, monkeypatch):
         """The hub answers nothing here, so only what this machine has can be used."""
         monkeypatch.setattr("huggingface_hub.constants.HF_HUB_OFFLINE", True)

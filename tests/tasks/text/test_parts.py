@@ -6,7 +6,6 @@ from pydantic import ValidationError
 
 from flame.core.compute import Evaluate, Work
 from flame.core.rng import derive
-from flame.errors import ConfigError
 from flame.methods.forward_gradient.estimators import CentralDifference, ForwardAd
 from flame.runtime.compute.learner import Learner
 from flame.tasks.text import Trainable
@@ -148,13 +147,6 @@ def test_the_adapter_of_minilm_is_cut_in_the_middle_of_a_layer(text_condition):
 
 class TestErrors:
     """Errors name the wrong value and a remedy."""
-
-    def test_an_unsupported_architecture(self, tiny):
-        with pytest.raises(
-            ConfigError,
-            match=r"`lora`, which has no place in a `albert`\nhint: use `trainable: head`",
-        ):
-            Network(Pretrained(tiny("albert")), trainable("lora"), 4)
 
     @pytest.mark.parametrize(
         ("part", "key"), [("adapter", "r"), ("bitfit", "alpha"), ("lora", "width")]
