@@ -1,12 +1,12 @@
 # The algorithms that a run-set or `Condition(baseline=...)` can name.
 # "Published" means the original system and FwdLLM's paper, which docs/fluxtune.md cites.
 #
-# Policies and their numbers. docs/baselines.md says what each was compared with; the pre-flight shows a `note`.
+# Policies and their numbers. bench/references/conformance/README.md says what each was compared with; the pre-flight shows a `note`.
 # Learning rates and epochs suit the toy, and are no paper's.
 baselines:
   # FwdLLM (USENIX ATC'24): forward gradients, and a gate that commits when the pooled uploads agree.
   fwdllm:
-    note: differs from its authors' code in when it commits, and in its constant learning rate; see docs/baselines.md
+    note: differs from its authors' code in when it commits, and in its constant learning rate; see bench/references/conformance/README.md
     select: {type: random, every: round}
     method: {type: forward_gradient, perturb: guided, estimator: central_difference}
     commit: [{type: variance, threshold: 0.3}, {type: cap, max: 60}]

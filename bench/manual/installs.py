@@ -7,6 +7,9 @@ devices that come with flame.
 
 What is committed is installed. torch has the version of constraints.txt, since each other one is a
 download of gigabytes; `--own-torch` uses the one that `--python` has instead.
+
+`make test-core` passes with Python 3.12 and torch 2.6, and its tests of torch and of resuming
+with Python 3.14 and torch 2.16.
 """
 
 import argparse

@@ -15,7 +15,6 @@ import resource
 import subprocess
 import sys
 from base64 import b64decode
-from html import unescape
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from time import monotonic
@@ -23,10 +22,10 @@ from typing import Any
 
 ROOT = Path(__file__).parents[2]
 PAGE, NOTEBOOK = ROOT / "docs" / "start.md", ROOT / "examples" / "start.ipynb"
-BEGIN, END = "## From an idea to a figure", "### The same from a terminal"
+BEGIN, END = "## From an idea to a figure", "## Names in flame"
 CODE = re.compile(r"^```python[^\n]*\n(.*?)\n```$", re.MULTILINE | re.DOTALL)
-OUTPUTS = re.compile(r"^(\||!\[).*\n", re.MULTILINE)
-"""The tables and the picture of the page, which the notebook computes."""
+OUTPUTS = re.compile(r"^```text\n([^`]*)```\n|^!\[.*\n", re.MULTILINE)
+"""The printed text and the picture of the page, which the notebook computes."""
 WAIT_S = 1200
 
 
@@ -73,20 +72,15 @@ def run(folder: Path) -> int:
     print(f"load {os.getloadavg()[0]:.1f}, {len(lines_of_code())} lines of code")
 
     cells = json.loads(copy.read_text())["cells"]
-    shown = [output.get("data", {}) for cell in cells for output in cell.get("outputs", [])]
-    html = "".join("".join(data.get("text/html", "")) for data in shown)
-    [picture] = ["".join(data["image/png"]) for data in shown if "image/png" in data]
-    (folder / "start-accuracy.png").write_bytes(b64decode(picture))
-    rows = [
-        "| " + " | ".join(map(unescape, re.findall(r"<t[hd]>(.*?)</t[hd]>", row))) + " |"
-        for row in re.findall(r"<tr>(.*?)</tr>", html)
+    outputs = [output for cell in cells for output in cell.get("outputs", [])]
+    [picture] = [
+        each["data"]["image/png"] for each in outputs if "image/png" in each.get("data", {})
     ]
-    is_exact = "equal, bit for bit" in html
-    is_as_printed = len(rows) == 8 and all(row in PAGE.read_text() for row in rows)
-    print(*rows, sep="\n")
-    print("the pair is", "exact" if is_exact else "NOT exact")
-    print("the tables are those of the page" if is_as_printed else "the page has other tables")
-    return int(not (is_exact and is_as_printed))
+    (folder / "start-accuracy.png").write_bytes(b64decode("".join(picture)))
+    printed = "".join("".join(each["text"]) for each in outputs if each.get("name") == "stdout")
+    is_as_shown = printed.split() == "".join(OUTPUTS.findall(PAGE.read_text())).split()
+    print(printed, "as on the page" if is_as_shown else "the page shows another output", sep="")
+    return int(not is_as_shown)
 
 
 def main() -> int:

@@ -2,8 +2,9 @@
 
     python -m bench.manual.walkthroughs [NAME ...]
 
-A fenced block with a file name is saved, and one of `sh` or `python` without a name is run. All
-walk-throughs take some minutes; tests/docs follows those that aren't `long`.
+A fenced block with a file name is saved, and one of `sh` or `python` without a name is run. A block
+of `text` after it must be in its output, but for the numbers, which may depend on the processor.
+All walk-throughs take some minutes; tests/docs follows those that aren't `long`.
 """
 
 import os
@@ -27,16 +28,21 @@ class Walkthrough(NamedTuple):
 
     promised: patterns for what the commands print, and for the files that they leave.
     only: run just the blocks that contain this text.
+    is_one_script: the blocks of Python build on each other, as the cells of a notebook do.
     """
 
     pages: list[str]
     promised: list[str]
     only: str = ""
     long: bool = False
+    is_one_script: bool = False
 
     def blocks(self) -> list[tuple[str, str, str]]:
         """Return language, file name and content of each block."""
         found = BLOCK.findall("".join((ROOT / page).read_text() for page in self.pages))
+        if self.is_one_script:
+            script = "".join(text for kind, _, text in found if kind == "python")
+            found = [("python", "", script), *(block for block in found if block[0] != "python")]
         return [(kind, name, text) for kind, name, text in found if name or self.only in text]
 
 
@@ -52,23 +58,11 @@ WALKTHROUGHS = {
             r"in_features=32, out_features=10",
         ],
     ),
-    "start": Walkthrough(
-        ["docs/start.md"],
-        [
-            r"Same decisions in 86 of 86 ",
-            r"fedbuff +3 +0\.9[34]\d ± ",
-            r"accuracy-time\.pdf",
-            r"time-to-target\.pdf",
-        ],
-        only="flame run mine",
-        long=True,
-    ),
-    "symbols": Walkthrough(
-        ["docs/symbols.md"], [rf"{arm} .* 0\.\d" for arm in ("centralized", "fedavg", "local_only")]
-    ),
-    "own-algorithm": Walkthrough(
-        ["docs/own-algorithm.md"], [r"\(EQUAL\)\s+. Same decisions in 5 of 5 ", "averaged"]
-    ),
+    "start": Walkthrough(["docs/start.md"], [r"accuracy\.pdf"], is_one_script=True),
+    "tasks": Walkthrough(["docs/tasks.md"], [r"accuracy 0\.[789]"]),
+    "algorithms": Walkthrough(["docs/algorithms.md"], ["fedavg: 3 rounds"]),
+    "own-algorithm": Walkthrough(["docs/own-algorithm.md"], [r"EQUAL .* accuracy 0\.[5-9]"]),
+    "results": Walkthrough(["docs/results.md"], [r"score\.pdf", r"traffic-to-target\.pdf"]),
     "plug-ins": Walkthrough(
         ["docs/plug-ins.md", "docs/parity.md"],
         [
@@ -78,9 +72,7 @@ WALKTHROUGHS = {
             r"forgotten: 0 forgotten",
         ],
     ),
-    "experiments": Walkthrough(
-        ["docs/experiments.md"], [r"gentle +2 +sim +COMPLETED +20 ", r"score\.pdf"]
-    ),
+    "experiments": Walkthrough(["docs/experiments.md"], [r"gentle +2 +sim +COMPLETED +20 "]),
     "classifier": Walkthrough(
         ["docs/language-models.md"], [r"fedavg +1 +sim +COMPLETED +5 "], only="run shops"
     ),
@@ -113,6 +105,11 @@ WALKTHROUGHS = {
 }
 
 
+def wording(output: str) -> str:
+    """Return the words of an output, without its numbers and its layout."""
+    return " ".join(re.findall(r"[A-Za-z]+", output))
+
+
 def follow(walkthrough: Walkthrough, folder: Path) -> str | None:
     """Do in `folder` what the pages say. Return what went wrong, with the output, or None."""
     if walkthrough.pages[0].startswith("examples/"):
@@ -128,6 +125,10 @@ def follow(walkthrough: Walkthrough, folder: Path) -> str | None:
     for kind, name, text in walkthrough.blocks():
         if name:
             (folder / name).write_text(text)
+            continue
+        if kind == "text" and wording(text) not in wording(output):
+            return f"{output}\nthe page shows another output:\n{text}"
+        if kind not in INTERPRETERS:
             continue
         ended = subprocess.run(
             [*INTERPRETERS[kind], text],

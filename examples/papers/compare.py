@@ -52,7 +52,7 @@ def verdict(measure, paper, seeds):
 def table(published, results):
     """Return both in Markdown."""
     lines = [
-        "| run-set | arm | measure | paper | flame (range) | seeds | |",
+        "| experiment | algorithm | measure | paper | flame (range) | seeds | |",
         "|---" * 7 + "|",
     ]
     seeds_of = results.group_by(KEY).agg("flame")

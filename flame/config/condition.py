@@ -174,7 +174,7 @@ class Population(Frozen):
 
 
 class Limits(Frozen):
-    """Time limits and the like (docs/recovery.md).
+    """Time limits and the like (docs/experiments.md#interrupted-runs).
 
     ready_wait_s: longest wait for all trainers at the start, and for a restarted worker.
     min_trainers: start with so many if the others aren't there after `ready_wait_s`; None for all.
@@ -247,7 +247,7 @@ class Condition(AcceptsOldSettings):
     """The condition of a run: N trainers, K updates per cycle (`goal`), C assignments in flight
     (`concurrency`).
 
-    baseline: the name of the run. In Python, that of a [baseline](../baselines.md) also gives its
+    baseline: the name of the run. In Python, that of a [baseline](../algorithms.md) also gives its
         fields, below the other arguments. Without it, the run is named after its method.
     start_from: file with the initial weights: safetensors (`flame export model`), or a `state_dict`
         from `torch.save`. None for the task's own.

@@ -1,4 +1,4 @@
-"""The settings for slots and stragglers, and what follows from them (docs/rounds.md)."""
+"""The settings for slots and stragglers, and what follows from them (docs/algorithms.md)."""
 
 from math import ceil
 from typing import Annotated, Any, Literal

@@ -1,4 +1,4 @@
-"""Whether the cycles of a run keep to its rules for slots and stragglers (docs/rounds.md)."""
+"""Whether the cycles of a run keep to its rules for slots and stragglers (docs/algorithms.md)."""
 
 from collections import Counter
 from collections.abc import Iterator

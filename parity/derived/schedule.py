@@ -1,4 +1,4 @@
-"""Whether a run did what its `flame.Scheduler` decided (docs/schedulers.md)."""
+"""Whether a run did what its `flame.Scheduler` decided (docs/own-algorithm.md#a-scheduler)."""
 
 from collections.abc import Iterator
 from itertools import chain, repeat

@@ -188,7 +188,7 @@ def test_tables_and_legends_have_that_name(tmp_path):
 
 
 def test_the_page_has_each_difference_between_a_baseline_and_its_method():
-    page = (Path(__file__).parents[2] / "docs" / "baselines.md").read_text()
+    page = (Path(__file__).parents[2] / "bench/references/conformance/README.md").read_text()
     rows = [line.strip("| ").split(" | ") for line in page.splitlines()]
     for name in shipped_baselines().keys() & {"fedavg", *BUILT_IN} - {"backprop"}:
         fields = STOP | {"trainers": 20, "concurrency": 10}

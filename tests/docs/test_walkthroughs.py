@@ -16,7 +16,12 @@ def test_a_newcomer_gets_what_the_page_promises(name: str, tmp_path: Path) -> No
 
 
 @pytest.mark.parametrize(
-    ("commands", "problem"), [("false\necho yes", "exit code 1"), ("echo no", "not found")]
+    ("commands", "problem"),
+    [
+        ("false\necho yes", "exit code 1"),
+        ("echo no", "not found"),
+        ("echo yes\n```\n```text\nno", "another output"),
+    ],
 )
 def test_a_broken_page_is_noticed(commands: str, problem: str, tmp_path: Path) -> None:
     (page := tmp_path / "page").write_text(f"```sh\n{commands}\n```\n")

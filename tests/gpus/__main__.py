@@ -1,6 +1,11 @@
-"""Checks flame on a device (docs/gpus.md).
+"""Checks flame on a device (docs/experiments.md#gpus).
 
 python -m tests.gpus [auto | cuda:1 | cuda:all | mps | cpu | pretended] [OPTIONS OF PYTEST]
+
+Every built-in method, and tiny versions of common networks and language models, must give the same
+bits twice. They must agree with the CPU, unless they draw random numbers. A pool, a real run, a
+twin, a replay, a resume and a fork must have the bits of a plain simulation, and the pre-flight
+must give its memory back. `pretended` checks the stand-ins, as `make test-all` does.
 """
 
 import os

@@ -1,4 +1,4 @@
-"""Every baseline, taken by its name, against Flower or a plain loop (docs/baselines.md).
+"""Every baseline, taken by its name, against Flower or a plain loop (bench/references/conformance).
 
 pfl needs other versions of our packages, so only `python -m bench.references.conformance` calls it.
 """
@@ -20,7 +20,7 @@ PERSONAL = {"ditto": plain.ditto_models, "local_only": plain.local_models}
 
 def test_every_baseline_has_a_reference_and_a_row_in_the_docs():
     assert {row.baseline for row in HERE} | PERSONAL.keys() == shipped_baselines().keys()
-    page = (Path(__file__).parents[2] / "docs" / "baselines.md").read_text()
+    page = (Path(__file__).parents[2] / "bench/references/conformance/README.md").read_text()
     assert [name for name in shipped_baselines() if f"`{name}`" not in page] == []
 
 

@@ -19,26 +19,6 @@ def test_the_notebook_is_that_of_the_page():
     assert len(tutorial.lines_of_code()) <= 50
 
 
-def test_the_tutorial_has_one_condition_in_python_and_in_yaml(tmp_path, monkeypatch):
-    from bench.manual.walkthroughs import BLOCK
-    from flame.config.checks.differences import differences
-    from flame.config.experiments import load
-
-    monkeypatch.chdir(tmp_path)
-    monkeypatch.syspath_prepend(tmp_path)
-    blocks = BLOCK.findall(tutorial.PAGE.read_text())
-    for _, name, text in blocks:
-        if name:
-            (tmp_path / name).write_text(text)
-    names = {}
-    exec(
-        "from my_digits import *\n" + next(text for *_, text in blocks if "def cond" in text), names
-    )
-    for resolved in load().resolve("mine"):
-        written = resolved.condition
-        assert not [*differences(written, names["condition"](written.baseline, 0.4, written.seed))]
-
-
 @pytest.mark.warns("so it is only a label")
 def test_the_runs_of_a_cell_share_one_bar_and_bad_endings_stay(tmp_path, monkeypatch):
     shell = InteractiveShell.instance()

@@ -1,6 +1,6 @@
 """Every baseline against a reference: `python -m bench.references.conformance [BASELINE ...]`.
 
-It prints the gap between the final models (docs/baselines.md), and fails if one is over the bar
+It prints the gap between the final models (see README.md), and fails if one is over the bar
 without a stated reason. pfl is installed into build/peers at the first call.
 """
 

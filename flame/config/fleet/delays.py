@@ -112,7 +112,7 @@ class Delays(Frozen):
             return (
                 f"`delays.{name}` needs the number of passes that `method` takes, which is"
                 " unknown; define `unit_cost` of the method, `measured_probes` of the perturbation"
-                f" or `cost` of the estimator (docs/plug-ins.md), or set `{name}: null`"
+                f" or `cost` of the estimator (docs/own-algorithm.md), or set `{name}: null`"
             )
         if self.per_pass and self.per_pass.tokens is not None and tokens_of(task) is None:
             return "`delays.per_pass.tokens` has no effect on a task without `tokens`; remove it"
