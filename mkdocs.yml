@@ -27,6 +27,7 @@ exclude_docs: |
 not_in_nav: |
   /examples/starter/
   /studies/*/
+  /bench/*/
   *.cff.md
   *.yaml.md
   *.py.md
@@ -51,31 +52,20 @@ validation:
 
 nav:
   - Overview: README.md
-  - Manual:
-      - A usual paper:
-          - start.md
-          - tasks.md
-          - experiments.md
-          - results.md
-          - algorithms.md
-          - hardware.md
-          - devices.md
-      - Your own algorithm:
-          - own-algorithm.md
-      - Language models:
-          - language-models.md
-          - kernels.md
-      - FluxTune:
-          - fluxtune.md
-          - original.md
-      - A real testbed:
-          - parity.md
-          - Checking one run: check.md
-          - hosts.md
-          - forecasts.md
-      - Inside flame:
-          - architecture.md
-          - time.md
+  - Guides:
+      - start.md
+      - tasks.md
+      - devices.md
+      - algorithms.md
+      - own-algorithm.md
+      - experiments.md
+      - results.md
+      - language-models.md
+      - fluxtune.md
+      - parity.md
+      - hosts.md
+      - validation.md
+      - architecture.md
   - Examples:
       - examples/toy/README.md
       - examples/digits/README.md
@@ -87,7 +77,6 @@ nav:
       - examples/flower/README.md
       - examples/outside/README.md
   - Results:
-      - measurements.md
       - bench/peers/README.md
       - bench/README.md
       - studies/README.md
@@ -98,7 +87,5 @@ nav:
       - reference/interfaces.md
       - reference/rungs.md
       - reference/telemetry.md
-      - glossary.md
-      - compatibility.md
       - CHANGELOG.md
       - CONTRIBUTING.md

@@ -14,6 +14,7 @@ verdict. Its docstring is the rung's entry in `docs/reference/rungs.md`. Argumen
 - over: the part of the runs that the rung compares. If that part is empty, the rung is BLOCKED.
 - unless: a function that is called first. If it returns a finding, that is the result of the rung.
   Most of them return a skip when the condition has nothing to compare.
+- upstream: codes of rungs, such as `S2`. If one fails too, this failure is reported as its result.
 - shown: print the reason in the short report even if the rung passes.
 - fidelity: the rung's tier in pairs of the fidelity tier, if it differs.
 - alone: the rung checks each run by itself, so the replicate floor can't excuse a failure.

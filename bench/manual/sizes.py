@@ -1,4 +1,4 @@
-"""Counts the lines of the parts and files that the first tables of docs/architecture.md name.
+"""Counts the lines of the parts that the tables of docs/architecture.md name.
 
     python -m bench.manual.sizes [--write]
 

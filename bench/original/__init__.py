@@ -1,1 +1,1 @@
-"""The measurements of docs/original.md and docs/fluxtune.md. Most need AG News."""
+"""The measurements of studies/original and studies/agnews. Most need AG News."""

@@ -1,4 +1,4 @@
-"""The table of docs/fluxtune.md: median and range over the seeds of each arm of a figs.yaml.
+"""The table of studies/agnews: median and range over the seeds of each arm of a figs.yaml.
 
 python -m bench.original.study studies/agnews/figs_study.yaml
 """

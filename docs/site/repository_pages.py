@@ -11,7 +11,8 @@ from pathlib import Path, PurePosixPath
 from mkdocs.structure.files import File
 
 ROOT = Path(__file__).parents[2]
-OUTSIDE = ["README.md", "CHANGELOG.md", "CONTRIBUTING.md", "bench/README.md"]
+OUTSIDE = ["README.md", "CHANGELOG.md", "CONTRIBUTING.md"]
+OUTSIDE += [str(page.relative_to(ROOT)) for page in sorted(ROOT.glob("bench/**/*.md"))]
 OUTSIDE += [str(page.relative_to(ROOT)) for page in sorted(ROOT.glob("examples/*/*.md"))]
 OUTSIDE += [str(page.relative_to(ROOT)) for page in sorted(ROOT.glob("studies/**/*.md"))]
 LINK = re.compile(r"(\]\()([^)#\s:]+)((?:#[^)]*)?\))")
@@ -24,7 +25,8 @@ def on_files(files, config):
     for page in [*OUTSIDE, *(str(path.relative_to(ROOT)) for path in ROOT.glob("docs/**/*.md"))]:
         shown |= {target for target in linked(page) if not target.startswith("docs/")}
     for name in sorted(shown):
-        files.append(File.generated(config, site_path(name), content=text_of(name)))
+        content = (ROOT / name).read_bytes() if name.endswith(".png") else text_of(name)
+        files.append(File.generated(config, site_path(name), content=content))
     return files
 
 
@@ -56,7 +58,7 @@ def site_path(name):
     """The path of a file of the repository on the site."""
     if name.startswith("docs/"):
         return name.removeprefix("docs/")
-    return name if name.endswith(".md") else f"{name}.md"
+    return name if name.endswith((".md", ".png")) else f"{name}.md"
 
 
 def text_of(name):

@@ -1,4 +1,4 @@
-"""Command lines of the original FluxTune system, rewritten to flame's (docs/fluxtune.md).
+"""Command lines of the original FluxTune system, rewritten to flame's (examples/fwdllm).
 
 They are rewritten before they are parsed, so `--help` shows only flame's own options.
 """

@@ -291,7 +291,7 @@ class Condition(AcceptsOldSettings):
     select: by default `all` if every trainer has a slot, else `random`.
     buffers: the uploaded buffers of the model are merged `by_method`, or by their `mean`, as in
         earlier releases, whose runs have `legacy`. These differ for `fedasync`.
-    hardware: the clients' devices (docs/hardware.md): names or files, which they get in turn or by
+    hardware: the clients' devices (docs/devices.md): names or files, which they get in turn or by
         shares. The time of their work then follows from the model, in place of `delays`.
     count_work: count FLOPs and memory, as `hardware` does, but leave the time to `delays`.
     awareness: whether the selector knows who is available: at once (`oracular`), or after

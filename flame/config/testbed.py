@@ -1,4 +1,4 @@
-"""A testbed as `flame calibrate` fits it, or as a user writes it (docs/forecasts.md)."""
+"""A testbed as `flame calibrate` fits it, or as a user writes it (docs/hosts.md#forecasts)."""
 
 from collections.abc import Mapping
 from typing import Annotated, Literal, Self

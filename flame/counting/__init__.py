@@ -1,4 +1,4 @@
-"""Counts what a device would do for an assignment, before a run (docs/hardware.md).
+"""Counts what a device would do for an assignment, before a run (docs/devices.md).
 
 count       the way in: the counts of all clients of a condition
 lengths     how long the clients' batches are, where samples differ in length

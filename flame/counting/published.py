@@ -1,4 +1,4 @@
-"""Reads a file of steps whose times were measured elsewhere, and counts each (docs/hardware.md)."""
+"""Reads a file of steps whose times were measured elsewhere, and counts each (docs/devices.md)."""
 
 import json
 from fnmatch import fnmatch
@@ -20,7 +20,7 @@ from flame.system.long_loops import track
 from flame.tasks.generators import seeded
 from flame.tasks.pytorch.nested import tensors
 
-DOCS = "see docs/hardware.md#times-that-others-have-measured"
+DOCS = "see docs/devices.md#times-that-others-have-measured"
 
 
 class PublishedStep(Frozen):

@@ -1,4 +1,4 @@
-"""Reads the figs.yaml of the original FluxTune system (docs/fluxtune.md)."""
+"""Reads the figs.yaml of the original FluxTune system (examples/fwdllm)."""
 
 from collections.abc import Mapping
 from typing import Any

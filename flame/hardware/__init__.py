@@ -1,4 +1,4 @@
-"""What work costs on a device: time, memory and energy (docs/hardware.md).
+"""What work costs on a device: time, memory and energy (docs/devices.md).
 
 counts      the operations of a piece of work, by kind
 work        the counts of every client's assignments, which `flame.counting` finds before a run

@@ -8,7 +8,7 @@ on network delays or the speed of the machine.
 In arrival order (fidelity tier) a row gets its stamp on arrival: max(frontier, now). Nothing waits,
 and the order is that in which messages arrived.
 
-Rules (docs/time.md#the-closed-world):
+Rules (docs/architecture.md#time-and-order):
   - ids are compared as numbers, nodes as names; rows of the aggregator itself have the node "";
   - a row ends when it is released or voided; later arrivals for it are refused;
   - the frontier is the stamp of the last released row, and never decreases.

@@ -165,7 +165,7 @@ class Device:
         return self.name.partition(":")[0]
 
     def prepare(self) -> None:
-        """Let torch load a task in one thread (docs/time.md#equal-bits)."""
+        """Let torch load a task in one thread (docs/architecture.md#equal-bits)."""
         import torch
 
         torch.set_num_threads(1)

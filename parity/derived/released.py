@@ -1,9 +1,9 @@
 """The sequence of rows that an aggregator released, and the effects of each.
 
 A row is an input of the aggregator, such as an update or a timer. The aggregator releases rows in
-stamp order, and its decisions depend on released rows only (docs/time.md). So two runs can part in
-two ways: they release different rows, or the same rows have different effects. Updates may *arrive*
-in another order even in an exact pair, so arrivals aren't compared.
+stamp order, and its decisions depend on released rows only (docs/architecture.md). So two runs can
+part in two ways: they release different rows, or the same rows have different effects. Updates may
+*arrive* in another order even in an exact pair, so arrivals aren't compared.
 
 The sequence is read from the journal, with a digest of each update's content. If a run has no
 journal, it is read from the telemetry, without effects. Intrusions are rows too, because they

@@ -30,7 +30,7 @@ KS is the Kolmogorov-Smirnov distance between two distributions, and TVD the tot
 distance. A tolerance in percent is relative to the real run.
 
 A cycle closes with K accepted updates, while at most C trainers are in flight. D is the modelled
-duration of a job. The [glossary](../glossary.md) explains the other words.
+duration of a job. The [glossary](../../CONTRIBUTING.md#words-of-the-code) has the other words.
 """
 DECISIONS = "[different decisions](../parity.md#different-decisions)"
 SLOW = "[a slow machine](../parity.md#a-slow-machine)"

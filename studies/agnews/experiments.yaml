@@ -1,7 +1,7 @@
 # FluxTune and its parts on AG News. These names work in every folder.
 
 run_sets:
-  # docs/fluxtune.md. The sweeps study-rates and study-ratios try other steps.
+  # studies/agnews. The sweeps study-rates and study-ratios try other steps.
   study: &study
     about: FwdLLM and the variants of FluxTune train a classifier on AG News for thirty virtual minutes
     task: {type: text, data: agnews, model: distilbert/distilbert-base-uncased, tokens: 32, padding: minimal}

@@ -1,4 +1,4 @@
-# The figures of docs/fluxtune.md: `expt_scripts/make_paper_figs.py studies/agnews/figs_study.yaml`. They need AG News.
+# The figures of studies/agnews: `expt_scripts/make_paper_figs.py studies/agnews/figs_study.yaml`. They need AG News.
 
 runs: ../../runs
 target: 0.75

@@ -1,7 +1,7 @@
 # FluxTune's original experiment. These names work in every folder.
 
 run_sets:
-  # github.com/dhruvsgarg/flame, pull request 72. docs/original.md lists what differs.
+  # github.com/dhruvsgarg/flame, pull request 72. studies/original/README.md lists what differs.
   original: &original
     about: FluxTune's original experiment at full size (AG News, DistilBERT with adapters); needs a GPU
     task: &original-task

@@ -3,7 +3,7 @@
 #   flame export curve RUNS --out studies/original/curves     renews the curves, also of runs that go on
 #
 # The published peaks are of single runs, and their times are wall time on GPUs with modelled delays.
-# docs/original.md has their source.
+# studies/original/README.md has their source.
 
 target: 0.84
 

@@ -97,7 +97,7 @@ def test_what_cannot_be_rewritten_is_refused_by_its_own_name(refused, flags):
 
 
 def test_the_page_has_every_option_and_paths_stay_whole():
-    page = (Path(__file__).parents[2] / "docs" / "fluxtune.md").read_text()
+    page = (Path(__file__).parents[2] / "examples" / "fwdllm" / "README.md").read_text()
     assert {key.split()[0] for rules in RULES.values() for key in rules} <= {
         *re.findall(r"--[a-z-]+", page)
     }

@@ -1,6 +1,6 @@
 """Random conditions of the surrogate task, for the study in `tests.determinism.study`.
 
-They are small and quick to run, and reach every rule of docs/time.md:
+They are small and quick to run, and reach every rule of docs/architecture.md:
 
 - Delays tie often.
 - Thresholds are near the surrogate's variance V: about 2 for four uploads at p = 4, falling as 1/n

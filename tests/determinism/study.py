@@ -1,8 +1,8 @@
 """Compares the simulated and the fake real world over random conditions.
 
 A pair is one condition in both worlds. All decisions of the aggregator are compared. With all the
-rules of docs/time.md, no pair differs and no run is stuck. If any rule is removed, some pair shows
-it:
+rules of docs/architecture.md, no pair differs and no run is stuck. If any rule is removed, some
+pair shows it:
 
   unequal  the decisions differ
   stuck    a run never ended, or starved although it doesn't with the rules

@@ -9,6 +9,8 @@ PAGES = [
     *sorted(ROOT.glob("*.md")),
     *sorted((ROOT / "docs").rglob("*.md")),
     *sorted((ROOT / "examples").glob("*/*.md")),
+    *sorted((ROOT / "studies").glob("*/*.md")),
+    *sorted((ROOT / "bench").glob("*/*.md")),
 ]
 OWN = {"docs/reference/commands.md", "CHANGELOG.md"}
 CODE = re.compile(r"^(?: {4,}|\t)([^\n]*)$|^```[^\n]*\n(.*?)^```", re.MULTILINE | re.DOTALL)

@@ -11,7 +11,7 @@ PATH = re.compile(r"`((?:flame|parity|tests|bench|docs)/[\w./]+)`")
 TO_BE_WRITTEN = {"flame/policies/select/least_used.py"}
 
 
-@pytest.mark.parametrize("page", ["CONTRIBUTING.md", "docs/architecture.md", "docs/glossary.md"])
+@pytest.mark.parametrize("page", ["CONTRIBUTING.md", "docs/architecture.md"])
 def test_each_path_exists(page):
     paths = set(PATH.findall((ROOT / page).read_text())) - TO_BE_WRITTEN
     assert len(paths) > 10

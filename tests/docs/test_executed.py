@@ -49,7 +49,6 @@ PARSED_ONLY = {
     "flame run little-memory": "needs a clone; tests/hardware/test_study.py",
     "flame sweep forward-rates": "needs a clone; tests/hardware/test_study.py",
     "flame sweep backprop-rates": "needs a clone; tests/hardware/test_study.py",
-    "flame parity --require": "needs a pair of FluxTune; tests/parity/test_exercised.py",
     "flame plot": "needs runs of its page; bench/manual/walkthroughs.py",
     "flame portal": "serves until Ctrl-C; tests/portal/test_command.py",
     "flame workers": "needs that broker; tests/pairs/test_staying.py",

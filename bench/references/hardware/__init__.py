@@ -1,1 +1,1 @@
-"""Holds counted work and fitted devices against measurements (docs/hardware.md)."""
+"""Holds counted work and fitted devices against measurements (docs/validation.md)."""

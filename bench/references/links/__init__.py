@@ -1,1 +1,1 @@
-"""Links that change, against a SimPy model (docs/devices.md)."""
+"""Links that change, against a SimPy model (bench/references/README.md)."""

@@ -1,4 +1,4 @@
-"""Prints the figures of docs/devices.md.
+"""Prints the figures of bench/references/README.md.
 
 python -m bench.references.links traces     the links in $FLAME_SHARED_DATA/links against SimPy
 python -m bench.references.links server     the server's link against fair sharing in SimPy

@@ -1,4 +1,4 @@
-"""Reads the experiments.yaml of the original FluxTune system (docs/fluxtune.md).
+"""Reads the experiments.yaml of the original FluxTune system (examples/fwdllm).
 
 There a run-set has a block `condition`, and names no model or data. What it leaves open is taken
 from the shipped run-set `original`.

@@ -17,7 +17,7 @@ ONE_SECOND = {"values": (1.0,)}
 class Lognormal(Frozen):
     """Delays from a lognormal distribution.
 
-    The defaults are fitted to the original FluxTune (docs/devices.md#devices).
+    The defaults are fitted to whole assignments on the 300 phones of the original FluxTune.
 
     mean, sd: of the logarithm of the delay.
     low, high: its bounds in seconds.

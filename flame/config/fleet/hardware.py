@@ -1,4 +1,4 @@
-"""Reads and writes the files of devices (docs/hardware.md#files-of-devices).
+"""Reads and writes the files of devices (docs/devices.md#files-of-devices).
 
 A file has one device, or under `devices` a population, whose members take what they lack from the
 rest of the file. `like` takes what is lacking from a device that comes with flame.
@@ -98,7 +98,7 @@ def _device(fields: dict[str, Any], path: Path) -> DeviceModel:
             what, remedy = "unknown key", f"{nearest(str(fault['loc'][-1]), KEYS)}Remove it if not"
         raise ConfigError(
             f"`{path}` is no device: {f'`{place}`: ' if place else ''}{what}",
-            remedy or "see docs/hardware.md#files-of-devices",
+            remedy or "see docs/devices.md#files-of-devices",
         ) from None
 
 
