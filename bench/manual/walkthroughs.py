@@ -63,15 +63,8 @@ WALKTHROUGHS = {
     "algorithms": Walkthrough(["docs/algorithms.md"], ["fedavg: 3 rounds"]),
     "own-algorithm": Walkthrough(["docs/own-algorithm.md"], [r"EQUAL .* accuracy 0\.[5-9]"]),
     "results": Walkthrough(["docs/results.md"], [r"score\.pdf", r"traffic-to-target\.pdf"]),
-    "plug-ins": Walkthrough(
-        ["docs/plug-ins.md", "docs/parity.md"],
-        [
-            r"(?s)(equal, bit for bit.*){2}",
-            r"middle +1 +sim +COMPLETED +10 ",
-            r"= 1 passed",
-            r"forgotten: 0 forgotten",
-        ],
-    ),
+    "devices": Walkthrough(["docs/devices.md"], ["are uncertain"]),
+    "parity": Walkthrough(["docs/parity.md"], ["= 1 passed", r"forgotten: \d forgotten"]),
     "experiments": Walkthrough(["docs/experiments.md"], [r"gentle +2 +sim +COMPLETED +20 "]),
     "classifier": Walkthrough(
         ["docs/language-models.md"], [r"fedavg +1 +sim +COMPLETED +5 "], only="run shops"

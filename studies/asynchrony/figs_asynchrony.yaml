@@ -1,4 +1,4 @@
-# Rounds against asynchrony, in docs/measurements.md: `flame figs studies/asynchrony/figs_asynchrony.yaml --yes`.
+# Rounds against asynchrony, in docs/validation.md: `flame figs studies/asynchrony/figs_asynchrony.yaml --yes`.
 
 runs: ../../runs
 target: 0.85
