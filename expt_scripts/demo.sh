@@ -12,5 +12,6 @@ echo
 flame run demo --runs runs/demo --mode both --workers 2 --no-wait --yes
 echo
 echo "What an accuracy of 0.75 costs on the Raspberry Pis, and the learning curves:"
-flame plot --runs runs/demo --target 0.75 --out runs/learning_curve
+flame plot --runs runs/demo --target 0.75 --metrics score,time,traffic,memory,energy \
+    --out runs/learning_curve
 flame portal save runs/demo --out runs/demo.html

@@ -5,6 +5,7 @@ An entry of `COSTS` is all that a cost needs to become a column of the learning 
 up, and says when each counts.
 """
 
+from collections.abc import Container
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Literal
 
@@ -37,7 +38,8 @@ class CumulativeCost:
         that of an axis which only `agg_round` has.
     total: whether the cost so far is the sum of the amounts, or the largest.
     axis: its name in `--x` and in figs.yaml; empty if it isn't an axis.
-    in_tables: its title among the costs to a target; empty if tables don't add it by themselves.
+    in_tables: its plain name, which works wherever `column` or `axis` does. A cost that has one is
+        among the usual costs to a target.
     needs: for an optional cost, what makes a run record it.
     """
 
@@ -90,7 +92,7 @@ COSTS = (
     ),
     CumulativeCost(
         "bytes",
-        "bytes both ways",
+        "traffic",
         BYTES,
         (*_DOWN, *_UP, "agg_round.server_bytes"),
         axis="bytes",
@@ -128,11 +130,23 @@ COSTS = (
 
 OPTIONAL = {cost.column: cost.needs for cost in COSTS if cost.is_optional}
 """Columns that only some runs have, and what each needs. A task's metric may have such a name."""
-COST_AXES = {cost.axis: cost for cost in COSTS if cost.axis}
+PLAIN_NAMES = {"rounds": "commits", "time": "time_s"} | {
+    cost.in_tables: cost.column for cost in COSTS if cost.in_tables
+}
+"""The column of the curve for `energy`, `traffic` and so on."""
+COST_AXES = {name: cost for cost in COSTS for name in (cost.in_tables, cost.axis) if name}
 FULL_AXES = [axis for axis, cost in COST_AXES.items() if cost.needs_full]
 """The axes that need telemetry `full`."""
 TARGET_COLUMNS = {"time": "time_s"} | {axis: cost.column for axis, cost in COST_AXES.items()}
 """What can be asked for as a cost to a target, and its column of the curve."""
+COSTS_TO = {f"{cost}_to": cost for cost in TARGET_COLUMNS}
+"""The measures that are costs to a target."""
+
+
+def column_of(name: str, columns: Container[str]) -> str:
+    """Return the column that a name means. A task's own metric `energy` keeps its name."""
+    return name if name in columns else PLAIN_NAMES.get(name, name)
+
 
 if TYPE_CHECKING:
     Axis = str

@@ -5,10 +5,13 @@ loss. Values that aren't finite are null, and results that depend on them are No
 the first round (`eval.initial`) counts only as the start of the loss drop.
 """
 
+from collections.abc import Container
 from statistics import fmean
 from typing import Any
 
 import polars as pl
+
+from flame.costs import OPTIONAL, PLAIN_NAMES
 
 SUSTAINED = 100
 """Number of last commits for the sustained score, limited to a third of all commits."""
@@ -17,6 +20,17 @@ SUSTAINED = 100
 def trained(curve: pl.DataFrame) -> pl.DataFrame:
     """Return the curve without the evaluation before the first round."""
     return curve.filter(pl.col("version") > 0) if "version" in curve else curve
+
+
+def with_plain_names(frame: pl.DataFrame, optional_costs: Container[str]) -> pl.DataFrame:
+    """Add the costs under their plain names: `energy` for `joules`, also with `_to_target`."""
+    return frame.with_columns(
+        frame[column + end].alias(name + end)
+        for end in ("", "_to_target")
+        for name, column in PLAIN_NAMES.items()
+        if column in optional_costs or column not in OPTIONAL
+        if column + end in frame and name + end not in frame
+    )
 
 
 def window(curve: pl.DataFrame) -> int:

@@ -70,6 +70,7 @@ MEASURES = {
     **LOSS_DROPS,
     "commits_to_peak": _to_peak("commits", "commits", "count"),
     "time_to_peak": _to_peak("time", "time_s", "s", SECONDS),
+    "traffic_to_peak": _to_peak("traffic", "bytes", "B", BYTES),
     "bytes_to_peak": _to_peak("traffic", "bytes", "B", BYTES),
     "passes_to_peak": _to_peak("passes", "passes", "count"),
     "busy_mean": _of_activity("mean busy share", lambda its: its.shares.get("computing")),

@@ -1,25 +1,28 @@
 """The table of a paper: a row for each arm, with mean and standard deviation over its seeds."""
 
 import re
-from collections import Counter
+import sys
+from collections import Counter, defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from html import escape
 from itertools import zip_longest
 from math import floor, log10
 from operator import methodcaller
+from shutil import get_terminal_size
 from typing import Any
 
 import polars as pl
 
-from flame.analysis.learned import loss_drop_note
+from flame.analysis.learned import loss_drop_note, not_recorded
 from flame.analysis.measures import COLUMN_TITLES, LOSS_DROPS, MEASURES
 from flame.analysis.opened import OpenedRun
 from flame.analysis.paired import Difference, paired_difference
 from flame.analysis.seeds import OverSeeds
-from flame.analysis.settings import as_text
-from flame.costs import COSTS, OPTIONAL, SECONDS, TARGET_COLUMNS
-from flame.errors import unknown
+from flame.analysis.settings import as_text, describe
+from flame.analysis.text_table import fitted, wrap_words
+from flame.costs import COSTS, COSTS_TO, OPTIONAL, PLAIN_NAMES, SECONDS, TARGET_COLUMNS, column_of
+from flame.errors import ConfigError, unknown
 from flame.system.quoting import markdown_cell
 from flame.telemetry.rundir import GOOD
 from flame.telemetry.tables import without_formulas
@@ -30,6 +33,8 @@ TITLES = {"time_s": ("time", SECONDS)} | {
     cost.column: (cost.in_tables, cost.scales) for cost in COSTS if cost.in_tables
 }
 """Columns of the curve that are shown under another word, and their units."""
+LOCAL_WORK = re.compile(r"method\.((\w+_)?(epochs|steps)|seconds|batch_size|partial_work\..*)")
+"""The settings that say how much a client trains in a round."""
 LATEX = {
     **{sign: f"\\{sign}" for sign in "&%$#_{}"},
     "\\": r"\textbackslash{}",
@@ -170,9 +175,16 @@ class Table:
         ]
         return "\n".join(lines) + "\n"
 
+    def text(self, width: int) -> str:
+        """Return the table and its notes in lines of at most `width` characters."""
+        labels = sum(name != "seeds" for name in self._names)
+        table = fitted([*zip(*self.cells(), strict=True)], labels, width)
+        return "\n".join(
+            [table, *(line for note in self.notes for line in wrap_words(note, width))]
+        )
+
     def __repr__(self) -> str:
-        lines = ["  ".join(row).rstrip() for row in self._padded(self.cells())]
-        return "\n".join([*lines, *self.notes])
+        return self.text(get_terminal_size(fallback=(sys.maxsize, 0)).columns)
 
     def _repr_html_(self) -> str:
         titles, *rows = self.cells()
@@ -233,7 +245,8 @@ def make_table(
     """
     runs = [run for arm in arms for run in arm]
     metrics = usual_metrics(runs) if metrics is None else metrics
-    check_metrics(metrics, runs)
+    chosen = _chosen_costs(metrics, target, runs)
+    finals = {name: metric_column(name, runs) for name in metrics if name not in chosen}
 
     def measure(key: str, name: str, value: Value, suffix: str = "") -> Measure:
         def by_seed(arm: Sequence[OpenedRun]) -> dict[int, float | None]:
@@ -247,25 +260,69 @@ def make_table(
         values = [[*map(value, arm)] for arm in arms]
         return Measure(key, title + suffix, values, units, bool(suffix), differences)
 
-    measures = [measure(name, name, methodcaller("final", name)) for name in metrics]
+    measures = [
+        measure(name, column, methodcaller("final", column)) for name, column in finals.items()
+    ]
     notes = [*notes, *_bad_endings(arms, labels), *_early_evaluations(runs)]
+    notes += _unequal_work(arms, labels)
     if target is not None or {"score", "loss", *MEASURES}.intersection(metrics):
         notes += _personal_models(runs)
     if LOSS_DROPS.keys() & metrics:
         notes += filter(None, [loss_drop_note(run.reopened() for run in runs if run.curve.height)])
     if target is not None:
-        costs, missing = _known_costs(runs)
-        costs += [
-            column
-            for column in TARGET_COLUMNS.values()
-            if column in metrics and column not in TITLES and all(r.has_cost(column) for r in runs)
-        ]
-        notes += missing
-        for cost in costs:
-            spent = methodcaller("cost_to", target, cost)
-            measures.append(measure(f"{cost}_to_target", cost, spent, f" to {target:g}"))
+        asked = [each for each in TARGET_COLUMNS.values() if each in metrics and each not in TITLES]
+        wanted = chosen or {column: column for column in (*target_costs(runs), *asked)}
+        missing = _missing_costs(runs)
+        for name, column in wanted.items():
+            if column not in missing:
+                spent = methodcaller("cost_to", target, column)
+                key = f"{name.removesuffix('_to')}_to_target"
+                measures.append(measure(key, column, spent, f" to {target:g}"))
+            else:
+                notes.append(missing[column])
     rows = [{**label, "seeds": len(arm)} for label, arm in zip(labels, arms, strict=True)]
     return Table(rows, measures, notes)
+
+
+def _chosen_costs(
+    metrics: Sequence[str], target: float | None, runs: Sequence[OpenedRun]
+) -> dict[str, str]:
+    """Return the column of each metric that chooses a cost to the target: `time`, or `time_to`.
+
+    The name of a column, such as `time_s`, always means its last value.
+    """
+    chosen = {}
+    for name in metrics:
+        if name in COSTS_TO:
+            if target is None:
+                raise ConfigError(f"`{name}` needs a target score", "give one: `--target 0.8`")
+            chosen[name] = TARGET_COLUMNS[COSTS_TO[name]]
+        elif target is not None and (column := metric_column(name, runs)) != name:
+            chosen[name] = column
+    return {name: column for name, column in chosen.items() if f"{name}_to" not in chosen}
+
+
+def _unequal_work(
+    arms: Sequence[Sequence[OpenedRun]], labels: Sequence[Mapping[str, Any]]
+) -> list[str]:
+    """Say if arms differ in how much their clients train, unless a column shows that."""
+    works = [
+        {
+            key: value
+            for key, value in arm[0].settings.items()
+            if value and LOCAL_WORK.fullmatch(key)
+        }
+        for arm in arms
+    ]
+    hidden = {key for work, label in zip(works, labels, strict=True) for key in work.keys() - label}
+    keys = sorted(key for key in hidden if len({as_text(work.get(key)) for work in works}) > 1)
+    names = defaultdict(list)
+    for arm, label, work in zip(arms, labels, works, strict=True):
+        words = describe(work, keys).replace("method.", "") or "no such setting"
+        name = [label.get("run_set"), label.get("name", arm[0].settings["baseline"])]
+        names[words].append(" ".join(filter(None, name)))
+    groups = [f"{words} in {', '.join(dict.fromkeys(each))}" for words, each in names.items()]
+    return [f"local work differs: {'; '.join(groups)}"] if keys else []
 
 
 def usual_metrics(runs: Sequence[OpenedRun]) -> list[str]:
@@ -300,16 +357,14 @@ def _absent_costs(runs: Sequence[OpenedRun]) -> set[str]:
     return set(OPTIONAL).difference(*(run.optional_costs for run in runs))
 
 
-def _known_costs(runs: Sequence[OpenedRun]) -> tuple[list[str], list[str]]:
-    """Return the `target_costs` that all runs have, and a note on each of the others."""
-    columns, notes = target_costs(runs), []
+def _missing_costs(runs: Sequence[OpenedRun]) -> dict[str, str]:
+    """Return a note for the column of each cost that not all runs have."""
+    notes = {}
     for cost in COSTS:
-        is_known = all(run.has_cost(cost.column) for run in runs if run.curve.height)
-        if cost.column in columns and not is_known:
-            columns.remove(cost.column)
-            needs = cost.needs or "telemetry `full`"
-            notes.append(f"{cost.in_tables} isn't shown: it needs {needs} in all runs")
-    return columns, notes
+        if not all(run.has_cost(cost.column) for run in runs if run.curve.height):
+            name, needs = cost.in_tables or cost.column, cost.needs or "telemetry `full`"
+            notes[cost.column] = f"{name} isn't shown: it needs {needs} in all runs"
+    return notes
 
 
 def heading(metric: str, runs: Sequence[OpenedRun]) -> tuple[str, Sequence[tuple[float, str]]]:
@@ -326,12 +381,15 @@ def heading(metric: str, runs: Sequence[OpenedRun]) -> tuple[str, Sequence[tuple
     return {"score": score, "commits": "rounds" if in_rounds else "commits"}.get(metric, metric), ()
 
 
-def check_metrics(metrics: Sequence[str], runs: Sequence[OpenedRun]) -> None:
-    """Raise ConfigError for a metric that none of the runs has."""
+def metric_column(metric: str, runs: Sequence[OpenedRun]) -> str:
+    """Return the column or measure that a name means. Raises ConfigError if no run has it."""
     known = {"score", "loss", *MEASURES}.union(*(run.curve.columns for run in runs))
-    for metric in metrics:
-        if metric not in known:
-            raise unknown("metric", metric, sorted(known), "")
+    column = column_of(metric, known)
+    if column != metric and column in _absent_costs(runs):
+        raise not_recorded(runs[0].name, column)
+    if column not in known:
+        raise unknown("metric", metric, sorted({*known, *PLAIN_NAMES}), "")
+    return column
 
 
 def _early_evaluations(runs: Sequence[OpenedRun]) -> list[str]:

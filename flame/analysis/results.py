@@ -10,6 +10,7 @@ from warnings import warn
 
 import polars as pl
 
+from flame.analysis.curve import with_plain_names
 from flame.analysis.opened import (
     LEFT_OUT,
     MIXED,
@@ -19,7 +20,7 @@ from flame.analysis.opened import (
     with_one_meaning,
 )
 from flame.analysis.paired import LEVEL, apart, reference_of
-from flame.analysis.paper_table import Table, check_metrics, frame_of, make_table, target_costs
+from flame.analysis.paper_table import Table, frame_of, make_table, metric_column, target_costs
 from flame.analysis.settings import COMMON, NAMES, OTHER_NAMES, as_text, describe, differing
 from flame.analysis.tuning import (
     NOT_TUNED,
@@ -154,7 +155,7 @@ class Results:
         self, metric: str | None = None, lowest: bool | None = None, over: Sequence[str] = ()
     ) -> "Results":
         """Do what `best` does, without its warning. Tables have it as a note."""
-        check_metrics([metric or "score"], self._runs)
+        metric = metric and metric_column(metric, self._runs)
         over = [self._setting_or_part(name).removesuffix(".type") for name in over]
         by_name: dict[tuple[str, str], list[Seeds]] = defaultdict(list)
         for arm in self._arms:
@@ -191,9 +192,10 @@ class Results:
     def finals(self, target: float | None = None, *, pandas: bool = False) -> Any:
         """Return a row for each run: its verdict, its last evaluation, and all its settings.
 
-        target: add `commits_to_target`, `time_s_to_target` and `bytes_to_target`, and the same for
-            `flops`, `peak_bytes` and `joules` if a run has them. They are null if the score never
-            reached it, or if the run hasn't recorded that cost.
+        target: add `rounds_to_target`, `time_to_target` and `traffic_to_target`, and the same for
+            `work`, `memory` and `energy` if a run has them. They are null if the score never
+            reached it, or if the run hasn't recorded that cost. Each cost is also there under
+            the name of its column, as in `joules_to_target`.
         pandas: return a frame of pandas instead of polars.
         """
         rows, costs = [], target_costs(self._runs) if target is not None else []
@@ -230,7 +232,8 @@ class Results:
             and energy if all runs have recorded them, and `passes` if they are among the metrics.
         metrics: columns of the curves, taken at the last evaluation; or measures of a whole run,
             such as `peak`, `sustained` or `loss_drop`. By default score and loss, `held_out` for
-            personal models, and `epsilon`.
+            personal models, and `epsilon`. With a target, `rounds`, `time`, `traffic`, `work`,
+            `memory` and `energy` choose among the costs to it.
         versus: a baseline, or settings as for `where`. The other arms then show their mean
             difference from that arm, seed by seed, with its 95 % confidence interval.
         """
@@ -386,6 +389,8 @@ class Results:
         rest = settings.columns if only is None else [self._setting(name) for name in only]
         rest = [name for name in rest if name not in front]
         settings = settings.select(*front, *rest)[pl.Series(owners, dtype=pl.UInt32)]
+        costs = {column for run in self._runs for column in run.optional_costs}
+        values = with_plain_names(values, costs)
         taken = {name: f"{name}_metric" for name in values.columns if name in settings.columns}
         return pl.DataFrame(
             [*settings.select(front), *values.rename(taken), *settings.select(rest)]

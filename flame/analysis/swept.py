@@ -18,16 +18,13 @@ from flame.config.condition import Condition
 from flame.config.experiments import Experiments
 from flame.config.fingerprint import run_fp
 from flame.config.plug_in_code import as_released
-from flame.costs import OPTIONAL, TARGET_COLUMNS
+from flame.costs import COSTS_TO, OPTIONAL, TARGET_COLUMNS
 from flame.errors import ConfigError, nearest, reading_runs
 from flame.migrations.settings import (
     new_path,
 )
 from flame.system.quoting import shell_word
 from flame.telemetry.rundir import RunDir
-
-COSTS_TO = {f"{cost}_to": cost for cost in TARGET_COLUMNS}
-"""The measures that are costs to a target."""
 
 
 def swept(

@@ -5,6 +5,7 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any
 
+from flame.analysis.curve import with_plain_names
 from flame.analysis.learned import LearningRun
 from flame.errors import unknown
 from flame.launch.results.exporting import open_trained
@@ -63,9 +64,11 @@ class Run:
     def curve(self) -> Any:
         """Return the learning curve as a polars frame, with a row per evaluation.
 
-        Columns: commits, time_s, score, loss, other metrics, and the cost so far.
+        Columns: commits, time_s, score, loss, other metrics, and the costs so far. These also
+        have the names of tables: rounds, time, traffic, work, memory, energy.
         """
-        return LearningRun(RunDir(self.path)).curve
+        learned = LearningRun(RunDir(self.path))
+        return with_plain_names(learned.curve, learned.optional_costs)
 
     def held_out(self) -> float | None:
         """Return the final mean score of the trainers' models on the samples that they keep

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from math import fsum
 from typing import Literal
 
-from flame.costs import COST_AXES, COSTS
+from flame.costs import COSTS
 
 Reduction = Literal["mean", "sum", "max", "last", "own"]
 Metrics = dict[str, tuple[float, float]]
@@ -76,7 +76,7 @@ KEYS: dict[str, Key] = {
 
 WORK_COSTS = [cost for cost in COSTS if cost.field_of("trainer_round") and cost.column not in KEYS]
 """The other costs of a piece of work. Each is a key, and an axis of the portal if it is a sum."""
-CYCLE_COSTS = [cost for cost in COST_AXES.values() if not cost.needs_full]
+CYCLE_COSTS = [cost for cost in COSTS if cost.axis and not cost.needs_full]
 """The costs that the server adds up for each cycle. They are keys of the root only."""
 CYCLE_AXES = [cost for cost in CYCLE_COSTS if cost.total == "sum"]
 """A row has their sums so far beside its time, so they are axes at every node."""

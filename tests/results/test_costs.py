@@ -31,7 +31,8 @@ USUAL = ["rounds to 0", "time to 0", "traffic to 0"]
 
 class OwnNames(TwoLayers):
     def metrics(self, outputs, y):
-        return {"accuracy": (outputs.argmax(1) == y).float().mean(), "flops": 7.0, "joules": 8.0}
+        accuracy = (outputs.argmax(1) == y).float().mean()
+        return {"accuracy": accuracy, "flops": 7.0, "joules": 8.0, "memory": 9.0}
 
 
 @pytest.fixture(scope="module")
@@ -80,12 +81,39 @@ def test_a_table_has_the_costs_that_all_runs_have(runs, names, shown, hidden):
     assert [note.split()[0] for note in table.notes if "isn't shown" in note] == hidden
 
 
+@pytest.mark.parametrize(("name", "column"), [("time", "time_s"), ("energy", "joules")])
+def test_a_plain_name_chooses_a_cost_and_that_of_a_column_keeps_all(runs, name, column):
+    results, curve = opened(runs, "hardware").best(name), runs["hardware"].curve()
+    first, last = curve[column][0], curve[column][-1]
+    assert results.table(0, name).frame.select("^.*_mean$").row(0) == (first,)
+    assert results.table(None, name).frame[f"{name}_mean"].item() == last == curve[name][-1]
+    assert results.finals(0)[f"{name}_to_target", name].row(0) == (first, last)
+    assert len(titles(results.table(0, column))) == 6
+
+
+@pytest.mark.parametrize("width", [40, 80, 200])
+def test_a_table_fits_without_breaking_a_cell(runs, width):
+    table = opened(runs, "hardware", "second seed").table(0)
+    text, (heads, cells) = table.text(width), table.cells()
+    assert max(map(len, text.splitlines())) <= width
+    assert all(part in text for part in (*cells, *" ".join(heads).split()))
+
+
+def test_a_table_says_if_local_work_differs(runs, tmp_path):
+    other = flame.run(condition(flame.FedProx(epochs=2), stop={"rounds": 1}), runs=tmp_path)
+    notes = flame.open_runs([runs["plain"], other]).table().notes
+    assert "local work differs: epochs=1 in fedavg; epochs=2 in fedprox" in notes
+    assert "local work" not in str(opened(runs, "plain", "counted"))
+
+
 def test_a_tasks_metric_is_never_taken_for_a_cost(runs):
     plain = opened(runs, "plain")
     assert plain.table(metrics=["flops", "joules"]).cells()[0][-2:] == ["flops", "joules"]
     assert plain.finals()["flops", "joules"].row(0) == (7, 8)
     assert "flops_to_target" not in plain.finals(target=0).columns
     assert_refused(lambda: plain.plot(x="flops"), "hasn't recorded `flops`", "`count_work`")
+    assert_refused(lambda: plain.table(metrics="energy"), "hasn't recorded `joules`", "watts")
+    assert opened(runs, "counted").table(0, "memory").frame["memory_mean"].item() == 9
 
     mixed = opened(runs, "counted", "plain")
     finals = mixed.finals(target=0)

@@ -2,7 +2,7 @@
 
 from functools import partial
 from pathlib import Path
-from typing import Annotated, Any, Literal
+from typing import Annotated, Any, Literal, get_args
 
 import typer
 
@@ -31,6 +31,18 @@ Filters = Annotated[
 ]
 Best = Annotated[bool, typer.Option("--best", help="Only the best settings of each algorithm.")]
 Target = Annotated[float | None, typer.Option(metavar="SCORE", help="A score to reach.")]
+Metrics = Annotated[
+    str | None,
+    typer.Option(
+        metavar="A,B",
+        help="The table's columns, such as score, loss, peak, rounds, time, traffic, memory,"
+        " energy. With --target, these costs are those of reaching it.",
+    ),
+]
+
+
+def _names(metrics: str | None) -> list[str] | None:
+    return None if metrics is None else [name.strip() for name in metrics.split(",")]
 
 
 def _render(*names: str, **rest: Any) -> Any:
@@ -110,7 +122,9 @@ def plot(
     x: Annotated[
         Axis | None,
         typer.Option(
-            help="The horizontal axis; by default rounds if all are synchronous, or time."
+            metavar="AXIS",
+            help=f"One of {', '.join(get_args(Axis))}. By default rounds if all are synchronous,"
+            " or time.",
         ),
     ] = None,
     target: Target = None,
@@ -121,12 +135,13 @@ def plot(
         list[str] | None,
         typer.Option(metavar="NAME=FILE", help="A CSV file of x and score to draw. Repeatable."),
     ] = None,
+    metrics: Metrics = None,
 ) -> None:
     """Draw score and loss of finished runs, seeds as mean and band."""
     from flame.cli.screens.results import Selection, show_plot
 
     selection = Selection(labelled or [], runs, run_set, where or [], best)
-    show_plot(selection, experiments, x, target, out, published or [])
+    show_plot(selection, experiments, x, target, out, published or [], _names(metrics))
 
 
 def table(
@@ -138,13 +153,7 @@ def table(
     runs: Where = Path("runs"),
     where: Filters = None,
     best: Best = False,
-    metrics: Annotated[
-        str | None,
-        typer.Option(
-            metavar="A,B",
-            help="Metrics of the last evaluation, or such as peak; by default score and loss.",
-        ),
-    ] = None,
+    metrics: Metrics = None,
     target: Target = None,
     form: Annotated[
         Literal["text", "csv", "markdown", "latex"],
@@ -162,8 +171,7 @@ def table(
     from flame.cli.screens.results import Selection, show_table
 
     selection = Selection(paths or [], runs, run_set, where or [], best)
-    names = None if metrics is None else [name.strip() for name in metrics.split(",")]
-    show_table(selection, names, target, form, versus or [])
+    show_table(selection, _names(metrics), target, form, versus or [])
 
 
 @export_app.command("curve")

@@ -3,7 +3,9 @@
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
+from textwrap import indent
 from typing import Any
 
 import typer
@@ -108,11 +110,8 @@ def show_table(
 
 def print_table(table: Table) -> None:
     """Print a table that fits the terminal, and its notes."""
-    titles, *rows = table.cells()
     out = consoles.out()
-    out.print(consoles.table(out, titles, rows, (), titles[titles.index("seeds") :]))
-    for note in table.notes:
-        out.print(f" {note}", style="dim", soft_wrap=True)
+    out.print(indent(table.text(out.width - 1), " "), soft_wrap=True)
 
 
 def show_plot(
@@ -122,6 +121,7 @@ def show_plot(
     target: float | None,
     out: Path,
     published: Sequence[str] = (),
+    metrics: Sequence[str] | None = None,
 ) -> None:
     """Draw score and loss, and print the table of these curves and the files."""
     from flame.figures.arms import split_name
@@ -138,12 +138,13 @@ def show_plot(
         same_condition([learned.run for runs in named.values() for learned in runs])
         arms = {name: [learned.run.path for learned in runs] for name, runs in named.items()}
         opened = [read_runs(paths, None)[0] for paths in arms.values()]
-        table = make_table(opened, [{"name": name} for name in arms], None, target, [])
+        table_of = partial(make_table, opened, [{"name": name} for name in arms], notes=[])
     else:
         results = selection.narrowed(_to_plot(selection, experiments))
-        arms, table = results.named_arms(), results.table(target)
-    shown = [y for y in ("held_out", "score", "loss") if f"{y}_mean" in table.frame.columns]
-    if shown[0] == "held_out" and table.frame["held_out_mean"].null_count():
+        arms, table_of = results.named_arms(), partial(results.table)
+    table, usual = table_of(metrics=metrics, target=target), table_of(metrics=None, target=None)
+    shown = [y for y in ("held_out", "score", "loss") if f"{y}_mean" in usual.frame.columns]
+    if shown[0] == "held_out" and usual.frame["held_out_mean"].null_count():
         del shown[0]
     drawings = {
         y: draw_curves(arms, x, y, target, published=files if y == shown[0] else {}) for y in shown

@@ -19,7 +19,7 @@ from numpy.typing import NDArray
 
 from flame.analysis import curve as curves
 from flame.analysis.seeds import OverSeeds, band, band_over_peak
-from flame.costs import COST_AXES, Axis
+from flame.costs import COST_AXES, Axis, column_of
 from flame.errors import ConfigError, unknown
 from flame.figures.canvas import draw_line, legend_above, panel
 from flame.figures.families.family import Family
@@ -73,6 +73,11 @@ class Learning(Family):
         if self.y == USUAL:
             return self.model_copy(update={"y": scene.usual_metric}).draw(scene)
         for learned in (run for arm in scene.arms for run in arm.runs):
+            if (column := column_of(self.y, learned.curve.columns)) != self.y:
+                learned.check_recorded(column)
+                quantity = QUANTITIES[self.y]
+                label = self.y_label or quantity.label(quantity.scales[0][1])
+                return self.model_copy(update={"y": column, "y_label": label}).draw(scene)
             if self.y not in learned.curve.columns:
                 known = learned.metrics.columns
                 raise unknown("metric", self.y, known, f" of `{learned.run.label}`")

@@ -15,7 +15,8 @@ from pydantic import model_validator
 
 from flame.analysis.learned import LearningRun, loss_drop_note
 from flame.analysis.measures import LOSS_DROPS, MEASURES
-from flame.analysis.swept import COSTS_TO, cells, swept
+from flame.analysis.swept import cells, swept
+from flame.costs import COSTS_TO
 from flame.errors import ConfigError
 from flame.figures.canvas import legend_above, panels, whiskers
 from flame.figures.families.family import Family

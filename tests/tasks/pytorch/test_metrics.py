@@ -12,6 +12,7 @@ import flame
 from flame.cli.screens.progress import Plain
 from flame.config.layers import Layer, Patch, stack
 from flame.config.stops import StopRules
+from flame.costs import PLAIN_NAMES
 from flame.tasks.pytorch.evaluation import in_batches as evaluation
 from flame.tasks.task import TaskWarning
 from tests.refusals import assert_refused
@@ -92,7 +93,7 @@ def test_batches_shrink_as_outputs_grow():
 def test_metrics_keep_their_names_and_leave_those_of_flame(tmp_path):
     aside = {"eval": {"held_out": 0.2}}
     usual = flame.run(condition(task(metrics=lambda *_: {"dice": 0.5}), **aside), runs=tmp_path)
-    taken = [name for name in usual.curve().columns if name != "dice"]
+    taken = [name for name in usual.curve().columns if name not in ("dice", *PLAIN_NAMES)]
     own = {"dice": torch.tensor(0.5)} | dict.fromkeys(taken, np.float32(0.125))
     of = condition(task(metrics=lambda *_: own), **aside)
     with (tmp_path / "said").open("w") as said:
