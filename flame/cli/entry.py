@@ -32,11 +32,11 @@ from flame.system.long_loops import SHOW
 from parity.reports.printable import adapt_stream
 
 GROUPS = {
-    "First commands": ("new", "run", "parity", "portal", "table", "plot", "runs"),
-    "While runs go on": ("status", "stop", "resume"),
-    "Studies": ("sweep", "hardware", "forecast", "conditions", "figs", "export"),
-    "Check a run": ("check", "diff", "repeat", "replay", "twin", "replicate", "calibrate"),
-    "Data and other hosts": ("data", "probe", "workers", "worker"),
+    "A usual study": ("new", "run", "table", "plot", "portal", "export"),
+    "Larger studies": ("sweep", "hardware", "figs", "conditions"),
+    "Manage runs": ("runs", "status", "stop", "resume"),
+    "Check runs": ("parity", "check", "diff", "repeat", "replay", "twin", "replicate"),
+    "Data and other hosts": ("data", "probe", "workers", "worker", "calibrate", "forecast"),
 }
 GROUP_OF = {name: group for group, names in GROUPS.items() for name in names}
 

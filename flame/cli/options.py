@@ -64,6 +64,7 @@ LogTo = Annotated[
     typer.Option(
         metavar="A,B",
         envvar="FLAME_LOG",
+        rich_help_panel="Resources and records",
         help="Log live to tensorboard, wandb, mlflow, or your callback MODULE:CLASS.",
     ),
 ]

@@ -49,7 +49,7 @@ def test_without_a_run_set_all_are_listed(flame: Any) -> None:
 def test_a_dry_run_prints_and_starts_nothing(flame: Any, tmp_path: Path) -> None:
     result = flame("run", "small", "--dry-run", "--mode", "both", "--no-wait")
     assert result.exit_code == 0
-    assert "shared condition" in result.stdout
+    assert "simulated and real" in result.stdout
     assert "no problems found" in result.stdout
     assert not (tmp_path / "runs").exists()
 
@@ -76,7 +76,7 @@ def test_a_run_set_ends_with_a_table(flame: Any, tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("width", "shown"), [(140, True), (70, False)])
+@pytest.mark.parametrize(("width", "shown"), [(140, True), (60, False)])
 def test_a_narrow_terminal_shows_the_most_important_columns(
     flame: Any, monkeypatch: pytest.MonkeyPatch, width: int, shown: bool
 ) -> None:
@@ -86,7 +86,7 @@ def test_a_narrow_terminal_shows_the_most_important_columns(
     assert row.split()[:1] == ["plain"]
     assert "COMPLETED" in row
     assert ("commits" in head) == shown
-    assert "virtual" in head
+    assert "time" in head
     assert len(head) <= width
     listed = flame("runs").stdout.splitlines()
     assert "COMPLETED" in listed[1]

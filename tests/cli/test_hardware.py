@@ -32,12 +32,13 @@ def typed(command, exit_code=0):
 
 def test_prices_of_a_run_set(tmp_path):
     small = device_file(tmp_path, "small", memory_gb=1e-6)
-    run_set = {"baselines": ["fedavg", "fwdllm"], "seeds": [1], "stop": {"rounds": 1}}
+    run_set = {"baselines": ["fedavg", "fwdllm", "fedadam"], "seeds": [1], "stop": {"rounds": 1}}
     run_set |= {"task": "tests.counting.small:TwoLayers", "trainers": 4, "goal": 2}
     (tmp_path / "experiments.yaml").write_text(yaml.safe_dump({"run_sets": {"own": run_set}}))
     said = typed(f"hardware price own --hardware {device_file(tmp_path)},{small}")
-    assert "fedavg board 40 ms 0 s" in said  # two epochs of 25 samples at 800 FLOPs
+    assert "board 40 ms 0 s" in said  # two epochs of 25 samples at 800 FLOPs
     assert "0.2 J 780 B 780 B" in said
+    assert "fedavg, fedadam device" in said
     assert said.count("too large") == 2
     assert "no `hardware`" in typed("hardware price own", exit_code=2)
 

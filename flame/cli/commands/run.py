@@ -20,9 +20,11 @@ from flame.cli.options import (
     trust_if_asked,
 )
 
-_what, _field = panel("What is run"), panel("Fields of the condition")
-_how = panel("How it is carried out (changes no result)")
-_control = panel("Control", show_default=False)
+_usual = panel("Options")  # typer shows this panel first
+_real, _sim = panel("Real runs"), panel("Simulations")
+_field, _forward = panel("Short forms of --set"), panel("Short forms for FwdLLM and FluxTune")
+_how = panel("Resources and records")
+_control = panel("Files and control", show_default=False)
 RunSet = Annotated[
     str | None,
     typer.Argument(
@@ -38,43 +40,45 @@ def run(
     run_set: RunSet = None,
     mode: Annotated[
         Literal["sim", "real", "both"],
-        _what(None, "Simulate, run for real over MQTT, or do both and compare."),
+        _usual(None, "Simulate, run for real over MQTT, or do both and compare."),
     ] = "sim",
     free: Annotated[
         bool,
-        _what(None, "Run for real without modelled delays, in the order of arrival.", "--free"),
+        _real(None, "Run for real without modelled delays, in the order of arrival.", "--free"),
     ] = False,
-    named: Annotated[str | None, _what("NAME", "The same as RUN_SET.", "--run-set")] = None,
-    only: Annotated[str | None, _what("A,B", "Only these baselines of the run-set.")] = None,
-    seeds: Annotated[str | None, _what("1,2,3", "Seeds to use instead of the run-set's.")] = None,
+    named: Annotated[str | None, _control("NAME", "The same as RUN_SET.", "--run-set")] = None,
+    only: Annotated[str | None, _usual("A,B", "Only these baselines of the run-set.")] = None,
+    seeds: Annotated[str | None, _usual("1,2,3", "Seeds to use instead of the run-set's.")] = None,
     experiments: Annotated[
-        Path | None, _what("FILE", "Use this file instead of ./experiments.yaml.")
+        Path | None, _control("FILE", "Use this file instead of ./experiments.yaml.")
     ] = None,
     sets: Annotated[
         list[str] | None,
-        _field("A.B=VALUE", "Any field, such as stop.cycles=4. Repeatable.", "--set"),
+        _usual("A.B=VALUE", "Any setting, such as stop.rounds=40. Repeatable.", "--set"),
     ] = None,
-    trainers: Annotated[int | None, _field("N", "trainers: number of trainers")] = None,
-    agg_goal: Annotated[int | None, _field("K", "goal: accepted updates per cycle")] = None,
-    concurrency: Annotated[int | None, _field("C", "concurrency: assignments in flight")] = None,
+    trainers: Annotated[int | None, _field("N", "trainers: number of clients")] = None,
+    agg_goal: Annotated[int | None, _field("K", "goal: updates per round")] = None,
+    concurrency: Annotated[
+        int | None, _field("C", "concurrency: clients that train at a time")
+    ] = None,
     delays: Annotated[
-        Literal["on", "off"] | None, _field(None, "off: all trainers are alike, and none waits")
+        Literal["on", "off"] | None, _field(None, "off: all clients are alike, and none waits")
     ] = None,
     delay_factor: Annotated[
         float | None, _field("F", "delays.factor: divides the modelled delays")
     ] = None,
     max_runtime: Annotated[
-        float | None, _field("S", "stop.runtime_s: limit on stamp time in seconds")
+        float | None, _field("S", "stop.runtime_s: limit on virtual time in seconds")
     ] = None,
     max_data_id: Annotated[
-        int | None, _field("B", "stop.commits: number of commits; each ends a bin")
+        int | None, _forward("B", "stop.commits: number of commits; each ends a bin")
     ] = None,
-    var_threshold: Annotated[float | None, _field("V", "commit.variance.threshold")] = None,
+    var_threshold: Annotated[float | None, _forward("V", "commit.variance.threshold")] = None,
     max_iter_per_data_id: Annotated[
-        int | None, _field("M", "commit.cap.max: maximum cycles per bin")
+        int | None, _forward("M", "commit.cap.max: maximum cycles per bin")
     ] = None,
     var_stopping_policy: Annotated[
-        str | None, _field("P", "commit: off, fixed_cap or plateau, besides the variance")
+        str | None, _forward("P", "commit: off, fixed_cap or plateau, besides the variance")
     ] = None,
     partition: Annotated[str | None, _field("P", "partition.type")] = None,
     avail_trace: Annotated[
@@ -83,13 +87,13 @@ def run(
     trace_time_scale: Annotated[
         float | None, _field("X", "availability.time_scale: speed-up of the trace")
     ] = None,
-    agg_rate_type: Annotated[str | None, _field("T", "rate.type")] = None,
+    agg_rate_type: Annotated[str | None, _forward("T", "rate.type")] = None,
     target_acc: Annotated[float | None, _field("A", "stop.target.at_least: score to reach")] = None,
     converge_window: Annotated[
         int | None, _field("W", "stop.target.window: for so many evaluations")
     ] = None,
     stall_window_s: Annotated[
-        float | None, _field("S", "stop.stall.window_s: stamp time without progress")
+        float | None, _field("S", "stop.stall.window_s: virtual time without progress")
     ] = None,
     stall_window_h: Annotated[float | None, _field("H", "stop.stall.window_s, in hours")] = None,
     stall_on: Annotated[str | None, _field("WHAT", "stop.stall.on: score, loss, either")] = None,
@@ -100,54 +104,52 @@ def run(
         float | None, _field("D", "stop.stall.loss_min_rel_delta: of the loss, relative")
     ] = None,
     broker: Annotated[
-        str, _how("NAME", "Real: embedded, mosquitto, or HOST:PORT of a running one.")
+        str, _real("NAME", "The MQTT broker: embedded, mosquitto, or HOST:PORT of a running one.")
     ] = "embedded",
-    workers: Annotated[int, _how("W", "Real: processes that host the trainers.")] = 2,
-    remote: Annotated[
-        int, _how("W", "Real: workers that join from other hosts (`flame worker`).")
-    ] = 0,
+    workers: Annotated[int, _real("W", "Processes that host the clients.")] = 2,
+    remote: Annotated[int, _real("W", "Workers that join from other hosts (`flame worker`).")] = 0,
     broker_user: Annotated[
-        str | None, _how("NAME", "Real: user at the broker; password in $FLAME_BROKER_PASSWORD.")
+        str | None, _real("NAME", "User at the broker; password in $FLAME_BROKER_PASSWORD.")
     ] = None,
-    broker_ca: Annotated[str | None, _how("FILE", "Real: the broker's CA certificate.")] = None,
+    broker_ca: Annotated[str | None, _real("FILE", "The broker's CA certificate.")] = None,
     wait: Annotated[
-        bool, _how(None, "Real: wait for the modelled delays, or only keep their order.")
+        bool, _real(None, "Wait for the modelled delays, or only keep their order.")
     ] = True,
     pin: Annotated[
-        bool, _how(None, "Real: keep each process on its own core.", "--pin", show_default=False)
+        bool, _real(None, "Keep each process on its own core.", "--pin", show_default=False)
     ] = False,
     faults: Annotated[
         str | None,
-        _how("S|FILE", "Real: kill a process every S seconds, or follow a plan of faults."),
+        _real("S|FILE", "Kill a process every S seconds, or follow a plan of faults."),
     ] = None,
     pool: Annotated[
-        str, _how("P", "Sim: compute processes; 0 for none, auto for what is fastest here.")
+        str, _sim("P", "Compute processes; 0 for none, auto for what is fastest here.")
     ] = "auto",
     executor: Annotated[
         str | None,
-        _how(
+        _sim(
             "WHERE",
-            "Sim: stacked, a Ray cluster (ray, ray://HOST), or your own MODULE:NAME.",
+            "Compute stacked, on a Ray cluster (ray, ray://HOST), or by your MODULE:NAME.",
         ),
     ] = None,
     allow_rounding: Annotated[
-        bool, _how(None, "Sim: stack also where that changes the last bits.", show_default=False)
+        bool, _sim(None, "Stack also where that changes the last bits.", show_default=False)
     ] = False,
-    gpus: Annotated[float, _how("G", "Sim: share of a GPU that Ray gives each computation.")] = 0.0,
+    gpus: Annotated[float, _sim("G", "Share of a GPU that Ray gives each computation.")] = 0.0,
     wire: Annotated[
         Literal["reference", "roundtrip"],
-        _how("HOW", "Sim: reference, or roundtrip to encode and decode messages."),
+        _sim("HOW", "Pass messages by reference, or roundtrip to encode them."),
     ] = "reference",
     latency: Annotated[
         str | None,
-        _how(
+        _sim(
             "FILE",
-            "Sim: the testbed or the lateness in a file of `flame calibrate`.",
+            "The testbed or the lateness in a file of `flame calibrate`.",
             "--testbed",
             "--latency",
         ),
     ] = None,
-    draw: Annotated[int, _how("D", "Sim: number of the sequence of these draws.")] = 0,
+    draw: Annotated[int, _sim("D", "Number of the sequence of these draws.")] = 0,
     device: Annotated[
         str, _how("NAME", "Where torch computes: cpu, cuda:0,1, cuda:all, mps or auto.")
     ] = "cpu",
@@ -169,13 +171,13 @@ def run(
     after: Annotated[
         str | None, _control("A,B", "What to do afterwards: parity (for pairs), sanity, plot.")
     ] = None,
-    parity: Annotated[bool, _control(None, "Compare the pairs of --mode both (default).")] = True,
+    parity: Annotated[bool, _real(None, "Compare the pairs of --mode both (default).")] = True,
     lenient: Annotated[
-        bool, _control(None, "Forgive `equal, but this machine was too slow`.", "--lenient")
+        bool, _real(None, "Forgive `equal, but this machine was too slow`.", "--lenient")
     ] = False,
     require: Annotated[
         list[str] | None,
-        _control("A,B", "Fail unless these have acted: all, commits, plateau, grad_aware, ..."),
+        _real("A,B", "Fail unless these have acted: all, commits, plateau, grad_aware, ..."),
     ] = None,
     runs: Annotated[Path, _control("DIR", "Folder for run directories (runs).")] = Path("runs"),
     portal: Annotated[
@@ -183,17 +185,15 @@ def run(
     ] = False,
     resume: Annotated[
         bool,
-        _control(
+        _usual(
             None, "Keep finished runs, resume interrupted ones, extend shorter ones.", "--resume"
         ),
     ] = False,
     dry_run: Annotated[
-        bool, _control(None, "Check everything, but run nothing.", "--dry-run")
+        bool, _usual(None, "Check everything, but run nothing.", "--dry-run")
     ] = False,
-    verbose: Annotated[
-        bool, _control(None, "Show all settings first, as --dry-run does.", "--verbose", "-v")
-    ] = False,
-    yes: Annotated[bool, _control(None, "Don't ask for confirmation.", "--yes", "-y")] = False,
+    verbose: Annotated[bool, _usual(None, "Show all settings first.", "--verbose", "-v")] = False,
+    yes: Annotated[bool, _usual(None, "Don't ask for confirmation.", "--yes", "-y")] = False,
     force: Annotated[bool, _control(None, "Run in spite of warnings.", "--force")] = False,
     clean: Annotated[
         bool, _control(None, "First end processes left by earlier runs.", "--clean")

@@ -20,11 +20,13 @@ from flame.cli.consoles import table
 from flame.cli.screens import follow
 from flame.cli.screens.answers import show_answers
 from flame.cli.screens.debugging import display
+from flame.cli.screens.hardware import in_units
 from flame.cli.screens.progress import Applies, Live, Plain, Printed, progress, span
 from flame.cli.screens.slopes import show_slope_differences
 from flame.config.condition import Condition
 from flame.config.wording.words import is_in_rounds
 from flame.config.world import World
+from flame.costs import JOULES
 from flame.launch.pair import Runner, compare, run_both
 from flame.launch.preflight.plan import Plan
 from flame.launch.run import Run
@@ -38,8 +40,8 @@ from flame.telemetry.rundir import GOOD, RunDir
 if TYPE_CHECKING:
     from parity.engine import Report
 
-NUMBERS = ("cycles", "commits", "score", "wall", "virtual", "speed-up")
-SPARE = ("commits", "cycles", "score", "seed")
+NUMBERS = ("cycles", "commits", "score", "held_out", "time", "energy", "wall", "speed-up")
+SPARE = ("speed-up", "commits", "wall", "cycles", "seed", "score")
 """Columns to drop on a narrow terminal, in this order."""
 
 
@@ -289,56 +291,46 @@ def _show_extents(reports: Sequence["Report"], out: Console) -> None:
 
 def closing_table(pairs: list[Pair], console: Console) -> Table:
     """Return a table with one row per run."""
-    compared = any(pair.report or pair.why for pair in pairs)
-    aside = any(end.held_out is not None for pair in pairs for end in pair.ends)
-    more = [*(["held_out"] if aside else []), *(["parity"] if compared else [])]
-    titles = ["baseline", "seed", "world", "verdict", *NUMBERS, *more]
-    rows: list[list[Text | str]] = []
+    ends = [end for pair in pairs for end in pair.ends]
+    rows = []
     for pair in pairs:
-        for end in pair.ends:
-            board = _scoreboard(pair) if end is pair.ends[-1] else ""
-            rows.append(
-                [
-                    *_cells(end),
-                    *([_score(end.held_out)] if aside else []),
-                    *([board] if compared else []),
-                ]
-            )
-    names = {end.score_name for pair in pairs for end in pair.ends if end.score is not None}
+        rows += [_cells(end) for end in pair.ends]
+        if pair.ends and (pair.report or pair.why):
+            rows[-1]["parity"] = _scoreboard(pair)
+    titles = ["baseline", "seed", "world", "verdict", *NUMBERS, "parity"]
+    names = {end.score_name for end in ends if end.score is not None}
     shown = {"score": names.pop() or "score"} if len(names) == 1 else {}
-    if all(is_in_rounds(end.condition) for pair in pairs for end in pair.ends):
+    if all(is_in_rounds(end.condition) for end in ends):
         shown |= {"cycles": "rounds"}
-        same = titles.index("commits")
-        del titles[same]
-        for row in rows:
-            del row[same]
-    return table(console, titles, rows, SPARE, [*NUMBERS, "held_out"], shown=shown)
+        titles.remove("commits")
+    titles = [title for title in titles if any(title in row for row in rows)]
+    cells = [[row.get(title, "-" * (title in NUMBERS)) for title in titles] for row in rows]
+    return table(console, titles, cells, SPARE, NUMBERS, folded="parity", shown=shown)
 
 
-def _cells(end: Outcome) -> list[Text | str]:
-    verdict = Text(end.verdict, "green" if end.well else "bold red")
-    name: list[Text | str] = [
-        end.condition.name,
-        str(end.condition.seed),
-        "twin" if end.is_twin else end.world.kind,
-        verdict,
-    ]
-    if end.run is None:
-        return [*name, *["-"] * len(NUMBERS)]
-    rate = (
-        f"{end.run.virtual_s / end.run.wall_s:.1f}"
-        if end.world.kind == "sim" and end.run.wall_s
-        else "-"
-    )
-    return [
-        *name,
-        str(end.run.cycles),
-        str(end.run.commits),
-        _score(end.score),
-        span(end.run.wall_s),
-        span(end.run.virtual_s),
-        rate,
-    ]
+def _cells(end: Outcome) -> dict[str, Text | str]:
+    cells: dict[str, Text | str] = {
+        "baseline": end.condition.name,
+        "seed": str(end.condition.seed),
+        "world": "twin" if end.is_twin else end.world.kind,
+        "verdict": Text(end.verdict, "green" if end.well else "bold red"),
+    }
+    if (run := end.run) is None:
+        return cells
+    if end.held_out is not None:
+        cells["held_out"] = _score(end.held_out)
+    if end.condition.hardware and end.well:
+        joules = run.frame("agg_round")["joules"]
+        cells["energy"] = in_units(None if joules.has_nulls() else joules.sum(), JOULES)
+    if end.world.kind == "sim" and run.wall_s:
+        cells["speed-up"] = f"{run.virtual_s / run.wall_s:.1f}"
+    return cells | {
+        "cycles": str(run.cycles),
+        "commits": str(run.commits),
+        "score": _score(end.score),
+        "time": span(run.virtual_s),
+        "wall": span(run.wall_s),
+    }
 
 
 def _score(value: float | None) -> str:

@@ -26,7 +26,6 @@ if TYPE_CHECKING:
     from flame.hardware.fitting import TimedStep
 
 PRICE_TITLES = (
-    "baseline",
     "device",
     "computing",
     "transfer",
@@ -47,40 +46,42 @@ def show_prices(
     if hardware is not None:
         patches.append(Patch(("hardware",), names(hardware), f"--hardware {hardware}"))
     resolved = load(experiments).resolve(run_set, only=names(only), seeds=[1], patches=patches)
-    lines, notes, samples = [], dict[str, list[str]](), set[int]()
+    blocks: dict[tuple[tuple[str, ...], ...], list[str]] = {}
+    notes, samples = dict[str, list[str]](), set[int]()
     for condition in (each.condition for each in resolved):
         with consoles.err().status(f"counting the work of {condition.baseline}", spinner="dots"):
             priced = price_work(condition)
-        lines += [_price_cells(condition.baseline, row) for row in priced.rows.to_dicts()]
+        block = tuple(map(_price_cells, priced.rows.to_dicts()))
+        blocks.setdefault(block, []).append(condition.baseline)
         samples |= {*priced.rows["samples"]}
         for note in priced.notes:
             notes.setdefault(note, []).append(condition.baseline)
     out, titles = consoles.out(), PRICE_TITLES
-    out.print(consoles.table(out, titles, lines, ("work", "transfer"), titles[2:]))
+    for block, baselines in blocks.items():
+        out.print(", ".join(baselines), style="cyan")
+        out.print(consoles.table(out, titles, block, ("work", "down", "up"), titles[1:]))
     held = " or ".join(map(str, sorted(samples)))
-    out.print(f"One assignment of the median client, which has {held} samples.")
+    out.print(f"One update of the median client, which has {held} samples.")
     for note, baselines in notes.items():
         whose = "" if len(baselines) == len(resolved) else f"{', '.join(baselines)}: "
         out.print(Text(f"note: {whose}{note}", "yellow"))
 
 
-def _price_cells(baseline: str, row: Mapping[str, Any]) -> list[Text]:
-    memory = _in_units(row["peak_bytes"], BYTES)
-    cells = [
-        baseline,
+def _price_cells(row: Mapping[str, Any]) -> tuple[str, ...]:
+    memory = in_units(row["peak_bytes"], BYTES)
+    return (
         row["device"],
-        _in_units(row["seconds"], ((1e-3, "ms"), *SECONDS)),
-        _in_units(row["transfer_s"], SECONDS),
+        in_units(row["seconds"], ((1e-3, "ms"), *SECONDS)),
+        in_units(row["transfer_s"], SECONDS),
         memory if row["fits"] else f"too large: {memory}",
-        _in_units(row["joules"], JOULES),
-        _in_units(row["down_bytes"], BYTES),
-        _in_units(row["up_bytes"], BYTES),
-        _in_units(row["flops"], FLOPS),
-    ]
-    return [Text(cell, "" if row["fits"] else "dim") for cell in cells]
+        in_units(row["joules"], JOULES),
+        in_units(row["down_bytes"], BYTES),
+        in_units(row["up_bytes"], BYTES),
+        in_units(row["flops"], FLOPS),
+    )
 
 
-def _in_units(value: float | None, scales: Sequence[Scale]) -> str:
+def in_units(value: float | None, scales: Sequence[Scale]) -> str:
     if value is None:
         return "-"
     size, unit = next((scale for scale in reversed(scales) if value >= scale[0]), scales[0])

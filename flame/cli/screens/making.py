@@ -14,7 +14,7 @@ from rich.console import Console
 from flame.cli import consoles
 from flame.cli.consoles import BAD, REFUSED, WELL, say
 from flame.cli.screens import debugging
-from flame.cli.screens.preflight import gate, show
+from flame.cli.screens.preflight import gate, show, show_problems
 from flame.cli.screens.start import show_briefly
 from flame.launch.preflight.findings import Findings, examine
 from flame.launch.preflight.issue import is_refused
@@ -105,10 +105,14 @@ def _check(plans: Sequence[Plan], flags: MakingFlags) -> tuple[Plan, Findings]:
     if is_sweep:
         _show_problems(found, err, flags)
         return plan, found
-    if flags.dry_run or flags.verbose:
-        show(plan, found, consoles.out() if flags.dry_run else err, force=flags.force)
+    console = consoles.out() if flags.dry_run else err
+    if flags.verbose:
+        show(plan, found, console, force=flags.force)
     else:
-        show_briefly(plan, found, err, force=flags.force)
+        if not is_refused(found.issues, flags.force):
+            show_briefly(plan, found, console)
+        if found.issues or flags.dry_run:
+            show_problems(found, console, force=flags.force)
     debugging.show_failed_trials(found, printed.getvalue(), err, verbose=flags.verbose)
     if plan.sim and not (flags.dry_run or is_refused(found.issues, flags.force)):
         print(printed.getvalue(), end="")  # the run won't repeat the calls that printed this

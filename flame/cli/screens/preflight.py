@@ -1,4 +1,4 @@
-"""Prints the pre-flight check: what will be run, and problems.
+"""Prints the pre-flight check of `--verbose`: what will be run, and problems.
 
     shared condition    fields that all runs have in common
     baselines           a column for each; differences and overridden fields are marked
@@ -57,6 +57,10 @@ def show(plan: Plan, found: Findings, console: Console, *, force: bool = False) 
     _header(console, "machine")
     console.print(grid_of(machine_rows(plan, found)))
     _header(console, "gate")
+    show_problems(found, console, force=force)
+
+
+def show_problems(found: Findings, console: Console, *, force: bool) -> None:
     if found.issues:
         console.print(gate(found.issues, force))
     else:

@@ -1,50 +1,75 @@
-"""The few lines with which `flame run` starts: what will run, what differs, what is wrong."""
+"""The few lines with which `flame run` starts: what will run, what differs, what is wrong.
 
-from collections.abc import Iterator, Sequence
-from typing import Any
+What most baselines share has a row for each topic. A baseline that deviates has a row of its own.
+"""
+
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Mapping
+from statistics import fmean
 
 from rich.console import Console
 from rich.text import Text
 
-from flame.cli.screens.preflight import gate, grid_of, in_words, machine_rows
+from flame.cli.screens.preflight import grid_of, in_words, machine_rows
 from flame.config.checks.comparable import shared_fps
+from flame.config.checks.differences import flatten
+from flame.config.condition import Condition
+from flame.config.fleet.link_traces import read_traces
 from flame.config.stops import StopRules
 from flame.config.wording.described import describe_parts
+from flame.config.wording.notable import notable_settings
 from flame.config.wording.words import is_in_rounds
+from flame.hardware.fleet import DeviceFleet
 from flame.launch.preflight.estimates.disk import describe_disk, disk_needed
-from flame.launch.preflight.estimates.duration import describe_all
+from flame.launch.preflight.estimates.duration import SAMPLED, describe_all
+from flame.launch.preflight.estimates.measure import LearnerFacts
 from flame.launch.preflight.findings import Findings
-from flame.launch.preflight.issue import is_refused
 from flame.launch.preflight.plan import Plan
 
-WITH_VALUES = 3
-"""Of more baselines than this, only the names of the fields that differ are shown."""
 NOTABLE_BYTES = 10**9
-LONGEST = 30
-"""Characters of a value."""
+MOST_DEVICES = 6
+MODES = {"sim": "simulated", "real": "real"}
+TOPICS = {
+    "method": "training",
+    "wan": "network",
+    "select": "selection",
+    "rate": "weighting",
+    "server_opt": "server",
+    "eval": "evaluation",
+    "trainers": "clients",
+}
+"""The field's words for settings."""
+IN_OTHER_ROWS = (
+    "baseline",
+    "seed",
+    "goal",
+    "concurrency",
+    "loop",
+    "hardware",
+    "delays.values",
+    "wan.up_trace",
+    "wan.down_trace",
+)
+IN_HEADLINES = ("trainers", "task.type", "stop.")
+"""The title and the row `until` have those of the first baseline."""
 COUNTS = "a cycle collects updates from clients; a commit makes a new model from one cycle or more"
 
 
-def show_briefly(plan: Plan, found: Findings, console: Console, *, force: bool) -> None:
-    """Print what will run, and its problems; only these if nothing will."""
-    if not is_refused(found.issues, force):
-        first = plan.conditions[0]
-        task, *_ = describe_parts(first)
-        title = Text.assemble((plan.run_set, "bold"), f": {first.trainers} clients on {task}")
-        console.print(title.append("  (--verbose shows all settings)", "dim"))
-        console.print(grid_of([*_rows(plan, found)]))
-    if found.issues:
-        console.print(gate(found.issues, force))
+def show_briefly(plan: Plan, found: Findings, console: Console) -> None:
+    """Print what will run."""
+    first = plan.conditions[0]
+    task, *_ = describe_parts(first)
+    title = Text.assemble((plan.run_set, "bold"), f": {first.trainers} clients on {task}")
+    console.print(title.append("  (--verbose shows all settings)", "dim"))
+    console.print(grid_of([*_rows(plan, found)]))
 
 
 def _rows(plan: Plan, found: Findings) -> Iterator[tuple[str, str]]:
     seeds = f"seed{'s' * (len(plan.seeds) > 1)} {', '.join(map(str, plan.seeds))}"
-    worlds = " and ".join(dict.fromkeys(world.kind for world in plan.worlds))
-    yield "runs", f"{', '.join(plan.baselines)}; {seeds}; {worlds}"
+    modes = " and ".join(dict.fromkeys(MODES[world.kind] for world in plan.worlds))
+    yield "runs", f"{', '.join(plan.baselines)}; {seeds}; {modes}"
     conditions = [each.condition for each in plan.baselines.values()]
-    plain = [each.model_dump(mode="json", exclude={"baseline"}) for each in conditions]
-    if differing := [*_differing(plain)]:
-        yield "differ in", ", ".join(differing)
+    yield from _setting_rows(conditions, found, is_real=plan.real is not None)
     in_rounds = all(map(is_in_rounds, conditions))
     limits = " or ".join(_limits(conditions[0].stop, "rounds" if in_rounds else "commits"))
     yield "until", f"{limits}; {describe_all(plan, found.measured, found.machine)}"
@@ -82,21 +107,56 @@ def _limits(stop: StopRules, commits: str) -> Iterator[str]:
             yield f"{rule} {in_words(rule, limit)}"
 
 
-def _differing(values: Sequence[Any], place: str = "") -> Iterator[str]:
-    """Yield the outermost differences. Policies of different types aren't compared inside."""
-    if all(each == values[0] for each in values):
-        return
-    names = [*map(_name, values)]
-    if all(isinstance(each, dict) for each in values) and len({*names}) == 1:
-        for key in dict.fromkeys(key for each in values for key in each):
-            yield from _differing([each.get(key) for each in values], f"{place}.{key}".lstrip("."))
-    elif len(values) <= WITH_VALUES and len({*names}) > 1 and max(map(len, names)) <= LONGEST:
-        yield f"{place} ({' | '.join(names)})"
-    else:
-        yield place
+def _setting_rows(
+    conditions: list[Condition], found: Findings, *, is_real: bool
+) -> Iterator[tuple[str, str]]:
+    hidden = IN_OTHER_ROWS if is_real else (*IN_OTHER_ROWS, "limits.")
+    notable, values = {}, {}
+    for condition in conditions:
+        name, plain = condition.baseline, flatten(condition.model_dump(mode="json"))
+        read = dict(_as_read(condition, found.measured[name]))
+        values[name] = {key: in_words("values", value) for key, value in plain} | read
+        keys = [key for key in notable_settings(condition) if not key.startswith(hidden)]
+        notable[name] = {key: values[name][key] for key in (*keys, *read)}
+    counts = Counter(pair for settings in notable.values() for pair in settings.items())
+    usual = dict(pair for pair, count in counts.items() if 2 * count > len(conditions))
+    yield from _by_topic({key: usual[key] for key in usual if not key.startswith(IN_HEADLINES)})
+    first = values[conditions[0].baseline]
+    usual |= {key: first[key] for key in first if key.startswith(IN_HEADLINES)}
+    for name, settings in notable.items():
+        own = {key: values[name].get(key, "-") for key in settings | usual}
+        if own := {key: text for key, text in own.items() if text != usual.get(key)}:
+            yield name, "; ".join(map(": ".join, _by_topic(own)))
 
 
-def _name(value: Any) -> str:
-    if isinstance(value, list):
-        return "+".join(map(_name, value)) or "-"
-    return str(value.get("type", "set")) if isinstance(value, dict) else in_words("", value)
+def _by_topic(settings: Mapping[str, str]) -> list[tuple[str, str]]:
+    """Return rows such as `partition`, `dirichlet, alpha 0.3`."""
+    topics = defaultdict(list)
+    for key, text in settings.items():
+        field, _, inner = key.removesuffix(".type").partition(".")
+        words = f"no {inner}" if text == "-" else f"{inner} {text}"
+        topics[TOPICS.get(field, field)].append(words.strip())
+    return [(topic, ", ".join(parts)) for topic, parts in topics.items()]
+
+
+def _as_read(condition: Condition, measured: LearnerFacts) -> Iterator[tuple[str, str]]:
+    """Describe rounds, devices and traces. A trace in a wrong unit shows in its mean rate."""
+    goal, at_once = condition.start
+    kind = "asynchronous, " if condition.loop == "async" else ""
+    more = f", {at_once} at work" if at_once != goal else ""
+    topic = "rounds" if is_in_rounds(condition) else "cycles"
+    yield topic, f"{kind}{goal} client{'s' * (goal > 1)} each{more}"
+    if condition.hardware and measured.work:
+        clients = min(condition.trainers, SAMPLED)
+        fleet = DeviceFleet(condition.hardware, measured.work.devices, clients)
+        names = Counter(fleet.device(client).name for client in range(clients))
+        shares = [f"{count / clients:.0%} {name}" for name, count in names.most_common()]
+        rest = f" and {len(names) - MOST_DEVICES} more" if len(names) > MOST_DEVICES else ""
+        yield "devices", ", ".join(shares[:MOST_DEVICES]) + rest
+    elif delays := condition.delays.values:
+        ends = dict.fromkeys(f"{end:g}" for end in (min(delays), max(delays)))
+        yield "delays", f"{' to '.join(ends)} s a {'pass' if condition.delays.per_pass else 'step'}"
+    for way, paths in condition.wan.traces.items():
+        rates = [trace.mean_mbit for trace in read_traces(paths, f"wan.{way}_trace")]
+        spread = f" ({len(rates)} traces, {min(rates):.4g} to {max(rates):.4g})" * (len(rates) > 1)
+        yield f"{way}link", f"{fmean(rates):.4g} Mbit/s on average{spread}"

@@ -1,0 +1,42 @@
+"""The settings of a condition that its baseline's name and the defaults don't imply."""
+
+from collections.abc import Iterator
+from typing import Any
+
+from pydantic import BaseModel
+
+from flame.config.baselines import shipped_baselines
+from flame.config.checks.differences import flatten
+from flame.config.condition import Condition
+
+LOCAL_TRAINING = ("method.lr", "method.epochs", "method.steps", "method.batch_size")
+"""Every paper states them, and their defaults differ between baselines and classes."""
+
+
+def notable_settings(condition: Condition) -> dict[str, Any]:
+    """Return them by their flat names, such as `partition.alpha`."""
+    implied = dict(flatten(shipped_baselines().get(condition.baseline, {})))
+    changed = tuple(_changed(condition, None, ""))
+    notable = {}
+    for name, value in flatten(condition.model_dump(mode="json")):
+        written = implied.get(name, implied.get(name.removesuffix(".type"), ...))
+        is_own = f"{name}.".startswith(changed) and value != written
+        if is_own or (name in LOCAL_TRAINING and value is not None):
+            notable[name] = value
+    return notable
+
+
+def _changed(value: Any, default: Any, place: str) -> Iterator[str]:
+    """Yield the names of what differs from its default, each with a dot at its end."""
+    if value == default:
+        return
+    if not isinstance(value, BaseModel):
+        yield place
+        return
+    is_same_type = type(value) is type(default)
+    if not is_same_type:
+        yield f"{place}type."
+    for name, field in type(value).model_fields.items():
+        usual = field.get_default(call_default_factory=True, validated_data=vars(value))
+        inner = getattr(default, name) if is_same_type else usual
+        yield from _changed(getattr(value, name), inner, f"{place}{name}.")
