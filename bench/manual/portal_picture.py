@@ -51,17 +51,19 @@ def main() -> None:
         trainers=20,
         goal=4,
         concurrency=6,
-        delays={"values": [0.1, 0.15, 0.2, 0.3]},
+        hardware="phones",
+        wan={"down_mbit": 2, "up_mbit": 0.5},
         stop={"rounds": 40},
     )
     with TemporaryDirectory() as runs:
-        pair = flame.pair(condition, runs=runs)
+        pair = flame.pair(condition, runs=runs, wait=False)
         if pair.verdict != "EQUAL":
             sys.exit(pair.explain())
         view = f"runs={pair.real.path.name},{pair.sim.path.name}"
-        with portal_page(Path(runs), view, width=1180, height=760, scale=1.5) as page:
+        with portal_page(Path(runs), view, width=1280, height=800, scale=1.5) as page:
             page.get_by_text("Equal, bit for bit").first.wait_for()
             page.wait_for_selector("canvas")
+            page.wait_for_selector("#targets table")
             page.screenshot(path=picture)
 
 

@@ -7,7 +7,9 @@ and history use the same rule.
 
 from collections import defaultdict, deque
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from datetime import datetime
+from functools import cached_property
 from hashlib import sha1
 from heapq import merge, nlargest
 from pathlib import Path
@@ -18,12 +20,15 @@ import orjson
 from flame.analysis.opened import open_run
 from flame.analysis.tuning import is_on_test_set, tuning_metric
 from flame.config.checks.differences import flatten
+from flame.config.fleet.counted import ClientCosts
 from flame.config.wording.described import describe_parts
 from flame.config.wording.words import is_in_rounds
+from flame.core.time import SECOND
 from flame.errors import TelemetryError
 from flame.policies.plugins import is_external
 from flame.portal.records import ROOT, VERSION, Derivation, Record
 from flame.portal.tail import RewoundError, Tail
+from flame.runtime.books.counted_work import read_work
 from flame.telemetry.experiment import arm_of, is_whole, world_settings
 from flame.telemetry.metrics import KEYS, PER_CLASS, Metrics, key_of
 from flame.telemetry.origin import NAME as ORIGIN
@@ -188,6 +193,7 @@ class History:
             "path": path,
             "children": [self._child(child) for child in children],
             "state": None if children else self.explain(path.rpartition("/")[2]),
+            "device": self._device(path),
             "total": self._total(path),
             "spent": self.derivation.spent,
             "processes": self.derivation.processes if path == ROOT else {},
@@ -208,8 +214,22 @@ class History:
             "path": path,
             **({"trainers": 0} if is_trainer else self._counts(path)),
             "state": self.explain(name) if is_trainer else None,
+            "device": self._device(path),
             "total": self._total(path),
         }
+
+    def _device(self, path: str) -> str | None:
+        """Return the name of a client's device, as its file was when the run began."""
+        with suppress(TelemetryError):  # a run that is just starting hasn't stored its devices
+            if path not in self._members() and self._costs:
+                device = self._costs.device(path.rpartition("/")[2])
+                return device.name if device else None
+        return None
+
+    @cached_property
+    def _costs(self) -> ClientCosts | None:
+        work = read_work(self.run.path, is_counted=bool(self.condition.hardware))
+        return ClientCosts(self.condition, work) if work else None
 
     def _total(self, path: str) -> dict[str, float]:
         state = self.derivation.states.get(path)
@@ -334,21 +354,24 @@ def summarize(path: Path, verdict: str) -> Record:
 
 
 def ranking(run: RunDir) -> Record:
-    """Return what a run's rivals share with it, and the value that ranks them.
+    """Return what a run's rivals share with it, the value that ranks them, and its costs.
 
     Raises TelemetryError.
     """
-    last = run.telemetry.frame("agg_eval", "score", "metrics").tail(1).rows()
-    score, metrics = last[0] if last else (None, None)
+    last = run.telemetry.frame("agg_eval", "score", "metrics", "stamp_ns").tail(1).rows()
+    score, metrics, stamp = last[0] if last else (None, None, None)
     found, method, arm = orjson.loads(metrics or "{}"), run.condition.method, arm_of(run)
     metric = "validation_score" if "validation_score" in found else "score"
     value = found.get("validation_score", score)
-    if is_external(method) or method.has_personal_models:  # only all records have their scores
+    costs = {"time": stamp and stamp / SECOND}
+    # Reading all records is slow, but only they have personal scores and the table's energy.
+    if is_external(method) or method.has_personal_models or run.condition.hardware:
         opened = open_run(run)
         value = opened.final(metric := tuning_metric([opened]))
+        costs["energy"] = opened.final("joules") if opened.has_cost("joules") else None
     by = "the test set" if is_on_test_set(metric) else "validation data"
     rivalry = [arm.condition_fp, arm.kind, arm.world, method.type]
-    return {"rivalry": " ".join(rivalry), "tuned": {"value": value, "by": by}}
+    return {"rivalry": " ".join(rivalry), "tuned": {"value": value, "by": by}, **costs}
 
 
 def _inputs_of(run: RunDir) -> list[list[str]]:

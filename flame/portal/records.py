@@ -187,6 +187,8 @@ class Derivation:
     def _straggler(self, line: Record, record: Record) -> Iterator[Record]:
         if record["dropped"]:
             self._work.pop(record["id"], None)
+            wasted = {"bytes_up": (record["up_bytes"], 1.0), "passes": (record["passes"], 1.0)}
+            self._window[record["trainer"]].append(wasted)
         yield from ()
 
     def _accepted(self, line: Record, record: Record) -> Iterator[Record]:

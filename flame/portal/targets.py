@@ -1,10 +1,10 @@
-"""What a run has spent to reach any score, from the same curve as `flame table --target`."""
+"""The numbers of `flame table` for one run: its last ones, and its costs to reach any score."""
 
 import polars as pl
 
 from flame.analysis.curve import trained
 from flame.analysis.opened import open_run
-from flame.analysis.paper_table import TITLES, target_costs
+from flame.analysis.paper_table import TITLES, heading, target_costs, usual_metrics
 from flame.portal.records import Record
 from flame.telemetry.rundir import RunDir
 
@@ -13,17 +13,21 @@ def costs_to_targets(run: RunDir) -> Record:
     """Return the evaluations that beat all before them, since only these can first reach a target.
 
     `scores` rise, and each of `costs` has a title, a unit, and a value for each score. A cost that
-    the run hasn't recorded is absent.
+    the run hasn't recorded is absent. `last` has the measures of the last evaluation.
 
     Raises TelemetryError.
     """
     opened = open_run(run)
     if not opened.curve.height:
-        return {"scores": [], "costs": {}}
+        return {"scores": [], "costs": {}, "last": {}}
     score = pl.col("score")
     best = trained(opened.curve).drop_nulls("score").filter(score.cum_max().is_first_distinct())
     costs = {}
     for column in filter(opened.has_cost, target_costs([opened])):
         title, units = TITLES.get(column, (column, ((1.0, ""),)))
         costs[column] = {"title": title, "unit": units[0][1], "values": best[column].to_list()}
-    return {"scores": best["score"].to_list(), "costs": costs}
+    last = {
+        name: {"title": heading(name, [opened])[0], "value": opened.final(name)}
+        for name in (*usual_metrics([opened]), *costs)
+    }
+    return {"scores": best["score"].to_list(), "costs": costs, "last": last}

@@ -17,7 +17,7 @@ from flame.figures.page import with_looks
 from flame.figures.scene import Scene
 from flame.launch.results.exporting import export_tables
 from flame.portal import archive, server
-from flame.portal.history import History
+from flame.portal.history import History, summarize
 from flame.telemetry.rundir import RunDir
 from tests.counting.small import GRADIENT, TwoLayers, condition, device_file
 from tests.portal.browsing import browser, needs_chromium, reader  # noqa: F401
@@ -178,6 +178,10 @@ def test_the_portals_rows_add_up_to_the_curve(runs, name):
         assert [row[cost] for row in closes] == [*sums] == pytest.approx(curve[cost].to_list())
     total = history.node("root")["total"]
     assert [total[cost] for cost in COSTS] == pytest.approx(curve[COSTS].row(-1))
+    listed = summarize(runs[name].path, "")
+    assert (listed["time"], listed["energy"]) == pytest.approx(curve["time", "energy"].row(-1))
+    paths = map(history.derivation.path_of, history.condition.nodes)
+    assert [history.node(path)["device"] for path in paths] == ["board", "slow"] * 2
 
 
 def test_the_server_has_the_costs_of_the_table_for_every_target(runs):
@@ -225,8 +229,14 @@ def test_the_page_shows_them_only_where_they_were_recorded(runs, tmp_path, reade
 
     _, *rows = show("hardware", "plain", more="&axis=joules")
     assert [row[-1] == "-" for row in rows].count(True) == 1
+    page.click("#metrics summary >> text=Cost")
     page.wait_for_selector("#metrics canvas")
     assert all(words in reader.text("#metrics") for words in LABELS)
+    page.set_viewport_size({"width": 1280, "height": 800})
+    show("hardware")
+    traffic = page.evaluate("(of) => fmt(of, 'B')", runs["hardware"].curve()["traffic"][-1])
+    assert f"traffic\n{traffic}" in reader.text(".tiles")
+    assert page.evaluate("document.querySelector('.first').getBoundingClientRect().bottom") < 800
     assert show("plain")[0] == ["seeds", "rounds", "time", "traffic"]
     assert "of the clients" not in reader.text("#metrics select")
-    assert not any(words in reader.text("#metrics") for words in LABELS)
+    assert not any(words in page.text_content("#metrics") for words in LABELS)

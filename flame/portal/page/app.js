@@ -63,18 +63,20 @@ async function showNode(view) {
   const { runs, path } = view, isRoot = path === "root", tier = path.split("/")[1], top = h("div");
   const title = [...new Set(runs.map((run) => run.meta.baseline))].join(", ");
   const common = runs[0].meta.about.filter((part) => runs.every((run) => run.meta.about.includes(part))).join(" · ");
-  const about = isRoot ? common : isTrainer(path) ? `a ${memberOf(view)} of the group “${tier}”`
+  const devices = [...new Set(runs.map((run) => run.nodes[path].device).filter(Boolean))].join(" or ");
+  const about = isRoot ? common : isTrainer(path) ? `a ${memberOf(view)} of the group “${tier}”${devices && `, on the device ${devices}`}`
     : `${memberOf(view)}s with a similar modelled time of work`;
   const kinds = isRoot
-    ? [alertsCard, metricsCard, targetsCard, childrenCard, timelineCard, processesCard, logCard, conditionCard]
+    ? [scoreCard, targetsCard, alertsCard, metricsCard, childrenCard, timelineCard, processesCard, logCard, conditionCard]
     : [isTrainer(path) ? stateCard : childrenCard, alertsCard, metricsCard, timelineCard, logCard];
-  const cards = kinds.map((kind) => kind(view));
+  const cards = kinds.map((kind) => kind({ ...view, retile: () => fill() }));
   let pair = null;
   const fill = () => top.replaceChildren(h("h1", {}, isRoot ? title : nameOf(path)), quiet(about),
     h("div", { class: "row" }, runs.map(badge)), pair ? verdictOf(pair) : "", tiles(view));
   const update = () => { fill(); cards.forEach((each) => each.update()); };
   header(title, path);
-  main.replaceChildren(top, ...cards.map((each) => each.element), quiet(runs.find((run) => run.note)?.note));
+  const elements = cards.map((each) => each.element), first = h("div", { class: "first" }, elements.splice(0, isRoot ? 2 : 0));
+  main.replaceChildren(top, first, ...elements, quiet(runs.find((run) => run.note)?.note));
   closing = cards.map((each) => each.close);
   update();
   if (source.live) follow(view, update);

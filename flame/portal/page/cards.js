@@ -14,39 +14,60 @@ function card(id, title, inside, update = () => {}, close = () => {}) {
   return { element, update, close };
 }
 
-function tiles(view) {
+/** Tiles as [name, value of a run, unit]: the numbers of `flame table`. */
+function finalTiles({ runs }) {
+  const [last, costs] = ["last", "costs"].map((part) => Object.assign({}, ...runs.map((run) => run.targets[part])));
+  return Object.entries(last).map(([name, { title }]) => [title, (run) => run.targets.last[name]?.value, costs[name]?.unit]);
+}
+
+/** Those of a client or a group, and of runs that go on. */
+function runningTiles(view) {
   const rows = (run) => run.at(view.path), total = (run, key) => run.nodes[view.path].total[key];
-  const time = (run, name, column) => (run.meta.verdict ? run.meta[name] : rows(run).sorted().at(-1)?.[column]);
-  const cycles = (run) => (view.path === "root" && run.meta.verdict ? run.meta.cycles : rows(run).cycles.size);
-  const latest = ["score", "eval_loss", "loss", ...(view.inRounds ? [] : ["version"])]
-    .map((key) => [key, (run) => rows(run).latest(key)]);
-  const values = [...latest, ["accepts", (run) => total(run, "accepts")], [view.inRounds ? "rounds" : "cycles", cycles],
-    ["virtual time", (run) => time(run, "virtual_s", "vt"), "s"],
-    ["wall time", (run) => time(run, "wall_s", "wall"), "s"],
-    ["sent and received", (run) => total(run, "bytes_up") + total(run, "bytes_down"), "B"]];
+  const label = (key) => keysOf(view)[key].label;
+  return [...["score", "eval_loss", "loss"].map((key) => [label(key), (run) => rows(run).latest(key)]),
+    [label("accepts"), (run) => total(run, "accepts")], [view.inRounds ? "rounds" : "cycles", (run) => rows(run).cycles.size],
+    ["time", (run) => rows(run).sorted().at(-1)?.vt, "s"],
+    ["traffic", (run) => total(run, "bytes_up") + total(run, "bytes_down"), "B"],
+    ["memory", (run) => total(run, "peak_bytes"), "B"], ["energy", (run) => total(run, "joules"), "J"]];
+}
+
+function tiles(view) {
+  const isFinal = view.path === "root" && view.runs.every((run) => run.meta.verdict && run.targets?.scores.length);
+  const wall = (run) => (isFinal ? run.meta.wall_s : run.at(view.path).sorted().at(-1)?.wall);
+  const values = [...(isFinal ? finalTiles(view) : runningTiles(view)), ["wall time", wall, "s"]];
   return h("div", { class: "tiles" }, values.map(([name, value, unit]) => {
     const known = view.groups.map((group) => group.runs.map(value).filter(Number.isFinite));
     const shown = known.map((each) => fmt(each.length ? mean(each) : null, unit));
     if (shown.every((each) => each === "-")) return null;
     const several = shown.slice(0, 4).map((each, place) => h("span", {}, marker(view.groups[place]), each));
     const said = new Set(shown).size === 1 ? h("b", {}, shown[0]) : h("b", { class: "several" }, several);
-    return h("div", { class: "tile" }, quiet(keysOf(view)[name]?.label || name), said);
+    return h("div", { class: "tile" }, quiet(name), said);
   }));
 }
 
 // ---- metrics
 
+function linesOf({ groups, path }, name, axis, isSparse) {
+  return groups.map((group) => {
+    const tables = group.runs.map((run) => run.at(path).points(name, axis, isSparse));
+    if (tables.length === 1) return { ...group, points: tables[0] };
+    const [xs, means, low, high] = meanOf(tables);
+    return { ...group, points: [xs, means], low, high };
+  });
+}
+
+function scoreCard(view) {
+  const { label } = keysOf(view).score;
+  const chart = new Chart(`${label} over virtual time`, "", { ...view.look, axis: "vt", height: 260 }, "score");
+  const element = h("section", { class: "card", id: "score", "aria-label": label }, chart.element);
+  return { element, update: () => chart.draw(linesOf(view, "score", "vt", true)), close: () => chart.close() };
+}
+
+/** Whether a group of charts is open, once the reader has chosen. It stays so when the view changes. */
+const unfolded = {};
+
 function metricsCard(view) {
   const charts = new Map(), body = h("div"), { look, path } = view;
-
-  function lines(name, key) {
-    return view.groups.map((group) => {
-      const tables = group.runs.map((run) => run.at(path).points(name, look.axis, key.reduction === "own"));
-      if (tables.length === 1) return { ...group, points: tables[0] };
-      const [xs, means, low, high] = meanOf(tables);
-      return { ...group, points: [xs, means], low, high };
-    });
-  }
 
   /** `training loss (mean)`, `accuracy (server)`; at a trainer the bare name. */
   function titleOf({ label, reduction }) {
@@ -57,7 +78,7 @@ function metricsCard(view) {
   function update() {
     const groups = {};
     for (const [name, key] of Object.entries(keysOf(view))) {
-      const made = lines(name, key), title = titleOf(key);
+      const made = linesOf(view, name, look.axis, key.reduction === "own"), title = titleOf(key);
       const values = made.flatMap((line) => line.points[1]).filter((value) => value != null);
       if (!values.length || (isTrainer(path) && key.reduction === "max" && name !== "late_s")) continue;
       const group = (groups[key.group] ||= { charts: [], constant: [] });
@@ -69,14 +90,15 @@ function metricsCard(view) {
       group.charts.push(name);
       charts.get(name).draw(made);
     }
-    const section = ([name, group]) => h("details", { open: name !== "Evaluation" }, h("summary", {}, name),
+    const section = ([name, group]) => h("details", { open: unfolded[name] ?? path !== "root" },
+      h("summary", { onclick: ({ target }) => { unfolded[name] = !target.parentNode.open; } }, name),
       h("div", { class: "charts" }, group.charts.map((each) => charts.get(each).element)),
       group.constant.length > 0 && h("p", {}, quiet(`Never changed: ${group.constant.join(", ")}`)));
     const shape = JSON.stringify(groups);
     if (body.shape !== shape) body.replaceChildren(...Object.entries(groups).map(section));
     body.shape = shape;
   }
-  return card("metrics", "Metrics", [toolbar(view), body], update, () => charts.forEach((chart) => chart.close()));
+  return card("metrics", "Charts", [toolbar(view), body], update, () => charts.forEach((chart) => chart.close()));
 }
 
 function toolbar({ look, runs, go }) {
@@ -117,7 +139,7 @@ function childrenCard(view) {
     const ordered = sort ? [...children].sort((a, b) => size(b) - size(a)) : children;
     const sortBy = (name) => { sort = sort === name ? null : name; };
     const heads = columns.map((name) => button(label(name), sort === name, () => sortBy(name)));
-    const rows = ordered.map((child) => row(link(child.path, nameOf(child.path)),
+    const rows = ordered.map((child) => row([link(child.path, nameOf(child.path)), child.device && quiet(` ${child.device}`)],
       [now(child), ...columns.map((name) => fmt(child.total[name], keys[name].unit))]));
     const look = { axis: view.look.axis, axes: view.look.axes, height: 240, named: true };
     if (chart?.title !== label(metric)) {

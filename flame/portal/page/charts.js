@@ -11,6 +11,8 @@ function css(name) {
 /** Pixels that the labels of an axis need for a unit of several letters. */
 const roomFor = (unit = "") => 8 * Math.max(0, unit.length - 1);
 
+const widthOf = (_, labels) => Math.max(52, ...(labels || []).map((label) => 10 + 6.5 * label.length));
+
 const hue = (number) => css(`--hue${number % HUES}`);
 
 /** [xs, means, lowest, highest] of runs that differ only in their seed. Between its points a run is linear. */
@@ -73,7 +75,7 @@ class Plot {
     const colours = { stroke: () => css("--quiet"), grid: { stroke: () => css("--grid"), width: 1 } };
     const shown = axes.map(({ unit, ...rest }) => ({
       ...colours, ticks: { show: false }, font: "11px system-ui, sans-serif",
-      values: (_, all) => all.map((value) => (value == null ? "" : fmt(value, unit))), ...rest,
+      values: (_, all) => tickLabels(all, unit), ...rest,
     }));
     const size = { width: this.width, height: this.height }, padding = [8, 16, 0, 0], legend = { show: false };
     this.plot?.destroy();
@@ -130,7 +132,7 @@ class Chart extends Plot {
       series, bands,
       scales: { x: { time: false, auto: () => !this.isZoomed, distr: logx ? 3 : 1 }, y: { distr: logy ? 3 : 1 } },
       axes: [{ unit: this.axis[1], size: 24, gap: 4, space: 60 + roomFor(this.axis[1]) },
-        { unit: this.unit, size: 52 + roomFor(this.unit), gap: 5, space: 34 }],
+        { unit: this.unit, size: widthOf, gap: 5, space: 34 }],
       cursor: { sync: { key: this.sync }, points: { size: 7 }, drag: { x: true, y: false } },
       hooks: { setCursor: [(plot) => this.tell(plot.cursor.idx)] },
     });
@@ -159,7 +161,7 @@ class Chart extends Plot {
   /** The chart as it is on the screen, on white. */
   svg() {
     const { plot, unit, axis } = this, { clientWidth: wide, clientHeight: high } = plot.over, top = 30;
-    const left = 56 + roomFor(unit);
+    const left = 4 + plot.over.offsetLeft;
     const x = (value) => (left + plot.valToPos(value, "x")).toFixed(1);
     const y = (value) => (top + plot.valToPos(value, "y")).toFixed(1);
     const escape = (text) => text.replace(/[&<>"]/g, (sign) => `&#${sign.charCodeAt(0)};`);
@@ -176,8 +178,8 @@ class Chart extends Plot {
     return `<svg xmlns="http://www.w3.org/2000/svg" width="${wide + left + 16}" height="${high + top + 42}"
       font-family="sans-serif" font-size="11">${[
       text(left, 16, this.title, "start"), text(left + wide / 2, top + high + 34, axis[0]),
-      ...xs.map((at) => text(x(at), top + high + 16, fmt(at, axis[1]))),
+      ...tickLabels(xs, axis[1]).map((label, at) => text(x(xs[at]), top + high + 16, label)),
       ...ys.map((at) => `<path d="M${left} ${y(at)}h${wide}" stroke="#ddd"/>`),
-      ...ys.map((at) => text(left - 6, y(at), fmt(at, unit), "end")), ...lines].join("\n")}</svg>\n`;
+      ...tickLabels(ys, unit).map((label, at) => text(left - 6, y(ys[at]), label, "end")), ...lines].join("\n")}</svg>\n`;
   }
 }

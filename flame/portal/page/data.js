@@ -4,7 +4,7 @@ const data = (id) => JSON.parse(document.getElementById(id)?.textContent || "nul
 
 const AXES = {
   cycle: ["cycle", ""], version: ["model version", ""], round: ["lap", ""], vt: ["virtual time", "s"],
-  wall: ["wall time", "s"], samples: ["samples", ""], bytes: ["bytes", "B"], passes: ["forward passes", ""],
+  wall: ["wall time", "s"], samples: ["samples", ""], bytes: ["traffic", "B"], passes: ["forward passes", ""],
   hours: ["compute hours", "h"], ...data("costs"),
 };
 /** For FedAvg and its relatives, a cycle, a version and a lap are all a round. */

@@ -40,26 +40,33 @@ const marker = (line) =>
 // ---- numbers
 
 /** A number for people: `0.637`, `1 240`, `3.96 kB`, `1:05`; `-` for an absent one. */
-function fmt(value, unit = "") {
+function fmt(value, unit = "", precision = 3) {
   if (value == null || Number.isNaN(value)) return "-";
-  if (unit === "s") return duration(value);
+  if (unit === "s") return duration(value, precision);
   const size = Math.abs(value);
-  if (!["B", "FLOP", "J"].includes(unit) && size < 1e6) return digits(value) + (unit && ` ${unit}`);
+  if (!["B", "FLOP", "J"].includes(unit) && size < 1e6) return digits(value, precision) + (unit && ` ${unit}`);
   const power = Math.min(6, Math.max(0, Math.floor(Math.log10(size || 1) / 3)));
-  return `${digits(value / 1000 ** power)} ${["", "k", "M", "G", "T", "P", "E"][power]}${unit}`;
+  return `${digits(value / 1000 ** power, precision)} ${["", "k", "M", "G", "T", "P", "E"][power]}${unit}`;
+}
+
+/** The labels of an axis, with as many digits as tell them apart. */
+function tickLabels(values, unit, precision = 3) {
+  const labels = values.map((value) => (value == null ? "" : fmt(value, unit, precision)));
+  const repeats = labels.some((label, place) => label && label === labels[place - 1]);
+  return repeats && precision < 9 ? tickLabels(values, unit, precision + 1) : labels;
 }
 
 const thousands = new Intl.NumberFormat("en", { maximumFractionDigits: 0 });
 
-function digits(value) {
+function digits(value, precision = 3) {
   if (Number.isInteger(value) || Math.abs(value) >= 1000) return thousands.format(value).replaceAll(",", "\u202f");
-  return Math.abs(value) < 1e-4 ? value.toExponential(2) : String(Number(value.toPrecision(3)));
+  return Math.abs(value) < 1e-4 ? value.toExponential(precision - 1) : String(Number(value.toPrecision(precision)));
 }
 
-function duration(seconds) {
-  if (seconds && Math.abs(seconds) < 1e-3) return `${digits(seconds * 1e6)} µs`;
-  if (seconds && Math.abs(seconds) < 1) return `${digits(seconds * 1e3)} ms`;
-  if (seconds < 120) return `${digits(seconds)} s`;
+function duration(seconds, precision) {
+  if (seconds && Math.abs(seconds) < 1e-3) return `${digits(seconds * 1e6, precision)} µs`;
+  if (seconds && Math.abs(seconds) < 1) return `${digits(seconds * 1e3, precision)} ms`;
+  if (seconds < 120 || precision > 3) return `${digits(seconds, precision)} s`;
   const [hours, minutes, rest] = [seconds / 3600, (seconds / 60) % 60, seconds % 60].map(Math.floor);
   const two = (part) => String(part).padStart(2, "0");
   return hours ? `${hours}:${two(minutes)}:${two(rest)}` : `${minutes}:${two(rest)}`;

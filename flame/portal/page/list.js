@@ -46,6 +46,11 @@ function armsOf(index) {
   });
 }
 
+function costOf(entry, name) {
+  const costs = (entry.members || [entry]).map((run) => run[name]);
+  return costs.every(Number.isFinite) ? mean(costs) : null;
+}
+
 const scoreText = ({ score, deviation }) =>
   (score == null ? "-" : score.toFixed(3) + (deviation == null ? "" : ` ± ${deviation.toFixed(3)}`));
 
@@ -94,13 +99,14 @@ function columnsOf(index, settings, isByArm) {
     ...settings.map((name) => column(name, (entry) => entry.condition?.[name])),
     isByArm ? column("seeds", (entry) => entry.runs.length) : column("seed", (entry) => entry.seed),
     column("score", (entry) => entry.score, scoreText),
+    ...Object.entries({ time: "s", energy: "J" }).filter(([name]) => index.some((run) => run[name] != null))
+      .map(([name, unit]) => column(name, (entry) => costOf(entry, name), (entry) => fmt(costOf(entry, name), unit))),
     column("ended", (entry) => entry.verdict?.[0].toLowerCase(), (entry) => ending(entry.verdict)),
     column("world", (entry) => entry.world),
   ];
   return isByArm ? shared : [...shared,
     column("wall time", (entry) => entry.wall_s, (entry) => fmt(entry.wall_s, "s")),
     column("started", (entry) => entry.started, started),
-    column("condition", (entry) => entry.run_fp, (entry) => quiet(entry.run_fp || "-")),
     column("compared", (entry) => entry.outcome, compared)];
 }
 
@@ -109,7 +115,7 @@ function fits(entry, word, columns) {
   const [, name, sign, wanted] = word.match(/^([^=<>]+)([=<>])(.*)$/) || [];
   const text = (value) => settingText(value).toLowerCase();
   if (!name) {
-    return [entry.run, ...columns.map(({ value }) => value(entry))].some((value) => text(value).includes(word));
+    return [entry.run, entry.run_fp, ...columns.map(({ value }) => value(entry))].some((value) => text(value).includes(word));
   }
   const named = columns.filter((column) => `.${column.name.toLowerCase()}`.endsWith(`.${name}`));
   return wanted === "" || named.some((column) => {

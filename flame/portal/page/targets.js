@@ -59,6 +59,7 @@ function targetsCard(view) {
     if (asked.get(run) === best) return;
     asked.set(run, best);
     run.targets = await source.targets(run);
+    view.retile();
   }
 
   const update = () => Promise.all(runs.map(load)).then(() => runs.every((run) => run.targets) && fill(), (error) => {

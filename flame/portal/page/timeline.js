@@ -1,7 +1,7 @@
 // The timeline: a lane for each trainer, with a bar for each run, on virtual time.
 
 const BAR = 9, GAP = 7, FOOT = 32, MOST = 40;
-const STATES = { work: "computing", away: "away", held: "waits for its cycle to close" };
+const STATES = { work: "download, training and upload", away: "away", held: "waits for its cycle to close" };
 
 class Timeline extends Plot {
   /** lanes: of each run. range: [from, to], or null. mark: a moment to point at. show: called when it moves. */
@@ -84,7 +84,7 @@ class Timeline extends Plot {
     if (!hit) return;
     const [, , , run, trainer, [id, cycle, start, done, due, end, ending]] = hit, at = (time) => `${time.toFixed(2)} s`;
     const ended = end === null ? "still open" : `${ending === "close" ? "its cycle closed" : ending} at ${at(end)}`;
-    const lines = [`assignment ${id}, cycle ${cycle}`, `computes ${at(start)} to ${at(done)}`,
+    const lines = [`assignment ${id}, cycle ${cycle}`, `at work ${at(start)} to ${at(done)}`,
       due > done && `away until ${at(due)}`, ended];
     this.tip.replaceChildren(h("b", {}, `${trainer}, ${run.line.label}`),
       ...lines.filter(Boolean).map((line) => h("div", {}, line)));
