@@ -7,13 +7,30 @@ import pytest
 def test_a_run_starts_with_a_few_lines(flame):
     result = flame("run", "small", "--blobs", "none")
     start = result.stderr.partition("[sim] started")[0]
-    assert len(start.splitlines()) <= 8
+    assert len(start.splitlines()) <= 15
     start = " ".join(start.split())
     assert "gated, plain; seed 1; sim" in start
-    assert "method (forward_gradient | backprop), loop (sync | async)" in start
+    assert "plain rounds: asynchronous" in start
+    assert "training: backprop" in start
     assert "5 cycles; about" in start
     assert "replay: needs `--blobs all`" in start
     assert "accuracy" in result.stdout
+
+
+def test_a_dry_run_shows_what_differs_and_the_rate_of_a_trace(flame, sections, tmp_path):
+    (trace := tmp_path / "trace.txt").write_text("0 1000\n1 5000")
+    study = {"task": "toy", "goal": 2, "concurrency": 2, "stop": {"rounds": 2}, "seeds": [1]}
+    study |= {"wan": {"up_trace": str(trace)}, "limits": {"heartbeat_s": 3}}
+    study |= {"baselines": ["fedavg", "fedbuff"], "override": {"fedbuff": {"rate": "constant"}}}
+    sections["run_sets"]["study"] = study
+    lines = flame("run", "study", "--dry-run").stdout.splitlines()
+    assert [" ".join(line.split()) for line in lines[2:7]] == [
+        "rounds 2 clients each",
+        "delays 0.01 s a step",
+        "uplink 3000 Mbit/s on average",
+        "training lr 0.1, epochs 2, batch_size 10",
+        "fedbuff rounds: asynchronous, 2 clients each; weighting: constant",
+    ]
 
 
 @pytest.mark.slow

@@ -326,7 +326,7 @@ UNEQUAL = {"t0": 100, "t1": 300}
         ("fedprox", {"method": {"steps": 1}}, "one local step"),
         ("fednova", {"method": {"steps": 2}}, "as many steps"),
         ("qfedavg", {"method": {"q": 0}}, "`q: 0`"),
-        ("qfedavg", {"select": {"by": "uniform"}}, "ignores the trainers' sizes"),
+        ("qfedavg", {"select": {"by": "uniform"}}, "ignores the clients' sizes"),
         ("feddance", {"trainers": 5}, "nothing to choose"),
         ("power_of_choice", {"select": {"candidates": 5}}, "all its candidates"),
         ("fedavgm", {"method": "fedprox"}, "replaces `server_opt: momentum`"),

@@ -96,7 +96,7 @@ def with_small_devices(tmp_path, **changes):
     return condition(task=TwoLayers(sizes=(20, 50, 20, 10)), hardware=hardware, **changes)
 
 
-@pytest.mark.warns("a round asks 4 trainers and takes 2")
+@pytest.mark.warns("a round asks 4 clients and takes 2")
 @pytest.mark.parametrize("more", [{}, {"population": {"joins": {"t1": 0.01, "t2": 0.02}}}])
 def test_a_client_without_the_memory_is_left_out(tmp_path, more):
     made = with_small_devices(tmp_path, goal=2, stop={"rounds": 4}, **more)

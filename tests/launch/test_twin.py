@@ -22,7 +22,7 @@ def trip(node: str, lost: int, back: int) -> list[PeerChange]:
 
 
 @pytest.mark.slow
-@pytest.mark.warns("a round asks 6 trainers and takes 3", more={"loop": "sync"})
+@pytest.mark.warns("a round asks 6 clients and takes 3", more={"loop": "sync"})
 @pytest.mark.parametrize("more", [{}, AWAY, {"loop": "sync"}], ids=["async", "away", "sync"])
 def test_trainers_go_and_come_back_in_every_state(tmp_path: Path, more: dict[str, Any]) -> None:
     """After the first release some are free, some at work, and one waits for the close."""

@@ -72,7 +72,7 @@ def test_a_trainer_is_replaced_when_its_update_arrives_and_may_count_twice():
     assert step.assigns["t0"].version == 1
 
 
-@pytest.mark.warns("`select: all` takes trainers in the order of their names")
+@pytest.mark.warns("`select: all` takes clients in the order of their names")
 def test_a_buffer_may_be_larger_than_the_number_of_slots(simulate):
     slots = {"loop": "async", "goal": 3, "concurrency": 2, "trainers": 3}
     run = simulate(**slots, refill="at_arrival", delays={"values": [0.1] * 3})
@@ -97,7 +97,7 @@ def test_a_round_closes_when_the_last_trainer_that_it_waits_for_is_lost():
     assert [got.trainer for got in step.records(AggRound)[0].cohort] == ["t2", "t0"]
 
 
-@pytest.mark.warns("`select: all` takes trainers in the order of their names")
+@pytest.mark.warns("`select: all` takes clients in the order of their names")
 def test_with_privacy_no_trainer_counts_twice(simulate):
     private = {"type": "dp", "norm": 1.0, "noise_multiplier": 1.0}
     slots = {"loop": "async", "refill": "at_arrival", "concurrency": 2}
@@ -138,14 +138,14 @@ def test_a_round_with_too_few_for_its_aggregate_asks_again(simulate):
     assert rounds(run) == [(3.5, ["t0", "t1", "t3"])]
 
 
-@pytest.mark.warns("`select: all` takes trainers in the order of their names")
+@pytest.mark.warns("`select: all` takes clients in the order of their names")
 def test_a_deadline_that_nobody_meets_ends_the_run_with_a_remedy(simulate):
     run = simulate(concurrency=2, deadline_s=0.5)
     assert run.verdict == "STARVED"
     assert "raise `deadline_s`" in run.reason
 
 
-@pytest.mark.warns("`select: all` takes trainers in the order of their names")
+@pytest.mark.warns("`select: all` takes clients in the order of their names")
 def test_carried_updates_come_on_top_of_k(simulate):
     run = simulate(over_select=1.5, stragglers="carry")
     assert rounds(run) == [(2, ["t0", "t1"]), (4, ["t0", "t2", "t1"])]

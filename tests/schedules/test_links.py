@@ -131,7 +131,7 @@ def history(run):
 
 
 @pytest.mark.slow
-@pytest.mark.warns("a round asks 5 trainers and takes 3", seed=2)
+@pytest.mark.warns("a round asks 5 clients and takes 3", seed=2)
 @pytest.mark.parametrize("seed", range(6))
 def test_a_mixture_keeps_to_the_laws_and_the_limit_and_resumes(seed, tmp_path):
     condition, world = mixture(seed, tmp_path), flame.World(checkpoint=2)

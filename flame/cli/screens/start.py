@@ -27,7 +27,7 @@ from flame.launch.preflight.findings import Findings
 from flame.launch.preflight.plan import Plan
 
 NOTABLE_BYTES = 10**9
-MOST_DEVICES = 6
+MOST_DEVICES = 4
 MODES = {"sim": "simulated", "real": "real"}
 TOPICS = {
     "method": "training",
@@ -40,15 +40,8 @@ TOPICS = {
 }
 """The field's words for settings."""
 IN_OTHER_ROWS = (
-    "baseline",
-    "seed",
-    "goal",
-    "concurrency",
-    "loop",
-    "hardware",
-    "delays.values",
-    "wan.up_trace",
-    "wan.down_trace",
+    *("baseline", "seed", "goal", "concurrency", "loop"),
+    *("hardware", "delays.values", "wan.up_trace", "wan.down_trace"),
 )
 IN_HEADLINES = ("trainers", "task.type", "stop.")
 """The title and the row `until` have those of the first baseline."""
@@ -117,11 +110,12 @@ def _setting_rows(
         read = dict(_as_read(condition, found.measured[name]))
         values[name] = {key: in_words("values", value) for key, value in plain} | read
         keys = [key for key in notable_settings(condition) if not key.startswith(hidden)]
-        notable[name] = {key: values[name][key] for key in (*keys, *read)}
+        notable[name] = {key: values[name][key] for key in (*read, *keys)}
     counts = Counter(pair for settings in notable.values() for pair in settings.items())
-    usual = dict(pair for pair, count in counts.items() if 2 * count > len(conditions))
-    yield from _by_topic({key: usual[key] for key in usual if not key.startswith(IN_HEADLINES)})
     first = values[conditions[0].baseline]
+    usual = {"rounds": first["rounds"]}
+    usual |= dict(pair for pair, count in counts.items() if 2 * count > len(conditions))
+    yield from _by_topic({key: usual[key] for key in usual if not key.startswith(IN_HEADLINES)})
     usual |= {key: first[key] for key in first if key.startswith(IN_HEADLINES)}
     for name, settings in notable.items():
         own = {key: values[name].get(key, "-") for key in settings | usual}
@@ -144,17 +138,18 @@ def _as_read(condition: Condition, measured: LearnerFacts) -> Iterator[tuple[str
     goal, at_once = condition.start
     kind = "asynchronous, " if condition.loop == "async" else ""
     more = f", {at_once} at work" if at_once != goal else ""
-    topic = "rounds" if is_in_rounds(condition) else "cycles"
-    yield topic, f"{kind}{goal} client{'s' * (goal > 1)} each{more}"
+    yield "rounds", f"{kind}{goal} client{'s' * (goal > 1)} each{more}"
     if condition.hardware and measured.work:
         clients = min(condition.trainers, SAMPLED)
         fleet = DeviceFleet(condition.hardware, measured.work.devices, clients)
         names = Counter(fleet.device(client).name for client in range(clients))
         shares = [f"{count / clients:.0%} {name}" for name, count in names.most_common()]
-        rest = f" and {len(names) - MOST_DEVICES} more" if len(names) > MOST_DEVICES else ""
-        yield "devices", ", ".join(shares[:MOST_DEVICES]) + rest
+        if len(names) > MOST_DEVICES:
+            files = ", ".join(entry.device for entry in condition.hardware)
+            shares[MOST_DEVICES:] = [f"and {len(names) - MOST_DEVICES} more of {files}"]
+        yield "devices", ", ".join(shares)
     elif delays := condition.delays.values:
-        ends = dict.fromkeys(f"{end:g}" for end in (min(delays), max(delays)))
+        ends = dict.fromkeys(f"{end(delays):g}" for end in (min, max))
         yield "delays", f"{' to '.join(ends)} s a {'pass' if condition.delays.per_pass else 'step'}"
     for way, paths in condition.wan.traces.items():
         rates = [trace.mean_mbit for trace in read_traces(paths, f"wan.{way}_trace")]

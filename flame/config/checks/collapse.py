@@ -70,7 +70,7 @@ def _absences(condition: Condition) -> Iterator[str]:
     given = condition.availability
     if given.offline_work != "continue" and given.trace == "syn_0":
         yield (
-            f"`availability.offline_work: {given.offline_work}` has no effect, since no trainer is"
+            f"`availability.offline_work: {given.offline_work}` has no effect, since no client is"
             " ever offline; give an `availability.trace`"
         )
 
@@ -83,7 +83,7 @@ def _loop(condition: Condition) -> Iterator[str]:
     goal, slots = condition.goal, min(condition.start.concurrency, condition.trainers)
     if condition.loop == "async":
         if slots == 1 and condition.trainers > 1:
-            yield "with one trainer at a time no update is ever stale; raise `concurrency`"
+            yield "with one client at a time no update is ever stale; raise `concurrency`"
         elif slots > 1 and goal == slots and not rounds.frees_slot_at_arrival(condition):
             yield (
                 f"`loop: async` runs synchronous rounds, because `goal` equals the {slots} slots"
@@ -103,7 +103,7 @@ def _loop(condition: Condition) -> Iterator[str]:
     keeps_stragglers = has_stragglers and condition.stragglers == "keep"
     if keeps_stragglers and counts_late_fully and isinstance(condition.method, LocalSgd):
         yield (
-            f"a round asks {slots} trainers and takes {goal}, and the late updates count fully in"
+            f"a round asks {slots} clients and takes {goal}, and the late updates count fully in"
             f" later rounds; give `concurrency: {goal}`, or `stragglers: drop`"
         )
 
@@ -126,7 +126,7 @@ def _selection(condition: Condition) -> Iterator[str]:
     is_everyone_there = condition.availability.trace == "syn_0" and not condition.population.leaves
     if select.type == "all" and slots < trainers and is_static and is_everyone_there:
         yield (
-            f"`select: all` takes trainers in the order of their names, so only the first {slots}"
+            f"`select: all` takes clients in the order of their names, so only the first {slots}"
             f" of {trainers} train; give `select: random`"
         )
     if select.type in ("poisson", "with_replacement") and condition.over_select > 1:
@@ -138,7 +138,7 @@ def _selection(condition: Condition) -> Iterator[str]:
     prefers_some = not has_trait(select, Trait.IMPARTIAL) and not isinstance(select, CohortRule)
     if prefers_some and slots >= trainers and is_static and trains_locally:
         yield (
-            f"`select: {select.type}` has nothing to choose, since all {trainers} trainers have a"
+            f"`select: {select.type}` has nothing to choose, since all {trainers} clients have a"
             " slot; give more `trainers`, or lower `goal` and `concurrency`"
         )
     candidates = select.candidates if isinstance(select, PowerOfChoice) else None
@@ -170,7 +170,7 @@ def _method(condition: Condition, sizes: set[int], has_norms: bool) -> Iterator[
         yield f"{as_fedavg} with one local step; give more `method.epochs` or `method.steps`"
     if type(method) is FedNova and not method.mu and steps is not None and len(steps) == 1:
         yield (
-            f"{as_fedavg} when all trainers take as many steps; give them unequal sizes, or limit"
+            f"{as_fedavg} when all clients take as many steps; give them unequal sizes, or limit"
             " their work by `method.seconds`"
         )
     if type(method) is FedBn and not has_norms:
@@ -182,7 +182,7 @@ def _method(condition: Condition, sizes: set[int], has_norms: bool) -> Iterator[
         takes_all = isinstance(select, Random) and condition.goal >= condition.trainers
         if len(sizes) > 1 and (takes_all or not draws_by_size):
             yield (
-                "`method: qfedavg` ignores the trainers' sizes unless it draws some of them by"
+                "`method: qfedavg` ignores the clients' sizes unless it draws some of them by"
                 " size; give `select: {type: random, by: samples}` and a `goal` below `trainers`"
             )
 
@@ -194,7 +194,7 @@ def _limits(condition: Condition, sizes: set[int]) -> Iterator[str]:
     most = max(method.count_steps(size, 1.0) for size in sizes)
     if method.epochs is not None and most < method.steps:
         yield (
-            f"no trainer takes the {method.steps} of `method.steps`, since `method.epochs:"
+            f"no client takes the {method.steps} of `method.steps`, since `method.epochs:"
             f" {method.epochs}` ends its work after at most {most}; give `epochs: null`, or remove"
             " `steps`"
         )

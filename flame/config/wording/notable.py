@@ -9,8 +9,8 @@ from flame.config.baselines import shipped_baselines
 from flame.config.checks.differences import flatten
 from flame.config.condition import Condition
 
-LOCAL_TRAINING = ("method.lr", "method.epochs", "method.steps", "method.batch_size")
-"""Every paper states them, and their defaults differ between baselines and classes."""
+ALWAYS = ("partition.alpha", "method.lr", "method.epochs", "method.steps", "method.batch_size")
+"""Every paper states them, so they are notable even at their defaults."""
 
 
 def notable_settings(condition: Condition) -> dict[str, Any]:
@@ -20,8 +20,8 @@ def notable_settings(condition: Condition) -> dict[str, Any]:
     notable = {}
     for name, value in flatten(condition.model_dump(mode="json")):
         written = implied.get(name, implied.get(name.removesuffix(".type"), ...))
-        is_own = f"{name}.".startswith(changed) and value != written
-        if is_own or (name in LOCAL_TRAINING and value is not None):
+        is_own = f"{name}.type.".startswith(changed) if written is ... else value != written
+        if is_own or (name in ALWAYS and value is not None):
             notable[name] = value
     return notable
 
@@ -29,6 +29,11 @@ def notable_settings(condition: Condition) -> dict[str, Any]:
 def _changed(value: Any, default: Any, place: str) -> Iterator[str]:
     """Yield the names of what differs from its default, each with a dot at its end."""
     if value == default:
+        return
+    if place == "commit.":  # its rules are named by their types
+        yield "commit.type."
+        for rule in value:
+            yield from _changed(rule, None, f"commit.{rule.type}.")
         return
     if not isinstance(value, BaseModel):
         yield place

@@ -46,7 +46,7 @@ def test_it_is_fedavg_in_plain_torch_on_the_samples_that_are_there():
 @pytest.mark.warns("a batch may have only one sample", task=Small(norm=True))
 @pytest.mark.warns("here it waits for a round", method="fedasync")
 @pytest.mark.warns("runs synchronous rounds", method="fedasync")
-@pytest.mark.warns("is FedAvg when all trainers take as many steps", method="fednova")
+@pytest.mark.warns("is FedAvg when all clients take as many steps", method="fednova")
 def test_every_method_works_on_the_samples_that_are_there(task, method):
     settings = {"task": task, "delays": {"values": [1.0]}, "commit": ["agg_goal"]}
     streaming = {"full_after_s": 4.0, "at_start": 0.1}
