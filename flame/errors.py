@@ -79,9 +79,9 @@ def plain_values(value: Any) -> Any:
     """Return settings with dicts and lists in place of other containers, such as Hydra's."""
     if isinstance(value, Mapping):
         return {key: plain_values(inner) for key, inner in value.items()}
-    if isinstance(value, MutableSequence) and not isinstance(value, bytearray):
+    if isinstance(value, MutableSequence | tuple) and not isinstance(value, bytearray):
         return [*map(plain_values, value)]
-    return tuple(map(plain_values, value)) if type(value) is tuple else value
+    return value
 
 
 def shown(value: Any) -> str:

@@ -7,12 +7,20 @@ trainers don't know the cycle.
 """
 
 from collections.abc import Callable, Sequence
-from typing import Any, TypeVar
+from typing import Annotated, Any, TypeVar
 
-from pydantic import BaseModel, JsonValue, PositiveInt, ValidationError, model_validator
+from pydantic import (
+    BaseModel,
+    BeforeValidator,
+    JsonValue,
+    PositiveInt,
+    ValidationError,
+    model_validator,
+)
 
 from flame.config.errors import explain
 from flame.config.layers import Layer, Patch, stack
+from flame.errors import plain_values
 from flame.policies.policy import Frozen
 
 C = TypeVar("C", bound=BaseModel)
@@ -26,7 +34,7 @@ class Change(Frozen):
     """
 
     cycle: PositiveInt
-    set: dict[str, JsonValue]
+    set: Annotated[dict[str, JsonValue], BeforeValidator(plain_values)]
 
     @property
     def fields(self) -> frozenset[str]:

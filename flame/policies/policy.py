@@ -1,12 +1,18 @@
 """Base classes of the values in a condition."""
 
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, Annotated, Any, TypeVar, cast
 
-from pydantic import BaseModel, ConfigDict, ValidationError
+from pydantic import BaseModel, BeforeValidator, ConfigDict, ValidationError
 
 from flame.errors import ConfigError
 from flame.migrations.deprecation import old_names
 from flame.policies.validation import explain
+
+T = TypeVar("T")
+Listed = Annotated[
+    tuple[T, ...], BeforeValidator(lambda given: tuple(given) if isinstance(given, list) else given)
+]
+"""A list in a policy. Behind a validator, JSON's arrays are lists, which a strict tuple refuses."""
 
 
 class SettingError(ValidationError, ConfigError):

@@ -15,18 +15,18 @@ from flame.methods.baselines.personal import Personal
 from flame.methods.cost import DeviceLoop
 from flame.methods.method import Given
 from flame.methods.steps.step_loop import Trained
+from flame.policies.policy import Listed
 from flame.tasks.task import OpenTask
 from flame.vectors import Layout
 
 
 def _patterns(value: Any) -> Any:
     """One may be written without a list."""
-    names = [value] if isinstance(value, str) else value
-    return tuple(names) if isinstance(names, list) else names
+    return [value] if isinstance(value, str) else value
 
 
 Patterns = Annotated[
-    tuple[str, ...], BeforeValidator(_patterns, json_schema_input_type=str | list[str])
+    Listed[str], BeforeValidator(_patterns, json_schema_input_type=str | list[str])
 ]
 
 

@@ -1,11 +1,11 @@
 """How the local learning rate changes from round to round."""
 
 from math import cos, pi
-from typing import Annotated, Any, Literal
+from typing import Annotated, Literal
 
-from pydantic import BeforeValidator, Field, NonNegativeInt, PositiveInt
+from pydantic import Field, NonNegativeInt, PositiveInt
 
-from flame.policies.policy import Frozen
+from flame.policies.policy import Frozen, Listed
 
 LEAST = 1e-8
 """The smallest factor. Some methods divide by the learning rate."""
@@ -50,11 +50,6 @@ class StepDecay(LrSchedule):
         return self.gamma ** (rounds // self.every)
 
 
-def _as_tuple(value: Any) -> Any:
-    """The settings of a run-set are checked strictly, and there a list is no tuple."""
-    return tuple(value) if isinstance(value, list) else value
-
-
 class MultiStep(LrSchedule):
     """Multiplies the rate by `gamma` after each of the `milestones`.
 
@@ -62,7 +57,7 @@ class MultiStep(LrSchedule):
     """
 
     type: Literal["multistep"]
-    milestones: Annotated[tuple[PositiveInt, ...], Field(min_length=1), BeforeValidator(_as_tuple)]
+    milestones: Annotated[Listed[PositiveInt], Field(min_length=1)]
     gamma: Annotated[float, Field(gt=0, le=1)]
 
     def _fallen(self, rounds: int) -> float:

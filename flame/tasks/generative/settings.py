@@ -4,7 +4,7 @@ from typing import Any, Literal, Self
 
 from pydantic import Field, NonNegativeInt, field_validator, model_validator
 
-from flame.policies.policy import Policy
+from flame.policies.policy import Listed, Policy
 from flame.tasks.text.trainable import PeftLora
 
 
@@ -15,7 +15,7 @@ class GenerativeSettings(Policy):
     model: str
     data: str = Field(min_length=1)
     test_data: str | None = None
-    prompt: str | tuple[str, ...] = ()
+    prompt: str | Listed[str] = ()
     answer: str | None = None
     messages: str | None = None
     text: str | None = None

@@ -4,7 +4,7 @@ from typing import Annotated, ClassVar, Literal
 
 from pydantic import BeforeValidator, Field, NonNegativeInt, PositiveFloat, PositiveInt
 
-from flame.policies.policy import Frozen
+from flame.policies.policy import Frozen, Listed
 
 
 class Head(Frozen):
@@ -47,7 +47,7 @@ class PeftLora(Frozen):
     r: PositiveInt = 8
     alpha: PositiveFloat = 16.0
     dropout: Annotated[float, Field(ge=0, lt=1)] = 0.0
-    target_modules: str | tuple[str, ...] | None = None
+    target_modules: str | Listed[str] | None = None
     base_dtype: Literal["float32", "bfloat16"] = "float32"
     last_layers: ClassVar[int] = 0
 
