@@ -20,7 +20,7 @@ a run-set has no underscore, and no part of a baseline's name may look like one 
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
-from functools import cache
+from functools import cache, partial
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -182,12 +182,16 @@ class Experiments:
     ) -> Resolved:
         """Another method drops what was set for the one before, but no flag that fits it."""
         method_first = sorted(patches, key=lambda patch: patch.path[0] != "method")
-        try:
-            return self._resolve_in_order(run_set, baseline, seed, method_first)
+        naming = [patch for patch in method_first[1:] if patch.names_method]
+        resolve = partial(self._resolve_in_order, run_set, baseline, seed)
+        try:  # the name also keeps its place, so that settings beside it win over earlier ones
+            return resolve([*naming, *method_first])
         except ConfigError as misfit:
-            why = str(misfit).splitlines()[0]
-        as_given = self._resolve_in_order(run_set, baseline, seed, patches)
-        caution = f"the new `method` drops the flags for the server that come before it: {why}"
+            caution = f"the new `method` drops flags that come before it: {misfit.what}"
+        try:
+            as_given = resolve(method_first)
+        except ConfigError:
+            as_given = resolve(patches)
         return replace(as_given, cautions=[*as_given.cautions, caution])
 
     def _resolve_in_order(

@@ -70,6 +70,10 @@ class Patch:
         if len(self.path) == 1:
             object.__setattr__(self, "value", spelled_out({self.path[0]: self.value})[self.path[0]])
 
+    @property
+    def names_method(self) -> bool:
+        return "type" in _mapping(self.as_layer().get("method"))
+
     def as_layer(self) -> dict[str, Any]:
         """Return `{a: {b: value}}` for `a.b=value`."""
         return dict(reduce(lambda value, key: {key: value}, reversed(self.path), self.value))

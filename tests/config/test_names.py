@@ -82,14 +82,21 @@ def test_a_mapping_is_one_condition_in_every_way(fields, every_way):
     assert others == [first] * 3
 
 
-def test_a_flag_that_a_later_method_can_not_take_is_dropped_with_a_warning():
-    flags = [*map(Patch.parse, ["commit.variance.threshold=0.2", "method=fedavg"])]
+def test_a_setting_of_a_method_may_come_before_its_name():
+    flags = [*map(Patch.parse, ["method.batch_size=4", "method=fedavg"])]
+    (found,) = shipped().resolve("quick-pairs", only=["fwdllm"], patches=flags)
+    assert (found.condition.method.batch_size, found.cautions) == (4, [])
+
+
+@pytest.mark.parametrize("key", ["commit.variance.threshold", "method.max_bins"])
+def test_a_flag_that_a_later_method_can_not_take_is_dropped_with_a_warning(key):
+    flags = [*map(Patch.parse, [f"{key}=2", "method=fedavg"])]
     run_set = SIZES | {"baselines": ["fwdllm"], "seeds": [1]}
     registry = Experiments(Path("experiments.yaml"), {"run_sets": {"mine": run_set}}, shipped())
     (dropped,), (plain,) = (registry.resolve("mine", patches=each) for each in (flags, flags[1:]))
     assert dropped.condition == plain.condition
     (caution,) = dropped.cautions
-    assert "commit.variance" in caution
+    assert key in caution
 
 
 def test_a_name_is_found_in_any_spelling_and_in_the_folders_own_file(tmp_path, monkeypatch):

@@ -115,7 +115,7 @@ def _endless(condition: Condition, changed: Mapping[str, str]) -> Iterator[Issue
         gate = "a variance" if "variance" in kinds else "an n_eff"
         yield unwise(
             f"{name}: `commit` has {gate} rule, but no cap: a bin whose updates never agree would"
-            " continue for ever",
+            " keep the model unchanged for the rest of the run",
             "add `{type: cap, max: 60}` to `commit`",
         )
 
