@@ -112,6 +112,8 @@ class World(Frozen):
         on this host's CPU, and else 1GiB.
     checkpoint: number of commits between checkpoints (`flame resume`); 0 for none; None for 1 in
         real runs, and in simulations for 25, or as many more as keep their cost small.
+    client_models_gb: disk space for the personal models of clients, up to a quarter of the free
+        space. Those that train first get it, and each counts as at least 0.1 MB.
     """
 
     kind: Literal["sim", "real"] = "sim"
@@ -138,6 +140,7 @@ class World(Frozen):
     journal: bool = True
     blobs: Annotated[str, BeforeValidator(_check_blobs)] = "auto"
     checkpoint: NonNegativeInt | None = None
+    client_models_gb: Annotated[float, Field(ge=0)] = 2.0
 
     @property
     def blob_budget(self) -> float:

@@ -63,6 +63,7 @@ class Worked:
     sent_sparse: whether a tensor of the upload was sparse before it was packed.
     held_out_samples: the number of samples behind `held_out`, with `eval.per_client`.
     validation: score of a personal model on the trainer's validation samples.
+    _model: that model. orjson skips a name with an underscore, so journals don't have it.
     """
 
     sent: dict[str, Tensor]
@@ -83,6 +84,7 @@ class Worked:
     sent_sparse: bool = False
     held_out_samples: int | None = None
     validation: float | None = None
+    _model: dict[str, Tensor] | None = field(default=None, compare=False)
 
 
 @dataclass

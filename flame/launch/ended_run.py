@@ -4,11 +4,13 @@ from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
 from typing import Any
+from warnings import warn
 
 from flame.analysis.curve import with_plain_names
 from flame.analysis.learned import LearningRun
+from flame.config.baselines import AlgorithmWarning
 from flame.errors import unknown
-from flame.launch.results.exporting import open_trained
+from flame.launch.results.exporting import open_trained, server_model_caveat
 from flame.launch.results.generated import answers
 from flame.launch.results.notebook import run_as_html
 from flame.migrations.telemetry import existed_in_first_release, with_old_columns
@@ -84,9 +86,14 @@ class Run:
         return LearningRun(RunDir(self.path)).client_scores()
 
     @keep_generators()
-    def model(self) -> Any:
-        """Return the trained model, a `torch.nn.Module`. Raises ConfigError if the run has none."""
-        learner, weights = open_trained(self.path)
+    def model(self, client: int | str | None = None) -> Any:
+        """Return the trained model, a `torch.nn.Module`. Raises ConfigError if the run has none.
+
+        client: the number or name of a client, for its personal model instead of the server's.
+        """
+        learner, weights = open_trained(self.path, client=client)
+        if client is None and (caveat := server_model_caveat(self.path)):
+            warn(caveat, AlgorithmWarning, stacklevel=3)
         return learner.task.module(weights)
 
     def server_state(self) -> dict[str, Any]:
@@ -101,4 +108,6 @@ class Run:
         """Return what a generative model writes: `prompt`, `reference`, `before` and `after` of
         some test rows.
         """
+        if caveat := server_model_caveat(self.path):
+            warn(caveat, AlgorithmWarning, stacklevel=3)
         return answers(self.path, count)

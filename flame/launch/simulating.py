@@ -18,6 +18,7 @@ from flame.launch.preflight.preparing import PreparedRun
 from flame.launch.ui import Ui
 from flame.runtime.assembly import Roles
 from flame.runtime.books.checkpoint import Checkpoint, keeper
+from flame.runtime.books.client_models import ClientModels
 from flame.runtime.books.process_books import (
     Books,
     open_books,
@@ -111,6 +112,7 @@ def _run_simulation(
     notes = prepared.notes
     if notes and notes.jobs and world.executor is None:  # another may give other bits
         executor = ReusingExecutor(executor, notes.results)
+    models = ClientModels(path, world) if condition.method.has_personal_models else None
     with closing(executor):
         simulation = roles.simulation(
             path,
@@ -122,6 +124,7 @@ def _run_simulation(
             latency=latency_of(world),
             wire_roundtrip=world.wire == "roundtrip",
             spill=Spill(path),
+            models=models,
         )
         outcome = simulation.resume(kept) if kept else simulation.run()
         counts = executor.counts()
@@ -137,6 +140,8 @@ def _run_simulation(
     aggregator = roles.aggregator
     model = aggregator.model
     write_model(path, facts, model.weights, aggregator.accountant, model.state)
+    if models is not None:
+        models.finish(aggregator.roster)
     return verdict_of(aggregator, outcome.verdict, outcome.reason, outcome.wall_s)
 
 

@@ -89,6 +89,7 @@ class Answer:
     held_out: score of a personal model on the trainer's test samples, if `work` has computed it.
     sent_sparse: whether an array of `sent` was a sparse tensor, of which the run then warns.
     validation: like `held_out`, on the trainer's validation samples.
+    model: that personal model, in the form of `Method.personal_model`.
     """
 
     sent: Bag
@@ -103,6 +104,7 @@ class Answer:
     held_out: float | None = None
     sent_sparse: bool = False
     validation: float | None = None
+    model: Bag | None = None
 
 
 class Upload(Protocol):

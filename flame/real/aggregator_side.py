@@ -55,6 +55,7 @@ from flame.real.transport.session import Dispatches, life_of
 from flame.roles.aggregator import Aggregator
 from flame.roles.inbox import UPDATE
 from flame.roles.stuck import stuck_table
+from flame.runtime.books.client_models import ClientModels
 from flame.telemetry.records import AggEval, AggRound, Fault, Lateness, Peer
 
 SHOWN_TRAINERS = 5
@@ -103,8 +104,9 @@ class AggregatorSide:
         lives: int = 0,
         invitations: Mapping[str, Invitation] | None = None,
         prune: Callable[[Mapping[str, int]], None] | None = None,
+        models: ClientModels | None = None,
     ) -> None:
-        limits, self._prune = aggregator.condition.limits, prune
+        limits, self._prune, self._models = aggregator.condition.limits, prune, models
         self._aggregator, self._digests, self._report = aggregator, digests, report
         self._workers = workers
         self._keep = keep
@@ -446,6 +448,8 @@ class AggregatorSide:
 
     def on_idle(self, driver: Driver) -> None:
         """Called between steps, when it is safe to write a checkpoint."""
+        if self._models is not None:
+            self._models.prune(self._aggregator.roster)
         if self._keep is not None and driver.origin is not None and driver.ended is None:
             version = self._aggregator.cycle.progress.model_version
             if (

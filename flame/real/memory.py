@@ -18,6 +18,7 @@ from flame.core.compute import Worked
 from flame.core.effects import Effect
 from flame.core.events import ComputeDone, Event, Remembered, TimerKey
 from flame.core.machine import Machine
+from flame.runtime.books.client_models import ClientModels
 from flame.runtime.books.spill import Spill
 from flame.system.durable import move_durably
 from flame.tensors import bags
@@ -80,9 +81,12 @@ class Memories:
 
 
 class PersistentTrainer:
-    """A trainer whose memory is stored before its answer is sent."""
+    """A trainer whose memory and personal model are stored before its answer is sent."""
 
-    def __init__(self, client: str, trainer: Machine, memories: Memories) -> None:
+    def __init__(
+        self, client: str, trainer: Machine, memories: Memories, models: ClientModels | None
+    ) -> None:
+        self._models = models
         self._client, self._trainer, self._memories = client, trainer, memories
 
     @property
@@ -91,6 +95,8 @@ class PersistentTrainer:
 
     def step(self, now: int, event: Event) -> list[Effect]:
         self._memories.keep(self._client, event)
+        if self._models is not None:
+            self._models.keep(self._client, event)
         if isinstance(event, ComputeDone):
             event = replace(event, result=self._memories.spill.result(self._client, event.result))
         return self._trainer.step(now, event)

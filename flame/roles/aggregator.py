@@ -544,6 +544,7 @@ class Aggregator:
             self._stop("DIVERGED", self.model.fault)
             return
         if close.commits:
+            self.roster.merged_before.clear()
             self._evaluate(ready)
         self._open_cycle(close)
         end = limit_reached(self.condition.stop, self.cycle.progress, self.accepts)

@@ -160,6 +160,8 @@ class Roster:
         self.free = FreeNodes(Names(0))
         self.open: dict[int, Row] = {}
         self.taken: dict[int, Row] = {}
+        self.merged_before: dict[str, int] = {}
+        """`Member.taken` as it was at the last commit, where it has changed since."""
         self.in_flight = 0
         self.ledger = b""
         self.devices, self._traces = devices, traces or {}
@@ -450,9 +452,20 @@ class Roster:
         if accuracy is not None:
             member.accuracies = (*member.accuracies, accuracy)[-ACCURACIES:]
         member.count += 1
+        self.merged_before.setdefault(row.node, member.taken)
         member.taken = id
         self._note("take", row.node)
         return row
+
+    def last_merged(self, node: str) -> int:
+        """Return the id of a trainer's last update before the last commit; 0 for none."""
+        return self.merged_before.get(node, self.members[node].taken)
+
+    def may_count(self, node: str, id: int) -> bool:
+        """Whether an assignment is `last_merged`, or may become it."""
+        if id in self.open or id >= self.next_id:
+            return True
+        return id in (self.last_merged(node), self.members[node].taken)
 
     def vacate(self, row: Row, *, frees_trainer: bool) -> None:
         """Free the slot of an accepted update before its cycle closes."""

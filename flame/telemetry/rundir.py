@@ -5,6 +5,7 @@
         verdict.json     how it ended; missing while the run is going on, or after a crash
         checksums.json   sizes and checksums of the other files, once the run has ended
         checkpoint       the state to resume from (`flame resume`)
+        clients/         personal models, which clients.json lists
         code/            the user's code that it ran (`flame.user_code.stored`)
         cpu.json         the CPU time that a simulation has used so far
         model.json       how far training has moved the weights in model.safetensors

@@ -216,6 +216,9 @@ def export_model(
         Path | None,
         typer.Option("--out", "-o", metavar="PATH", help="Where to (model, or model.safetensors)."),
     ] = None,
+    client: Annotated[
+        str | None, typer.Option(metavar="N", help="This client's personal model, as 3 or t03.")
+    ] = None,
 ) -> None:
     """Export the trained weights as safetensors, for example for `start_from` of a condition.
 
@@ -224,7 +227,7 @@ def export_model(
     """
     from flame.launch.results.exporting import export_model
 
-    say(export_model(run, out))
+    say(export_model(run, out, client))
 
 
 @export_app.command("parquet")

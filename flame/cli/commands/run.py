@@ -165,6 +165,7 @@ def run(
         str,
         _how("SIZE", "Disk for a run's tensors, or all, or none. Replays compute the rest again."),
     ] = "auto",
+    client_models_gb: Annotated[float, _how("GB", "Disk for the personal models of a run.")] = 2.0,
     checkpoint: Annotated[
         int | None, _how("M", "Commits between checkpoints; 0 for none (sim 25 or more, real 1).")
     ] = None,

@@ -8,6 +8,7 @@ from rich.table import Table
 from rich.text import Text
 
 from flame.config.condition import Condition
+from flame.launch.results.exporting import server_model_caveat
 from flame.launch.results.generated import open_models
 from flame.tasks import Generative
 from flame.telemetry.rundir import RunDir
@@ -21,6 +22,8 @@ def show_answers(path: Path, condition: Condition, out: Console) -> None:
     if not isinstance(condition.task, Generative) or not condition.task.shown:
         return
     out.print(Text(f"\n{condition.name}, seed {condition.seed}", "bold"))
+    if caveat := server_model_caveat(path):
+        out.print(Text(caveat, "yellow"))
     try:
         out.print(_table(path, condition.task.shown, bool(condition.eval.every)), Text())
     except Exception as error:  # the run is complete, and others may follow

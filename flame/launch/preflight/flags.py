@@ -42,7 +42,8 @@ ALIKE = [1.0]
 """Delays for `--delays off`. With delays of 0, updates would have no order."""
 ONLY_SIM = ("pool", "executor", "allow_rounding", "gpus", "wire", "latency", "draw")
 ONLY_REAL = ("broker", "broker_user", "broker_ca", "workers", "remote", "pin", "faults", "wait")
-CARRYING = (*ONLY_REAL, *ONLY_SIM, "device", "prefix_cache", "level", "blobs", "checkpoint")
+STORING = ("level", "blobs", "checkpoint", "client_models_gb")
+CARRYING = (*ONLY_REAL, *ONLY_SIM, "device", "prefix_cache", *STORING)
 """Flags that say how a run is carried out."""
 
 

@@ -6,21 +6,24 @@ so there are no partial exports. Each export returns a message on what it wrote.
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from shutil import copyfile, rmtree
 from typing import TYPE_CHECKING, Literal, cast
 
+import orjson
 from safetensors import safe_open
 
 from flame.analysis.learned import LearningRun
 from flame.analysis.opened import runs_in
 from flame.analysis.saved import curve_text
+from flame.config.condition import Condition
 from flame.config.plug_in_code import with_its_code
 from flame.core.tensor import Tensor
-from flame.errors import ConfigError, reading_runs
+from flame.errors import ConfigError, TelemetryError, reading_runs
+from flame.runtime.books.client_models import INDEX, read_client_model
 from flame.runtime.books.trained import NAME as MODEL
-from flame.runtime.books.trained import SERVER_STATE, read_frozen, read_weights
+from flame.runtime.books.trained import SERVER_STATE, read_frozen, read_weights, tensors_by_name
 from flame.runtime.compute.learner import Learner
 from flame.system.durable import replacing
 from flame.system.quoting import shell_word
@@ -28,7 +31,8 @@ from flame.tasks.task import FROZEN
 from flame.telemetry.checksums import intact
 from flame.telemetry.chrome import trace
 from flame.telemetry.curve_file import SUFFIX, is_curve_file
-from flame.telemetry.rundir import RunDir, is_run
+from flame.telemetry.rundir import MOVED, RunDir, is_run
+from flame.tensors import bags
 
 if TYPE_CHECKING:
     from flame.tasks.text.tuned import TunedTask
@@ -67,7 +71,7 @@ def _need_full(run: RunDir) -> None:
         )
 
 
-def export_model(path: Path, out: Path | None) -> str:
+def export_model(path: Path, out: Path | None, client: str | None = None) -> str:
     """Write a folder for `from_pretrained`, or copy the trained weights."""
     with reading_runs():
         trained = intact(RunDir(path).path, MODEL)
@@ -79,17 +83,40 @@ def export_model(path: Path, out: Path | None) -> str:
             "choose a run that has ended",
         )
     out = out or Path("model" if has_folder else MODEL)
+    caveat = server_model_caveat(path) if client is None else None
+    warning = f"warning: {caveat}\n" if caveat else ""
     if has_folder and out.suffix != ".safetensors":
-        return _export_pretrained(trained[0], out)
+        return warning + _export_pretrained(trained[0], out, client)
     with _writable(out, "use the name of a file, such as `--out model.safetensors`"):
         out.parent.mkdir(parents=True, exist_ok=True)
-        copyfile(trained[0], out)
-    return f"wrote {out}: `start_from: {out}` starts a run with it"
+        if client is None:
+            copyfile(trained[0], out)
+        else:
+            learner, own = open_trained(path, client=client)
+            frozen = {key.removeprefix(FROZEN): own[key] for key in own if key.startswith(FROZEN)}
+            out.write_bytes(bags.pack(tensors_by_name(learner.facts, own, frozen)))
+    return f"{warning}wrote {out}: `start_from: {out}` starts a run with it"
 
 
-def _export_pretrained(trained: Path, out: Path) -> str:
+def server_model_caveat(path: Path) -> str | None:
+    """Say why the server's model isn't what a run has trained; None if it is."""
+    with suppress(TelemetryError, FileNotFoundError):  # the model doesn't need the other files
+        is_personal = (path / INDEX).exists() or LearningRun(RunDir(path)).is_personal
+        is_untrained = any(orjson.loads(f.read_bytes())["moved"] == 0 for f in intact(path, MOVED))
+        if is_personal:
+            return (
+                f"this is the server's {'untrained ' if is_untrained else ''}model, but each client"
+                " has a personal one; get it with `flame export model --client N`, or"
+                " `run.model(client=N)`"
+            )
+        if is_untrained:
+            return "the run never changed the trainable weights of the server's model"
+    return None
+
+
+def _export_pretrained(trained: Path, out: Path, client: str | None) -> str:
     with _new_folder(out.absolute()) as folder:
-        learner, weights = open_trained(trained.parent)
+        learner, weights = open_trained(trained.parent, client=client)
         task = cast("TunedTask", learner.task)
         if any(name.startswith(FROZEN) for name in weights):
             raise ConfigError(
@@ -97,17 +124,38 @@ def _export_pretrained(trained: Path, out: Path) -> str:
                 "export them all with `--out model.safetensors`, or use `run.model()` in Python",
             )
         with safe_open(trained, "numpy") as file:  # its metadata has the privacy spent
-            task.save_pretrained(weights, folder, file.metadata() or {})
+            spent = file.metadata() if client is None else None  # it covers no personal model
+        task.save_pretrained(weights, folder, spent or {})
     return f"wrote {out}. To load it:\n\n{task.tuned.loading_code(out)}"
 
 
-def open_trained(path: Path, device: str = "cpu") -> tuple[Learner, dict[str, Tensor]]:
-    """Return a learner that only evaluates, and the weights of a run. Raises ConfigError."""
+def open_trained(
+    path: Path, device: str = "cpu", client: int | str | None = None
+) -> tuple[Learner, dict[str, Tensor]]:
+    """Return a learner that only evaluates, and the weights of a run's server or client.
+
+    Raises ConfigError.
+    """
     with with_its_code(RunDir(path).runnable) as condition:
         learner = Learner(condition, device=device, hosted=())
+    if client is not None:
+        return learner, read_client_model(path, _personal_client(condition, client))
     intact(path, MODEL)
     intact(path, SERVER_STATE)
     return learner, read_weights(path / MODEL, learner.facts) | read_frozen(path, learner.facts)
+
+
+def _personal_client(condition: Condition, client: int | str) -> str:
+    """Return the name of a client. Raises ConfigError unless it has a personal model."""
+    if not condition.method.has_personal_models:
+        raise ConfigError(
+            f"the clients of `{condition.name}` have no personal models, and use the server's",
+            "name no client; an algorithm of your own keeps their models with `personal = True`",
+        )
+    number, last = str(client).removeprefix("t"), condition.trainers - 1
+    if not number.isdecimal() or int(number) > last:
+        raise ConfigError(f"the run has no client `{client}`", f"give a number from 0 to {last}")
+    return condition.nodes[int(number)]
 
 
 def export_tables(path: Path, out: Path, form: Literal["parquet", "csv"]) -> str:

@@ -41,7 +41,7 @@ def write_model(
     moved = norm(difference(vector(weights["theta"]), vector(facts.init["theta"])))
     (run / MOVED).write_bytes(orjson.dumps({"moved": moved}))
     aside = run / f"{NAME}.part"
-    named = _tensors_by_name(facts, weights, frozen_among(state, facts.frozen))
+    named = tensors_by_name(facts, weights, frozen_among(state, facts.frozen))
     bags.write(aside, named, spent_metadata(facts, accountant))
     move_durably(aside, run / NAME)
 
@@ -105,7 +105,7 @@ def read_frozen(run: Path, facts: Facts) -> dict[str, Tensor]:
     return {FROZEN + name: values for name, values in frozen_among(state, facts.frozen).items()}
 
 
-def _tensors_by_name(
+def tensors_by_name(
     facts: Facts, weights: Mapping[str, Tensor], frozen: Mapping[str, Tensor]
 ) -> dict[str, Tensor]:
     sent = facts.layout.split(weights["theta"]) | (

@@ -67,12 +67,12 @@ from flame.tasks.device import choose_device
 from flame.tasks.grad_mode import with_gradients
 from flame.tasks.gradients import GradientCache
 from flame.tasks.surrogate import Surrogate
-from flame.tasks.task import PLAIN, TRIED, Facts, OpenTask, Rows, Setting
+from flame.tasks.task import FROZEN, PLAIN, TRIED, Facts, OpenTask, Rows, Setting
 from flame.tasks.torch_mode import TorchMode
 from flame.tasks.toy import Toy
 from flame.tasks.views import only_arrived, with_rows
 from flame.tensors.results import as_results
-from flame.vectors import Vector, adopt, from_bfloat16, mean, norm, vector
+from flame.vectors import Vector, adopt, from_bfloat16, mean, norm, tensor, vector
 
 if TYPE_CHECKING:
     from flame.runtime.compute.serving import Serving
@@ -299,15 +299,17 @@ class Learner:
             worked = self._pack_answer(answer, work)
         if tally is not None:
             worked.accuracy = tally.accuracy
-        work = self._as_scored(work, answer)
+        own = answer.model or self._personal_model(self._as_scored(work, answer), worked)
+        if own is not None:
+            worked = replace(worked, _model=self._pack_model(own))
         if answer.held_out is not None and isfinite(answer.held_out):
             worked.held_out, worked.scored = answer.held_out, "personal"
         else:
-            worked = self._score(work, worked)
+            worked = self._score(work, worked, own)
         if worked.held_out is not None and self._condition.eval.per_client:
             worked.held_out_samples = len(self.task.held_out(work.node))
         if self._condition.eval.validation and self._condition.method.has_personal_models:
-            worked.validation = self._validate(work, worked, answer)
+            worked.validation = self._validate(work, answer, own)
         return worked
 
     def _as_scored(self, work: Work, answer: Answer) -> Work:
@@ -322,26 +324,31 @@ class Learner:
         trained = theta - method.delta(answer.sent, work.seed, self.facts.layout, theta)
         return replace(work, given={**work.given, "theta": adopt(trained)})
 
-    def _validate(self, work: Work, worked: Worked, answer: Answer) -> float | None:
+    def _validate(self, work: Work, answer: Answer, own: Bag | None) -> float | None:
         """Return the score of a personal model on its trainer's validation samples."""
         score, rows = answer.validation, self.task.validation_rows(work.node)
-        if score is None and len(rows) and (own := self._personal_model(work, worked)):
+        if score is None and len(rows) and own:
             self.task.start_request(work.seed)
             score = self.task.score_rows(rows, own)
         return score if score is not None and isfinite(score) else None
 
     def _personal_model(self, work: Work, worked: Worked) -> Bag | None:
-        if "theta" not in work.given:
+        if not self._condition.method.has_personal_models or "theta" not in work.given:
             return None
         given, memory = self._arrays(work.given), self._arrays(worked.kept)
         return self._condition.method.personal_model(self.facts.layout, given, memory)
 
-    def _score(self, work: Work, worked: Worked) -> Worked:
+    def _pack_model(self, own: Bag) -> dict[str, Tensor]:
+        """A model that names no buffers is scored with those that its work has left."""
+        names = [name for name in own if name in self.facts.init or name.startswith(FROZEN)]
+        parts = {"buffers": self.task.buffers()} | {name: own[name] for name in names}
+        return {name: tensor(each) for name, each in parts.items() if each is not None}
+
+    def _score(self, work: Work, worked: Worked, own: Bag | None) -> Worked:
         """Add the score on the samples that the trainer keeps aside, if there are any."""
         rows = self.task.held_out(work.node)
         if not len(rows) or "theta" not in work.given:
             return worked
-        own = self._personal_model(work, worked)
         scored: Scored = "shared" if own is None else "personal"
         self.task.start_request(work.seed)
         score = self.task.score_rows(rows, own or self._arrays(work.given))

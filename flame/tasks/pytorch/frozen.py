@@ -28,7 +28,7 @@ class FrozenWeights:
 
     def replace(self, values: Mapping[str, Tensor | NDArray[Any]]) -> None:
         for name, new in values.items():
-            now = self._weights[name].data if name in self._weights else self._buffers.fixed[name]
+            now = self._get(name)
             self._first.setdefault(name, now)
             given = new.detach() if isinstance(new, Tensor) else torch.from_numpy(np.array(new))
             self._put(name, torch.empty_like(now).copy_(given))
@@ -36,6 +36,12 @@ class FrozenWeights:
     def restore(self) -> None:
         while self._first:
             self._put(*self._first.popitem())
+
+    def replaced(self) -> dict[str, Tensor]:
+        return {name: self._get(name) for name in self._first}
+
+    def _get(self, name: str) -> Tensor:
+        return self._weights[name].data if name in self._weights else self._buffers.fixed[name]
 
     def _put(self, name: str, values: Tensor) -> None:
         if name in self._weights:

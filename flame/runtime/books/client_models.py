@@ -1,0 +1,92 @@
+"""The personal model of each client, as it was scored after its last update that counted.
+
+A client's memory wouldn't give that model: FedRep's has only the head, and an algorithm's can be
+anything. So whoever has a trainer writes the model of each job to `clients/`, and the aggregator's
+process deletes those that can't count any more. A resume writes again what came after its
+checkpoint. At the end, `clients.json` names the file of each client that has trained, and its CRC.
+"""
+
+from pathlib import Path
+from shutil import disk_usage
+from zlib import crc32
+
+import orjson
+
+from flame.config.world import World
+from flame.core.compute import Worked
+from flame.core.events import ComputeDone, Event
+from flame.core.tensor import Tensor
+from flame.errors import ConfigError
+from flame.roles.roster import Roster
+from flame.telemetry.checksums import intact
+from flame.tensors import bags
+
+CLIENTS, INDEX = "clients", "clients.json"
+LEAST_BYTES = 100_000
+"""A smaller model counts as so large, which bounds the number of files, and so their time."""
+
+
+class ClientModels:
+    """The files of one run. The clients that train first get the room that there is."""
+
+    def __init__(self, run: Path, world: World) -> None:
+        self._run, self._folder = run, run / CLIENTS
+        self._folder.mkdir(exist_ok=True)
+        writers = 1 if world.kind == "sim" else max(1, world.workers)
+        self._room = min(world.client_models_gb * 1e9, disk_usage(run).free / 4) / writers
+        self._clients = {file.stem.partition("-")[0] for file in self._folder.iterdir()}
+        self._next_prune = 0
+
+    def keep(self, client: str, event: Event) -> None:
+        """Store the model that a computation has left, if any."""
+        match event:
+            case ComputeDone(result=Worked(_model=model)) if model:
+                size = max(LEAST_BYTES, sum(each.nbytes for each in model.values()))
+                if client in self._clients or (len(self._clients) + 1) * size <= self._room:
+                    self._clients.add(client)
+                    file = self._folder / f"{client}-{event.job}.safetensors"
+                    file.write_bytes(bags.pack(model))  # `write` fails if it is pruned meanwhile
+
+    def prune(self, roster: Roster, *, at_once: bool = False) -> None:
+        """Delete replaced and rejected models. The more files there are, the rarer it looks."""
+        if roster.next_id < self._next_prune and not at_once:
+            return
+        files = [*self._folder.glob("t*-*.safetensors")]
+        self._next_prune = roster.next_id + len(files) // 3 + 1
+        for file in files:
+            client, job = file.stem.split("-")
+            if not roster.may_count(client, int(job)):
+                file.unlink()
+
+    def finish(self, roster: Roster) -> None:
+        self.prune(roster, at_once=True)
+        index = {}
+        for client in filter(roster.last_merged, roster.members.used()):
+            file = self._folder / f"{client}-{roster.last_merged(client)}.safetensors"
+            index[client] = (file.name, crc32(file.read_bytes())) if file.exists() else None
+        (self._run / INDEX).write_bytes(orjson.dumps(index, option=orjson.OPT_SORT_KEYS))
+
+
+def read_client_model(run: Path, client: str) -> dict[str, Tensor]:
+    """Return the weights of a client's model. Raises ConfigError if the run lacks them."""
+    if not intact(run, INDEX):
+        raise ConfigError(
+            f"`{run.name}` didn't keep its clients' models",
+            "resume it if it hasn't ended; if an earlier release wrote it, run it again",
+        )
+    index = orjson.loads((run / INDEX).read_bytes())
+    if client not in index:
+        raise ConfigError(
+            f"client `{client}` never trained in `{run.name}`, or none of its updates counted",
+            f"choose one of the {len(index)} clients in `{run / INDEX}`, or run more rounds",
+        )
+    if index[client] is None:
+        raise ConfigError(
+            f"`{run.name}` didn't keep the model of client `{client}`",
+            "run it again on this host alone, with a larger `client_models_gb` and enough disk",
+        )
+    name, checksum = index[client]
+    file = run / CLIENTS / name
+    if not file.is_file() or crc32(data := file.read_bytes()) != checksum:
+        raise ConfigError(f"`{file}` is missing or was changed", "use a good copy of the run")
+    return bags.unpack(data)
