@@ -67,10 +67,12 @@ nav:
       - validation.md
       - architecture.md
   - Examples:
+      - examples/README.md
       - examples/toy/README.md
       - examples/digits/README.md
       - examples/papers/README.md
       - examples/algorithms/README.md
+      - examples/recipes/README.md
       - examples/async_cifar10/README.md
       - examples/fwdllm/README.md
       - examples/phones/README.md

@@ -12,6 +12,7 @@ from mkdocs.structure.files import File
 
 ROOT = Path(__file__).parents[2]
 OUTSIDE = ["README.md", "CHANGELOG.md", "CONTRIBUTING.md"]
+OUTSIDE += ["examples/README.md"]
 OUTSIDE += [str(page.relative_to(ROOT)) for page in sorted(ROOT.glob("bench/**/*.md"))]
 OUTSIDE += [str(page.relative_to(ROOT)) for page in sorted(ROOT.glob("examples/*/*.md"))]
 OUTSIDE += [str(page.relative_to(ROOT)) for page in sorted(ROOT.glob("studies/**/*.md"))]

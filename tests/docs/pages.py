@@ -8,6 +8,7 @@ ROOT = Path(__file__).parents[2]
 PAGES = [
     *sorted(ROOT.glob("*.md")),
     *sorted((ROOT / "docs").rglob("*.md")),
+    ROOT / "examples" / "README.md",
     *sorted((ROOT / "examples").glob("*/*.md")),
     *sorted((ROOT / "studies").glob("*/*.md")),
     *sorted((ROOT / "bench").glob("*/*.md")),
