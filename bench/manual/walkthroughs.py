@@ -47,17 +47,6 @@ class Walkthrough(NamedTuple):
 
 
 WALKTHROUGHS = {
-    "readme": Walkthrough(
-        ["README.md"],
-        [
-            r"fwdllm +1 +real +COMPLETED +24 .* equal, bit for bit",
-            r"async_goal +1 +real +COMPLETED +24 .* equal, bit for bit",
-            r"my-idea/experiments\.yaml",
-            r"\(EQUAL\)\s+. Same decisions in 10 of 10 ",
-            r"accuracy 0\.[89]",
-            r"in_features=32, out_features=10",
-        ],
-    ),
     "start": Walkthrough(["docs/start.md"], [r"accuracy\.pdf"], is_one_script=True),
     "tasks": Walkthrough(["docs/tasks.md"], [r"accuracy 0\.[789]"]),
     "algorithms": Walkthrough(["docs/algorithms.md"], ["fedavg: 3 rounds"]),

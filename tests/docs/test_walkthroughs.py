@@ -1,4 +1,4 @@
-"""The README and the manual's examples run exactly as written, and keep their promises."""
+"""The manual's examples run exactly as written, and keep their promises."""
 
 from pathlib import Path
 

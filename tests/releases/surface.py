@@ -45,7 +45,7 @@ def _public_names(tree: Path) -> set[str]:
         if (tree / "flame" / package.replace(".", "/")).is_dir():
             listed = import_module(f"flame.{package}").__all__
             names.update(f"flame.{package}:{name}" for name in listed)
-    patterns = ("README.md", "docs/*.md", "examples/*/*", "flame/examples/*/*", "expt_scripts/*")
+    patterns = ("README.md", "docs/**/*.md", "**/examples/*/*", "expt_scripts/*")
     for file in (file for pattern in patterns for file in tree.glob(pattern) if file.is_file()):
         text = file.read_text()
         for module, listed in IMPORT.findall(text) + REFERENCE.findall(text):
