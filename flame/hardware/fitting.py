@@ -82,8 +82,12 @@ def _fitted_prices(amounts: np.ndarray, measured: np.ndarray) -> np.ndarray:
     unit_of[AMOUNTS.index("random.bytes")] = units.index(CALLS)  # it waits for no memory
     spreads = np.array([*OWN_SPREAD.values()])[unit_of]
 
+    is_call = np.array([amount.endswith(CALLS) for amount in AMOUNTS])
+
     def prices(factors: np.ndarray) -> np.ndarray:
         of_device, of_unit, own = factors[0], factors[1:4], factors[4:]
+        # A CPU makes the calls. They are slow on a slow board, but not fast on a fast GPU.
+        of_device = np.where(is_call, max(of_device, 0.0), of_device)
         return np.asarray(usual * np.exp(of_device + of_unit[unit_of] + own))
 
     def residuals(factors: np.ndarray) -> np.ndarray:

@@ -12,6 +12,7 @@ from flame.config.fleet.hardware import read_group, read_hardware, shipped_names
 from flame.counting.benchmark import counts_of, training_step
 from flame.counting.hollow import Hollow
 from flame.hardware.counts import AMOUNTS, Counts
+from flame.hardware.device import DeviceModel
 from flame.hardware.fitting import USUAL, TimedStep, fit_device, off_when_left_out
 from flame.hardware.fleet import DeviceFleet
 from tests.counting.small import condition, device_file
@@ -117,3 +118,13 @@ def test_a_fit_finds_the_prices_and_says_which_it_could_not(tmp_path):
     assert device.seconds_for_one["pooling.bytes"] == pytest.approx(7 * usual, rel=0.2)
     write_device(device, tmp_path / "fitted.yaml")
     assert read_group(str(tmp_path / "fitted.yaml")) == (device,)
+
+
+def test_large_steps_on_a_gpu_dont_make_its_calls_free():
+    def counts(size):
+        return Counts({"product.flops": 200 * size, "product.bytes": size, "product.calls": 100})
+
+    prices = {"all": {"gflop_s": 60_000, "gb_s": 1500, "call_us": 10}}
+    gpu = DeviceModel.model_validate({"name": "gpu", "prices": prices})
+    steps = [TimedStep("", "", counts(n), gpu.seconds(counts(n))) for n in (1e10, 3e10, 1e11)]
+    assert 0.3 < fit_device("fitted", steps).seconds(counts(1e6)) / gpu.seconds(counts(1e6)) < 3
