@@ -133,11 +133,18 @@ def _bilinear(args: Arguments, out: Any) -> Operation:
     return Operation("product", flops, bytes_in((args[:3], out)))
 
 
+def _embedding_bag(args: Arguments, out: Any) -> Operation:
+    table, indices = args[:2]
+    rows = indices.numel() * table.shape[1] * table.element_size()
+    return Operation("copy", 0, rows + bytes_in((indices, out[0])))
+
+
 FORMULAS: dict[str, Callable[[Arguments, Any], Operation]] = {
     **dict.fromkeys(
         ("mm", "addmm", "bmm", "baddbmm", "addbmm", "mv", "addmv", "dot", "vdot"), _product
     ),
     "_trilinear": _bilinear,
+    **dict.fromkeys(("_embedding_bag", "_embedding_bag_forward_only"), _embedding_bag),
     "convolution": _convolution,
     "_convolution": _convolution,
     "convolution_backward": _convolution_backward,
@@ -165,7 +172,8 @@ FREE = """empty empty_like empty_strided new_empty new_empty_strided lift_fresh 
     sparse_dim dense_dim is_coalesced _coalesced _assert_tensor_metadata _assert_async promote_types
     _sparse_coo_tensor_with_dims_and_tensors
     profiler::_record_function_enter_new profiler::_record_function_exit"""
-PICKING = "embedding index index_select gather take masked_select _unsafe_index nll_loss_forward"
+PICKING = """embedding index index_select gather take masked_select _unsafe_index nll_loss_forward
+    sparse_mask"""
 """These read only as much of their first argument as they return."""
 BY_NAME: dict[OperationKind, str] = {
     "function": """exp exp2 expm1 log log2 log10 log1p tanh sigmoid gelu silu mish elu celu softplus
@@ -184,7 +192,7 @@ BY_NAME: dict[OperationKind, str] = {
         _new_zeros_with_same_feature_meta _to_dense _to_sparse _coalesce lift_fresh_copy
         reflection_pad1d reflection_pad2d reflection_pad1d_backward reflection_pad2d_backward
         replication_pad1d replication_pad2d replication_pad1d_backward
-        replication_pad2d_backward""",
+        replication_pad2d_backward _embedding_bag_backward""",
     "elementwise": """sum mean prod max min amax amin aminmax argmax argmin any all var std var_mean
         std_mean norm linalg_vector_norm cumsum cumprod nonzero count_nonzero equal isin where
         masked_fill floor_divide rsub hardtanh hardtanh_backward hardswish hardswish_backward
@@ -239,6 +247,8 @@ def operation_of(op: Any, args: Arguments, out: Any) -> Operation | None:
     kind = kind_by_bytes(op)
     if kind is None:
         return None
+    if name in ("add", "sub") and out is args[0] and getattr(args[1], "is_sparse", False):
+        return Operation(kind, 0, 3 * bytes_in(args[1]))  # the other rows aren't touched
     if name in _PICKING:
         return Operation(kind, 0, bytes_in(args[1:]) + 2 * bytes_in(out))
     if kind == "random" or name.endswith("_like") or name.startswith(("new_", "zero", "fill")):

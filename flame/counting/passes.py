@@ -141,7 +141,12 @@ class PlainPasses:
         probes = method.perturb.measured_probes or 1
         estimate = self._vectors(method.up == "dense")
         for _ in range(method.perturb.random_count(self._layout) // self._layout.size - probes):
-            self._probes(1)  # candidates that aren't chosen
+            for tensor in self._trained.values():
+                torch.randn_like(tensor)  # of a candidate that isn't chosen
+        if not estimate and not isinstance(estimator, ForwardAd):
+            for _ in range(probes):
+                self._difference(x, y, None)
+            return
         chunk = (estimator.chunk or probes) if isinstance(estimator, ForwardAd) else 1
         measure = self._tangents if isinstance(estimator, ForwardAd) else self._difference
         for done in range(0, probes, chunk):
@@ -157,15 +162,16 @@ class PlainPasses:
         """Return a tensor (count, ...) for each trained one."""
         return [each.new_empty(count, *each.shape).normal_() for each in self._trained.values()]
 
-    def _difference(self, x: Any, y: Any, probe: Sequence[Tensor]) -> None:
+    def _difference(self, x: Any, y: Any, probe: Sequence[Tensor] | None) -> None:
+        """Without a probe, each move draws it again from its seed, tensor by tensor, as in MeZO."""
         for distance in (TINY, -2 * TINY):
             self._move(probe, distance)
             self._forward(x, y)
         self._move(probe, TINY)
 
-    def _move(self, probe: Sequence[Tensor], distance: float) -> None:
-        for tensor, part in zip(self._trained.values(), probe, strict=True):
-            tensor.add_(part[0], alpha=distance)
+    def _move(self, probe: Sequence[Tensor] | None, distance: float) -> None:
+        for place, tensor in enumerate(self._trained.values()):
+            tensor.add_(probe[place][0] if probe else torch.randn_like(tensor), alpha=distance)
 
     def _tangents(self, x: Any, y: Any, probes: Sequence[Tensor]) -> None:
         def losses(*values: Tensor) -> Tensor:

@@ -87,6 +87,16 @@ def test_a_forward_gradient_keeps_no_activations():
     assert backward > 20 * 10 * 8 * 4 > 3 * forward
 
 
+def test_a_seeded_probe_is_never_held_whole():
+    def deep():
+        return nn.Sequential(nn.Linear(4, 64), *(nn.Linear(64, 64) for _ in range(8)))
+
+    counts = counts_of(condition(DIFFERENCE | THREE | {"up": "seeds"}, task(model=deep)))
+    weights = 4 * (5 * 64 + 8 * 65 * 64)
+    assert weights < counts.peak_bytes < 1.2 * weights
+    assert counts.amounts["random.bytes"] == 3 * 3 * weights
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("client", range(4))
 def test_longer_samples_cost_more(client):

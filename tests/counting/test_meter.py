@@ -83,6 +83,24 @@ def test_bytes_are_those_read_and_written():
         assert meter.take().amounts["copy.bytes"] == 16 + 2 * 32
 
 
+@pytest.mark.parametrize("optimizer", [torch.optim.SGD, torch.optim.SparseAdam])
+@pytest.mark.parametrize("layer", [nn.Embedding, nn.EmbeddingBag])
+def test_a_sparse_step_costs_the_same_in_any_table(layer, optimizer):
+    def second_step(rows):
+        table, meter = layer(rows, 4, sparse=True), WorkMeter()
+        update = optimizer(table.parameters(), lr=0.1)
+        for _ in range(2):
+            meter.take()
+            with meter:
+                table(torch.tensor([[1, 2], [2, 5]])).sum().backward()
+                update.step()
+                update.zero_grad()
+        assert not meter.uncounted
+        return meter.take().amounts
+
+    assert second_step(10) == second_step(10_000)
+
+
 def test_the_peak_is_that_of_the_tensors_alive_at_once():
     held = torch.zeros(100)
     with WorkMeter([held, held[:10]]) as meter:
