@@ -9,7 +9,6 @@ its path, but no run can start without it.
 """
 
 import json
-from functools import lru_cache
 from hashlib import blake2b, file_digest
 from pathlib import Path
 from typing import Any
@@ -19,6 +18,7 @@ import orjson
 from flame.config.condition import Condition
 from flame.config.fleet.hardware import file_of
 from flame.config.fleet.link_traces import trace_files
+from flame.data.files import read_once
 from flame.migrations.added import without_unused_settings
 from flame.policies.plugins import outside
 from flame.user_code.code import source_now
@@ -112,14 +112,9 @@ def _files(condition: Condition) -> dict[str, dict[str, str]]:
     return {"files": found} if found else {}
 
 
+@read_once
 def contents(path: Path) -> str:
-    """Return the sha256 of a file. It is cached until the file changes."""
-    now = path.stat()
-    return _contents(path, now.st_mtime_ns, now.st_size)
-
-
-@lru_cache(maxsize=64)
-def _contents(path: Path, changed_ns: int, size: int) -> str:
+    """Return the sha256 of a file."""
     with path.open("rb") as file:
         return file_digest(file, "sha256").hexdigest()
 

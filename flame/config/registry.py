@@ -30,7 +30,7 @@ from itertools import count, islice
 from pathlib import Path
 from typing import Any
 
-from flame.data.files import decode_text, json_values, read_bytes
+from flame.data.files import decode_text, json_values, read_bytes, read_once
 from flame.data.pickles import read_pickle
 from flame.errors import ConfigError, shown, unknown
 
@@ -66,6 +66,7 @@ def bandwidths(path: str, nodes: Sequence[str], reuse: bool) -> list[float]:
     return [_number(entry, "communication", path) * 1024 / 1e6 for entry in devices]
 
 
+@read_once
 def _devices(path: str, nodes: Sequence[str], reuse: bool) -> list[tuple[str, Any]]:
     entries = _clients(read(path, DELAYS), path, DELAYS)
     named = {
@@ -93,6 +94,7 @@ def _number(device: tuple[str, Any], key: str, path: str) -> float:
     return _positive(entry[key], what)
 
 
+@read_once
 def scores(path: str, column: str) -> list[float]:
     """Return the scores of all phones that have one."""
     field = "delays.ai_benchmark.path"

@@ -13,6 +13,7 @@ from flame.errors import ConfigError
 
 SEPARATORS = ",;\t|"
 WORD = re.compile(r"[\w.+-]+")
+NUMBER = re.compile(r"[0-9.,eE+-]+")
 TITLE_LINES = 100
 """Lines in which the header is looked for."""
 QUOTING = 'write a text that has a separator, a line end or a quote in quotes: "so, ""like"" this"'
@@ -77,7 +78,8 @@ def _find_header(lines: list[str], names: set[str]) -> tuple[int, str, list[str]
             while fields and not fields[-1]:
                 fields.pop()
             hits = len(names.intersection(map(plain_name, fields)))
-            rank = hits, bool(hits) or min(len(fields), 2), -number, len(fields)
+            are_numbers = all(map(NUMBER.fullmatch, fields))  # `0,3; 1,5` is split at the `;`
+            rank = hits, bool(hits) or min(len(fields), 2), -number, are_numbers, len(fields)
             found.append((rank, (number, separator, fields)))
     return max(found, key=lambda each: each[0])[1]
 

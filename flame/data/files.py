@@ -9,8 +9,9 @@ import re
 import zlib
 from collections import Counter
 from collections.abc import Callable, Iterator
+from functools import wraps
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar, cast
 from warnings import warn
 
 from flame.errors import ConfigError
@@ -27,6 +28,7 @@ MARKS = {
     codecs.BOM_UTF8: "utf-8",
 }
 GAP = re.compile(r"[\s\ufeff]*")
+Reader = TypeVar("Reader", bound=Callable[..., Any])
 
 
 def silent(line: str) -> None:
@@ -36,6 +38,23 @@ def silent(line: str) -> None:
 def as_warning(line: str) -> None:
     """The `Say` of the readers that users call, so that no row is left out or filled unnoticed."""
     warn(line.removeprefix("warning: "), stacklevel=2)
+
+
+def read_once(reader: Reader) -> Reader:
+    """Keep the last result for each file, the first argument, until it or the others change."""
+    kept: dict[Path, tuple[object, object]] = {}
+
+    @wraps(reader)
+    def read(path: Path | str, *others: object) -> object:
+        if not (file := Path(path).absolute()).is_file():
+            return reader(path, *others)  # which says what is wrong
+        now = file.stat()
+        key = now.st_ino, now.st_ctime_ns, now.st_size, others
+        if file not in kept or kept[file][0] != key:
+            kept[file] = key, reader(path, *others)
+        return kept[file][1]
+
+    return cast(Reader, read)
 
 
 def read_bytes(path: Path) -> bytes:

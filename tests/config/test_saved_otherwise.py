@@ -147,3 +147,19 @@ def test_capacities_give_the_completion_times_of_fedscale(saved, tmp_path):
         for each in devices.values()
     ]
     assert ((sent["due_ns"] - sent["stamp_ns"]) / 1e9).to_list() == pytest.approx(times)
+
+
+def test_files_of_devices_and_traces_are_parsed_once_until_they_change(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    Path("delays").write_text("[1, 2]")
+    Path("online").write_text(json.dumps([{"active": [0], "inactive": [9], "finish_time": 9}] * 2))
+    Path("link").write_text("0 5")
+    files = {"delays": {"registry": "delays"}, "availability": {"trace": "file", "path": "online"}}
+    files["wan"] = {"up_trace": "link"}
+    condition = flame.Condition(baseline="fedbuff", **TWO | files | {"goal": 1})
+    opened, read = [], Path.read_bytes
+    monkeypatch.setattr(Path, "read_bytes", lambda path: opened.append(path.name) or read(path))
+    flame.run(condition)
+    assert [*map(opened.count, ("delays", "online", "link"))] == [1, 1, 1]
+    Path("delays").write_text("[3, 4.5]")
+    assert delays("delays", condition.nodes, False) == [3, 4.5]

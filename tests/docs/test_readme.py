@@ -58,4 +58,6 @@ def test_each_result_has_the_numbers_of_the_section_that_it_cites():
     results = re.findall(r"\[([^]]+)\]\(docs/validation\.md#([\w-]+)\)", README)
     assert len(results) == 4
     for claim, anchor in results:
-        assert all(each in by_anchor[anchor] for each in re.findall(NUMBER, claim) or [claim]), claim
+        assert all(each in by_anchor[anchor] for each in re.findall(NUMBER, claim) or [claim]), (
+            claim
+        )

@@ -171,11 +171,15 @@ def test_an_arm_with_a_seed_that_missed_the_target_has_no_bar():
         ),
         ("Accuracy\tRound\n50%\t1\n75 %\t20\n", {}),
         ("a,step,b\n9,1,50\n9,5,\n9,20,75\n", {"x": "step", "y": "b", "y_scale": 0.01}),
+        ("20,000; 0,750\n1; 0,5\n", {}),  # this and the next two are WebPlotDigitizer's
+        ("1; 0,5\n20; 0,75\n", {}),
+        ("a,,Li,\nX,Y,X,Y\n2,0.1,20,0.75\n3,0.2,1,0.5\n4,0.3,,\n", {}),
     ],
 )
 def test_published_curves_are_read_as_they_are_saved(text, options, tmp_path):
     (tmp_path / "a.csv").write_text(text)
-    assert Published(file="a.csv", **options).points(tmp_path, ["round"]) == [(1, 0.5), (20, 0.75)]
+    points = Published(file="a.csv", **options).points(tmp_path, ["round"], "Li")
+    assert points == [(1, 0.5), (20, 0.75)]
 
 
 @pytest.mark.parametrize(
@@ -187,7 +191,7 @@ def test_published_curves_are_read_as_they_are_saved(text, options, tmp_path):
         ("round;a\n1,000;0.5\n", "`1,000` in line 2"),
         ("round;a\n1;0,5\n1.200;0,7\n", "a point in line 3"),
         ("round,a\n1,nan\n", "`nan` in line 2"),
-        ("0.5,1\n0.7,2\n0.6,3\n", "may not be x"),
+        ("a,,b,\nX,Y,X,Y\n1,0.5,1,0.6\n", "no single curve `paper`"),
         ("round,a\n1,85\n", "y_scale: 0.01"),
     ],
 )
@@ -199,7 +203,7 @@ def test_a_published_curve_is_never_guessed(text, message, project, tmp_path):
 
 
 def test_figures_take_labels_and_a_published_curve(project, tmp_path):
-    (tmp_path / "a.csv").write_text("1,0.5\n4,0.75\n")
+    (tmp_path / "a.csv").write_text("1, 0.5\n4, 1.002\n3.9, 0.75\n")
     results = flame.open_runs(project / "runs").where({"method.lr": 0.27})
     options = {"x_label": "step", "y_label": "right", "published": {"Li": str(tmp_path / "a.csv")}}
     figs = {
@@ -214,7 +218,7 @@ def test_figures_take_labels_and_a_published_curve(project, tmp_path):
     ):
         assert {"step", "right", "Li"} <= words(figure)
         assert any(text.startswith("plain (n=") for text in words(figure))
-        assert figure.axes[0].lines[-1].get_xydata().tolist() == [[1, 0.5], [4, 0.75]]
+        assert figure.axes[0].lines[-1].get_xydata().tolist() == [[1, 0.5], [3.9, 0.75], [4, 1.002]]
     file.write_text(file.read_text().replace(str(tmp_path / "a.csv"), "a.csv"))
     folder = make(file, tmp_path / "figures", Choice(), print)
     assert "published values" in (folder / "captions.md").read_text()

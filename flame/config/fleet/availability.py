@@ -15,7 +15,7 @@ file, in seconds, divided by `time_scale`, and repeat at their end:
 read at once, so errors are reported before the run.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import lru_cache, partial
 from typing import Any
 
@@ -26,6 +26,7 @@ from flame.core.population import Derived, InTurn, Same
 from flame.core.rng import derive
 from flame.core.time import seconds
 from flame.core.trace import ALWAYS, AnyTrace, State, Trace, UnfoldingTrace
+from flame.data.files import read_once
 from flame.errors import ConfigError, shown, unknown
 
 GRID, HORIZON = 600, 536_400
@@ -54,7 +55,7 @@ def traces(condition: Condition) -> Mapping[str, Trace]:
     if given.trace == "syn_0":
         return Same(nodes, ALWAYS)
     if given.path is not None:
-        return InTurn(nodes, [*_recorded_traces(clients(given.path, nodes, given.reuse), given)])
+        return InTurn(nodes, _recorded_traces(given.path, nodes, given))
     return Derived(nodes, partial(_make_trace, given.trace, given.time_scale))
 
 
@@ -105,14 +106,15 @@ def _grid(share: float, node: str) -> Events:
 # ---- recorded
 
 
-def _recorded_traces(
-    held: Sequence[tuple[str, Mapping[str, Any]]], given: Availability
-) -> Iterator[Trace]:
-    for name, client in held:
+@read_once
+def _recorded_traces(path: str, nodes: Sequence[str], given: Availability) -> list[Trace]:
+    found = []
+    for name, client in clients(path, nodes, given.reuse):
         try:
-            yield _read_trace(client, given)
+            found.append(_read_trace(client, given))
         except ConfigError as error:
             raise ConfigError(f"{error.what} (client `{name}`)", error.hint) from None
+    return found
 
 
 def _read_trace(client: Mapping[str, Any], given: Availability) -> Trace:

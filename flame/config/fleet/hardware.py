@@ -6,7 +6,6 @@ rest of the file. `like` takes what is lacking from a device that comes with fla
 
 import json
 from collections.abc import Mapping, Sequence
-from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -15,6 +14,7 @@ from pydantic import ValidationError
 
 from flame import hardware
 from flame.config.files.yaml_files import read_file
+from flame.data.files import read_once
 from flame.errors import ConfigError, check_mapping, nearest
 from flame.hardware.device import DeviceGroup, DeviceModel, OperationPrice, PriceFit, Watts
 from flame.hardware.fleet import HardwareEntry
@@ -50,16 +50,6 @@ def read_hardware(entries: Sequence[HardwareEntry]) -> tuple[DeviceGroup, ...]:
 
 def read_group(device: str) -> DeviceGroup:
     """Return the devices that a name or a path stands for. Raises ConfigError."""
-    return _shipped_group(device) if device in shipped_names() else _read_group(device)
-
-
-@cache
-def _shipped_group(name: str) -> DeviceGroup:
-    """Each member of a population asks for the device that it is `like`."""
-    return _read_group(name)
-
-
-def _read_group(device: str) -> DeviceGroup:
     path = file_of(device)
     if not path.is_file():
         raise ConfigError(
@@ -67,6 +57,11 @@ def _read_group(device: str) -> DeviceGroup:
             f"{nearest(device, shipped_names())}flame has {', '.join(shipped_names())};"
             " `flame hardware measure FILE` makes a file",
         )
+    return _read_group(path)
+
+
+@read_once
+def _read_group(path: Path) -> DeviceGroup:
     common = {"name": path.stem, **check_mapping(read_file(path), path.name)}
     members = common.pop("devices", [{}])
     if not isinstance(members, list) or not members:

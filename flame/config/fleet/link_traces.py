@@ -17,7 +17,6 @@ files too.
 
 import re
 from collections.abc import Iterator, Sequence
-from functools import lru_cache
 from itertools import pairwise
 from pathlib import Path
 from typing import NamedTuple
@@ -25,7 +24,7 @@ from typing import NamedTuple
 from flame.config.fleet.faults import LONGEST_S
 from flame.core.link_trace import PER_MBIT, LinkTrace, PacketTrace, ThroughputTrace
 from flame.core.time import MILLISECOND, SECOND, seconds
-from flame.data.files import decode_text, read_bytes
+from flame.data.files import decode_text, read_bytes, read_once
 from flame.errors import ConfigError, shown
 
 FORMS = "give seconds and Mbit/s in each line, or Mahimahi's milliseconds alone"
@@ -71,16 +70,15 @@ def read_traces(given: str | Sequence[str] | None, field: str) -> list[LinkTrace
                 f"`{field}`: file `{file}` not found",
                 f"use a path relative to `{Path.cwd().name}`, or an absolute one",
             )
-        state = file.stat()
         try:
-            traces.append(_read(file.absolute(), state.st_mtime_ns, state.st_size))
+            traces.append(_read(file))
         except ConfigError as error:
             raise ConfigError(f"`{field}`: `{file}`: {error.what}", error.hint) from None
     return traces
 
 
-@lru_cache(maxsize=4096)  # each part of a run that prices a transfer asks for the same files
-def _read(file: Path, changed_ns: int, size: int) -> LinkTrace:
+@read_once  # each part of a run that prices a transfer asks for the same files
+def _read(file: Path) -> LinkTrace:
     lines = list(_lines(decode_text(read_bytes(file), file.name)))
     if not lines:
         raise ConfigError("it has no numbers", FORMS)

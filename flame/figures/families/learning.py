@@ -131,11 +131,11 @@ class Learning(Family):
         x_names = (self.x, self.x.removesuffix("s"), QUANTITIES[self.x].column)
         is_fraction = "accuracy" in scene.measure(self.y)
         for (label, curve), marker in zip(self.published.items(), cycle(PUBLISHED), strict=False):
-            x, y = np.array(curve.points(scene.home, x_names)).T
-            if is_fraction and y.max() > 1:
+            x, y = np.array(curve.points(scene.home, x_names, label)).T
+            if is_fraction and y.max() > 1.05:  # a digitized point may lie a little too high
                 raise ConfigError(
                     f"`{curve.file}` has an accuracy of {y.max():g}, but flame's are fractions",
-                    f"for percent, give `{{file: {curve.file}, y_scale: 0.01}}`, or write `85%`",
+                    f"write `85%`, or give `{{file: {curve.file}, y_scale: 0.01}}` in figs.yaml",
                 )
             look = Look(name=label, colour="#000000", line=":", marker=marker)
             draw_line(axes, x / size, y, look, label, markerfacecolor="white", zorder=CURVES)
