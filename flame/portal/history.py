@@ -28,7 +28,7 @@ from flame.errors import TelemetryError
 from flame.policies.plugins import is_external
 from flame.portal.records import ROOT, VERSION, Derivation, Record
 from flame.portal.tail import RewoundError, Tail
-from flame.runtime.books.counted_work import read_work
+from flame.telemetry.counted_work import read_work
 from flame.telemetry.experiment import arm_of, is_whole, world_settings
 from flame.telemetry.metrics import KEYS, PER_CLASS, Metrics, key_of
 from flame.telemetry.origin import NAME as ORIGIN

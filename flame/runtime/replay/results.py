@@ -22,13 +22,13 @@ from flame.core.tensor import Tensor, digest_of
 from flame.errors import ConfigError
 from flame.hardware.work import CountedWork
 from flame.runtime.books.blobs import Blobs, LeftOut
-from flame.runtime.books.counted_work import read_work
 from flame.runtime.compute.executors import Executor, Inline, Ticket
 from flame.runtime.compute.host import kernels, processor
 from flame.runtime.compute.learner import Learner
 from flame.runtime.compute.stacked import Stacked, why_alone
 from flame.runtime.run_device import device_of
 from flame.tasks.generators import keep_generators
+from flame.telemetry.counted_work import read_work
 from flame.telemetry.origin import Origin, compare, origin_of
 from flame.telemetry.replays import CorruptFile
 from flame.telemetry.rundir import RunDir

@@ -27,13 +27,13 @@ from flame.launch.preflight.preparing import PreparedRun, prepare
 from flame.launch.preflight.trial.notes import JobNote
 from flame.methods.algorithm import Algorithm
 from flame.methods.local_sgd import LocalSgd
-from flame.runtime.books.counted_work import read_work
 from flame.runtime.compute.learner import Learner, device_for
 from flame.runtime.compute.sizing import runs_own_code
 from flame.system.allocation import available_memory, cores, usable_cores
 from flame.tasks import gradients
 from flame.tasks.device import free, list_devices, peak, release, visible
 from flame.tasks.task import PLAIN
+from flame.telemetry.counted_work import read_work
 
 REPEATS = 5
 ENOUGH_S = {2: 0.2, 8: 0.02, 32: 0.0}
