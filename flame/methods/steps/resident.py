@@ -19,7 +19,7 @@ from torch import Tensor
 
 from flame.methods.method import Bag, Given
 from flame.methods.steps.optimizer import Optimizer
-from flame.methods.steps.sgd_steps import MomentumSteps, take_plain_step, takes_momentum_steps
+from flame.methods.steps.sgd_steps import take_plain_step
 from flame.methods.steps.step_loop import Correction, Trained
 from flame.methods.steps.torch_steps import create_optimizer, state_of
 from flame.tasks.pytorch.nested import is_plain
@@ -54,9 +54,7 @@ class ResidentSteps:
         self._wants_sparse = optimizer.type == "SparseAdam"
         self._optimizer: Any = None
         self._copies = not only_delta
-        if only_delta and not state and takes_momentum_steps(optimizer, self._moving):
-            self._optimizer = MomentumSteps(self._moving, lr, **optimizer.options)
-        elif not optimizer.is_plain:
+        if not optimizer.is_plain:
             self._optimizer = create_optimizer(
                 optimizer.type, optimizer.options, lr, self._moving, state
             )
