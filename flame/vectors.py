@@ -12,13 +12,12 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache
 from math import prod, sqrt
-from typing import Any, Self
+from typing import Self
 
 import numpy as np
 from numpy.typing import NDArray
 
-from flame.core.tensor import Tensor
-from flame.tensors.recycling import RECYCLED, blank, is_recycled
+from flame.core.tensor import LARGE, Tensor
 
 Vector = NDArray[np.floating]
 
@@ -110,28 +109,9 @@ def vector(tensor: Tensor) -> Vector:
 def tensor(values: NDArray[np.generic]) -> Tensor:
     """Create a Tensor from a copy of `values`."""
     values = np.ascontiguousarray(values)
-    if values.nbytes >= RECYCLED:
-        return adopt(copy_of(values))
-    return Tensor(dtype_name(values.dtype), values.shape, values.tobytes())
-
-
-def adopt(values: NDArray[Any]) -> Tensor:
-    """Create a Tensor from an array that the caller has finished with.
-
-    One that flame allocated isn't copied, and becomes read-only. Any other may be a view of
-    something that still changes, such as a module.
-    """
-    if not (isinstance(values, np.ndarray) and is_recycled(values) and values.flags.c_contiguous):
-        return tensor(values)
-    values.flags.writeable = False
-    return Tensor(dtype_name(values.dtype), values.shape, values.ravel().view(np.uint8).data)
-
-
-def copy_of(values: NDArray[Any]) -> NDArray[Any]:
-    """Return a copy in recycled memory."""
-    copy = blank(values.size, values.dtype).reshape(values.shape)
-    copy[...] = values
-    return copy
+    # NumPy asks for huge pages, which the system clears faster than those of `bytes`.
+    data = values.tobytes() if values.nbytes < LARGE else values.flatten().view(np.uint8).data
+    return Tensor(dtype_name(values.dtype), values.shape, memoryview(data).toreadonly())
 
 
 def blocks(size: int) -> list[slice]:
@@ -144,17 +124,9 @@ def elementwise(function: Callable[..., Vector], *vectors: Vector) -> Vector:
     shape = vectors[0].shape
     if len(shape) != 1 or shape[0] <= BLOCK or any(np.shape(each) != shape for each in vectors):
         return function(*vectors)
-    result = blank(shape[0], function(*(each[:0] for each in vectors)).dtype)
+    result = np.empty(shape, function(*(each[:0] for each in vectors)).dtype)
     for part in blocks(len(result)):
         result[part] = function(*(each[part] for each in vectors))
-    return result
-
-
-def difference(one: Vector, two: Vector) -> Vector:
-    """Return one - two (p,)."""
-    if one.nbytes < RECYCLED:
-        return one - two
-    result: Vector = np.subtract(one, two, out=blank(len(one), np.result_type(one, two)))
     return result
 
 

@@ -17,11 +17,9 @@ from flame.tasks.generators import keep_generators
 from flame.tasks.grad_mode import with_gradients
 from flame.telemetry.origin import compare, origin_of
 from flame.telemetry.rundir import RunDir
-from flame.tensors.recycling import recycling
 
 
 @keep_generators()
-@recycling()
 @with_gradients()
 def repeat(run: RunDir, runs: Path, ui: Ui, device: str | None = None) -> tuple[Run, bool, str]:
     """Simulate the condition of a run again. Also returns whether the bits are the same, and a

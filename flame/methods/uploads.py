@@ -14,7 +14,7 @@ from flame.methods.method import Bag, Method, Spec, Upload
 from flame.policies.payload.wire import WireDtype, travelling
 from flame.policies.server_opt import Sgd, StepView
 from flame.tensors.results import as_results
-from flame.vectors import Layout, Vector, adopt, from_bfloat16, tensor, vector, weighted_mean
+from flame.vectors import Layout, Vector, from_bfloat16, tensor, vector, weighted_mean
 
 ANY_MODEL = Layout(tuple(map(str, range(256))), ((1,),) * 256)
 """A placeholder model, to find out what a method sends before the real model is known."""
@@ -61,7 +61,7 @@ class Uploads:
             coded |= self.up.encode(each, self.layout) if name == "delta" else {name: each}
         for name, each in coded.items():
             spec = self.specs[name]
-            typed = adopt(np.asarray(each, spec.dtype))
+            typed = tensor(np.asarray(each, spec.dtype))
             coded[name] = typed if spec.exact else travelling(typed, self.wire)
         return as_results(coded)
 

@@ -18,7 +18,7 @@ from flame.policies.sizes import Sizes, SizesView
 from flame.policies.staleness import StalenessRule
 from flame.roles.accountant import Accountant
 from flame.roles.cycle import Upload
-from flame.vectors import Vector, adopt, tensor
+from flame.vectors import Vector, tensor
 
 
 class ActivePolicies:
@@ -99,8 +99,7 @@ class ActivePolicies:
     def step(self, theta: Vector, aggregate: Vector, view: StepView) -> Tensor:
         """Return the next theta (p,)."""
         moved, self._step = self._condition.server_opt.step(theta, aggregate, view, self._step)
-        # An optimizer with a state may go on writing to what it returned.
-        return adopt(moved) if self._step is None else tensor(moved)
+        return tensor(moved)
 
     def sample(self, view: SizesView) -> tuple[int, int]:
         """Return K and C for the cycle that opens."""

@@ -22,7 +22,7 @@ from flame.roles.records import non_finite
 from flame.roles.roster import Row
 from flame.roles.shelf import Shelf
 from flame.roles.updates.digests import memory_digest
-from flame.vectors import Layout, Vector, difference, norm, tensor, vector
+from flame.vectors import Layout, Vector, norm, tensor, vector
 
 TAKE_ALL = Sgd(lr=1.0)
 """The server optimizer that leaves the weights as an algorithm has combined them."""
@@ -114,7 +114,7 @@ class Model:
     ) -> float:
         """Commit what an algorithm has combined. Returns the norm of G, its step."""
         at, theta = cycle.progress, vector(self.weights["theta"])
-        step = difference(theta, vector(combined.weights["theta"]))
+        step = theta - vector(combined.weights["theta"])
         self.weights, self.state = dict(combined.weights), combined.state
         if policies.server_opt != TAKE_ALL:
             view = StepView(at, len(cycle.pool), float(theta.size))

@@ -1,1 +1,1 @@
-"""The bytes, the digests and the memory of tensors. Their arithmetic is in `flame.vectors`."""
+"""The bytes and the digests of tensors. Their arithmetic is in `flame.vectors`."""

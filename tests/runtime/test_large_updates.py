@@ -1,4 +1,4 @@
-"""Large vectors have the bits of plain NumPy and torch, and are neither copied nor hashed twice."""
+"""Large vectors have the bits of plain NumPy and torch, and are not hashed twice."""
 
 import pickle
 from hashlib import blake2b
@@ -12,7 +12,6 @@ from flame import vectors
 from flame.core.compute import Work
 from flame.core.tensor import Tensor
 from flame.runtime.compute.learner import Learner
-from flame.tensors.recycling import blank, recycling
 from flame.tensors.results import ResultTensor, as_results
 from tests.runtime.wide import models, wide
 
@@ -30,32 +29,9 @@ def test_sums_by_blocks_equal_whole_ones(size, count):
     assert [*map(vectors.finite, uploads[:2])] == [False, True]
 
 
-@recycling()
-def test_memory_is_reused_only_after_its_last_view():
-    first = blank(300_001, "f4")
-    address, part = first.ctypes.data, vectors.vector(vectors.adopt(first))[5:]
-    assert np.shares_memory(first, part)
-    del first
-    assert blank(300_001, "f4").ctypes.data != address
-    del part
-    assert blank(300_001, "f4").ctypes.data == address
-
-
-@recycling()
-def test_an_array_may_outlive_the_names_of_the_module(monkeypatch):
-    """As it does when Python exits."""
-    values = blank(300_001, "f4")
-    home = values.base.base._home
-    for name in ("SPARE_BYTES", "_spare", "np"):
-        monkeypatch.setattr(f"flame.tensors.recycling.{name}", None)
-    del values
-    monkeypatch.undo()
-    assert len(home) == 1
-
-
 def test_an_array_of_the_user_is_copied():
     own = np.ones(300_000, "f4")
-    sent = vectors.adopt(own)
+    sent = vectors.tensor(own)
     own[0] = 2
     assert vectors.vector(sent)[0] == 1
 

@@ -27,7 +27,7 @@ from flame.launch.preflight.trial.notes import TrialNotes
 from flame.launch.preflight.trial.running import make_trial
 from flame.runtime.books.process_books import describe_host
 from flame.runtime.compute.learner import Learner
-from flame.system.heap import OlderGarbage
+from flame.system.heap import USUALLY_KEPT, OlderGarbage, keep_freed_memory
 from flame.tasks.generators import keep_generators
 from flame.telemetry.origin import Origin
 from flame.user_code.code import running_code
@@ -62,6 +62,7 @@ class PreparedRun:
     def learner(self) -> Learner:
         condition, world = self.condition, self.world
         gc.freeze()  # then `close` looks only at this run's objects, and not at all of torch's
+        keep_freed_memory()
         with _explained(condition):
             here = _hosted_here(condition, world)
             return Learner(
@@ -108,6 +109,7 @@ class PreparedRun:
         if vars(self).pop("learner", None) is not None:
             gc.collect()  # models and tasks have cycles
         gc.unfreeze()
+        keep_freed_memory(USUALLY_KEPT)
         _older_garbage.collect_if_grown()
 
 

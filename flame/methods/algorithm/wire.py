@@ -22,9 +22,8 @@ from flame.methods.method import Bag, Spec
 from flame.methods.uploads import Uploads
 from flame.policies.payload.wire import travelling
 from flame.policies.policy import name_of
-from flame.tensors.recycling import blank
 from flame.tensors.results import as_results
-from flame.vectors import Layout, adopt, dtype_name, from_bfloat16, vector
+from flame.vectors import Layout, dtype_name, from_bfloat16, tensor, vector
 
 OWN = "own/"
 Arrays = dict[str, NDArray[Any]]
@@ -33,7 +32,7 @@ Arrays = dict[str, NDArray[Any]]
 def frozen(values: NDArray[Any]) -> Tensor:
     """Return an array as a tensor of the same shape, also if it has no axes or no entries."""
     if values.nbytes >= LARGE:
-        return adopt(values)
+        return tensor(values)
     return Tensor(dtype_name(values.dtype), values.shape, values.tobytes())
 
 
@@ -58,7 +57,7 @@ def frozen_among(named: Mapping[str, Any], shapes: Mapping[str, tuple[int, ...]]
 
 def join(layout: Layout, named: Bag) -> NDArray[Any]:
     """Return the arrays of a layout as a new vector."""
-    flat = blank(layout.size, layout.dtype)
+    flat = np.empty(layout.size, layout.dtype)
     for name, part, _ in layout.slices():
         flat[part] = named[name].ravel()
     return flat

@@ -20,7 +20,7 @@ from flame.methods.cost import DeviceLoop
 from flame.methods.local_sgd import LocalSgd, per_tensor
 from flame.methods.method import Answer, Bag, Given, Server, Spec, Upload
 from flame.tasks.task import OpenTask
-from flame.vectors import Layout, Vector, difference, elementwise, ordered_sum
+from flame.vectors import Layout, Vector, elementwise, ordered_sum
 
 
 class Scaffold(LocalSgd):
@@ -62,7 +62,7 @@ class Scaffold(LocalSgd):
             new = elementwise(
                 lambda delta, c_i, c: c_i - c + delta / (reach * self.lr), trained.delta, own, all_
             )
-        change = new if own is zero else difference(new, own)
+        change = new if own is zero else new - own
         return self.answer(task, given, trained, {"c": new}, change=change)
 
     @per_tensor

@@ -16,7 +16,6 @@ from flame.methods.baselines.scaffold import Scaffold
 from flame.methods.method import Method, Upload
 from flame.policies.rate import CohortRate
 from flame.policies.select import CohortRule
-from flame.tensors.recycling import blank
 from flame.vectors import Vector, blocks, elementwise, sum_of_squares
 
 LARGE = 1 << 20
@@ -70,8 +69,7 @@ class Sums:
 
     def _sum(self, name: str, size: int) -> Vector:
         if name not in self._sums:
-            self._sums[name] = blank(size, np.float64)
-            self._sums[name].fill(0.0)
+            self._sums[name] = np.zeros(size, np.float64)
         return self._sums[name]
 
     def take_variance(self) -> float:

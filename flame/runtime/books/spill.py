@@ -23,7 +23,6 @@ from flame.core.tensor import ITEM_BYTES, Tensor
 from flame.system.allocation import available_memory
 from flame.system.durable import move_durably
 from flame.telemetry.replays import CorruptFile
-from flame.tensors.recycling import blank
 from flame.tensors.results import hashed_like
 from flame.vectors import vector
 
@@ -47,7 +46,7 @@ class SpilledTensor(Tensor):
 
     @property
     def data(self) -> memoryview:  # type: ignore[override]
-        values = blank(self.nbytes, np.uint8).data
+        values = np.empty(self.nbytes, np.uint8).data
         path = self.path
         try:
             file = path.open("rb")

@@ -17,7 +17,7 @@ from flame.system.durable import move_durably
 from flame.tasks.task import FROZEN, Facts
 from flame.telemetry.rundir import MOVED
 from flame.tensors import bags
-from flame.vectors import difference, from_bfloat16, norm, vector
+from flame.vectors import from_bfloat16, norm, vector
 
 NAME = "model.safetensors"
 SERVER_STATE = "server.safetensors"
@@ -38,7 +38,7 @@ def write_model(
     if state:
         bags.write(run / f"{SERVER_STATE}.part", state)
         (run / f"{SERVER_STATE}.part").replace(run / SERVER_STATE)
-    moved = norm(difference(vector(weights["theta"]), vector(facts.init["theta"])))
+    moved = norm(vector(weights["theta"]) - vector(facts.init["theta"]))
     (run / MOVED).write_bytes(orjson.dumps({"moved": moved}))
     aside = run / f"{NAME}.part"
     named = tensors_by_name(facts, weights, frozen_among(state, facts.frozen))

@@ -72,7 +72,7 @@ from flame.tasks.torch_mode import TorchMode
 from flame.tasks.toy import Toy
 from flame.tasks.views import only_arrived, with_rows
 from flame.tensors.results import as_results
-from flame.vectors import Vector, adopt, from_bfloat16, mean, norm, tensor, vector
+from flame.vectors import Vector, from_bfloat16, mean, norm, tensor, vector
 
 if TYPE_CHECKING:
     from flame.runtime.compute.serving import Serving
@@ -322,7 +322,7 @@ class Learner:
             return work
         theta = self._arrays(work.given)["theta"]
         trained = theta - method.delta(answer.sent, work.seed, self.facts.layout, theta)
-        return replace(work, given={**work.given, "theta": adopt(trained)})
+        return replace(work, given={**work.given, "theta": tensor(trained)})
 
     def _validate(self, work: Work, answer: Answer, own: Bag | None) -> float | None:
         """Return the score of a personal model on its trainer's validation samples."""
@@ -419,7 +419,7 @@ class Learner:
         length = norm(answer.sent["delta"]) if answer.norm is None else answer.norm
         sent = self._uploads.add_unsent(answer.sent, work.kept)
         packed = self._uploads.pack(sent)
-        kept = {name: adopt(each) for name, each in answer.memory.items()}
+        kept = {name: tensor(each) for name, each in answer.memory.items()}
         kept = as_results(kept | self._uploads.unsent(sent, packed))
         cost = (answer.passes, answer.steps, answer.probes)
         own = {name: float(x) if isfinite(x) else None for name, x in answer.metrics.items()}

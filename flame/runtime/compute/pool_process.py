@@ -37,7 +37,6 @@ from flame.runtime.compute.shares import EvaluateShare, attempt_share
 from flame.system.allocation import peak_memory
 from flame.system.heap import keep_freed_memory
 from flame.system.tracebacks import describe_error
-from flame.tensors.recycling import blank
 
 Make = Callable[[], Learner]
 END_S = 5.0
@@ -174,7 +173,9 @@ def _send(link: socket.socket, value: Any) -> None:
 def _receive(link: socket.socket) -> Any:
     [length] = _LENGTH.unpack(_fill(link, memoryview(bytearray(_LENGTH.size))))
     body, sizes = pickle.loads(_fill(link, memoryview(bytearray(length))))
-    return pickle.loads(body, buffers=[_fill(link, blank(size, np.uint8).data) for size in sizes])
+    return pickle.loads(
+        body, buffers=[_fill(link, np.empty(size, np.uint8).data) for size in sizes]
+    )
 
 
 def _fill(link: socket.socket, memory: memoryview) -> memoryview:

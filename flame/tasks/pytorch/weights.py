@@ -16,7 +16,7 @@ from flame.errors import ConfigError
 from flame.tasks.device import Device
 from flame.tasks.norms import norms_among
 from flame.tasks.pytorch.nested import attribute, bytes_of, is_plain, size_of, widened
-from flame.vectors import Layout, Vector, copy_of
+from flame.vectors import Layout, Vector
 
 SAVED_FROZEN_BYTES = 64 << 20
 """Frozen parameters above this size aren't saved with each run: they are a pretrained base."""
@@ -81,7 +81,7 @@ class Parameters:
         values = self._on_host
         if values is None or self.device.is_timed:
             values = self.device.get(self.flat)
-        return copy_of(values) if copy and self.device.name == "cpu" else values
+        return values.copy() if copy and self.device.name == "cpu" else values
 
     def take_gradient(self) -> Vector:
         """Return the gradient (p,) of the last backward pass, and drop it from the module."""

@@ -69,7 +69,7 @@ def test_the_mean_of_the_replies_is_fedavg_in_rounds(name):
 
 
 class Wide(Small):
-    """Large enough for recycled memory, the faster digest, and the running sums of FedAvg."""
+    """Large enough for the faster digest, and the running sums of FedAvg."""
 
     def model(self):
         torch.manual_seed(0)
