@@ -26,7 +26,7 @@ from flame.config.fleet.devices import profiles
 from flame.config.world import World
 from flame.core.time import in_seconds
 from flame.launch.preflight.estimates.disk import describe_disk, disk_needed
-from flame.launch.preflight.estimates.duration import SAMPLED, describe
+from flame.launch.preflight.estimates.duration import SAMPLED, describe_all
 from flame.launch.preflight.estimates.fits import fit
 from flame.launch.preflight.estimates.measure import LearnerFacts, Machine, place_processes
 from flame.launch.preflight.findings import Findings
@@ -55,7 +55,10 @@ def show(plan: Plan, found: Findings, console: Console, *, force: bool = False) 
     for caution in found.cautions:
         console.print(Text.assemble(("  warning  ", "yellow"), caution))
     _header(console, "machine")
-    console.print(grid_of(machine_rows(plan, found)))
+    rows = machine_rows(plan, found)
+    if not any(issue.blocking for issue in found.issues):
+        rows.append(("wall time", describe_all(plan, found.measured, found.machine)))
+    console.print(grid_of(rows))
     _header(console, "gate")
     show_problems(found, console, force=force)
 
@@ -267,12 +270,6 @@ def machine_rows(plan: Plan, found: Findings) -> list[tuple[str, str]]:
     rows += [("seats", line) for line in _seats(plan, found)]
     for name, resolved in plan.baselines.items():
         rows += _compute_rows(name, resolved.condition, found.measured[name], plan, here)
-    rows += [
-        ("wall time", describe(resolved.condition, found.measured[name], world, here.cores))
-        for name, resolved in plan.baselines.items()
-        for world in plan.worlds
-        if found.measured[name].fault is None
-    ]
     return list(dict.fromkeys(rows))
 
 

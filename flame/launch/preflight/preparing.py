@@ -14,6 +14,7 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from functools import cached_property
+from typing import Literal
 
 from flame.config.checks.privacy import read_secret
 from flame.config.condition import Condition
@@ -25,6 +26,7 @@ from flame.launch.preflight.checks.doubts import judge
 from flame.launch.preflight.checks.message_size import oversized_message
 from flame.launch.preflight.trial.notes import TrialNotes
 from flame.launch.preflight.trial.running import make_trial
+from flame.launch.preflight.trial.timing import note_times
 from flame.runtime.books.process_books import describe_host
 from flame.runtime.compute.learner import Learner
 from flame.system.heap import USUALLY_KEPT, OlderGarbage, keep_freed_memory
@@ -73,8 +75,11 @@ class PreparedRun:
     def origin(self) -> Origin:
         return origin_here(self.learner)
 
-    def try_out(self) -> TrialNotes:
-        """Make the trial unless it has been made, and give the learner its counted work."""
+    def try_out(self, *, timed_for: Literal["sim", "real"] | None = None) -> TrialNotes:
+        """Make the trial unless it has been made, and give the learner its counted work.
+
+        timed_for: the kind of run for which a command needs estimates.
+        """
         condition, learner = self.condition, self.learner
         read_secret(condition)
         if self.world.kind == "real" and (fault := oversized_message(condition, learner.facts)):
@@ -84,6 +89,8 @@ class PreparedRun:
             self.warnings = judge(condition, learner.facts, self.notes)
         if self.notes.work is not None:
             learner.use_work(self.notes.work)
+        if timed_for is not None:
+            note_times(condition, learner, self.notes, precise=timed_for == "real")
         return self.notes
 
     def _notes_of_trial(self) -> TrialNotes:

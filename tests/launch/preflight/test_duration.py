@@ -6,7 +6,7 @@ import pytest
 
 import flame
 from flame.config.world import World
-from flame.launch.preflight.estimates.duration import describe, wall_time
+from flame.launch.preflight.estimates.duration import uses_other_hosts, wall_time
 from flame.launch.preflight.estimates.measure import LearnerFacts, measure
 from flame.telemetry.rundir import RunDir
 
@@ -60,15 +60,7 @@ def test_the_estimate_covers_the_work_and_the_waiting_of_a_run(fields, tmp_path)
     ids=str,
 )
 def test_no_time_is_given_for_other_hosts(world, is_known):
-    given = condition()
-    assert ("about" in describe(given, facts(given), World(**world), 2)) == is_known
-
-
-def test_a_run_that_outlasts_its_wall_limit_says_so():
-    given = condition(stop={"commits": 100_000})
-    said = describe(given, facts(given), World(), 2)
-    assert "about 8 days" in said
-    assert "`stop.wall_s` ends it after 2 days" in said
+    assert uses_other_hosts(World(**world)) != is_known
 
 
 @pytest.mark.parametrize(

@@ -15,12 +15,10 @@ from math import ceil, inf
 from statistics import fmean
 from typing import NamedTuple
 
-from flame.config import free
 from flame.config.condition import Condition
 from flame.config.fleet.devices import networks, profiles, unit_delays
 from flame.config.world import OWN_BROKERS, RAY, World
 from flame.core.time import in_seconds
-from flame.errors import ConfigError
 from flame.launch.preflight.estimates.holding import most_uploads, room_for_runs
 from flame.launch.preflight.estimates.measure import LearnerFacts, Machine
 from flame.launch.preflight.gpu_lanes import gpu_lanes
@@ -35,7 +33,6 @@ UPDATE_S, BYTE_S = 5e-4, 1e-9
 SAMPLED = 1000
 """Trainers that stand for a larger population."""
 THIS_HOST = re.compile(r"(localhost|127(\.\d+){3}|\[::1\]):\d+")
-UNKNOWN = "depends on other hosts and their links"
 
 
 class Extent(NamedTuple):
@@ -58,18 +55,6 @@ def wall_time(
     waits = world.kind == "real" and world.wait
     found = [
         max(extent.modelled_s if waits else 0.0, extent.commits * seconds)
-        for extent in extents(condition, measured)
-        for seconds in _commit_times(condition, measured, world, cores, extent.per_commit)
-    ]
-    return min(found), max(found)
-
-
-def commit_time(
-    condition: Condition, measured: LearnerFacts, world: World, cores: int
-) -> tuple[float, float]:
-    """Return the least and the most seconds of computing for a commit."""
-    found = [
-        seconds
         for extent in extents(condition, measured)
         for seconds in _commit_times(condition, measured, world, cores, extent.per_commit)
     ]
@@ -173,30 +158,6 @@ def uses_other_hosts(world: World) -> bool:
     return world.remote > 0 or not is_near
 
 
-def describe(condition: Condition, measured: LearnerFacts, world: World, cores: int) -> str:
-    """Say how long one run takes, and what the estimate leaves out."""
-    if uses_other_hosts(world):
-        remedy = "; `flame forecast` predicts a free run" if free.is_free(condition) else ""
-        return f"{condition.baseline}, {world.kind}: {UNKNOWN}{remedy}"
-    try:
-        least, most = wall_time(condition, measured, world, cores)
-    except ConfigError:  # of a file of devices, which the gate reports
-        return f"{condition.baseline}: unknown"
-    stop, span = condition.stop, " to ".join(dict.fromkeys(map(_rounded, (least, most))))
-    parts = [f"{condition.baseline}, {world.kind}: about {span} for each seed, after start-up"]
-    if stop.target or stop.stall:
-        parts.append("less if it converges or stalls")
-        least_s, most_s = commit_time(condition, measured, world, cores)
-        if most_s >= 1:
-            pace = " to ".join(dict.fromkeys(map(_rounded, (least_s, most_s))))
-            parts.append(f"a commit computes for {pace}")
-    if condition.availability.trace != "syn_0" or condition.faults or world.executor:
-        parts.append("absences, faults and executors aren't counted")
-    if stop.wall_s is not None and most > stop.wall_s:
-        parts.append(f"`stop.wall_s` ends it after {_rounded(stop.wall_s)}")
-    return "; ".join(parts)
-
-
 def runs_at_once(plan: Plan, measured: Mapping[str, LearnerFacts], machine: Machine) -> int:
     """Return how many simulations to run side by side; 1 if each is better off with all cores."""
     world, most = plan.worlds[0], room_for_runs(plan.conditions, machine)
@@ -229,7 +190,7 @@ def _all_s(
 def describe_all(plan: Plan, measured: Mapping[str, LearnerFacts], machine: Machine) -> str:
     """Say how long all runs take."""
     if any(map(uses_other_hosts, plan.worlds)):
-        return f"the time {UNKNOWN}"
+        return "the time depends on other hosts and their links"
     at_once = runs_at_once(plan, measured, machine)
     ends = map(_rounded, _all_s(plan, measured, machine.cores, at_once))
     how = f", {at_once} runs at a time" if at_once > 1 else ""

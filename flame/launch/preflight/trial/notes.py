@@ -45,6 +45,7 @@ class TrialNotes:
     unused_room: as in `AlgorithmOrders`, if it was seen in the first round.
     is_fedavg: whether it was compared with FedAvg, and never differed.
     ignores_rows: whether a Flower client has given the same update on other rows.
+    evaluate_s, reusing_s, device_bytes, aggregator_bytes: as in `LearnerFacts`, if it was timed.
     """
 
     jobs: list[JobNote] = field(default_factory=list)
@@ -63,3 +64,7 @@ class TrialNotes:
     sends_weights: bool = False
     rounds_weights: bool = False
     sent_sparse: bool = False
+    evaluate_s: float | None = None
+    reusing_s: float | None = None
+    device_bytes: int = 0
+    aggregator_bytes: int = 0
