@@ -1,10 +1,10 @@
-/* A draw for each of many clients, with the bits of hashlib and NumPy (see draws.py). */
+/* A hash for each of many clients, with the bits of hashlib (see draws.py). */
 
 #include <stddef.h>
 #include <stdint.h>
 #include <string.h>
 
-/* ---- BLAKE2b (RFC 7693) of one block, with a digest of 8 bytes, for several texts at once */
+/* BLAKE2b (RFC 7693) of one block, with a digest of 8 bytes, for several texts at once */
 
 #define LANES 4
 #define BLOCK 128
@@ -67,42 +67,5 @@ void hash_each(const char *prefix, size_t start, const uint8_t *texts, size_t wi
         compress(words, &length, &digest);
         for (size_t lane = 0; lane < lanes; lane++)
             found[first + lane] = __builtin_bswap64(digest[lane]);
-    }
-}
-
-/* ---- Philox4x64-10 (Salmon et al., SC 2011), read in halves of a word as NumPy does */
-
-typedef struct {
-    uint64_t key, blocks, words[4];
-    int halves_used;
-} Philox;
-
-static uint32_t next_half(Philox *from) {
-    if (from->halves_used == 8) {
-        uint64_t a = ++from->blocks, b = 0, c = 0, d = 0, low_key = from->key, high_key = 0;
-        for (int round = 0; round < 10; round++) {
-            __uint128_t left = (__uint128_t)a * 0xD2E7470EE14C6C93;
-            __uint128_t right = (__uint128_t)c * 0xCA5A826395121157;
-            a = (uint64_t)(right >> 64) ^ b ^ low_key, b = (uint64_t)right;
-            c = (uint64_t)(left >> 64) ^ d ^ high_key, d = (uint64_t)left;
-            low_key += 0x9E3779B97F4A7C15, high_key += 0xBB67AE8584CAA73B;
-        }
-        *from = (Philox){from->key, from->blocks, {a, b, c, d}, 0};
-    }
-    int half = from->halves_used++;
-    return (uint32_t)(from->words[half / 2] >> 32 * (half % 2));
-}
-
-/* Shuffles `count` consecutive parts of `values`, each of less than 2^32 values. */
-void shuffle_each(int64_t *values, const int64_t *sizes, const uint64_t *keys, size_t count) {
-    for (size_t part = 0; part < count; values += sizes[part++]) {
-        Philox random = {keys[part], 0, {0}, 8};
-        for (int64_t last = sizes[part] - 1; last > 0; last--) {
-            uint64_t mask = UINT64_MAX >> __builtin_clzll(last), other;
-            do other = next_half(&random) & mask;
-            while (other > (uint64_t)last);
-            int64_t moved = values[other];
-            values[other] = values[last], values[last] = moved;
-        }
     }
 }

@@ -1,8 +1,8 @@
 """Draws for each of many clients at once.
 
-Some rules need a derived number, or a shuffle, for every client that exists. `draws.c` makes these
-10 to 100 times as fast as a loop over hashlib and NumPy. Both give the same bits, so a machine
-without a C compiler is only slower.
+Some selectors need a derived number for every client that exists, in each round. Among a million
+clients, `draws.c` makes their runs several times as fast as a loop over hashlib. Both give the same
+bits, so a machine without a C compiler is only slower.
 """
 
 import ctypes
@@ -30,11 +30,8 @@ BLOCK = 128
 Texts = NDArray[np.bytes_]
 Drawn = NDArray[np.uint64]
 
-_TEXTS, _INTEGERS, _DRAWN = (ndpointer(each, flags="C") for each in (None, np.int64, np.uint64))
-_SIGNATURES = {
-    "hash_each": (None, c_char_p, c_size_t, _TEXTS, c_size_t, c_size_t, _DRAWN),
-    "shuffle_each": (None, _INTEGERS, _INTEGERS, _DRAWN, c_size_t),
-}
+_TEXTS, _DRAWN = ndpointer(flags="C"), ndpointer(np.uint64, flags="C")
+_SIGNATURES = {"hash_each": (None, c_char_p, c_size_t, _TEXTS, c_size_t, c_size_t, _DRAWN)}
 
 
 def as_texts(names: Iterable[str]) -> Texts:
@@ -79,10 +76,9 @@ def hash_each(prefix: bytes, texts: Texts) -> Drawn:
 
 def shuffle_each(values: NDArray[np.int64], sizes: NDArray[np.int64], keys: Drawn) -> None:
     """Shuffle consecutive parts of the values in place, each by a Philox with its key."""
-    if sizes.sum() != len(values) or len(keys) != len(sizes) or sizes.min(initial=0) < 0:
-        raise ValueError("the parts must cover all values, and each needs a key")
-    fits = len(sizes) >= MANY and sizes.max() < 2**32
-    _shuffle_each(library() if fits else None, values, sizes, keys)
+    ends = np.cumsum(sizes).tolist()
+    for start, end, key in zip([0, *ends], ends, keys.tolist(), strict=False):
+        values[start:end] = shuffled(values[start:end], key)
 
 
 class _Shuffler(local):
@@ -113,27 +109,10 @@ def _hash_each(compiled: ctypes.CDLL | None, prefix: bytes, texts: Texts) -> Dra
     return found
 
 
-def _shuffle_each(
-    compiled: ctypes.CDLL | None, values: NDArray[np.int64], sizes: NDArray[np.int64], keys: Drawn
-) -> None:
-    if compiled is not None:
-        compiled.shuffle_each(values, sizes, keys, len(sizes))
-        return
-    for part, key in zip(np.split(values, np.cumsum(sizes)[:-1]), keys.tolist(), strict=False):
-        part[:] = shuffled(part, key)
-
-
 @cache
 def library() -> ctypes.CDLL | None:
-    """Return the library; None if it can't be compiled, or draws otherwise than NumPy."""
+    """Return the library; None if it can't be compiled, or hashes otherwise than hashlib."""
     compiled = compiled_library(SOURCE, _SIGNATURES)
-    return compiled if compiled is not None and _tried(compiled) == _tried(None) else None
-
-
-def _tried(compiled: ctypes.CDLL | None) -> list[int]:
-    """A new NumPy may shuffle in another way, and a processor may order bytes otherwise."""
-    sizes = np.array([1, 2, 9, 64, 300], np.int64)
-    values = np.arange(sizes.sum(), dtype=np.int64)
-    keys = _hash_each(compiled, b"a prefix of some words", sizes.astype("S3"))
-    _shuffle_each(compiled, values, sizes, keys)
-    return [*keys.tolist(), *values.tolist()]
+    # A processor may order bytes otherwise.
+    tried = b"a prefix of some words", np.array([1, 2, 9, 64, 300]).astype("S3")
+    return compiled if (_hash_each(compiled, *tried) == _hash_each(None, *tried)).all() else None

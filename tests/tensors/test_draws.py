@@ -50,13 +50,8 @@ def test_texts_of_every_length_up_to_two_blocks(way):
         assert [f"{n:016x}" for n in draws.hash_each(prefix, np.array(texts)).tolist()] == expected
 
 
-def test_each_part_is_shuffled_by_its_own_generator(way):
+def test_each_part_is_shuffled_by_its_own_generator():
     sizes = [0, 1, 2, 3, 8, 9, 0, 255, 256, 257, 70_000, *range(40)]
     parts = np.split(np.arange(sum(sizes)) * 3, np.cumsum(sizes)[:-1])
     for client, (part, mixed) in enumerate(zip(parts, mix_labels(parts, 9), strict=True)):
         assert np.array_equal(mixed, part[generator(9, "order", client).permutation(len(part))])
-
-
-def test_parts_that_dont_cover_the_values_are_refused():
-    with pytest.raises(ValueError, match="must cover"):
-        draws.shuffle_each(np.arange(3), np.array([2, 2]), np.zeros(2, np.uint64))
