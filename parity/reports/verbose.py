@@ -7,11 +7,13 @@ from rich.padding import Padding
 from rich.table import Table
 from rich.text import Text
 
-from flame.config.wording.described import describe, describe_policies
+from flame.config.wording.described import describe
+from flame.config.wording.notable import notable_settings
 from parity.engine import Report, Result
 from parity.evidence import Run
 from parity.explainer.story import Story
 from parity.floor import Floor
+from parity.measures.compare import show
 from parity.reports.lag import account, missing_cost
 from parity.reports.layout import COUNTED, LETTERS, STYLES, VERDICTS, hanging, indent
 from parity.reports.summary import Sentence, mark_of, outcome_of, summarize
@@ -102,7 +104,8 @@ def _facts(report: Report) -> Iterator[RenderableType]:
             table.add_row(name, Text(real[name]), Text(sim[name]))
         elif real[name] != sim[name]:
             table.add_row(name, Text(real[name]), Text(f"≠ {sim[name]}", style="bold yellow"))
-    yield indent(describe_policies(report.pair.condition), 2)
+    settings = notable_settings(report.pair.condition)
+    yield indent("  ".join(f"{name} {show(value)}" for name, value in settings.items()), 2)
     yield Padding(table, (0, 0, 0, 2), expand=False)
     same = ", ".join(f"{name} {real[name]}" for name in SHARED if real[name] == sim[name])
     yield hanging(Text("same in both:", style="dim"), same or "nothing", 2)

@@ -11,7 +11,6 @@ from pathlib import Path
 import pytest
 from rich.console import Console
 
-from flame.config.wording.described import describe_policies
 from flame.telemetry.rundir import RunPair
 from parity.engine import Report
 from parity.reports.document import document
@@ -226,13 +225,6 @@ def test_without_unicode_symbols_are_replaced(
     show(Console(file=out, width=80), [judge(good)])
     out.seek(0)
     assert "+ Same decisions in 12 of 12 cycles." in out.read()
-
-
-def test_a_condition_is_described_in_one_line() -> None:
-    line = describe_policies(condition())
-    assert "commit variance(threshold 0.2)  commit cap(max 3)" in line
-    assert "delays values (1.0, 2.0, 1.5, 2.5)" in line
-    assert "stop cycles 12" in line
 
 
 @pytest.mark.slow

@@ -7,7 +7,6 @@ from typing import Any
 import pytest
 
 from flame.config import Condition
-from flame.config.wording.described import describe_policies
 from flame.launch.run import run
 from flame.telemetry.reader import COMPACTED
 from flame.telemetry.rundir import RunDir, RunPair
@@ -93,10 +92,9 @@ def test_sizes_must_be_constant_in_a_cycle_and_allowed(
 
 @pytest.mark.usefixtures("real_replay")
 def test_a_report_shows_the_bounds_of_changing_sizes(tracked: RunDir) -> None:
-    assert "sizes var_tracking(" in describe_policies(tracked.condition)
-    assert "6 trainers, asynchronous rounds of 1 to 4, 2 to 6 at work" in text(
-        check(RunPair(tracked, tracked), LADDER, Options(force=True)), verbose=True
-    )
+    told = text(check(RunPair(tracked, tracked), LADDER, Options(force=True)), verbose=True)
+    assert "sizes.type var_tracking" in told
+    assert "6 trainers, asynchronous rounds of 1 to 4, 2 to 6 at work" in told
 
 
 def test_sizes_are_those_of_the_last_change(tmp_path: Path) -> None:

@@ -1,7 +1,5 @@
 """Describes a condition in words, for titles."""
 
-from pydantic import BaseModel
-
 from flame.config.condition import Condition
 from flame.config.wording.words import is_in_rounds
 from flame.policies.plugins import UnloadedPolicy
@@ -31,41 +29,3 @@ def describe_parts(condition: Condition) -> tuple[str, ...]:
 
 def _range(values: list[int]) -> str:
     return str(values[0]) if values[0] == values[-1] else f"{values[0]} to {values[-1]}"
-
-
-def describe_policies(condition: Condition) -> str:
-    """Return the policies of a condition in one line, with the settings that aren't defaults."""
-    rules: list[tuple[str, BaseModel | str]] = [
-        ("task", condition.task),
-        ("select", condition.select),
-        *(("commit", rule) for rule in condition.commit),
-    ]
-    rules += [
-        ("rate", condition.rate),
-        ("staleness", condition.staleness),
-        ("method", condition.method),
-    ]
-    rules += [
-        ("aggregate", condition.aggregate),
-        ("opt", condition.server_opt),
-        ("sizes", condition.sizes),
-        ("down", condition.payload.down),
-        ("up", condition.payload.up),
-    ]
-    rules += [
-        ("hardware", ", ".join(entry.device for entry in condition.hardware))
-        if condition.hardware
-        else ("delays", condition.delays),
-        ("order", condition.commit_order),
-        ("stop", condition.stop),
-    ]
-    return "  ".join(f"{name} {_describe_policy(rule)}" for name, rule in rules)
-
-
-def _describe_policy(rule: BaseModel | str) -> str:
-    if isinstance(rule, str):
-        return rule
-    plain = rule.model_dump(exclude_defaults=True, exclude={"type"})
-    numbers = ", ".join(f"{key} {value}" for key, value in plain.items())
-    name = getattr(rule, "type", "")
-    return f"{name}({numbers})" if name and numbers else name or numbers
