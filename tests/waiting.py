@@ -20,7 +20,6 @@ LIMITS_OF_FLAME = (
     "flame.real.processes.probing.PACKET_S",
     "flame.real.processes.probing.WAIT_S",
     "flame.real.processes.watch.END_WAIT_S",
-    "flame.runtime.replay.recomputing.TRYING_S",
 )
 """flame's own limits for a hang, which `conftest.py` raises. A test that wants one to expire lowers
 it again.

@@ -1,6 +1,6 @@
 """What a replay of journals gives or raises. Readers of runs know no more of the runtime."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Protocol
@@ -52,21 +52,6 @@ class NodeReplay:
     now: int | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class Recomputed:
-    """What a request gives here, to which two runs have recorded different results.
-
-    gives: the run whose result it gives, 0 or 1; None for neither.
-    other_with: the input with which it gives the other run's result, in words.
-    tried: how many other inputs were tried.
-    """
-
-    is_repeatable: bool = True
-    gives: int | None = None
-    other_with: str | None = None
-    tried: int = 0
-
-
 class Replayer(Protocol):
     """Runs the roles again. The module `flame.runtime.replay` is one."""
 
@@ -75,9 +60,5 @@ class Replayer(Protocol):
     def lacks_results(self, run: Path) -> bool: ...
 
     def recorded_steps(self, run: Path, path: Path) -> Iterator[dict[str, Any]]: ...
-
-    def recompute(
-        self, run: Path, node: str, job: int, recorded: Sequence[dict[str, Any]]
-    ) -> Recomputed: ...
 
     def recorded_fields(self, path: Path) -> dict[str, set[str]]: ...

@@ -1,14 +1,14 @@
 """Finds out why a computation has another result in each run.
 
-The journals have both requests, so these are compared first. If they are equal, the request is
-computed again here. Nothing of that happens for a run whose code may not be executed.
+The journals have both requests and both results, so these are compared. That doesn't happen for a
+run whose code may not be executed.
 """
 
 from typing import NamedTuple
 
 from flame.core.messages import AGGREGATOR
 from flame.telemetry.mismatch import first_mismatch
-from flame.telemetry.replays import CorruptFile, Divergence, Recomputed
+from flame.telemetry.replays import CorruptFile, Divergence
 from parity.derived.released import journal_steps
 from parity.evidence import Pair, Run
 from parity.explainer.earliest import Plain
@@ -44,12 +44,7 @@ def why_results_differ(pair: Pair, names: tuple[str, str], record: Plain) -> str
     asked = f"Both runs asked for the same {what}, on version {requests[0]['version']}"
     if first_mismatch(*_common(*results)) is None:
         return f"{asked}, and got the same result, so the difference arose outside of it."
-    run = pair.sim
-    try:
-        again = run.replayer.recompute(run.dir.path, job.node, job.number, results)
-    except (CorruptFile, Divergence) as error:
-        return f"{asked}. It can't be computed again here: {error}."
-    return f"{asked}. Computed twice more here, it gives {_outcome(again, names)}."
+    return f"{asked}, but got other results. `flame replay RUN` computes some of them again."
 
 
 def _recorded(run: Run, job: Job) -> tuple[Plain, Plain]:
@@ -72,17 +67,3 @@ def _common(one: Plain, two: Plain) -> tuple[Plain, Plain]:
     """A run of an earlier release lacks the newer fields."""
     names = [name for name in one if name in two]
     return {name: one[name] for name in names}, {name: two[name] for name in names}
-
-
-def _outcome(again: Recomputed, names: tuple[str, str]) -> str:
-    if not again.is_repeatable:
-        return "two results, so it isn't repeatable: it depends on more than its inputs"
-    if again.gives is None:
-        return "one result, which is that of neither run"
-    right, other = names[again.gives], names[1 - again.gives]
-    if again.other_with:
-        return f"{right}'s result. It gives {other}'s, bit for bit, with {again.other_with}"
-    return (
-        f"{right}'s result, so look at how {other} computes. None of {again.tried} trials with"
-        f" another input gives {other}'s"
-    )

@@ -2,7 +2,6 @@
 
 import sys
 from dataclasses import replace
-from itertools import count
 
 import pytest
 
@@ -39,45 +38,14 @@ def run_with(tmp_path, monkeypatch):
     return run
 
 
-def changing(kind, change):
+@pytest.mark.parametrize("kind", [Work, Evaluate])
+def test_other_results_of_one_request_point_at_a_replay(kind, clean, run_with):
     def respond(learner, request):
-        is_changed = isinstance(request, kind)
-        return RESPOND(learner, replace(request, **change(learner)) if is_changed else request)
+        result = RESPOND(learner, request)
+        return replace(result, loss=result.loss + 1) if isinstance(request, kind) else result
 
-    return respond
-
-
-@pytest.mark.parametrize(
-    ("kind", "change", "found"),
-    [
-        (Work, lambda _: {"node": "t4"}, "with the samples and device of t4."),
-        (Work, lambda _: {"version": 0}, "with the `method.lr` of version 0."),
-        (Work, lambda own: {"given": own.facts.init}, "an earlier model, that of version 0."),
-        (Evaluate, lambda own: {"weights": own.facts.init}, "an earlier model, that of version 0."),
-    ],
-)
-def test_the_input_that_a_run_really_used_is_found(kind, change, found, clean, run_with):
-    faulty = run_with(Learner, "respond", changing(kind, change))
-    said = explain(sides(faulty, clean)).first.findings[-1]
-    assert "it gives second's result. It gives first's, bit for bit" in said
-    assert said.endswith(found)
-
-
-def test_a_result_that_no_input_explains_is_not_guessed_at(clean, run_with, monkeypatch):
-    def adding(amounts):
-        def respond(learner, request):
-            result = RESPOND(learner, request)
-            is_changed = isinstance(request, Evaluate)
-            return replace(result, loss=result.loss + next(amounts)) if is_changed else result
-
-        return respond
-
-    pair = sides(clean, run_with(Learner, "respond", adding(count(1))))
-    [said] = explain(pair).first.findings
-    assert "gives first's result, so look at how second computes. None of 6 trials" in said
-    for amounts, outcome in ((count(5), "isn't repeatable"), (count(5, 0), "of neither run")):
-        monkeypatch.setattr(Learner, "respond", adding(amounts))
-        assert outcome in explain(pair).first.findings[0]
+    [said] = explain(sides(run_with(Learner, "respond", respond), clean)).first.findings
+    assert "but got other results. `flame replay" in said
 
 
 def test_different_requests_are_named_and_not_computed(clean, run_with, monkeypatch):

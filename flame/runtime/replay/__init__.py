@@ -5,7 +5,6 @@
     real          a real process has journalled every step, so each effect is compared
     simulated     a simulation has journalled only its inputs, so its records are compared
     purity        computes a few results again although they are stored
-    recomputing   finds out what a run has computed, if that isn't what it asked for
     rebuild       the same pass, which also writes the files and a checkpoint anew
     resume_point  how far a rebuild of a real run goes, and what the run waited for there
 
@@ -14,7 +13,7 @@ bug. If there is none, but two runs differ, then their inputs differed; the firs
 row shows where.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -29,12 +28,11 @@ from flame.runtime.books.blobs import Blobs
 from flame.runtime.books.journal import dump, read
 from flame.runtime.replay.purity import Purity, PurityCheck
 from flame.runtime.replay.real import SentDown, real_steps
-from flame.runtime.replay.recomputing import computed_again
 from flame.runtime.replay.results import NotReproduced, Recorded, Results
 from flame.runtime.replay.simulated import simulated_steps
 from flame.runtime.replay.stepping import Stepped
 from flame.telemetry.checksums import intact
-from flame.telemetry.replays import CorruptFile, Divergence, NodeReplay, Recomputed
+from flame.telemetry.replays import CorruptFile, Divergence, NodeReplay
 from flame.telemetry.rundir import RunDir
 
 
@@ -127,23 +125,6 @@ def recorded_steps(run: Path, path: Path) -> Iterator[Recorded]:
     if not header["blobs"]:
         raise CorruptFile(f"{path.name} has no steps, and without blobs they can't be repeated")
     return (_plain(step) for step in steps(RunDir(run).runnable, run, path))
-
-
-def recompute(run: Path, node: str, job: int, recorded: Sequence[Recorded]) -> Recomputed:
-    """Compute a work or an evaluation again, and compare it with the results of two runs.
-
-    Raises CorruptFile or Divergence if that isn't possible.
-    """
-    stored = RunDir(run)
-    with with_its_code(stored.runnable) as condition:
-        results = Results(stored, condition)
-
-        def steps_of(name: str) -> Iterator[Stepped]:
-            for path in intact(run, "journal/*.jsonl"):
-                if name in nodes_of(condition, read(path)[0]):
-                    yield from _steps(results, path, SentDown(results))
-
-        return computed_again(results, steps_of, node, job, recorded)
 
 
 def recorded_fields(path: Path) -> dict[str, set[str]]:
