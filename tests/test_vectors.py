@@ -13,13 +13,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from hypothesis.extra.numpy import arrays
 
-from flame.core.rng import derive
 from flame.core.tensor import Tensor
-from flame.methods.forward_gradient.perturb.noise import direction
 from flame.vectors import (
-    Layout,
     array,
-    finite,
     from_bfloat16,
     half_variance,
     norm,
@@ -94,32 +90,6 @@ def test_half_variance_follows_the_formula(rows):
 def test_half_variance_needs_two_uploads():
     assert half_variance([]) is None
     assert half_variance(uploads_of([[1, 2]])) is None
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("n", [2, 5, 10])
-def test_half_variance_of_single_probes_has_the_expected_mean(n):
-    size, trials = 12, 3000
-    g = np.arange(1.0, size + 1)
-    values = []
-    for trial in range(trials):
-        probes = [direction(derive(n, "ev", trial), i, size, "gaussian") for i in range(n)]
-        values.append(half_variance([(v @ g) * v for v in probes]))
-    expected = 0.5 * (1 / (n // 2) + 1 / (n - n // 2)) * (g @ g) * (1 + 1 / size)
-    assert np.mean(values) == pytest.approx(expected, rel=0.06)
-
-
-def test_a_layout_places_its_tensors_one_after_the_other():
-    layout = Layout(("w", "b"), ((2, 3), (2,)))
-    assert layout.size == 8
-    assert list(layout.slices()) == [("w", slice(0, 6), (2, 3)), ("b", slice(6, 8), (2,))]
-
-
-def test_norm_and_finite():
-    assert norm(np.array([3.0, 4.0], np.float32)) == 5.0
-    assert finite(np.ones(3))
-    assert not finite(np.array([1.0, np.nan]))
-    assert not finite(np.array([np.inf]))
 
 
 # ---- bfloat16

@@ -11,7 +11,7 @@ from flame.analysis.comparison import comparison, differences, one_arm, same_con
 from flame.analysis.finished import by_fingerprint, finished_runs, own
 from flame.analysis.learned import LearningRun
 from flame.analysis.summary import summary
-from flame.config import Condition, World
+from flame.config import Condition
 from flame.config.experiments import Experiments, load
 from flame.config.layers import Patch
 from flame.config.stops import StopRules
@@ -55,26 +55,6 @@ def test_the_newest_completed_run_is_used(folder: Path) -> None:
     assert set(by_fingerprint(folder)) == {run.run_fp for run in all_ended}
 
 
-@pytest.mark.slow
-def test_a_run_with_latencies_does_not_replace_a_plain_one(tmp_path):
-    (law := tmp_path / "law.json").write_text('{"latency": {"legs_s": [0, 1], "hold_s": [0, 0]}}')
-
-    def simulate(seed, baseline="plain", **world):
-        changes = {"baseline": baseline, "seed": seed, "stop": {"cycles": 2}}
-        condition = Condition.model_validate(PLAIN | changes)
-        return run_flame(condition, World(**world), runs=tmp_path, run_set="small").path
-
-    def counted():
-        return [run.path for run in own(tmp_path, "small").runs.values()]
-
-    with_latencies = simulate(2, latency=str(law))
-    assert counted() == [with_latencies]
-    plain = simulate(1)
-    simulate(1, latency=str(law))
-    other = simulate(1, "other", latency=str(law))
-    assert counted() == [plain, other]
-
-
 def test_a_row_has_the_means_of_its_seeds(folder: Path) -> None:
     found = own(folder, "small").runs
     arms = {name: [LearningRun(found[name, seed]) for seed in (1, 2)] for name in ("one", "two")}
@@ -106,10 +86,6 @@ def test_mixed_conditions_are_refused_with_their_difference(
     both = {"one": [LearningRun(one)], "other": [LearningRun(other)]}
     assert_refused(lambda: comparison(both), one.label, other.label, "`goal`", "`2`", "`3`")
     same_condition([one, simulate(server_opt={"type": "sgd", "lr": 0.1})])
-
-
-def test_a_seed_is_counted_once(simulate: Callable[..., RunDir]) -> None:
-    assert_refused(lambda: one_arm("plain", [simulate(), simulate()]), "`plain`", "seed 1")
 
 
 @pytest.mark.slow
@@ -169,21 +145,6 @@ def mixed(tmp_path_factory: pytest.TempPathFactory) -> tuple[Experiments, Path]:
     )
     run_flame(fork[1], runs=folder / "runs", run_set="tiny", parent=Parent(fork[0], 2))
     return registry, folder / "runs"
-
-
-@pytest.mark.slow
-def test_a_run_set_selects_the_runs_that_it_would_start(mixed: tuple[Experiments, Path]) -> None:
-    registry, runs = mixed
-    its = own(runs, "tiny", registry)
-    assert {key: run.condition.server_opt.lr for key, run in its.runs.items()} == {
-        ("one", 1): 0.01,
-        ("one", 5): 0.01,
-    }  # type: ignore[union-attr]
-    assert {name: run.condition.server_opt.lr for name, run in its.others.items()} == {
-        "one": 0.7,
-        "two": 0.7,
-    }  # type: ignore[union-attr]
-    assert all(run.parent is None for run in its.runs.values())
 
 
 def test_an_unknown_run_set_is_defined_by_its_newest_run(

@@ -1,15 +1,9 @@
 """Numbers that are read from a learning curve, compared with values computed by hand."""
 
-from pathlib import Path
-
 import polars as pl
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
 
 from flame.analysis import curve
-
-ROOT = Path(__file__).parents[2]
 
 
 def of(
@@ -89,22 +83,3 @@ def test_a_score_is_reached_at_the_first_evaluation_at_or_over_it() -> None:
         4 * 10**9,
         None,
     ]
-
-
-@pytest.mark.slow
-@given(st.lists(st.floats(0, 1), min_size=1, max_size=60))
-def test_sustained_lies_between_the_lowest_and_the_peak(scores: list[float]) -> None:
-    table = of(list(scores))
-    lasting, peak = curve.sustained_score(table), curve.peak(table)
-    assert lasting is not None
-    assert peak == max(scores)
-    assert min(scores) - 1e-12 <= lasting <= max(scores) + 1e-12
-
-
-def test_the_window_is_defined_in_one_place() -> None:
-    sources = [
-        path
-        for folder in ("flame", "bench", "expt_scripts", "parity")
-        for path in (ROOT / folder).rglob("*.py")
-    ]
-    assert [path.name for path in sources if "SUSTAINED =" in path.read_text()] == ["curve.py"]

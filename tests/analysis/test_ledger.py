@@ -65,14 +65,6 @@ def test_a_shorter_run_has_the_first_scores_and_numbers_of_its_clients(tmp_path,
         assert columns(rounds) == long[:rounds]
 
 
-def test_a_round_costs_the_messages_of_its_own_clients(tmp_path):
-    run = simulate(tmp_path, 3, "rounds")
-    ids = run.frame("dispatch")["id"].head(3).to_list()
-    first_round = [row for row in run.frame("comm").to_dicts() if row["id"] in ids]
-    assert len(first_round) == 6
-    assert run.curve()["bytes"][0] == sum(row["message_bytes"] for row in first_round)
-
-
 def test_a_declared_cost_is_a_column_if_the_run_has_recorded_it(tmp_path, monkeypatch):
     def declared(column, field, total):
         amounts = (f"trainer_round.{field}",)

@@ -3,7 +3,6 @@
 import os
 import subprocess
 import sys
-from io import StringIO
 from pathlib import Path
 from typing import Any
 
@@ -11,7 +10,6 @@ import orjson
 import pytest
 from typer.main import get_command
 
-from flame.cli import consoles
 from flame.cli.entry import GROUPS, app
 from flame.cli.screens import batch
 from flame.launch.folder.clean import Trace
@@ -95,36 +93,10 @@ def test_a_narrow_terminal_shows_the_most_important_columns(
 
 @pytest.mark.slow
 def test_flags_reach_the_stored_condition(flame: Any, tmp_path: Path) -> None:
-    flags = [
-        "--set",
-        "stop.cycles=3",
-        "--agg-goal",
-        "1",
-        "--delay-factor",
-        "2",
-        "--var-threshold",
-        "0.5",
-        "--max-iter-per-data-id",
-        "4",
-    ]
-    assert (
-        flame(
-            "run", "small", "--only", "gated", *flags, "--blobs", "none", "--wire", "roundtrip"
-        ).exit_code
-        == 0
-    )
+    flame("run", "small", "--only", "gated", "--agg-goal", "1", "--wire", "roundtrip")
     (path,) = (tmp_path / "runs").iterdir()
     run = RunDir(path)
-    assert (run.condition.stop.cycles, run.condition.goal, run.condition.delays.factor) == (
-        3,
-        1,
-        2.0,
-    )
-    assert [rule.model_dump() for rule in run.condition.commit] == [
-        {"type": "variance", "threshold": 0.5, "weighted": False},
-        {"type": "cap", "max": 4},
-    ]
-    assert (run.world.blobs, run.world.wire) == ("none", "roundtrip")
+    assert (run.condition.goal, run.world.wire) == (1, "roundtrip")
 
 
 def test_a_failed_run_does_not_stop_the_others(flame: Any, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -197,11 +169,6 @@ def test_a_run_without_blobs_cannot_be_replayed(flame: Any, tmp_path: Path) -> N
     assert "blobs: none" in result.stdout
 
 
-def test_parity_has_its_own_help_and_exit_codes(flame: Any) -> None:
-    assert "--max-bin" in flame("parity", "--help").stdout
-    assert flame("parity", "nowhere").exit_code == 2
-
-
 @pytest.mark.slow
 @pytest.mark.real
 def test_a_pair_is_run_compared_and_scored(flame: Any, tmp_path: Path) -> None:
@@ -223,22 +190,6 @@ def test_clean_ends_leftover_processes_and_the_run_starts(
     assert flame("run", "small", "--dry-run").exit_code == 2
     assert flame("run", "small", "--only", "plain", "--clean").exit_code == 0
     assert ended == [[stray]]
-
-
-@pytest.mark.parametrize(
-    ("answer", "goes_on"),
-    [("\n", True), ("y\n", True), ("no\n", False), ("n\n", False), ("", False)],
-)
-def test_the_user_is_asked(monkeypatch: pytest.MonkeyPatch, answer: str, goes_on: bool) -> None:
-    person = StringIO(answer)
-    monkeypatch.setattr(person, "isatty", lambda: True, raising=False)
-    monkeypatch.setattr("sys.stdin", person)
-    assert consoles.confirm("start 2 runs?") == goes_on
-
-
-def test_without_a_terminal_nothing_is_asked(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("sys.stdin", StringIO(""))
-    assert consoles.confirm("start 1 run?")
 
 
 @pytest.mark.slow

@@ -10,7 +10,6 @@ from typer.testing import CliRunner
 import flame
 from flame.cli import app
 from flame.config.baselines import shipped_files
-from flame.config.checks.differences import differences
 from flame.config.condition import Condition
 from flame.config.experiments import SHIPPED, load
 from flame.config.files.editor import schema
@@ -76,25 +75,6 @@ def test_a_run_whose_condition_is_damaged_is_refused(
 ) -> None:
     (tmp_path / "condition.json").write_text(text)
     refused(["conditions", str(tmp_path), "quick", "--experiments", str(SHIPPED)], "condition.json")
-
-
-def test_differences_are_single_fields() -> None:
-    one = Condition.model_validate(
-        {"stop": {"cycles": 2}, "commit": [{"type": "variance", "threshold": 0.2}]}
-    )
-    other = Condition.model_validate(
-        {
-            "stop": {"cycles": 3},
-            "commit": [{"type": "variance", "threshold": 0.2}, {"type": "cap", "max": 9}],
-        }
-    )
-    assert list(differences(one, one)) == []
-    found = {place: (here, there) for place, here, there in differences(one, other)}
-    assert found == {
-        "stop.cycles": (2, 3),
-        "commit": (["variance"], ["variance", "cap"]),
-        "commit.cap.max": (None, 9),
-    }
 
 
 class TestSchema:

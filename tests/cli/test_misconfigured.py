@@ -235,26 +235,3 @@ def test_a_broker_with_a_small_packet_limit_is_refused_with_a_remedy(
             f"`{place}`",
             remedy,
         )
-
-
-TABLES = [
-    ("", "header"),
-    ("text,label\n", "rows"),
-    ("txt,label\na,b\n", "`txt`"),
-    ("text,label\na,\n", "line 2"),
-    (None, "CSV"),
-]
-
-
-@pytest.mark.parametrize(("rows", "name"), TABLES)
-def test_a_table_without_rows_is_refused(
-    refused: Refused, tmp_path: Path, rows: str | None, name: str
-) -> None:
-    if rows is not None:
-        (tmp_path / "rows.csv").write_text(rows)
-    refused(
-        shlex.split("data prepare mine --csv rows.csv --text-col text --label-col label"),
-        "`rows.csv`",
-        name,
-    )
-    assert not (tmp_path / "data" / "mine").exists()

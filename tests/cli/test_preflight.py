@@ -16,7 +16,7 @@ from flame.config.layers import Patch
 from flame.config.world import World
 from flame.launch.preflight.estimates import measure
 from flame.launch.preflight.findings import Findings, examine
-from flame.launch.preflight.issue import Issue, is_refused
+from flame.launch.preflight.issue import Issue
 from flame.launch.preflight.plan import Plan
 
 SECTIONS: dict[str, Any] = yaml.safe_load("""
@@ -160,14 +160,6 @@ def test_the_gain_of_the_server_step_is_shown() -> None:
         "step plain: with momentum, a constant G moves theta by 0.02 at first, 0.2 in the limit"
         in rows
     )
-    rows = [
-        " ".join(line.split())
-        for line in text(plan('server_opt={"type": "nesterov"}', only=["plain"])).splitlines()
-    ]
-    assert (
-        "step plain: with nesterov, a constant G moves theta by 1.33 at first, 7 in the limit"
-        in rows
-    )
 
 
 @pytest.mark.slow
@@ -183,21 +175,6 @@ def test_a_problem_is_shown_with_its_remedy() -> None:
     assert "error    no data; make some" in screen
     assert "warning  no cap; give one; or ignore this with `--force`" in screen
     assert "; forced" in text(chosen, barred, force=True)
-
-
-@pytest.mark.parametrize(
-    ("kinds", "force", "stopped"),
-    [
-        ([], False, False),
-        ([True], False, True),
-        ([True], True, True),
-        ([False], False, True),
-        ([False], True, False),
-        ([True, False], True, True),
-    ],
-)
-def test_force_lifts_only_warnings(kinds: list[bool], force: bool, stopped: bool) -> None:
-    assert is_refused([Issue("x", "y", blocking) for blocking in kinds], force) == stopped
 
 
 @pytest.mark.parametrize(

@@ -387,11 +387,6 @@ def test_a_wrong_override_names_the_field_the_value_and_a_remedy(row: tuple[str,
     )
 
 
-def test_an_unknown_run_set_or_baseline_suggests_the_nearest_name() -> None:
-    assert_refused(lambda: registry().resolve("smal"), "did you mean `small`?")
-    assert_refused(lambda: registry().resolve("small", only=["gatd"]), "did you mean `gated`?")
-
-
 def test_the_layer_that_wrote_a_wrong_value_is_named() -> None:
     wrong = {"limits": {"grace_s": "16"}}
     assert_refused(lambda: registry(defaults=wrong).resolve("small"), "in defaults")

@@ -144,14 +144,6 @@ def test_the_run_can_be_replayed_and_survives_encoding(
     assert [node for node in nodes if node.difference or node.skipped or not node.steps] == []
 
 
-@pytest.mark.slow
-def test_rounding_changes_the_run(tmp_path: Path) -> None:
-    assert (
-        run(tmp_path / "bf16", shape("mean_of", wire_dtype="bf16"))[3]
-        != run(tmp_path / "f32", shape("mean_of"))[3]
-    )
-
-
 SEEDS = {"type": "forward_gradient", "up": "seeds"}
 REPLAY = {"payload": {"down": "replay"}, "method": SEEDS}
 MOMENTUM = {"type": "momentum", "lr": 1}

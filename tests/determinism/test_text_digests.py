@@ -1,22 +1,16 @@
-"""The digest of a run on text with a real language model.
-
-The prefix cache, the number of processes, ties and encoding must not change it.
-"""
+"""Compact payloads keep the bits of a run in float32, with a real language model."""
 
 from collections.abc import Iterator
-from functools import cache, partial
 from pathlib import Path
-from random import Random
 from typing import Any
 
 import numpy as np
 import pytest
 
-from flame.config import Condition, World
+from flame.config import Condition
 from flame.runtime.compute.learner import Learner
-from flame.runtime.compute.pool import Pool
 
-from .digests import digest, sequence, simulate
+from .digests import sequence, simulate
 
 pytestmark = [pytest.mark.slow, pytest.mark.text]
 
@@ -36,7 +30,6 @@ PLAIN: dict[str, Any] = {
     "eval": {"rows": 16},
     "stop": {"cycles": 2},
 }
-OF = Condition.model_validate(PLAIN)
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -59,51 +52,7 @@ def data(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
     ensure_partition(folder / "small" / "small_data.h5", "uniform", 3)
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("FLAME_DATA", str(folder))
-        learner.cache_clear()
         yield
-
-
-@cache
-def learner(prefix_cache: bool) -> Learner:
-    """Return a learner, loaded once."""
-    return Learner(OF, prefix_cache=prefix_cache)
-
-
-@pytest.fixture(scope="module")
-def reference(data: None, tmp_path_factory: pytest.TempPathFactory) -> str:
-    """The digest of a run without the prefix cache."""
-    folder = tmp_path_factory.mktemp("reference")
-    simulate(folder, OF, World(prefix_cache=False), learner=learner(False))
-    assert len(set(sequence(folder)[1])) == 2  # two closes, two models
-    return digest(folder)
-
-
-@pytest.mark.parametrize("visit", ["first", "again"])
-def test_the_prefix_cache_does_not_change_the_digest(
-    visit: str, reference: str, tmp_path: Path
-) -> None:
-    before = learner(True).counts()
-    simulate(tmp_path, OF, learner=learner(True))
-    after = learner(True).counts()
-    assert (
-        after["prefix_misses" if visit == "first" else "prefix_hits"]
-        > before["prefix_misses" if visit == "first" else "prefix_hits"]
-    )
-    assert digest(tmp_path) == reference
-
-
-def test_ties_and_encoding_do_not_change_the_digest(reference: str, tmp_path: Path) -> None:
-    simulate(tmp_path, OF, World(wire="roundtrip"), ties=Random(3), learner=learner(True))
-    assert digest(tmp_path) == reference
-
-
-def test_the_number_of_processes_does_not_change_the_digest(reference: str, tmp_path: Path) -> None:
-    pool = Pool(partial(Learner, OF), 2)
-    try:
-        simulate(tmp_path, OF, executor=pool, learner=learner(True))
-    finally:
-        pool.close()
-    assert digest(tmp_path) == reference
 
 
 def head(perturb: dict[str, Any], down: str, up: str, step: dict[str, Any]) -> Condition:

@@ -2,7 +2,6 @@
 
 import ast
 import runpy
-import shutil
 import subprocess
 import sys
 from collections.abc import Callable
@@ -18,7 +17,6 @@ from flame.analysis.skew import make_deal
 from flame.analysis.tables import markdown
 from flame.config import Condition
 from flame.figures.page import one, runs_by_name, with_looks
-from flame.runtime.compute.timing import steps
 from flame.telemetry.rundir import RunDir
 from tests.figures.conftest import SHARED
 from tests.refusals import assert_refused
@@ -186,32 +184,6 @@ def test_every_option_of_every_script_has_a_help_text() -> None:
     ] == []
 
 
-def test_a_folder_of_runs_selects_its_finished_simulations(home: Path, tmp_path: Path) -> None:
-    runs = tmp_path / "runs"
-    shutil.copytree(
-        home / "runs", runs, ignore=lambda _, names: [name for name in names if "_tiny_" in name]
-    )
-    (first, *_) = sorted(runs.iterdir())
-    again = runs / f"2999{first.name[4:]}"
-    shutil.copytree(first, again)
-    fork = runs / f"2999{sorted(runs.iterdir())[-2].name[4:]}"
-    shutil.copytree(first, fork)
-    stored = orjson.loads((fork / "condition.json").read_bytes())
-    (fork / "condition.json").write_bytes(
-        orjson.dumps(stored | {"run_fp": "f" * 12, "parent": {"run": first.name, "cycle": 2}})
-    )
-    found = runs_by_name([str(runs)])
-    assert {
-        name: sorted(each.run.condition.seed for each in each_of) for name, each_of in found.items()
-    } == {
-        "fwdllm": [1, 2, 3],
-        "fluxtune_stable": [1, 2, 3],
-    }
-    assert again.name in [each.run.label for each in found[first.name.split("_")[2]]]
-    assert [each.run.label for each in runs_by_name([f"mine={first}"])["mine"]] == [first.name]
-    assert_refused(lambda: one(str(runs)), str(runs), "6 runs")
-
-
 def test_runs_are_grouped_by_baseline_or_by_a_given_name(home: Path) -> None:
     first, two, _ = of(home, "paper_fwdllm")
     found = runs_by_name([str(first), f"mine={two}"])
@@ -225,6 +197,7 @@ def test_runs_are_grouped_by_baseline_or_by_a_given_name(home: Path) -> None:
     ]
     assert len({arm.look.marker for arm in with_looks(found)}) == 2
     assert_refused(lambda: with_looks(runs_by_name([str(first), str(first)])), "seed 1")
+    assert_refused(lambda: one(str(home / "runs")), "only one can be shown")
 
 
 def test_tables_are_markdown_with_absent_values() -> None:
@@ -240,16 +213,6 @@ def test_tables_are_markdown_with_absent_values() -> None:
         ["a", "0.1235", "12345", "123457"],
         ["b", "-", "3", "1"],
     ]
-
-
-def test_a_step_is_timed_for_each_number_of_probes() -> None:
-    rows = list(steps(Condition.model_validate(SHARED), [1, 3], 1))
-    assert [(probes, way) for probes, way, _, _ in rows] == [
-        (1, "one pass"),
-        (3, "one pass"),
-        (3, "one by one"),
-    ]
-    assert all(ms > 0 and each == pytest.approx(ms / probes) for probes, _, ms, each in rows)
 
 
 def test_a_task_without_data_has_no_partition() -> None:

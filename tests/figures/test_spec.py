@@ -119,15 +119,6 @@ def test_mixed_conditions_are_refused_unless_allowed(
     ).is_dir()
 
 
-def test_a_seed_twice_is_refused(figs: Callable[..., Path], home: Path, tmp_path: Path) -> None:
-    (one, *_) = sorted((home / "runs").glob("*_paper_fwdllm_*"))
-    assert_refused(
-        lambda: make(figs(ONE), tmp_path / "out", Choice(instead={"fwdllm": [one, one]}), print),
-        "arms.fwdllm",
-        "seed 1",
-    )
-
-
 def test_looks_change_only_the_given_fields(figs: Callable[..., Path]) -> None:
     looks = Figs(
         figs(

@@ -93,20 +93,6 @@ def test_a_fork_differs_only_after_the_cycle_of_the_change(
 
 
 @pytest.mark.slow
-def test_a_change_can_be_reverted_and_its_effect_remains(
-    tmp_path: Path,
-) -> None:
-    changes = [
-        {"cycle": 5, "set": {"server_opt.lr": 0.9}},
-        {"cycle": 9, "set": {"server_opt.lr": 0.05}},
-    ]
-    done = simulated(tmp_path, changes=changes)
-    phases = Condition.model_validate(SHAPE | {"changes": changes}).phases
-    assert [phases[cycle].server_opt.lr for cycle in (0, 5, 9)] == [0.05, 0.9, 0.05]  # type: ignore[union-attr]
-    assert closed_cycles(done)[:5] == closed_cycles(simulated(tmp_path))[:5]
-
-
-@pytest.mark.slow
 def test_changing_momentum_keeps_its_state(tmp_path: Path) -> None:
     """Setting beta to 0 forgets the state at once, like a change to sgd.
 

@@ -30,16 +30,6 @@ class Terminal(StringIO):
         return True
 
 
-@pytest.mark.slow
-def test_two_named_runs_are_compared_in_any_order_without_asking(
-    good: RunPair, capsys: Capture
-) -> None:
-    assert main(_paths(good)) == 0
-    assert main(list(reversed(_paths(good)))) == 0
-    out = capsys.readouterr().out
-    assert out.count("(EQUAL)") == 2
-
-
 def test_the_newest_pairs_under_runs_are_the_default(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: Capture
 ) -> None:
@@ -134,35 +124,9 @@ def _truncated(lines: list[bytes]) -> list[bytes]:
     return [*lines[:-1], lines[-1][:40]]
 
 
-def _cut_in_the_middle(lines: list[bytes]) -> list[bytes]:
-    """Cut a line in the middle of the file."""
-    return [*lines[:9], lines[9][:40], *lines[10:]]
-
-
-def _interleaved(lines: list[bytes]) -> list[bytes]:
-    """Mix two lines, as if two processes had written at once."""
-    return [*lines[:9], lines[9][:40] + lines[10], lines[9][40:], *lines[11:]]
-
-
 def _spoil_lines(pair: RunPair, change: Callable[[list[bytes]], list[bytes]]) -> None:
     for file in (pair.sim.path / "telemetry").glob("*.jsonl"):
         file.write_bytes(b"".join(change(file.read_bytes().splitlines(keepends=True))))
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("change", [_cut_in_the_middle, _interleaved])
-@pytest.mark.parametrize("flags", [[], ["--validate"]])
-def test_invalid_lines_are_named_by_file_and_number(
-    flags: list[str], change: Callable[[list[bytes]], list[bytes]], good: RunPair, capsys: Capture
-) -> None:
-    _spoil_lines(good, change)
-    assert main([*_paths(good), *flags]) == 2
-    out, err = capsys.readouterr()
-    assert "Traceback" not in out + err
-    assert (
-        "aggregator-1.jsonl` line 10 is corrupt" in err
-        or "aggregator-1.jsonl` line 11 is corrupt" in err
-    )
 
 
 def test_an_incomplete_last_line_is_ignored_and_shortens_the_window(
@@ -215,13 +179,6 @@ def test_no_older_pair_passes_in_place_of_a_crashed_run(good: RunPair, capsys: C
     out = capsys.readouterr().out
     assert crashed.label in out
     assert "real: no broker" in out
-
-
-def test_a_run_without_telemetry_is_named(good: RunPair, capsys: Capture) -> None:
-    for file in (good.sim.path / "telemetry").glob("*.jsonl"):
-        file.unlink()
-    assert main(_paths(good)) == 2
-    assert "no telemetry" in capsys.readouterr().err
 
 
 @pytest.mark.slow

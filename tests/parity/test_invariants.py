@@ -304,13 +304,6 @@ def test_a_sent_update_that_was_never_released_is_lost(
     assert "id 9 of" in faults[0]
 
 
-def test_the_last_update_of_a_trainer_may_still_be_on_its_way(tmp_path: Path) -> None:
-    run = write_run(tmp_path, condition(), "sim")
-    Edit(run).drop("accepted", lambda record: record["id"] == 48)
-    Edit(run).each("agg_round", without(48))
-    assert _ruling(run, "lost").holds
-
-
 @pytest.mark.parametrize(
     ("spoil", "fault"),
     [

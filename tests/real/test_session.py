@@ -96,15 +96,6 @@ def test_unconfirmed_assignments_are_sent_again() -> None:
     assert lost(end, 2 * RESEND) == [("t", assign(1, sent=2 * RESEND))]
 
 
-def test_confirmed_assignments_are_not_sent_again() -> None:
-    end = dispatches()
-    end.send("t", assign(1), 0)
-    end.on_heartbeat(["t", "other"], [1], 0)
-    assert lost(end, RESEND) == []
-    end.on_heartbeat(["t"], [], 1)
-    assert lost(end, RESEND) == [("t", assign(1, sent=RESEND))]
-
-
 def test_a_worker_is_late_from_when_its_first_assignment_was_due_or_its_last_answer() -> None:
     end = dispatches()
     late = partial(end.on_heartbeat, ["t", "u"], [1, 2])

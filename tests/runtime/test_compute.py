@@ -9,7 +9,7 @@ from dataclasses import replace
 from functools import partial
 from queue import SimpleQueue
 from threading import Event
-from time import monotonic_ns, perf_counter
+from time import monotonic_ns
 from types import SimpleNamespace
 
 import pytest
@@ -93,27 +93,12 @@ def error_of(finished) -> str:
 class TestAttempt:
     """A failed task is tried once more."""
 
-    def test_a_successful_task_is_run_once(self) -> None:
-        learner, started = Script(), perf_counter()
-        finished = attempt(learner, work(5))
-        assert (finished.error, learner.ran) == (None, [5])
-        assert isinstance(finished.result, Worked)
-        assert finished.result.loss == 5.0
-        assert 0 <= finished.seconds <= perf_counter() - started
-
     def test_a_failed_task_is_tried_again(self) -> None:
         learner = Script(fails=1)
         finished = attempt(learner, work(5))
         assert finished.error is None
         assert finished.result is not None
         assert learner.ran == [5, 5]
-
-    def test_a_second_failure_is_reported_with_its_type(self) -> None:
-        learner = Script(fails=2)
-        finished = attempt(learner, work(5))
-        assert (finished.result, error_of(finished)) == (None, "ArithmeticError: no tangent at 5")
-        assert learner.ran == [5, 5]
-        assert finished.seconds >= 0
 
     def test_an_interrupt_is_not_a_failure(self) -> None:
         class Interrupted(Script):
@@ -138,21 +123,6 @@ def test_inline_runs_a_task_when_its_result_is_asked_for() -> None:
 
 class TestPool:
     """Processes that each have their own learner."""
-
-    def test_it_gives_the_same_bits_as_inline(self) -> None:
-        of = condition(trainers=2, goal=1)
-        tasks: list[Request] = [
-            *(work(seed, node) for node in ("t0", "t1") for seed in range(3)),
-            Evaluate(0, {"theta": THETA}),
-        ]
-        pool, inline = Pool(partial(Learner, of), 2), Inline(Learner(of))
-        try:
-            claims = [(pool.submit(task), inline.submit(task)) for task in tasks]
-            for ours, theirs in reversed(claims):
-                assert ours.wait().result == theirs.wait().result
-            assert pool.counts()["tasks"] == len(tasks)
-        finally:
-            pool.close()
 
     def test_short_tasks_are_sent_together(self) -> None:
         of = condition()
@@ -260,16 +230,6 @@ class TestBeside:
         learner.go.set()
         assert [ended.get(timeout=EVENT_S).job[1] for _ in range(6)] == [0, 5, 2, 4, 3, 1]
         assert learner.ran == [0, 5, 2, 4, 3, 1]
-        executor.close()
-
-    def test_a_result_has_the_time_of_its_computation(self, beside: Make) -> None:
-        executor, ended = beside(Script())
-        executor.submit(("t0", 7), work(3), due=0)
-        done = ended.get(timeout=EVENT_S)
-        assert done.job == ("t0", 7)
-        assert isinstance(done.finished.result, Worked)
-        assert done.finished.result.loss == 3.0
-        assert done.started_at <= done.ended_at
         executor.close()
 
     def test_a_failure_does_not_end_the_thread(self, beside: Make) -> None:

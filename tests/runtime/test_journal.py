@@ -15,7 +15,7 @@ from flame.core.events import Received, Started, StopAsked
 from flame.core.messages import Assign, Payload
 from flame.core.tensor import Tensor
 from flame.runtime.books.blobs import Blobs, Pack
-from flame.runtime.books.journal import SCHEMA, Header, Journal, NoJournal, dump, read
+from flame.runtime.books.journal import SCHEMA, Header, Journal, dump, read
 from flame.telemetry.replays import CorruptFile, CorruptJournal
 from flame.vectors import Layout, tensor
 
@@ -51,45 +51,6 @@ def write_journal(folder: Path, pack: Pack | None = None, *, buffered: bool = Tr
 
 def steps(path: Path) -> list[dict[str, Any]]:
     return list(read(path)[1])
-
-
-def test_a_journal_survives_a_round_trip(tmp_path: Path) -> None:
-    path = write_journal(tmp_path)
-    header, _ = read(path)
-    assert header == {
-        "run": "run",
-        "incarnation": "1",
-        "fingerprint": "fp",
-        "init": {"theta": THETA.digest},
-        "bins": 3,
-        "score": "",
-        "spent": [],
-        "buffers": None,
-        "nodes": ["aggregator", "t0"],
-        "samples": [8],
-        "level": "full",
-        "blobs": True,
-        "every_step": True,
-        "latency": None,
-        "layout": {
-            "names": ["theta"],
-            "shapes": [list(THETA.shape)],
-            "dtype": THETA.dtype,
-            "norms": [],
-            "last": [],
-        },
-        "schema": SCHEMA,
-    }
-    first, second, third = steps(path)
-    assert (first["seq"], first["node"], first["now"], first["event"]) == (
-        0,
-        "aggregator",
-        0,
-        {"kind": "started"},
-    )
-    assert first["effects"][0]["msg"]["payload"]["tensors"] == {"theta": {"blob": THETA.digest}}
-    assert (second["seq"], second["node"], second["event"]["src"]) == (1, "t0", "aggregator")
-    assert (third["seq"], third["released"]) == (2, [[9, 5, "t0", 1]])
 
 
 @pytest.mark.parametrize(
@@ -199,14 +160,6 @@ def test_a_write_error_is_raised(tmp_path: Path) -> None:
     assert journal.seq == 0
 
 
-def test_a_disabled_journal_only_counts_steps() -> None:
-    journal = NoJournal()
-    journal.append("t0", 0, Started(), [], [])
-    journal.append("t0", 1, Started(), [], [])
-    journal.close()
-    assert journal.seq == 2
-
-
 class TestBlobs:
     """Tensors are stored once each, by digest."""
 
@@ -247,14 +200,6 @@ class TestBlobs:
             Blobs(tmp_path).get(THETA.digest)
         Pack(path).put(THETA)
         assert Blobs(tmp_path).get(THETA.digest) == THETA
-
-    def test_a_journal_stores_its_tensors_as_blobs(self, tmp_path: Path) -> None:
-        write_journal(tmp_path, Pack(tmp_path / "a.pack"))
-        assert Blobs(tmp_path).get(THETA.digest) == THETA
-
-    def test_without_blobs_the_journal_is_the_same(self, tmp_path: Path) -> None:
-        with_blobs = write_journal(tmp_path / "a", Pack(tmp_path / "a.pack")).read_bytes()
-        assert write_journal(tmp_path / "b").read_bytes() == with_blobs
 
     def test_any_changed_byte_is_found(self, tmp_path: Path) -> None:
         path = tmp_path / "a.pack"

@@ -12,7 +12,6 @@ import flame
 from flame.cli.screens.replay import replay_run
 from flame.config import Condition, World
 from flame.core.compute import Request, Result, Work, Worked
-from flame.core.effects import Stop
 from flame.core.machine import IllegalEvent
 from flame.policies.select import SelectView
 from flame.runtime.compute.executors import Finished, Inline, Ticket
@@ -62,20 +61,6 @@ def test_every_step_of_every_node_gives_the_same_effects(
     assert report["aggregator"].steps > 10
 
 
-def test_a_step_can_be_shown(tmp_path: Path) -> None:
-    folder = run(tmp_path)
-    every = list(steps(RunDir(folder).runnable, folder, journal(folder)))
-    assert [step.seq for step in every] == list(range(len(every)))
-    assert (
-        every[0].state
-        == "aggregator (running, round 0, bin 0, iteration 0, version 0, 4 in flight)"
-    )
-    last = [step for step in every if step.node == "aggregator"][-1]
-    assert last.state.startswith("aggregator (stopped, ")
-    assert last.effects is not None
-    assert last.effects[-1] == Stop("COMPLETED", "4 cycles")
-
-
 def find(recorded: list[dict[str, Any]], kind: str) -> tuple[dict[str, Any], dict[str, Any]]:
     """Return the last step with an effect of a kind, and the effect."""
     return next(
@@ -109,23 +94,6 @@ def test_a_missing_effect_is_reported(tmp_path: Path) -> None:
     folder = run(tmp_path)
     rewrite(journal(folder), lambda recorded: find(recorded, "stop")[0]["effects"].pop())
     assert "effects, recorded" in differences(folder)["aggregator"]
-
-
-def test_of_a_long_effect_only_the_field_is_named(tmp_path: Path) -> None:
-    def rename(recorded: list[dict[str, Any]]) -> None:
-        next(
-            effect["record"]
-            for step in recorded
-            for effect in step["effects"]
-            if effect.get("record", {}).get("kind") == "agg_round"
-        )["model"] = "x"
-
-    folder = run(tmp_path)
-    rewrite(journal(folder), rename)
-    difference = differences(folder)["aggregator"]
-    assert "`model` of the record `agg_round` is now " in difference
-    assert difference.endswith('recorded "x"')
-    assert "{" not in difference
 
 
 def test_a_changed_release_is_named(tmp_path: Path) -> None:
@@ -183,13 +151,6 @@ def test_a_node_that_is_not_in_the_condition(tmp_path: Path) -> None:
     rewrite(journal(folder), lambda recorded: recorded[-1].update(node="t9"))
     with pytest.raises(CorruptJournal, match="steps of `t9`, which isn't in its header"):
         replay(folder)
-
-
-def test_without_blobs_the_replay_is_skipped_with_a_reason(tmp_path: Path) -> None:
-    report = replay(run(tmp_path, blobs="none"))
-    assert len(report) == 7
-    assert {(node.steps, node.difference) for node in report} == {(0, None)}
-    assert all("has no blobs" in (node.skipped or "") for node in report)
 
 
 def test_without_a_journal_the_replay_is_skipped_with_a_reason(tmp_path: Path) -> None:

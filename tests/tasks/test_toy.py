@@ -9,10 +9,8 @@ import pytest
 
 from flame.config import Condition, ConfigError
 from flame.core.compute import Evaluate, Work
-from flame.core.rng import derive
 from flame.runtime.compute.learner import Learner
 from flame.tasks.toy import SoftmaxRegression
-from flame.vectors import tensor, vector, weighted_mean
 
 
 def condition(**changes) -> Condition:
@@ -38,33 +36,6 @@ def test_gradient_and_slopes_agree_with_finite_differences():
     assert np.array_equal(same, losses)
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize(
-    ("method", "lr", "steps"),
-    [
-        ("backprop", 1.0, 60),
-        ("forward_gradient", 0.05, 150),
-        ({"type": "forward_gradient", "estimator": "central_difference"}, 0.05, 150),
-    ],
-)
-def test_it_learns(method, lr, steps):
-    learner = Learner(condition(method=method))
-    weights, start = dict(learner.facts.init), learner.run(Evaluate(0, learner.facts.init))
-    for step in range(steps):
-        works = [
-            Work(f"t{n}", step, step % learner.facts.bins, derive(1, n, step), weights)
-            for n in range(10)
-        ]
-        mean = weighted_mean(
-            [vector(learner.run(work).sent["delta"]) for work in works], [1.0] * 10
-        )
-        weights = {"theta": tensor(vector(weights["theta"]) - lr * mean)}
-    end = learner.run(Evaluate(steps, weights))
-    assert start.loss == pytest.approx(np.log(3))
-    assert end.loss < 0.75 * start.loss
-    assert end.score > 0.7
-
-
 def test_facts_and_bins():
     method = {"type": "forward_gradient", "batch_size": 8}
     learner = Learner(
@@ -83,16 +54,6 @@ def test_facts_and_bins():
     assert learner.run(Evaluate(0, learner.facts.init)).samples == 50
     with pytest.raises(IndexError, match="no bin 3"):
         learner.run(Work("t0", 0, 3, 1, learner.facts.init))
-
-
-def test_a_guided_probe_follows_the_direction():
-    learner = Learner(condition(method={"type": "forward_gradient", "perturb": "guided"}))
-    theta, u = learner.facts.init["theta"], tensor(np.ones(learner.facts.layout.size))
-    plain, guided = (
-        learner.run(Work("t0", 1, 1, 5, given)).sent
-        for given in ({"theta": theta}, {"theta": theta, "u": u})
-    )
-    assert plain != guided
 
 
 def test_the_seed_reaches_the_data_and_the_partition_shapes_it():

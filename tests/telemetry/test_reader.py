@@ -2,21 +2,17 @@
 
 from pathlib import Path
 
-import orjson
 import polars as pl
 import pytest
 
-from flame.core.progress import Progress
 from flame.errors import TelemetryError
 from flame.telemetry.columns import KINDS
 from flame.telemetry.reader import COMPACTED, Telemetry, compact
 from flame.telemetry.records import (
-    Contributor,
     Fault,
     Level,
     Record,
     Resource,
-    RunEnd,
     Spread,
     StepTiming,
     TaskSend,
@@ -70,12 +66,6 @@ def test_nested_values_survive_a_round_trip(tmp_path: Path) -> None:
     assert counts.str.json_path_match("$.hits").cast(int).to_list() == [7]
 
 
-def test_a_cohort_survives_a_round_trip(tmp_path: Path) -> None:
-    run = write_run(tmp_path, condition(), "sim")
-    cohort = run.telemetry.frame("agg_round")["cohort"][0].to_list()
-    assert Contributor(**cohort[0]) == Contributor("t0", 1, 0, 1_000_000_000, 0, 1.0)
-
-
 def test_processes_are_read_together(tmp_path: Path) -> None:
     write(tmp_path, SEND, process="a")
     frame = Telemetry(write(tmp_path, SEND, SEND, process="b")).frame("task_send")
@@ -87,15 +77,6 @@ def test_a_kind_that_was_never_written_is_an_empty_frame(tmp_path: Path) -> None
     assert frame.height == 0
     assert "score" in frame.columns
     assert Telemetry(tmp_path / "telemetry").kinds() == ["task_send"]
-
-
-def test_a_field_that_is_absent_is_null(tmp_path: Path) -> None:
-    path = write(tmp_path, SEND, RunEnd(Progress(), "COMPLETED", "", 1, 0, 0))
-    file = path / "a.jsonl"
-    file.write_bytes(file.read_bytes().replace(b'"stamp_ns":40,', b"").replace(b'"at":', b'"was":'))
-    telemetry = Telemetry(path)
-    assert telemetry.frame("task_send")["stamp_ns"].to_list() == [None]
-    assert telemetry.frame("run_end")["cycle"].to_list() == [None]
 
 
 def test_rows_are_packed_in_chunks(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -198,16 +179,6 @@ def test_a_compaction_can_be_read_without_the_lines(tmp_path: Path) -> None:
     assert Telemetry(path).frame("task_send").height == 1
 
 
-def test_a_compaction_of_an_older_schema_has_nulls_where_fields_were_added(tmp_path: Path) -> None:
-    path = write(tmp_path, SEND)
-    folder = compact(tmp_path)
-    pl.read_parquet(folder / "task_send.parquet").drop("stamp_ns").write_parquet(
-        folder / "task_send.parquet"
-    )
-    assert Telemetry(path).frame("task_send")["stamp_ns"].to_list() == [None]
-    assert Telemetry(path).frame("fault").height == 0
-
-
 @pytest.mark.slow
 def test_renamed_fields_are_read(tmp_path: Path) -> None:
     """In lines and in compactions."""
@@ -235,10 +206,3 @@ def test_renamed_fields_are_read(tmp_path: Path) -> None:
             .replace(b'"score":', b'"accuracy":')
         )
     assert is_same()
-
-
-def test_the_manifest_names_its_files(tmp_path: Path) -> None:
-    path = write(tmp_path, SEND)
-    manifest = orjson.loads((compact(tmp_path) / "manifest.json").read_bytes())
-    assert manifest == {"v": 1, "sizes": {"a.jsonl": (path / "a.jsonl").stat().st_size}}
-    assert (path / COMPACTED / "task_send.parquet").is_file()

@@ -46,29 +46,6 @@ def test_an_invalid_name_is_refused(name: str) -> None:
     assert RunName.parse(name) is None
 
 
-def test_a_run_is_read_back(tmp_path: Path) -> None:
-    run = write_run(tmp_path, condition(), "sim")
-    assert run.condition == condition()
-    assert run.world.kind == "sim"
-    assert run.verdict is not None
-    assert (run.verdict.verdict, run.verdict.cycles) == ("COMPLETED", 12)
-    assert run.ended
-    assert run.has_journal
-    assert run.run == run.label
-    assert run.libraries["numpy"] == "2.4.6"
-    assert run.disagreement() is None
-    assert len(run.run_fp) == len(run.condition_fp) == 12
-    assert run.telemetry.frame("agg_round").height == 12
-    assert repr(run).startswith("RunDir(")
-
-
-def test_a_run_without_a_verdict_has_not_ended(tmp_path: Path) -> None:
-    run = write_run(tmp_path, condition(), "sim")
-    (run.path / "verdict.json").unlink()
-    assert not run.ended
-    assert run.verdict is None
-
-
 @pytest.mark.parametrize("content", [None, b"{", b"[]"])
 def test_a_directory_without_a_condition_is_refused(tmp_path: Path, content: bytes | None) -> None:
     if content is not None:

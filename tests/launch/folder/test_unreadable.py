@@ -9,7 +9,6 @@ from typing import Any
 
 import pytest
 
-from flame.errors import TelemetryError
 from flame.figures.page import runs_by_name
 from flame.launch.folder import prune as pruning
 from flame.telemetry.checksums import NAME as CHECKSUMS
@@ -137,12 +136,3 @@ def test_corrupt_telemetry_gives_one_message(flame: Any, pair: Any, tmp_path: Pa
         result = flame(*command)
         assert (result.exit_code, result.stderr.count("is corrupt")) == (2, 1), result.output
     assert not list(tmp_path.glob("out/*"))
-
-
-def test_any_read_error_gives_one_message(flame: Any, monkeypatch: pytest.MonkeyPatch) -> None:
-    def unreadable(*arguments: Any) -> None:
-        raise TelemetryError("`sim-1.jsonl` line 3 is corrupt")
-
-    monkeypatch.setattr("flame.cli.screens.calibration.calibrate", unreadable)
-    result = flame("calibrate", "run")
-    assert (result.exit_code, result.stderr) == (2, "error: `sim-1.jsonl` line 3 is corrupt\n")

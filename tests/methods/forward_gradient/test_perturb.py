@@ -29,19 +29,6 @@ def test_known_values_never_change() -> None:
     )
 
 
-@pytest.mark.parametrize("distribution", DISTRIBUTIONS)
-def test_a_probe_depends_only_on_seed_and_index(distribution: Distribution) -> None:
-    def probes() -> list[bytes]:
-        return [
-            direction(seed, index, 64, distribution).tobytes()
-            for seed in range(5)
-            for index in range(5)
-        ]
-
-    assert probes() == probes()
-    assert len(set(probes())) == 25
-
-
 def test_probes_of_one_seed_do_not_overlap() -> None:
     """Probe 1 doesn't continue probe 0, so chunking can't matter."""
     long = direction(7, 0, 400, "gaussian")

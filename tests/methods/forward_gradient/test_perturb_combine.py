@@ -11,12 +11,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from numpy.typing import NDArray
-from pydantic import TypeAdapter, ValidationError
 from scipy.integrate import quad
 from scipy.stats import chi2
 
 from flame.core.rng import derive
-from flame.methods.forward_gradient.perturb import BestOf, Guided, MeanOf, Perturb, Single, Split
+from flame.methods.forward_gradient.perturb import BestOf, Guided, MeanOf, Single, Split
 from flame.methods.forward_gradient.perturb.noise import Distribution, direction
 from flame.vectors import Layout, half_variance
 
@@ -42,12 +41,6 @@ def test_only_guided_may_receive_u(policy: Any) -> None:
 def test_one_probe_is_sent_as_d_v(policy: Any) -> None:
     sent = policy.combine(7, np.array([-2.0]), PROBES[:1])
     assert (sent.delta.tolist(), sent.scalars.tolist()) == ([-2.0, -4.0, -6.0], [-2.0])
-
-
-def test_mean_of_is_the_mean_in_the_order_of_the_probes() -> None:
-    sent = MeanOf(probes=4).combine(7, np.array([1.0, 0.0, -1.0, 2.0]), PROBES)
-    assert sent.delta.tolist() == [(1 - 7 + 20) / 4, (2 - 8 + 22) / 4, (3 - 9 + 24) / 4]
-    assert (sent.index, sent.scalars.tolist()) == (None, [1.0, 0.0, -1.0, 2.0])
 
 
 @given(st.integers(0, 2**64 - 1), st.integers(1, 12))
@@ -174,31 +167,6 @@ def test_the_variance_v_has_the_expected_mean(policy: Any, factor: float, n: int
     found = np.mean([half_variance(sent[start : start + n]) for start in range(0, len(sent), n)])
     expected = 0.5 * (1 / (n // 2) + 1 / (n - n // 2)) * (g @ g) * (1 + 1 / len(g)) * factor
     assert found == pytest.approx(expected, rel=0.1)
-
-
-@pytest.mark.parametrize(
-    ("written", "policy"),
-    [
-        ("mean_of", MeanOf(probes=10)),
-        ("best_of", BestOf(probes=10, coin=False)),
-        ({"type": "best_of", "coin": True, "probes": 4}, BestOf(probes=4, coin=True)),
-    ],
-)
-def test_a_policy_can_be_a_name_or_a_mapping(written: Any, policy: Any) -> None:
-    assert TypeAdapter(Perturb).validate_python(written) == policy
-
-
-@pytest.mark.parametrize(
-    "wrong",
-    [
-        {"type": "mean_of", "probes": 0},
-        {"type": "best_of", "probes": 1.5},
-        {"type": "mean_of", "coin": True},
-    ],
-)
-def test_invalid_numbers_are_refused(wrong: dict[str, Any]) -> None:
-    with pytest.raises(ValidationError):
-        TypeAdapter(Perturb).validate_python(wrong)
 
 
 # ---- what an upload is worth

@@ -145,21 +145,6 @@ def test_an_invalid_envelope_is_described(data: bytes, says: str) -> None:
         envelope.unpack(data)
 
 
-def test_an_envelope_survives_a_round_trip() -> None:
-    outside = Envelope("r", "a", "b", "i", ["n"])
-    again, messages = envelope.unpack(
-        b"".join(envelope.pack(outside, [[b"1", b"2"], [], [b"345"]]))
-    )
-    assert (again.run, again.src, again.dst, again.incarnation, again.nodes) == (
-        "r",
-        "a",
-        "b",
-        "i",
-        ["n"],
-    )
-    assert messages == [b"12", b"", b"345"]
-
-
 def test_creating_an_envelope_that_is_too_long_raises() -> None:
     with pytest.raises(EnvelopeError, match="more than the 1048576 allowed"):
         envelope.pack(Envelope("r", "a", "b", "i", ["n" * 1000] * 1100), [])

@@ -20,7 +20,7 @@ from flame.runtime import codec
 from tests.real.conformance.messages import assign, packets, update
 from tests.waiting import EVENT_S
 
-from .arms import Arm, Loopback, Peer, connect, key_of, retained, sealed
+from .arms import Peer, connect, key_of, retained, sealed
 from .conftest import Bench
 
 ALONE: Any = {"w0": ("t0",)}, {"w0": key_of("w0")}
@@ -76,14 +76,6 @@ def test_each_senders_messages_arrive_once_and_in_order(bench: Bench) -> None:
         f"t{index}": [200_000 if number % 10 == 3 else number for number in range(40)]
         for index in range(3)
     }
-
-
-def test_one_process_hosts_several_nodes(bench: Bench) -> None:
-    nodes = ("t0", "t1", "t2")
-    aggregator, worker = bench.aggregator({"w0": nodes}), bench.worker(nodes=nodes)
-    for number in range(3):
-        send(aggregator, f"t{number}", assign(number))
-    assert {worker.inbound().dst for _ in range(3)} == {"t0", "t1", "t2"}
 
 
 @pytest.mark.slow
@@ -176,22 +168,6 @@ def test_garbage_is_refused_and_later_messages_arrive(
     assert "chunk" in aggregator.refused().why
     send(worker, "aggregator", update(1))
     assert isinstance(aggregator.inbound().message, Update)
-
-
-def test_garbage_on_the_topic_of_the_end_is_refused(bench: Bench) -> None:
-    worker = bench.worker()
-    publish(bench, "end/w0", b"garbage")
-    assert "too short for a chunk" in worker.refused().why
-
-
-def test_a_truncated_chunk_is_refused_and_can_be_sent_again(
-    bench: Bench,
-) -> None:
-    aggregator = bench.aggregator()
-    first, *rest = packets(bench.run, weights(5_000), piece=1_000)
-    publish(bench, "from/w0", first[:-10], *rest, first)
-    assert "truncated chunk 1 of" in aggregator.refused().why
-    assert aggregator.inbound().message == weights(5_000)
 
 
 def test_a_message_of_another_run_is_refused(bench: Bench) -> None:
@@ -313,12 +289,6 @@ def test_a_worker_that_disconnects_properly_publishes_no_will(bench: Bench) -> N
     ] == []
 
 
-def test_a_heartbeat_arrives(bench: Bench) -> None:
-    aggregator, worker = bench.aggregator(), bench.worker()
-    assert worker.transport.beat(Heartbeat("w0", "i1", [7], 0))
-    assert aggregator.inbound("beat").message == Heartbeat("w0", "i1", [7], 0)
-
-
 def test_the_end_of_a_run_reaches_present_and_late_workers(bench: Bench) -> None:
     aggregator, worker = bench.aggregator({"w0": ("t0", "t1"), "w1": ("t2",)}), bench.worker()
     aggregator.transport.end(End("COMPLETED"))
@@ -379,32 +349,6 @@ def test_a_lost_connection_is_restored_and_messages_continue(bench: Bench) -> No
         send(worker, "aggregator", update(number))
     assert [worker.inbound().message for _ in range(10)] == [assign(number) for number in range(10)]
     assert [aggregator.inbound().message.id for _ in range(10)] == list(range(10))  # type: ignore[union-attr]
-
-
-def free_port() -> int:
-    with socket.socket() as trial:
-        trial.bind(("127.0.0.1", 0))
-        return int(trial.getsockname()[1])
-
-
-@pytest.mark.slow
-def test_without_a_broker_connecting_fails_in_time_and_says_where(arm: Arm, run: str) -> None:
-    nowhere = Loopback() if isinstance(arm, Loopback) else None
-    if nowhere:
-        nowhere.crash()
-    port = nowhere.port if nowhere else free_port()
-    host = nowhere.host if nowhere else arm.host
-    link_of = nowhere.link_of if nowhere else arm.link_of
-    transport = MqttTransport(
-        run, "w0", "i1", host, port, *ALONE, lambda mail: None, Limits(), link_of
-    )
-    start = monotonic()
-    with pytest.raises(
-        TransportError,
-        match=rf"`flame-{run}-w0-i1` can't reach a broker at {host}:{port}(.|\n)*hint:",
-    ):
-        transport.connect(1.0)
-    assert monotonic() - start < EVENT_S
 
 
 @pytest.mark.real

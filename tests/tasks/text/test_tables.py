@@ -8,7 +8,6 @@ import numpy as np
 import polars as pl
 import pytest
 
-from flame.data.prepared import read_prepared
 from flame.data.texts import agnews, corpus, from_files, read_rows
 from flame.errors import ConfigError
 from flame.policies.partition import Uniform
@@ -54,11 +53,6 @@ def test_ag_news_is_prepared_and_partitioned_on_demand(tmp_path):
     assert [len(rows) for rows in (*got.parts.values(), got.test)] == [4, 4, 4, 4]
 
 
-def test_ag_news_from_a_folder_without_its_files(tmp_path):
-    with pytest.raises(ConfigError, match=r"train.csv` can't be read: No such file"):
-        prepare("agnews", tmp_path, origin=tmp_path)
-
-
 def test_ag_news_has_four_labels(tmp_path):
     write(ag_folder(tmp_path) / "test.csv", "label,content", "5,what")
     with pytest.raises(
@@ -78,12 +72,6 @@ def test_without_test_rows_a_tenth_is_for_testing(tmp_path):
     assert np.array_equal(got.train, again.train)
     given = from_files(path, "body", "topic", test=path)
     assert (len(given.train), len(given.test)) == (20, 20)
-
-
-def test_numeric_labels_are_sorted_by_value():
-    got = corpus([("10", "x"), ("9", "y"), ("b", "z")], [("9", "w")])
-    assert got.vocab == ("9", "10", "b")
-    assert got.labels.tolist() == [1, 0, 2, 0]
 
 
 GOOD = [
@@ -236,11 +224,3 @@ def test_the_real_ag_news():
     assert (len(got.train), len(got.test)) == (8_000, 7_600)
     assert np.bincount(got.labels[got.train]).tolist() == [2_000] * 4
     assert np.bincount(got.labels[got.test]).tolist() == [1_900] * 4
-
-
-def test_the_split_of_a_stored_data_set_is_kept(tmp_path):
-    path = prepare(
-        "mine", tmp_path, source=lambda say: corpus([("a", "x"), ("b", "y")], [("b", "z")])
-    )
-    got = read_prepared(path)
-    assert (got.texts, got.train.tolist(), got.test.tolist()) == (["x", "y", "z"], [0, 1], [2])

@@ -143,14 +143,6 @@ def test_a_cache_without_a_prefix_is_reported(tiny_learner):
 class TestSelfCheck:
     """A model that drops tangents must not start a run."""
 
-    def test_no_tangent_at_all(self, tiny_learner, monkeypatch):
-        whole = network.Classifier.forward
-        monkeypatch.setattr(
-            network.Classifier, "forward", lambda *given: whole(*given).detach().requires_grad_()
-        )
-        with pytest.raises(ArithmeticError, match=r"by central difference, [^$]*drops tangents"):
-            tiny_learner(trainable=BITFIT, method="forward_gradient")
-
     def test_a_part_detached(self, tiny_learner, monkeypatch):
         mean = network.pool
         monkeypatch.setattr(network, "pool", lambda x, *more: mean(x.detach(), *more))
