@@ -110,11 +110,12 @@ def _read(run: RunDir, sweep: str) -> OpenedRun:
 
 
 def _value(run: OpenedRun, measure: str, target: float | None) -> float | None:
-    if measure not in COSTS_TO:
+    if (column := TARGET_COLUMNS.get(measure.removesuffix("_to"))) is None:
         return run.final("score" if measure == "last" else measure)
-    if target is None:
-        raise ConfigError(f"`{measure}` needs a target score", "set `target: 0.8`")
-    column = TARGET_COLUMNS[COSTS_TO[measure]]
     if column in OPTIONAL and run.curve.height and not run.has_cost(column):
         raise not_recorded(run.name, column)  # an empty cell would say that it missed the target
+    if measure not in COSTS_TO:
+        return run.final(column)
+    if target is None:
+        raise ConfigError(f"`{measure}` needs a target score", "set `target: 0.8`")
     return run.cost_to(target, column)

@@ -16,7 +16,7 @@ from pydantic import model_validator
 from flame.analysis.learned import LearningRun, loss_drop_note
 from flame.analysis.measures import LOSS_DROPS, MEASURES
 from flame.analysis.swept import cells, swept
-from flame.costs import COSTS_TO
+from flame.costs import COSTS_TO, TARGET_COLUMNS
 from flame.errors import ConfigError
 from flame.figures.canvas import legend_above, panels, whiskers
 from flame.figures.families.family import Family
@@ -30,12 +30,12 @@ MOST_TICKS = 8
 if TYPE_CHECKING:
     SweptValue = str
 else:
-    SweptValue = Literal[("last", *MEASURES, *COSTS_TO)]
+    SweptValue = Literal[("last", *MEASURES, *TARGET_COLUMNS, *COSTS_TO)]
 
 
 class Sweep(Family):
     """x, y: fields of the condition, such as `partition.alpha` or `server_opt.type`. z: the value
-    to show.
+    to show. `energy` is that of the whole run, and `energy_to` that until the target.
     kind: a heat map, or a line for each y; by default lines if y is `baseline`.
     x_label, y_label: labels to use instead of the fields' names.
     """
@@ -127,9 +127,10 @@ class Sweep(Family):
         if self.z in MEASURES:
             title, unit = MEASURES[self.z].title.replace("{score}", "score"), MEASURES[self.z].unit
             return 1.0, f"{title} ({unit})" if unit else title
-        quantity = QUANTITIES[COSTS_TO[self.z]]
+        quantity = QUANTITIES[self.z.removesuffix("_to")]
         size, unit = quantity.scale(table["mean"].drop_nulls().to_list())
-        return size, f"{quantity.words} to {target:g} ({unit})"
+        until = f" to {target:g}" if self.needs_target else ""
+        return size, f"{quantity.words}{until} ({unit})"
 
     def _map(self, axes: Axes, table: pl.DataFrame, size: float, shades: Normalize) -> Any:
         columns, rows = (table[axis].unique().sort().to_list() for axis in (self.x, self.y))
