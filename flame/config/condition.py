@@ -129,12 +129,13 @@ class Evaluation(Frozen):
         trainer after its `assignment`, as it was sent. Runs of earlier releases have `legacy`,
         which is `assignment`.
     per_client: record the score of each client on its test set, and the mean of the worst and of
-        the best tenth, the variance, and the mean weighted by samples.
+        the best tenth (rounded up), the population variance, and the mean weighted by samples.
     validation: fraction of its samples that each trainer keeps aside as validation data. They
-        replace those of the task's `validation`.
-    train_set: also evaluate the model on the training samples of all trainers.
+        replace those of the task's `validation`. Personal models give `personal_validation`.
+    train_set: also evaluate the model on the training samples of all trainers, without `augment`.
+        Each counts once, even if its trainer never trained or `streaming` hasn't brought it yet.
     initial: also evaluate the model before the first round. That takes no virtual time, and no
-        stop rule looks at it.
+        stop rule looks at it. For a `flame.Algorithm`, it is the model that `start` leaves.
     batch_size: samples that a torch model evaluates at a time; None to choose by their size.
     measuring: stored runs have `legacy`. It evaluates in larger batches and client by client,
         ignores the task's `validation`, and counts each `client.log(loss=...)` as a step. It
@@ -206,7 +207,8 @@ class Payloads(Frozen):
 
     down: what a trainer is sent with an assignment.
     up: how updates are compressed.
-    wire_dtype: precision of vectors in both directions.
+    wire_dtype: precision of vectors in both directions. The server's own weights aren't rounded,
+        nor are slopes, the updates of `fedasync` and `feddyn`, or SCAFFOLD's change of control.
     """
 
     down: Annotated[

@@ -341,7 +341,9 @@ class LocalSgd(Method):
     def correct_gradient(self, gradient: Vector, x: Vector, given: Given) -> Vector:
         """Return the gradient that a step at x (p,) follows. Other methods add their terms here.
 
-        Both are NumPy vectors, unless the override is declared `per_tensor`.
+        Both are NumPy vectors, unless the override is declared `per_tensor`. It comes between
+        clipping and the optimizer, so a zero term gives exactly FedAvg's steps. As in torch, a
+        parameter that the loss doesn't use neither decays nor moves, unless it gets a term here.
         """
         return gradient
 

@@ -20,7 +20,7 @@ class TorchMethod(LocalSgd):
     """FedAvg with a local loop of your own. Override `fit`.
 
     It has the settings of `LocalSgd`. The weights and buffers that the model has after `fit` are
-    sent to the server.
+    sent to the server. It calls `torch.optim` itself, so its last bit can differ from `fedavg`.
 
     forward_passes: in each step of `fit`, for `delays.per_pass`.
     """
