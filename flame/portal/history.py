@@ -92,6 +92,7 @@ class History:
             self.condition.nodes,
             _start_of(self.run),
             may_leave=self.condition.availability.trace != "syn_0",
+            waits=self.run.world.wait,
         )
         most = min(MOST_ROWS, max(64, MOST_LEAF_ROWS // len(self.condition.nodes)))
         self._rows: defaultdict[str, deque[Record]] = defaultdict(lambda: deque(maxlen=most))

@@ -56,10 +56,11 @@ class Derivation:
     nodes: the trainers of the condition.
     start: Unix time at which the run began, in seconds.
     may_leave: trainers are away as the condition wants it, so it is no alert.
+    waits: the run waits for its modelled delays, so an early update is an alert.
     """
 
-    def __init__(self, nodes: Sequence[str], start: float, *, may_leave: bool = False) -> None:
-        self.nodes, self.start, self._may_leave = list(nodes), start, may_leave
+    def __init__(self, nodes: Sequence[str], start: float, *, may_leave: bool, waits: bool) -> None:
+        self.nodes, self.start, self._may_leave, self._waits = list(nodes), start, may_leave, waits
         self.alerts = Alerts()
         self.slots = Slots(MOST_BARS)
         self.states: dict[str, NodeState] = {}
@@ -214,7 +215,7 @@ class Derivation:
 
     def _lateness(self, line: Record, record: Record) -> Iterator[Record]:
         self._window[record["trainer"]].append({"late_s": (record["late_s"], 1)})
-        if record["late_s"] < -SKEW_S:
+        if self._waits and record["late_s"] < -SKEW_S:
             yield from self._event(
                 line, record["trainer"], "clock_skew", f"{-record['late_s']:.3g} s early"
             )

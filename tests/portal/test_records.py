@@ -117,6 +117,15 @@ def test_each_alert_comes_once_and_at_its_place(tmp_path: Path) -> None:
     assert sum(name == "drift" for name, _ in alerts_of(run)) == 1
 
 
+def test_an_early_update_is_an_alert_only_in_a_run_that_waits(tmp_path):
+    run = write_run(tmp_path, condition(), "real")
+    Edit(run).each("lateness", lambda record: record.update(late_s=-1.0))
+    assert {name for name, _ in alerts_of(RunDir(run.path))} == {"clock_skew"}
+    file = run.path / "condition.json"
+    file.write_text(file.read_text().replace('"wait":true', '"wait":false'))
+    assert alerts_of(RunDir(run.path)) == []
+
+
 def test_a_negative_loss_that_stays_is_no_drift(tmp_path):
     run = write_run(tmp_path, condition(), "sim")
     Edit(run).set("agg_eval", loss=-2.0)

@@ -147,7 +147,7 @@ def test_seeds_at_one_peak_have_a_whisker(runs):
     assert whisker.get_segments()[0][:, 1].tolist() == last
 
 
-def test_a_sweeps_figure_refuses_a_cost_that_its_runs_lack(tmp_path):
+def test_a_sweeps_figure_takes_the_costs_that_its_runs_have(tmp_path):
     (tmp_path / "experiments.yaml").write_text(
         "run_sets: {mine: {task: toy, trainers: 3, goal: 3, concurrency: 3, stop: {rounds: 1},"
         " eval: {rows: 16}, baselines: [fedavg], seeds: [1]}}\n"
@@ -155,7 +155,9 @@ def test_a_sweeps_figure_refuses_a_cost_that_its_runs_lack(tmp_path):
     )
     registry = load(tmp_path / "experiments.yaml")
     for _, resolved in registry.swept("rates"):
-        flame.run(resolved.condition, run_set="mine", runs=tmp_path / "runs")
+        run = flame.run(resolved.condition, run_set="mine", runs=tmp_path / "runs")
+    whole = swept(registry, "rates", tmp_path / "runs", ["method.lr"], "traffic", None)
+    assert whole["value"].to_list() == [run.curve()["bytes"][-1]]
     assert_refused(
         lambda: swept(registry, "rates", tmp_path / "runs", ["method.lr"], "joules_to", 0.1),
         "hasn't recorded `joules`",
@@ -222,7 +224,9 @@ def test_the_page_shows_them_only_where_they_were_recorded(runs, tmp_path, reade
             texts = [
                 page.evaluate("(of) => fmt(...of)", [x, unit]) for x in numbers if x is not None
             ]
-            assert cell == (" ± ".join(texts) or "never in 1 of 2")
+            assert cell == ("\n± ".join(texts) or "never in 1 of 2")
+    means = page.evaluate("meanOf([[[1, 2], [0, 2]], [[1, 2, 3], [2, 4, 9]]])[1]")
+    assert means == [1, 3, None]  # one seed alone gives no mean
     assert page.input_value("#metrics select") == "joules"
     page.fill("#targets input", "2")
     assert reader.text("#targets tbody").count("never") == 6

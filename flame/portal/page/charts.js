@@ -24,7 +24,8 @@ function meanOf(tables) {
     if (!tx.length || x < tx[0] || x > tx.at(-1) || ty[at] == null || ty[next] == null) return null;
     return ty[at] + (next === at ? 0 : ((x - tx[at]) / (tx[next] - tx[at])) * (ty[next] - ty[at]));
   }).filter((value) => value !== null));
-  const each = (reduce) => values.map((known) => (known.length ? reduce(known) : null));
+  const runs = tables.filter(([x]) => x.length).length; // as in the figures, a mean ends with the shortest run
+  const each = (reduce) => values.map((known) => (known.length === runs ? reduce(known) : null));
   return [xs, each(mean), each((known) => Math.min(...known)), each((known) => Math.max(...known))];
 }
 

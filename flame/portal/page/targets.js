@@ -32,7 +32,7 @@ function costText(runs, column, target) {
   const missed = runs.every((run) => run.meta.verdict) ? "never" : "not yet";
   if (!known.length) return missed;
   if (known.length < runs.length) return `${missed} in ${runs.length - known.length} of ${runs.length}`;
-  const { unit } = scored[0].costs[column], spread = known.length > 1 ? ` ± ${fmt(deviationOf(known), unit)}` : "";
+  const { unit } = scored[0].costs[column], spread = known.length > 1 ? `\n± ${fmt(deviationOf(known), unit)}` : "";
   return fmt(mean(known), unit) + spread;
 }
 
