@@ -22,13 +22,14 @@ def test_a_dry_run_shows_what_differs_and_the_rate_of_a_trace(flame, sections, t
     study = {"task": "toy", "goal": 2, "concurrency": 2, "stop": {"rounds": 2}, "seeds": [1]}
     study |= {"wan": {"up_trace": str(trace)}, "limits": {"heartbeat_s": 3}}
     study |= {"baselines": ["fedavg", "fedbuff"], "override": {"fedbuff": {"rate": "constant"}}}
+    study |= {"method": {"optimizer": {"type": "SGD", "momentum": 0.9}}}
     sections["run_sets"]["study"] = study
     lines = flame("run", "study", "--dry-run").stdout.splitlines()
     assert [" ".join(line.split()) for line in lines[2:7]] == [
         "rounds 2 clients each",
         "delays 0.01 s a step",
         "uplink 3000 Mbit/s on average",
-        "training lr 0.1, epochs 2, batch_size 10",
+        "training lr 0.1, optimizer.momentum 0.9, epochs 2, batch_size 10",
         "fedbuff rounds: asynchronous, 2 clients each; weighting: constant",
     ]
 

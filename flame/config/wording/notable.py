@@ -45,3 +45,5 @@ def _changed(value: Any, default: Any, place: str) -> Iterator[str]:
         usual = field.get_default(call_default_factory=True, validated_data=vars(value))
         inner = getattr(default, name) if is_same_type else usual
         yield from _changed(getattr(value, name), inner, f"{place}{name}.")
+    # The options of an optimizer and the settings of a plug-in that isn't loaded aren't fields.
+    yield from (f"{place}{name}." for name in value.model_extra or () if name != "source")
