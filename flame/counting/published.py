@@ -59,16 +59,18 @@ def read_published(path: Path) -> tuple[str, list[TimedStep]]:
     for number, step in enumerate(track(published.steps, "counting steps", len(published.steps))):
         name = f"`steps.{number}` in `{path}`"
         family = step.family or f"{step.model} {step.arguments}"
-        timed.append(TimedStep(name, family, _count(step, name), step.seconds))
+        timed.append(TimedStep(name, family, count_step(step, name), step.seconds))
     return published.source, timed
 
 
-def _count(step: PublishedStep, name: str) -> Counts:
+def count_step(step: PublishedStep, name: str) -> Counts:
+    hollow = Hollow(real_bytes=0)
     try:
-        with seeded(0), Hollow(real_bytes=0).entered():
+        with seeded(0), hollow.entered():
             module = resolve_name(step.model)(**step.arguments)
             _choose_trained(module, step.trains, name)
             x = torch.ones(step.input, dtype=torch.int64 if step.tokens else torch.float32)
+            hollow.begin_passes()
             return counts_of(lambda: _step(module.train(bool(step.trains)), x))
     except ConfigError:
         raise

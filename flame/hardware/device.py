@@ -59,10 +59,12 @@ class PriceFit(Frozen):
 
     step_s: the shortest and the longest of the measured steps.
     assumed: the prices that these steps didn't settle, such as `recurrent.gflop_s`.
+    caveat: how the steps differ from training in float32. Each run repeats it.
     """
 
     step_s: tuple[PositiveFloat, PositiveFloat]
     assumed: tuple[str, ...] = ()
+    caveat: str | None = None
 
 
 class DeviceModel(Frozen):
@@ -123,6 +125,10 @@ class DeviceModel(Frozen):
 
     def doubt(self, step: Counts) -> str | None:
         """Say how a step is unlike those that the prices were fitted to; None if it isn't."""
+        reasons = self.fit and self.fit.caveat, self._unlike_the_fit(step)
+        return ", and ".join(filter(None, reasons)) or None
+
+    def _unlike_the_fit(self, step: Counts) -> str | None:
         if self.fit is None or not (seconds := self.seconds(step)):
             return None
         assumed = {

@@ -7,7 +7,7 @@ factors: one for the device, one for all prices of its unit (FLOPs, bytes or cal
 The fit pays for the last two, so a price that no step depends on follows the others.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 import numpy as np
@@ -60,18 +60,25 @@ def fit_device(name: str, steps: Sequence[TimedStep]) -> DeviceModel:
     amounts = np.array([[step.counts.amounts.get(key, 0.0) for key in AMOUNTS] for step in steps])
     measured = np.array([step.seconds for step in steps])
     prices = _fitted_prices(amounts, measured)
-    times = amounts * prices
-    largest_shares = (times / times.sum(1, keepdims=True)).max(0)
     rates: dict[str, dict[str, float]] = {}
     for amount, price in zip(AMOUNTS, prices, strict=True):
         kind, _, rate = price_key(amount).partition(".")
         rates.setdefault(kind, {})[rate] = _rounded(to_rate(amount, price))
-    assumed = [key for key, share in zip(AMOUNTS, largest_shares, strict=True) if share < SETTLED]
-    fit = PriceFit(
-        step_s=(_rounded(measured.min()), _rounded(measured.max())),
-        assumed=tuple(map(price_key, assumed)),
-    )
-    return DeviceModel.model_validate({"name": name, "prices": rates, "fit": fit})
+    device = DeviceModel.model_validate({"name": name, "prices": rates})
+    return device.model_copy(update={"fit": coverage(device, steps)})
+
+
+def coverage(device: DeviceModel, steps: Sequence[TimedStep]) -> PriceFit:
+    """Return the range of the steps' times, and the prices that none of them depends on."""
+    settled = {
+        amount
+        for step in steps
+        for amount, count in step.counts.amounts.items()
+        if count * device.seconds_for_one[amount] >= SETTLED * device.seconds(step.counts)
+    }
+    times = [_rounded(step.seconds) for step in steps]
+    assumed = tuple(price_key(amount) for amount in AMOUNTS if amount not in settled)
+    return PriceFit(step_s=(min(times), max(times)), assumed=assumed)
 
 
 def _fitted_prices(amounts: np.ndarray, measured: np.ndarray) -> np.ndarray:
@@ -107,13 +114,15 @@ def factor_off(device: DeviceModel, step: TimedStep) -> float:
     return max(ratio, 1 / ratio)
 
 
-def off_when_left_out(steps: Sequence[TimedStep]) -> list[float]:
+def off_when_left_out(
+    steps: Sequence[TimedStep], fit: Callable[[str, Sequence[TimedStep]], DeviceModel] = fit_device
+) -> list[float]:
     """Return how far off each step is by a fit that hasn't seen its family; none for one family."""
     families = {step.family for step in steps}
     if len(families) < 2:
         return []
     without = {
-        family: fit_device(family, [step for step in steps if step.family != family])
+        family: fit(family, [step for step in steps if step.family != family])
         for family in families
     }
     return [factor_off(without[step.family], step) for step in steps]

@@ -1,6 +1,7 @@
 """Files of devices, who gets which, and the fit of prices."""
 
 from collections import Counter
+from functools import cache
 
 import numpy as np
 import pytest
@@ -9,7 +10,7 @@ import transformers
 
 import flame
 from flame.config.fleet.hardware import read_group, read_hardware, shipped_names, write_device
-from flame.counting.benchmark import counts_of, training_step
+from flame.counting.benchmark import counts_of, forward_pass, training_step
 from flame.counting.hollow import Hollow
 from flame.hardware.counts import AMOUNTS, Counts
 from flame.hardware.device import DeviceModel
@@ -47,6 +48,11 @@ def test_a_file_takes_what_it_lacks_from_a_shipped_device(tmp_path):
     (own,), (pi,) = read_group(str(tmp_path / "own.yaml")), read_group("raspberry_pi_5")
     assert (own.name, own.prices, own.watts.waiting) == ("own", pi.prices, 1)
     assert own.watts.computing == pi.watts.computing
+    assert pi.sources.keys() - own.sources.keys() == {"watts.waiting"}
+    (tmp_path / "gpu.yaml").write_text("{like: a100, prices: {all: {call_us: 1}}}")
+    (gpu,) = read_group(str(tmp_path / "gpu.yaml"))
+    assert gpu.rate("norm.calls") == 1
+    assert gpu.sources["prices"].startswith("the file's own")
 
 
 @pytest.mark.parametrize(
@@ -88,14 +94,36 @@ def test_each_number_of_a_shipped_device_has_a_source(name):
         } <= sourced
 
 
-def test_the_pi_predicts_the_published_time_of_a_resnet():
+@cache
+def resnet_18(batch, step=training_step):
     sizes = {"depths": [2] * 4, "hidden_sizes": [64, 128, 256, 512], "layer_type": "basic"}
-    with Hollow(real_bytes=0).entered():
+    hollow = Hollow(real_bytes=0)
+    with hollow.entered():
         model = transformers.ResNetModel(transformers.ResNetConfig(**sizes))
-        x, y = torch.zeros(16, 3, 224, 224), torch.zeros(16, dtype=torch.int64)
+        x, y = torch.zeros(batch, 3, 224, 224), torch.zeros(batch, dtype=torch.int64)
         model.register_forward_hook(lambda module, x, out: out.pooler_output.flatten(1))
-        counts = counts_of(lambda: training_step(model, x, y))
-    (pi,) = read_group("raspberry_pi_5")
+        hollow.begin_passes()
+        return counts_of(lambda: step(model.train(step is training_step), x, y))
+
+
+@pytest.mark.parametrize(
+    ("name", "work", "seconds", "caveat"),
+    [
+        ("a100", (12,), 0.0160, ""),
+        ("titan_rtx", (12,), 0.0240, ""),
+        ("rtx_3090", (512,), 0.1849, "mixed precision"),  # it isn't among the fitted steps
+        ("jetson_xavier", (1, forward_pass), 0.00733, "forward passes in float16"),
+        ("jetson_nano", (1, forward_pass), 0.0347, "forward passes in float16"),
+    ],
+)
+def test_a_gpu_predicts_the_published_time_of_a_resnet(name, work, seconds, caveat):
+    (gpu,), counts = read_group(name), resnet_18(*work)
+    assert 1 / 1.4 < gpu.seconds(counts) / seconds < 1.4
+    assert caveat in gpu.doubt(counts) if caveat else gpu.doubt(counts) is None
+
+
+def test_the_pi_predicts_the_published_time_of_a_resnet():
+    (pi,), counts = read_group("raspberry_pi_5"), resnet_18(16)
     assert pi.seconds(counts) == pytest.approx(5.843, rel=0.25)
     assert pi.doubt(counts) is None
     assert "recurrent.gb_s" in pi.doubt(Counts({"recurrent.bytes": 1e9}))

@@ -1,26 +1,32 @@
-"""Writes the devices that come with flame, and says how well the Pi's times are predicted.
+"""Writes the devices that come with flame, and says how far off each is for a family left out.
 
-    pip install --no-deps timm
+    pip install --no-deps timm torchvision
     python -m bench.references.hardware.shipped [AI_BENCHMARK.json]
 
 The phones are written only if the file of their scores is given: that of the FLASH simulator
 (github.com/PKU-Chengxu/FLASH).
 """
 
+import csv
 import json
 import sys
-from importlib.util import find_spec
+from functools import cache
+from importlib import import_module
 from pathlib import Path
 from statistics import median, quantiles
-from unittest.mock import MagicMock
+from types import ModuleType
 
+import numpy as np
 import yaml
+from scipy.optimize import least_squares
 
-from flame.config.fleet.hardware import SHIPPED, write_device
-from flame.counting.published import read_published
-from flame.hardware.device import Watts
-from flame.hardware.fitting import fit_device, off_when_left_out
+from flame.config.fleet.hardware import SHIPPED, read_group, write_device
+from flame.counting.published import PublishedStep, count_step, read_published
+from flame.hardware.device import RATES, DeviceModel, Watts, to_rate
+from flame.hardware.fitting import NOISE, TimedStep, coverage, fit_device, off_when_left_out
 
+GPUS = ("a100", "titan_rtx", "rtx_3090", "jetson_xavier", "jetson_nano")
+MEDIAN_OFF, WORST_OFF = 1.2, 1.6
 STEPS = Path(__file__).with_name("raspberry_pi_5_steps.yaml")
 PI_WATTS = Watts(computing=7.9, sending=3.75, receiving=3.75, waiting=3.25)
 PI_SOURCES = {
@@ -38,30 +44,73 @@ TWO_SPEEDS_FROM = 40
 """A class of so many phones has a slow and a fast half."""
 
 
-def stand_in_for_torchvision():
-    """timm imports it for loading pictures, which isn't needed here."""
-    if find_spec("torchvision") is not None:
-        return
-    parts = ".ops .ops.misc .transforms .transforms.functional .datasets .models"
-    for part in ("", *parts.split(), ".models.feature_extraction"):
-        sys.modules[f"torchvision{part}"] = MagicMock()
-    sys.modules["torchvision.ops.misc"].FrozenBatchNorm2d = type("Frozen", (), {})
-    transforms = sys.modules["torchvision.transforms"]
-    transforms.ToTensor = transforms.Compose = object
+def fit_and_report(name, steps, fits):
+    """Return the device of the first fit that predicts unseen families well, or of the last."""
+    factors = [off_when_left_out(steps, fit) for fit in fits]
+    is_good = [median(each) <= MEDIAN_OFF and max(each) <= WORST_OFF for each in factors]
+    chosen = fits[is_good.index(True) if any(is_good) else -1]
+    print(f"{name}: {len(steps)} steps of {len({step.family for step in steps})} families")
+    for fit, each in zip(fits, factors, strict=True):
+        off = f"{median(each):.2f} in the median, {max(each):.2f} at worst"
+        print(f"  {fit.__name__}: {off}{' (shipped)' * (fit is chosen)}")
+    return chosen(name, steps)
 
 
 def write_pi():
-    stand_in_for_torchvision()
     source, steps = read_published(STEPS)
     sources = {"prices": f"fitted to {source}; those under `fit.assumed` are assumed", **PI_SOURCES}
     known = {"memory_gb": 7.5, "watts": PI_WATTS, "sources": sources}
-    device = fit_device("raspberry_pi_5", steps).model_copy(update=known)
+    device = fit_and_report("raspberry_pi_5", steps, [fit_device]).model_copy(update=known)
     write_device(device, SHIPPED / "raspberry_pi_5.yaml")
-    factors = off_when_left_out(steps)
-    print(f"each family left out: {median(factors):.2f} in the median, {max(factors):.2f} at worst")
-    for family in dict.fromkeys(step.family for step in steps):
-        own = [off for off, step in zip(factors, steps, strict=True) if step.family == family]
-        print(f"  {family}: {median(own):.2f}, {max(own):.2f}")
+
+
+def fit_three_prices(name, steps):
+    """Fit one price each for FLOPs, bytes and calls."""
+    times = np.array([step.seconds for step in steps])
+    totals = np.array([[total(step.counts, unit) for unit in RATES] for step in steps])
+    # No part takes longer than its step. A price that the steps hardly depend on stays near this.
+    guess = np.quantile(times[:, None] / totals, 0.1, axis=0) * (0.5, 0.5, 1)
+
+    def errors(factors):
+        return [*np.log(totals @ (guess * np.exp(factors)) / times) / NOISE, *factors]
+
+    prices = guess * np.exp(least_squares(errors, np.zeros(3), loss="soft_l1").x)
+    rates = {
+        key: float(f"{to_rate(unit, price):.3g}")
+        for (unit, key), price in zip(RATES.items(), prices, strict=True)
+    }
+    device = DeviceModel(name=name, prices={"all": rates})
+    return device.model_copy(update={"fit": coverage(device, steps)})
+
+
+def total(counts, unit):
+    return sum(count for amount, count in counts.amounts.items() if amount.endswith(unit))
+
+
+@cache
+def counts_of(model, batch, size, is_timm, trains):
+    step = PublishedStep(
+        model="timm:create_model" if is_timm else f"torchvision.models:{model}",
+        arguments={"model_name": model} if is_timm else {},
+        input=(int(batch), 3, int(size), int(size)),
+        trains=("*",) if trains else (),
+        seconds=1,
+    )
+    return count_step(step, model)
+
+
+def write_gpu(name):
+    """Replace the prices in a device's file. Its memory, watts and sources are written by hand."""
+    steps = []
+    for row in csv.DictReader(STEPS.with_name("gpu_steps.csv").read_text().splitlines()):
+        if row["device"] == name:
+            shape = row["model"], row["batch"], row["size"]
+            counts = counts_of(*shape, is_timm=name == "rtx_3090", trains="jetson" not in name)
+            steps.append(TimedStep(row["model"], row["family"], counts, float(row["seconds"])))
+    fitted, (old,) = fit_and_report(name, steps, (fit_three_prices, fit_device)), read_group(name)
+    fit = fitted.fit.model_copy(update={"caveat": old.fit.caveat})
+    device = old.model_copy(update={"prices": fitted.prices, "fit": fit})
+    write_device(device, SHIPPED / f"{name}.yaml")
 
 
 def phone_classes(phones):
@@ -106,6 +155,11 @@ def write_phones(path):
 
 
 if __name__ == "__main__":
+    # Only torchvision's models are needed. Its kernels may be for another build of torch.
+    sys.modules["torchvision._meta_registrations"] = ModuleType("unused")
     write_pi()
+    import_module("timm.layers").set_fused_attn(False)  # torch 1.12 had no fused attention
+    for gpu in GPUS:
+        write_gpu(gpu)
     if len(sys.argv) > 1:
         write_phones(Path(sys.argv[1]))

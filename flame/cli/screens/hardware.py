@@ -94,10 +94,11 @@ def list_devices() -> None:
     for name in shipped_names():
         group = read_group(name)
         memory = _range([device.memory_gb or 0.0 for device in group])
-        rows.append([name, str(len(group)), f"{memory} GB", _range([each.speed for each in group])])
-    out, titles = consoles.out(), ("name", "devices", "memory for training", "speed")
+        speeds = [round(1 / each.seconds_for_one["product.flops"] / GIGA) for each in group]
+        rows.append([name, str(len(group)), f"{memory} GB", _range(speeds)])
+    out, titles = consoles.out(), ("name", "devices", "memory for training", "GFLOP/s")
     out.print(consoles.table(out, titles, rows, (), titles[1:]))
-    out.print("Speeds are multiples of the Raspberry Pi's. `flame hardware show NAME` has more.")
+    out.print("`flame hardware show NAME` says what was measured, and what is assumed.")
 
 
 def _range(values: Sequence[float]) -> str:

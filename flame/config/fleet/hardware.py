@@ -103,12 +103,25 @@ def _inherited(like: str, own: Mapping[str, Any], path: Path) -> dict[str, Any]:
         singles = [name for name in shipped_names() if len(read_group(name)) == 1]
         raise ConfigError(f"`{path}` has `like: {like}`", f"give one of {', '.join(singles)}")
     fields = group[0].model_dump(mode="json", exclude_none=True)
-    if isinstance(own.get("prices"), Mapping) and "all" in own["prices"]:
+    sets_all = isinstance(own.get("prices"), Mapping) and "all" in own["prices"]
+    if sets_all and "all" not in fields["prices"]:
         raise ConfigError(
             f"`prices.all` in `{path}` has no effect, as `{like}` has a price for every kind",
             "give `speed`, or prices of single kinds, or remove `like`",
         )
-    return fields
+    return fields | {"sources": _sources_left(fields["sources"], own)}
+
+
+def _sources_left(sources: Mapping[str, str], own: Mapping[str, Any]) -> dict[str, str]:
+    """Return the sources of the numbers that a file inherits, and doesn't give itself."""
+    watts = own["watts"] if isinstance(own.get("watts"), Mapping) else ()
+    given, left = {*own, *(f"watts.{state}" for state in watts)}, {}
+    for keys, source in sources.items():
+        if kept := [key for key in keys.split(", ") if key not in given]:
+            left[", ".join(kept)] = source
+        elif keys == "prices":
+            left[keys] = f"the file's own, and where it has none: {source}"
+    return left
 
 
 def write_device(device: DeviceModel, path: Path) -> None:
