@@ -408,13 +408,13 @@ baselines:
   # The next four are files of examples/algorithms, for tasks with a torch module.
   # FedKSeed (Qin et al., ICML 2024): steps without gradients along K fixed directions; K scalars go down.
   fedkseed:
-    note: the time in which a client rebuilds the model from the seeds isn't modelled
+    note: the time in which a client rebuilds the model from the seeds is modelled only with `hardware`
     method: {type: "flame.examples.algorithms.fedkseed:FedKSeed", lr: 0.002}
     select: {type: random, every: cycle}
 
   # DeComFL (Li et al., ICLR 2025): all clients of a round share their directions, so only scalars travel.
   decomfl:
-    note: the time in which a client repeats the rounds that it has missed isn't modelled
+    note: the time in which a client repeats the rounds that it has missed is modelled only with `hardware`
     method: {type: "flame.examples.algorithms.decomfl:DeComFl", lr: 0.02, shares: uniform}
     select: {type: random, every: cycle}
     staleness: exact

@@ -11,6 +11,7 @@ class DeComFl(flame.Algorithm):
     steps: int = 1
     probes: int = 10
     eps: float = 1e-3
+    replay_cost: float = 0.27  # on `hardware`, the time of one move as a share of a probe's
     forward_passes, backward_passes = property(lambda self: 1 + self.probes), 0
 
     def start(self, server):  # the distances along all directions so far; how many each client has
@@ -19,7 +20,9 @@ class DeComFl(flame.Algorithm):
     def send(self, server, client):
         moves, known = server.state["moves"], server.state["known"][client]
         message = {"missed": moves[known:], "seed": 10**6 * server.seed + len(moves)}
-        return flame.Message(message, steps=self.steps, reply_bytes=4 * self.steps * self.probes)
+        probes, replayed = self.steps * self.probes, len(message["missed"])
+        work = 1 + self.replay_cost * replayed / probes if server.profile(client).device else 1
+        return flame.Message(message, work, self.steps, reply_bytes=4 * probes)
 
     @torch.no_grad()
     def fit(self, client):

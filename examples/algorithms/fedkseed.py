@@ -17,13 +17,16 @@ class FedKSeed(flame.Algorithm):
     seeds: int = 4096  # K
     steps: int = 200
     eps: float = 5e-4
+    replay_cost: float = 0.25  # on `hardware`, the time of one move as a share of a step's
     forward_passes, backward_passes = 2, 0
 
     def start(self, server):  # the first seed, and how far the model has moved along each direction
         server.state = {"seed": server.seed * self.seeds, "totals": torch.zeros(self.seeds)}
 
     def send(self, server, client):  # for each step, the reply has a direction and a distance
-        return flame.Message(server.state, steps=self.steps, reply_bytes=8 * self.steps)
+        replayed = int(server.state["totals"].count_nonzero())
+        work = 1 + self.replay_cost * replayed / self.steps if server.profile(client).device else 1
+        return flame.Message(server.state, work, self.steps, reply_bytes=8 * self.steps)
 
     @torch.no_grad()
     def fit(self, client):
