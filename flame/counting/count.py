@@ -21,6 +21,7 @@ from flame.system.tracebacks import user_line
 from flame.tasks.generators import seeded
 from flame.tasks.grad_mode import with_gradients
 from flame.tasks.pytorch.task import TorchTask
+from flame.tasks.pytorch.weights import is_quantized
 from flame.tasks.task import OpenTask
 from flame.tasks.views import view_of
 
@@ -91,6 +92,8 @@ class WorkCounter:
         )
 
     def _notes(self, meter: WorkMeter) -> Iterator[str]:
+        if is_quantized(self._model.module):
+            yield "quantized layers aren't priced, so this model's time and memory may be far off"
         if meter.uncounted:
             names = ", ".join(f"`{name}`" for name in sorted(meter.uncounted))
             yield f"flame can't count the arithmetic of {names}; only the bytes count"

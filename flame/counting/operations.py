@@ -13,6 +13,7 @@ import torch
 from torch import Tensor
 
 from flame.hardware.counts import OperationKind
+from flame.tasks.pytorch.nested import inner_tensors
 
 Arguments = Sequence[Any]
 
@@ -36,6 +37,8 @@ def tensors_in(nested: Any) -> Iterator[Tensor]:
 
 def dense_parts(tensor: Tensor) -> tuple[Tensor, ...]:
     """Return the tensors with memory of their own that a tensor consists of."""
+    if (parts := inner_tensors(tensor))[0] is not tensor:
+        return tuple(parts)
     if tensor.layout == torch.strided:
         return () if tensor._is_zerotensor() or tensor.is_nested else (tensor,)
     if tensor.is_sparse:

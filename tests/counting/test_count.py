@@ -214,6 +214,37 @@ def test_what_cant_be_counted_is_named():
     assert "`_fft_r2c`" in " ".join(said)
 
 
+class Int8(torch.Tensor):
+    """Like torchao's weights, it wraps integers and has only a few operations."""
+
+    def __new__(cls, integers):
+        wrapper = cls._make_wrapper_subclass(cls, integers.shape)
+        wrapper.integers = integers
+        return wrapper
+
+    def __tensor_flatten__(self):
+        return ["integers"], None
+
+    @classmethod
+    def __torch_dispatch__(cls, op, types, args, kwargs=None):
+        if op.overloadpacket not in (torch.ops.aten.detach, torch.ops.aten.clone):
+            raise NotImplementedError(op)
+        return cls(op(args[0].integers))
+
+
+class Quantized(nn.Linear):
+    def __init__(self):
+        super().__init__(4, 2)
+        self.base = nn.Parameter(Int8(torch.eye(4, dtype=torch.int8)), requires_grad=False)
+
+    def forward(self, x):
+        return super().forward(x @ self.base.integers.float())
+
+
+def test_a_quantized_model_runs_and_is_said_not_to_be_priced():
+    assert "quantized layers" in " ".join(warnings_of(condition(task=task(model=Quantized))))
+
+
 def test_a_task_without_a_torch_model_is_refused():
     toy = flame.Condition(hardware="raspberry_pi_5", stop={"rounds": 1})
     assert_refused(lambda: opened(toy), "task: toy", "delays")

@@ -81,10 +81,20 @@ def name_of(path: Path) -> str:
     return "`outputs" + "".join(f"[{key!r}]" for key in path) + "`" if path else "the output"
 
 
+def inner_tensors(tensor: Tensor) -> list[Tensor]:
+    """Return the tensor, or those that it wraps, such as the integers and scales of torchao."""
+    flatten = getattr(tensor, "__tensor_flatten__", None)
+    if flatten is None:
+        return [tensor]
+    return [part for name in flatten()[0] for part in inner_tensors(getattr(tensor, name))]
+
+
 def are_equal(one: Tensor, other: Tensor) -> bool:
     """Whether two tensors have the same values, where NaN equals NaN."""
     if (one.shape, one.dtype, one.device) != (other.shape, other.dtype, other.device):
         return False
+    if (parts := inner_tensors(one))[0] is not one:
+        return all(map(are_equal, parts, inner_tensors(other)))
     one, other = one.detach().to_dense(), other.detach().to_dense()
     return torch.equal(one, other) or bool(((one == other) | (one.isnan() & other.isnan())).all())
 

@@ -15,7 +15,15 @@ from flame.core import tensor as core
 from flame.errors import ConfigError
 from flame.tasks.device import Device
 from flame.tasks.norms import norms_among
-from flame.tasks.pytorch.nested import attribute, bytes_of, is_plain, size_of, widened
+from flame.tasks.pytorch.nested import (
+    attribute,
+    bytes_of,
+    inner_tensors,
+    is_plain,
+    size_of,
+    tensors,
+    widened,
+)
 from flame.vectors import Layout, Vector
 
 SAVED_FROZEN_BYTES = 64 << 20
@@ -182,8 +190,18 @@ def rest_of_state(module: nn.Module, sent: Collection[str]) -> dict[str, core.Te
         if name not in sent
         and id(each) not in left_out
         and isinstance(each, Tensor)
-        and not (each.is_complex() or each.is_sparse or each.is_quantized)
+        and not (each.is_complex() or each.is_sparse or _is_packed(each))
     }
+
+
+def is_quantized(module: nn.Module) -> bool:
+    """Whether it has weights of torch's quantization, of torchao, or of bitsandbytes."""
+    has_integers = any(each.dtype in (torch.int8, torch.uint8) for each in module.parameters())
+    return has_integers or any(map(_is_packed, tensors(module.state_dict())))
+
+
+def _is_packed(tensor: Tensor) -> bool:
+    return tensor.is_quantized or inner_tensors(tensor)[0] is not tensor
 
 
 def _stored(values: Tensor) -> core.Tensor:

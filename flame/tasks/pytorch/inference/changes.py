@@ -20,7 +20,7 @@ import torch
 from torch import Tensor, nn
 
 from flame.tasks.pytorch.isolation import COPIED_BYTES
-from flame.tasks.pytorch.nested import are_equal, attribute, size_of
+from flame.tasks.pytorch.nested import are_equal, attribute, inner_tensors, size_of
 from flame.tasks.pytorch.snapshot import Snapshot
 from flame.tasks.task import TaskWarning
 
@@ -222,7 +222,7 @@ def _overwrite(held: Tensor, values: Tensor) -> None:
 
 
 def _sum(values: Tensor) -> Tensor:
-    return values.detach().to_dense().sum(dtype=torch.float32)
+    return inner_tensors(values)[0].detach().to_dense().sum(dtype=torch.float32)
 
 
 def _warnings(attributes: list[str], integers: list[str], is_repeatable: bool) -> Iterator[str]:

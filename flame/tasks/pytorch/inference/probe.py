@@ -21,6 +21,7 @@ from flame.tasks.generators import seeded
 from flame.tasks.pytorch.data.samples import Samples
 from flame.tasks.pytorch.model import Model, returned_loss
 from flame.tasks.pytorch.nested import Path, map_tensors, tensors_by_path, widened
+from flame.tasks.pytorch.weights import is_hollow
 
 RESHAPES = ("View", "Squeeze", "Unsqueeze", "Select", "Slice", "Reshape", "ToCopy", "Clone")
 NEUTRAL = 0.3
@@ -104,7 +105,7 @@ class Probe:
         Small random logits may lie there too, so the weights are pushed both ways.
         """
         output = self.tensors[path]
-        if not _is_within_unit(output):
+        if is_hollow(output) or not _is_within_unit(output):  # a priced model's zeros tell nothing
             return False
         weights, gradients = self._directions(output)
         for step in (PUSH, -PUSH):

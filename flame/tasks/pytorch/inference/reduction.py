@@ -22,6 +22,7 @@ from flame.tasks.pytorch.evaluation.criteria import IGNORED, Classes, is_among
 from flame.tasks.pytorch.inference.declarations import line
 from flame.tasks.pytorch.inference.probe import Probe
 from flame.tasks.pytorch.model import Model, Reduction
+from flame.tasks.pytorch.weights import is_hollow
 from flame.tasks.task import Rows
 
 OVER_SAMPLES = Reduction("a mean over samples")
@@ -102,7 +103,7 @@ def _measure(model: Model, samples: Samples) -> Measured:
         slopes = probe.slopes_at(path, probe.neutral(path))
         if slopes is None:
             slopes = probe.real_slopes(path)
-        if slopes is not None and slopes.any():
+        if slopes is not None and not is_hollow(slopes) and slopes.any():
             flat = slopes.flatten()
             slope = float(flat[(flat != 0).byte().argmax()])
             break

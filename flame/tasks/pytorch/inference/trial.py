@@ -26,7 +26,7 @@ from flame.tasks.pytorch.inference.changes import Changes, Unrestorable, Watch, 
 from flame.tasks.pytorch.inference.legacy import repeat_old_trial
 from flame.tasks.pytorch.inference.settling import Inference
 from flame.tasks.pytorch.model import Model
-from flame.tasks.pytorch.nested import digest, tensors
+from flame.tasks.pytorch.nested import digest, inner_tensors, tensors
 from flame.tasks.pytorch.task import SPAN
 from flame.tasks.pytorch.user_task import UserTask
 from flame.tasks.task import TRIED, Rows, Setting
@@ -123,7 +123,8 @@ class Trial:
         if self.data.per_client:  # each host has tried other samples
             text += repr((model.criterion, model.labels_as, model.channels_last))
             text += repr(model.prediction) if self._inference.trains_another_output else ""
-        held = [each for each in model.module.parameters() if not each.requires_grad]
+        frozen = (each for each in model.module.parameters() if not each.requires_grad)
+        held = [part for each in frozen for part in inner_tensors(each)]
         counters = [each for each in model.module.buffers() if not each.is_floating_point()]
         return digest([*held, *counters, torch.tensor([*text.encode()], dtype=torch.uint8)])
 
