@@ -27,7 +27,7 @@ from flame.config.changes import Change, conditions_by_cycle
 from flame.config.checks.privacy import leak
 from flame.config.checks.ranges import ANY_NUMBERS, range_misfit
 from flame.config.errors import explaining
-from flame.config.fleet.delays import ONE_SECOND, Delays
+from flame.config.fleet.delays import ONE_SECOND, SOURCES, Delays
 from flame.config.fleet.faults import Faults
 from flame.config.fleet.offline import OfflineWork
 from flame.config.fleet.speed import SpeedVariation
@@ -381,6 +381,14 @@ class Condition(AcceptsOldSettings):
     @classmethod
     def _name_method(cls, value: Any) -> Any:
         return method_by_name(value)
+
+    @field_validator("delays", mode="before")
+    @classmethod
+    def _allow_factor_alone(cls, value: Any, info: ValidationInfo) -> Any:
+        """With `hardware`, delays need no source."""
+        if info.data.get("hardware") and isinstance(value, Mapping) and not value.keys() & SOURCES:
+            return {**ONE_SECOND, **value}
+        return value
 
     @field_validator("task", "partition", "select", "rate", "server_opt", mode="before")
     @classmethod

@@ -17,6 +17,7 @@ from flame.core.time import in_seconds
 from flame.errors import ConfigError
 from flame.hardware.device import DeviceModel
 from flame.hardware.work import CountedWork
+from flame.launch.preflight.checks.doubts import idle_checkpointing
 from flame.launch.preflight.trial.counting import doubts_on_counts
 from flame.launch.preflight.trial.running import make_trial
 from flame.methods.algorithm import Algorithm
@@ -69,7 +70,7 @@ def price_work(condition: Condition) -> PricedWork:
         plan = order.payload.plan if order else None
         counts = workloads.counts(node, facts.samples[node], plan.steps if plan else None)
         down, up = _bytes(copied, facts, order)
-        notes = [*doubts_on_counts(workloads.counted, facts.samples)]
+        notes = [*doubts_on_counts(workloads.counted, facts.samples), *idle_checkpointing(copied)]
     network = networks(condition)[node]
     receiving_s, sending_s = in_seconds(network.down(down)), in_seconds(network.up(up))
     rows = []

@@ -15,7 +15,8 @@ from flame.vectors import vector
 class Backprop(OnBins):
     """Sends the gradient of the bin.
 
-    checkpointed: recompute activations in the backward pass, which saves memory.
+    checkpointed: recompute activations in the backward pass, which saves memory. It acts only on
+        `task: text` and `task: generative`.
     """
 
     defaults: ClassVar[Mapping[str, Any]] = {"commit": (AggGoal(),), "server_opt": Sgd(lr=0.1)}

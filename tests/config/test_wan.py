@@ -30,7 +30,10 @@ def test_more_bytes_never_take_less_time(one: int, other: int, rate: float) -> N
     assert wan.up(large) == 1_000_000, "no rate, no time"
 
 
-@pytest.mark.parametrize("wrong", [{"seconds": -1}, {"down_mbit": 0}, {"up_mbit": -5}, {"mbit": 5}])
+@pytest.mark.parametrize(
+    "wrong",
+    [{"seconds": -1}, {"down_mbit": 0}, {"up_mbit": [1, -5]}, {"up_mbit": []}, {"mbit": 5}],
+)
 def test_invalid_numbers_are_refused(wrong: dict[str, float]) -> None:
     with pytest.raises(ValidationError):
         Wan.model_validate(wrong)

@@ -4,17 +4,20 @@ import pytest
 
 import flame
 from flame.config.fingerprint import condition_fp, run_fp
+from flame.examples.algorithms.fedkseed import FedKSeed
 from flame.launch.continuing import resume
 from flame.runtime.replay import replay
 from flame.tasks.task import TaskWarning
 from tests.counting.small import (
     FORWARD,
     GRADIENT,
+    WATTS,
     WEIGHT_BYTES,
     TwoLayers,
     condition,
     counts_of,
     device_file,
+    warnings_of,
 )
 from tests.launch.interrupted import books, cut_short
 from tests.pairs.support import cycles, parted, run_for_real
@@ -155,3 +158,41 @@ def test_a_price_is_what_the_run_charges(boards, tmp_path):
         assert priced["flops", "peak_bytes"].rows() == sent["flops", "peak_bytes"].rows()
         assert priced["joules"][0] == pytest.approx(2 + 6 + 5 * priced["seconds"][0])
         assert priced["down_bytes", "up_bytes"].row(0) == (WEIGHT_BYTES, WEIGHT_BYTES)
+
+
+class KnowsItsJoules(flame.Algorithm):
+    def send(self, server, client):
+        up_s, work_s = (2, 1, 0.5, 2)[client], EPOCH_S * (1 + client % 2)
+        cost = server.cost(client)
+        assert cost.up_s == pytest.approx(up_s)
+        assert cost.joules == pytest.approx(2 * 1 + 5 * work_s + 3 * up_s)
+        return server.weights
+
+
+@pytest.mark.slow
+def test_each_client_has_its_bandwidth_and_knows_its_joules(tmp_path):
+    watts = WATTS | {"waiting": 0}
+    boards = [device_file(tmp_path, f"b{n}", speed=1 / n, watts=watts) for n in (1, 2)]
+    wan = LINK | {"up_mbit": [times * LINK["up_mbit"] for times in (1, 2, 4)]}
+    run = flame.run(condition(KnowsItsJoules(), hardware=boards, wan=wan), runs=tmp_path)
+    assert run.curve()["joules"][0] == pytest.approx(2 * 4 + 5 * 6 * EPOCH_S + 3 * 5.5)
+
+
+def test_a_factor_alone_divides_the_times(boards):
+    usual, faster = (condition(hardware=boards, delays={"factor": each}) for each in (1, 10))
+    assert flame.price(usual)["seconds"][0] == pytest.approx(EPOCH_S)
+    assert flame.price(faster)["seconds"][0] == pytest.approx(EPOCH_S / 10)
+
+
+def test_checkpointed_says_that_it_does_not_act_on_a_users_model(boards):
+    made = condition({"type": "backprop", "checkpointed": True}, hardware=boards)
+    assert "saves no memory" in " ".join(warnings_of(made))
+    with pytest.warns(TaskWarning, match="saves no memory"):
+        flame.price(made)
+
+
+@pytest.mark.slow
+def test_fedkseed_pays_for_its_growing_replay(boards, tmp_path):
+    made = condition(FedKSeed(seeds=10**5, steps=2), hardware=boards[0], stop={"rounds": 3})
+    ends = flame.run(made, runs=tmp_path).curve()["time_s"]
+    assert (ends / ends[0]).to_list() == pytest.approx([1, 1 + 2, 1 + 2 + 3])  # 8 moves a round

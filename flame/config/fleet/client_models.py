@@ -33,8 +33,8 @@ class ModelledClients:
             in_seconds(usual.delay_ns) / steps,
             device.name if device else None,
             device.memory_gb if device else None,
-            link.down_mbit,
-            link.up_mbit,
+            link.mbit("down"),
+            link.mbit("up"),
             link.seconds,
         )
 
@@ -45,7 +45,10 @@ class ModelledClients:
         usual = self._usual(client, stamp)
         link, work_ns = self._networks[usual.node], self._workloads.message_ns(usual, steps, work)
         legs = link.down(sizes[0]), work_ns, link.up(sizes[1])
-        return MessageCost(*map(in_seconds, (*legs, sum(legs))))
+        down_s, work_s, up_s = map(in_seconds, legs)
+        device = self._workloads.counted.device(usual.node) if self._workloads.counted else None
+        joules = device.watts.joules(down_s, work_s, up_s) if device and device.watts else None
+        return MessageCost(down_s, work_s, up_s, in_seconds(sum(legs)), joules)
 
     def steps(self, usual: Profile) -> int:
         """Return the steps that the method's settings give a trainer."""

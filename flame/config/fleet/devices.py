@@ -271,13 +271,13 @@ def _usual_network(
     traces: Mapping[Direction, Sequence[LinkTrace]],
     node: str,
 ) -> Wan:
-    def mbit(way: Direction, constant: float | None) -> float | None:
+    def mbit(way: Direction) -> float | None:
+        constant = own[node].mbit(way)
         if files := traces[way]:
             constant = files[condition.nodes.index(node) % len(files)].mean_mbit
         return min(filter(None, (constant, condition.wan.server_mbits.get(way))), default=None)
 
-    down, up = mbit("down", own[node].down_mbit), mbit("up", own[node].up_mbit)
-    return Wan(seconds=condition.wan.seconds, down_mbit=down, up_mbit=up)
+    return Wan(seconds=condition.wan.seconds, down_mbit=mbit("down"), up_mbit=mbit("up"))
 
 
 def traces_of_links(wan: Wan) -> dict[Direction, list[LinkTrace]]:
@@ -292,7 +292,8 @@ def own_networks(condition: Condition) -> Mapping[str, Wan]:
     """Return the constant limits of each trainer's own link. Raises ConfigError."""
     wan, source, nodes = condition.wan, condition.delays, condition.nodes
     if not wan.of_devices:
-        return Same(nodes, wan)
+        has_list = isinstance(wan.down_mbit, tuple) or isinstance(wan.up_mbit, tuple)
+        return Derived(nodes, partial(_network, wan, nodes, ())) if has_list else Same(nodes, wan)
     if source.registry is None:
         what = "`wan.of_devices` has no effect without `delays.registry`"
         raise ConfigError(what, "give FedScale's device capacities there, or remove it")
@@ -302,8 +303,11 @@ def own_networks(condition: Condition) -> Mapping[str, Wan]:
 
 
 def _network(wan: Wan, nodes: Sequence[str], mbits: Sequence[float], node: str) -> Wan:
-    own = mbits[nodes.index(node) % len(mbits)]
-    down, up = (min(own, limit or own) for limit in (wan.down_mbit, wan.up_mbit))
+    """mbits: the limits of the devices, if they have any."""
+    number = nodes.index(node)
+    own = mbits[number % len(mbits)] if mbits else None
+    limits = (wan.mbit("down", number), own), (wan.mbit("up", number), own)
+    down, up = (min(filter(None, both), default=None) for both in limits)
     return Wan(seconds=wan.seconds, down_mbit=down, up_mbit=up)
 
 

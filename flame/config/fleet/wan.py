@@ -15,7 +15,8 @@ class Wan(Frozen):
     """Modelled network between the aggregator and each trainer; by default it takes no time.
 
     seconds: latency of one way.
-    down_mbit, up_mbit: bandwidth of each trainer's link in Mbit/s; None for unlimited.
+    down_mbit, up_mbit: bandwidth of each trainer's link in Mbit/s; None for unlimited. Of a list,
+        trainers get the entries in turn.
     of_devices: whether each trainer is also limited to its bandwidth in `delays.registry`.
     down_trace, up_trace: the bandwidth over time instead, from a file, a folder of files, or a list
         of these (docs/devices.md#links-that-follow-a-trace). Trainers get the files in turn.
@@ -25,8 +26,8 @@ class Wan(Frozen):
     """
 
     seconds: NonNegativeFloat = 0.0
-    down_mbit: PositiveFloat | None = None
-    up_mbit: PositiveFloat | None = None
+    down_mbit: PositiveFloat | tuple[PositiveFloat, ...] | None = None
+    up_mbit: PositiveFloat | tuple[PositiveFloat, ...] | None = None
     of_devices: bool = False
     down_trace: str | tuple[str, ...] | None = None
     up_trace: str | tuple[str, ...] | None = None
@@ -35,7 +36,10 @@ class Wan(Frozen):
     server_up_mbit: Mbit | None = None
 
     @model_validator(mode="after")
-    def _check_traces(self) -> Self:
+    def _check_links(self) -> Self:
+        for name in ("down_mbit", "up_mbit"):
+            if getattr(self, name) == ():
+                raise ValueError(f"`{name}` is empty; give a bandwidth in Mbit/s, or several")
         for way, trace in self.traces.items():
             if not trace or "" in tuple(trace):
                 raise ValueError(f"`{way}_trace` is empty; name a file or a folder, or give `null`")
@@ -74,13 +78,18 @@ class Wan(Frozen):
         """Whether the time of a transfer depends on when it begins."""
         return bool(self.traces or self.server_mbits)
 
+    def mbit(self, way: Direction, trainer: int = 0) -> float | None:
+        """Return the constant bandwidth of the trainer with this number."""
+        given = self.down_mbit if way == "down" else self.up_mbit
+        return given[trainer % len(given)] if isinstance(given, tuple) else given
+
     def down(self, size: int) -> int:
         """Return the ns that a payload of `size` bytes takes to a trainer."""
-        return self._leg(size, self.down_mbit)
+        return self._leg(size, self.mbit("down"))
 
     def up(self, size: int) -> int:
         """Return the ns that a payload of `size` bytes takes to the aggregator."""
-        return self._leg(size, self.up_mbit)
+        return self._leg(size, self.mbit("up"))
 
     def _leg(self, size: int, mbit: float | None) -> int:
         return seconds(self.seconds) + (0 if mbit is None else round(size * 8_000 / mbit))

@@ -29,12 +29,16 @@ class ClientProfile:
 
 @dataclass(frozen=True, slots=True)
 class MessageCost:
-    """The seconds that a message would take on a client: download, work, upload, and all three."""
+    """The seconds that a message would take on a client: download, work, upload, and all three.
+
+    joules: what the client spends in that time; None unless its `hardware` has watts.
+    """
 
     down_s: float
     work_s: float
     up_s: float
     total_s: float
+    joules: float | None = None
 
 
 @dataclass(frozen=True, slots=True)

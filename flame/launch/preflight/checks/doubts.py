@@ -8,8 +8,10 @@ from flame.launch.preflight.trial.counting import doubts_on_work
 from flame.launch.preflight.trial.like_fedavg import acting_settings
 from flame.launch.preflight.trial.notes import TrialNotes
 from flame.methods.algorithm import Algorithm, Scheduler
+from flame.methods.backprop import Backprop
 from flame.policies.partition import Uniform
 from flame.roles.model import TAKE_ALL
+from flame.tasks.own import Task
 from flame.tasks.task import Facts
 
 WITH_ONE_REPLY = {
@@ -24,7 +26,7 @@ def judge(condition: Condition, facts: Facts, notes: TrialNotes) -> list[str]:
     metric = condition.stop.target.metric if condition.stop.target else None
     if metric is not None and notes.metrics is not None and metric not in notes.metrics:
         raise unknown("metric", metric, notes.metrics, " in `stop.target`")
-    warnings = [*notes.warnings, *_wrong_steps(condition, notes)]
+    warnings = [*notes.warnings, *_wrong_steps(condition, notes), *idle_checkpointing(condition)]
     if notes.ignores_rows:
         warnings += ignored_rows(condition)
     if notes.rounds:
@@ -41,6 +43,15 @@ def _wrong_steps(condition: Condition, notes: TrialNotes) -> Iterator[str]:
         yield (
             f"`{job.node}` takes {job.steps} steps, but its modelled time is that of"
             f" {job.timed_steps:g}; {declare_steps(condition)}"
+        )
+
+
+def idle_checkpointing(condition: Condition) -> Iterator[str]:
+    method = condition.method
+    if isinstance(method, Backprop) and method.checkpointed and isinstance(condition.task, Task):
+        yield (
+            "`method.checkpointed` saves no memory on a `flame.Task`, whose layers flame doesn't"
+            " know; remove it, and call `torch.utils.checkpoint` in your model"
         )
 
 
