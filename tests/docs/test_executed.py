@@ -47,6 +47,8 @@ PARSED_ONLY = {
     "flame hardware measure": "times for a minute; tests/cli/test_hardware.py",
     "flame hardware fit": "needs the files of its page; tests/cli/test_hardware.py",
     "flame run little-memory": "needs a clone; tests/hardware/test_study.py",
+    "flame hardware price long-texts": "needs a clone; tests/hardware/test_study.py",
+    "python examples/phones/seeds.py": "needs the runs of its page",
     "flame sweep forward-rates": "needs a clone; tests/hardware/test_study.py",
     "flame sweep backprop-rates": "needs a clone; tests/hardware/test_study.py",
     "flame plot": "needs runs of its page; bench/manual/walkthroughs.py",

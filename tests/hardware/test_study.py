@@ -4,6 +4,7 @@ import pytest
 
 import flame
 from flame.config.experiments import load
+from flame.config.fleet.hardware import read_group
 from flame.config.layers import Patch
 from tests.docs.pages import ROOT
 
@@ -39,4 +40,21 @@ def test_its_sweeps_tune_every_baseline():
     tuned = {
         name for sweep in ("backprop", "forward") for name in registry.sweeps[f"{sweep}-rates"].only
     }
-    assert tuned == {*registry.run_sets["little-memory"].baselines}
+    baselines = registry.run_sets["little-memory"].baselines
+    assert tuned == {name.removesuffix("_8x") for name in baselines}
+
+
+def test_the_accelerated_phones_differ_only_in_speed():
+    fast = read_group(str(STUDY.with_name("accelerated.yaml")))
+    for one, usual in zip(fast, read_group("small_phones"), strict=True):
+        assert one.speed == pytest.approx(8 * usual.speed)
+        assert (one.share, one.memory_gb, one.watts) == (usual.share, usual.memory_gb, usual.watts)
+
+
+@pytest.mark.slow
+@pytest.mark.text
+def test_long_texts_need_the_memory_that_the_page_gives(monkeypatch):
+    monkeypatch.chdir(ROOT)
+    (resolved,) = load(STUDY).resolve("long-texts", only=["fedavg_lora_1"])
+    megabytes = flame.price(resolved.condition)["peak_bytes"][0] / 1e6
+    assert megabytes == pytest.approx(137, rel=0.05)
