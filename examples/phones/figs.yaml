@@ -8,9 +8,9 @@ arms:
   fedavg_lora: {run_set: little-memory}
   fedavg_adapter: {run_set: little-memory}
   fedavg_lora_32: {run_set: little-memory}
+  fwdllm_8x: {run_set: little-memory}
   fwdllm: {run_set: little-memory}
   scalars: {run_set: little-memory}
-  fwdllm_8x: {run_set: little-memory}
   scalars_8x: {run_set: little-memory}
 
 looks:
