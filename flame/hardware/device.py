@@ -125,7 +125,7 @@ class DeviceModel(Frozen):
 
     def doubt(self, step: Counts) -> str | None:
         """Say how a step is unlike those that the prices were fitted to; None if it isn't."""
-        reasons = self.fit and self.fit.caveat, self._unlike_the_fit(step)
+        reasons = self.fit.caveat if self.fit else None, self._unlike_the_fit(step)
         return ", and ".join(filter(None, reasons)) or None
 
     def _unlike_the_fit(self, step: Counts) -> str | None:
