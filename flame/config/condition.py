@@ -386,9 +386,13 @@ class Condition(AcceptsOldSettings):
     @classmethod
     def _allow_factor_alone(cls, value: Any, info: ValidationInfo) -> Any:
         """With `hardware`, delays need no source."""
-        if info.data.get("hardware") and isinstance(value, Mapping) and not value.keys() & SOURCES:
+        if not isinstance(value, Mapping):
+            return value
+        if info.data.get("hardware") and not value.keys() & SOURCES:
             return {**ONE_SECOND, **value}
-        return value
+        # After a validator, strict validation no longer takes a JSON list for a tuple.
+        values = value.get("values")
+        return {**value, "values": tuple(values)} if isinstance(values, list) else value
 
     @field_validator("task", "partition", "select", "rate", "server_opt", mode="before")
     @classmethod
