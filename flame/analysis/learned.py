@@ -18,6 +18,7 @@ from flame.core.time import SECOND
 from flame.costs import OPTIONAL, TARGET_COLUMNS
 from flame.errors import ConfigError
 from flame.policies.plugins import is_external
+from flame.telemetry.audited import complaint_of
 from flame.telemetry.rundir import RunDir
 
 
@@ -164,6 +165,11 @@ class LearningRun:
         """The `metrics` of the model before the first round; empty without `eval.initial`."""
         first = self.metrics.filter(self.evaluations["version"] == 0)
         return first.row(0, named=True) if first.height else {}
+
+    @cached_property
+    def audit(self) -> str | None:
+        """How its counted costs are wrong; None if no audited job has shown that."""
+        return complaint_of(self.run.path)
 
     @cached_property
     def optional_costs(self) -> frozenset[str]:

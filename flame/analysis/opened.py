@@ -40,6 +40,7 @@ class OpenedRun:
     arm: equal for all seeds of a condition.
     is_chosen: it was named itself, and not found in a folder; or somebody has saved its curve.
     is_personal: its clients have models of their own.
+    audit: that of `LearningRun`.
     """
 
     path: Path
@@ -60,6 +61,7 @@ class OpenedRun:
     measures: Mapping[str, float | None]
     shown: Shown
     is_personal: bool
+    audit: str | None
 
     @property
     def unscored_rounds(self) -> int:
@@ -145,12 +147,12 @@ def open_run(run: RunDir, *, is_chosen: bool = True) -> OpenedRun:
     ending = run.verdict
     verdict = ending.verdict if ending else UNFINISHED
     curve, score_name, measures, costs = pl.DataFrame(), "", {}, frozenset[str]()
-    is_personal = False
+    is_personal, audit = False, None
     has_records = isinstance(run, CurveFile) or any(run.path.glob("telemetry/*"))
     if verdict not in ("CRASH", UNFINISHED) or has_records:
         learned = read_learning(run)
         curve, score_name, costs = learned.curve, learned.score, learned.optional_costs
-        is_personal = learned.is_personal
+        is_personal, audit = learned.is_personal, learned.audit
         if curve.height:
             measures = {
                 name: measure.value(learned)
@@ -176,6 +178,7 @@ def open_run(run: RunDir, *, is_chosen: bool = True) -> OpenedRun:
         measures=measures,
         shown=Shown.of(run),
         is_personal=is_personal,
+        audit=audit,
     )
 
 
@@ -206,4 +209,7 @@ def into_arms(runs: Sequence[OpenedRun]) -> tuple[list[list[OpenedRun]], list[st
     notes = [LEFT_OUT + counts] if counts else []
     differences = compare_shown(run.shown for seeds in arms.values() for run in seeds.values())
     notes += [MIXED + what for what in differences.inputs] + differences.remarks
+    for seeds in arms.values():
+        doubted = [run for run in seeds.values() if run.audit]
+        notes += [f"{run.settings['baseline']}: {run.audit}" for run in doubted[:1]]
     return [[seeds[seed] for seed in sorted(seeds)] for seeds in arms.values()], notes

@@ -77,6 +77,7 @@ class SavedValues:
     commits_by_rule: dict[str, int]
     thresholds: list[float]
     activity: Activity | None
+    audit: str | None = None
 
 
 _TABLE, _VALUES = TypeAdapter(SavedTable), TypeAdapter(SavedValues)
@@ -91,7 +92,7 @@ class SavedRun(LearningRun):
         self.score, self.device, self.end = saved.score, saved.device, saved.end
         self.is_personal, self.has_bins = saved.is_personal, saved.has_bins
         self.first_loss, self.whole_cost = saved.first_loss, saved.whole_cost
-        self.traffic, self.activity = saved.traffic, saved.activity
+        self.traffic, self.activity, self.audit = saved.traffic, saved.activity, saved.audit
         self.commits_by_rule, self.thresholds = saved.commits_by_rule, saved.thresholds
         self.optional_costs = frozenset(saved.optional_costs)
         self.laps, self.variance = _table(run, "laps"), _table(run, "variance")
@@ -173,6 +174,7 @@ def _values(learned: LearningRun) -> SavedValues:
         learned.commits_by_rule,
         learned.thresholds,
         learned.activity,
+        learned.audit,
     )
 
 

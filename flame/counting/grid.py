@@ -10,6 +10,9 @@ from flame.hardware.counts import Counts
 from flame.hardware.work import CountsByShape
 from flame.tasks.task import Rows
 
+MOST_STEPS, EQUAL_STEPS = 16, 2
+"""So many steps of flame's own methods are metered, or fewer if the first ones are all equal."""
+
 
 @dataclass(frozen=True)
 class BatchGrid:
@@ -27,17 +30,32 @@ class BatchGrid:
         return np.repeat(np.int64(next(iter(self.survey.examples.values()))), self.sizes[0])
 
     def count(self, work: Callable[[Rows], Counts]) -> CountsByShape:
-        return self.count_parts(lambda rows: [work(rows)])[0]
-
-    def count_parts(self, work: Callable[[Rows], Sequence[Counts]]) -> list[CountsByShape]:
-        """Return a table for each of the parts that `work` counts."""
+        """Return a table of the work on each batch."""
         examples = self.survey.examples
-        found = [
-            [work(np.repeat(np.int64(row), size)) for row in examples.values()]
+        table = tuple(
+            tuple(work(np.repeat(np.int64(row), size)) for row in examples.values())
             for size in self.sizes
-        ]
-        tables = [
-            tuple(tuple(parts[place] for parts in of_size) for of_size in found)
-            for place in range(len(found[0][0]))
-        ]
-        return [CountsByShape(self.sizes, tuple(examples), table) for table in tables]
+        )
+        return CountsByShape(self.sizes, tuple(examples), table)
+
+
+@dataclass
+class RealBatches:
+    """Stands in for a `BatchGrid`: its only entry is the mean step on these batches.
+
+    metered: those of them that were needed.
+    """
+
+    batches: Sequence[Rows]
+    metered: Sequence[Rows] = ()
+
+    @property
+    def smallest(self) -> Rows:
+        return self.batches[0]
+
+    def count(self, work: Callable[[Rows], Counts]) -> CountsByShape:
+        steps = [*map(work, self.batches[:EQUAL_STEPS])]
+        if any(step != steps[0] for step in steps):
+            steps += map(work, self.batches[EQUAL_STEPS:MOST_STEPS])
+        self.metered = self.metered or self.batches[: len(steps)]
+        return CountsByShape.constant(Counts.in_sequence((1 / len(steps), each) for each in steps))

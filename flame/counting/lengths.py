@@ -54,6 +54,10 @@ def survey_lengths(
     return LengthSurvey(_ends_and_middle(examples | _by_length(data, longest_batch)), of_clients)
 
 
+def lengths_of(data: Data, batches: Sequence[Rows]) -> BatchLengths:
+    return _moments([length_of(data, batch) for batch in batches], [*map(len, batches)])
+
+
 def length_of(data: Data, rows: Rows) -> float:
     samples = data.read(rows)
     return sum(tensor.numel() for tensor in tensors((samples.x, samples.y))) / len(rows)

@@ -23,15 +23,16 @@ from flame.tasks.pytorch.replay.recording import EagerMode
 
 class WorkMeter(EagerMode):
     """held: tensors that take memory from the start, such as weights.
+    earlier: a meter whose findings this one adds to.
 
     uncounted: operations whose arithmetic isn't known. Only their bytes count.
     dtypes: in which matrices were multiplied.
     """
 
-    def __init__(self, held: Iterable[Tensor] = ()) -> None:
+    def __init__(self, held: Iterable[Tensor] = (), earlier: "WorkMeter | None" = None) -> None:
         super().__init__()  # type: ignore[no-untyped-call]
-        self.uncounted: set[str] = set()
-        self.dtypes: set[str] = set()
+        self.uncounted: set[str] = earlier.uncounted if earlier else set()
+        self.dtypes: set[str] = earlier.dtypes if earlier else set()
         self._amounts = Counter[str]()
         self._backward_flops = self._live = self._peak = 0
         self._storages: dict[int, weakref.ref[Any]] = {}
@@ -48,12 +49,13 @@ class WorkMeter(EagerMode):
 
     def __torch_dispatch__(self, op: Any, types: Any, args: Any = (), kwargs: Any = None) -> Any:
         out = op(*args, **(kwargs or {}))
-        if any(tensor.is_meta for tensor in tensors_in(out)):  # torch only asks for a shape
+        results = tensors_in(out)
+        if results and results[0].is_meta:  # torch only asks for a shape
             return out
         name = operations.name_of(op)
         if kept := operations.kept_for_backward(name, args, out):
             self._hold(*kept)
-        for tensor in tensors_in(out):
+        for tensor in results:
             self._hold(tensor)
         if operations.is_free(op):
             return out
@@ -65,7 +67,7 @@ class WorkMeter(EagerMode):
             operation = Operation("elementwise", 0, bytes_in((args, out)))
         self._add(operation)
         if operation.flops:
-            self.dtypes.add(str(next(tensors_in(out)).dtype).removeprefix("torch."))
+            self.dtypes.add(str(results[0].dtype).removeprefix("torch."))
         return out
 
     def _add(self, operation: Operation) -> None:

@@ -4,7 +4,7 @@ Everything follows from shapes. torch's own FLOP counter isn't used: it counts n
 fused LSTM and attention, and the backward pass of a grouped convolution as if it had one group.
 """
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from functools import cache
 from math import prod
 from typing import Any, NamedTuple
@@ -16,6 +16,7 @@ from flame.hardware.counts import OperationKind
 from flame.tasks.pytorch.nested import inner_tensors
 
 Arguments = Sequence[Any]
+SEQUENCES = (list, tuple)
 
 
 class Operation(NamedTuple):
@@ -27,12 +28,16 @@ class Operation(NamedTuple):
     scratch: int = 0
 
 
-def tensors_in(nested: Any) -> Iterator[Tensor]:
+def tensors_in(nested: Any) -> list[Tensor]:
     if isinstance(nested, Tensor):
-        yield nested
-    elif isinstance(nested, list | tuple):
-        for item in nested:
-            yield from tensors_in(item)
+        return [nested]
+    found = []
+    for item in nested if isinstance(nested, SEQUENCES) else ():
+        if isinstance(item, Tensor):
+            found.append(item)
+        elif isinstance(item, SEQUENCES):
+            found += tensors_in(item)
+    return found
 
 
 def dense_parts(tensor: Tensor) -> tuple[Tensor, ...]:
@@ -47,13 +52,17 @@ def dense_parts(tensor: Tensor) -> tuple[Tensor, ...]:
 
 
 def bytes_in(nested: Any) -> int:
+    total = 0
+    for tensor in tensors_in(nested):
+        for part in dense_parts(tensor):
+            total += part.nbytes if part.is_contiguous() else _bytes_without_repeats(part)
+    return total
+
+
+def _bytes_without_repeats(tensor: Tensor) -> int:
     """A value that is broadcast is read from the cache, so it counts once."""
-    return sum(
-        part.element_size()
-        * prod(size for size, stride in zip(part.shape, part.stride(), strict=True) if stride)
-        for tensor in tensors_in(nested)
-        for part in dense_parts(tensor)
-    )
+    axes = zip(tensor.shape, tensor.stride(), strict=True)
+    return tensor.element_size() * prod(size for size, stride in axes if stride)
 
 
 # ---- operations with FLOPs

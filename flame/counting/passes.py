@@ -16,11 +16,12 @@ from torch import Tensor
 from torch.func import jvp, vmap
 from torch.optim.sgd import sgd
 
-from flame.counting.grid import BatchGrid
+from flame.config.condition import Condition
+from flame.counting.grid import BatchGrid, RealBatches
 from flame.counting.meter import WorkMeter
 from flame.hardware.counts import Counts
 from flame.hardware.work import CountsByShape, LoopCounts
-from flame.methods import Backprop, ForwardGradient, LocalSgd, Method
+from flame.methods import Backprop, ForwardGradient, LocalSgd
 from flame.methods.forward_gradient.estimators import ForwardAd, FromGradient
 from flame.methods.steps.optimizer import Optimizer
 from flame.methods.steps.resident import clip_gradients
@@ -30,6 +31,7 @@ from flame.tasks.pytorch.task import Data
 from flame.tasks.task import Rows
 from flame.vectors import Layout
 
+CountedBatches = BatchGrid | RealBatches
 TINY = 1e-12
 """The size of every step here. Only shapes matter, and weights that diverge could be refused."""
 
@@ -53,10 +55,10 @@ class PlainPasses:
         """Count a forward and a backward pass."""
         return self._counted(self._gradient, rows)
 
-    def loop(self, method: Method, grid: BatchGrid, held_vectors: int) -> LoopCounts:
-        """held_vectors: copies of the trained weights that it keeps beside those of the method."""
+    def loop(self, condition: Condition, grid: CountedBatches) -> LoopCounts:
+        method = condition.method
         with self.meter:
-            held = self._vectors(held_vectors)
+            held = self._vectors(int(condition.payload.up.remembers))  # what wasn't sent yet
         if isinstance(method, LocalSgd):
             loop = self._local_training(method, grid)
         elif isinstance(method, ForwardGradient):
@@ -96,7 +98,7 @@ class PlainPasses:
 
     # ---- local training
 
-    def _local_training(self, method: LocalSgd, grid: BatchGrid) -> LoopCounts:
+    def _local_training(self, method: LocalSgd, grid: CountedBatches) -> LoopCounts:
         loop, tensors = method.device_loop(self._layout), [*self._trained.values()]
         with self.meter:
             held = self._vectors(loop.held_vectors)

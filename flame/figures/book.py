@@ -63,7 +63,8 @@ def make(
         provide_runs(figs, runs, wanted.instead)
     cast = ArmSet(figs, runs, wanted.instead, blind=wanted.style.blind)
     shown = [Shown.of(learned.run) for arm in cast.all for learned in arm.runs]
-    for remark in compare_shown(shown).remarks:
+    audits = [f"{run.run.label}: {run.audit}" for arm in cast.all for run in arm.runs if run.audit]
+    for remark in (*compare_shown(shown).remarks, *audits):
         warn(remark, ComparisonWarning, stacklevel=2)
     pictures = {
         name: _draw(

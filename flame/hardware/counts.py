@@ -51,7 +51,36 @@ class Counts:
 
     @property
     def flops(self) -> float:
-        return sum(self.amounts.get(f"{kind}.{FLOPS}", 0.0) for kind in WITH_FLOPS)
+        return sum(self.amounts.get(name, 0.0) for name in AMOUNTS[: len(WITH_FLOPS)])
+
+    def total(self, unit: str) -> float:
+        """Return the BYTES or CALLS of all kinds."""
+        return sum(amount for name, amount in self.amounts.items() if name.endswith(unit))
+
+    def is_near(self, other: "Counts", factor: float) -> bool:
+        """Whether FLOPs, bytes, calls and peak all are within a factor of the other's."""
+        totals = (
+            (each.flops, each.total(BYTES), each.total(CALLS), each.peak_bytes)
+            for each in (self, other)
+        )
+        return all(max(pair) <= factor * min(pair) for pair in zip(*totals, strict=True))
+
+    def minus(self, other: "Counts") -> "Counts":
+        return self.weighted([(1, self), (-1, other)])
+
+    def scaled(self, new: "Counts", old: "Counts", otherwise: float) -> "Counts":
+        """Multiply each count by its ratio of `new` to `old`, or by `otherwise` if it has none."""
+
+        def times(own: float, above: float, below: float) -> float:
+            return own * (above / below if below else otherwise)
+
+        amounts = {
+            name: times(own, new.amounts.get(name, 0.0), old.amounts.get(name, 0.0))
+            for name, own in self.amounts.items()
+        }
+        peak = times(self.peak_bytes, new.peak_bytes, old.peak_bytes)
+        backward = times(self.backward_flops, new.backward_flops, old.backward_flops)
+        return Counts(amounts, peak, backward)
 
     @classmethod
     def in_sequence(cls, parts: Iterable[tuple[float, "Counts"]]) -> Self:

@@ -6,7 +6,7 @@ follow from these. The arithmetic is Python's own, which gives the same bits on 
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
 from flame.hardware.counts import Counts
@@ -36,6 +36,10 @@ class CountsByShape:
     lengths: tuple[float, ...]
     counts: tuple[tuple[Counts, ...], ...]
 
+    @classmethod
+    def constant(cls, counts: Counts) -> "CountsByShape":
+        return cls((1,), (1.0,), ((counts,),))
+
     def at(self, size: int, lengths: BatchLengths | None) -> Counts:
         """Return the mean counts of such batches, with the peak of the longest."""
         lengths = lengths or BatchLengths.always(self.lengths[-1])
@@ -44,6 +48,13 @@ class CountsByShape:
             return mean
         longest = self._between(size, BatchLengths.always(lengths.longest))
         return Counts(mean.amounts, longest.peak_bytes, mean.backward_flops)
+
+    def fitted(self, metered: Counts, by_table: Counts, steps: int) -> "CountsByShape":
+        """Return a table of this shape that gives `metered` for the steps that cost `by_table`."""
+        rows = (
+            tuple(metered.scaled(each, by_table, 1 / steps) for each in row) for row in self.counts
+        )
+        return replace(self, counts=tuple(rows))
 
     def _between(self, size: int, lengths: BatchLengths) -> Counts:
         by_size = _lagrange_weights(self.sizes, size, size * size)
@@ -96,6 +107,8 @@ class CountedWork:
     lengths: by client; empty if all samples have one length.
     notes: what couldn't be counted, or was assumed.
     devices: one group for each entry of `hardware`, as its file was when the run began.
+    plain: the loop of FedAvg, if `loops` are those of a user's method.
+    is_audited: whether a simulation may meter some of its jobs again.
     """
 
     loops: tuple[LoopCounts, ...]
@@ -104,6 +117,11 @@ class CountedWork:
     lengths: Mapping[str, BatchLengths] = field(default_factory=dict)
     notes: tuple[str, ...] = ()
     devices: tuple[DeviceGroup, ...] = ()
+    plain: LoopCounts | None = None
+    is_audited: bool = False
+
+    def in_plain_steps(self) -> "CountedWork":
+        return replace(self, loops=(self.plain,), loop_of={}) if self.plain else self
 
     def loop(self, node: str) -> LoopCounts:
         return self.loops[self.loop_of.get(node, 0)]

@@ -92,10 +92,11 @@ def price_work(condition: Condition) -> PricedWork:
 
 def _count(condition: Condition) -> tuple[Facts, CountedWork, str, "Order | None"]:
     """Also returns the median client, and the message that an algorithm would send it."""
-    from flame.counting.count import WorkCounter, needs_rehearsal
+    from flame.counting.count import WorkCounter
     from flame.counting.hollow import Hollow
+    from flame.counting.jobs import is_counted_by_running
 
-    if needs_rehearsal(condition):
+    if is_counted_by_running(condition):
         learner = Learner(condition)
         notes, trial = make_trial(condition, learner)
         work, node = notes.work, _median_client(learner.facts.samples)
@@ -111,7 +112,7 @@ def _count(condition: Condition) -> tuple[Facts, CountedWork, str, "Order | None
         condition.method.bins(min(task.facts.samples.values()))
         counter = WorkCounter(condition, task)
         hollow.begin_passes()
-        return task.facts, counter.by_declaration(), _median_client(task.facts.samples), None
+        return task.facts, counter.plain(), _median_client(task.facts.samples), None
 
 
 def _median_client(samples: Mapping[str, int]) -> str:

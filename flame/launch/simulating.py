@@ -113,6 +113,11 @@ def _run_simulation(
     if notes and notes.jobs and world.executor is None:  # another may give other bits
         executor = ReusingExecutor(executor, notes.results)
     models = ClientModels(path, world) if condition.method.has_personal_models else None
+    audit = None
+    if facts.work is not None and facts.work.is_audited:
+        from flame.counting.audit import Auditor  # imports torch
+
+        audit = Auditor(path, condition, learner, facts.work, roles.aggregator.roster).finished
     with closing(executor):
         simulation = roles.simulation(
             path,
@@ -125,6 +130,7 @@ def _run_simulation(
             wire_roundtrip=world.wire == "roundtrip",
             spill=Spill(path),
             models=models,
+            audit=audit,
         )
         outcome = simulation.resume(kept) if kept else simulation.run()
         counts = executor.counts()

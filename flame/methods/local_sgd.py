@@ -373,16 +373,16 @@ class LocalSgd(Method):
 
     def batches(self, task: OpenTask, given: Given, times: int = 1) -> Iterator[Objective]:
         """Yield the batches of K steps, or of `times` K steps."""
-        steps = self.count_steps(len(task.rows(given.client)), given.unit_s)
-        return task.training_objectives([*islice(self._epochs(task, given), times * steps)])
-
-    def _epochs(self, task: OpenTask, given: Given) -> Iterator[Rows]:
-        """Yield batches without end, in a new order each epoch."""
         rows = task.rows(given.client)
+        steps = times * self.count_steps(len(rows), given.unit_s)
+        return task.training_objectives([*islice(self.batch_rows(rows, given.seed), steps)])
+
+    def batch_rows(self, rows: Rows, seed: int) -> Iterator[Rows]:
+        """Yield batches of these samples without end, in a new order each epoch."""
         if len(rows) <= self.batch_size:  # a single batch, so the order has no effect
             yield from repeat(rows)
         for epoch in count():
-            order = shuffled(rows, derive(given.seed, "epoch", epoch))
+            order = shuffled(rows, derive(seed, "epoch", epoch))
             for start in range(0, self._per_epoch(len(rows)), self.batch_size):
                 yield order[start : start + self.batch_size]
 

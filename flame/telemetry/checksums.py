@@ -21,6 +21,7 @@ FILES = (
     "order.json",
     "origin.json",
     "work.json",
+    "audit.json",
     "clients.json",
     "model.json",
     "model.safetensors",

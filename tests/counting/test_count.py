@@ -5,7 +5,9 @@ import torch
 from torch import nn
 
 import flame
-from flame.counting.rehearsal import Rehearsal
+from flame.config.fleet.client_models import ModelledClients
+from flame.config.fleet.devices import Workloads
+from flame.counting.own_loops import OwnLoops
 from flame.examples.algorithms.fedrolex import FedRolex
 from flame.tasks.pytorch.nested import tensors
 from tests.counting.small import (
@@ -18,6 +20,7 @@ from tests.counting.small import (
     TwoLayers,
     condition,
     counts_of,
+    device_file,
     opened,
     sentence_flops,
     warnings_of,
@@ -170,6 +173,74 @@ def test_a_users_method_is_counted_by_running_it(method, client, flops):
     assert counts_of(condition(method), client).flops == pytest.approx(flops, rel=1e-9)
 
 
+@pytest.mark.slow
+def test_one_real_job_stands_for_clients_of_any_size():
+    made = condition(LossFirst(steps=4, batch_size=5), TwoLayers(sizes=(30, 5, 60, 100)))
+    for client, samples in enumerate(made.task.sizes):
+        assert counts_of(made, client).flops == pytest.approx(20 * GRADIENT + samples * FORWARD)
+
+
+class Accumulating(flame.Algorithm):
+    def fit(self, client):
+        for number, (x, y) in enumerate(client.batches(), 1):
+            client.log(loss=(loss := client.loss(client.model(x), y)))
+            loss.backward()
+            if number % 4 == 0:
+                client.optimizer.step()
+
+
+@pytest.mark.slow
+def test_work_that_comes_only_every_few_steps_is_counted():
+    plain, adam = (
+        counts_of(condition(Accumulating(optimizer=name, steps=8))) for name in ("SGD", "Adam")
+    )
+    assert adam.peak_bytes - plain.peak_bytes > 1.9 * WEIGHT_BYTES
+
+
+class LastAreWeak(flame.Algorithm):
+    def send(self, server, client):
+        return server.weights | {"weak": client >= 30}
+
+    def fit(self, client):
+        client.model[0].requires_grad_(not client.received["weak"])
+        super().fit(client)
+
+
+@pytest.mark.slow
+def test_clients_are_told_apart_wherever_they_stand_and_the_profile_stays_plain(tmp_path):
+    board, many = device_file(tmp_path), TwoLayers(sizes=(10,) * 40)
+    made = condition(LastAreWeak(), many, trainers=40, hardware=board)
+    facts = opened(made).facts
+    workloads = Workloads(made, facts.work)
+    flops = [workloads.counts(node, 10).flops / 10 for node in made.nodes]
+    assert flops == pytest.approx([GRADIENT] * 30 + [FORWARD + SECOND] * 10)
+    profile = ModelledClients(made, workloads, facts.samples).profile(39, 0)
+    assert profile.step_s == pytest.approx(10 * GRADIENT / 1e6)
+
+
+class BySign(nn.Module):
+    """Copies of one sample reach only one of the two experts."""
+
+    def __init__(self):
+        super().__init__()
+        self.experts = nn.ModuleList([nn.Linear(4, 500), nn.Linear(4, 500)])
+
+    def forward(self, x):
+        signs = x[:, 0] > 0
+        out = torch.zeros(len(x), 500)
+        for sign in signs.unique():
+            out[signs == sign] = self.experts[int(sign)](x[signs == sign])
+        return out[:, :2]
+
+
+def test_a_model_is_counted_on_real_batches():
+    plain, adam = (
+        counts_of(condition(flame.FedAvg(optimizer=name), task(model=BySign))).peak_bytes
+        for name in ("SGD", "Adam")
+    )
+    assert adam - plain >= 2 * 2 * 4 * 5 * 500
+
+
 class SameLoop(flame.Algorithm):
     def fit(self, client):
         for x, y in client.batches():
@@ -274,13 +345,13 @@ def test_declared_passes_that_are_right_get_no_warning():
 @pytest.mark.slow
 def test_passes_are_verified_with_three_steps_on_one_full_batch(monkeypatch):
     full_batches = []
-    run = Rehearsal._run
+    run = OwnLoops._short
 
-    def counted(self, work, rows, steps, batches=1):
+    def counted(self, work, rows, steps=1):
         full_batches.append(steps * (len(rows) > 2))
-        return run(self, work, rows, steps, batches)
+        return run(self, work, rows, steps)
 
-    monkeypatch.setattr(Rehearsal, "_run", counted)
+    monkeypatch.setattr(OwnLoops, "_short", counted)
     (warning,) = warnings_of(condition(TwoGradients(), task=Sentences(), **PER_PASS))[-1:]
     assert "`forward_passes = 2` and `backward_passes = 2`" in warning
     assert sum(full_batches) == 3

@@ -14,49 +14,70 @@ from statistics import median
 
 import flame
 from flame.config.fleet.devices import Workloads
+from flame.counting.audit import Auditor
 from flame.examples.algorithms.handwriting import Digits
-from flame.launch.preflight import preparing
+from flame.launch.preflight.trial.counting import TrialCounter
 from flame.roles.timing.spending import Spending
 
-PARTS = [
-    (preparing.PreparedRun, "try_out"),
-    (Workloads, "profile"),
-    *((Spending, name) for name in ("planned", "end", "close")),
-]
-inside = [0.0]
+PARTS = {
+    "counting and audit": [
+        *((TrialCounter, name) for name in ("__init__", "for_run")),
+        *((Auditor, name) for name in ("__init__", "finished")),
+    ],
+    "booking each job": [
+        (Workloads, "profile"),
+        *((Spending, name) for name in ("planned", "end", "close")),
+    ],
+}
+inside = dict.fromkeys(PARTS, 0.0)
 
 
-def timed(function):
+def timed(function, part):
     def call(*arguments, **keywords):
-        before, began = inside[0], time.process_time()
+        before, began = inside[part], time.thread_time()
         try:
             return function(*arguments, **keywords)
         finally:
-            inside[0] = before + time.process_time() - began  # calls inside it count once
+            inside[part] = before + time.thread_time() - began  # calls inside it count once
 
     return call
 
 
-def cpu_seconds(**settings):
+class OwnLoop(flame.Algorithm):
+    def fit(self, client):
+        for x, y in client.batches():
+            client.step(client.loss(client.model(x), y))
+
+
+def cpu_seconds(method, **settings):
     sizes = {"trainers": 20, "goal": 10, "concurrency": 10, "stop": {"rounds": 100}}
-    condition = flame.Condition(task=Digits(), method=flame.FedAvg(), **sizes, **settings)
-    inside[0], began = 0.0, time.process_time()
+    condition = flame.Condition(task=Digits(), method=method, **sizes, **settings)
+    inside.update(dict.fromkeys(PARTS, 0.0))
+    began = time.process_time()
     with tempfile.TemporaryDirectory() as runs:
         flame.run(condition, flame.World(pool=0), runs=runs)
-    return time.process_time() - began, inside[0]
+    return {"whole": time.process_time() - began, **inside}
+
+
+def spread(values):
+    return f"{median(values):.3g} ({min(values):.3g} to {max(values):.3g})"
 
 
 def main(turns):
     warnings.simplefilter("ignore")
-    for owner, name in PARTS:
-        setattr(owner, name, timed(getattr(owner, name)))
-    cpu_seconds()  # imports
-    pairs = [(cpu_seconds(hardware="phones"), cpu_seconds()[0]) for _ in range(turns)]
-    ratios = [counted / plain for (counted, _), plain in pairs]
-    shares = [100 * added / (counted - added) for (counted, added), _ in pairs]
-    print(f"plain: {median(plain for _, plain in pairs):.1f} s")
-    print(f"ratio: {median(ratios):.3f} ({min(ratios):.3f} to {max(ratios):.3f})")
-    print(f"timed inside: {median(shares):.1f} %; {shares[0]:.1f} % in the first, with its imports")
+    for part, functions in PARTS.items():
+        for owner, name in functions:
+            setattr(owner, name, timed(getattr(owner, name), part))
+    for method in (flame.FedAvg(), OwnLoop()):
+        cpu_seconds(method, hardware="phones")  # imports
+        pairs = [
+            (cpu_seconds(method, hardware="phones"), cpu_seconds(method)) for _ in range(turns)
+        ]
+        print(f"{method.type}, seconds: {spread([run['whole'] for run, _ in pairs])}")
+        ratios = [run["whole"] / plain["whole"] for run, plain in pairs]
+        print(f"  over a run without `hardware`: {spread(ratios)}")
+        for part in PARTS:
+            print(f"  {part}, %: {spread([100 * run[part] / run['whole'] for run, _ in pairs])}")
 
 
 if __name__ == "__main__":

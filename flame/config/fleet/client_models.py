@@ -22,10 +22,14 @@ class ModelledClients:
         assert isinstance(condition.method, Algorithm)
         self._condition, self._method = condition, condition.method
         self._workloads, self._samples, self._networks = workloads, samples, networks(condition)
+        counted = workloads.counted
+        self._plain = Workloads(condition, counted.work.in_plain_steps()) if counted else workloads
 
     def profile(self, client: int, stamp: int) -> ClientProfile:
-        usual, counted = self._usual(client, stamp), self._workloads.counted
-        link, steps = self._networks[usual.node], self.steps(usual)
+        """It has plain steps, or an algorithm that saves work would see its own savings."""
+        plain, counted = self._plain, self._workloads.counted
+        usual = self._usual(plain, client, stamp)
+        link, steps = self._networks[usual.node], self._steps(plain, usual)
         device = counted.device(usual.node) if counted else None
         return ClientProfile(
             usual.samples,
@@ -42,7 +46,7 @@ class ModelledClients:
         self, client: int, stamp: int, sizes: tuple[int, int], steps: int | None, work: float
     ) -> MessageCost:
         """sizes: the bytes of the message, and of its reply."""
-        usual = self._usual(client, stamp)
+        usual = self._usual(self._workloads, client, stamp)
         link, work_ns = self._networks[usual.node], self._workloads.message_ns(usual, steps, work)
         legs = link.down(sizes[0]), work_ns, link.up(sizes[1])
         down_s, work_s, up_s = map(in_seconds, legs)
@@ -52,12 +56,15 @@ class ModelledClients:
 
     def steps(self, usual: Profile) -> int:
         """Return the steps that the method's settings give a trainer."""
-        unit_s = self._workloads.unit_s(usual.node, usual.samples)
+        return self._steps(self._workloads, usual)
+
+    def _steps(self, workloads: Workloads, usual: Profile) -> int:
+        unit_s = workloads.unit_s(usual.node, usual.samples)
         return self._method.count_steps(usual.samples, unit_s)
 
-    def _usual(self, client: int, stamp: int) -> Profile:
+    def _usual(self, workloads: Workloads, client: int, stamp: int) -> Profile:
         node, streaming = self._condition.nodes[client], self._condition.streaming
         samples = self._samples[node]
         if streaming is not None:
             samples = streaming.arrived(samples, stamp, 1)
-        return self._workloads.profile(node, samples)
+        return workloads.profile(node, samples)

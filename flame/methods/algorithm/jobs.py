@@ -10,7 +10,7 @@ class ClientProfile:
 
     samples: the number of its training samples that have arrived.
     steps: its local steps, unless a message gives others.
-    step_s: the mean time of one of these.
+    step_s: the mean time of one of these, as a plain step of the whole model takes it.
     device: the name of its `hardware`; None without that.
     memory_gb: what training may use there; None for no limit.
     down_mbit, up_mbit: the bandwidth of its link; None for no limit.

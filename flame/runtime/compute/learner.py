@@ -210,6 +210,17 @@ class Learner:
             return in_seconds(work.plan.duration_ns) / unit_s
         return self._condition.method.units(samples, unit_s)
 
+    def scope(self, work: Work) -> tuple[OpenTask, int, int]:
+        """Return the task as a piece of work finds it, and the samples and steps that it has."""
+        (samples, unit_s), method = self._workload(work), self._condition.method
+        task = self.task
+        if self._condition.streaming is not None:
+            task = self._arrived(task, {work.node: samples})
+        if not isinstance(method, LocalSgd):
+            return task, samples, 1
+        planned = work.plan.steps if isinstance(work, PlannedWork) else None
+        return task, samples, planned or method.count_steps(samples, unit_s)
+
     def _workload(self, work: Work) -> tuple[int, float]:
         """Return the samples that its trainer has, and the modelled seconds of a unit of work."""
         if isinstance(work, PlannedWork) and work.plan.samples is not None:

@@ -37,7 +37,9 @@ def judge(condition: Condition, facts: Facts, notes: TrialNotes) -> list[str]:
 
 
 def _wrong_steps(condition: Condition, notes: TrialNotes) -> Iterator[str]:
-    """The records of the run tell of later rounds, with their number."""
+    """The records of the run tell of later rounds. Counted work has its audit instead."""
+    if condition.hardware:
+        return
     mistimed = [job for job in notes.jobs if job.timed_steps is not None and job.version == 0]
     for job in mistimed[:1]:
         yield (

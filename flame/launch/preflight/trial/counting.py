@@ -18,44 +18,59 @@ from flame.roles.aggregator import Aggregator
 from flame.runtime.compute.learner import Learner
 
 if TYPE_CHECKING:
-    from flame.counting.rehearsal import TrialAssignment
+    from flame.counting.own_loops import TrialAssignment
 
 
-def count_plain_steps(condition: Condition, learner: Learner) -> CountedWork:
-    """Count steps that stand in for a user's. They need no memory, so they leave no client out."""
-    from flame.counting.count import WorkCounter
+class TrialCounter:
+    """Counts plain steps before the trial's rounds, and a user's method after them."""
 
-    work = WorkCounter(condition, learner.task).by_declaration()
-    step = work.loops[0].step
-    counts = tuple(tuple(replace(each, peak_bytes=0) for each in row) for row in step.counts)
-    return replace(work, loops=(LoopCounts(replace(step, counts=counts)),))
+    def __init__(self, condition: Condition, learner: Learner) -> None:
+        from flame.counting.count import WorkCounter
+
+        self._condition, self._learner = condition, learner
+        self._counter = WorkCounter(condition, learner.task)
+        self._plain = self._counter.plain()
+
+    def for_rounds(self) -> CountedWork:
+        """Return steps that stand in for a user's. They need no memory, so all clients fit."""
+        step = self._plain.loops[0].step
+        counts = tuple(tuple(replace(each, peak_bytes=0) for each in row) for row in step.counts)
+        return replace(self._plain, loops=(LoopCounts(replace(step, counts=counts)),))
+
+    def for_run(self, trial: Aggregator | None, is_repeatable: bool) -> CountedWork:
+        """is_repeatable: whether computing a job once more leaves the later ones as they are."""
+        from flame.counting.jobs import is_counted_by_running
+
+        condition, learner, work = self._condition, self._learner, self._plain
+        if trial is None and condition.has_users_method:
+            raise ConfigError(
+                f"the work of `method: {condition.method.type}` is counted in a trial round, which"
+                " needs the data of all clients on this host",
+                "give `delays` in place of `hardware` and `count_work`",
+            )
+        if is_counted_by_running(condition):
+            vary = trial is not None and trial.orders.vary
+            assignment = partial(_assignment, condition, learner, trial)
+            work = self._counter.by_running(work, learner, assignment, vary)
+        if is_repeatable and learner.facts.device == "cpu":
+            return replace(work, is_audited=True)
+        why = "jobs would be metered on the CPU" if is_repeatable else "a job can't be repeated"
+        return replace(work, notes=(*work.notes, f"the counted work isn't audited, since {why}"))
 
 
-def count_work(condition: Condition, learner: Learner, trial: Aggregator | None) -> CountedWork:
-    from flame.counting.count import WorkCounter, needs_rehearsal
-
-    counter = WorkCounter(condition, learner.task)
-    if not needs_rehearsal(condition):
-        return counter.by_declaration()
-    if trial is None and condition.has_users_method:
-        raise ConfigError(
-            f"the work of `method: {condition.method.type}` is counted in a trial round, which"
-            " needs the data of all clients on this host",
-            "give `delays` in place of `hardware` and `count_work`",
-        )
-    vary = trial is not None and trial.orders.vary
-    return counter.by_rehearsal(learner, partial(_assignment, learner, trial), vary)
-
-
-def _assignment(learner: Learner, trial: Aggregator | None, node: str) -> "TrialAssignment":
-    """Return what a client would be sent for the second round."""
-    from flame.counting.rehearsal import TrialAssignment
+def _assignment(
+    condition: Condition, learner: Learner, trial: Aggregator | None, node: str
+) -> "TrialAssignment":
+    """Return what a client would be sent after the trial's rounds, once all its data are there."""
+    from flame.counting.own_loops import TrialAssignment
 
     if trial is None:
         return TrialAssignment(Work(node, 0, 0, 0, dict(learner.facts.init)))
     stamp, version = trial.inbox.frontier, trial.cycle.progress.model_version
     order = trial.orders.order(trial.roster.devices[node], None, stamp)
     parts, plan = (node, version, 0, 0, order.payload.tensors), order.payload.plan
+    if plan is not None and condition.streaming is not None:
+        plan = replace(plan, samples=None)
     work = Work(*parts) if plan is None else PlannedWork(*parts, {}, plan=plan, stamp=stamp)
     return TrialAssignment(work, order.work)
 
@@ -131,8 +146,8 @@ def verify_passes(condition: Condition, learner: Learner, trial: Aggregator | No
         gradient = counter.gradient()
         found = [*wrong_price_of_backward(condition, gradient)] if cost.backward else []
         if trial is not None:
-            sent = _assignment(learner, trial, condition.nodes[0])
-            step, size = counter.step(learner, sent), counter.grid.sizes[-1]
+            sent = _assignment(condition, learner, trial, condition.nodes[0])
+            step, size = counter.step(learner, sent.work), counter.grid.sizes[-1]
             found += wrong_passes(condition, gradient, step, size, sent.declared_work)
     except ConfigError as error:  # the run doesn't need the counts
         return [f"the passes of `delays.per_pass` aren't verified, since {error.what}"]

@@ -205,6 +205,7 @@ class _Computer:
         if isinstance(self.condition.method, Algorithm) and is_strict:
             raise ConfigError(what, PURE)
         self.notes.warnings.append(f"{what}, so this run can't be repeated; {PURE}")
+        self.notes.has_differed = True
         self.notes.results.discard()
 
     def _note_job(self, work: Work, worked: Worked, seconds: float) -> None:

@@ -43,6 +43,7 @@ class TrialNotes:
     rounds: how often an algorithm has combined replies.
     used: the settings that it has used there (`Combined.used`).
     unused_room: as in `AlgorithmOrders`, if it was seen in the first round.
+    has_differed: whether a job gave another result when it was computed again.
     is_fedavg: whether it was compared with FedAvg, and never differed.
     ignores_rows: whether a Flower client has given the same update on other rows.
     evaluate_s, reusing_s, device_bytes, aggregator_bytes: as in `LearnerFacts`, if it was timed.
@@ -56,6 +57,7 @@ class TrialNotes:
     rounds: int = 0
     used: set[str] = field(default_factory=set)
     unused_room: tuple[str, int, int] | None = None
+    has_differed: bool = False
     is_fedavg: bool = False
     ignores_rows: bool = False
     reads_goal: bool = False

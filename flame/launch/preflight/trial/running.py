@@ -6,7 +6,7 @@ from copy import deepcopy
 
 from flame.config.condition import Condition
 from flame.core.compute import Evaluate, Evaluated
-from flame.launch.preflight.trial.counting import count_plain_steps, count_work, verify_passes
+from flame.launch.preflight.trial.counting import TrialCounter, verify_passes
 from flame.launch.preflight.trial.first_round import needs_rounds, try_first_rounds
 from flame.launch.preflight.trial.like_fedavg import own_settings
 from flame.launch.preflight.trial.notes import TrialNotes
@@ -26,15 +26,17 @@ def make_trial(condition: Condition, learner: Learner) -> tuple[TrialNotes, Aggr
     """
     notes, aggregator = TrialNotes(), None
     with _scratch_settings(condition.method):
+        counter = TrialCounter(condition, learner) if condition.counts_work else None
+        if counter is not None and condition.hardware:
+            # A method's own work is counted with the messages of the rounds. So their devices take
+            # the time of plain steps, and their jobs aren't those of the run.
+            learner.use_work(counter.for_rounds())
+            notes.results.discard()
         if needs_rounds(condition, learner):
-            if condition.hardware:
-                # The method's own work is counted with the messages of these rounds. So their
-                # devices take the time of plain steps, and their jobs aren't those of the run.
-                learner.use_work(count_plain_steps(condition, learner))
-                notes.results.discard()
             aggregator = try_first_rounds(condition, learner, notes)
-        if condition.counts_work:
-            notes.work = count_work(condition, learner, aggregator)
+        if counter is not None:
+            is_repeatable = learner.task.is_repeatable and not notes.has_differed
+            notes.work = counter.for_run(aggregator, is_repeatable)
         if condition.delays.per_pass is not None and not condition.hardware:
             notes.warnings += verify_passes(condition, learner, aggregator)
     target, facts = condition.stop.target, learner.facts

@@ -1,0 +1,104 @@
+"""Meters a few jobs of a simulation again, and compares them with what they were charged.
+
+The jobs of a run are numbered as they are sent. These numbers are cut into spans, and one job of
+each span is drawn by the seed. A job is audited too if it is the first to take so many times the
+steps that it was timed for. The audit works on a copy of the model, so it changes nothing in a run.
+"""
+
+from copy import deepcopy
+from dataclasses import replace
+from functools import cached_property
+from math import ceil, log
+from pathlib import Path
+
+from flame.config.condition import Condition
+from flame.config.fleet.counted import ClientCosts
+from flame.core.compute import Request, Result, Work, Worked
+from flame.core.rng import derive
+from flame.counting.jobs import DeviceCopy, batches_of, is_counted_by_running
+from flame.counting.lengths import lengths_of
+from flame.errors import ConfigError
+from flame.hardware.counts import Counts
+from flame.hardware.work import CountedWork
+from flame.roles.roster import Roster
+from flame.runtime.compute.learner import Learner
+from flame.telemetry.audited import AuditedJob, JobBill, read_audit, write_audit
+
+SPANS, SHORTEST_SPAN = 6, 4
+"""A run whose length is known has so many spans. In other runs they grow by half each time."""
+
+
+def drawn_job(condition: Condition, number: int) -> int:
+    """Return the number of the job that is drawn from the span of this one."""
+    stop, start = condition.stop, 1
+    planned = stop.accepts or (stop.cycles or stop.commits or 0) * condition.goal
+    may_end_early = stop.runtime_s or stop.target or stop.stall
+    while True:
+        is_planned = start <= planned and not may_end_early
+        width = max(SHORTEST_SPAN, ceil(planned / SPANS) if is_planned else start // 2)
+        if number < start + width:
+            return start + derive(condition.seed, "audit", start) % width
+        start += width
+
+
+class Auditor:
+    """Writes what it finds into the run's folder. A resumed run goes on from there."""
+
+    def __init__(
+        self, path: Path, condition: Condition, learner: Learner, work: CountedWork, roster: Roster
+    ) -> None:
+        self._path, self._condition, self._work, self._roster = path, condition, work, roster
+        # What a method adds to its own settings, such as a log, stays out of the run's.
+        self._learner = learner.with_method(deepcopy(condition.method))
+        self._audited = read_audit(path)
+
+    def finished(self, number: int, work: Request, worked: Result) -> None:
+        """Audit a job if it is its turn. One that was cancelled leaves its turn to the next."""
+        if not (isinstance(work, Work) and isinstance(worked, Worked)):
+            return
+        row = self._roster.members[work.node].row
+        if row is None or row.id != number:
+            return
+        drawn = drawn_job(self._condition, number)
+        occasions = {f"job {drawn}"} if number >= drawn else set()
+        if worked.timed_steps:
+            occasions.add(f"steps {round(log(max(worked.steps, 1) / worked.timed_steps, 1.5))}")
+        if new := occasions - self._audited.keys():
+            self._audited[min(new)] = self._audit(work, row.order.work if row.order else 1.0)
+            write_audit(self._path, self._audited)
+
+    def _audit(self, work: Work, declared_work: float) -> AuditedJob:
+        job = AuditedJob(work.node, work.version, declared_work)
+        try:
+            with self._learner.threads(), self._copy.counting():
+                charged, metered = self._counts(work, declared_work)
+        except ConfigError as error:  # the run itself has computed this job
+            return replace(job, failure=error.what)
+        return replace(job, charged=self._bill(work, charged), metered=self._bill(work, metered))
+
+    def _counts(self, work: Work, declared_work: float) -> tuple[Counts, Counts]:
+        """Return what a job was charged, and what it takes.
+
+        A client is charged for its usual batches. Here the charge is for the lengths that this
+        job's happen to have, since their luck evens out.
+        """
+        condition, copy, counted = self._condition, self._copy, self._work
+        task, samples, steps = self._learner.scope(work)
+        batches, loop = batches_of(condition.method, task, work, steps), counted.loop(work.node)
+        if not is_counted_by_running(condition):
+            by_table, metered = copy.plain_step(loop.step, work, batches)
+            return Counts.in_sequence([(steps, by_table)]), Counts.in_sequence([(steps, metered)])
+        if counted.lengths:
+            counted = replace(counted, lengths={work.node: lengths_of(copy.data, batches)})
+        usual = ClientCosts(condition, counted).assignment(work.node, samples, steps)
+        charged = Counts.in_sequence([(declared_work / loop.declared_work, usual)])
+        return charged, copy.job(self._learner, work).counts
+
+    def _bill(self, work: Work, counts: Counts) -> JobBill:
+        costs = ClientCosts(self._condition, self._work)
+        seconds = costs.seconds(work.node, counts) if costs.has_devices else None
+        return JobBill(seconds, round(counts.flops), round(counts.peak_bytes))
+
+    @cached_property
+    def _copy(self) -> DeviceCopy:
+        return DeviceCopy(self._condition, self._learner.task)

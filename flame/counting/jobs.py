@@ -1,0 +1,164 @@
+"""Meters a real job: a client's work on its own batches, with the message that it was sent.
+
+The job is done once more, on a copy of the model as a device has it. A user's method runs as it
+is. flame's own methods take their steps in plain torch (`passes`).
+"""
+
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager, nullcontext, suppress
+from functools import cached_property
+from itertools import islice
+from typing import NamedTuple
+
+import torch
+from torch.utils._python_dispatch import _disable_current_modes
+
+from flame.config.condition import Condition
+from flame.core.compute import Work
+from flame.core.tensor import Tensor
+from flame.counting.grid import RealBatches
+from flame.counting.lengths import lengths_of
+from flame.counting.meter import WorkMeter, unfused
+from flame.counting.passes import PlainPasses
+from flame.errors import ConfigError
+from flame.hardware.counts import Counts
+from flame.hardware.work import CountsByShape
+from flame.methods import LocalSgd, Method
+from flame.methods.bins import OnBins
+from flame.policies.plugins import outside
+from flame.runtime.compute.comparing import function_of
+from flame.runtime.compute.learner import Learner
+from flame.system.tracebacks import user_line
+from flame.tasks.generators import seeded
+from flame.tasks.grad_mode import with_gradients
+from flame.tasks.pytorch.data.samples import Samples
+from flame.tasks.pytorch.task import Data, TorchTask
+from flame.tasks.task import OpenTask, Rows
+from flame.tasks.views import view_of
+from flame.vectors import from_bfloat16, vector
+
+
+def is_counted_by_running(condition: Condition) -> bool:
+    """Whether the method has code of the user's, so that only running it shows what it does."""
+    return condition.has_users_method or condition.method.unit_cost(1) is None
+
+
+class MeteredJob(NamedTuple):
+    """kept: the client's state after it."""
+
+    counts: Counts
+    kept: Mapping[str, Tensor]
+
+
+class UncountedData(Data):
+    """Reads out of the meter's sight, which would take a whole dataset for the client's memory."""
+
+    def __init__(self, data: Data) -> None:
+        self._data, self.samples, self.digest = data, data.samples, data.digest
+
+    def rows(self, client: str) -> Rows:
+        return self._data.rows(client)
+
+    def test(self) -> Sequence[Rows]:
+        return self._data.test()
+
+    def read(self, rows: Rows) -> Samples:
+        with _disable_current_modes():
+            return self._data.read(rows)
+
+
+class DeviceCopy:
+    """The task's model as a client's device has it, on the CPU. Raises ConfigError."""
+
+    def __init__(self, condition: Condition, task: OpenTask) -> None:
+        if not isinstance(task, TorchTask):
+            raise ConfigError(
+                f"work is counted on a torch model, but `task: {condition.task.type}` has none",
+                "use a `flame.Task`, `task: text` or `task: generative`, or give `delays` in place"
+                " of `hardware` and `count_work`",
+            )
+        self.condition, self.task = condition, task
+        with self.counting():
+            self.model, self.data = task.on_device()
+            self.passes = PlainPasses(self.model, self.data, task.facts.layout)
+
+    @contextmanager
+    def counting(self) -> Iterator[None]:
+        """Everything that is metered runs inside this."""
+        try:
+            with seeded(0), with_gradients(), unfused():
+                yield
+        except ConfigError as error:
+            raise ConfigError(f"the work can't be counted: {error.what}", error.hint) from error
+        except Exception as error:  # user code may raise anything
+            line = user_line(error, outside(self.condition))
+            raise ConfigError(
+                f"the work can't be counted: {type(error).__name__}: {error}",
+                f"{f'see {line}. ' if line else ''}flame counts on the CPU, also with batches of"
+                " copies of one sample. Make that work, or give `delays` in place of `hardware`",
+            ) from error
+
+    def plain_step(
+        self, table: CountsByShape, work: Work, batches: Sequence[Rows]
+    ) -> tuple[Counts, Counts]:
+        """Return the mean step of flame's own method on a job: by its table, and metered."""
+        self._load(work.given)
+        real = RealBatches([rows for rows in batches if len(rows) == len(batches[0])])
+        passes = PlainPasses(self.model, self.data, self.task.facts.layout)
+        metered = passes.loop(self.condition, real).step.counts[0][0]
+        return self.by_table(table, real.metered, 1 / len(real.metered)), metered
+
+    def by_table(self, table: CountsByShape, batches: Sequence[Rows], times: float = 1) -> Counts:
+        """Return what a table gives for so many steps on each of these batches."""
+        are_alike = len(table.lengths) == 1
+        return Counts.in_sequence(
+            (times, table.at(len(rows), None if are_alike else lengths_of(self.data, [rows])))
+            for rows in batches
+        )
+
+    def job(
+        self, learner: Learner, work: Work, rows: Rows | None = None, *, is_cut_short: bool = False
+    ) -> MeteredJob:
+        """Run a user's method.
+
+        rows: stand for all the client's data.
+        is_cut_short: whether it has fewer steps than in the run. It may then fail, for example
+            without a step of its optimizer, and counts as far as it came.
+        """
+        task, module = self._as_task, self.model.module
+        if rows is not None:
+            held_out = task.held_out(work.node)[:1]
+            task = view_of(task, rows=lambda client: rows, held_out=lambda client: held_out)
+        meter = WorkMeter([*module.parameters(), *module.buffers()], self.passes.meter)
+        kept: Mapping[str, Tensor] = {}
+        with self._as_task.isolated(function_of(work, self.condition.method)):  # removes hooks
+            with suppress(Exception) if is_cut_short else nullcontext(), meter:
+                kept = learner.work_on(task, work).kept
+            return MeteredJob(meter.take(), kept)
+
+    @cached_property
+    def largest_client(self) -> str:
+        samples = self.task.facts.samples
+        return max(samples, key=samples.__getitem__)
+
+    @cached_property
+    def _as_task(self) -> TorchTask:
+        real, task = self.task, TorchTask(self.model, UncountedData(self.data), "", None)
+        return view_of(task, facts=real.facts, rows=real.rows, held_out=real.held_out)
+
+    def _load(self, given: Mapping[str, Tensor]) -> None:
+        """Where the work depends on the data, it depends on the weights too."""
+        layout = self.task.facts.layout
+        if "theta" in given:
+            theta = torch.tensor(vector(from_bfloat16(given["theta"], layout.dtype)))
+            for name, part, shape in layout.slices():
+                self.model.module.get_parameter(name).detach().copy_(theta[part].view(shape))
+
+
+def batches_of(method: Method, task: OpenTask, work: Work, steps: int) -> list[Rows]:
+    """Return the samples of each step of a job."""
+    if isinstance(method, LocalSgd):
+        return [*islice(method.batch_rows(task.rows(work.node), work.seed), steps)]
+    if isinstance(method, OnBins):
+        return [method.bin(task, work.node, work.bin)]
+    return [task.rows(work.node)]

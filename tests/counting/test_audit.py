@@ -1,0 +1,100 @@
+"""The audit of a simulation, on work that its trial can't foresee."""
+
+import pytest
+
+import flame
+from flame.analysis.saved import curve_text
+from flame.counting.audit import drawn_job
+from flame.launch.continuing import resume
+from flame.tasks.task import TaskWarning
+from flame.telemetry.audited import complaint_of, read_audit
+from flame.telemetry.rundir import RunDir
+from tests.counting.small import GRADIENT, Sentences, condition, device_file
+from tests.launch.interrupted import books, cut_short
+
+
+class LaterTwice(flame.Algorithm):
+    """From round 4 on, each step has a second gradient."""
+
+    def fit(self, client):
+        for x, y in client.batches():
+            if client.version > 2:
+                client.loss(client.model(x), y).backward()
+            client.step(client.loss(client.model(x), y))
+
+
+class Declared(LaterTwice):
+    def send(self, server, client):
+        return flame.Message(server.weights, work=2 if server.version > 2 else 1)
+
+
+class Loops(flame.Algorithm):
+    only_in: int | None = None
+
+    def fit(self, client):
+        for _ in range(3 if self.only_in in (None, (client.version * 4 + client.number)) else 1):
+            super().fit(client)
+
+
+@pytest.fixture
+def on_board(tmp_path):
+    board = device_file(tmp_path)
+    return lambda method, **more: condition(
+        method, hardware=board, **{"stop": {"rounds": 4}} | more
+    )
+
+
+def test_a_wrong_bill_is_named_by_the_run_its_table_and_its_curve_file(on_board, tmp_path):
+    seconds = 25 * GRADIENT / 1e6
+    said = rf"1 of 4 .* charged {seconds:.3g} s.* round 4, but took {2 * seconds:.3g} s.*work=2\)"
+    with pytest.warns(TaskWarning, match=said):
+        run = flame.run(on_board(LaterTwice()), runs=tmp_path)
+    saved = tmp_path / "saved.curve.json"
+    saved.write_text(curve_text(RunDir(run.path)))
+    for source in (run.path, saved):
+        assert "the counted costs are off" in str(flame.open_runs([source]).table())
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("method", "task"),
+    [(Declared(), None), (Loops(), None), (Loops(), Sentences(mixed=True))],
+)
+def test_a_right_bill_gets_no_warning(on_board, tmp_path, method, task):
+    run = flame.run(on_board(method, task=task), runs=tmp_path)
+    assert len([job for job in read_audit(run.path).values() if job.metered]) >= 4
+
+
+@pytest.mark.slow
+@pytest.mark.warns("the counted costs are off")
+@pytest.mark.warns("gave exactly FedAvg's results")
+def test_a_job_with_other_steps_is_audited_though_it_wasnt_drawn(on_board, tmp_path):
+    usual = on_board(Loops())
+    place = next(place for place in range(12, 16) if drawn_job(usual, 16) != place + 1)
+    run = flame.run(on_board(Loops(only_in=place)), runs=tmp_path)
+    assert f"`t{place % 4}` was charged" in complaint_of(run.path)
+
+
+@pytest.mark.slow
+@pytest.mark.warns("the counted costs are off")
+def test_the_audit_changes_nothing_and_survives_a_resume(on_board, tmp_path, monkeypatch):
+    made = on_board(LaterTwice(), loop="async", goal=3, stop={"rounds": 8})
+    whole = flame.run(made, runs=tmp_path / "whole").path
+    resumed = resume(cut_short(made, flame.World(), tmp_path / "cut", 12), made, flame.World()).path
+    assert read_audit(resumed) == read_audit(whole) != {}
+    monkeypatch.setattr("flame.counting.audit.drawn_job", lambda condition, number: number + 1)
+    unaudited = flame.run(made, runs=tmp_path / "unaudited").path
+    assert read_audit(unaudited) == {}
+    assert books(unaudited) == books(whole) == books(resumed)
+
+
+@pytest.mark.parametrize(
+    ("stop", "least", "most"), [({"rounds": 250}, 6, 6), ({"runtime_s": 9}, 12, 16)]
+)
+def test_a_few_jobs_are_drawn_from_all_over_a_run(stop, least, most):
+    made = condition(stop=stop)
+    drawn = {drawn_job(made, number) for number in range(1, 1001)}
+    assert least <= len(drawn) <= most
+    assert min(drawn) < 200
+    assert max(drawn) > 600
+    assert drawn != {drawn_job(condition(stop=stop, seed=2), number) for number in drawn}
