@@ -1,66 +1,45 @@
 """Times flame and other simulators on the same work, for bench/peers/README.md.
 
-    python -m bench.peers --write                                       everything
-    python -m bench.peers cnn --entries torch:threads flame:default     a part
+    python -m bench.peers --write                       everything
+    python -m bench.peers cnn --entries torch flame     a part
 
-An entry is `system:mode` or `system:mode:precision` (bench/peers/job.py). The others must train the
-model of the first. The exit code is 1 if one doesn't, or if it fails.
+All have one thread, and are compared by CPU time. The others must train the model of the first. The
+exit code is 1 if one doesn't, or if it fails.
 """
 
 import signal
 import sys
 from argparse import ArgumentParser, Namespace, RawDescriptionHelpFormatter
-from itertools import product
 
-from bench.peers.launch import NEEDS, Failed, python_of
+from bench.peers.launch import Failed, python_of
 from bench.peers.models import LANGUAGE_MODEL
-from bench.peers.tables import PAGE, faults, judge, table, with_table
+from bench.peers.tables import NAMES, PAGE, faults, judge, table, with_table
 from bench.peers.turns import take_turns
 from bench.peers.work import LORA, WORKLOADS
 
-USUAL = ["torch:threads", "flame:default", "pfl:processes", "flower:processes"]
+USUAL = ["torch", "flame", "pfl", "flower"]
 ENTRIES = {
     "cnn": USUAL,
     "resnet18": USUAL,
     "lora": USUAL,
-    "kernels": [
-        "torch:threads",
-        "flame:default:bfloat16",
-        "torch:threads:bfloat16",
-        "pfl:processes:autocast",
-        "pfl:processes:bfloat16",
-        "flower:processes:bfloat16",
-    ],
-    "rounds": ["torch:single", "flame:default", "flame:stacked", "pfl:single", "pfl:processes"],
-    "async": ["simpy:single", "flame:default", "flame:stacked"],
+    "rounds": ["torch", "flame", "flame:stacked", "pfl"],
+    "async": ["simpy", "flame", "flame:stacked"],
 }
-MODES = ("single", "threads", "processes")
-TURNS = {"cnn": 16, "resnet18": 16, "lora": 16, "kernels": 8, "rounds": 8, "async": 8}
 
 
 def options() -> Namespace:
     """Read the command line."""
     parser = ArgumentParser(description=__doc__, formatter_class=RawDescriptionHelpFormatter)
     parser.add_argument("workloads", nargs="*", default=[*ENTRIES], help=", ".join(ENTRIES))
-    parser.add_argument("--entries", nargs="+", metavar="ENTRY", help="instead of the usual ones")
-    parser.add_argument("--turns", type=int, help="timed turns of each simulator")
+    parser.add_argument("--entries", nargs="+", choices=NAMES, help="instead of the usual ones")
+    parser.add_argument("--turns", type=int, default=5, help="timed turns of each simulator")
     parser.add_argument("--write", action="store_true", help="put the tables into the page")
     given = parser.parse_args()
     if unknown := {*given.workloads} - {*ENTRIES}:
         parser.error(f"unknown workload `{min(unknown)}`; use {', '.join(ENTRIES)}")
-    if odd := [entry for entry in given.entries or () if not is_entry(entry)]:
-        parser.error(f"unknown entry `{odd[0]}`; use one such as {', '.join(USUAL)}")
-    if given.turns is not None and given.turns < 2:
+    if given.turns < 2:
         parser.error("an interval needs at least two turns")
     return given
-
-
-def is_entry(text: str) -> bool:
-    system, *settings = text.split(":")
-    modes = ("default", "single", "stacked") if system == "flame" else MODES
-    precisions = ("bfloat16",) if system == "flame" else ("autocast", "bfloat16")
-    known = [*product(modes), *product(modes, precisions)]
-    return system in ("torch", "flame", *NEEDS) and tuple(settings) in known
 
 
 def download() -> None:
@@ -75,18 +54,17 @@ def download() -> None:
 def compare(workload: str, given: Namespace) -> list[str]:
     """Measure a workload and print its table. Returns what is wrong."""
     work, entries = WORKLOADS[workload], given.entries or ENTRIES[workload]
-    turns = given.turns or TURNS[workload]
     if work is LORA:
         download()
     try:
         for entry in entries:  # install all before any starts
             python_of(entry.partition(":")[0])
-        measured = take_turns(workload, entries, turns)
+        measured = take_turns(workload, entries, given.turns)
     except Failed as error:
         return [f"{workload}: {error}"]
     first_loss, trained = judge(work, measured)
     wrong = [f"{workload}: {fault}" for fault in faults(work, trained)]
-    about = f"Each had {turns} turns. The loss before training is {first_loss:.3f}.\n"
+    about = f"Each had {given.turns} turns. The loss before training is {first_loss:.3f}.\n"
     text = f"{table(measured, trained)}\n{about}"
     print(f"{workload}\n\n{text}", flush=True)
     if given.write and not wrong:

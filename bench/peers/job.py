@@ -3,40 +3,20 @@
 import sys
 from collections.abc import Mapping
 from multiprocessing.connection import Connection
-from typing import Any, NamedTuple, Self
+from typing import Any
 
 from torch import Tensor
 
-from bench.peers.launch import CORES
 from bench.peers.work import WORKLOADS
-
-
-class Entry(NamedTuple):
-    """A simulator with its settings, written as `system:mode` or `system:mode:precision`.
-
-    mode: `single` is one process with one thread, `threads` one with a thread for each core, and
-        `processes` a process for each core. flame has `default` and `stacked`.
-    precision: `autocast` computes in bfloat16, and `bfloat16` also stores the frozen weights so.
-        For flame, `bfloat16` is the value of `kernels`.
-    """
-
-    system: str
-    mode: str
-    precision: str = "float32"
-
-    @classmethod
-    def parse(cls, text: str) -> Self:
-        return cls(*text.split(":"))
 
 
 class Job:
     """What the command line asks for. The first turn belongs to the start, and isn't timed."""
 
     def __init__(self, workloads: Mapping[str, Any] = WORKLOADS) -> None:
-        self.name, entry, turns, socket = sys.argv[1:]
-        self.work, self.entry = workloads[self.name], Entry.parse(entry)
+        self.name, self.entry, turns, socket = sys.argv[1:]
+        self.work = workloads[self.name]
         self.rounds = (1 + int(turns)) * self.work.rounds
-        self.threads = CORES if self.entry.mode == "threads" else 1
         self.rounds_ended = 0
         self._link = Connection(int(socket))
 

@@ -2,7 +2,6 @@
 
 import os
 import site
-import socket
 import subprocess
 import sys
 from importlib.metadata import version
@@ -12,7 +11,6 @@ import psutil
 
 ROOT = Path(__file__).parents[2]
 ENVIRONMENTS = ROOT / "build" / "peers"
-CORES = len(os.sched_getaffinity(0))
 NEEDS = {
     "flower": "flwr[simulation]==1.42.0",
     "pfl": "pfl[pytorch]==0.6.0",
@@ -55,11 +53,3 @@ def private_home(folder: Path) -> dict[str, str]:
         **dict.fromkeys(("FLWR_TELEMETRY_ENABLED", "RAY_USAGE_STATS_ENABLED"), "0"),
         **dict.fromkeys(("FLWR_DISABLE_UPDATE_CHECK", "HF_HUB_OFFLINE"), "1"),
     }
-
-
-def pfl_workers() -> list[dict[str, str]]:
-    """Return the variables that make a process for each core a worker of one simulation."""
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        addresses = ",".join([f"127.0.0.1:{free.getsockname()[1]}"] * CORES)
-    common = {"PFL_WORKER_ADDRESSES": addresses, "GLOO_SOCKET_IFNAME": "lo", "OMP_NUM_THREADS": "1"}
-    return [common | {"PFL_WORKER_RANK": str(rank)} for rank in range(CORES)]

@@ -1,4 +1,4 @@
-"""flame with all its records. The mode `default` is that of `flame run` without flags."""
+"""flame with all its records, in one process."""
 
 import json
 import tempfile
@@ -12,11 +12,9 @@ from flame.core.progress import Progress
 from flame.launch.ui import Ui
 
 WORLDS = {
-    "default": flame.World(pool="auto"),
-    "single": flame.World(pool=0),
-    "stacked": flame.World(executor="stacked", allow_rounding=True),
+    "flame": flame.World(pool=0),
+    "flame:stacked": flame.World(executor="stacked", allow_rounding=True),
 }
-KERNELS = {"float32": "plain", "bfloat16": "bfloat16"}
 
 
 class Timer(Ui):
@@ -43,7 +41,6 @@ def condition_of(job: Job) -> flame.Condition:
             steps=work.steps,
             batch_size=work.batch[0],
         ),
-        kernels=KERNELS[job.entry.precision],
         trainers=work.clients,
         concurrency=work.clients,
         goal=work.goal or work.clients,
@@ -55,12 +52,9 @@ def condition_of(job: Job) -> flame.Condition:
 
 def main(job: Job) -> None:
     """Train."""
-    world = WORLDS[job.entry.mode]
+    world = WORLDS[job.entry]
     run = flame.run(condition_of(job), world, runs=tempfile.mkdtemp(), ui=Timer(job))
     assert run.verdict == "COMPLETED", run.reason
-    if job.entry.precision == "bfloat16":
-        used = run.frame("run_meta")["kernels"][0]
-        assert used.endswith("bfloat16"), f"bfloat16 isn't faster on this processor: {used}"
     if world.executor == "stacked":
         counts = json.loads(run.frame("step_timing")["counts"][-1])
         assert counts.get("stacks"), "stacking has switched itself off"

@@ -1,12 +1,11 @@
-"""Flower's simulation on Ray: an actor for each core, or one with threads.
+"""Flower's simulation on Ray, with one actor.
 
-An actor keeps its model between messages, which is faster than building it as Flower's examples do.
+The actor keeps its model between messages, which is faster than building it as the examples do.
 """
 
 from importlib.metadata import version
 from typing import Any
 
-import torch
 from flwr.app import ArrayRecord, ConfigRecord, Context, Message, MetricRecord, RecordDict
 from flwr.clientapp import ClientApp
 from flwr.serverapp import Grid, ServerApp
@@ -14,7 +13,6 @@ from flwr.serverapp.strategy import FedAvg
 from flwr.simulation import run_simulation
 
 from bench.peers.job import Job
-from bench.peers.launch import CORES
 from bench.peers.work import WORKLOADS, loaded, shared
 
 client, server = ClientApp(), ServerApp()
@@ -24,8 +22,7 @@ client, server = ClientApp(), ServerApp()
 def train(message: Message, context: Context) -> Message:
     """Take a client's steps."""
     config = message.content["config"]
-    torch.set_num_threads(config["threads"])
-    work, model = WORKLOADS[config["workload"]], loaded(config["workload"], config["precision"])
+    work, model = WORKLOADS[config["workload"]], loaded(config["workload"])
     model.load_state_dict(message.content["arrays"].to_torch_state_dict(), strict=False)
     work.train(model, int(context.node_config["partition-id"]))
     answer = {
@@ -49,12 +46,11 @@ class Timed(FedAvg):
 def main(grid: Grid, context: Context) -> None:
     """Train in rounds."""
     count = job.work.clients
-    settings = {"workload": job.name, "threads": job.threads, "precision": job.entry.precision}
     found = Timed(fraction_evaluate=0.0, min_train_nodes=count, min_available_nodes=count).start(
         grid=grid,
         initial_arrays=ArrayRecord(shared(job.work.model())),
         num_rounds=job.rounds,
-        train_config=ConfigRecord(settings),
+        train_config=ConfigRecord({"workload": job.name}),
     )
     job.report(version("flwr"), found.arrays.to_torch_state_dict())
 
@@ -62,7 +58,7 @@ def main(grid: Grid, context: Context) -> None:
 if __name__ == "__main__":
     job = Job()
     backend = {
-        "client_resources": {"num_cpus": job.threads, "num_gpus": 0.0},
-        "init_args": {"num_cpus": CORES, "include_dashboard": False},
+        "client_resources": {"num_cpus": 1, "num_gpus": 0.0},
+        "init_args": {"num_cpus": 1, "include_dashboard": False},
     }
     run_simulation(server, client, num_supernodes=job.work.clients, backend_config=backend)

@@ -1,4 +1,4 @@
-"""pfl's simulated backend: one process with threads, or a worker for each core, joined by gloo."""
+"""pfl's simulated backend, in one process."""
 
 from importlib.metadata import version
 from itertools import cycle
@@ -12,12 +12,10 @@ from pfl.callback.base import TrainingProcessCallback
 from pfl.data.dataset import Dataset
 from pfl.data.federated_dataset import FederatedDataset
 from pfl.hyperparam.base import NNTrainHyperParams
-from pfl.internal.ops.pytorch_ops import distributed
 from pfl.metrics import Metrics
 from pfl.model.pytorch import PyTorchModel
 
 from bench.peers.job import Job
-from bench.peers.launch import CORES
 from bench.peers.work import loss, shared
 
 
@@ -37,9 +35,7 @@ class Timer(TrainingProcessCallback):
 
 def main(job: Job) -> None:
     """Train in rounds."""
-    assert distributed.world_size == (CORES if job.entry.mode == "processes" else 1)
-    torch.set_num_threads(job.threads)
-    work, model = job.work, job.work.model(job.entry.precision)
+    work, model = job.work, job.work.model()
     model.loss = lambda x, y: loss(model, x, y)
     model.metrics = lambda x, y: {}
     clients = FederatedDataset(

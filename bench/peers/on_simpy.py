@@ -48,7 +48,6 @@ def client(env: simpy.Environment, server: Server, number: int) -> Generator[sim
 
 def main(job: Job) -> None:
     """Train asynchronously."""
-    torch.set_num_threads(job.threads)
     random.seed(0)
     env = simpy.Environment()
     server = Server(env, job)

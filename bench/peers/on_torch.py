@@ -10,8 +10,7 @@ from bench.peers.work import shared
 
 def main(job: Job) -> None:
     """Train in rounds."""
-    torch.set_num_threads(job.threads)
-    model = job.work.model(job.entry.precision)
+    model = job.work.model()
     named = shared(model)
     own = [*named.values()]
     theta = [tensor.clone() for tensor in own]

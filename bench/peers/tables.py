@@ -9,7 +9,6 @@ import numpy as np
 import torch
 from scipy import stats
 
-from bench.peers.job import Entry
 from bench.peers.launch import ROOT
 from bench.peers.turns import Measured
 from bench.peers.work import Workload, loss, trainable
@@ -18,6 +17,7 @@ PAGE = ROOT / "bench" / "peers" / "README.md"
 NAMES = {
     "torch": "plain loop",
     "flame": "flame",
+    "flame:stacked": "flame, stacked",
     "pfl": "pfl",
     "flower": "Flower",
     "simpy": "SimPy around the plain loop",
@@ -65,10 +65,9 @@ def faults(work: Workload, trained: Mapping[str, Trained]) -> Iterator[str]:
     """Yield who hasn't trained the model of the first."""
     right = next(iter(trained.values())).loss
     for entry, found in trained.items():
-        is_exact = not work.goal and Entry.parse(entry).precision == "float32"
         if not abs(found.loss - right) <= LOSS_TOLERANCE * right:
             yield f"`{entry}` has the loss {found.loss:.4f} instead of {right:.4f}"
-        elif is_exact and not found.gap < MOST_GAP:
+        elif not work.goal and not found.gap < MOST_GAP:
             yield f"`{entry}` has trained another model: the gap is {found.gap:.3f}"
 
 
@@ -85,17 +84,16 @@ def table(measured: Mapping[str, Measured], trained: Mapping[str, Trained]) -> s
     ours = next((result for entry, result in measured.items() if entry.startswith("flame")), None)
     rows = []
     for entry, result in measured.items():
-        system, *settings = entry.split(":")
         share = ""
         if ours is not None and result is not ours:
-            share = "{:.2f} ({:.2f} to {:.2f})".format(*ratio(ours.wall_s, result.wall_s))
+            share = "{:.2f} ({:.2f} to {:.2f})".format(*ratio(ours.cpu_s, result.cpu_s))
         rows.append(
             {
-                "simulator": ", ".join([NAMES[system], *settings]),
+                "simulator": NAMES[entry],
                 "version": result.version,
-                "wall s": f"{fmean(result.wall_s):.2f}",
+                "turn, s": f"{fmean(result.cpu_s):.2f}",
                 "flame takes": share,
-                "CPU s": f"{fmean(result.cpu_s):.2f}",
+                "whole run, s": f"{result.whole_cpu_s:.1f}",
                 "memory MB": f"{result.memory_mb:.0f}",
                 "loss": f"{trained[entry].loss:.3f}",
                 "gap": f"{trained[entry].gap:.1g}",

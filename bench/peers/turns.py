@@ -9,7 +9,6 @@ from collections.abc import Callable, Sequence
 from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass, field
 from multiprocessing import Pipe
-from multiprocessing.connection import Connection
 from pathlib import Path
 from random import Random
 from tempfile import TemporaryDirectory
@@ -18,20 +17,18 @@ from typing import Any
 
 import psutil
 
-from bench.peers.job import Entry
-from bench.peers.launch import LIMIT_S, ROOT, Failed, pfl_workers, private_home, python_of
+from bench.peers.launch import LIMIT_S, ROOT, Failed, private_home, python_of
 
 
 @dataclass
 class Measured:
-    """What a simulator has used and trained. wall_s, cpu_s: of each timed turn.
+    """What a simulator has used and trained. cpu_s: of each timed turn.
 
     whole_cpu_s: from the start of Python until the trained model is there.
-    peak_mb: the most memory that the processes which were started have ever held.
+    peak_mb: the most memory that the process which was started has ever held.
     disk_mb: of the runs that flame has left.
     """
 
-    wall_s: list[float] = field(default_factory=list)
     cpu_s: list[float] = field(default_factory=list)
     whole_cpu_s: float = 0.0
     memory_mb: float = 0.0
@@ -49,42 +46,36 @@ class Simulator:
 
     def __init__(self, workload: str, entry: str, turns: int, home: Path, package: str) -> None:
         self.entry, self.measured, self._log = entry, Measured(), home / "log"
-        self._links: list[Connection] = []
-        self._started: list[psutil.Popen] = []
         self._cpu_s: dict[psutil.Process, float] = {}
-        system, mode, _ = Entry.parse(entry)
+        self._link, theirs = Pipe()
+        system = entry.partition(":")[0]
         command = [python_of(system), "-m", f"{package}.on_{system}", workload, entry, str(turns)]
-        on_loopback = private_home(home) | {"RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER": "0"}
-        for variables in pfl_workers() if (system, mode) == ("pfl", "processes") else [{}]:
-            ours, theirs = Pipe()
-            self._links.append(ours)
-            with theirs, self._log.open("a") as log:
-                process = psutil.Popen(
-                    [*command, str(theirs.fileno())],
-                    cwd=ROOT,
-                    env=on_loopback | variables,
-                    stdout=log,
-                    stderr=subprocess.STDOUT,
-                    pass_fds=[theirs.fileno()],
-                )
-            self._started.append(process)
+        # Ray stays on loopback, and its workers keep the priority that the others have.
+        ray = dict.fromkeys(("RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER", "RAY_worker_niceness"), "0")
+        with theirs, self._log.open("a") as log:
+            self._started = psutil.Popen(
+                [*command, str(theirs.fileno())],
+                cwd=ROOT,
+                env=private_home(home) | ray | {"OMP_NUM_THREADS": "1", "MKL_NUM_THREADS": "1"},
+                stdout=log,
+                stderr=subprocess.STDOUT,
+                pass_fds=[theirs.fileno()],
+            )
 
     def wait_for_start(self) -> None:
         self._receive()
         self._suspend()
 
     def take_turn(self) -> None:
-        started = monotonic()
         self._go_on()
         self._receive()
-        self.measured.wall_s.append(monotonic() - started)
         self.measured.cpu_s.append(self._suspend())
 
     def finish(self) -> None:
         """Let it end its run, and take the trained model."""
-        self.measured.peak_mb = sum(map(_peak_bytes, self._started)) / 1e6
+        self.measured.peak_mb = _peak_bytes(self._started) / 1e6
         self._go_on()
-        self.measured.version, self.measured.weights = self._receive()[0]
+        self.measured.version, self.measured.weights = self._receive()
         self._for_all(self._note_cpu_time)
         self.measured.whole_cpu_s = sum(self._cpu_s.values())
         runs = [folder.parent for folder in self._log.parent.rglob("verdict.json")]
@@ -94,27 +85,23 @@ class Simulator:
     def close(self) -> None:
         self._find_processes()
         self._for_all(psutil.Process.kill)
-        for process in self._started:
-            process.wait(LIMIT_S)
+        self._started.wait(LIMIT_S)
 
     def _go_on(self) -> None:
         self._for_all(psutil.Process.resume)
-        for link in self._links:
-            link.send(None)
+        self._link.send(None)
 
-    def _receive(self) -> list[Any]:
-        """Return the next message of each process that was started. Raises Failed."""
-        deadline, messages = monotonic() + LIMIT_S, []
+    def _receive(self) -> Any:
+        """Return the next message. Raises Failed."""
+        deadline = monotonic() + LIMIT_S
         try:
-            for link in self._links:
-                while not link.poll(1.0):  # its children may keep the socket open when it dies
-                    if monotonic() > deadline or any(process.poll() for process in self._started):
-                        raise EOFError
-                messages.append(link.recv())
+            while not self._link.poll(1.0):  # its children may keep the socket open when it dies
+                if monotonic() > deadline or self._started.poll():
+                    raise EOFError
+            return self._link.recv()
         except (EOFError, ConnectionError):
             log = self._log.read_text(errors="replace")[-3000:]
             raise Failed(f"`{self.entry}` has ended or hangs:\n{log}") from None
-        return messages
 
     def _suspend(self) -> float:
         """Returns the CPU seconds since the last time. Memory is PSS: shared pages count once."""
@@ -133,10 +120,9 @@ class Simulator:
         self._cpu_s[process] = sum(process.cpu_times()[:2])
 
     def _find_processes(self) -> None:
-        for started in self._started:
-            with suppress(psutil.Error):
-                for process in (started, *started.children(recursive=True)):
-                    self._cpu_s.setdefault(process, 0.0)
+        with suppress(psutil.Error):
+            for process in (self._started, *self._started.children(recursive=True)):
+                self._cpu_s.setdefault(process, 0.0)
 
     def _for_all(self, action: Callable[[psutil.Process], None]) -> None:
         for process in self._cpu_s:

@@ -37,17 +37,10 @@ class Workload:
     rounds: int = 1
     goal: int | None = None
 
-    def model(self, precision: str = "float32") -> nn.Module:
-        """Return the model, always with the same weights. precision: as in `Entry`."""
+    def model(self) -> nn.Module:
+        """Return the model, always with the same weights."""
         torch.manual_seed(0)
-        model = self.build().train()
-        if precision == "bfloat16":
-            for parameter in model.parameters():
-                if not parameter.requires_grad:
-                    parameter.data = parameter.data.bfloat16()
-        if precision != "float32":
-            model.forward = torch.autocast("cpu", torch.bfloat16)(model.forward)
-        return model
+        return self.build().train()
 
     @cache  # noqa: B019  (workloads live as long as the process)
     def rows(self, client: int) -> models.Batch:
@@ -81,10 +74,9 @@ LORA = Workload(models.Lora, models.texts, (4, 32), 2, 2, 1e-3, "AdamW")
 WORKLOADS = {
     "cnn": Workload(models.cnn, models.pictures, (64, 1, 28, 28), 10, 30, 1e-3, "SGD", MOMENTUM),
     "resnet18": Workload(
-        models.resnet18, models.pictures, (32, 3, 32, 32), 10, 5, 1e-5, "SGD", MOMENTUM
+        models.resnet18, models.pictures, (32, 3, 32, 32), 4, 5, 1e-5, "SGD", MOMENTUM
     ),
     "lora": LORA,
-    "kernels": LORA,
     "rounds": PERCEPTRON,
     "async": replace(PERCEPTRON, clients=200, goal=100),
 }
@@ -109,6 +101,6 @@ def shared(model: nn.Module) -> dict[str, Tensor]:
 
 
 @cache
-def loaded(name: str, precision: str) -> nn.Module:
+def loaded(name: str) -> nn.Module:
     """Return this process's model of a workload."""
-    return WORKLOADS[name].model(precision)
+    return WORKLOADS[name].model()

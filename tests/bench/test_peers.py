@@ -24,7 +24,7 @@ def test_a_model_is_held_against_what_training_changed(progress, fault):
         WORK.train(model, client=0)
         end = {name: tensor.detach().numpy() for name, tensor in trainable(model).items()}
         other = {name: start[name] + progress * (end[name] - start[name]) for name in start}
-        measured = {"torch:single": Measured(weights=end), "pfl:single": Measured(weights=other)}
+        measured = {"torch": Measured(weights=end), "pfl": Measured(weights=other)}
         found = "".join(faults(WORK, judge(WORK, measured)[1]))
     assert fault in found if fault else not found
 
@@ -39,9 +39,7 @@ def test_an_interval_covers_the_true_ratio_however_the_machine_drifts():
     assert 180 <= covered < 200
 
 
-@pytest.mark.parametrize(
-    "name", ["cnn", "resnet18", "lora", "kernels", "rounds", "async", "commit"]
-)
+@pytest.mark.parametrize("name", ["cnn", "resnet18", "lora", "rounds", "async", "commit"])
 def test_a_table_replaces_the_one_before(name):
     page = PAGE.read_text()
     once = with_table(page, name, "| new |\n")

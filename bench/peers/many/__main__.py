@@ -24,7 +24,7 @@ from bench.peers.many.work import FOLDER, POPULATIONS, shared_file
 from bench.peers.tables import PAGE, markdown, with_table
 from bench.peers.turns import Measured, take_turns
 
-PLAIN, OURS, STACKED = "torch:single", "flame:single", "flame:stacked"
+PLAIN, OURS, STACKED = "torch", "flame", "flame:stacked"
 OTHERS = {"torch": "plain loop", "pfl": "pfl", "flower": "Flower"}
 WITH_STACKS = ("logistic", "fedbuff")
 MOST_GAP = 0.1
@@ -36,7 +36,7 @@ def options() -> Namespace:
     parser = ArgumentParser(description=__doc__, formatter_class=RawDescriptionHelpFormatter)
     parser.add_argument("workloads", nargs="*", default=[*POPULATIONS], help=", ".join(POPULATIONS))
     parser.add_argument("--against", nargs="+", choices=OTHERS, default=[*OTHERS])
-    parser.add_argument("--turns", type=int, default=5, help="timed turns of each simulator")
+    parser.add_argument("--turns", type=int, default=3, help="timed turns of each simulator")
     parser.add_argument("--write", action="store_true", help="put their rows into the page")
     given = parser.parse_args()
     if unknown := {*given.workloads} - {*POPULATIONS}:
@@ -70,7 +70,7 @@ def write_cohorts(name: str, rounds: int) -> None:
 def measure(name: str, given: Namespace) -> dict[str, Measured]:
     work = POPULATIONS[name]
     others = [each for each in given.against if each != "torch" and work.baseline == "fedavg"]
-    entries = [PLAIN, OURS, *[STACKED] * (name in WITH_STACKS), *map("{}:single".format, others)]
+    entries = [PLAIN, OURS, *[STACKED] * (name in WITH_STACKS), *others]
     with TemporaryDirectory() as os.environ[FOLDER]:
         if work.at_work:
             write_phones()
@@ -106,7 +106,7 @@ def row(name: str, measured: Mapping[str, Measured]) -> dict[str, str]:
     return {
         "workload": name,
         "round of the plain loop, s": f"{median(plain.cpu_s) / POPULATIONS[name].rounds:.3g}",
-        **{f"of {label}": share(OURS, f"{system}:single") for system, label in OTHERS.items()},
+        **{f"of {label}": share(OURS, system) for system, label in OTHERS.items()},
         "stacked, of the plain loop": share(STACKED, PLAIN),
         "peak MB": f"{ours.peak_mb:.0f} / {plain.peak_mb:.0f}",
         "disk MB": f"{ours.disk_mb:.0f}",
@@ -117,7 +117,7 @@ def whole_run(name: str, measured: Mapping[str, Measured]) -> dict[str, str]:
     rounds = (1 + len(measured[PLAIN].cpu_s)) * POPULATIONS[name].rounds
     cells = {"workload": name, "rounds": str(rounds)}
     for system, label in ({"flame": "flame"} | OTHERS).items():
-        result = measured.get(f"{system}:single")
+        result = measured.get(system)
         cells[label] = f"{result.whole_cpu_s:.1f}" if result else ""
     return cells
 

@@ -22,7 +22,7 @@ class Turns(Ui):
 
 
 def main(job: Job) -> None:
-    condition, world = condition_of(job.name, job.rounds), WORLDS[job.entry.mode]
+    condition, world = condition_of(job.name, job.rounds), WORLDS[job.entry]
     run = flame.run(condition, world, runs=tempfile.mkdtemp(), ui=Turns(job))
     assert run.verdict == "COMPLETED", run.reason
     if world.executor == "stacked":

@@ -6,7 +6,6 @@ It has a node for each place in a cohort, and not for each client, which saves i
 from importlib.metadata import version
 from typing import Any
 
-import torch
 from flwr.app import ArrayRecord, ConfigRecord, Context, Message, MetricRecord, RecordDict
 from flwr.clientapp import ClientApp
 from flwr.serverapp import Grid, ServerApp
@@ -22,7 +21,6 @@ client, server = ClientApp(), ServerApp()
 @client.train()
 def train(message: Message, context: Context) -> Message:
     config = message.content["config"]
-    torch.set_num_threads(1)
     work, model, cohorts = held_by_actor(config["workload"])
     model.load_state_dict(message.content["arrays"].to_torch_state_dict())
     number = cohorts[config["server-round"] - 1][int(context.node_config["partition-id"])]

@@ -19,7 +19,6 @@ from bench.peers.on_pfl import Timer
 
 
 def main(job: Job) -> None:
-    torch.set_num_threads(1)
     work, model = job.work, job.work.model()
     model.loss = lambda x, y: loss(model.train(), x, y)
     model.metrics = lambda x, y: {}

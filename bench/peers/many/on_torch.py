@@ -106,7 +106,6 @@ class PlainLoop:
 
 
 def main(job: Job) -> None:
-    torch.set_num_threads(1)
     loop = PlainLoop(job)
     (loop.asynchronously if job.work.at_work else loop.in_rounds)()
     names = dict(loop.model.named_parameters())
