@@ -74,7 +74,7 @@ LORA = Workload(models.Lora, models.texts, (4, 32), 2, 2, 1e-3, "AdamW")
 WORKLOADS = {
     "cnn": Workload(models.cnn, models.pictures, (64, 1, 28, 28), 10, 30, 1e-3, "SGD", MOMENTUM),
     "resnet18": Workload(
-        models.resnet18, models.pictures, (32, 3, 32, 32), 4, 5, 1e-5, "SGD", MOMENTUM
+        models.resnet18, models.pictures, (32, 3, 32, 32), 2, 5, 1e-5, "SGD", MOMENTUM
     ),
     "lora": LORA,
     "rounds": PERCEPTRON,
