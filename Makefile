@@ -89,7 +89,6 @@ site: $(READY)
 bench: $(READY)
 	$(BIN)/python -m bench.peers --write
 	$(BIN)/python -m bench.peers.many --write
-	$(BIN)/python -m bench.peers.commit --write
 
 installs: $(READY)
 	$(BIN)/python -m bench.manual.installs

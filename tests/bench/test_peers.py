@@ -39,7 +39,7 @@ def test_an_interval_covers_the_true_ratio_however_the_machine_drifts():
     assert 180 <= covered < 200
 
 
-@pytest.mark.parametrize("name", ["cnn", "resnet18", "lora", "rounds", "async", "commit"])
+@pytest.mark.parametrize("name", ["cnn", "resnet18", "lora", "rounds", "async", "many", "whole"])
 def test_a_table_replaces_the_one_before(name):
     page = PAGE.read_text()
     once = with_table(page, name, "| new |\n")

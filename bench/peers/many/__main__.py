@@ -27,6 +27,8 @@ from bench.peers.turns import Measured, take_turns
 PLAIN, OURS, STACKED = "torch", "flame", "flame:stacked"
 OTHERS = {"torch": "plain loop", "pfl": "pfl", "flower": "Flower"}
 WITH_STACKS = ("logistic", "fedbuff")
+MOST_FLOWER_NODES = 100
+"""With a thousand clients in a round, Flower takes too long for this benchmark."""
 MOST_GAP = 0.1
 """Only rounding may part the models."""
 PHONES, SESSIONS, OFFLINE_S, ONLINE_S = 1000, 60, 7200, 1800
@@ -70,6 +72,8 @@ def write_cohorts(name: str, rounds: int) -> None:
 def measure(name: str, given: Namespace) -> dict[str, Measured]:
     work = POPULATIONS[name]
     others = [each for each in given.against if each != "torch" and work.baseline == "fedavg"]
+    if work.cohort > MOST_FLOWER_NODES:
+        others = [each for each in others if each != "flower"]
     entries = [PLAIN, OURS, *[STACKED] * (name in WITH_STACKS), *others]
     with TemporaryDirectory() as os.environ[FOLDER]:
         if work.at_work:
