@@ -15,6 +15,7 @@ from bench.references.conformance.work import X, Y, gap, losses, predict
 from flame.config.baselines import shipped_baselines
 
 HERE = [row for row in COMPARISONS if callable(row.reference) and not row.differs]
+(CHECKPOINTED,) = (row for row in HERE if row.baseline == "backprop_checkpointed")
 PERSONAL = {"ditto": plain.ditto_models, "local_only": plain.local_models}
 
 
@@ -24,6 +25,7 @@ def test_every_baseline_has_a_reference_and_a_row_in_the_docs():
     assert [name for name in shipped_baselines() if f"`{name}`" not in page] == []
 
 
+@pytest.mark.warns("saves no memory", row=CHECKPOINTED)
 @pytest.mark.parametrize("row", HERE, ids=lambda row: row.baseline)
 def test_a_baseline_gives_the_model_of_its_reference(row, tmp_path):
     found = simulate(row.baseline, tmp_path, **row.changes)
