@@ -22,7 +22,7 @@ class DeComFl(flame.Algorithm):
         message = {"missed": moves[known:], "seed": 10**6 * server.seed + len(moves)}
         probes, replayed = self.steps * self.probes, len(message["missed"])
         work = 1 + self.replay_cost * replayed / probes if server.profile(client).device else 1
-        return flame.Message(message, work, self.steps, reply_bytes=4 * probes)
+        return flame.Message(message, work, self.steps, 4 * probes, scales_flops=False)
 
     @torch.no_grad()
     def fit(self, client):

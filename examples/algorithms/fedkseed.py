@@ -26,7 +26,7 @@ class FedKSeed(flame.Algorithm):
     def send(self, server, client):  # for each step, the reply has a direction and a distance
         replayed = int(server.state["totals"].count_nonzero())
         work = 1 + self.replay_cost * replayed / self.steps if server.profile(client).device else 1
-        return flame.Message(server.state, work, self.steps, reply_bytes=8 * self.steps)
+        return flame.Message(server.state, work, self.steps, 8 * self.steps, scales_flops=False)
 
     @torch.no_grad()
     def fit(self, client):

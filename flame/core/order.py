@@ -13,6 +13,7 @@ class Order:
     reply_bytes: the largest size of its answer.
     is_model: whether the payload is the model, as the payload rule sends it.
     work, steps: as an algorithm's message declares them; else the steps that its settings give.
+    scales_flops: as in its message.
     """
 
     payload: Payload
@@ -20,6 +21,7 @@ class Order:
     is_model: bool = True
     work: float = 1.0
     steps: int = 0
+    scales_flops: bool = True
 
     def extra_ns(self, device: Profile) -> int:
         """Return by how much its work is longer than the device's usual work, or shorter."""

@@ -5,7 +5,6 @@ each span is drawn by the seed. A job is audited too if it is the first to take 
 steps that it was timed for. The audit works on a copy of the model, so it changes nothing in a run.
 """
 
-from copy import deepcopy
 from dataclasses import replace
 from functools import cached_property
 from math import ceil, log
@@ -14,12 +13,14 @@ from pathlib import Path
 from flame.config.condition import Condition
 from flame.config.fleet.counted import ClientCosts
 from flame.core.compute import Request, Result, Work, Worked
+from flame.core.order import Order
 from flame.core.rng import derive
 from flame.counting.jobs import DeviceCopy, batches_of, is_counted_by_running
 from flame.counting.lengths import lengths_of
 from flame.errors import ConfigError
 from flame.hardware.counts import Counts
 from flame.hardware.work import CountedWork
+from flame.methods.algorithm.scratch import scratch_settings
 from flame.roles.roster import Roster
 from flame.runtime.compute.learner import Learner
 from flame.telemetry.audited import AuditedJob, JobBill, read_audit, write_audit
@@ -48,9 +49,7 @@ class Auditor:
         self, path: Path, condition: Condition, learner: Learner, work: CountedWork, roster: Roster
     ) -> None:
         self._path, self._condition, self._work, self._roster = path, condition, work, roster
-        # What a method adds to its own settings, such as a log, stays out of the run's.
-        self._learner = learner.with_method(deepcopy(condition.method))
-        self._audited = read_audit(path)
+        self._learner, self._audited = learner, read_audit(path)
 
     def finished(self, number: int, work: Request, worked: Result) -> None:
         """Audit a job if it is its turn. One that was cancelled leaves its turn to the next."""
@@ -64,35 +63,40 @@ class Auditor:
         if worked.timed_steps:
             occasions.add(f"steps {round(log(max(worked.steps, 1) / worked.timed_steps, 1.5))}")
         if new := occasions - self._audited.keys():
-            self._audited[min(new)] = self._audit(work, row.order.work if row.order else 1.0)
+            self._audited[min(new)] = self._audit(work, row.order)
             write_audit(self._path, self._audited)
 
-    def _audit(self, work: Work, declared_work: float) -> AuditedJob:
-        job = AuditedJob(work.node, work.version, declared_work)
+    def _audit(self, work: Work, order: Order | None) -> AuditedJob:
+        declared = order.work if order else 1.0
+        job = AuditedJob(work.node, work.version, declared)
         try:
             with self._learner.threads(), self._copy.counting():
-                charged, metered = self._counts(work, declared_work)
+                usual, metered = self._counts(work)
         except ConfigError as error:  # the run itself has computed this job
             return replace(job, failure=error.what)
-        return replace(job, charged=self._bill(work, charged), metered=self._bill(work, metered))
+        times = declared / self._work.loop(work.node).declared_work
+        charged = self._bill(work, Counts.in_sequence([(times, usual)]))
+        if order is not None and not order.scales_flops:
+            charged = replace(charged, flops=round(usual.flops))
+        return replace(job, charged=charged, metered=self._bill(work, metered))
 
-    def _counts(self, work: Work, declared_work: float) -> tuple[Counts, Counts]:
-        """Return what a job was charged, and what it takes.
+    def _counts(self, work: Work) -> tuple[Counts, Counts]:
+        """Return what a job is charged before its declared `work`, and what it takes.
 
         A client is charged for its usual batches. Here the charge is for the lengths that this
         job's happen to have, since their luck evens out.
         """
         condition, copy, counted = self._condition, self._copy, self._work
         task, samples, steps = self._learner.scope(work)
-        batches, loop = batches_of(condition.method, task, work, steps), counted.loop(work.node)
+        batches = batches_of(condition.method, task, work, steps)
         if not is_counted_by_running(condition):
-            by_table, metered = copy.plain_step(loop.step, work, batches)
+            by_table, metered = copy.plain_step(counted.loop(work.node).step, work, batches)
             return Counts.in_sequence([(steps, by_table)]), Counts.in_sequence([(steps, metered)])
         if counted.lengths:
             counted = replace(counted, lengths={work.node: lengths_of(copy.data, batches)})
         usual = ClientCosts(condition, counted).assignment(work.node, samples, steps)
-        charged = Counts.in_sequence([(declared_work / loop.declared_work, usual)])
-        return charged, copy.job(self._learner, work).counts
+        with scratch_settings(condition.method):
+            return usual, copy.job(self._learner, work).counts
 
     def _bill(self, work: Work, counts: Counts) -> JobBill:
         costs = ClientCosts(self._condition, self._work)

@@ -7,11 +7,11 @@ from flame.config.condition import Condition
 from flame.config.fleet.hardware import read_hardware
 from flame.core.compute import Work
 from flame.counting.grid import MOST_STEPS, BatchGrid
-from flame.counting.jobs import DeviceCopy, batches_of
+from flame.counting.jobs import DeviceCopy, batches_of, is_counted_by_running
 from flame.counting.lengths import length_of, survey_lengths
 from flame.counting.own_loops import Assignments, OwnLoops
 from flame.hardware.counts import Counts
-from flame.hardware.work import CountedWork, CountsByShape
+from flame.hardware.work import CountedWork, CountsByShape, LoopCounts
 from flame.methods.bins import OnBins
 from flame.methods.local_sgd import LocalSgd
 from flame.runtime.compute.learner import Learner
@@ -38,9 +38,14 @@ class WorkCounter:
         """Count one of flame's own methods, or the plain steps that a user's builds on."""
         passes = self._copy.passes
         with self._copy.counting():
-            loop = passes.loop(self._condition, self.grid)
-            loop = replace(loop, step=self._on_real_batches(loop.step))
             forward, lengths = passes.forward(self.grid), self.grid.survey.of_clients
+            try:
+                loop = passes.loop(self._condition, self.grid)
+                loop = replace(loop, step=self._on_real_batches(loop.step))
+            except (RuntimeError, TypeError):
+                if not is_counted_by_running(self._condition):
+                    raise
+                loop = LoopCounts(forward)  # a user's method may need no gradient, and have none
             return CountedWork((loop,), forward, {}, lengths, (*self._notes(),), self._devices)
 
     def by_running(

@@ -122,8 +122,8 @@ class DeviceCopy:
         """Run a user's method.
 
         rows: stand for all the client's data.
-        is_cut_short: whether it has fewer steps than in the run. It may then fail, for example
-            without a step of its optimizer, and counts as far as it came.
+        is_cut_short: whether it has fewer steps than in the run. flame may then refuse its
+            result, for example for lack of a step of its optimizer, but its work counts.
         """
         task, module = self._as_task, self.model.module
         if rows is not None:
@@ -132,7 +132,7 @@ class DeviceCopy:
         meter = WorkMeter([*module.parameters(), *module.buffers()], self.passes.meter)
         kept: Mapping[str, Tensor] = {}
         with self._as_task.isolated(function_of(work, self.condition.method)):  # removes hooks
-            with suppress(Exception) if is_cut_short else nullcontext(), meter:
+            with suppress(ConfigError) if is_cut_short else nullcontext(), meter:
                 kept = learner.work_on(task, work).kept
             return MeteredJob(meter.take(), kept)
 

@@ -47,10 +47,10 @@ Assignments = Callable[[str], TrialAssignment]
 
 @dataclass
 class ClientKind:
-    """Clients that do the same, and the job that is metered for them."""
+    """Clients that do the same. example: the job that is metered. nodes: by declared work."""
 
-    example: TrialAssignment
-    nodes: list[str] = field(default_factory=list)
+    example: Work
+    nodes: dict[float, list[str]] = field(default_factory=dict)
 
 
 @dataclass(frozen=True)
@@ -65,9 +65,13 @@ class OwnLoops:
         drawn = sorted(Random(0).sample(nodes, min(COMPARED_CLIENTS, len(nodes))))
         kinds_of = partial(self._kinds, ClientCosts(self.copy.condition, plain), assignment)
         kinds = kinds_of(nodes if vary else drawn, {*drawn}) or kinds_of(nodes, nodes)
-        loops = tuple(self._loop(kind.example, plain) for kind in kinds)
-        loop_of = {node: place for place, kind in enumerate(kinds) if place for node in kind.nodes}
-        return replace(plain, loops=loops, loop_of=loop_of, plain=plain.loops[0])
+        loops, loop_of = list[LoopCounts](), dict[str, int]()
+        for kind in kinds:
+            loop = self._loop(kind.example, plain)
+            for declared_work, members in kind.nodes.items():
+                loop_of |= dict.fromkeys(members if loops else (), len(loops))
+                loops.append(replace(loop, declared_work=declared_work))
+        return replace(plain, loops=tuple(loops), loop_of=loop_of, plain=plain.loops[0])
 
     def step(self, work: Work) -> Counts:
         """Count only one step, on the largest batch. That takes a fraction of a whole job."""
@@ -98,27 +102,27 @@ class OwnLoops:
             sent, device = assignment(node), costs.device(node)
             form = sent.form, device and device.name
             is_compared = node in compared or form not in by_form
-            signature = self._signature(sent, common_batch) if is_compared else by_form[form]
+            signature = self._signature(sent.work, common_batch) if is_compared else by_form[form]
             is_expected = by_form.setdefault(form, signature) == signature
             if not is_expected and len(compared) < self.copy.condition.trainers:
                 return []
-            kind = kinds.setdefault(signature, ClientKind(sent))
-            kind.nodes.append(node)
-            kind.example = max(kind.example, sent, key=self._fullness)
+            kind = kinds.setdefault(signature, ClientKind(sent.work))
+            kind.nodes.setdefault(sent.declared_work, []).append(node)
+            kind.example = max(kind.example, sent.work, key=self._fullness)
         return [*kinds.values()]
 
-    def _signature(self, sent: TrialAssignment, batch: Rows) -> Hashable:
-        step = self._short(sent.work, batch).counts
+    def _signature(self, work: Work, batch: Rows) -> Hashable:
+        step = self._short(work, batch).counts
         totals = step.flops, step.total(CALLS), step.peak_bytes
-        return sent.declared_work, *(f"{total:.2g}" for total in totals)
+        return tuple(f"{total:.2g}" for total in totals)
 
-    def _fullness(self, sent: TrialAssignment) -> tuple[int, int]:
+    def _fullness(self, work: Work) -> tuple[int, int]:
         """A job stands well for others if it has several steps, and more than one full batch."""
-        _, samples, steps = self.learner.scope(sent.work)
+        _, samples, steps = self.learner.scope(work)
         return min(samples, 2 * self.grid.sizes[-1]), min(steps, ENOUGH_STEPS)
 
-    def _loop(self, sent: TrialAssignment, plain: CountedWork) -> LoopCounts:
-        copy, work = self.copy, sent.work
+    def _loop(self, work: Work, plain: CountedWork) -> LoopCounts:
+        copy = self.copy
         whole, kept = copy.job(self.learner, work)
         if kept:  # all jobs of a client but its first begin with a state
             work = replace(work, kept=dict(kept))
@@ -126,15 +130,18 @@ class OwnLoops:
         task, _, steps = self.learner.scope(work)
         batches = batches_of(copy.condition.method, task, work, steps)
         if self._takes_steps:
-            loop = self._in_parts(whole, work, batches, plain)
-            return replace(loop, declared_work=sent.declared_work)
+            return self._in_parts(whole, work, batches, plain)
         shape = self.grid.count(lambda rows: self._short(work, rows).counts)
         return LoopCounts(shape.fitted(whole, copy.by_table(shape, batches), 1))
 
     def _in_parts(
         self, whole: Counts, work: Work, batches: Sequence[Rows], plain: CountedWork
     ) -> LoopCounts:
-        """Divide the counts of a job among its steps, the client's data, and the rest."""
+        """Divide the counts of a job: whole = once + steps x step + batches of data x over_data.
+
+        A job of one step has all of `once` and `over_data`. If the client has only that step's
+        batch, it lacks the further data too.
+        """
         shape = plain.loops[0].step if whole.backward_flops else plain.forward
         first, later = (self.copy.by_table(shape, part) for part in (batches[:1], batches[1:]))
         one_step, one_batch = self._short(work).counts, self._short(work, batches[0]).counts
@@ -161,7 +168,8 @@ class OwnLoops:
         method = self.copy.condition.method
         if isinstance(method, LocalSgd):
             size = method.batch_size if rows is None else len(rows)
-            limits = {"steps": steps, "epochs": None, "seconds": None, "batch_size": size}
+            epochs = method.epochs and max(method.epochs, steps)  # `fit` may compute with it
+            limits = {"steps": steps, "epochs": epochs, "seconds": None, "batch_size": size}
             method = method.model_copy(update=limits)
         if isinstance(work, PlannedWork):
             work = replace(work, plan=replace(work.plan, steps=None, samples=None))

@@ -157,7 +157,8 @@ class AlgorithmOrders(Orders):
         if reply_bytes is None:
             reply_bytes = self._wire.reply_bytes(packed.tensors)
         payload = Payload("full", packed.tensors, plan=plan)
-        return Order(payload, int(reply_bytes), False, work, steps or self._clients.steps(now))
+        steps = steps or self._clients.steps(now)
+        return Order(payload, int(reply_bytes), False, work, steps, declared.scales_flops)
 
     def misfit(self, node: str, order: Order, reply: Payload) -> str | None:
         method = f"`method: {self._algorithm.type}`"

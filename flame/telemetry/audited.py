@@ -103,10 +103,12 @@ def _in_words(cost: str, value: float) -> str:
 
 
 def _remedies(job: AuditedJob, misses: Misses) -> Iterator[str]:
-    if work := misses.get("seconds", misses.get("flops")):
+    if misses.keys() == {"flops"} and job.charged and job.charged.seconds:
+        yield "its time is right, so see `scales_flops` of `flame.Message` if it declares `work`"
+    elif work := misses.get("seconds", misses.get("flops")):
         needed = job.declared_work * work[1] / work[0] if work[0] else job.declared_work
         yield (
-            f"let `send` of a `flame.Algorithm` declare `flame.Message(..., work={needed:.2g})`"
+            f"in a `flame.Algorithm`, `send` can declare `flame.Message(..., work={needed:.2g})`"
             " for such jobs, or their `steps`"
         )
     if "memory" in misses:

@@ -51,7 +51,9 @@ def test_a_wrong_bill_is_named_by_the_run_its_table_and_its_curve_file(on_board,
         run = flame.run(on_board(LaterTwice()), runs=tmp_path)
     saved = tmp_path / "saved.curve.json"
     saved.write_text(curve_text(RunDir(run.path)))
-    for source in (run.path, saved):
+    with pytest.warns(TaskWarning, match="round 4"):
+        longer = flame.run(on_board(LaterTwice(), stop={"rounds": 5}), runs=tmp_path, resume=True)
+    for source in (run.path, saved, longer.path):
         assert "the counted costs are off" in str(flame.open_runs([source]).table())
 
 

@@ -9,6 +9,7 @@ from flame.config.fleet.client_models import ModelledClients
 from flame.config.fleet.devices import Workloads
 from flame.counting.own_loops import OwnLoops
 from flame.examples.algorithms.fedrolex import FedRolex
+from flame.methods.baselines.centralized import Centralized
 from flame.tasks.pytorch.nested import tensors
 from tests.counting.small import (
     FIRST,
@@ -132,6 +133,12 @@ class Heads(flame.Algorithm):
         return super().fit(client)
 
 
+class HeadsByEpochs(Heads):
+    def fit(self, client):
+        client.log(share=1 / self.epochs)
+        super().fit(client)
+
+
 class Remembering(flame.TorchMethod):
     def fit(self, client):
         before = client.frozen_copy(client.state["model"]) if client.state else None
@@ -162,6 +169,7 @@ class TwoLosses(flame.Method):
         (TwoGradients(epochs=2), 0, 2 * 25 * 2 * GRADIENT),
         (Heads(), 2, 25 * GRADIENT),
         (Heads(), 3, 25 * (FORWARD + SECOND)),
+        (HeadsByEpochs(), 3, 25 * (FORWARD + SECOND)),
         (Remembering(), 0, 25 * (GRADIENT + FORWARD)),
         (LossFirst(epochs=3), 0, 25 * (3 * GRADIENT + FORWARD)),
         (TwoLosses(), 0, 25 * 2 * FORWARD),
@@ -239,6 +247,29 @@ def test_a_model_is_counted_on_real_batches():
         for name in ("SGD", "Adam")
     )
     assert adam - plain >= 2 * 2 * 4 * 5 * 500
+
+
+class Pooling(Centralized):
+    def work(self, task, given):
+        return super().work(task, given)
+
+
+@pytest.mark.slow
+def test_a_method_that_pools_the_samples_is_counted_on_all():
+    made = condition(Pooling(), TwoLayers(sizes=(7, 25, 63, 140)), goal=1, concurrency=1)
+    workloads = Workloads(made, opened(made).facts.work)
+    assert workloads.counts("t0", 235).flops == pytest.approx(235 * GRADIENT)
+
+
+class Signs(nn.Linear):
+    def forward(self, x):
+        return super().forward(x).sign().detach()
+
+
+@pytest.mark.slow
+def test_a_method_without_gradients_may_have_a_model_without_them():
+    made = condition(TwoLosses(), task(model=lambda: Signs(4, 2)))
+    assert counts_of(made).flops == pytest.approx(2 * 10 * 2 * 4 * 2)
 
 
 class SameLoop(flame.Algorithm):

@@ -196,7 +196,6 @@ def test_fedkseed_pays_for_its_growing_replay(tmp_path):
     board = device_file(tmp_path, prices={"all": {"gflop_s": 100, "gb_s": 0.01}})
     method = FedKSeed(seeds=10**5, steps=2, replay_cost=1 / 6)
     made = condition(method, hardware=board, stop={"rounds": 3})
-    # `work` scales the FLOPs too, though a replay has none. The audit finds the seconds right.
-    with pytest.warns(TaskWarning, match=r"was charged \S+ GFLOPs in"):
-        ends = flame.run(made, runs=tmp_path).curve()["time_s"]
+    ends, flops = flame.run(made, runs=tmp_path).curve()["time_s", "flops"]
+    assert (flops / flops[0]).to_list() == [1, 2, 3]
     assert (ends / ends[0]).to_list() == pytest.approx([1, 8 / 3, 5])  # 8 more moves a round

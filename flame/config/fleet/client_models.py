@@ -26,15 +26,14 @@ class ModelledClients:
         self._plain = Workloads(condition, counted.work.in_plain_steps()) if counted else workloads
 
     def profile(self, client: int, stamp: int) -> ClientProfile:
-        """It has plain steps, or an algorithm that saves work would see its own savings."""
-        plain, counted = self._plain, self._workloads.counted
-        usual = self._usual(plain, client, stamp)
-        link, steps = self._networks[usual.node], self._steps(plain, usual)
+        """It has the time of plain steps, or an algorithm would see what it has saved."""
+        usual, counted = self._usual(self._plain, client, stamp), self._workloads.counted
+        link = self._networks[usual.node]
         device = counted.device(usual.node) if counted else None
         return ClientProfile(
             usual.samples,
-            steps,
-            in_seconds(usual.delay_ns) / steps,
+            self.steps(usual),
+            in_seconds(usual.delay_ns) / self._steps(self._plain, usual),
             device.name if device else None,
             device.memory_gb if device else None,
             link.mbit("down"),

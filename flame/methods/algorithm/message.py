@@ -19,12 +19,14 @@ class Message:
     work: time of its work, as a multiple of what these steps take with the whole model.
     steps: number of its local steps; None for what `epochs` or `steps` of the method give.
     reply_bytes: size of its reply; None if that is as large as the message.
+    scales_flops: whether the counted FLOPs grow with `work`, as its time does.
     """
 
     tensors: Named
     work: float = 1.0
     steps: int | None = None
     reply_bytes: int | None = None
+    scales_flops: bool = True
 
     def __post_init__(self) -> None:
         if not (isfinite(self.work) and self.work > 0):

@@ -23,7 +23,7 @@ class TrainerHistory(Protocol):
 
     @property
     def utility(self) -> float:
-        """U of its last accepted update; 0 if there is none."""
+        """Oort's utility of its last accepted update, which grows with the loss; else 0."""
 
     @property
     def last(self) -> int:
@@ -165,8 +165,8 @@ class SelectView:
     missed: the trainers that were dropped as stragglers.
     round_trip: modelled ns for a trainer's download of the full model, its work and its upload.
         With a `flame.Algorithm`, for the last message that the trainer was sent, if there was one.
-    samples_used: number of different samples that a trainer's assignment trains on. Both are None
-        with `selectors: simplified`.
+    samples_used: number of different samples that a trainer's assignment trains on. This and
+        `round_trip` are None with `selectors: simplified`.
     costs_vary: whether these two may change during the run.
     goal: the condition's, for `CohortRule.cohort`.
     """
@@ -212,7 +212,10 @@ class SelectRule(Protocol):
         ...
 
     def scores(self, state: Any) -> Any:
-        """Return the scores of the last selection, for telemetry; None if there are none."""
+        """Return None, or for the records a list with a `flame.telemetry.records.Score` for each
+        trainer of the last selection. Its fields are Oort's: `trainer`, `how` (`exploit`,
+        `explore` or `fill`), `score`, `utility`, `uncertainty` and `penalty`.
+        """
         ...
 
 

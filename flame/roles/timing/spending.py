@@ -44,8 +44,9 @@ class Spending:
         if plan is not None and plan.samples is not None:
             samples = plan.samples
         counts = self._workloads.counts(row.node, samples, plan.steps if plan else None)
-        declared = row.order.work if row.order else 1.0
-        times = declared / self._costs.work.loop(row.node).declared_work
+        times = 1.0
+        if row.order is not None and row.order.scales_flops:
+            times = row.order.work / self._costs.work.loop(row.node).declared_work
         return Spent(float(round(times * counts.flops)), round(counts.peak_bytes))
 
     def end(self, row: Row, cancelled_at: int | None = None) -> None:

@@ -70,7 +70,7 @@ from flame.tasks.surrogate import Surrogate
 from flame.tasks.task import FROZEN, PLAIN, TRIED, Facts, OpenTask, Rows, Setting
 from flame.tasks.torch_mode import TorchMode
 from flame.tasks.toy import Toy
-from flame.tasks.views import only_arrived, with_rows
+from flame.tasks.views import only_arrived, pooled, with_rows
 from flame.tensors.results import as_results
 from flame.vectors import Vector, from_bfloat16, mean, norm, tensor, vector
 
@@ -213,7 +213,7 @@ class Learner:
     def scope(self, work: Work) -> tuple[OpenTask, int, int]:
         """Return the task as a piece of work finds it, and the samples and steps that it has."""
         (samples, unit_s), method = self._workload(work), self._condition.method
-        task = self.task
+        task = pooled(self.task) if method.pools_samples else self.task
         if self._condition.streaming is not None:
             task = self._arrived(task, {work.node: samples})
         if not isinstance(method, LocalSgd):

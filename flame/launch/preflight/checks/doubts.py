@@ -37,7 +37,7 @@ def judge(condition: Condition, facts: Facts, notes: TrialNotes) -> list[str]:
 
 
 def _wrong_steps(condition: Condition, notes: TrialNotes) -> Iterator[str]:
-    """The records of the run tell of later rounds. Counted work has its audit instead."""
+    """The records of the run tell of later rounds. With `hardware`, all steps are counted."""
     if condition.hardware:
         return
     mistimed = [job for job in notes.jobs if job.timed_steps is not None and job.version == 0]

@@ -1,18 +1,11 @@
 """Compares an algorithm's results with FedAvg's. Many slips leave FedAvg, whatever their code."""
 
-from typing import Any
-
 from flame.core.compute import Request, Result, Worked
 from flame.methods.algorithm import Algorithm, Scheduler
+from flame.methods.algorithm.scratch import own_settings
 from flame.methods.method import Method
 from flame.runtime.compute.comparing import first_difference
 from flame.runtime.compute.learner import Learner
-
-
-def own_settings(method: Method) -> dict[str, Any]:
-    """Return the settings that an algorithm has beside those of `Algorithm`."""
-    names = (name for name in type(method).model_fields if name not in Algorithm.model_fields)
-    return {name: getattr(method, name) for name in names}
 
 
 def acting_settings(method: Method) -> list[str]:

@@ -1,17 +1,11 @@
 """The one trial before a run. It computes and takes notes; `doubts` draws the conclusions."""
 
-from collections.abc import Iterator
-from contextlib import contextmanager
-from copy import deepcopy
-
 from flame.config.condition import Condition
 from flame.core.compute import Evaluate, Evaluated
 from flame.launch.preflight.trial.counting import TrialCounter, verify_passes
 from flame.launch.preflight.trial.first_round import needs_rounds, try_first_rounds
-from flame.launch.preflight.trial.like_fedavg import own_settings
 from flame.launch.preflight.trial.notes import TrialNotes
-from flame.methods.algorithm import Algorithm
-from flame.methods.method import Method
+from flame.methods.algorithm.scratch import scratch_settings
 from flame.roles.aggregator import Aggregator
 from flame.roles.stop_rules import metrics_of
 from flame.runtime.compute.learner import Learner
@@ -25,7 +19,7 @@ def make_trial(condition: Condition, learner: Learner) -> tuple[TrialNotes, Aggr
     Raises ConfigError if the user's code fails.
     """
     notes, aggregator = TrialNotes(), None
-    with _scratch_settings(condition.method):
+    with scratch_settings(condition.method):
         counter = TrialCounter(condition, learner) if condition.counts_work else None
         if counter is not None and condition.hardware:
             # A method's own work is counted with the messages of the rounds. So their devices take
@@ -47,14 +41,3 @@ def make_trial(condition: Condition, learner: Learner) -> tuple[TrialNotes, Aggr
         notes.metrics = [*metrics_of(evaluated, facts.score)]
     notes.warnings[:0] = learner.trial_warnings
     return notes, aggregator
-
-
-@contextmanager
-def _scratch_settings(method: Method) -> Iterator[None]:
-    """Keep what an algorithm adds to its settings, such as a log, out of the run's condition."""
-    settings = own_settings(method) if isinstance(method, Algorithm) else {}
-    vars(method).update(deepcopy(settings))
-    try:
-        yield
-    finally:
-        vars(method).update(settings)
