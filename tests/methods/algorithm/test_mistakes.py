@@ -249,7 +249,8 @@ class FailsLater(flame.Algorithm):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("where", ["send", "combine"])
-def test_an_error_in_a_later_round_shows_its_line(where):
+def test_an_error_in_a_later_round_shows_its_line(where, caplog):
     run = flame.run(condition(FailsLater(where=where)))
     assert run.verdict == "CRASH"
+    assert run.reason in caplog.text
     assert f'of `test_mistakes.py`: assert (self.where, server.version) != ("{where}"' in run.reason
