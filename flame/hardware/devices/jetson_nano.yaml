@@ -12,7 +12,7 @@ fit:
   caveat: only forward passes in float16 were measured, and training in float32 may be much slower
 sources:
   prices: fitted to 18 published times of torchvision's CNNs on one picture (github.com/NVIDIA-AI-IOT/torch2trt,
-    `benchmarks/JETSON_NANO.md`). Measured was only a forward pass in float16, in plain torch. That training
+    its folder `benchmarks`). Measured was only a forward pass in float16, in plain torch. That training
     in float32 has the same prices is assumed, and so is that all kinds of operations do
   memory_gb: 'assumed: the board''s 4 GB, less 2 GB for system, CUDA and torch'
   watts.computing, watts.sending, watts.receiving, watts.waiting: 'assumed: the 10 W mode when computing,

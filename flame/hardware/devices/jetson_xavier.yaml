@@ -11,7 +11,7 @@ fit:
   caveat: only forward passes in float16 were measured, and training in float32 may be much slower
 sources:
   prices: fitted to 29 published times of torchvision's CNNs on one picture (github.com/NVIDIA-AI-IOT/torch2trt,
-    `benchmarks/JETSON_XAVIER.md`). Measured was only a forward pass in float16, in plain torch. That
+    its folder `benchmarks`). Measured was only a forward pass in float16, in plain torch. That
     training in float32 has the same prices is assumed, and so is that all kinds of operations do
   memory_gb: 'assumed: the 16 GB of the first AGX Xavier, less 2 GB for system, CUDA and torch'
   watts.computing, watts.sending, watts.receiving, watts.waiting: 'assumed: the 30 W mode when computing,
