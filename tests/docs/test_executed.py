@@ -57,10 +57,6 @@ PARSED_ONLY = {
     "FLAME_WORKER_KEY=": "serves until Ctrl-C; tests/pairs/test_staying.py",
     "flame probe": "needs that broker; tests/pairs/test_hosts.py",
     "flame run toy --free --broker": "needs other hosts; bench/real/staying_workers.py",
-    "flame sweep toy-rates --free --broker": "needs other hosts; bench/real/staying_workers.py",
-    "flame run quick --mode both --broker": "needs that broker; tests/pairs/test_hosts.py",
-    "flame run local --free --broker": "needs three hosts; tests/testbed/test_remote.py",
-    "flame forecast local --plot": "needs their runs; tests/testbed/test_remote.py",
     "flame calibrate": "its exit code depends on the load; tests/testbed/test_remote.py",
     "flame replicate": "makes three real runs; tests/testbed/test_calibrate.py",
 }

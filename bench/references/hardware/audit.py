@@ -72,7 +72,7 @@ def of_shipped(runs, *only):
         report(name, flame.Condition(task=Digits(), baseline=name, **settings), runs)
     with chdir(Path(__file__).parents[3] / "examples" / "algorithms"):
         examples = load(Path("experiments.yaml"))
-        for run_set in ("algorithms", "schedulers"):
+        for run_set in ("algorithms", "schedulers", "adapters"):
             patches = [Patch.parse("hardware=phones"), Patch.parse("stop.rounds=10")]
             for resolved in examples.resolve(run_set, patches=patches):
                 report(resolved.condition.baseline, resolved.condition, runs)
