@@ -1,5 +1,6 @@
 """Runs a baseline by its name on the clients of `bench.references.conformance.work`."""
 
+import warnings
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -72,7 +73,9 @@ def simulate(
     condition = flame.Condition(**fields | sizes | changes)
     run = flame.run(condition, runs=runs)
     assert run.verdict == "COMPLETED", run.reason
-    model = run.model().merge_and_unload() if lora else run.model()
+    with warnings.catch_warnings():  # the references have the server's model too
+        warnings.filterwarnings("ignore", "this is the server's")
+        model = run.model().merge_and_unload() if lora else run.model()
     return Simulated(work.weights_of(model), _cycles(run, condition), run)
 
 
