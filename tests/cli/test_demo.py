@@ -22,7 +22,7 @@ SETTING = r"(?<![\w/.])[a-z]+_[a-z_]+(?![\w/])"
 def test_a_newcomer_can_read_the_demo(flame, monkeypatch):
     monkeypatch.setenv("FLAME_DATA", str(ROOT / "data"))
     monkeypatch.setenv("FLAME_CORES", "1")
-    script = (ROOT / "expt_scripts" / "demo.sh").read_text()
+    script = (ROOT / "expt_scripts" / "demo.sh").read_text().replace("\\\n", "")
     for dear, cheap in CHEAPER.items():
         assert dear in script
         script = script.replace(dear, cheap)
@@ -33,7 +33,8 @@ def test_a_newcomer_can_read_the_demo(flame, monkeypatch):
         printed += result.output
 
     assert re.findall(JARGON, printed) == []
-    assert re.findall(SETTING, printed) == []
+    # The rows of the first screen show the settings that differ from the defaults, by their names.
+    assert re.findall(SETTING, printed[printed.index("a cycle collects") :]) == []
     assert printed.index("a cycle collects") < printed.index("] cycle 0")
     assert [*Counter(re.findall(r"warning:? +(.*)", printed)).values()] == [1]
     first_run = printed.partition("COMPLETED")[0]

@@ -195,7 +195,7 @@ def test_a_command_does_what_the_page_says(
         place.cut_short()
     if (more := MORE.get(kind)) and more.split()[0] not in line:
         line += f" {more}"
-    if (beside := page.parent / "experiments.yaml").is_file() and page.parent != ROOT:
+    if (beside := page.parent / "experiments.yaml").is_file() and "examples" in page.parts[-3:]:
         folder = place.folder / page.parent.name
         copytree(beside.parent, folder, dirs_exist_ok=True)
         if "runs" in line.split():  # the command that would have made them may only be parsed

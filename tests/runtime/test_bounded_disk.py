@@ -12,6 +12,8 @@ from flame.launch.preflight.estimates import disk
 from flame.launch.preflight.findings import examine
 from flame.launch.preflight.plan import Plan
 from flame.launch.run import resume
+from flame.methods.steps import resident
+from flame.methods.steps.step_loop import Trained
 from flame.runtime.books import blobs, spill
 from flame.runtime.books.checkpoint import Checkpoint
 from flame.runtime.replay import recorded_steps, replay
@@ -59,7 +61,7 @@ def test_a_real_run_is_replayed_without_its_tensors(of, tmp_path):
 @pytest.mark.slow
 def test_other_bits_are_named_and_never_identical(tmp_path, monkeypatch):
     run = flame.run(wide(), flame.World(blobs="0"), runs=tmp_path)
-    monkeypatch.setattr("flame.methods.steps.resident.difference", lambda a, b: (a - b) * 1.0001)
+    monkeypatch.setattr(resident, "Trained", lambda delta, *rest: Trained(delta * 1.0001, *rest))
     [said] = outcomes(run)
     assert "now has other bits" in said
 
