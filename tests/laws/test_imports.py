@@ -1,21 +1,21 @@
 """Imports follow the contracts in `.importlinter`, and there are no import cycles."""
 
 import configparser
-import io
 import subprocess
 import sys
-from contextlib import redirect_stdout
 from pathlib import Path
 
 import grimp
 import pytest
-from importlinter.cli import EXIT_STATUS_ERROR, EXIT_STATUS_SUCCESS, lint_imports
+from importlinter.cli import EXIT_STATUS_ERROR, EXIT_STATUS_SUCCESS
+
+from tests.waiting import COMMAND_S
 
 ROOT = Path(__file__).parents[2]
 
 BAD = """
 [importlinter]
-root_packages = flame
+root_package = flame
 
 [importlinter:contract:upside-down]
 name = the core is above the roles
@@ -32,10 +32,10 @@ def at_the_root(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def lint(file: Path) -> tuple[int, str]:
-    said = io.StringIO()
-    with redirect_stdout(said):
-        status = lint_imports(config_filename=str(file), no_cache=True)
-    return status, said.getvalue()
+    """Run the linter in its own process, because it switches off all loggers that exist."""
+    command = [Path(sys.executable).with_name("lint-imports"), "--config", file, "--no-cache"]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=COMMAND_S, check=False)
+    return done.returncode, done.stdout + done.stderr
 
 
 @pytest.mark.slow
@@ -47,7 +47,9 @@ def test_the_contracts_are_kept() -> None:
 def test_a_broken_contract_is_found(tmp_path: Path) -> None:
     file = tmp_path / ".importlinter"
     file.write_text(BAD)
-    assert lint(file)[0] == EXIT_STATUS_ERROR
+    status, said = lint(file)
+    assert status == EXIT_STATUS_ERROR
+    assert "the core is above the roles BROKEN" in said
 
 
 def cycles(graph: grimp.ImportGraph) -> list[str]:
