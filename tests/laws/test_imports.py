@@ -33,7 +33,7 @@ def at_the_root(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def lint(file: Path) -> tuple[int, str]:
     """Run the linter in its own process, because it switches off all loggers that exist."""
-    command = [Path(sys.executable).with_name("lint-imports"), "--config", file, "--no-cache"]
+    command = [Path(sys.executable).with_name("lint-imports"), file, "--no-cache"]
     done = subprocess.run(command, capture_output=True, text=True, timeout=COMMAND_S, check=False)
     return done.returncode, done.stdout + done.stderr
 
