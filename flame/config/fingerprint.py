@@ -1,6 +1,8 @@
 """Fingerprints: which runs can be compared, and which are the same.
 
-`run_fp` covers the whole condition. A real and a simulated run with the same `run_fp` are a pair.
+`run_fp` covers the whole condition, except for the `limits` that change no decision. A real and a
+simulated run with the same `run_fp` are a pair.
+
 `condition_fp` covers the fields that compared baselines must share. `seedless_fp` covers everything
 except the seed. Newer settings count only where they are used (`flame.migrations.added`).
 

@@ -95,7 +95,8 @@ class World(Frozen):
     unplanned: trainers that a real run lost and got back, for its twin (`flame.twin`).
     twin_of: the id of that real run.
     wait: whether a real run waits for the modelled delays. If not, it keeps their order and takes
-        only as long as its computing (exact tier).
+        only as long as its computing (exact tier). Planned crashes still come at their wall time,
+        which may be after the end of such a run.
     pool: number of compute processes (sim); 0 to compute in the main process; `auto` for as many
         as the work, the cores, the GPUs and the memory make useful.
     executor: `stacked` to compute the gradients of many trainers in one call, which helps small

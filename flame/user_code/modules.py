@@ -101,7 +101,7 @@ def read_modules(names: Iterable[str], plug_in: str = "") -> dict[str, Module]:
 
 
 def is_users(name: str, own_package: str = "") -> bool:
-    """Whether a module of that name would be the user's."""
+    """Whether a module of that name would be the user's, as one of an editable install is."""
     package = name.partition(".")[0]
     if package in ("flame", "parity", *SCRIPTS):
         return name.startswith(EXAMPLES)

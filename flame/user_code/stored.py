@@ -11,6 +11,8 @@ trusted`, where it gets when this user starts a run with it, or asks for it with
 
 `flame check` and `flame parity` run the copy only if the current folder or Python's path has the
 same code, and otherwise skip the replay. In Python, `RunDir(path).trust_code()` allows it.
+
+If the run was moved, paths that are relative to a module's `__file__` start in the current folder.
 """
 
 from contextlib import suppress

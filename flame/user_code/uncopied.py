@@ -1,7 +1,8 @@
 """Finds the user's modules that a run uses without having a copy of them.
 
 A library may import one by its name, which no `import` of the user's code shows. An edit of such a
-module would change the results, but not the fingerprint.
+module would change the results, but not the fingerprint. It isn't found if its name is computed,
+and only the script, a pool or the processes of a real run import it.
 """
 
 import re

@@ -32,6 +32,7 @@ from parity.exhibits import Samples
 from parity.rung import Measure
 
 ALPHA = 0.01
+"""The level of the test for chance, over all measures together."""
 DRAWS = 9_999
 """Number of permutations: enough for Holm's procedure with a hundred measures."""
 LOOK = 999

@@ -1,7 +1,8 @@
 """Sampling with replacement, which many proofs of convergence assume (Li et al., ICLR 2020).
 
 A cohort is a multiset. A trainer that is drawn twice trains once, and the commit takes its update
-twice (`flame.roles.cycle.as_drawn`).
+twice (`flame.roles.cycle.as_drawn`). So a round may have fewer than `goal` uploads, and the
+`combine` of an algorithm gets that reply twice.
 """
 
 from typing import Literal

@@ -67,7 +67,10 @@ def read_weights(path: Path, facts: Facts) -> dict[str, Tensor]:
 
 
 def unloaded_weights(path: Path, facts: Facts) -> Iterator[str]:
-    """Yield a warning if a file that `read_weights` has taken has other frozen weights."""
+    """Yield a warning if a file that `read_weights` has taken has other frozen weights.
+
+    They aren't compared if they take over 64 MiB.
+    """
     frozen = {name: each for name, each in facts.rest.items() if isinstance(each, Tensor)}
     if not frozen:
         return
