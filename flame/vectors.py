@@ -269,4 +269,5 @@ def from_bfloat16(values: Tensor, dtype: str) -> Tensor:
     if values.dtype != "bfloat16":
         return values
     halves = np.frombuffer(values.data, np.uint16).reshape(values.shape)
-    return tensor((halves.astype(np.uint32) << np.uint32(16)).view(np.float32).astype(dtype))
+    with np.errstate(invalid="ignore"):  # a signalling NaN becomes a quiet one
+        return tensor((halves.astype(np.uint32) << np.uint32(16)).view(np.float32).astype(dtype))

@@ -181,6 +181,7 @@ EXECUTED = {
 
 @pytest.mark.slow
 @pytest.mark.real
+@pytest.mark.filterwarnings("ignore:(Secure RNG|Full backward hook)")  # of Opacus
 @pytest.mark.parametrize(
     ("command", "page"),
     EXECUTED.items(),
