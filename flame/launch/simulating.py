@@ -18,7 +18,7 @@ from flame.launch.preflight.preparing import PreparedRun
 from flame.launch.ui import Ui
 from flame.runtime.assembly import Roles
 from flame.runtime.books.checkpoint import Checkpoint, keeper
-from flame.runtime.books.client_models import ClientModels
+from flame.runtime.books.client_models import ClientModelFiles
 from flame.runtime.books.process_books import (
     Books,
     open_books,
@@ -112,7 +112,7 @@ def _run_simulation(
     notes = prepared.notes
     if notes and notes.jobs and world.executor is None:  # another may give other bits
         executor = ReusingExecutor(executor, notes.results)
-    models = ClientModels(path, world) if condition.method.has_personal_models else None
+    models = ClientModelFiles(path, world) if condition.method.has_personal_models else None
     audit = None
     if facts.work is not None and facts.work.is_audited:
         from flame.counting.audit import Auditor  # imports torch

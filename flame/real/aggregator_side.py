@@ -55,7 +55,7 @@ from flame.real.transport.session import Dispatches, life_of
 from flame.roles.aggregator import Aggregator
 from flame.roles.inbox import UPDATE
 from flame.roles.stuck import stuck_table
-from flame.runtime.books.client_models import ClientModels
+from flame.runtime.books.client_models import ClientModelFiles
 from flame.telemetry.records import AggEval, AggRound, Fault, Lateness, Peer
 
 SHOWN_TRAINERS = 5
@@ -104,7 +104,7 @@ class AggregatorSide:
         lives: int = 0,
         invitations: Mapping[str, Invitation] | None = None,
         prune: Callable[[Mapping[str, int]], None] | None = None,
-        models: ClientModels | None = None,
+        models: ClientModelFiles | None = None,
     ) -> None:
         limits, self._prune, self._models = aggregator.condition.limits, prune, models
         self._aggregator, self._digests, self._report = aggregator, digests, report

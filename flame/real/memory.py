@@ -18,7 +18,7 @@ from flame.core.compute import Worked
 from flame.core.effects import Effect
 from flame.core.events import ComputeDone, Event, Remembered, TimerKey
 from flame.core.machine import Machine
-from flame.runtime.books.client_models import ClientModels
+from flame.runtime.books.client_models import ClientModelFiles
 from flame.runtime.books.spill import Spill
 from flame.system.durable import move_durably
 from flame.tensors import bags
@@ -84,7 +84,7 @@ class PersistentTrainer:
     """A trainer whose memory and personal model are stored before its answer is sent."""
 
     def __init__(
-        self, client: str, trainer: Machine, memories: Memories, models: ClientModels | None
+        self, client: str, trainer: Machine, memories: Memories, models: ClientModelFiles | None
     ) -> None:
         self._models = models
         self._client, self._trainer, self._memories = client, trainer, memories

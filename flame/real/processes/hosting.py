@@ -19,7 +19,7 @@ from flame.real.transport.mqtt import MqttTransport
 from flame.real.transport.session import incarnation_of
 from flame.real.worker_side import WorkerSide
 from flame.roles.trainer import trainers
-from flame.runtime.books.client_models import ClientModels
+from flame.runtime.books.client_models import ClientModelFiles
 from flame.runtime.books.process_books import Books, open_books, presence
 from flame.runtime.compute.executors import ComputeThread
 from flame.runtime.compute.learner import Learner
@@ -105,7 +105,7 @@ def serve(
     machines: dict[str, Machine] = {node: everybody[node] for node in nodes}
     keeps_models = condition.method.has_personal_models and name not in world.joining
     if condition.remembers or keeps_models:
-        models = ClientModels(spec.run, world) if keeps_models else None
+        models = ClientModelFiles(spec.run, world) if keeps_models else None
         machines = {
             node: PersistentTrainer(node, machine, memories, models)
             for node, machine in machines.items()

@@ -26,7 +26,7 @@ LEAST_BYTES = 100_000
 """A smaller model counts as so large, which bounds the number of files, and so their time."""
 
 
-class ClientModels:
+class ClientModelFiles:
     """The files of one run. The clients that train first get the room that there is."""
 
     def __init__(self, run: Path, world: World) -> None:
