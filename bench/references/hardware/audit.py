@@ -69,6 +69,8 @@ def report(name, condition, runs):
 def of_shipped(runs, *only):
     for name in only or shipped().baselines:
         settings = {"hardware": "phones", "trainers": 10, "stop": {"cycles": 6}, **SKEWED}
+        if name == "local_only":  # it has no server's model to score
+            settings["eval"] = {"held_out": 0.2}
         report(name, flame.Condition(task=Digits(), baseline=name, **settings), runs)
     with chdir(Path(__file__).parents[3] / "examples" / "algorithms"):
         examples = load(Path("experiments.yaml"))
