@@ -23,6 +23,7 @@ import torch
 import flame
 from bench.peers import models
 from bench.peers.launch import private_home
+from bench.peers.work import CNN
 from flame.runtime.compute.cluster import connect
 
 TURNS = 5
@@ -32,7 +33,7 @@ class Pictures(flame.Task):
     """The CNN of the benchmarks, on 10 000 random pictures."""
 
     def model(self) -> torch.nn.Module:
-        return models.cnn()
+        return CNN()
 
     def train(self) -> models.Batch:
         return models.pictures(0, (10_000, 1, 28, 28))

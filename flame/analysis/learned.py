@@ -15,7 +15,7 @@ from flame.analysis.basis import Basis, basis_of
 from flame.analysis.held_out import last_scores, over_trainers
 from flame.analysis.ledger import KINDS, Ledger
 from flame.analysis.variance import drawn_decay
-from flame.core.direction import sign_of
+from flame.core.direction import is_error, sign_of
 from flame.core.time import SECOND
 from flame.costs import OPTIONAL, TARGET_COLUMNS
 from flame.errors import ConfigError
@@ -215,7 +215,8 @@ class LearningRun:
         scores = self._merged_work("held_out", *sizes)
         if not scores.height:
             return []
-        return over_trainers(scores, self.evaluations["version"], self.sign).get_columns()
+        sign = self.sign if self.score == self.task_score else sign_of(is_error(self.task_score))
+        return over_trainers(scores, self.evaluations["version"], sign).get_columns()
 
     @property
     def _personal_validation(self) -> list[pl.Series]:

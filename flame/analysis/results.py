@@ -370,6 +370,9 @@ class Results:
         """
         from flame.figures.drawing import draw_curves
 
+        for note in self._grouped[1]:
+            if not note.startswith((LEFT_OUT, MIXED)):  # `open_runs` has warned of mixed runs
+                warn(note, ComparisonWarning, stacklevel=2)
         options = {"x_label": x_label, "y_label": y_label, "published": dict(published or {})}
         return draw_curves(self.named_arms(), x, y, target, labels, **options)
 

@@ -140,6 +140,7 @@ def read_columns(
 
     Raises ConfigError with the cause, and the line if there is one.
     """
+    columns = [columns] if isinstance(columns, str) else columns
     header = header and not any(isinstance(each, int) for each in columns)
     wanted = columns if isinstance(columns, Mapping) else {str(n): "columns=" for n in columns}
     return read_files(files_of_split(Path(path), split), path, wanted, say, encoding, header)
@@ -273,12 +274,14 @@ def _from_csv(text: str, wanted: Wanted, where: str, say: Say, has_header: bool)
     names = match_columns(header, wanted, where)
     titles = [names.get(title, title) for title in header]
     repeats = [title for title, count in Counter(filter(None, titles)).items() if count > 1]
-    odd = repeats or [title for title in titles if NUMBER.fullmatch(title)]
+    odd = repeats or [each for each in titles if NUMBER.fullmatch(each) and each.strip("eE+-.,")]
     if odd and has_header and not wanted:
         say(
             f"warning: the header of {where} has `{odd[0]}`{' twice' if repeats else ''}; if that"
             " line is a row, give `header=False`"
         )
+    if has_header and not wanted and not titles[0]:
+        say(f"warning: the first column of {where} has no title; drop it if it numbers the rows")
     columns = {
         name: pl.Series([row[at] or None for row in rows.values()], dtype=pl.String)
         for at, name in enumerate(_distinct(titles))

@@ -73,6 +73,12 @@ def corrected_since(run: RunDir, condition: Condition) -> str | None:
     return None if found is None else f"and a new one have {found}"
 
 
+def other_precision(run: RunDir, asked: World) -> str | None:
+    """Say if a run has multiplied its matrices with another precision than a new one would."""
+    had, has = (world.matmul_precision or "highest" for world in (run.world, asked))
+    return None if had == has else f"was computed with the matmul precision `{had}`, not `{has}`"
+
+
 def why_outdated(
     run: RunDir, here: Origin, had_data: Callable[[str], bool], note: Callable[[str], None]
 ) -> str | None:

@@ -109,7 +109,11 @@ class Client:
     def effort(self) -> Effort | None:
         """Return what `fit` has done; None if that is one pass over each of its batches."""
         sizes, drawn = self._trained_samples.values(), self._drawn_samples
-        effort = Effort(len(sizes) or len(self._losses_of_steps()), sum(sizes) or None, drawn)
+        steps, shown = self._losses_of_steps(), {batch for batch, _ in self._trained_samples}
+        if shown and all(step.batch in shown for step in steps if step.is_step):
+            effort = Effort(len(sizes), sum(sizes) or None, drawn)
+        else:  # a loss that `fit` computes itself may span all batches since the last step
+            effort = Effort(max([len(steps), *(step.batch for step in steps)]), None, drawn)
         allowed = self._method.count_steps(
             len(self._task.rows(self.given.client)), self.given.unit_s
         )

@@ -26,7 +26,7 @@ class TorchMethod(LocalSgd):
     """
 
     remembers: ClassVar[bool] = True
-    forward_passes: ClassVar[int] = 1
+    forward_passes: ClassVar[float] = 1
 
     def fit(self, client: "Client") -> None:
         """Train `client.model`. This is the loop of FedAvg."""
@@ -46,5 +46,5 @@ class TorchMethod(LocalSgd):
             x, losses, steps, memory, metrics = client.results()
         trained = Trained(given.theta - x, losses, steps, x)
         answer = self.answer(task, given, trained, memory)
-        passes = (self.forward_passes + 1) * steps
+        passes = round((self.forward_passes + 1) * steps)
         return replace(answer, metrics=metrics, passes=passes, effort=client.effort())

@@ -20,6 +20,8 @@ from flame.system.quoting import name_part
 from flame.telemetry.rundir import RunDir
 
 FOLDER = "tuning"
+NAMES = f"*_{'[0-9a-f]' * 12}.json"
+"""A user's own folder of this name may have other files."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,7 +58,7 @@ class Winners:
     """The winners in a folder of runs. Raises ConfigError if a file can't be read."""
 
     def __init__(self, runs: Path) -> None:
-        self.all = sorted(map(_read, (runs / FOLDER).glob("*.json")), key=lambda each: each.time)
+        self.all = sorted(map(_read, (runs / FOLDER).glob(NAMES)), key=lambda each: each.time)
         self._newest = {(each.run_set, each.baseline, each.untuned): each for each in self.all}
 
     def point_of(self, key: str) -> dict[str, Any] | None:

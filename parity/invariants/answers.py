@@ -74,6 +74,8 @@ def _sent_in_sim(run: Run) -> CheckResult:
 
 
 def _sent_for_real(run: Run) -> CheckResult:
+    if (run.frame("fault", "what")["what"] == "planned").any():
+        return CheckResult(0, note="planned faults hide when its assignments were due")
     sends = slacks(run)
     early = [*_beyond(sends.filter(pl.col("slack_s") < 0), "before it was due")]
     return CheckResult(sends.height, early, late=[*_beyond(sends, "after it could be")])

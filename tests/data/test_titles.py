@@ -58,6 +58,16 @@ def test_untitled_columns_at_the_end_count_as_far_as_they_are_used():
     assert_refused(lambda: read("a,b,a\nw,x,y\n", "a"), "two columns `a`")
 
 
+def test_an_index_of_pandas_is_pointed_out_and_a_title_e_is_no_number():
+    assert "drop it if it numbers the rows" in read(",a,b\n0,x,y\n")[1]
+    assert read(",a,b\n0,x,y\n", "a")[1] == read("d,e\nx,y\n")[1] == ""
+
+
+def test_one_column_needs_no_list():
+    Path("t.csv").write_text("text,label\nx,y\n")
+    assert read_columns("t.csv", "Text").values("Text") == ["x"]
+
+
 @pytest.mark.parametrize("first", ["57,1.5,2", "x,no,no"])
 def test_a_header_that_looks_like_a_row_is_pointed_out(first):
     assert "give `header=False`" in read(f"{first}\nw,x,y\n")[1]

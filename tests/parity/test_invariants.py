@@ -10,7 +10,7 @@ import pytest
 from flame.config import Condition
 from flame.core.progress import Progress
 from flame.core.time import SECOND
-from flame.telemetry.records import RunEnd
+from flame.telemetry.records import Fault, RunEnd
 from flame.telemetry.rundir import RunDir
 from parity.cli import main
 from parity.invariants.check import LAWS, Ruling, check_run, used_names
@@ -281,6 +281,15 @@ def test_lateness_counts_from_the_end_of_the_computation(tmp_path: Path) -> None
         ),
     )
     assert _is_on_time(run)
+
+
+def test_an_assignment_that_a_planned_fault_delayed_is_no_early_answer(tmp_path):
+    run = write_run(tmp_path, condition(), "real")
+    _move(run, 48, -0.5)
+    assert _ruling(run, "punctual").holds is False
+    late = Fault("planned", "t0", "assign 1 is 0.500 s late")
+    Edit(run).add(late, lambda record: record["kind"] == "run_meta")
+    assert _ruling(RunDir(run.path), "punctual").holds is None
 
 
 def test_resent_assignments_are_not_checked_for_lateness(tmp_path: Path) -> None:

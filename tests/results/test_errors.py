@@ -129,3 +129,10 @@ def test_known_errors_are_told_by_their_words():
     ]
     others = ["accuracy", "neg_mae", "-mse", "1-wer", "r2", "power", "loss_drop", "confidence"]
     assert [*filter(is_error, errors + others)] == errors
+
+
+@pytest.mark.parametrize("after", ["evaluation", "assignment"])
+def test_clients_are_ranked_by_the_tasks_score_beside_an_algorithms_own(after, tmp_path):
+    shares = {"held_out": 0.4, "per_client": True, "held_out_after": after}
+    curve = flame.run(condition(Signs(), Regret(lr=0.1), eval=shares), runs=tmp_path).curve()
+    assert curve["held_out_worst"][-1] < curve["held_out_best"][-1]

@@ -17,6 +17,7 @@ from flame.roles.timing.timetable import Timetable
 from flame.system.source import running_source
 from flame.telemetry.rundir import RunDir
 from flame.vectors import stepped
+from tests.launch.interrupted import cut_short
 from tests.telemetry.other_code import POLICY, edited_flame
 
 NOTE = f"made with other code than today's ({POLICY})"
@@ -168,3 +169,38 @@ def test_repeat_says_whether_an_edit_changed_the_costs_of_equal_models():
     assert not is_same
     assert "the same models" in how
     assert "the time in seconds" in how
+
+
+def test_a_plot_warns_of_runs_of_other_code():
+    with edited_flame():
+        flame.run(condition())
+    with pytest.warns(ComparisonWarning, match="made with other code"):
+        flame.open_runs("runs").plot()
+
+
+def test_a_run_of_another_precision_is_kept_with_a_warning_but_not_continued():
+    short, rounded = flame.run(condition()), flame.World(matmul_precision="high")
+    with pytest.warns(match="computed with the matmul precision `highest`, not `high`"):
+        assert flame.run(condition(), rounded, resume=True).path == short.path
+    with pytest.warns(match="isn't continued: it was computed with the matmul precision"):
+        longer = flame.run(condition(rounds=3), rounded, resume=True)
+    assert RunDir(longer.path).world.matmul_precision == "high"
+
+
+@pytest.mark.slow
+def test_figures_ask_for_their_own_seeds_and_not_for_those_of_a_sweep():
+    with edited_flame():
+        flame.run(condition(seed=0), run_set="day", for_sweep=True)
+    flame.run(condition(seed=1), run_set="day", for_sweep=True)
+    with pytest.warns(ComparisonWarning, match="without seed 0"):
+        typed("figs --rerun-outdated")
+    assert [(run / "of_sweep").exists() for run in stored()] == [True, False, False]
+
+
+@pytest.mark.slow
+def test_a_sweep_does_not_take_over_a_run_that_it_finishes():
+    world = flame.World(checkpoint=1)
+    cut = cut_short(condition(rounds=6), world, Path("runs"), 25)
+    run_set = RunDir(cut).name.run_set
+    done = flame.run(condition(rounds=6), world, run_set=run_set, resume=True, for_sweep=True)
+    assert (done.path, (cut / "of_sweep").exists()) == (cut, False)

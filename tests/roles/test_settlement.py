@@ -2,6 +2,7 @@
 
 import pytest
 import torch
+from torch.nn.functional import cross_entropy
 
 import flame
 from flame.launch.continuing import resume
@@ -167,6 +168,59 @@ KEPT = [sum(steps_of(c, version) for c in range(4)) for version in range(4)]
 def test_the_flops_are_those_of_the_samples_that_were_trained_on(method, flops, boards, tmp_path):
     curve = flame.run(condition(method, hardware=boards, stop={"rounds": 4}), runs=tmp_path).curve()
     assert curve["flops"].diff().fill_null(curve["flops"][0]).to_list() == pytest.approx(flops)
+
+
+class FullGradient(flame.Algorithm):
+    batch_size: int = 5
+
+    def fit(self, client):
+        client.step(sum(cross_entropy(client.model(x), y) for x, y in client.batches()))
+
+
+class TwoLosses(flame.Algorithm):
+    batch_size: int = 5
+
+    def fit(self, client):
+        for step, (x, y) in enumerate(client.batches()):
+            outputs = client.model(x)
+            client.step(outputs.square().mean() if step else client.loss(outputs, y))
+
+
+class TrainsOnFifth(flame.Algorithm):
+    batch_size: int = 5
+
+    def fit(self, client):
+        for x, y in client.batches():
+            client.step(client.loss(client.model(x[:1]), y[:1]))
+
+
+class DeclaresPasses(TrainsOnFifth):
+    forward_passes = backward_passes = 0.2
+
+
+class DeclaresWork(TrainsOnFifth):
+    def send(self, server, client):
+        return flame.Message(server.weights, work=0.2)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("method", "share"),
+    [
+        pytest.param(FullGradient(), 1.0, marks=pytest.mark.warns("its modelled time")),
+        (TwoLosses(), 1.0),
+        pytest.param(TrainsOnFifth(), 0.2, marks=pytest.mark.warns("FLOPs of 0.2 forward")),
+        (DeclaresPasses(), 0.2),
+        (DeclaresWork(), 0.2),
+    ],
+)
+def test_only_what_was_left_out_shortens_a_job_and_only_once(method, share, tmp_path):
+    settings = WITH_DELAYS | SETTINGS["by the pass"]
+    own, plain = (
+        round_times(flame.run(condition(each, **settings), runs=tmp_path))
+        for each in (method, flame.FedAvg(batch_size=5))
+    )
+    assert own == pytest.approx([share * seconds for seconds in plain])
 
 
 def test_other_rounds_are_charged_what_was_allowed_and_the_table_says_so(boards, tmp_path):

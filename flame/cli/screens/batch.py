@@ -127,7 +127,8 @@ def carry_out(
     Returns whether everything went well.
     """
     if at_once > 1:
-        pairs = _together(plan, Processes(at_once, ProgressRelay, gpus), out, err)
+        runs = len(plan.conditions) * len(plan.worlds)
+        pairs = _together(plan, Processes(at_once, ProgressRelay, gpus, runs), out, err)
     else:
         pairs = _in_turn(plan, out, err, after, lenient=lenient, require=require)
     if len(plan.conditions) > 1:  # a single pair has printed its report

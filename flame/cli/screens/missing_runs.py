@@ -25,6 +25,7 @@ from flame.folders import data_folder
 from flame.launch.preflight.plan import Plan
 from flame.tasks import Text
 from flame.telemetry.origin import flame_edits
+from flame.telemetry.sweep_mark import is_of_sweep
 
 if TYPE_CHECKING:
     from flame.cli.screens.making import Made, MakingFlags
@@ -117,10 +118,13 @@ def find_missing(
         its = own(runs, run_set.name, figs.registry, arm.world)
         finished = its.runs if arm.seeds is None else its.runs | its.swept
         by_seed = {seed: run for (name, seed), run in finished.items() if name == baseline}
-        wanted = arm.seeds or [*dict.fromkeys([*run_set.seeds, *by_seed])]
+        swept = {seed for seed in by_seed if arm.seeds is None and is_of_sweep(by_seed[seed])}
+        wanted = arm.seeds or [*dict.fromkeys([*run_set.seeds, *sorted(by_seed.keys() - swept)])]
         outdated = {seed for seed in by_seed if rerun_outdated and flame_edits(by_seed[seed])}
         if seeds := tuple(seed for seed in wanted if seed not in by_seed or seed in outdated):
             is_needed = arm.seeds is not None or not by_seed or bool(outdated)
+            # Beside its own runs, those of a sweep count only once the run-set has asked for them.
+            seeds = tuple(seed for seed in wanted if seed in seeds or seed in swept)
             found.append(Missing(run_set.name, baseline, arm.world, seeds, is_needed))
     return found
 

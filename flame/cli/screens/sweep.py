@@ -171,7 +171,7 @@ def make_missing(
 
 def _place(arms: Sequence[Arm], asked: World, found: Findings, jobs: int | None) -> Place:
     if asked.executor is None or not re.fullmatch(RAY, asked.executor):
-        return Processes(jobs or found.at_once, gpus=found.gpus)
+        return Processes(jobs or found.at_once, gpus=found.gpus, runs=len(arms))
     for device in {device_for(arm.condition, asked.device) for arm in arms}:
         check_device(asked.executor, device, asked.gpus)
     return Cluster(asked.executor, memory_of_run(found.machine), jobs, asked.gpus)

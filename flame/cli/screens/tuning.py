@@ -67,9 +67,9 @@ def _show_table(plan: Plan, section: Tune) -> None:
     if all(done):
         metrics = None if section.by == "score" else ["score", section.by]
         consoles.err().print()
-        print_table(
-            in_given_order([run.path for run in done if run]).table(section.target, metrics)
-        )
+        results = in_given_order([run.path for run in done if run])
+        window = 1 if section.target is None else section.window
+        print_table(results.table(section.target, metrics, window=window))
 
 
 def tune(

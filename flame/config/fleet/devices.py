@@ -167,11 +167,13 @@ class Workloads:
             flops = done.flops / planned.flops if planned.flops else 1.0
         if self._priced is not None:
             time = self._ns(node, done) / self._ns(node, planned)
-        elif effort is not None and not self._is_timed_for(node, samples, plan, effort.passes):
-            time = min(1.0, self._share_of_delay(samples, steps, effort))
+        elif effort is not None:
+            share = min(1.0, self._share_of_delay(samples, steps, effort))
+            is_timed_for = partial(self._is_timed_for, node, samples, plan)
+            time = 1.0 if is_timed_for(effort.passes) or is_timed_for(share * steps) else share
         return WorkShare(time, flops)
 
-    def _is_timed_for(self, node: str, samples: int, plan: Plan, steps: int) -> bool:
+    def _is_timed_for(self, node: str, samples: int, plan: Plan, steps: float) -> bool:
         """Whether `work` or `units` has declared that the job has these fewer steps."""
         timed_s = steps * self.unit_s(node, samples)
         is_fewer = steps < (plan.steps or self._steps(node, samples))
@@ -181,7 +183,9 @@ class Workloads:
         """A delay is the time of a step, or with `per_pass` that of so many samples."""
         batches = partial(mean_batches, self._condition, samples)
         cost = self._condition.method.unit_cost(samples)
-        if self._condition.delays.per_pass and cost and effort.trained:
+        # A method that declares other passes than a plain step's has allowed for what it skips.
+        is_plain = cost is not None and cost.forward == cost.backward == 1
+        if self._condition.delays.per_pass and cost and is_plain and effort.trained:
             return round(effort.trained / (cost.samples * batches(steps)), 9)
         return batches(effort.passes) / batches(steps)
 

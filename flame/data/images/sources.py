@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
+from glob import iglob
 from pathlib import Path
 from typing import Any
 
@@ -60,7 +61,8 @@ def find_source(data: str, image: str | None, label: str | None) -> ImageSource:
     """Return what the task's settings of these names stand for. Raises ConfigError."""
     if is_folder(data):
         folder = Path(data).expanduser()
-        if any(any(folder.rglob(pattern)) for pattern in OF_DATASETS):
+        # Unlike `rglob`, this skips hidden folders, such as that of flame's decoded images.
+        if any(any(iglob(f"**/{each}", root_dir=folder, recursive=True)) for each in OF_DATASETS):
             return _of_library(str(folder), image, label)
         _refuse_columns(data, image, label)
         return _of_class_folders(folder)

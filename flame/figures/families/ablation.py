@@ -61,7 +61,7 @@ class Ablation(Family):
         for place, shade, each, arm in zip(PLACES, RAMP, seeds, scene.arms, strict=True):
             if each.mean is None:
                 target = scene.target or 0.0
-                absent = missed(arm, target, self.measure) if self.needs_target else "none"
+                absent = missed(arm, target, self.measure, size) if self.needs_target else "none"
                 draw_missed(axes, place, each, size, absent)
             else:
                 _bar(axes, place, colormaps["Blues"](shade), [value / size for value in each.known])

@@ -109,10 +109,12 @@ def bars_of(scene: Scene, values: Sequence[Sequence[Value]]) -> list[Bar]:
     ]
 
 
-def missed(arm: StyledArm, target: float, cost: str) -> str:
+def missed(arm: StyledArm, target: float, cost: str, axis_size: float) -> str:
     """Say what the seeds that haven't reached a target had spent, such as `> 7.4 h`.
 
     A run that was stopped may still have been learning, so only one that failed gets `never`.
+
+    axis_size: the unit of the axis. A count has none of its own, so it is written in that.
     """
     if not arm.is_finished:
         return "not yet"
@@ -125,7 +127,7 @@ def missed(arm: StyledArm, target: float, cost: str) -> str:
     is_peak = cost in COST_AXES and COST_AXES[cost].total == "max"
     sign = "≥" if is_peak else ">"
     if quantity.scales[0] == COUNT[0]:
-        return f"{sign} {number(min(spent))}"
+        return f"{sign} {number(min(spent) / axis_size)}"
     size, unit = quantity.scale([min(spent)])
     return f"{sign} {number(min(spent) / size)} {unit}"
 
@@ -153,7 +155,7 @@ class Bars(Family):
             [value for each in values for value in each if value is not None]
         )
         bars = [
-            replace(bar, absent=missed(arm, target, self.cost))
+            replace(bar, absent=missed(arm, target, self.cost, size))
             for bar, arm in zip(bars_of(scene, values), scene.arms, strict=True)
         ]
         draw_bars(axes, bars, size, "never")

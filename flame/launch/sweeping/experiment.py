@@ -8,6 +8,8 @@ from itertools import chain
 from pathlib import Path
 from typing import Any
 
+from pydantic import BaseModel
+
 from flame.analysis.choosing import choose
 from flame.analysis.results import Results, in_given_order
 from flame.config.arguments import arguments_of, as_lists, condition_at
@@ -67,7 +69,7 @@ def experiment(
     are finished first. Ctrl-C and TERM act as in `flame.run`.
     """
     world = World.model_validate({"kind": world}) if isinstance(world, str) else world
-    if isinstance(algorithms, str | Mapping) or not isinstance(algorithms, Iterable):
+    if isinstance(algorithms, str | Mapping | BaseModel) or not isinstance(algorithms, Iterable):
         algorithms = [algorithms]
     if not isinstance(seeds, Iterable):
         raise ConfigError(f"`seeds` is `{seeds}`", "give a list, such as `seeds=[1, 2, 3]`")
@@ -156,6 +158,8 @@ def _carry_out(arms: Sequence[Arm], world: World, runs: Path) -> Iterator[tuple[
             yield arm, arm.job(world, runs).run_here()
         return
 
+    if "pool" not in world.model_fields_set:  # these processes are flame's own, so they may fork
+        world = world.model_copy(update={"pool": "auto"})
     crew, said = Crew(place, lambda text: None), _Warnings()
     ends = crew.carry_out(arms, lambda arm: crew.run(arm.job(world, runs), said))
     for ended in count_runs(ends, len(arms)):
@@ -176,7 +180,7 @@ def _side_by_side(arms: Sequence[Arm], world: World) -> Processes | None:
     room = room_for_runs(conditions, replace(machine(0, broker=False), held=held))
     gpus = gpu_lanes(world, [facts])
     at_once = min(room, len(gpus) or room)
-    return Processes(at_once, _relay_warnings, gpus) if at_once > 1 else None
+    return Processes(at_once, _relay_warnings, gpus, len(arms)) if at_once > 1 else None
 
 
 class _Warnings(Ui):

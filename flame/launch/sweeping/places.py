@@ -4,10 +4,10 @@ import os
 import pickle
 import signal
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import replace
-from itertools import cycle, islice
+from itertools import count, cycle, islice
 from multiprocessing.connection import Connection
 from threading import Lock
 
@@ -24,16 +24,29 @@ MakeUi = Callable[[Callable[[Report], None]], Ui]
 """Makes the `Ui` of a run, given what sends a report to the launcher."""
 
 
-class Processes:
-    """relay: passes on what the runs show. gpus: are dealt to the runs in turn."""
+def shares_of_cores(cores: int, at_once: int, runs: int) -> Iterator[int]:
+    """Yield the cores of each run. The last runs share all of them, so that none stays idle."""
+    for begun in count(0, at_once):
+        together = runs - begun if 0 < runs - begun < at_once else at_once
+        yield from [max(1, cores // together)] * at_once
 
-    def __init__(self, at_once: int, relay: MakeUi = Relay, gpus: Sequence[str] = ()) -> None:
+
+class Processes:
+    """relay: passes on what the runs show. gpus: are dealt to the runs in turn.
+
+    runs: how many will be started, if that is known.
+    """
+
+    def __init__(
+        self, at_once: int, relay: MakeUi = Relay, gpus: Sequence[str] = (), runs: int = 0
+    ) -> None:
         self.at_once, self._relay, self._starting = at_once, relay, Lock()
         self._free_gpus = deque(islice(cycle(gpus), at_once))
+        self._cores = shares_of_cores(usable_cores(), at_once, runs)
 
     def start(self, job: Job) -> "_Process":
-        cores = max(1, usable_cores() // self.at_once)
         with self._starting, without_main(), ExitStack() as taken:
+            cores = next(self._cores)
             if self._free_gpus and device_for(job.condition, job.world.device) != "cpu":
                 gpu = self._free_gpus.popleft()
                 taken.callback(self._free_gpus.append, gpu)

@@ -6,8 +6,8 @@ from pathlib import Path
 
 from flame.config.world import World
 from flame.errors import ConfigError, TelemetryError
-from flame.launch.earlier import corrected_since, earlier_runs, why_outdated
-from flame.launch.preflight.preparing import origin_here, prepare
+from flame.launch.earlier import corrected_since, earlier_runs, other_precision, why_outdated
+from flame.launch.preflight.preparing import origin_here, prepare, with_scripts_precision
 from flame.launch.sweeping.arms import Arm, find
 from flame.telemetry.origin import Shown, draws_of, notes_on_code
 
@@ -19,8 +19,8 @@ def drop_outdated(arms: Sequence[Arm], world: World, runs: Path) -> list[str]:
     for arm in arms:
         if arm.done is not None:
             condition = arm.condition
-            if corrected := corrected_since(arm.done, condition):
-                notes[corrected] += 1
+            precision = other_precision(arm.done, with_scripts_precision(world))
+            notes.update(filter(None, [corrected_since(arm.done, condition), precision]))
             alike[f"{draws_of(condition)} {condition.external}"].append(arm)
     for group in alike.values():
         try:

@@ -15,7 +15,7 @@ import numpy as np
 
 from flame.config.condition import Condition
 from flame.core.compute import Evaluated
-from flame.core.direction import sign_of
+from flame.core.direction import is_error, sign_of
 from flame.core.tensor import Tensor
 from flame.errors import ConfigError
 from flame.system.warning import warn_user
@@ -132,7 +132,10 @@ def _with_clients(
         return evaluated
     scores = np.full(len(sizes), np.nan)
     scores[np.flatnonzero(sizes)] = found
-    summary = over_clients(scores, np.array(sizes), sign_of(condition.lower_is_better))
+    # The task scores the clients, so what an algorithm declares may be meant for another score.
+    is_lower = condition.lower_is_better and is_error(task.facts.score)
+    sign = sign_of(getattr(condition.task, "lower_is_better", is_lower))
+    summary = over_clients(scores, np.array(sizes), sign)
     if not settings.per_client:
         return _with(evaluated, {name: summary[name] for name in METRICS})
     return replace(_with(evaluated, summary), client_scores=[*map(_finite, scores.tolist())])

@@ -57,6 +57,7 @@ def test_side_by_side_it_has_the_bits_of_a_loop_and_keeps_finished_runs(two_at_o
     with pytest.warns(AlgorithmWarning, match="is FedAvg with one local step"):
         loop = [flame.run(condition, runs="loop").path for condition in conditions]
     assert models(results.paths) == models(loop)
+    assert {RunDir(path).world.pool for path in results.paths} == {"auto"}
     again = flame.experiment(names[::-1], seeds=[1], **settings)
     assert again.paths == results.paths[::-1]
     assert again.table().frame["baseline"].to_list() == names[::-1]
@@ -97,6 +98,17 @@ def test_runs_of_other_code_are_named_and_made_again_on_request():
         assert tuned().paths == first.paths
     assert not any("other code" in note for note in tuned(rerun_outdated=True).table().notes)
     assert len([*Path("runs").glob("*_sim")]) == 4
+
+
+def test_a_single_method_needs_no_list():
+    results = flame.experiment(flame.FedProx(mu=0.1), seeds=[1], **SHARED)
+    assert results.finals()["method.mu"].to_list() == [0.1]
+
+
+def test_a_users_own_files_in_a_folder_tuning_are_left_alone():
+    Path("runs/tuning").mkdir(parents=True)
+    Path("runs/tuning/best.json").write_text("{}")
+    assert len(flame.experiment("fedavg", seeds=[1], **SHARED)) == 1
 
 
 def test_a_run_of_another_run_set_is_no_seed_of_this_one():

@@ -1,10 +1,12 @@
 """No run of a sweep sees what another has left in its process."""
 
+from itertools import islice
+
 import pytest
 
 import flame
 from flame.launch.sweeping.crew import Crew, Job
-from flame.launch.sweeping.places import Processes
+from flame.launch.sweeping.places import Processes, shares_of_cores
 from flame.launch.ui import Ui
 
 SELECTOR = """
@@ -30,3 +32,17 @@ def test_state_in_a_library_does_not_reach_the_next_run(tmp_path, monkeypatch):
     crew = Crew(Processes(1), print)
     ends = [end for _, end in crew.carry_out(jobs, lambda job: crew.run(job, Ui()))]
     assert [getattr(end, "verdict", end) for end in ends] == ["COMPLETED"] * 2
+
+
+@pytest.mark.parametrize(
+    ("cores", "at_once", "runs", "shares"),
+    [
+        (2, 2, 5, [1, 1, 1, 1, 2]),
+        (2, 2, 4, [1, 1, 1, 1]),
+        (8, 3, 5, [2, 2, 2, 4, 4]),
+        (8, 3, 0, [2, 2, 2, 2]),
+        (1, 2, 3, [1, 1, 1]),
+    ],
+)
+def test_the_last_runs_share_all_cores(cores, at_once, runs, shares):
+    assert [*islice(shares_of_cores(cores, at_once, runs), len(shares))] == shares

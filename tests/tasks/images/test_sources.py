@@ -8,6 +8,7 @@ import pytest
 
 import flame
 from flame.data.images.decoded import ImageRequest
+from flame.data.images.sources import find_source
 from flame.runtime.compute.learner import Learner
 from tests.refusals import assert_refused
 from tests.tasks.hub import serving
@@ -81,6 +82,13 @@ def test_a_folder_is_decoded_again_only_if_it_has_changed(digits, monkeypatch):
     (pixels,) = Path("data/.decoded").glob("*/pixels.npy")
     pixels.write_bytes(pixels.read_bytes()[:500])
     assert len(request.load().pixels) == 60
+
+
+def test_decoded_images_do_not_change_how_their_folder_is_read(digits):
+    write_folders(Path("data"), digits)
+    before = find_source("data", None, None).origin
+    ImageRequest("data").load()
+    assert find_source("data", None, None).origin == before
 
 
 def test_mixed_sizes_need_a_size(digits):

@@ -113,6 +113,18 @@ def test_masks_that_are_not_applied_get_a_warning(task, count):
     assert ["passes on all their labels" in each for each in said] == [True] * count
 
 
+class SplitByHand(Communities):
+    def client_train(self, client):
+        graph = communities(client)
+        graph.y = graph.y.where(torch.arange(len(graph.y)) % 2 == 0, -100)
+        return [graph]
+
+
+def test_a_mask_over_a_split_by_hand_gets_a_warning():
+    [said] = Learner(condition(SplitByHand())).task.warnings()
+    assert "its graph's mask leaves out more" in said
+
+
 @pytest.mark.parametrize("holder", [dict, lambda masks: SimpleNamespace(ndata=masks)])
 def test_a_mask_is_also_found_among_several_inputs(holder):
     x = Arguments([X, holder({"val_mask": torch.tensor([True, False])})])

@@ -21,7 +21,7 @@ from flame.errors import ConfigError
 from flame.policies.partition import Column, Uniform
 from flame.tasks.generators import seeded
 from flame.tasks.pytorch.data.dealing import by_owner, by_partition, doubts_on_split, evaluated_rows
-from flame.tasks.pytorch.data.masks import masked_labels, unused_mask
+from flame.tasks.pytorch.data.masks import masked_labels, masked_twice, unused_mask
 from flame.tasks.pytorch.data.overlap import is_by_chance, shared_rows
 from flame.tasks.pytorch.data.samples import InMemory, Samples, Source, read_across, source_of
 from flame.tasks.pytorch.model import as_pictures
@@ -226,6 +226,8 @@ class UserData(Data):
             samples = source[np.zeros(2, np.int64)]
         passed_on = samples._replace(y=self._labels_of(samples, number))
         if doubt := unused_mask(passed_on, _split_of(number), source.name):
+            yield doubt
+        if doubt := masked_twice(samples.y, passed_on.y, source.name):
             yield doubt
         is_scored = _split_of(number) != "train" and self._task.own("metrics")
         if is_scored and source.is_ragged and any(y.dim() > 1 for y in tensors(samples.y)):

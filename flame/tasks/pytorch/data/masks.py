@@ -44,6 +44,16 @@ def unused_mask(samples: Samples, split: str, name: str) -> str | None:
     )
 
 
+def masked_twice(given: Any, passed_on: Any, name: str) -> str | None:
+    """Warn if a mask leaves out more of labels that may have been split by hand already."""
+    if passed_on is given or not (given == IGNORED).any() or torch.equal(given, passed_on):
+        return None
+    return (
+        f"some labels of `{name}` are -100, and its graph's mask leaves out more. If your labels"
+        " are the split, delete the masks"
+    )
+
+
 def _mask(x: Any, name: str) -> Any:
     if isinstance(x, tuple):  # several arguments of the model
         return next((found for each in x if (found := _mask(each, name)) is not None), None)
