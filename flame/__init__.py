@@ -2,7 +2,7 @@
 
 import lazy_loader
 
-__version__ = "0.7.0.dev0"
+__version__ = "0.7.0"
 
 # `__init__.pyi` lists the public names. Each is imported when it is first used.
 __getattr__, __dir__, __all__ = lazy_loader.attach_stub(__name__, __file__)

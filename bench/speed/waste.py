@@ -103,12 +103,12 @@ def ray(runs: str) -> None:
         patch.object(module, "put", counted_put),
         patch.object(module.remote_function.RemoteFunction, "_remote", counted_task),
     ):
-        for method in ({"steps": 1}, Own(steps=1)):
+        for name, method in {"FedAvg": {"steps": 1}, "an own algorithm": Own(steps=1)}.items():
             sent.clear()
             what = condition(method=method, goal=10, concurrency=10)
             run = flame.run(what, flame.World(executor="ray"), runs=runs)
             totals.append(sum(sent) / run.accepts)
-            print(f"{what.name}: {totals[-1] / 1000:.0f} kB for each update")
+            print(f"{name}: {totals[-1] / 1000:.0f} kB for each update")
     module.shutdown()
     print(f"{totals[1] / totals[0]:.2f}")
 
