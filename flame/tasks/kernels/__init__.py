@@ -4,7 +4,7 @@ Fine-tuning spends most of its time multiplying by weights that never change. `p
 ways to do that, `trial` says which of them serve on this processor, and `frozen` puts one into a
 module. The setting says what may be used; `Kernels` says what is.
 
-`bfloat16` takes the first that serves of packed bfloat16, unpacked bfloat16 and packed float32. The
+Each value of the setting takes the first of its `CANDIDATES` that serves on this machine. The
 field `kernels` of the record `run_meta` names it. Only `Linear` and GPT-2's `Conv1D` gain, not
 their subclasses, nor layers under autocast or `torch.compile`. Such clients can't be stacked. With
 a fast kernel, a text classifier also evaluates its rows in order of length.
@@ -12,14 +12,20 @@ a fast kernel, a text classifier also evaluates its rows in order of length.
 
 from dataclasses import dataclass
 
-import torch
 from torch import nn
 
 from flame.tasks.kernels.frozen import accelerate
-from flame.tasks.kernels.products import CANDIDATES, Product
+from flame.tasks.kernels.integers import INT16
+from flame.tasks.kernels.products import PACKED_BFLOAT16, PACKED_FLOAT32, UNPACKED_BFLOAT16, Product
 from flame.tasks.kernels.trial import PASSED, verdict
 from flame.tasks.task import PLAIN, Setting
 
+CANDIDATES: dict[str, tuple[Product, ...]] = {
+    "float32": (PACKED_FLOAT32,),
+    "bfloat16": (PACKED_BFLOAT16, UNPACKED_BFLOAT16, PACKED_FLOAT32),
+    "int16": (INT16, PACKED_FLOAT32),
+}
+"""What each value of the setting `kernels` may use, the best first."""
 NOTHING_FROZEN = "`kernels` has no effect: the model has no large frozen linear map in float32"
 
 
@@ -42,7 +48,7 @@ class Kernels:
     @property
     def is_half(self) -> bool:
         """Whether products are rounded to 16 bits."""
-        return self.product is not None and self.product.dtype == torch.bfloat16
+        return self.product is not None and self.product.dtype.itemsize == 2
 
     def applied_to(self, module: nn.Module) -> "Kernels":
         """Let the frozen linear maps of a module use them. Returns what the module then uses."""

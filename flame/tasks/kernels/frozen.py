@@ -65,7 +65,7 @@ class Matrix:
         return Matrix(self._weight, self._product, not self._is_transposed)
 
     @cached_property
-    def _prepared(self) -> Tensor:
+    def _prepared(self) -> Any:
         weight = self._weight.detach()
         return self._product.prepare(weight.T if self._is_transposed else weight)
 

@@ -7,6 +7,7 @@ are private, so `flame.tasks.kernels.trial` tries them before they are used.
 
 from abc import ABC, abstractmethod
 from dataclasses import dataclass
+from typing import Any
 
 import torch
 from torch import Tensor
@@ -22,21 +23,32 @@ about a megabyte for each shape, and batches of texts have ever new lengths.
 
 @dataclass(frozen=True)
 class Product(ABC):
-    """dtype: to which x, W and the result are rounded. Sums are always in float32."""
+    """dtype: to which x and W are rounded."""
 
     name: str
     dtype: torch.dtype
 
+    def why_missing(self) -> str | None:
+        """Return what this machine lacks for it, if that is known without a trial."""
+        return None
+
     @abstractmethod
-    def prepare(self, weight: Tensor) -> Tensor:
+    def prepare(self, weight: Tensor) -> Any:
         """Return a copy of W (outputs, inputs) in the form that `multiply` takes."""
+
+    @abstractmethod
+    def multiply(self, x: Tensor, prepared: Any, bias: Tensor | None) -> Tensor:
+        """(..., inputs) to (..., outputs), both in float32."""
+
+
+class FloatProduct(Product):
+    """With a routine of torch. It sums in float32, and rounds the result to `dtype` too."""
 
     @abstractmethod
     def multiply_rows(self, x: Tensor, prepared: Tensor, bias: Tensor | None) -> Tensor:
         """(rows, inputs) to (rows, outputs), both in `dtype`. The bias is in float32."""
 
     def multiply(self, x: Tensor, prepared: Tensor, bias: Tensor | None) -> Tensor:
-        """(..., inputs) to (..., outputs), both in float32."""
         rows = x.shape[:-1].numel()
         if padded_rows(rows) == rows:
             padded = x.to(self.dtype).reshape(rows, -1).contiguous()
@@ -55,7 +67,7 @@ def padded_rows(rows: int) -> int:
     return -(-rows // step) * step
 
 
-class PackedProduct(Product):
+class PackedProduct(FloatProduct):
     """With a weight that oneDNN has packed."""
 
     def prepare(self, weight: Tensor) -> Tensor:
@@ -68,7 +80,7 @@ class PackedProduct(Product):
         return result
 
 
-class RoundedProduct(Product):
+class RoundedProduct(FloatProduct):
     """With a rounded copy of the weight, through public functions only."""
 
     def prepare(self, weight: Tensor) -> Tensor:
@@ -81,9 +93,3 @@ class RoundedProduct(Product):
 PACKED_FLOAT32 = PackedProduct("packed float32", torch.float32)
 PACKED_BFLOAT16 = PackedProduct("packed bfloat16", torch.bfloat16)
 UNPACKED_BFLOAT16 = RoundedProduct("unpacked bfloat16", torch.bfloat16)
-
-CANDIDATES: dict[str, tuple[Product, ...]] = {
-    "float32": (PACKED_FLOAT32,),
-    "bfloat16": (PACKED_BFLOAT16, UNPACKED_BFLOAT16, PACKED_FLOAT32),
-}
-"""What each value of the setting `kernels` may use, the best first."""

@@ -27,13 +27,15 @@ ROWS, INPUTS, OUTPUTS = 250, 768, 1024
 REPEATS = 7
 LEAST_GAIN = 1.1
 """A product must be so many times faster than torch's own to be worth a copy of the weights."""
-TOLERANCE = {torch.float32: 1e-5, torch.bfloat16: 1e-2}
+TOLERANCE = {torch.float32: 1e-5, torch.bfloat16: 1e-2, torch.int16: 1e-3}
 """Largest error, relative to the norm of the result."""
 
 
 @cache
 def verdict(product: Product) -> str:
     """Return PASSED, or why the product isn't used."""
+    if why := product.why_missing():  # not kept, since a compiler may come or go
+        return why
     path = _verdict_file(product)
     if kept := _read(path):
         return kept

@@ -14,6 +14,10 @@ def verdicts(monkeypatch):
     monkeypatch.setattr(trial, "REPEATS", 1)
     monkeypatch.setattr(frozen, "SMALLEST", 1)
     monkeypatch.setattr(
-        kernels, "verdict", lambda product: given.get(product.name) or trial.try_product(product)
+        kernels,
+        "verdict",
+        lambda product: (
+            given.get(product.name) or product.why_missing() or trial.try_product(product)
+        ),
     )
     return given

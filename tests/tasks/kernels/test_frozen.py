@@ -53,7 +53,12 @@ def results(layers):
 
 @pytest.mark.parametrize(
     ("asked", "refused", "tolerance"),
-    [("float32", "", 1e-5), ("bfloat16", "", 2e-2), ("bfloat16", "packed bfloat16", 2e-2)],
+    [
+        ("float32", "", 1e-5),
+        ("int16", "", 1e-3),
+        ("bfloat16", "", 2e-2),
+        ("bfloat16", "packed bfloat16", 2e-2),
+    ],
 )
 def test_outputs_and_derivatives_are_those_of_torch(verdicts, asked, refused, tolerance):
     verdicts[refused] = "it is too slow"

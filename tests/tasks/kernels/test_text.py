@@ -22,6 +22,8 @@ def results(learner):
     [
         ("distilbert", {"type": "adapter", "reads": "layer_norm"}, "float32", 1e-5),
         ("distilbert", "adapter", "bfloat16", 2e-2),
+        ("distilbert", "adapter", "int16", 2e-3),
+        ("bert", "peft_lora", "int16", 2e-3),
         ("bert", "bitfit", "float32", 1e-5),
         ("bert", "head", "bfloat16", 2e-2),
         ("bert", "peft_lora", "bfloat16", 2e-2),

@@ -1,5 +1,7 @@
 """Which kernels are chosen, what a run says about them, and that all processes choose alike."""
 
+from functools import cache
+
 import numpy as np
 import pytest
 import torch
@@ -7,7 +9,7 @@ from torch import nn
 
 import flame
 from flame.runtime.compute.learner import Learner
-from flame.tasks.kernels import choose_kernels, trial
+from flame.tasks.kernels import choose_kernels, integers, trial
 from flame.tasks.kernels.products import RoundedProduct
 from flame.tasks.task import Setting
 from flame.telemetry.rundir import RunDir
@@ -64,6 +66,16 @@ def test_later_processes_follow_the_first_verdict(monkeypatch, tmp_path):
     (tmp_path / "file").touch()
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "file"))
     assert in_new_process(product) == "it is too slow"
+
+
+@pytest.mark.parametrize("compiler", ["no-such-compiler", "cc -mno-avx2"])
+def test_integers_fall_back_whatever_an_earlier_trial_found(monkeypatch, compiler):
+    monkeypatch.setenv("CC", compiler)
+    monkeypatch.setattr(integers, "library", cache(integers.library.__wrapped__))
+    monkeypatch.setattr(trial, "_read", lambda path: trial.PASSED)
+    monkeypatch.setattr("flame.tasks.kernels.verdict", trial.verdict.__wrapped__)
+    (note,) = choose_kernels(Setting(1, (), None, kernels="int16")).notes
+    assert "uses packed float32 here (not int16: it needs a C compiler and a processor" in note
 
 
 @pytest.mark.slow
