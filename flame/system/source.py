@@ -7,7 +7,7 @@ from pathlib import Path
 
 import flame
 
-PATTERNS = ("**/*.py", "tensors/*.c", "hardware/devices/*.yaml")
+PATTERNS = ("**/*.py", "**/*.c", "hardware/devices/*.yaml")
 """The code, and the devices whose prices it reads."""
 
 
