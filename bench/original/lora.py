@@ -3,8 +3,8 @@
     python -m bench.original.lora [KERNELS...]
 
 All learners take the same steps of AdamW on news of R8, each from its own last weights. They take
-turns, so that they are timed under the same load. At the last weights of `plain`, each then computes
-a gradient, and central differences. This decoder has a few very large activations.
+turns, so that they are timed under the same load. At the last weights of `plain`, each then
+computes a gradient, and central differences. This decoder has a few very large activations.
 """
 
 import csv

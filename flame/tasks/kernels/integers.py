@@ -19,13 +19,17 @@ import torch
 from numpy.ctypeslib import ndpointer
 from numpy.typing import NDArray
 from torch import Tensor
-from torch.nn.functional import pad
+from torch.nn.functional import linear, pad
 
 from flame.tasks.kernels.products import Product
 from flame.tensors.compiling import compiled_library
 
 SOURCE = Path(__file__).with_suffix(".c")
 LANES, X_PANEL, W_PANEL = 8, 5, 16
+WIDEST = 8192
+"""Wider rows stay in float32. They are mostly gradients of a softmax over a vocabulary, whose many
+tiny probabilities would all be rounded to zero. That would change SmolLM2's gradient by a quarter.
+"""
 THREAD_WORK = 1 << 25
 """Number of multiplications that are worth starting a thread."""
 
@@ -58,21 +62,18 @@ class IntegerProduct(Product):
     def why_missing(self) -> str | None:
         return None if library() else "it needs a C compiler and a processor with AVX2"
 
-    def prepare(self, weight: Tensor) -> Panels:
-        return _round_rows(weight, W_PANEL)
+    def prepare(self, weight: Tensor) -> Panels | Tensor:
+        return weight if weight.shape[1] > WIDEST else _round_rows(weight, W_PANEL)
 
-    def multiply(self, x: Tensor, prepared: Panels, bias: Tensor | None) -> Tensor:
+    def multiply(self, x: Tensor, prepared: Panels | Tensor, bias: Tensor | None) -> Tensor:
         outputs, inputs = prepared.shape
         if x.shape[-1] != inputs:
             raise RuntimeError(f"a linear map of {inputs} inputs got the shape {tuple(x.shape)}")
-        rounded = _round_rows(x.reshape(x.shape[:-1].numel(), inputs), X_PANEL)
-        whole_bias = np.zeros_like(prepared.steps)
-        if bias is not None:
-            whole_bias[:outputs] = bias.numpy(force=True)
-        y = x.new_empty(len(rounded.steps), len(prepared.steps))
-        _multiply_into(y.numpy(), rounded, prepared, whole_bias)
-        if outputs % W_PANEL:
-            y = y[:, :outputs].clone(memory_format=torch.contiguous_format)
+        rows = x.reshape(x.shape[:-1].numel(), inputs)
+        if isinstance(prepared, Panels):
+            y = _rounded_linear(rows, prepared, bias)
+        else:
+            y = linear(rows, prepared, bias)
         # A slice would be a view, which autograd wouldn't let the model change in place.
         return y.resize_(*x.shape[:-1], outputs)
 
@@ -84,6 +85,17 @@ INT16 = IntegerProduct("int16", torch.int16)
 def library() -> Any:
     """Return the compiled routines; None without a compiler or AVX2."""
     return compiled_library(SOURCE, _SIGNATURES)
+
+
+def _rounded_linear(x: Tensor, w: Panels, bias: Tensor | None) -> Tensor:
+    """Return x W^T + b, followed by the rows that fill up the last panel of x."""
+    rounded, outputs = _round_rows(x, X_PANEL), w.shape[0]
+    whole_bias = np.zeros_like(w.steps)
+    if bias is not None:
+        whole_bias[:outputs] = bias.numpy(force=True)
+    y = x.new_empty(len(rounded.steps), len(w.steps))
+    _multiply_into(y.numpy(), rounded, w, whole_bias)
+    return y[:, :outputs].clone() if outputs % W_PANEL else y
 
 
 def _round_rows(matrix: Tensor, panel: int) -> Panels:

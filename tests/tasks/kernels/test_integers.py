@@ -39,10 +39,19 @@ def test_any_shape_and_scale_is_within_the_error_of_rounding():
         assert ((got - exact).abs() <= 1e-4 * norms + 1e-6 * bias.abs()).all()
 
 
-@pytest.mark.parametrize("width", [1, 2, 3, 768, 49_152, 1_000_003, 1_030_000])
+@pytest.mark.parametrize(
+    "width", [1, 2, 3, 768, *range(integers.WIDEST - 20, integers.WIDEST + 2, 7)]
+)
 def test_the_largest_sums_do_not_overflow(width):
     x = torch.tensor([[1.0], [-1.0]]).expand(2, width)
     torch.testing.assert_close(product(x, x), x @ x.T, atol=0, rtol=width**0.5 / 40_000)
+
+
+def test_the_tail_of_a_softmax_over_a_vocabulary_is_not_lost():
+    gradient, embeddings = torch.randn(3, 50_000).mul(2).softmax(1), torch.randn(16, 50_000) + 5
+    gradient[:, 0] -= 1
+    exact = linear(gradient.double(), embeddings.double())
+    assert (product(gradient, embeddings) - exact).norm() < 1e-3 * exact.norm()
 
 
 def test_the_largest_and_smallest_floats_stay_finite():
@@ -88,6 +97,7 @@ def test_these_tests_are_clean_under_sanitizers():
         env=os.environ | sanitized,
         capture_output=True,
         text=True,
+        check=False,
         timeout=COMMAND_S,
     )
     assert done.returncode == 0, done.stdout + done.stderr
