@@ -6,6 +6,7 @@ import tokenize
 
 import pytest
 
+from flame.system.marks import without_comments
 from flame.system.source import running_source
 from flame.telemetry.flame_code import (
     UNUSED_BY,
@@ -13,7 +14,6 @@ from flame.telemetry.flame_code import (
     code_edits,
     code_of_source,
     todays_code,
-    without_comments,
 )
 from tests.telemetry.other_code import POLICY
 

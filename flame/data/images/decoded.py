@@ -1,14 +1,15 @@
 """Decodes a data set once, into `.decoded` in the folder of data.
 
 Later runs map that array into memory, so processes share it, and nothing asks the hub again. A
-folder of images is decoded anew when one of its files has changed.
+folder of images is decoded anew when one of its files has changed, and any data set when the code
+that decodes it has. If its source can't be reached then, the older images serve, with a warning.
 """
 
 import json
 import os
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
-from glob import iglob
+from dataclasses import dataclass, replace
+from glob import escape, iglob
 from hashlib import blake2b
 from itertools import chain, compress
 from pathlib import Path
@@ -29,10 +30,9 @@ from flame.errors import ConfigError
 from flame.folders import data_folder
 from flame.system.durable import replacing
 from flame.system.long_loops import track
+from flame.system.marks import cache_mark
 from flame.system.quoting import name_part
 
-FORMAT = 1
-"""Raise it if the same files would be decoded otherwise."""
 MANY_CLASSES = 20
 """More classes than these, with fewer than two images each, point to a wrong column."""
 USUAL_COPIES = 0.01
@@ -78,8 +78,16 @@ class ImageRequest:
     fitted: str | None = None
 
     def stored(self) -> DecodedImages | None:
-        """Return the images if they have been decoded."""
-        folder = self._folder
+        """Return the images if today's code has decoded them."""
+        return self._read(self._folder)
+
+    def stored_by_any_code(self) -> DecodedImages | None:
+        """Return the images as they were last decoded."""
+        folders = self._stem.parent.glob(f"{escape(self._stem.name)}*")
+        newest_first = sorted(folders, key=os.path.getmtime, reverse=True)
+        return next(filter(None, map(self._read, newest_first)), None)
+
+    def _read(self, folder: Path) -> DecodedImages | None:
         try:
             about = json.loads((folder / "about.json").read_bytes())
             if about.pop("files") != self._listing():
@@ -97,10 +105,22 @@ class ImageRequest:
         if (found := self.stored()) is not None:
             return found
         files = self._listing()
-        found = _decode(find_source(self.data, self.image, self.label), self.size, fit)
+        try:
+            source = find_source(self.data, self.image, self.label)
+        except ConfigError as error:
+            if is_folder(self.data) or (older := self.stored_by_any_code()) is None:
+                raise
+            doubt = (
+                f"the images of `{self.data}` were decoded by other code than today's, and can't be"
+                f" decoded again: {error.what}"
+            )
+            return replace(older, doubts=[*older.doubts, doubt])
+        found = _decode(source, self.size, fit)
         try:
             self._store(found, files)
         except OSError as error:
+            if self.stored_by_any_code() is not None:  # a folder that was filled, and is only read
+                return found
             raise ConfigError(
                 f"the decoded images can't be written to `{self._folder}`: {error}",
                 "set FLAME_DATA to a folder that has room for them",
@@ -120,8 +140,13 @@ class ImageRequest:
 
     @property
     def _folder(self) -> Path:
+        return Path(f"{self._stem}-{cache_mark('decoded images')}")
+
+    @property
+    def _stem(self) -> Path:
+        """How the folders of all code begin. It is the whole name of that of flame 0.7."""
         data = str(Path(self.data).expanduser().resolve()) if is_folder(self.data) else self.data
-        key = repr((FORMAT, data, self.image, self.label, self.size, self.fitted))
+        key = repr((1, data, self.image, self.label, self.size, self.fitted))
         digest = blake2b(key.encode(), digest_size=6).hexdigest()
         # Hidden, so that it is no part of a data set in the folder of data itself.
         return data_folder() / ".decoded" / f"{name_part(Path(data).name)}-{digest}"

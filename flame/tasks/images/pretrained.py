@@ -101,7 +101,7 @@ def _images_for(task: ImageSettings, processor: Any) -> tuple[DecodedImages, dic
     """Return the images, and the options with which the processor finishes them."""
     whole = ImageRequest(task.data, task.image, task.label, task.size)
     fitted = replace(whole, fitted=_settings(processor))
-    if fitted.stored() is None:
+    if fitted.stored_by_any_code() is None:
         with suppress(MixedSizes):
             return whole.load(), {}
     noise = np.random.default_rng(0).integers(256, size=(3, 40, 50), dtype=np.uint8)

@@ -20,6 +20,8 @@ import torch
 from torch.nn.functional import linear
 
 from flame.folders import state_folder
+from flame.system.marks import cache_mark
+from flame.tasks.kernels.integers import INT16
 from flame.tasks.kernels.products import Product
 
 PASSED = "passed"
@@ -91,5 +93,7 @@ def _verdict_file(product: Product) -> Path:
     # Hosts with different processors may share a home folder.
     features = sorted(getattr(torch.cpu, "get_capabilities", dict)().items())
     machine = [torch.__version__, platform.machine(), features or platform.node()]
+    if product is INT16:  # the others are torch's code
+        machine.append(cache_mark("trial of int16"))
     digest = blake2b(repr(machine).encode(), digest_size=8).hexdigest()
     return state_folder() / "kernels" / f"{digest}-{product.name.replace(' ', '-')}"

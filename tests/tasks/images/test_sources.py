@@ -2,6 +2,7 @@
 
 import shutil
 from pathlib import Path
+from unittest.mock import patch
 
 import numpy as np
 import pytest
@@ -9,11 +10,14 @@ import pytest
 import flame
 from flame.data.images.decoded import ImageRequest
 from flame.data.images.sources import find_source
+from flame.errors import ConfigError
 from flame.runtime.compute.learner import Learner
 from tests.refusals import assert_refused
 from tests.tasks.hub import serving
 from tests.tasks.images.files import png, write_folders, write_parquet
+from tests.telemetry.other_code import edited_flame
 
+READER = "flame/data/pictures.py"
 TEN = [f"class {9 - number}" for number in range(10)]  # not in sorted order
 
 
@@ -82,6 +86,32 @@ def test_a_folder_is_decoded_again_only_if_it_has_changed(digits, monkeypatch):
     (pixels,) = Path("data/.decoded").glob("*/pixels.npy")
     pixels.write_bytes(pixels.read_bytes()[:500])
     assert len(request.load().pixels) == 60
+
+
+def test_images_are_decoded_again_after_an_edit_of_their_reader(digits):
+    write_folders(Path("set"), digits)
+    request, black = ImageRequest("set"), np.zeros((60, 1, 8, 8), np.uint8)
+    with edited_flame(READER), patch("flame.data.images.decoded.decode", return_value=black):
+        assert not request.load().pixels.any()
+    assert request.load().pixels.any()
+    with edited_flame():  # a policy
+        assert request.stored().pixels.any()
+
+
+@pytest.mark.parametrize("is_of_release", [False, True])
+def test_images_of_other_code_serve_with_a_warning_if_their_source_is_gone(is_of_release):
+    with edited_flame(READER):
+        older = ImageRequest("digits").load()
+    if is_of_release:
+        (folder,) = Path("data/.decoded").iterdir()
+        folder.rename(folder.with_name("digits-3ad21c2c9885"))  # as 0.7 named it
+    with patch("flame.data.images.decoded.find_source", side_effect=ConfigError("offline", "")):
+        served = ImageRequest("digits").load()
+        with pytest.raises(ConfigError, match="offline"):
+            ImageRequest("digits", size=4).load()
+    assert served.digest == older.digest
+    assert "other code than today's, and can't be decoded again: offline" in served.doubts[-1]
+    assert ImageRequest("digits").load().doubts == older.doubts
 
 
 def test_decoded_images_do_not_change_how_their_folder_is_read(digits):

@@ -1,0 +1,40 @@
+"""A cache belongs to the code that filled it."""
+
+import pytest
+
+from flame.system.marks import FILLED_BY, cache_mark
+from flame.system.source import running_source
+from tests.telemetry.other_code import POLICY, edited_flame, source_on_disk
+
+NETWORK = "flame/tasks/text/network.py"
+
+
+def test_the_code_of_each_cache_exists():
+    for start in set().union(*FILLED_BY.values()):
+        assert any(file.startswith(start) for file in running_source()), start
+
+
+@pytest.mark.parametrize(
+    ("file", "addition", "refilled"),
+    [
+        (POLICY, b"A = 1", set()),
+        (NETWORK, b"# a comment", set()),
+        (NETWORK, b"A = 1", {"token ids", "frozen layers"}),
+        ("flame/tasks/kernels/integers.c", b"int a;", {"frozen layers", "trial of int16"}),
+    ],
+)
+def test_an_edit_refills_only_the_caches_of_its_file(file, addition, refilled):
+    before = {cache: cache_mark(cache) for cache in FILLED_BY}
+    with edited_flame(file, addition):
+        assert {cache for cache in FILLED_BY if cache_mark(cache) != before[cache]} == refilled
+
+
+def test_a_process_that_has_seen_an_edit_shares_with_neither_state(tmp_path):
+    before, text = cache_mark("frozen layers"), running_source()[NETWORK]
+    with edited_flame(NETWORK, b"A = 1"):
+        after = cache_mark("frozen layers")
+    with source_on_disk(tmp_path):
+        (tmp_path / NETWORK).write_bytes(text + b"A = 1")
+        assert cache_mark("frozen layers") not in (before, after)
+        (tmp_path / NETWORK).write_bytes(text)  # the edited module stays loaded
+        assert cache_mark("frozen layers") not in (before, after)
