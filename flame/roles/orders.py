@@ -268,6 +268,7 @@ def orders_of(
     facts: Facts,
     spending: Spending,
 ) -> Orders:
+    spending.counts_open_jobs = facts.corrected_costs
     if isinstance(uploads, Wire):
         return AlgorithmOrders(condition, model, uploads, workloads, facts.samples, spending)
     pooled = sum(facts.samples.values()) if condition.method.pools_samples else None

@@ -67,6 +67,7 @@ class Facts:
     work: what the condition's method does with this task; None if that isn't counted.
     frozen: shapes of the frozen weights and constant buffers that an algorithm may replace.
     settles: False if the run began in a release that charged a client all that was declared.
+    corrected_costs: False if it began in a release up to 0.7, whose rules for costs it keeps.
     """
 
     layout: Layout
@@ -86,6 +87,7 @@ class Facts:
     work: CountedWork | None = field(default=None, repr=False)
     frozen: Mapping[str, tuple[int, ...]] = field(default_factory=dict, repr=False)
     settles: bool = True
+    corrected_costs: bool = True
 
 
 @dataclass(frozen=True, slots=True)

@@ -51,6 +51,18 @@ def test_a_dropped_job_has_the_joules_that_it_has_spent(boards, tmp_path):
     assert dropped["joules"].to_list() == pytest.approx([5 * EPOCH_S] * 2)
 
 
+@pytest.mark.parametrize("leaves", [{}, {"t1": 2.5 * EPOCH_S}])
+def test_jobs_under_way_have_spent_their_part(leaves, tmp_path):
+    boards = [device_file(tmp_path), device_file(tmp_path, "slow", speed=0.3)]
+    settings = {"loop": "async", "goal": 1, "population": {"leaves": leaves}}
+    run = flame.run(condition(hardware=boards, stop={"rounds": 9}, **settings), runs=tmp_path)
+    times, joules = run.curve()["time_s", "joules"]
+    at_work_s = [3 * now + min(now, leaves.get("t1", now)) for now in times]
+    assert joules.to_list() == pytest.approx([5 * each for each in at_work_s])
+    by_client = map(json.loads, run.frame("agg_round")["client_joules"])
+    assert sum(each["t3"] for each in by_client) == pytest.approx(5 * times[-1])
+
+
 def test_a_client_with_an_empty_battery_is_not_asked_again(tmp_path):
     select, sizes = Batteries(capacity_j=2.5 * 5 * EPOCH_S), {"goal": 1, "concurrency": 1}
     made = condition(hardware=device_file(tmp_path), select=select, stop={"rounds": 99}, **sizes)

@@ -59,6 +59,12 @@ class Activity(NamedTuple):
     computing_ns: int
     sending_ns: int
 
+    def since(self, earlier: "Activity") -> "Activity":
+        return Activity(*(now - then for now, then in zip(self, earlier, strict=True)))
+
+
+IDLE = Activity(0, 0, 0)
+
 
 def elapsed(span: range, until: int) -> int:
     """Return how much of a span of stamps lies before `until`."""

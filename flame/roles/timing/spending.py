@@ -2,6 +2,7 @@
 
 An assignment counts in the cycle in which it ends, whether its update is used or not. One that is
 cancelled counts with the part that was done, and work that is lost and repeated counts each time.
+Only its energy counts as it is spent, or a run would gain by leaving many jobs under way.
 A client whose update was accepted waits until the cycle closes, unless it is freed before.
 
 The losses that a selector asks for count too. An offline client spends nothing.
@@ -15,7 +16,7 @@ from flame.config.fleet.devices import Workloads
 from flame.core.time import in_seconds
 from flame.roles.cycle import Upload
 from flame.roles.roster import Roster, Row
-from flame.roles.timing.legs import Activity
+from flame.roles.timing.legs import IDLE, Activity
 
 
 class Spent(NamedTuple):
@@ -37,6 +38,9 @@ class Spending:
         self._has_watts = bool(groups) and all(each.watts for group in groups for each in group)
         self._flops = self._peak_bytes = self._joules = 0.0
         self._client_joules: dict[str, float] = {}
+        self.counts_open_jobs = True
+        self._counted: dict[int, Activity] = {}
+        """Of each open assignment, the part that earlier cycles have paid for."""
 
     def planned(self, row: Row) -> Spent:
         """Return the FLOPs and the peak of an assignment; once it is settled, of what it did."""
@@ -66,7 +70,9 @@ class Spending:
         planned, activity = self.planned(row), self._roster.activity(row, cancelled_at)
         done = activity.computing_ns / max(self._roster.work_ns(row), 1)
         peak_bytes = (planned.peak_bytes or 0) if done else 0
-        return self._add(row.node, done * (planned.flops or 0.0), peak_bytes, activity)
+        rest = activity.since(self._counted.pop(row.id, IDLE))
+        self._add(row.node, done * (planned.flops or 0.0), peak_bytes, rest)
+        return self._joules_of(row.node, activity) if self._has_watts else None
 
     def poll(self, node: str, samples: int, activity: Activity) -> None:
         """Add the loss on so many samples that a selector has asked a client for."""
@@ -82,25 +88,32 @@ class Spending:
             row = upload.row
             if self._roster.members[row.node].row is row:
                 waiting_ns = max(0, stamp - upload.stamp) + row.queued_ns
-                self._add(row.node, 0, 0, Activity(0, 0, 0), waiting_ns)
+                self._add(row.node, 0, 0, IDLE, waiting_ns)
+        if self._has_watts and self.counts_open_jobs:
+            self._add_open_jobs(stamp)
         energy = (self._joules, self._client_joules) if self._has_watts else (None, None)
         spent = Spent(float(round(self._flops)), round(self._peak_bytes), *energy)
         self._flops = self._peak_bytes = self._joules = 0.0
         self._client_joules = {}
         return spent
 
+    def _add_open_jobs(self, stamp: int) -> None:
+        for row in self._roster.open.values():
+            so_far = self._roster.activity(row, stamp)
+            self._add(row.node, 0, 0, so_far.since(self._counted.get(row.id, IDLE)))
+            self._counted[row.id] = so_far
+
     def _add(
         self, node: str, flops: float, peak_bytes: float, activity: Activity, waiting_ns: int = 0
-    ) -> float | None:
+    ) -> None:
         self._flops += flops
         self._peak_bytes = max(self._peak_bytes, peak_bytes)
         if not self._has_watts:
-            return None
+            return
         joules = self._joules_of(node, activity, waiting_ns)
         self._joules += joules
         self._client_joules[node] = self._client_joules.get(node, 0.0) + joules
         self._roster.members[node].joules += joules
-        return joules
 
     def _joules_of(self, node: str, activity: Activity, waiting_ns: int = 0) -> float:
         device = self._costs.device(node) if self._costs else None

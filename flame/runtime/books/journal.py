@@ -47,7 +47,8 @@ class Header:
     level: telemetry level.
     blobs: whether tensors are stored.
     every_step: whether the journal has all steps, or only inputs.
-    score, spent, buffers, settles: as in `Facts`. JSON has null for an infinite divergence.
+    score, spent, buffers, settles, corrected_costs: as in `Facts`. JSON has null for an infinite
+        divergence.
     """
 
     run: str
@@ -67,6 +68,7 @@ class Header:
     spent: tuple[float, ...] = ()
     buffers: Layout | None = None
     settles: bool = False
+    corrected_costs: bool = False
 
 
 def plain_tensor(keep: Callable[[Tensor], str]) -> Callable[[Any], dict[str, str]]:

@@ -123,6 +123,7 @@ def open_books(
         spent=facts.spent,
         buffers=facts.buffers,
         settles=facts.settles,
+        corrected_costs=facts.corrected_costs,
     )
     path, at = run / "journal" / f"{name}.jsonl", place.journal if place else None
     return Books(kind(path, header, pack, buffered=simulated, place=at), sink)

@@ -57,6 +57,7 @@ def open_journal(results: Results, path: Path) -> tuple[Recorded, Facts, Iterato
         spent=tuple(inf if each is None else each for each in header.get("spent", ())),
         work=results.work,
         settles=header.get("settles", False),
+        corrected_costs=header.get("corrected_costs", False),
     )
     with path.open("rb") as file:
         count = sum(1 for _ in file)
