@@ -46,7 +46,7 @@ def compare(python):
     from flame.config.experiments import load
     from flame.tasks.task import Setting
     from flame.tasks.text import data
-    from flame.tasks.text.classifier import token_ids
+    from flame.tasks.text.inputs import TextInputs
     from flame.tasks.text.pretrained import locate
 
     condition = load().resolve("original")[0].condition
@@ -54,7 +54,8 @@ def compare(python):
     rule = condition.task.model_copy(update={"data": "r8", "tokens": TOKENS})
     task, pretrained = rule.open(setting), locate(rule.model)
     start, rows = task.parameters.flat.clone(), task.rows(setting.clients[0])
-    texts = torch.tensor(token_ids(data.load("r8", setting), pretrained, TOKENS)).long()
+    inputs = TextInputs(data.load("r8", setting).columns, pretrained, TOKENS)
+    texts = torch.stack([torch.tensor(each) for each in inputs.arrays]).long()
     rows = rows[texts[1, rows].sum(1).argsort(stable=True)[:ROWS].numpy()]  # these have padding
     # Biases start at zero, and wouldn't be tested there.
     theta = start + 0.01 * torch.randn(len(start), generator=torch.Generator().manual_seed(1))

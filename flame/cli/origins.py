@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from flame.data.fednlp import read_corpus
-from flame.data.sources import PREPARED, Source
+from flame.data.sources import KNOWN, Source
 from flame.data.texts import corpus, from_files, from_hub
 from flame.errors import ConfigError
 from flame.tasks.text.data.shards import read_shards
@@ -39,7 +39,7 @@ def parse_source(name: str | None, given: Mapping[str, Any]) -> tuple[str, Sourc
     options = {option: value for option, value in given.items() if value is not None}
     origins = [option for option in NEEDS if option in options]
     if not name:
-        listed = ", ".join(f"`{each}`" for each in PREPARED)
+        listed = ", ".join(f"`{each}`" for each in KNOWN)
         raise ConfigError(
             "which data set?",
             f"use a known one ({listed}), or give `--name` and a source",

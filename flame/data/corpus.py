@@ -27,6 +27,7 @@ class Corpus:
     index: (n,) numbers in the source.
     train, test: positions.
     owners: the client of each sample, under the name of its column.
+    fields: the columns of texts by their names, where those are known. `texts` has them joined.
     """
 
     texts: list[str]
@@ -36,6 +37,12 @@ class Corpus:
     train: Positions
     test: Positions
     owners: Mapping[str, list[Any]] = field(default_factory=dict)
+    fields: Mapping[str, list[str]] = field(default_factory=dict)
+
+    @property
+    def has_several(self) -> bool:
+        """Whether a sample has more than one text."""
+        return len(self.fields) > 1
 
     @cached_property
     def digest(self) -> str:
@@ -47,6 +54,8 @@ class Corpus:
         for block in (self.labels, self.train, self.test):
             hasher.update(np.ascontiguousarray(block, np.int64).data)
         hasher.update(json.dumps(self.vocab).encode())
+        if self.has_several:
+            hasher.update(json.dumps(self.fields).encode())
         return hasher.hexdigest()
 
     def doubts(self, tested: Positions | None = None) -> Iterator[str]:
@@ -71,6 +80,9 @@ class Corpus:
         about = {"vocab": self.vocab, "train": self.train.tolist(), "test": self.test.tolist()}
         owners = {f"owner:{name}": values for name, values in self.owners.items()}
         rows = {"text": self.texts, "label": self.labels, "index": self.index, **owners}
+        about["fields"] = list(self.fields)
+        if self.has_several:
+            rows |= {f"field:{name}": texts for name, texts in self.fields.items()}
         with replacing(path) as temporary:
             pl.DataFrame(rows).write_parquet(temporary, metadata={"flame": json.dumps(about)})
 
@@ -85,14 +97,17 @@ class Corpus:
         except (pl.exceptions.PolarsError, OSError, KeyError, ValueError) as error:
             what = f"`{path}` can't be read as a prepared data set: {error}"
             raise ConfigError(what, "delete it, and prepare the data set again") from None
+        texts, others = rows["text"].to_list(), rows[:, 3:].to_dict(as_series=False)
+        fields = {name: others.pop(f"field:{name}", texts) for name in about.get("fields", ())}
         return Corpus(
-            rows["text"].to_list(),
+            texts,
             rows["label"].to_numpy(),
             tuple(about["vocab"]),
             rows["index"].to_numpy(),
             np.array(about["train"], np.int64),
             np.array(about["test"], np.int64),
-            {each.name.removeprefix("owner:"): each.to_list() for each in rows[:, 3:]},
+            {name.removeprefix("owner:"): owners for name, owners in others.items()},
+            fields,
         )
 
 

@@ -23,7 +23,7 @@ from flame.data import fednlp
 from flame.data.classes import describe_classes
 from flame.data.corpus import Corpus, save
 from flame.data.files import Say, silent
-from flame.data.sources import IN_WHEEL, PREPARED, Source, find_source
+from flame.data.sources import IN_WHEEL, KNOWN, PREPARED, Source, find_source
 from flame.errors import ConfigError
 from flame.folders import data_folder
 
@@ -51,7 +51,7 @@ class Prepared(Corpus):
     def token_ids(
         self, model: str, tokens: int, tokenize: Callable[[list[str]], NDArray[np.int32]]
     ) -> NDArray[np.int32]:
-        """Ids and mask (2, n, tokens), mapped; made by `tokenize` the first time."""
+        """The array that `tokenize` makes of the texts the first time, such as ids and mask."""
         path = self.folder / f"ids-{self.digest[:16]}-{model}-{tokens}.npy"
         if not path.exists():
             made = tokenize(self.texts)
@@ -85,7 +85,7 @@ def find(name: str, folder: Path) -> Path:
     there = ", ".join(f"`{other}`" for other in present(folder)) or "none"
     how = (
         f"run `flame data prepare {name}`"
-        if name in PREPARED
+        if name in KNOWN
         else f"prepare it with `flame data prepare {quote(name)} --file FILE --text-col COLUMN"
         " --label-col COLUMN`"
     )

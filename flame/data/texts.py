@@ -27,6 +27,8 @@ from flame.errors import ConfigError
 
 Samples = list[tuple[str, str]]
 """(label, text) of each row."""
+TextColumns = str | Sequence[str]
+"""The name of the column of texts, or those of several."""
 AGNEWS = {"1": "World", "2": "Sports", "3": "Business", "4": "SciTech"}
 """Its labels as published (Zhang et al., NeurIPS'15)."""
 HIDDEN = "-1"
@@ -84,7 +86,7 @@ def agnews(folder: Path, say: Say = silent) -> Corpus:
 
 def from_files(
     path: Path,
-    text: str,
+    text: TextColumns,
     label: str,
     test: Path | None = None,
     say: Say = silent,
@@ -99,12 +101,12 @@ def from_files(
     tables = [read_files(train_files, path, _wanted(text, label, client), say, encoding)]
     if test_files:
         tables.append(read_files(test_files, test or path, _wanted(text, label), say, encoding))
-    return _from_tables(tables, text, label, client, say)
+    return from_tables(tables, text, label, client, say)
 
 
 def from_hub(
     name: str,
-    text: str = "text",
+    text: TextColumns = "text",
     label: str = "label",
     say: Say = silent,
     client: str | None = None,
@@ -116,7 +118,7 @@ def from_hub(
 def from_splits(
     name: str,
     splits: Mapping[str, Any],
-    text: str,
+    text: TextColumns,
     label: str,
     say: Say = silent,
     client: str | None = None,
@@ -138,7 +140,7 @@ def from_splits(
             used.append(Table(kept, where))
         elif not used:
             raise ConfigError(f"{where} has no labels", "choose a data set that has them")
-    return _from_tables(used[:2], text, label, client, say)
+    return from_tables(used[:2], text, label, client, say)
 
 
 def read_rows(path: Path, text: str, label: str, say: Say = silent) -> Samples:
@@ -150,36 +152,50 @@ def read_rows(path: Path, text: str, label: str, say: Say = silent) -> Samples:
     return _rows(table, text, label, say).select("label", "text").rows()
 
 
-def _wanted(text: str, label: str, client: str | None = None) -> Wanted:
-    if text == label:
+def _names(text: TextColumns) -> list[str]:
+    return [text] if isinstance(text, str) else list(dict.fromkeys(text))
+
+
+def _wanted(text: TextColumns, label: str, client: str | None = None) -> Wanted:
+    if label in _names(text):
         raise ConfigError(
-            f"`--text-col` and `--label-col` are both `{text}`",
+            f"`--text-col` and `--label-col` are both `{label}`",
             "give the columns of texts and labels",
         )
-    return {text: "--text-col", label: "--label-col"} | ({client: "--client-col"} if client else {})
+    texts = dict.fromkeys(_names(text), "--text-col")
+    return texts | {label: "--label-col"} | ({client: "--client-col"} if client else {})
 
 
-def _from_tables(
-    tables: Sequence[Table], text: str, label: str, client: str | None, say: Say
+def from_tables(
+    tables: Sequence[Table], text: TextColumns, label: str, client: str | None, say: Say
 ) -> Corpus:
+    """A corpus of a table to train on, and of one to test on if there are two."""
     splits = [_rows(table, text, label, say) for table in tables]
     made = corpus(*(rows.select("label", "text").rows() for rows in splits))
+    fields = pl.concat(splits)["fields"].struct.unnest().fill_null("")
+    made = replace(made, fields=fields.to_dict(as_series=False))
     if not client:
         return made
     owners = owners_of(tables[0], client).gather(splits[0]["row"]).to_list()
     return replace(made, owners={client: owners + [None] * (len(made.texts) - len(owners))})
 
 
-def _rows(table: Table, text: str, label: str, say: Say) -> pl.DataFrame:
-    """Number, text and label of the rows that have a text."""
+def _rows(table: Table, text: TextColumns, label: str, say: Say) -> pl.DataFrame:
+    """Number, text, label and fields of the rows that have a text in any of its columns."""
     where = table.where
-    texts, labels = _texts(table.series(text), where), _labels(table.series(label), where)
-    rows = pl.DataFrame({"text": texts, "label": labels})
+    fields = pl.DataFrame({name: _texts(table.series(name), where) for name in _names(text)})
+    texts = fields.select(pl.concat_str(pl.all(), separator=" ", ignore_nulls=True)).to_series()
+    labels = _labels(table.series(label), where)
+    rows = pl.DataFrame({"text": texts, "label": labels, "fields": fields.to_struct()})
     found = rows.with_row_index("row").filter(pl.col("text").str.len_bytes() > 0)
     empty = len(rows) - len(found)
     say(f"{where.replace('`', '')}: {len(found)} rows" + f", {empty} without a text" * (empty > 0))
     if found.is_empty():
         raise ConfigError(f"{where} has no row with a text", "give a table with rows")
+    for field in found["fields"].struct.unnest():
+        if lacking := field.null_count():
+            first = table.place(found["row"].filter(field.is_null())[0])
+            say(f"warning: rows without `{field.name}` are kept ({lacking}, the first in {first})")
     for column in ("text", "label"):
         odd = found.filter(pl.col(column).str.to_lowercase().is_in(MISSING))
         if len(odd):
@@ -195,7 +211,7 @@ def _texts(column: pl.Series, where: str) -> pl.Series:
             f"the column `{column.name}` of {where} holds no texts, but {column.dtype}",
             "give the column of the texts as `--text-col`",
         )
-    return column.cast(pl.String).str.strip_chars()
+    return column.cast(pl.String).str.strip_chars().replace("", None)
 
 
 def _labels(column: pl.Series, where: str) -> pl.Series:

@@ -55,7 +55,13 @@ def show_run_set(name: str, changes: Sequence[str], out: Path | None) -> None:
     """Like `show`, for the first condition of a run-set."""
     condition = load().resolve(name, patches=[*map(Patch.parse, changes)])[0].condition
     if isinstance(condition.task, Text):
+        from flame.cli.screens.classified import show_inputs
+
         show(condition.task.data, condition.partition, condition.trainers, out, None)
+        try:
+            show_inputs(condition.task)
+        except ConfigError as error:  # the labels above need no model
+            typer.echo(f"warning: the texts can't be shown: {error}", err=True)
         return
     setting = Setting(condition.seed, condition.nodes, condition.partition)
     if isinstance(condition.task, Generative):
@@ -111,6 +117,9 @@ def export(
 ) -> None:
     """Write FedNLP's two files, and print their paths. An earlier export gains the partition."""
     held = read_prepared(find(name, folder or data_folder()))
+    if held.has_several:
+        typer.echo("warning: FedNLP has one text in a row, so the columns are joined", err=True)
+        held = replace(held, fields={})
     path = into(out) / f"{name}_data.h5"
     if not path.exists():
         fednlp.write_corpus(path, held)

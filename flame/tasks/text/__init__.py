@@ -2,12 +2,13 @@
 prepare`.
 """
 
-from typing import Literal, Self
+from typing import Any, Literal, Self
 
-from pydantic import PositiveInt, model_validator
+from pydantic import PositiveInt, field_validator, model_validator
 
 from flame.policies.policy import Policy
 from flame.tasks.task import OpenTask, Setting
+from flame.tasks.text.template import LABEL, PromptTemplate
 from flame.tasks.text.trainable import Head, PeftLora, Trainable
 
 
@@ -23,6 +24,10 @@ class Text(Policy):
     pooling: what the head reads: the mean over all tokens, the first token, or that through a ReLU.
     init: `zero` starts as the pretrained model under a head of zeros. `normal` draws the matrices
         of the head, of adapters and of LoRA with a standard deviation of 0.02.
+    template: a prompt around the columns of texts, such as `{text} It was {label}.`; write a brace
+        itself twice. None reads one column as it is, and else the first and the others as a pair.
+    label_words: for each class, the word of one token that the model should predict at `{label}`.
+        The head starts as a copy of the model's own rows for them; `peft_lora` keeps these frozen.
     """
 
     type: Literal["text"] = "text"
@@ -33,6 +38,31 @@ class Text(Policy):
     padding: Literal["fixed", "minimal", "attended"] = "fixed"
     pooling: Literal["mean", "first", "first_relu"] = "mean"
     init: Literal["zero", "normal"] = "zero"
+    template: str | None = None
+    label_words: dict[str, str] | None = None
+
+    @field_validator("label_words", mode="before")
+    @classmethod
+    def _name_classes(cls, words: Any) -> Any:
+        if not isinstance(words, dict):
+            return words
+        if any(isinstance(each, bool) for each in (*words, *words.values())):
+            raise ValueError("YAML reads some words as true or false; put them in quotes")
+        if any(not str(word).strip() for word in words.values()):
+            raise ValueError("a label word is empty; give each class a word")
+        return {str(name): word for name, word in words.items()}
+
+    @model_validator(mode="after")
+    def _check_prompt(self) -> Self:
+        has_label = self.template is not None and LABEL in PromptTemplate(self.template).fields
+        if has_label != bool(self.label_words):
+            raise ValueError(
+                "`label_words` and a `template` with `{label}` need each other; give both, such as"
+                ' `template: "{text} It was {label}."` and a word for each class'
+            )
+        if has_label and (self.pooling != "mean" or self.init != "zero"):
+            raise ValueError("`label_words` use the model's own head; remove `pooling` and `init`")
+        return self
 
     @model_validator(mode="after")
     def _check_head(self) -> Self:
@@ -54,7 +84,15 @@ class Text(Policy):
         if isinstance(self.trainable, PeftLora):
             from flame.tasks.text.peft_classifier import open_classifier
 
-            return open_classifier(self.data, self.model, self.trainable, self.tokens, setting)
+            return open_classifier(
+                self.data,
+                self.model,
+                self.trainable,
+                self.tokens,
+                setting,
+                self.template,
+                self.label_words,
+            )
         from flame.tasks.text.classifier import OpenText
 
         return OpenText(
@@ -66,4 +104,6 @@ class Text(Policy):
             setting,
             self.pooling,
             self.init,
+            self.template,
+            self.label_words,
         )

@@ -32,10 +32,11 @@ from flame.tasks.pytorch.task import SPAN, Data
 from flame.tasks.task import PLAIN, Rows, Setting
 from flame.tasks.text.data import load
 from flame.tasks.text.data.partitions import Dataset
+from flame.tasks.text.inputs import TextInputs
 from flame.tasks.text.network import Classifier, Network
 from flame.tasks.text.packed import longest
 from flame.tasks.text.prefix import PrefixCache, machine_key
-from flame.tasks.text.pretrained import Pretrained, locate
+from flame.tasks.text.pretrained import locate
 from flame.tasks.text.trainable import Trainable
 from flame.tasks.text.variants import Variants
 from flame.vectors import Vector
@@ -51,8 +52,9 @@ ALONE = 48
 class Texts(Data):
     """Who has which texts."""
 
-    def __init__(self, data: Dataset) -> None:
-        self._data = data
+    def __init__(self, data: Dataset, inputs: TextInputs) -> None:
+        self._data, self._inputs = data, inputs
+        _, self._mask, *self._marks = inputs.arrays
         self._labels = np.asarray(data.columns.labels)
         self.samples = {client: len(part) for client, part in data.parts.items()}
         self.digest = data.digest
@@ -66,6 +68,7 @@ class Texts(Data):
     def notes(self) -> Iterator[str]:
         yield from self._data.doubts
         yield from self._data.columns.doubts(self._data.test)
+        yield from self._inputs.notes()
 
 
 class Activations(Texts):
@@ -74,44 +77,34 @@ class Activations(Texts):
     trims: a batch is as wide as its longest row.
     """
 
-    def __init__(
-        self, data: Dataset, mask: NDArray[np.int32], prefix: PrefixCache, trims: bool
-    ) -> None:
-        super().__init__(data)
-        self._mask, self._prefix, self._trims = mask, prefix, trims
+    def __init__(self, data: Dataset, inputs: TextInputs, prefix: PrefixCache, trims: bool) -> None:
+        super().__init__(data, inputs)
+        self._prefix, self._trims = prefix, trims
 
     def read(self, rows: Rows) -> Samples:
         """Copy into torch's own memory: kernels may round differently at another alignment."""
         is_test, rows = int(rows[0]) >= SPAN, np.asarray(rows, np.int64) % SPAN
         below = self._prefix.get(rows) if is_test else self._prefix.of(rows)
-        mask = self._mask[rows]
+        inputs = [below, *(each[rows] for each in (self._mask, *self._marks))]
         if self._trims:
-            below, mask = below[:, : longest(mask)], mask[:, : longest(mask)]
-        *x, y = map(torch.tensor, (below, mask, self._labels[rows]))
+            width = longest(self._mask[rows])
+            inputs = [each[:, :width] for each in inputs]
+        *x, y = map(torch.tensor, (*inputs, self._labels[rows]))
         return Samples(Arguments(x), y, len(rows))
 
 
 class WholeTexts(Texts):
     """Texts as the token ids and attention masks (n, tokens) that an uncut network takes."""
 
-    def __init__(
-        self, data: Dataset, ids: NDArray[np.int32], mask: NDArray[np.int32], trims: bool
-    ) -> None:
-        super().__init__(data)
-        self._ids, self._mask, self._trims = ids, mask, trims
+    def __init__(self, data: Dataset, inputs: TextInputs, trims: bool) -> None:
+        super().__init__(data, inputs)
+        self._trims = trims
 
     def read(self, rows: Rows) -> Samples:
         rows = np.asarray(rows, np.int64) % SPAN
         width = longest(self._mask[rows]) if self._trims else None
-        x = (torch.tensor(each[rows, :width]).long() for each in (self._ids, self._mask))
+        x = (torch.tensor(each[rows, :width]).long() for each in self._inputs.arrays)
         return Samples(Arguments(x), torch.tensor(self._labels[rows]), len(rows))
-
-
-def token_ids(data: Dataset, pretrained: Pretrained, tokens: int) -> Any:
-    """Return ids and attention masks (n, tokens) of all texts."""
-    return data.columns.token_ids(
-        pretrained.digest[:16], tokens, lambda texts: pretrained.tokenize(texts, tokens)
-    )
 
 
 def sorted_by_length(data: Dataset, mask: NDArray[np.int32]) -> Dataset:
@@ -133,6 +126,8 @@ class OpenText(SharingTask):
         setting: Setting,
         pooling: str = "mean",
         init: str = "zero",
+        template: str | None = None,
+        label_words: Mapping[str, str] | None = None,
     ) -> None:
         """Raises ConfigError for missing data or model."""
         device = Device(setting.device)
@@ -141,11 +136,11 @@ class OpenText(SharingTask):
         self._data, trims = load(data, setting), padding != "fixed"
         self._trims = trims
         columns, pretrained = self._data.columns, locate(model)
-        self._ids, self._mask = token_ids(self._data, pretrained, tokens)
-        if padding == "attended":
-            self._mask = np.ones_like(self._mask)
+        self._inputs = TextInputs(columns, pretrained, tokens, template, padding == "attended")
+        words = self._inputs.label_words(label_words)
+        ids, mask, *_ = self._inputs.arrays
         if setting.kernels != PLAIN:  # the order changes the last digits, as the kernels do
-            self._data = sorted_by_length(self._data, self._mask)
+            self._data = sorted_by_length(self._data, mask)
         kernels = choose_kernels(setting)
         self._network = Network(
             pretrained,
@@ -153,11 +148,12 @@ class OpenText(SharingTask):
             len(columns.vocab),
             setting.seed,
             device,
-            (self._ids, self._mask),
+            (ids, mask),
             trims,
             pooling,
             init,
             kernels,
+            words,
         )
         stage, self.forks = self._network.stage, True
         key = {
@@ -166,6 +162,7 @@ class OpenText(SharingTask):
             "cut": stage,
             "tokens": str(tokens),
             **({"padding": padding} if trims else {}),
+            **({"template": template} if template else {}),
             **({"pooling": pooling} if pooling != "mean" else {}),
             **({"kernels": kernels.name} if kernels.product else {}),
             **({"threads": str(setting.threads)} if setting.threads > 1 else {}),
@@ -181,7 +178,7 @@ class OpenText(SharingTask):
         )
         super().__init__(
             Model(self._network.top, device, Classes(), variant=Variants(self._network.top)),
-            Activations(self._data, self._mask, self._prefix, trims and stage != "pooled"),
+            Activations(self._data, self._inputs, self._prefix, trims and stage != "pooled"),
             pretrained.digest,
             setting.eval_batch or EVAL_BATCH,
         )
@@ -202,7 +199,7 @@ class OpenText(SharingTask):
 
     def on_device(self) -> tuple[Model, Data]:
         whole = self._network.uncut()
-        texts = WholeTexts(self._data, self._ids, self._mask, self._trims)
+        texts = WholeTexts(self._data, self._inputs, self._trims)
         return Model(whole, Device(), Classes(), variant=Variants(whole)), texts
 
     def contents(self) -> str:
@@ -252,14 +249,14 @@ class OpenText(SharingTask):
         return self.eval_batches(self._data.test)
 
     def _below(self, rows: Rows) -> NDArray[np.generic]:
-        return self._network.below(self._ids[rows], self._mask[rows])
+        return self._network.below(*(each[rows] for each in self._inputs.arrays))
 
 
 class Trained(Classifier):
     """A trained classifier. Its parameters are those above the cut, named as in a saved model."""
 
     def __init__(self, network: Network, top: Any) -> None:
-        super().__init__(top.encoder, top.head, network.cut is None, top.pooling)
+        super().__init__(top.encoder, top.head, network.cut is None, top.pooling, top.transform)
         self._network = network
 
     @property
@@ -269,10 +266,15 @@ class Trained(Classifier):
             [self.get_parameter(each).flatten() for each in self._network.layout.names]
         )
 
-    def forward(self, ids: torch.Tensor, mask: torch.Tensor) -> torch.Tensor:
-        """Logits (b, classes)."""
-        below = self._network.below(*(each.cpu().numpy().astype(np.int32) for each in (ids, mask)))
-        return super().forward(torch.tensor(below, device=mask.device), mask)
+    def forward(
+        self, ids: torch.Tensor, mask: torch.Tensor, marks: torch.Tensor | None = None
+    ) -> torch.Tensor:
+        """Logits (b, classes). marks: the token types of pairs; those of prompts are found."""
+        if marks is None and self._network.words:
+            marks = self._network.words.marks(ids, mask)
+        given = (each for each in (ids, mask, marks) if each is not None)
+        below = self._network.below(*(each.cpu().numpy().astype(np.int32) for each in given))
+        return super().forward(torch.tensor(below, device=mask.device), mask, marks)
 
 
 def _why_off(stage: str, wanted: bool) -> str | None:

@@ -15,10 +15,13 @@ Everything below the first trainable parameter is frozen, so the network is cut 
     `tokens`          ids (b, tokens): nothing is kept    all layers train, or an architecture that
                                                           can't be cut
 
-`flame.tasks.text.parts` says which parameters train, and what is inserted for that.
+`flame.tasks.text.parts` says which parameters train, and what is inserted for that. Both parts
+may also take marks (`flame.tasks.text.inputs`). With label words, the model's transform of the
+marked token stands in for the pooling (`flame.tasks.text.label_words`).
 """
 
 from collections.abc import Sequence
+from copy import deepcopy
 from functools import cached_property
 from typing import Any, Self
 
@@ -32,6 +35,7 @@ from flame.tasks.device import Device
 from flame.tasks.kernels import Kernels
 from flame.tasks.norms import norms_among
 from flame.tasks.text.first_token import FirstTokenLayer
+from flame.tasks.text.label_words import LabelWords
 from flame.tasks.text.packed import Packed, longest
 from flame.tasks.text.parts import (
     STACKS,
@@ -65,14 +69,21 @@ class Classifier(nn.Module):
     """The part above the cut.
 
     encoder: the layers that train; None if only the head does.
+    transform: between the encoder and a head of label words; None for another head.
     """
 
     def __init__(
-        self, encoder: nn.Module | None, head: nn.Linear, from_ids: bool, pooling: str = "mean"
+        self,
+        encoder: nn.Module | None,
+        head: nn.Module,
+        from_ids: bool,
+        pooling: str = "mean",
+        transform: nn.Module | None = None,
     ) -> None:
         super().__init__()
         self.pooling = pooling
         self.encoder = encoder
+        self.transform = transform
         self.head = head
         self._from = "input_ids" if from_ids else "inputs_embeds"
 
@@ -82,12 +93,26 @@ class Classifier(nn.Module):
         self.training = mode
         return self
 
-    def forward(self, x: Tensor, mask: Tensor) -> Tensor:
+    def forward(self, x: Tensor, mask: Tensor, marks: Tensor | None = None) -> Tensor:
         """Logits (b, classes)."""
         if self.encoder is not None:
-            encoded = self.encoder(**{self._from: x}, attention_mask=mask).last_hidden_state
-            x = pool(encoded, mask, self.pooling)
+            x = self.features(self.encode(x, mask, marks), mask, marks)
         return self.head(x)  # type: ignore[no-any-return]
+
+    def encode(self, x: Tensor, mask: Tensor, marks: Tensor | None = None) -> Tensor:
+        """The activations (b, tokens, hidden) after the encoder."""
+        assert self.encoder is not None
+        inputs = {self._from: x, "attention_mask": mask}
+        if marks is not None and self.transform is None:
+            inputs["token_type_ids"] = marks
+        return self.encoder(**inputs).last_hidden_state  # type: ignore[no-any-return]
+
+    def features(self, encoded: Tensor, mask: Tensor, marks: Tensor | None = None) -> Tensor:
+        """What the head reads of these activations, (b, hidden)."""
+        if self.transform is None:
+            return pool(encoded, mask, self.pooling)
+        assert marks is not None
+        return self.transform(pool(encoded, marks))  # type: ignore[no-any-return]
 
 
 class Network:
@@ -98,6 +123,7 @@ class Network:
     trims: compute no padding (`flame.tasks.text.packed`), or else none beyond the longest row.
     pooling, init: as in `flame.Text`.
     kernels: of the part below the cut.
+    words: the label words that the head starts from; None for a new head.
     """
 
     def __init__(
@@ -112,15 +138,16 @@ class Network:
         pooling: str = "mean",
         init: str = "zero",
         kernels: Kernels = Kernels(),  # noqa: B008
+        words: LabelWords | None = None,
     ) -> None:
         """Raises ConfigError when `trainable` or `texts` don't fit the model."""
         self._pretrained, self._trainable, self.device = pretrained, trainable, device
         self._seed, self._texts = seed, texts
         self._pooling, self._kernels = pooling, kernels
         self._whole: nn.Module | None = None
-        head = nn.Linear(pretrained.hidden, classes).requires_grad_(False)
-        nn.init.zeros_(head.weight)
-        nn.init.zeros_(head.bias)
+        self.words = words
+        self._transform, head = words.load_top() if words else (None, _zeros(pretrained, classes))
+        self._head_sizes = head.in_features, head.out_features
         self.cut = first_layer(pretrained, trainable)
         self._trims, kind = trims, pretrained.kind
         self._packs = trims and kind in STACKS and not pretrained.config.get("is_decoder")
@@ -139,7 +166,7 @@ class Network:
             top = replace_at(top, self._layer(self.cut), AboveFeedForward)
         is_cut_in_last = self._inside and self.cut == pretrained.layers - 1
         top = None if top is None else self._packed(top, has_last_layer=not is_cut_in_last)
-        self.top = device.hold(Classifier(top, head, self.cut is None, pooling).eval())
+        self.top = device.hold(self._classifier(top, head, self.cut is None))
         chosen = trainable_names(self.top, pretrained, trainable)
         held = {name: device.get(values) for name, values in self.top.named_parameters()}
         shapes = tuple(tuple(held[name].shape) for name in chosen)
@@ -149,18 +176,18 @@ class Network:
             parameter = self.top.get_parameter(name).requires_grad_()
             device.copy(self.init[part].reshape(shape), parameter.detach())
 
-    def below(self, ids: NDArray[np.int32], mask: NDArray[np.int32]) -> NDArray[np.generic]:
+    def below(
+        self, ids: NDArray[np.int32], mask: NDArray[np.int32], *marks: NDArray[np.int32]
+    ) -> NDArray[np.generic]:
         """x of a batch of b rows; ids, mask (b, tokens). Bits depend on b."""
         if self.stage == "tokens":
             return ids
         width = longest(mask) if self._trims else mask.shape[1]
         with torch.no_grad():
-            attended = self.device.put(mask[:, :width])
-            x = self._frozen(
-                input_ids=self.device.put(ids[:, :width], torch.int64), attention_mask=attended
-            ).last_hidden_state
-        if self.stage == "pooled":
-            return self.device.get(pool(x, attended, self._pooling).contiguous())
+            masks = [self.device.put(each[:, :width]) for each in (mask, *marks)]
+            x = self._frozen.encode(self.device.put(ids[:, :width], torch.int64), *masks)
+            if self.stage == "pooled":
+                return self.device.get(self._frozen.features(x, *masks).contiguous())
         # The cache puts batches together from rows of others, so all have one width.
         return np.pad(self.device.get(x), ((0, 0), (0, mask.shape[1] - width), (0, 0)))
 
@@ -168,18 +195,21 @@ class Network:
         """Return a new classifier from token ids, in which the same parameters train."""
         encoder = self._pretrained.encoder(self._seed)
         encoder = insert_modules(encoder, self._pretrained, self._trainable)
-        head = nn.Linear(*self.top.head.weight.shape[::-1])
-        whole = Classifier(encoder, head, from_ids=True, pooling=self._pooling).eval()
+        whole = self._classifier(encoder, nn.Linear(*self._head_sizes), from_ids=True)
         for name in self.layout.names:
             whole.get_parameter(name).requires_grad_()
         return whole
 
+    def _classifier(self, encoder: nn.Module | None, head: nn.Module, from_ids: bool) -> Classifier:
+        transform = None if encoder is None else deepcopy(self._transform)
+        return Classifier(encoder, head, from_ids, self._pooling, transform).eval()
+
     @cached_property
-    def _frozen(self) -> nn.Module:
+    def _frozen(self) -> Classifier:
         """The part below the cut."""
         lower = self._packed(self._lower(), has_last_layer=self.stage == "pooled")
         self._kernels.applied_to(lower)
-        return lower
+        return self.device.hold(self._classifier(lower, nn.Identity(), from_ids=True))
 
     def _packed(self, encoder: nn.Module, has_last_layer: bool) -> nn.Module:
         """has_last_layer: whether the attention of the model's last layer is in this part."""
@@ -248,6 +278,13 @@ class Network:
 
     def _layer(self, number: int | None) -> list[str]:
         return [STACKS[self._pretrained.kind], "layer", str(number)]
+
+
+def _zeros(pretrained: Pretrained, classes: int) -> nn.Linear:
+    head = nn.Linear(pretrained.hidden, classes).requires_grad_(False)
+    nn.init.zeros_(head.weight)
+    nn.init.zeros_(head.bias)
+    return head
 
 
 def _stage(trainable: Trainable, cut: int | None, inside: bool) -> str:

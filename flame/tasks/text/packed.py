@@ -81,10 +81,11 @@ class Packed(nn.Module):
         attention_mask: Tensor,
         input_ids: Tensor | None = None,
         inputs_embeds: Tensor | None = None,
+        **types: Tensor,
     ) -> SimpleNamespace:
         """inputs_embeds: activations below the first layer that the encoder has."""
         if inputs_embeds is None:
-            inputs_embeds = self.get_submodule("embeddings")(input_ids=input_ids)
+            inputs_embeds = self.get_submodule("embeddings")(input_ids=input_ids, **types)
         packing = Packing.of(attention_mask)
         x = packing.pack(inputs_embeds)
         for layer in self.get_submodule(f"{self._stack}.layer").children():

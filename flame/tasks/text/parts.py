@@ -203,7 +203,8 @@ def trainable_names(
             for name in chosen
             if name.startswith(inside) and int(name.removeprefix(inside).split(".")[0]) >= first
         ]
-    return (*chosen, *head)
+    transform = (name for name in names if name.startswith("transform."))
+    return (*chosen, *(name for name in transform if _trains(name, trainable.type)), *head)
 
 
 def initial(

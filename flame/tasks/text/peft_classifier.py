@@ -1,16 +1,24 @@
-"""The text task with `trainable: peft_lora`: the sequence classifier of transformers."""
+"""The text task with `trainable: peft_lora`: the sequence classifier of transformers.
+
+With label words it is the language model itself, of which only LoRA trains.
+"""
+
+from collections.abc import Mapping
 
 import numpy as np
 import torch
-from numpy.typing import NDArray
+from torch import Tensor, nn
 
 from flame.tasks.pytorch.data.samples import Samples
 from flame.tasks.pytorch.evaluation.criteria import Classes
 from flame.tasks.pytorch.task import SPAN
 from flame.tasks.task import PLAIN, Rows, Setting
-from flame.tasks.text.classifier import EVAL_BATCH, Texts, sorted_by_length, token_ids
+from flame.tasks.text.classifier import EVAL_BATCH, Texts, sorted_by_length
 from flame.tasks.text.data import load
 from flame.tasks.text.data.partitions import Dataset
+from flame.tasks.text.inputs import TextInputs
+from flame.tasks.text.label_words import LabelWords
+from flame.tasks.text.network import pool
 from flame.tasks.text.packed import longest
 from flame.tasks.text.pretrained import locate
 from flame.tasks.text.trainable import PeftLora
@@ -20,34 +28,66 @@ from flame.tasks.text.tuned import Tuned, TunedTask
 class TokenIds(Texts):
     """Texts as ids and attention masks (n, tokens). A batch is as wide as its longest row."""
 
-    def __init__(self, data: Dataset, ids: NDArray[np.int32], mask: NDArray[np.int32]) -> None:
-        super().__init__(data)
-        self._ids, self._mask = ids, mask
+    def __init__(self, data: Dataset, inputs: TextInputs, marks_as: str) -> None:
+        """marks_as: the keyword under which the model takes marks, if there are any."""
+        super().__init__(data, inputs)
+        names = ("input_ids", "attention_mask", marks_as)
+        self._named = dict(zip(names, inputs.arrays, strict=False))
 
     def read(self, rows: Rows) -> Samples:
         rows = np.asarray(rows, np.int64) % SPAN
         width = longest(self._mask[rows])
-        ids, mask = (torch.tensor(each[rows, :width]).long() for each in (self._ids, self._mask))
-        x = {"input_ids": ids, "attention_mask": mask}
+        x = {name: torch.tensor(each[rows, :width]).long() for name, each in self._named.items()}
         return Samples(x, torch.tensor(self._labels[rows]), len(rows))
 
 
+class WordClassifier(nn.Module):
+    """A language model that gives the logits of the label words in a prompt."""
+
+    def __init__(self, model: nn.Module, words: LabelWords) -> None:
+        super().__init__()
+        self.model, self._words = words.narrow(model), words
+
+    def forward(
+        self, input_ids: Tensor, attention_mask: Tensor, marks: Tensor | None = None
+    ) -> Tensor:
+        """Logits (b, classes)."""
+        if marks is None:
+            marks = self._words.marks(input_ids, attention_mask)
+        logits = self.model(input_ids=input_ids, attention_mask=attention_mask).logits
+        return pool(logits.float(), marks)
+
+
 def open_classifier(
-    data: str, model: str, lora: PeftLora, tokens: int, setting: Setting
+    data: str,
+    model: str,
+    lora: PeftLora,
+    tokens: int,
+    setting: Setting,
+    template: str | None = None,
+    label_words: Mapping[str, str] | None = None,
 ) -> TunedTask:
     """Raises ConfigError for missing data or model."""
     texts, pretrained = load(data, setting), locate(model)
-    ids, mask = token_ids(texts, pretrained, tokens)
+    inputs = TextInputs(texts.columns, pretrained, tokens, template)
+    words = inputs.label_words(label_words)
+    ids, mask, *_ = inputs.arrays
     if setting.kernels != PLAIN:  # the order changes the last digits, as the kernels do
         texts = sorted_by_length(texts, mask)
     tokenizer = pretrained.tokenizer()
-    options = {"id2label": dict(enumerate(map(str, texts.columns.vocab)))}
-    if pretrained.config.get("pad_token_id") != tokenizer.pad_token_id:
-        options["pad_token_id"] = tokenizer.pad_token_id  # a decoder finds the last token by it
-    tuned = Tuned(pretrained, tokenizer, "SequenceClassification", lora, setting, **options)
+    if words:
+        tuned = Tuned(pretrained, tokenizer, pretrained.word_head, lora, setting)
+        module = WordClassifier(tuned.module.get_base_model(), words).eval()
+    else:
+        options = {"id2label": dict(enumerate(map(str, texts.columns.vocab)))}
+        if pretrained.config.get("pad_token_id") != tokenizer.pad_token_id:
+            options["pad_token_id"] = tokenizer.pad_token_id  # a decoder finds the last token by it
+        tuned = Tuned(pretrained, tokenizer, "SequenceClassification", lora, setting, **options)
+        module = tuned.module
     tuned.module.config.use_cache = False  # it is for generating text
     tuned.check_fits(int(ids.max()), longest(mask))
     eval_batch = setting.eval_batch or EVAL_BATCH
-    task = TunedTask(tuned, TokenIds(texts, ids, mask), eval_batch, criterion=Classes())
+    samples = TokenIds(texts, inputs, "marks" if words else "token_type_ids")
+    task = TunedTask(tuned, samples, eval_batch, module, criterion=Classes())
     task.try_on(mask.sum(1).argmax(keepdims=True))
     return task

@@ -16,7 +16,7 @@ from functools import cached_property
 from hashlib import blake2b, file_digest
 from inspect import signature
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Literal
 
 import numpy as np
 from numpy.typing import NDArray
@@ -71,6 +71,26 @@ class Pretrained:
     @property
     def is_encoder_decoder(self) -> bool:
         return bool(self._full_config.is_encoder_decoder)
+
+    @property
+    def word_head(self) -> Literal["MaskedLM", "CausalLM"]:
+        """How it predicts a word: at a mask, or after a text. Raises ConfigError for neither."""
+        from transformers.models.auto import modeling_auto as auto
+
+        is_decoder = self.config.get("is_decoder")
+        if not self.is_encoder_decoder:
+            if self.kind in auto.MODEL_FOR_MASKED_LM_MAPPING_NAMES and not is_decoder:
+                return "MaskedLM"
+            if self.kind in auto.MODEL_FOR_CAUSAL_LM_MAPPING_NAMES:
+                return "CausalLM"
+        raise self.without_words(f"a `{self.kind}` is neither a masked model nor a decoder")
+
+    def without_words(self, why: str) -> ConfigError:
+        """Return the error for label words on a model that can't predict them."""
+        return ConfigError(
+            f"`{self.origin[0]}` has no head that predicts `task.label_words`: {why}",
+            "use a model such as `FacebookAI/roberta-base` or `distilbert/distilgpt2`",
+        )
 
     @property
     def origin(self) -> tuple[str, str | None]:
@@ -176,26 +196,41 @@ class Pretrained:
         tokenizer.padding_side = tokenizer.truncation_side = "right"
         return tokenizer
 
-    def tokenize(self, texts: list[str], tokens: int) -> NDArray[np.int32]:
+    def tokenize(
+        self, texts: list[str], tokens: int, partners: list[str] | None = None
+    ) -> NDArray[np.int32]:
         """Ids and attention mask (2, n, tokens): cut at `tokens`, padded to it always.
 
+        partners: the second texts of pairs. Their token types come third, if the model has such.
         Raises ConfigError where the tokenizer is missing, or doesn't know the words.
         """
         if (ids := stored_ids(texts, tokens, self.path, self.digest)) is not None:
             return ids
         tokenizer = self.tokenizer()
         encoded = tokenizer(
-            texts, padding="max_length", truncation=True, max_length=tokens, return_tensors="np"
+            texts,
+            partners,
+            padding="max_length",
+            truncation=True,
+            max_length=tokens,
+            return_tensors="np",
         )
         ids, mask = encoded["input_ids"], encoded["attention_mask"]
         mask[:, 0] = 1  # of a text without any token, too: its mean would be NaN
+        self.check_known(ids, tokenizer)
+        has_types = partners and np.any(encoded.get("token_type_ids"))
+        is_read = has_types and self.config.get("type_vocab_size", 0) > 1
+        types = [encoded["token_type_ids"]] if is_read else []
+        return np.stack([ids, mask, *types]).astype(np.int32)
+
+    def check_known(self, ids: NDArray[np.int32], tokenizer: Any) -> None:
+        """Raise ConfigError if most of these tokens stand for unknown words."""
         unknown = np.count_nonzero(ids == tokenizer.unk_token_id)
         if unknown > np.count_nonzero(~np.isin(ids, tokenizer.all_special_ids)):
             raise ConfigError(
                 f"the tokenizer of `{self.path}` doesn't know most words of these texts",
                 "use a model for their language",
             )
-        return np.stack([ids, mask]).astype(np.int32)
 
     def try_on(self, encoder: "nn.Module", ids: NDArray[np.int32], mask: NDArray[np.int32]) -> None:
         """Encode the longest of these texts; ids, mask (n, tokens).

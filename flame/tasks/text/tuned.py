@@ -26,9 +26,10 @@ from flame.tasks.text.pretrained import AS_DATA, Pretrained
 from flame.tasks.text.trainable import PeftLora
 from flame.tasks.text.variants import Variants
 
-Head = Literal["CausalLM", "Seq2SeqLM", "SequenceClassification", "ImageClassification"]
+Head = Literal["CausalLM", "MaskedLM", "Seq2SeqLM", "SequenceClassification", "ImageClassification"]
 PEFT_TASKS = {
     "CausalLM": "CAUSAL_LM",
+    "MaskedLM": None,
     "Seq2SeqLM": "SEQ_2_SEQ_LM",
     "SequenceClassification": "SEQ_CLS",
     "ImageClassification": None,
@@ -61,7 +62,6 @@ class Tuned:
             model = self._adapt(model, lora, new) if lora else model
         self.module: Any = self.device.hold(model.eval())
         self.kernels = choose_kernels(setting)
-        self.variant = Variants(self.module)
 
     @property
     def positions(self) -> int:
@@ -183,13 +183,25 @@ def _widen_inputs(module: nn.Module, inputs: tuple[Tensor, ...]) -> tuple[Tensor
 
 
 class TunedTask(TorchTask):
-    """A task on a `Tuned`. how: the other fields of its `Model`."""
+    """A task on a `Tuned`.
+
+    module: what is called instead of the tuned module, with the same trainable parameters.
+    how: the other fields of its `Model`.
+    """
 
     forks = True
 
-    def __init__(self, tuned: Tuned, data: Data, eval_batch: int | None, **how: Any) -> None:
+    def __init__(
+        self,
+        tuned: Tuned,
+        data: Data,
+        eval_batch: int | None,
+        module: nn.Module | None = None,
+        **how: Any,
+    ) -> None:
         self.tuned = tuned
-        model = Model(tuned.module, tuned.device, variant=tuned.variant, **how)
+        module = tuned.module if module is None else module
+        model = Model(module, tuned.device, variant=Variants(module), **how)
         super().__init__(model, data, tuned.pretrained.digest, eval_batch)
         self.use_kernels(tuned.kernels)
 

@@ -121,3 +121,22 @@ def test_ag_news_comes_from_the_hub_with_the_names_of_its_classes(hub, tmp_path)
     held = read_prepared(prepare("agnews", tmp_path / "data"))
     assert (len(held.train), len(held.test)) == (8, 4)
     assert [held.vocab[n] for n in held.labels] == 3 * ["World", "Sports", "Business", "SciTech"]
+
+
+@pytest.mark.parametrize(
+    ("name", "columns", "classes"),
+    [
+        ("sst2", ["sentence"], ["positive", "negative"]),
+        ("rte", ["sentence1", "sentence2"], ["not_entailment", "entailment"]),
+    ],
+)
+def test_glue_comes_from_the_hub_without_its_hidden_labels(hub, tmp_path, name, columns, classes):
+    folder = hub("nyu-mll/glue") / name
+    for split, labels in (("train", [1, 0]), ("validation", [1, 0]), ("test", [-1, -1])):
+        texts = {column: [f"{split} {column} {n}" for n in range(2)] for column in columns}
+        rows = pl.DataFrame({**texts, "label": labels, "idx": range(2)})
+        rows.write_parquet(folder / f"{split}-00000-of-00001.parquet", mkdir=True)
+    held = read_prepared(prepare(name, tmp_path / "data"))
+    assert [held.vocab[n] for n in held.labels] == 2 * classes
+    first = [texts[held.test[0]] for texts in held.fields.values()]
+    assert first == [f"validation {column} 0" for column in columns]

@@ -15,8 +15,8 @@ from flame.errors import ConfigError
 from flame.runtime.compute.learner import Learner
 from flame.tasks.task import Setting
 from flame.tasks.text import Text
-from flame.tasks.text.classifier import token_ids
 from flame.tasks.text.data import load
+from flame.tasks.text.inputs import TextInputs
 from flame.tasks.text.pretrained import locate
 from flame.vectors import vector
 from tests.tasks.text.learners import first_bin, off_start
@@ -52,7 +52,8 @@ def reference_losses(given, learner, theta):
         norm.register_forward_hook(adapt)
     data = load("small", Setting(given.seed, given.nodes, given.partition))
     rows = learner.task.rows("t1")[:8]
-    ids, mask = torch.tensor(token_ids(data, locate(given.task.model), 40)[:, rows]).long()
+    inputs = TextInputs(data.columns, locate(given.task.model), 40)
+    ids, mask = (torch.tensor(each[rows]).long() for each in inputs.arrays)
     mask = None if given.task.padding == "attended" else mask
     first = encoder(ids, attention_mask=mask).last_hidden_state[:, 0]
     read = first.relu() if given.task.pooling == "first_relu" else first
