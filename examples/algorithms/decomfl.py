@@ -4,7 +4,7 @@ import torch
 
 import flame
 from flame.errors import ConfigError
-from flame.examples.algorithms.fedkseed import move
+from flame.examples.algorithms.directions import move
 
 
 class DeComFl(flame.Algorithm):
@@ -28,9 +28,10 @@ class DeComFl(flame.Algorithm):
     def fit(self, client):
         client.model.eval()  # dropout would differ between the passes
         missed, first = client.received["missed"].tolist(), int(client.received["seed"])
-        client.load(client.state)
-        move(client.parameters, first - len(missed), missed)
-        client.state, moves = client.weights(), torch.zeros(self.steps, self.probes)
+        client.state = kept = client.state or client.weights()  # the one snapshot, never in 16 bits
+        move({name: kept[name] for name in client.parameters}, first - len(missed), missed)
+        client.load(kept)
+        moves = torch.zeros(self.steps, self.probes)
         for step, (x, y) in enumerate(client.batches()):
             seed, loss = first + step * self.probes, client.loss(client.outputs(x, y), y)
             for probe in range(self.probes):
@@ -43,9 +44,8 @@ class DeComFl(flame.Algorithm):
         return {"moves": moves.flatten()}
 
     def combine(self, server, replies):
-        fresh = list({reply.client for reply in replies if reply.version == server.version})
-        if len(fresh) < len(replies):
+        if any(reply.version != server.version for reply in replies):
             raise ConfigError("DeComFL got a late reply", "set `loop: sync` and `staleness: exact`")
-        server.state["known"][fresh] = len(server.state["moves"])
+        server.state["known"][[reply.client for reply in replies]] = len(server.state["moves"])
         server.state["moves"] = torch.cat([server.state["moves"], server.mean(replies)["moves"]])
         move(server.parameters, replies[0].message["seed"], server.mean(replies)["moves"].tolist())

@@ -3,14 +3,7 @@
 import torch
 
 import flame
-
-
-def move(parameters, first_seed, distances):  # along the random directions of consecutive seeds
-    for seed, distance in enumerate(distances, int(first_seed)):
-        if distance:
-            generator = torch.Generator().manual_seed(seed)
-            for part in parameters.values():
-                part.add_(torch.randn(part.shape, generator=generator).to(part), alpha=distance)
+from flame.examples.algorithms.directions import move
 
 
 class FedKSeed(flame.Algorithm):

@@ -20,6 +20,7 @@ from flame.core.time import SECOND
 from flame.costs import OPTIONAL, TARGET_COLUMNS
 from flame.errors import ConfigError
 from flame.policies.plugins import is_external
+from flame.telemetry.answer_scores import read_answer_scores
 from flame.telemetry.audited import doubts_on_costs
 from flame.telemetry.rundir import RunDir
 
@@ -183,6 +184,11 @@ class LearningRun:
         """The `metrics` of the model before the first round; empty without `eval.initial`."""
         first = self.metrics.filter(self.evaluations["version"] == 0)
         return first.row(0, named=True) if first.height else {}
+
+    @cached_property
+    def answer_scores(self) -> dict[str, float]:
+        """The scores of what its last model has written; empty if that wasn't scored."""
+        return read_answer_scores(self.run)
 
     @cached_property
     def audit(self) -> str | None:

@@ -41,7 +41,8 @@ class OpenedRun:
 
     curve: that of `LearningRun`; without columns if the run has recorded nothing.
     optional_costs: those of `LearningRun`.
-    measures: its values of the `MEASURES` that aren't `on_demand`; empty if it has no evaluation.
+    measures: its values of the `MEASURES` that aren't `on_demand`, if it has an evaluation, and
+        the scores of its written answers.
     baseline: as its condition has it; in `settings` it is the condition's `name`.
     arm: equal for all seeds of a condition.
     is_chosen: it was named itself, and not found in a folder; or somebody has saved its curve.
@@ -213,6 +214,7 @@ def open_run(run: RunDir, *, is_chosen: bool = True) -> OpenedRun:
                 for name, measure in MEASURES.items()
                 if not measure.on_demand
             }
+        measures |= learned.answer_scores
     return OpenedRun(
         path=run.path,
         name=run.label,

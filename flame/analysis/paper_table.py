@@ -25,6 +25,7 @@ from flame.analysis.tuning import tuning_notes
 from flame.costs import COSTS, COSTS_TO, OPTIONAL, PLAIN_NAMES, SECONDS, TARGET_COLUMNS, column_of
 from flame.errors import ConfigError, unknown
 from flame.system.quoting import markdown_cell
+from flame.telemetry.answer_scores import ANSWER_SCORES
 from flame.telemetry.rundir import GOOD
 from flame.telemetry.tables import without_formulas
 
@@ -362,7 +363,8 @@ def usual_metrics(runs: Sequence[OpenedRun]) -> list[str]:
     """Return score and loss, and what runs with personal models or with privacy must report."""
     is_personal = any(run.is_personal and "held_out" in run.curve.columns for run in runs)
     is_private = any("epsilon" in run.curve.columns for run in runs)
-    return [*["held_out"] * is_personal, "score", "loss", *["epsilon"] * is_private]
+    written = [name for name in ANSWER_SCORES if any(name in run.measures for run in runs)]
+    return [*["held_out"] * is_personal, "score", "loss", *written, *["epsilon"] * is_private]
 
 
 def _personal_models(runs: Sequence[OpenedRun]) -> list[str]:
@@ -418,9 +420,15 @@ def heading(metric: str, runs: Sequence[OpenedRun]) -> tuple[str, Sequence[tuple
 def metric_column(metric: str, runs: Sequence[OpenedRun]) -> str:
     """Return the column or measure that a name means. Raises ConfigError if no run has it."""
     known = {"score", "loss", *MEASURES}.union(*(run.curve.columns for run in runs))
+    known.update(*(run.measures for run in runs))
     column = column_of(metric, known)
     if column != metric and column in _absent_costs(runs):
         raise not_recorded(runs[0].name, column)
+    if column not in known and column in ANSWER_SCORES and "perplexity" in known:
+        raise ConfigError(
+            f"no run has `{column}`, since their answers weren't scored",
+            "set `task.score_answers: true`, or call `run.score_answers()` of a finished run",
+        )
     if column not in known:
         raise unknown("metric", metric, sorted({*known, *PLAIN_NAMES}), "")
     return column

@@ -10,7 +10,7 @@ gives no resume, no figures of sessions or sweeps, and no `bins` in the family `
 """
 
 import re
-from dataclasses import asdict, dataclass, replace
+from dataclasses import asdict, dataclass, field, replace
 from hashlib import blake2b
 from typing import Any, Literal
 
@@ -83,6 +83,7 @@ class SavedValues:
     task_score: str | None = None
     sign: Literal[-1, 1] = 1
     basis: Basis | None = None
+    answer_scores: dict[str, float] = field(default_factory=dict)
 
 
 _TABLE, _VALUES = TypeAdapter(SavedTable), TypeAdapter(SavedValues)
@@ -96,7 +97,7 @@ class SavedRun(LearningRun):
         saved = run.part("results", _VALUES)
         self.score, self.device, self.end = saved.score, saved.device, saved.end
         self.task_score, self.sign = saved.task_score or saved.score, saved.sign
-        self.basis = saved.basis
+        self.basis, self.answer_scores = saved.basis, saved.answer_scores
         self.is_personal, self.has_bins = saved.is_personal, saved.has_bins
         self.first_loss, self.whole_cost = saved.first_loss, saved.whole_cost
         self.traffic, self.activity, self.audit = saved.traffic, saved.activity, saved.audit
@@ -186,6 +187,7 @@ def _values(learned: LearningRun) -> SavedValues:
         learned.task_score,
         -1 if learned.sign < 0 else 1,
         learned.basis,
+        learned.answer_scores,
     )
 
 

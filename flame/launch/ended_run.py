@@ -11,11 +11,13 @@ from flame.analysis.learned import LearningRun
 from flame.config.baselines import AlgorithmWarning
 from flame.errors import unknown
 from flame.launch.results.exporting import open_trained, server_model_caveat
-from flame.launch.results.generated import answers
+from flame.launch.results.generated import answers, score_answers
 from flame.launch.results.notebook import run_as_html
 from flame.migrations.telemetry import existed_in_first_release, with_old_columns
 from flame.runtime.books.trained import SERVER_STATE
+from flame.system.warning import warn_user
 from flame.tasks.generators import keep_generators
+from flame.tasks.task import TaskWarning
 from flame.telemetry.checksums import intact
 from flame.telemetry.columns import KINDS
 from flame.telemetry.reader import Telemetry
@@ -111,3 +113,10 @@ class Run:
         if caveat := server_model_caveat(self.path):
             warn(caveat, AlgorithmWarning, stacklevel=3)
         return answers(self.path, count)
+
+    @keep_generators()
+    def score_answers(self) -> dict[str, float]:
+        """Return `exact_match`, `f1` and `rouge_l` of what the last model writes for the evaluated
+        rows. They are kept with the run, so tables show them from then on.
+        """
+        return score_answers(self.path, lambda text: warn_user(text, TaskWarning))

@@ -1,11 +1,13 @@
 """What a generative model answers before and after a run."""
 
+from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, cast
 
 from flame.errors import ConfigError
-from flame.launch.results.exporting import open_trained
+from flame.launch.results.exporting import open_trained, server_model_caveat
 from flame.tasks import Generative
+from flame.telemetry.answer_scores import write_answer_scores
 from flame.telemetry.rundir import RunDir
 
 if TYPE_CHECKING:
@@ -17,9 +19,25 @@ def answers(path: Path, count: int, device: str | None = None) -> list[dict[str,
 
     device: by default a GPU, if the run used one and this host has one.
     """
-    was_on_cpu = RunDir(path).world.device == "cpu"
-    task, models = open_models(path, device or ("cpu" if was_on_cpu else "auto"))
+    task, models = open_models(path, device or _usual_device(path))
     return task.answers(count, **models)
+
+
+def score_answers(path: Path, warn: Callable[[str], None]) -> dict[str, float]:
+    """Score what the last model writes, and keep that with the run. Raises ConfigError."""
+    run = RunDir(path)
+    if isinstance(run.condition.task, Generative) and run.condition.task.text:
+        raise ConfigError("plain `text` has no answers to score", "give `prompt` and `answer`")
+    task, models = open_models(path, _usual_device(path))
+    if caveat := server_model_caveat(path):
+        warn(caveat)
+    scores = task.score_answers(models["after"], warn)
+    write_answer_scores(run, scores)
+    return scores
+
+
+def _usual_device(path: Path) -> str:
+    return "cpu" if RunDir(path).world.device == "cpu" else "auto"
 
 
 def open_models(path: Path, device: str) -> tuple["OpenGenerative", dict[str, Any]]:

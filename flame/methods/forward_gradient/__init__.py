@@ -113,7 +113,7 @@ class ForwardGradient(OnBins):
         return super().objective(task, given)
 
     def check(self, task: OpenTask, client: str) -> None:
-        """Compare the estimator with backpropagation on one bin.
+        """Try the estimator on one bin.
 
         Raises ConfigError if `perturb` doesn't fit the model, ArithmeticError if the slopes
         disagree.

@@ -5,13 +5,13 @@
     from_gradient        <g, v> from one backward pass, in place of a device's passes
 
 All use the same probes. The reported loss is the one at theta; for central differences, the mean of
-L(theta + h v) and L(theta - h v). `self_check` compares them with backpropagation before a run
-starts.
-A slope may differ by 1 % of the gradient's norm, or 20 % with central differences or in 16 bits.
-Except in 16 bits that check takes a small step of its own, so it doesn't test `h`.
+L(theta + h v) and L(theta - h v). Before a run, `self_check` compares slopes with backpropagation:
+they may differ by 1 % of the gradient's norm, or by 20 % in 16 bits. Central differences need no
+gradient. They pass if they can be repeated, in 16 bits with half the step; only there is `h` tested.
 """
 
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import dataclass
 from math import sqrt
 from typing import Annotated, Any, Literal, Protocol, cast
@@ -22,7 +22,7 @@ from pydantic import NonNegativeInt, PositiveFloat, PositiveInt
 
 from flame.core.rng import derive
 from flame.methods.cost import Cost
-from flame.methods.forward_gradient.perturb.noise import direction, inner_products
+from flame.methods.forward_gradient.perturb.noise import direction, directions, inner_products
 from flame.policies.plugins import slot
 from flame.policies.policy import Policy
 from flame.tasks.generators import seeded
@@ -97,9 +97,13 @@ class CentralDifference(Policy):
     def cost(self, samples: int, probes: int) -> Cost:
         return Cost(samples, forward=2 * probes)
 
+    def step_for(self, size: int) -> float:
+        """Return h for so many parameters."""
+        return AUTO_REACH / sqrt(size) if self.h == "auto" else self.h
+
     def measure(self, objective: Objective, theta: Vector, probes: NDArray[np.float64]) -> Slopes:
         """Exact for quadratics; otherwise the error is h^2 L'''(v, v, v) / 6."""
-        h = AUTO_REACH / sqrt(theta.size) if self.h == "auto" else self.h
+        h = self.step_for(theta.size)
         sums, d = np.zeros(()), []
         for ahead, behind in _losses_around(objective, theta, probes, h):
             d.append((mean(ahead) - mean(behind)) / (2 * h))
@@ -184,7 +188,17 @@ TOO_COARSE = (
     "hint: the model computes in 16 bits, which blurs small differences; use `estimator:"
     " forward_ad`, another `h`, or float32"
 )
-
+NOT_REPEATED = (
+    "the slope along a test probe is {a:.6g} by a central difference, and then {b:.6g}\nhint: the"
+    " model must give the same finite loss twice; let it draw no random numbers in evaluation mode"
+)
+BLURRED = (
+    "the slope along a test probe is {a:.6g} by a central difference, and {b:.6g} with half its"
+    " step\nhint: the model computes in 16 bits, which blurs small differences; use `estimator:"
+    " forward_ad`, another `h`, or float32"
+)
+HALF_PROBES = 3
+"""Probes of the check in 16 bits, where a single pair of slopes may agree by chance."""
 
 EXACT, ROUGH = 0.01, 0.2
 """Tolerated difference to backpropagation, relative to ||g||: for exact slopes, and for central
@@ -209,6 +223,28 @@ class _SameDraws:
 
 
 def self_check(objective: Objective, theta: Vector, estimator: EstimatorRule) -> float:
+    """Try the estimator, and return a slope. Raises ArithmeticError, with cause and remedy."""
+    if not isinstance(estimator, CentralDifference):
+        return _compare_with_gradient(objective, theta, estimator)
+    is_half = getattr(objective, "is_half", False)
+    again = CentralDifference(h=estimator.step_for(theta.size) / 2) if is_half else estimator
+    count = HALF_PROBES if is_half else 1
+    probes = directions(derive(0, "self-check", "probe"), count, theta.size, "gaussian16")
+    first, second = (each.measure(objective, theta, probes).d for each in (estimator, again))
+    gap = norm(first - second)
+    is_repeated = gap < ROUGH * norm(first) if is_half else gap == 0
+    if is_repeated:
+        return float(first[0])
+    # The noise may still be small beside the gradient, if the model has one.
+    with suppress(ArithmeticError, RuntimeError):
+        return _compare_with_gradient(objective, theta, estimator)
+    worst = np.argmax(abs(first - second))
+    raise ArithmeticError(
+        (BLURRED if is_half else NOT_REPEATED).format(a=first[worst], b=second[worst])
+    )
+
+
+def _compare_with_gradient(objective: Objective, theta: Vector, estimator: EstimatorRule) -> float:
     """Compare the estimator with backpropagation along one probe, and return the slope.
 
     The check is done a little off theta: with a head of zeros, the slopes of all layers below are

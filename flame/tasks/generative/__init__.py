@@ -7,6 +7,7 @@ template        messages as text
 encoding        that text as token ids, and which of them count for the loss
 faults          what the template and the tokenizer have lost
 data            who has which samples, and their batches
+scoring         the scores of whole answers
 task            the model, and what it answers
 """
 
@@ -33,6 +34,9 @@ class Generative(GenerativeSettings):
     trainable: LoRA, or `all` parameters.
     tokens: length that samples are cut to.
     shown: number of test prompts whose answers are shown after a run.
+    score_answers: after a run, let the last model answer each evaluated row greedily, and score
+        that against the row's first answer: `exact_match`, `f1` and `rouge_l`, from 0 to 1.
+    new_tokens: the most tokens of an answer that the model writes.
     reading: `legacy` ignores `weight`, splits in a folder and columns of system prompts and tools,
         gives JSON columns one type, and learns answers of which nothing is left. Runs that were
         stored without this setting have it.

@@ -108,7 +108,7 @@ class Encoded(Data):
 
     def test_contents(self) -> Iterator[Content]:
         """Yield the test rows, in a fixed random order."""
-        return map(self._test_contents.of, self._test_rows)
+        return map(self._test_contents.of, dict.fromkeys(self._test_rows))
 
     def _encode(
         self, contents: Contents, rows: Rows, split: str

@@ -2,7 +2,7 @@
 
 from typing import Any, Literal, Self
 
-from pydantic import Field, NonNegativeInt, field_validator, model_validator
+from pydantic import Field, NonNegativeInt, PositiveInt, field_validator, model_validator
 
 from flame.policies.policy import Listed, Policy
 from flame.tasks.text.trainable import PeftLora, parse_lora_or
@@ -26,6 +26,8 @@ class GenerativeSettings(Policy):
     trainable: PeftLora | Literal["all"] = PeftLora()
     tokens: int = Field(512, ge=2)
     shown: NonNegativeInt = 3
+    score_answers: bool = False
+    new_tokens: PositiveInt = 64
     reading: Literal["checked", "legacy"] = "checked"
 
     @field_validator("trainable", mode="before", json_schema_input_type=str | PeftLora)
@@ -43,7 +45,7 @@ class GenerativeSettings(Policy):
             )
         if self.answer in self.prompt_columns:
             raise ValueError(f"`{self.answer}` is both prompt and answer; use two columns")
-        for name in ("system", "tools"):
+        for name in ("system", "tools", "score_answers"):
             if self.text and getattr(self, name):
                 raise ValueError(f"`{name}` has no effect on plain `text`; remove it")
         return self

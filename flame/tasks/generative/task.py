@@ -1,6 +1,6 @@
 """An open generative task: the model, and what it answers."""
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from copy import copy
 from inspect import signature
 from typing import Any
@@ -9,7 +9,9 @@ import torch
 
 from flame.core.tensor import Tensor
 from flame.errors import ConfigError
+from flame.system.long_loops import track
 from flame.tasks.generative.data import Encoded
+from flame.tasks.generative.scoring import AnswerTokens, doubts_on_references, score_written
 from flame.tasks.generative.settings import GenerativeSettings
 from flame.tasks.pytorch.evaluation.criteria import Classes
 from flame.tasks.pytorch.model import Model
@@ -20,8 +22,6 @@ from flame.tasks.text.tuned import Head, Tuned, TunedTask
 
 EVAL_LOGITS, EVAL_ROWS = 1 << 25, 32
 """Limits of an evaluation batch whose size isn't set."""
-NEW_TOKENS = 64
-"""Limit of a generated answer."""
 
 
 class OpenGenerative(TunedTask):
@@ -31,7 +31,7 @@ class OpenGenerative(TunedTask):
 
     def __init__(self, task: GenerativeSettings, setting: Setting) -> None:
         """Raises ConfigError."""
-        pretrained = locate(task.model)
+        pretrained, self._new_tokens = locate(task.model), task.new_tokens
         data = Encoded(task, pretrained, setting)
         tokenizer, self._is_causal = data.tokenizer, not pretrained.is_encoder_decoder
         head: Head = "CausalLM" if self._is_causal else "Seq2SeqLM"
@@ -48,7 +48,7 @@ class OpenGenerative(TunedTask):
             tuned,
             data,
             setting.eval_batch or rows,
-            criterion=Classes(axis=-1, dense=True),
+            criterion=(Classes if task.text else AnswerTokens)(axis=-1, dense=True),
             labels_as=None if self._is_causal else "labels",  # it makes the decoder's inputs
         )
         self.try_on(data.lengths.argmax(0, keepdims=True))
@@ -80,10 +80,26 @@ class OpenGenerative(TunedTask):
                     row[name] = self._generate(asked)
         return [*found.values()]
 
+    def score_answers(
+        self, weights: Mapping[str, Tensor], warn: Callable[[str], None]
+    ) -> dict[str, float]:
+        """Return the scores of a model's greedy answers to the evaluated rows."""
+        rows = [*map(self.data.encoder.prompt, self.data.test_contents())]
+        prompts = [tuple(ids) for ids, _, _ in rows]
+        references = [reference for _, _, reference in rows]
+        lengths = [len(self.tuned.tokenizer.tokenize(text)) for text in references]
+        for doubt in doubts_on_references(references, lengths, self._new_tokens):
+            warn(doubt)
+        self.model.set_mode(False)
+        with self._holding(weights):
+            distinct = track(set(prompts), "writing answers", len(set(prompts)))
+            written = {ids: self._generate(ids) for ids in distinct}
+        return score_written([written[ids] for ids in prompts], references)
+
     def _generate(self, ids: tuple[int, ...]) -> str:
         tokenizer, module = self.tuned.tokenizer, self.tuned.module
         start = len(ids) if self._is_causal else 1
-        room = (self.tuned.positions or start + NEW_TOKENS) - start
+        room = (self.tuned.positions or start + self._new_tokens) - start
         ends = module.generation_config.eos_token_id
         ends = {*(ends if isinstance(ends, list) else [ends]), tokenizer.eos_token_id} - {None}
         x = self.model.place(torch.tensor([ids]))
@@ -92,7 +108,7 @@ class OpenGenerative(TunedTask):
             attention_mask=torch.ones_like(x),
             do_sample=False,
             num_beams=1,
-            max_new_tokens=max(1, min(NEW_TOKENS, room)),
+            max_new_tokens=max(1, min(self._new_tokens, room)),
             eos_token_id=sorted(ends),
             pad_token_id=self.data.pad_id,
         )

@@ -67,3 +67,11 @@ def test_gpus_are_listed_without_importing_torch(
     for name in ("0000:01:00.0", "0000:02:00.0"):
         (tmp_path / name).mkdir()
     assert measure.gpus_here() == ["cuda:0", "cuda:1"]
+
+
+def test_each_probe_counts_in_float64() -> None:
+    def held(probes: int) -> int:
+        method = {"type": "forward_gradient", "perturb": {"type": "mean_of", "probes": probes}}
+        return bytes_held(condition(task="toy", method=method), 4_000)
+
+    assert held(10) - held(1) == 9 * 8_000

@@ -2,7 +2,7 @@
 
 Each trainer of a real run keeps the weights that it was last sent; those of a simulation share the
 few versions that still count. The pool of a bin keeps its uploads, and each slot has weights and an
-upload at both ends.
+upload at both ends. A job of forward gradients holds all its probes at once.
 """
 
 from collections.abc import Sequence
@@ -10,6 +10,8 @@ from math import ceil
 
 from flame.config.condition import Condition
 from flame.launch.preflight.estimates.measure import Machine
+from flame.methods.forward_gradient import ForwardGradient
+from flame.methods.forward_gradient.perturb import Guided, Split
 from flame.policies.commit import Cap, PoolSize
 from flame.runtime.books.spill import IN_RAM, VERSIONS
 from flame.runtime.compute.pool import AHEAD_BYTES
@@ -20,6 +22,8 @@ TRAINER, TRACED = 1 << 10, 30 << 10
 """Bytes for a trainer, and for one with an availability trace."""
 CYCLES = 60
 """Assumed cycles of a bin without a cap, as in FwdLLM."""
+BESIDE_PROBES = 6
+"""Vectors for the moved weights and for the estimate, each in float64 and rounded."""
 BOOKS_BYTES = 64 << 20
 """Memory of a simulation for journal and telemetry."""
 
@@ -32,9 +36,22 @@ def bytes_held(condition: Condition, vector: int, *, real: bool = False) -> int:
         vectors = trainers + 5 * slots
     else:
         vectors = 2 * versions_held(condition) + min(slots, AHEAD_BYTES // max(vector, 1))
+    vectors += probe_vectors(condition)
     each = TRAINER if condition.availability.trace == "syn_0" else TRACED
     memory = min(IN_RAM, VERSIONS * trainers * vector) if condition.remembers else 0
     return trainers * each + (vectors + most_uploads(condition)) * vector + memory
+
+
+def probe_vectors(condition: Condition) -> int:
+    """Return the memory that a job needs for its probes, as a multiple of theta's in float32."""
+    if not isinstance(condition.method, ForwardGradient):
+        return 0
+    perturb = condition.method.perturb
+    inner = perturb.of if isinstance(perturb, Split) else perturb
+    drawn = inner.candidates if isinstance(inner, Guided) else inner.measured_probes or 1
+    width = 1 if getattr(perturb, "distribution", None) == "gaussian16" else 2
+    copies = 2 if isinstance(perturb, Guided | Split) else 1  # they multiply all probes at once
+    return drawn * width * copies + BESIDE_PROBES
 
 
 def versions_held(condition: Condition) -> int:

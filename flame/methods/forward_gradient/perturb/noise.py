@@ -46,7 +46,10 @@ def directions(seed: int, count: int, size: int, distribution: Distribution) -> 
     """Return probes 0 to count - 1 of `seed`, (count, size)."""
     if distribution == "gaussian16":
         return _draw_quantiles(seed, 0, count, size)
-    return np.stack([direction(seed, index, size, distribution) for index in range(count)])
+    probes = np.empty((count, size))  # stacking them would hold all twice
+    for index in range(count):
+        probes[index] = direction(seed, index, size, distribution)
+    return probes
 
 
 def inner_products(probes: NDArray[Any], vector: Vector) -> NDArray[np.float64]:

@@ -1,0 +1,16 @@
+"""Moves along random directions that are given by their seeds, for FedKSeed and DeComFL."""
+
+import torch
+
+
+def move(parameters, first_seed, distances):
+    """Move the parameters in place, along the directions of consecutive seeds."""
+    seeded = enumerate(distances, int(first_seed))
+    moves = [(torch.Generator().manual_seed(seed), length) for seed, length in seeded if length]
+    for part in parameters.values():
+        # In 16 bits, each small move by itself would be rounded away.
+        total = part.float() if part.element_size() < 4 else part
+        for generator, length in moves:
+            total.add_(torch.randn(part.shape, generator=generator).to(total), alpha=length)
+        if total is not part:
+            part.copy_(total)

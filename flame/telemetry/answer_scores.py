@@ -1,0 +1,39 @@
+"""The file with the scores of what a run's last model has written."""
+
+from dataclasses import dataclass
+
+from pydantic import TypeAdapter, ValidationError
+
+from flame.system.durable import replacing
+from flame.telemetry.rundir import RunDir, RunDirError
+
+NAME = "answers.json"
+ANSWER_SCORES = ("exact_match", "f1", "rouge_l")
+
+
+@dataclass(frozen=True)
+class StoredAnswerScores:
+    """commits: of the model that was scored. A run that goes on leaves that model behind."""
+
+    commits: int
+    scores: dict[str, float]
+
+
+def write_answer_scores(run: RunDir, scores: dict[str, float]) -> None:
+    """Keep the scores of a run that has ended."""
+    assert run.verdict is not None
+    stored = StoredAnswerScores(run.verdict.commits, scores)
+    with replacing(run.path / NAME) as temporary:
+        temporary.write_bytes(TypeAdapter(StoredAnswerScores).dump_json(stored))
+
+
+def read_answer_scores(run: RunDir) -> dict[str, float]:
+    """Return the scores; none if the last model wasn't scored. Raises RunDirError."""
+    file = run.path / NAME
+    if not file.exists() or run.verdict is None:
+        return {}
+    try:
+        stored = TypeAdapter(StoredAnswerScores).validate_json(file.read_bytes())
+    except (OSError, ValidationError):
+        raise RunDirError(f"`{file}` is damaged; `run.score_answers()` writes it again") from None
+    return stored.scores if stored.commits == run.verdict.commits else {}
