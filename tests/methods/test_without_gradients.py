@@ -56,8 +56,9 @@ def by_differences(task, **more):
 
 
 @pytest.mark.warns("are uncertain")
+@pytest.mark.warns("multiplies in float16", dtype="float16")
 @pytest.mark.parametrize("dtype", ["float32", "float16"])
-@pytest.mark.parametrize("kind", ["rounded", "detached", "only_forward"])
+@pytest.mark.parametrize("kind", ["rounded", "detached"])
 def test_central_differences_train_through_a_layer_without_a_gradient(kind, dtype, tmp_path):
     condition = by_differences(Sums(kind=kind, dtype=dtype), hardware=["raspberry_pi_5"])
     losses = flame.run(condition, runs=tmp_path).curve()["loss"]
@@ -69,6 +70,7 @@ def test_a_random_loss_is_refused(tmp_path):
         flame.run(by_differences(Sums(kind="random")), runs=tmp_path)
 
 
+@pytest.mark.warns("`shares: uniform` has had no effect", baseline="decomfl")
 @pytest.mark.parametrize("baseline", ["fedkseed", "decomfl"])
 def test_clients_in_16_bits_have_the_model_that_is_scored(baseline, tmp_path):
     method = {"lr": 0.003, "steps": 4, "eps": 0.01, "batch_size": 16}

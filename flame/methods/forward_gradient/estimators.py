@@ -7,7 +7,7 @@
 All use the same probes. The reported loss is the one at theta; for central differences, the mean of
 L(theta + h v) and L(theta - h v). Before a run, `self_check` compares slopes with backpropagation:
 they may differ by 1 % of the gradient's norm, or by 20 % in 16 bits. Central differences need no
-gradient. They pass if they can be repeated, in 16 bits with half the step; only there is `h` tested.
+gradient. They pass if they can be repeated, in 16 bits with half the step. Only that tests `h`.
 """
 
 from collections.abc import Iterator

@@ -45,11 +45,11 @@ def test_written_answers_are_columns_of_the_table(condition, tmp_path, is_set):
     assert run.curve()["whole_answers"][-1] == 0.25
     if not is_set:
         with pytest.raises(ConfigError, match="score_answers"):
-            flame.results(run.path).table(metrics=["f1"])
+            flame.open_runs(run.path).table(metrics=["f1"])
         assert run.score_answers()["exact_match"] == 0.5
     list(export_curves([run.path], tmp_path / "curves"))
     for folder in ("runs", "curves"):
-        header, row, *_ = str(flame.results(tmp_path / folder).table()).splitlines()
+        header, row, *_ = str(flame.open_runs(tmp_path / folder).table()).splitlines()
         assert header.split()[-3:] == ["exact_match", "f1", "rouge_l"]
         assert [*map(float, row.split()[-3:])] == pytest.approx([1 / 2, 2 / 3, 2 / 3], abs=1e-3)
 
