@@ -2,6 +2,7 @@
 # "Published" means the original system and FwdLLM's paper, which docs/fluxtune.md cites.
 #
 # Policies and their numbers. bench/references/conformance/README.md says what each was compared with; the pre-flight shows a `note`.
+# A baseline has the fields of the one that it `extends`, but another `method` drops its `commit`, `server_opt` and `payload`.
 # Learning rates and epochs suit the toy, and are no paper's.
 baselines:
   # FwdLLM (USENIX ATC'24): forward gradients, and a gate that commits when the pooled uploads agree.
@@ -16,12 +17,8 @@ baselines:
 
   # The same with a new cohort for each commit, as in its paper; `fwdllm` keeps one for a whole lap.
   fwdllm_paper:
-    select: {type: random, every: commit}
-    method: {type: forward_gradient, perturb: guided, estimator: central_difference}
-    commit: [{type: variance, threshold: 0.3}, {type: cap, max: 60}]
-    server_opt: {type: sgd, lr: 0.01}
-    payload: {down: once_per_version}
-    staleness: exact
+    extends: fwdllm
+    select: {every: commit}
 
   # The honest reference: the same loop with true gradients, every cycle commits (FedSGD).
   backprop:
@@ -34,12 +31,8 @@ baselines:
 
   # The same gradients, activations computed again on the way back: the memory to compare forward gradients with.
   backprop_checkpointed:
-    select: {type: random, every: cycle}
-    method: {type: backprop, checkpointed: true}
-    commit: [{type: agg_goal}]
-    server_opt: {type: sgd, lr: 0.1}
-    payload: {down: always_full}
-    staleness: exact
+    extends: backprop
+    method: {checkpointed: true}
 
   # After SPRY (NeurIPS 2024): each trainer perturbs its share of the tensors only.
   spry:
@@ -71,143 +64,87 @@ baselines:
     staleness: accept
 
   # FwdLLM's probes and gate in FedBuff's loop: what asynchrony alone gives. New clients are drawn for every free slot.
-  fedbuff_forward: &fedbuff-forward
+  fedbuff_forward:
+    extends: fwdllm
     loop: async
-    select: {type: random, every: cycle}
-    method: {type: forward_gradient, perturb: guided, estimator: central_difference}
-    commit: [{type: variance, threshold: 0.3}, {type: cap, max: 60}]
+    refill: at_arrival_distinct
+    select: {every: cycle}
     rate: fedbuff
-    server_opt: {type: sgd, lr: 0.01}
-    payload: {down: once_per_version}
     staleness: accept
 
-  # The same with one cohort for a whole lap, as in `fwdllm`.
+  # The same with one cohort for a whole lap, as in `fwdllm`. Nobody else may take a slot of that cohort.
   fedbuff_forward_lap:
-    <<: *fedbuff-forward
-    select: {type: random, every: round}
+    extends: fedbuff_forward
+    refill: at_close
+    select: {every: round}
 
   # The same with Felix's choice of clients and its rate: R1 below, but with FwdLLM's probes.
   felix_forward:
-    <<: *fedbuff-forward
-    select: {type: async_oort}
-    rate: felix
-    awareness: notified
+    extends: fluxtune_r1
+    method: {perturb: guided}
+    commit: [{type: variance, threshold: 0.3}, {type: cap, max: 60}]
 
   # FwdLLM++: a new cohort every cycle, late updates of the open version count, chosen by who is there.
   fwdllm_plus:
-    select: {type: random, every: cycle}
-    method: {type: forward_gradient, perturb: guided, estimator: central_difference}
-    commit: [{type: variance, threshold: 0.3}, {type: cap, max: 60}]
-    server_opt: {type: sgd, lr: 0.01}
-    payload: {down: once_per_version}
+    extends: fwdllm
+    select: {every: cycle}
     staleness: same_bin
     awareness: oracular
 
-  # FluxTune as published (R4 of its ablation): asynchronous, plateau in the gate, grad_aware over felix.
+  # FluxTune as published (R4 of its ablation): the schedule of `async_oort`, plateau in the gate, grad_aware over felix.
   fluxtune:
-    note: &holds-slots "a client that goes offline holds its slot until it is back; `dropouts: free` frees it at the notice"
-    loop: async
-    select: {type: async_oort}
+    extends: async_oort
     method: {type: forward_gradient, perturb: {type: best_of, probes: 10, coin: true}, estimator: central_difference}
     commit: [{type: variance, threshold: 0.3}, {type: plateau, patience: 3, eps: 0.15}, {type: cap, max: 20}]
     rate: {type: grad_aware, base: {type: felix}}
     server_opt: {type: sgd, lr: 0.01}
     payload: {down: once_per_version}
     staleness: accept
-    awareness: notified
 
   # The ablation of the published study: R1 has neither plateau nor grad_aware, R2 plateau, R3 grad_aware, R4 (`fluxtune`) both.
   fluxtune_r1:
-    loop: async
-    select: {type: async_oort}
-    method: {type: forward_gradient, perturb: {type: best_of, probes: 10, coin: true}, estimator: central_difference}
-    commit: [{type: variance, threshold: 0.3}, {type: cap, max: 20}]
-    rate: {type: felix}
-    server_opt: {type: sgd, lr: 0.01}
-    payload: {down: once_per_version}
-    staleness: accept
-    awareness: notified
+    extends: fluxtune_r3
+    rate: felix
 
   fluxtune_r2:
-    loop: async
-    select: {type: async_oort}
-    method: {type: forward_gradient, perturb: {type: best_of, probes: 10, coin: true}, estimator: central_difference}
-    commit: [{type: variance, threshold: 0.3}, {type: plateau, patience: 3, eps: 0.15}, {type: cap, max: 20}]
-    rate: {type: felix}
-    server_opt: {type: sgd, lr: 0.01}
-    payload: {down: once_per_version}
-    staleness: accept
-    awareness: notified
+    extends: fluxtune
+    rate: felix
 
   fluxtune_r3:
-    loop: async
-    select: {type: async_oort}
-    method: {type: forward_gradient, perturb: {type: best_of, probes: 10, coin: true}, estimator: central_difference}
+    extends: fluxtune
     commit: [{type: variance, threshold: 0.3}, {type: cap, max: 20}]
-    rate: {type: grad_aware, base: {type: felix}}
-    server_opt: {type: sgd, lr: 0.01}
-    payload: {down: once_per_version}
-    staleness: accept
-    awareness: notified
 
   # R4 without resend suppression: the weights go down with every assignment.
   fluxtune_resend:
-    loop: async
-    select: {type: async_oort}
-    method: {type: forward_gradient, perturb: {type: best_of, probes: 10, coin: true}, estimator: central_difference}
-    commit: [{type: variance, threshold: 0.3}, {type: plateau, patience: 3, eps: 0.15}, {type: cap, max: 20}]
-    rate: {type: grad_aware, base: {type: felix}}
-    server_opt: {type: sgd, lr: 0.01}
+    extends: fluxtune
     payload: {down: always_full}
-    staleness: accept
-    awareness: notified
 
   # The same gate with exact slopes and a step that knows the size of the model.
   fluxtune_gate:
-    loop: async
-    select: {type: async_oort}
-    method: {type: forward_gradient, perturb: {type: best_of, probes: 10}}
-    commit: [{type: variance, threshold: 0.3}, {type: plateau, patience: 3, eps: 0.15}, {type: cap, max: 20}]
-    rate: {type: grad_aware, base: {type: felix}}
+    extends: fluxtune
+    method: {perturb: {coin: false}, estimator: forward_ad}
     server_opt: {type: trust_ratio, rho: 0.02}
-    payload: {down: once_per_version}
-    staleness: accept
-    awareness: notified
 
   # The original's later, simplified form: the mean of ten probes, fifty uploads of equal weight, a constant relative step.
   fluxtune_simplified:
-    loop: async
-    select: {type: async_oort}
-    method: {type: forward_gradient, perturb: {type: mean_of, probes: 10}, estimator: central_difference}
+    extends: fluxtune
+    method: {perturb: {type: mean_of, probes: 10}}
     commit: [{type: pool_size, n: 50}]
+    rate: constant
     server_opt: {type: trust_ratio, rho: 0.05}
-    payload: {down: once_per_version}
-    staleness: accept
-    awareness: notified
 
   # The original's present recipe, with its numbers for DistilBERT: the step falls, so that the norm at most doubles.
   fluxtune_annealed:
-    note: "on its larger models, the original adds `server_opt.momentum: 0.9` and lets the step fall more slowly"
-    loop: async
-    select: {type: async_oort}
-    method: {type: forward_gradient, perturb: {type: mean_of, probes: 10}, estimator: central_difference}
-    commit: [{type: pool_size, n: 50}]
-    server_opt: {type: trust_ratio, rho: 0.07, schedule: exponential, over: 283}
-    payload: {down: once_per_version}
-    staleness: accept
-    awareness: notified
+    extends: fluxtune_simplified
+    server_opt: {rho: 0.07, schedule: exponential, over: 283}
 
   # Ours: the mean of ten probes, a pool of twenty uploads, a relative step that decays.
   fluxtune_stable:
-    loop: async
-    select: {type: async_oort}
-    method: {type: forward_gradient, perturb: {type: mean_of, probes: 10}, up: seeds}
+    extends: fluxtune
+    method: {perturb: {type: mean_of, probes: 10}, estimator: forward_ad, up: seeds}
     commit: [{type: pool_size, n: 20}, {type: cap, max: 20}]
-    rate: {type: grad_aware, base: {type: fedbuff}}
+    rate: {base: {type: fedbuff}}
     server_opt: {type: trust_ratio, rho: 0.03, schedule: inverse, cap: 0.4}
-    payload: {down: once_per_version}
-    staleness: accept
-    awareness: notified
 
   # Its synchronous twin: the same probes and step, no slot is refilled before the cycle closes.
   fluxtune_sync:
@@ -221,15 +158,11 @@ baselines:
 
   # And with true gradients: what forward gradients cost in passes, and save in memory.
   fluxtune_bp:
-    loop: async
-    select: {type: async_oort}
+    extends: fluxtune_stable
     method: backprop
     commit: [{type: agg_goal}]
-    rate: {type: grad_aware, base: {type: fedbuff}}
     server_opt: {type: trust_ratio, rho: 0.02}
     payload: {down: once_per_version}
-    staleness: accept
-    awareness: notified
 
   # Local training: epochs of SGD on the client's own data, averaged by samples (FedAvg: McMahan et al., AISTATS 2017).
   fedavg:
@@ -357,25 +290,23 @@ baselines:
     payload: {down: once_per_version}
     awareness: oracular
 
-  # The same choice where slots are refilled as they come free; late updates count as all others.
+  # The same choice in the asynchronous loop of the original FluxTune; late updates count as all others.
+  # `dropouts: free` is our choice: the original gives up an absent client's slot after a timeout.
   async_oort:
     loop: async
-    select: async_oort
+    refill: at_arrival_distinct
+    dropouts: free
+    select: {type: async_oort, percentile: 10, percentile_of: free, pacer_counts: commits, epsilon_decay: 0.95, rounding: explore_first}
     method: {type: local_sgd, lr: 0.1, epochs: 2}
     payload: {down: once_per_version}
     awareness: notified
 
   # Felix: the same, and age and utility say what an update weighs.
   felix:
-    note: *holds-slots
-    loop: async
-    select: async_oort
-    method: {type: local_sgd, lr: 0.1, epochs: 2}
+    extends: async_oort
     rate: felix
-    payload: {down: once_per_version}
-    awareness: notified
 
-  # Felix's loop, which knows what each client's utility is now: a ceiling, not a rival.
+  # Felix's rate, and a selector that knows what each client's utility is now. Its slots are free only at a close.
   oracle:
     loop: async
     select: oracle

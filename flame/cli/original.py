@@ -60,7 +60,7 @@ RULES: Mapping[str, Mapping[str, Rule]] = {
         "--gpu-ids": "--device cuda:{}",
         "--num-gpus": _gpus,
         "--show-all": "",
-        "--delay-floor": Missing("drawn delays have a floor: `--set delays.lognormal.low=S`"),
+        "--delay-floor": "--set delays.floor={}",
         "--min-initial-frac": Missing("give their number, as `--min-initial-trainers N`"),
         "--stop-on-fail": Missing("all runs are tried, and the exit code is 1 if one ends badly"),
     },

@@ -18,11 +18,11 @@ from pydantic import BaseModel
 
 from flame.config.errors import POLICIES
 from flame.config.files.yaml_files import read_file
+from flame.config.inheriting import Fields, extended, under
 from flame.config.layers import BY_NAME, METHOD_NAMES, merge, spelled_out
 from flame.errors import ConfigError, check_mapping, nearest
 from flame.folders import SHIPPED_FILES
 from flame.methods import BUILT_IN, Algorithm, LocalSgd
-from flame.methods.local_sgd import LIMITS
 from flame.policies.plugins import is_external
 from flame.system.warning import warn_user
 
@@ -42,8 +42,6 @@ DUMPED = {"loop", "select", "staleness", "rate", "commit", "payload", "server_op
 UNNAMED = "custom"
 """The `baseline` of a condition that has none."""
 
-Fields = Mapping[str, Any]
-
 
 class AlgorithmWarning(UserWarning):
     """A condition doesn't run the algorithm that its names suggest."""
@@ -62,7 +60,7 @@ def is_shipped(path: Path) -> bool:
 @cache
 def shipped_baselines() -> dict[str, Fields]:
     """Return the fields of each baseline that comes with flame."""
-    return dict(ChainMap(*map(_baselines_of, shipped_files())))
+    return extended(ChainMap(*map(_baselines_of, shipped_files())))
 
 
 def with_baseline(fields: Fields) -> Fields:
@@ -76,7 +74,7 @@ def with_baseline(fields: Fields) -> Fields:
         return fields
     known = shipped_baselines()
     if Path(FILE).is_file() and not is_shipped(Path(FILE)):
-        known = known | _baselines_of(Path(FILE))
+        known = known | extended(_baselines_of(Path(FILE)), known)
     name = label if label in known else {_letters(key): key for key in known}.get(_letters(label))
     if name is None:
         _say_it_is_a_label(label, fields, [*known])
@@ -109,22 +107,6 @@ def _is_users(method: Any) -> bool:
         return not method.__module__.startswith("flame.methods")
     name = method.get("type") if isinstance(method, Mapping) else method
     return ":" in name if isinstance(name, str) else is_external(method)
-
-
-def under_own_limits(baseline: Fields, layers: Sequence[Fields]) -> Fields:
-    """Return a baseline without the limits on local work that would cut short those of a user.
-
-    The smallest limit counts, so its `epochs: 2` would end a user's `steps: 30` early.
-
-    layers: what the user has set.
-    """
-    methods = [method for layer in layers if isinstance(method := layer.get("method"), Mapping)]
-    given = {name for method in methods for name in LIMITS if method.get(name) is not None}
-    own = baseline.get("method")
-    if not given or not isinstance(own, Mapping):
-        return baseline
-    kept = {key: value for key, value in own.items() if key in given or key not in LIMITS}
-    return {**baseline, "method": kept}
 
 
 def method_by_name(method: Any) -> Any:
@@ -170,7 +152,7 @@ def _over(baseline: Fields, given: Fields) -> Fields:
     method = arguments.get("method")
     if isinstance(method, Algorithm):  # its `send` decides what a client gets
         baseline = {key: value for key, value in baseline.items() if key != "payload"}
-    return merge(under_own_limits(baseline, [arguments]), arguments)
+    return merge(under(baseline, [arguments]), arguments)
 
 
 def _completed(policy: BaseModel, written: Fields) -> BaseModel:

@@ -292,6 +292,8 @@ class Condition(AcceptsOldSettings):
     loop: whether free slots are filled when a cycle opens (`sync`), or at once (`async`).
     refill: when a slot of an asynchronous loop is free again: when the cycle of its update closes
         (`at_close`), or as soon as the update has come (`at_arrival`), so that C always train.
+        `at_arrival_distinct` does that too, but the trainer waits for the close, so that the
+        updates of a cycle come from distinct trainers.
     over_select: a synchronous round asks so many times K trainers, rounded up, and closes with the
         first K. A `concurrency` above K says directly how many are asked, and wins.
     deadline_s: a synchronous round closes at the latest so long after its first assignment, with

@@ -24,7 +24,7 @@ from functools import cache, partial
 from pathlib import Path
 from typing import Any, TypeVar
 
-from flame.config.baselines import FILE, NOTE, SHIPPED, is_shipped, shipped_files, under_own_limits
+from flame.config.baselines import FILE, NOTE, SHIPPED, is_shipped, shipped_files
 from flame.config.checks.differences import flatten
 from flame.config.condition import Condition
 from flame.config.errors import POLICIES, Place, explaining, unknown_key
@@ -33,6 +33,7 @@ from flame.config.files.sweeps import KEYS, Point, Sweep, check_apart, repeated,
 from flame.config.files.sweeps import patches as point_patches
 from flame.config.files.tune import SUFFIX, Search, Tune, parse_tune
 from flame.config.files.yaml_files import read_file, refuse_denials
+from flame.config.inheriting import EXTENDS, extended, under
 from flame.config.layers import NOTHING, Layer, Patch, stack, writer
 from flame.config.stops import cut_short
 from flame.core.limits import MAX_RUNS
@@ -96,10 +97,15 @@ class Experiments:
         _refuse_unknown(used, SECTIONS, f" in {self.file}")
         self.defaults = _fields(sections, "defaults", SHARED)
         blocks = check_mapping(sections.get("baselines") or {}, "baselines")
+        inherited = below.baselines if below else {}
+        whole = extended(
+            {name: _baseline(name, block) for name, block in blocks.items()},
+            {name: layer.values for name, layer in inherited.items()},
+        )
         self.baselines: dict[str, Layer] = {
-            name: Layer(f"baselines.{name} of {self.file}", _baseline(name, block))
-            for name, block in blocks.items()
-        } | _others(below.baselines if below else {}, blocks)
+            name: Layer(f"baselines.{name} of {self.file}", fields)
+            for name, fields in whole.items()
+        } | _others(inherited, blocks)
         self.notes: dict[str, str] = {
             name: str((block or {}).get(NOTE) or "") for name, block in blocks.items()
         } | _others(below.notes if below else {}, blocks)
@@ -257,11 +263,10 @@ class Experiments:
         own = self.baselines[baseline]
         goal = {"goal": own.values["goal"]} if "goal" in own.values else {}
         by_user = [run_set.shared, override, *(patch.as_layer() for patch in patches)]
-        if self.below and own is self.below.baselines.get(baseline):
-            by_user.append(self.defaults)
+        is_shipped_one = self.below and own is self.below.baselines.get(baseline)
         layers = [
             Layer(f"defaults of {self.file}", self.defaults, is_shared=True),
-            Layer(own.where, under_own_limits(own.values, by_user)),
+            Layer(own.where, under(own.values, by_user, self.defaults if is_shipped_one else {})),
             Layer(f"run_sets.{run_set.name} of {self.file}", run_set.shared),
             Layer(own.where, goal),
             Layer(f"run_sets.{run_set.name}.override.{baseline} of {self.file}", override),
@@ -390,7 +395,7 @@ def _baseline(name: str, block: Any) -> Mapping[str, Any]:
             " directory's name",
             "choose a name without words like `n10`, `s1`, `real`, `sim`",
         )
-    fields = _fields({name: block}, name, (*POLICIES, "goal", NOTE), "baselines.")
+    fields = _fields({name: block}, name, (*POLICIES, "goal", EXTENDS, NOTE), "baselines.")
     return {key: value for key, value in fields.items() if key != NOTE}
 
 

@@ -9,7 +9,7 @@ from flame.methods.algorithm import Scheduler
 from flame.methods.local_sgd import LocalSgd
 from flame.policies.select import CohortRule
 
-Refill = Literal["at_close", "at_arrival"]
+Refill = Literal["at_close", "at_arrival", "at_arrival_distinct"]
 Stragglers = Literal["keep", "drop", "carry"]
 Dropouts = Literal["wait", "drop", "free"]
 OverSelect = Annotated[float, Field(ge=1, allow_inf_nan=False)]
@@ -79,7 +79,7 @@ def waits_for_all(condition: Any) -> bool:
 
 def frees_slot_at_arrival(condition: Any) -> bool:
     """Whether an accepted update frees its slot at once."""
-    return bool(condition.loop == "async" and condition.refill == "at_arrival")
+    return bool(condition.loop == "async" and condition.refill != "at_close")
 
 
 def frees_trainer_at_arrival(condition: Any) -> bool:
@@ -87,7 +87,8 @@ def frees_trainer_at_arrival(condition: Any) -> bool:
 
     The guarantee of `aggregate: dp` needs at most one update of each trainer in a commit.
     """
-    return frees_slot_at_arrival(condition) and condition.aggregate.type != "dp"
+    waits = condition.refill == "at_arrival_distinct" or condition.aggregate.type == "dp"
+    return frees_slot_at_arrival(condition) and not waits
 
 
 def goal_may_exceed_slots(condition: Any) -> bool:

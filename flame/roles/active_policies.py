@@ -12,7 +12,7 @@ from flame.config.condition import Condition
 from flame.core.tensor import Tensor
 from flame.policies.commit import BinView, NEff, Variance, first_match
 from flame.policies.rate import CohortRate, RateRule
-from flame.policies.select import Asks, CohortRule, Question, SelectView
+from flame.policies.select import Asks, CohortRule, Question, SelectView, oort
 from flame.policies.server_opt import ServerStep, StepView
 from flame.policies.sizes import Sizes, SizesView
 from flame.policies.staleness import StalenessRule
@@ -127,6 +127,11 @@ class ActivePolicies:
             self.accountant.note_replacement()
         chosen, self._select = self._condition.select.choose(view, want, self._select)
         return chosen
+
+    @property
+    def percentile(self) -> float | None:
+        """Where the pacer stood at the last selection; None for a selector without one."""
+        return self._select.pacer.percentile if isinstance(self._select, oort.State) else None
 
     def chosen_by(self) -> tuple[str, Any]:
         """Return the selector's name, and the scores of its last selection."""

@@ -192,6 +192,7 @@ class Dispatcher:
                 scores,
                 stamp_ns=view.stamp,
                 places=[*map(roster.free.place_of, chosen)],
+                percentile=self._policies.percentile,
             )
             effects.append(Emit(record))
         return chosen

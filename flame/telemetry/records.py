@@ -130,6 +130,8 @@ class Selection:
     """When it took place. The step that made it may have ended at a later stamp."""
     places: list[int] | None = None
     """Where the chosen trainers stood in the list of eligible ones, which uniform draws index."""
+    percentile: float | None = None
+    """Of the durations, above which Oort's pacer lets scores fall; None for other selectors."""
 
 
 @dataclass

@@ -33,6 +33,7 @@ class RecordedChoice:
     pool: returns their names; None if they can't be reconstructed.
     assigned: those who got an assignment before the next selection, each as often as it was drawn.
     goal: of the condition.
+    percentile: of Oort's pacer, if it is recorded.
     is_secret: whether cohorts are drawn with another seed than the condition's.
     accepted, missed: each trainer's last accepted update, and the last time that it was too slow.
     last_chosen: the cycle in which this selector last chose a trainer.
@@ -59,6 +60,7 @@ class RecordedChoice:
     last_chosen: Mapping[str, int]
     samples: Mapping[str, int]
     goal: int
+    percentile: float | None
 
 
 def choices_of(run: Run) -> Iterator[RecordedChoice]:
@@ -95,6 +97,7 @@ def choices_of(run: Run) -> Iterator[RecordedChoice]:
             last_chosen=last_chosen,
             samples=samples,
             goal=run.condition.goal,
+            percentile=row["percentile"],
         )
         last_chosen.update(dict.fromkeys(row["chosen"], row["cycle"]))
         before = row

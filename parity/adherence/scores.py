@@ -68,6 +68,10 @@ def _exploration_faults(rule: Any, choice: RecordedChoice, pool: list[str]) -> I
     exact = size * (1.0 - epsilon)
     least = min(int(exact), explored)
     most = ceil(exact) if rule.rounding == "fair" else int(exact)
+    if rule.rounding == "explore_first":
+        least = most = min(
+            size - min(int(size * epsilon) + 1, len(pool) - explored, size), explored
+        )
     exploited = sum(score["how"] == "exploit" for score in choice.scores or ())
     # Epsilon is 0 once all are explored, which the pool shows only for the eligible ones.
     if exploited < least or (exploited > most and explored < len(pool)):

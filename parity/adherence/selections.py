@@ -16,12 +16,14 @@ from flame.core.rng import derive
 from flame.policies.select import Random
 from parity.adherence.choices import RecordedChoice, choices_of
 from parity.adherence.findings import Unchecked, is_users
+from parity.adherence.pacing import RepeatedPacer
 from parity.adherence.scores import by_oort, by_reported_loss, by_scores
 from parity.derived.changes import condition_in
 from parity.evidence import Run
 from parity.single import CheckResult
 
 NO_POOL = "the eligible trainers can't be reconstructed"
+NO_PACER = "the pacer isn't repeated with dropped stragglers or a changing selector"
 ONLY_CHOSEN = "only the chosen have recorded scores, so the ranking isn't checked"
 
 
@@ -32,6 +34,7 @@ class Unknowable(Exception):
 def check_selections(run: Run) -> CheckResult:
     """Check the selector's name, its choice, and that the chosen trainers got the assignments."""
     at, unchecked, faults, checked = partial(condition_in, run), Unchecked(), list[str](), 0
+    pacer = _pacer_of(run)
     for choice in choices_of(run):
         rule = at(choice.cycle).select
         found = list(_general_faults(rule, choice))
@@ -45,9 +48,20 @@ def check_selections(run: Run) -> CheckResult:
                 checked += 1
             except Unknowable as why:
                 unchecked.add(str(why))
+        if choice.percentile is not None and not is_users(rule):
+            if pacer is None or choice.missed:
+                unchecked.add(NO_PACER)
+            else:
+                found += filter(None, [pacer.fault(choice)])
         faults += [f"cycle {choice.cycle}: `select: {rule.type}` {fault}" for fault in found]
     is_scored = run.frame("selection", "scores")["scores"].count() > 0
     return CheckResult(checked, faults, unchecked.note(ONLY_CHOSEN if is_scored else ""))
+
+
+def _pacer_of(run: Run) -> RepeatedPacer | None:
+    rule = run.condition.select
+    is_changed = any("select" in change.fields for change in run.condition.changes)
+    return RepeatedPacer(rule) if BY_SELECTOR.get(rule.type) is by_oort and not is_changed else None
 
 
 def _general_faults(rule: Any, choice: RecordedChoice) -> Iterator[str]:

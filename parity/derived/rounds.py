@@ -3,10 +3,12 @@
 from collections import Counter
 from collections.abc import Iterator
 
+import numpy as np
 import polars as pl
 
 from flame.config import rounds
 from flame.core.time import in_seconds, seconds
+from parity.derived.ledger import ledger_of
 from parity.derived.schedule import is_scheduled, wrong_decisions
 from parity.evidence import Run
 
@@ -35,6 +37,21 @@ def wrong_cohorts(run: Run) -> Iterator[str]:
         least = 1 if may_be_short else goal
         if not least <= size <= goal + late[cycle]:
             yield f"cycle {cycle} closed with {size} updates, K = {goal}"
+
+
+def wrong_refills(run: Run) -> Iterator[str]:
+    """Yield the dispatches of an asynchronous loop at which other slots were taken than should."""
+    if run.condition.loop != "async":
+        return
+    given_up = run.frame("abandoned", "id", "_seq").unique("id")
+    rows = run.derived(ledger_of).rows.join(given_up, on="id", how="left")
+    arrival = ["accept_seq"] if rounds.frees_slot_at_arrival(run.condition) else []
+    freed = rows.select(pl.min_horizontal("end_seq", "_seq", *arrival)).to_series()
+    sent = run.frame("dispatch", "_seq", "id", "in_flight").sort("_seq")
+    taken = np.arange(1, sent.height + 1) - np.searchsorted(freed.drop_nulls().sort(), sent["_seq"])
+    wrong = sent.with_columns(taken=taken).filter(pl.col("taken") != pl.col("in_flight"))
+    for _, key, found, wanted in wrong.iter_rows():
+        yield f"id {key}: {found} slots in use, but `refill: {run.condition.refill}` gives {wanted}"
 
 
 def _late_members(run: Run) -> Counter[int]:

@@ -22,6 +22,7 @@ from parity.adherence.downloads import check_downloads
 from parity.adherence.merges import check_merges
 from parity.adherence.rates import check_rates, check_staleness
 from parity.adherence.selections import check_selections
+from parity.derived.rounds import wrong_refills
 from parity.derived.sizes import check_sizes, over_concurrency
 from parity.evidence import AT_A_BOUND, BY_RULES, Run
 from parity.invariants.answers import (
@@ -193,7 +194,7 @@ def _progress(run: Run) -> CheckResult:
 
 
 def _concurrency(run: Run) -> CheckResult:
-    return CheckResult(run.frame("dispatch").height, over_concurrency(run))
+    return CheckResult(run.frame("dispatch").height, [*over_concurrency(run), *wrong_refills(run)])
 
 
 def _clock(run: Run) -> CheckResult:
@@ -305,7 +306,12 @@ LAWS: tuple[Law, ...] = (
         ("dispatch", "task_send"),
     ),
     Law("sizes", "K and C are constant within a cycle, and allowed", check_sizes),
-    Law("concurrency", "the trainers in flight never exceed C", _concurrency, ("dispatch",)),
+    Law(
+        "concurrency",
+        "slots are free when `refill` says, and at most C are in use",
+        _concurrency,
+        ("dispatch",),
+    ),
     Law(
         "conservation",
         "each cycle has K updates, and none is lost or counted twice",

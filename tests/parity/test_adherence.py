@@ -13,6 +13,7 @@ import flame
 from flame.cli import app
 from flame.methods.method import Server
 from flame.policies import commit, payload, rate, select
+from flame.policies.select import oort
 from flame.policies.server_opt import Sgd
 from flame.policies.sizes import VarTracking
 from flame.policies.staleness import SameBin
@@ -40,6 +41,7 @@ GATE = [
     {"type": "cap", "max": 4},
 ]
 FLUXTUNE = {"baseline": "fluxtune", "commit": GATE}
+PACED = FLUXTUNE | {"select": {"pacer_step": 2}, "stop": {"cycles": 40}}
 FEDBUFF = {"baseline": "fedbuff"}
 ROUNDS = {"baseline": "fedavg", "concurrency": 3}
 TRACKING = {"type": "var_tracking", "target": 1, "step": 1, "goal_min": 2, "goal_max": 5}
@@ -72,6 +74,10 @@ def forgets_rate(self, upload, accept=Cycle.accept):
 
 def forgets_utility(self, id, cycle, utility, *rest, take=Roster.take):
     return take(self, id, cycle, 1.0, *rest)
+
+
+def counts_faster(pacer, pacing, nodes, turn, advance=oort.advance_pacer):
+    return advance(pacer, pacing, nodes, 2 * turn)
 
 
 def never_aligns(self, view, weigh=rate.GradAware.weigh):
@@ -177,6 +183,21 @@ BUGS = {
         FLUXTUNE,
         (ActivePolicies, "choose", scores_but_takes_first_free),
         "`select: async_oort`",
+    ),
+    "the pacer counts too fast": (
+        PACED,
+        (oort, "advance_pacer", counts_faster),
+        "`pacer_counts: commits`",
+    ),
+    "the pacer never moves": (
+        PACED,
+        (oort, "advance_pacer", lambda pacer, *_: pacer),
+        "`pacer_counts: commits`",
+    ),
+    "Oort doesn't explore first": (
+        FLUXTUNE | {"trainers": 20},
+        (select.AsyncOort, "_exploiting", lambda self, want, *_: want),
+        "`select: async_oort` exploited 1",
     ),
     "Oort never exploits": (
         ROUNDS | {"select": {"type": "oort", "epsilon": 0.3}},

@@ -76,6 +76,7 @@ VALUES = {
     "VarTracking.concurrency_min": [2, 3],
     "VarTracking.concurrency_max": [5],
     "Delays.values": [[0.1, 0.2, 0.1, 0.5], [0.03, 0.1, 0.05], [0.1]],
+    "Delays.floor": [0.15],
     "Delays.factor": [0.5, 2.0],
     "Delays.computing_s": [0.02],
     "Lognormal.mean": [-2.0],

@@ -51,7 +51,7 @@ def _shares(condition: Condition) -> Found:
 
 def _slots(condition: Condition) -> Found:
     if condition.loop == "sync":
-        if condition.refill == "at_arrival":
+        if condition.refill != "at_close":
             yield "refill", "`loop: sync` fills slots only when a round opens; give `loop: async`"
     elif condition.over_select > 1:
         yield "over_select", "`loop: async` has no rounds; raise `concurrency` instead"

@@ -13,6 +13,7 @@ from flame.config.condition import Condition
 from flame.config.errors import POLICIES
 from flame.config.experiments import BASELINE, RUN_SET, SHARED
 from flame.config.files.tune import COST_COLUMNS
+from flame.config.inheriting import EXTENDS
 from flame.config.layers import METHOD_NAMES
 
 Plain = dict[str, Any]
@@ -44,7 +45,8 @@ def schema() -> Plain:
     fields["method"]["anyOf"][0]["enum"] += METHOD_NAMES
     stop = whole["$defs"]["StopRules"]["properties"]
     stop["rounds"] = stop["commits"]  # another name for it
-    baseline = {name: fields[name] for name in (*POLICIES, "goal")} | {NOTE: {"type": "string"}}
+    baseline = {name: fields[name] for name in (*POLICIES, "goal")}
+    baseline |= {name: {"type": "string"} for name in (EXTENDS, NOTE)}
     shared = {name: fields[name] for name in SHARED}
     names: Plain = {"type": "array", "items": {"type": "string"}, "minItems": 1}
     seeds: Plain = {"type": "array", "items": {"type": "integer", "minimum": 0}, "minItems": 1}

@@ -9,6 +9,7 @@ from collections.abc import Container, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
+from flame.config.inheriting import extended
 from flame.config.layers import Layer, Patch, merge, stack
 from flame.errors import ConfigError, check_mapping, unknown
 
@@ -20,6 +21,7 @@ FIELDS = {
     "avail_trace": "availability.trace",
     "delays": "delays",
     "delay_factor": "delays.factor",
+    "delay_floor": "delays.floor",
     "target_accuracy": "stop.target.at_least",
     "converge_window": "stop.target.window",
     "max_runtime_s": "stop.runtime_s",
@@ -82,10 +84,12 @@ def translated(
         for key in FIELDS
         if key in defaults and not (key == "delays" and isinstance(defaults[key], dict))
     }
-    known = {name: layer.values for name, layer in baselines.items()} | {
+    known = {name: layer.values for name, layer in baselines.items()}
+    blocks = {
         name: check_mapping(block or {}, f"baselines.{name}")
         for name, block in check_mapping(sections.get("baselines") or {}, "baselines").items()
     }
+    known |= extended(blocks, known)
     asynchronous = [name for name, block in known.items() if block.get("loop") == "async"]
     rules = {
         name: _without(fields, ["concurrency", *defaults])

@@ -3,7 +3,7 @@
 from dataclasses import replace
 from typing import Self
 
-from pydantic import PositiveFloat, PositiveInt, model_validator
+from pydantic import NonNegativeFloat, PositiveFloat, PositiveInt, model_validator
 
 from flame.methods.cost import Cost
 from flame.methods.method import Method
@@ -17,7 +17,7 @@ ONE_SECOND = {"values": (1.0,)}
 class Lognormal(Frozen):
     """Delays from a lognormal distribution.
 
-    The defaults are fitted to whole assignments on the 300 phones of the original FluxTune.
+    The defaults are fitted to the modelled delays of the 300 clients of the original FluxTune.
 
     mean, sd: of the logarithm of the delay.
     low, high: its bounds in seconds.
@@ -74,6 +74,7 @@ class Delays(Frozen):
     registry: a JSON file of delays (format: `flame.config.registry`).
     ai_benchmark: a JSON file of scores.
     reuse: whether trainers may share the entries of a registry that is too short.
+    floor: shorter delays are raised to this, before `factor` divides them.
     factor: divides all delays. It also divides the times from `hardware`.
     per_pass: makes the delays those of one forward pass, instead of one step or assignment. Time
         then grows with samples and tokens, and every pass goes through the whole network.
@@ -86,6 +87,7 @@ class Delays(Frozen):
     registry: str | None = None
     ai_benchmark: AiBenchmark | None = None
     reuse: bool = False
+    floor: NonNegativeFloat = 0.0
     factor: PositiveFloat = 1.0
     per_pass: PerPass | None = None
     computing_s: PositiveFloat | None = None
@@ -119,6 +121,10 @@ class Delays(Frozen):
         return None
 
     def shortest_s(self, method: Method) -> float:
+        """Return the least time that a delay can stand for."""
+        return max(self.floor / self.factor, self._computing_s(method))
+
+    def _computing_s(self, method: Method) -> float:
         """Return the computing time of what a delay stands for; 0 without `computing_s`."""
         if self.computing_s is None or self.per_pass is not None:
             return self.computing_s or 0.0

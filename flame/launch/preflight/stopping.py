@@ -1,6 +1,6 @@
 """`--var-stopping-policy`: the commit rules besides the variance gate.
 
-    off          only the gate: a bin whose updates never agree goes on until the run ends
+    off          the gate, and the baseline's cap if it has one
     fixed_cap    the gate, then a cap on cycles
     plateau      the gate, then a plateau of V, then the cap
 
@@ -42,7 +42,8 @@ def stopping(policy: str, flag: str) -> Callable[[Any], list[Any]]:
                 f" {', '.join(known) or 'an empty list'}",
                 "exclude this baseline with `--only`",
             )
-        return [known.get(name) or PUBLISHED[name] for name in RULES[policy]]
+        names = RULES["fixed_cap" if policy == "off" and "cap" in known else policy]
+        return [known.get(name) or PUBLISHED[name] for name in names]
 
     return rules
 

@@ -1,20 +1,20 @@
-"""Oort for an asynchronous loop (the asynchronous selector of the original FluxTune).
+"""Oort for an asynchronous loop.
 
 The rule is that of `oort.py`, except for rounding. In an asynchronous loop often a single slot is
 refilled. Oort rounds the number of exploited trainers down, which would be 0 as long as epsilon is
 positive. So the number is rounded at random, with the right mean.
 
 A trainer with an assignment can't be selected, but still counts where the rule looks at all
-trainers: for T, the pacer, the blacklist, and whether any trainer is unexplored.
+trainers: for the pacer, the blacklist, whether any trainer is unexplored, and by default for T.
 """
 
 from typing import Literal
 
-from flame.policies.select.oort import Scored
+from flame.policies.select.oort import Rounding, Scored
 
 
 class AsyncOort(Scored):
     """Oort for an asynchronous loop."""
 
     type: Literal["async_oort"] = "async_oort"
-    rounding: Literal["down", "fair"] = "fair"
+    rounding: Rounding = "fair"

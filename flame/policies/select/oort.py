@@ -30,11 +30,11 @@ number. The baseline `oort` has the defaults of the published code, `percentile:
 `epsilon_decay: 0.95`. That code draws its first round uniformly; here the rule applies from the
 start.
 
-Details that the published code leaves open: if all are selected, the cut-off is the last score (the
-original raises an IndexError). A negative cut-off isn't widened. epsilon returns when an unexplored
+Details that the published code leaves open: if all are selected, the cut-off is the last score
+(there it is an IndexError). A negative cut-off isn't widened. epsilon returns when an unexplored
 trainer joins. Draws depend on names, not on the order in which trainers are stored.
 
-Variants: FedScale uses `clip` 0.9 and `cut_off` 0.05, the original FluxTune 0.95 and 0.95.
+Variants: FedScale uses `clip` 0.9 and `cut_off` 0.05.
 A selection scores every free trainer, in columns.
 """
 
@@ -55,6 +55,7 @@ from flame.policies.select.view import Feedback, SelectView, Table, TrainerHisto
 from flame.telemetry.records import Score
 from flame.vectors import Vector
 
+Rounding = Literal["down", "fair", "explore_first"]
 Share = Annotated[float, Field(ge=0, le=1)]
 
 
@@ -120,9 +121,12 @@ class Scored(Policy):
     pacer_step, pacer_delta: the utility gained in the last two windows of `pacer_step` cycles is
         compared. A change of at most 10 % raises `percentile` by `pacer_delta`, and one of at least
         500 % lowers it.
+    pacer_counts: whether these windows are of `cycles`, or of `commits`.
+    percentile_of: T is a percentile of the durations of `all` trainers, or of the `free` ones.
     penalty: exponent of T / t; 0 for no penalty.
     rounding: of the number of exploited trainers. `down` never exploits if a single slot is
-        refilled; `fair` rounds up with the probability of the fraction.
+        refilled; `fair` rounds up with the probability of the fraction. `explore_first` gives
+        int(slots x epsilon) + 1 slots to free unexplored trainers, and exploits with all others.
     blacklist: exclude trainers with more accepted updates than this; None for off.
     """
 
@@ -132,27 +136,28 @@ class Scored(Policy):
     penalty: NonNegativeFloat = 2.0
     pacer_step: PositiveInt = 20
     pacer_delta: PositiveFloat = 5.0
+    pacer_counts: Literal["cycles", "commits"] = "cycles"
+    percentile_of: Literal["all", "free"] = "all"
     epsilon: Share = 0.9
     epsilon_decay: Share = 0.98
     epsilon_min: Share = 0.2
     window: PositiveFloat = 5.0
     blacklist: NonNegativeInt | None = None
     blacklist_share: Share = 0.3
-    rounding: Literal["down", "fair"]
+    rounding: Rounding
 
     def choose(self, view: SelectView, want: int, state: State | None) -> tuple[list[str], State]:
         before = state or State(Pacer(self.percentile))
+        counts_commits = self.pacer_counts == "commits"
         pacer = advance_pacer(
             before.pacer,
-            Pacing(self.pacer_step, self.pacer_delta),
+            Pacing(self.pacer_step, self.pacer_delta, counts_commits),
             _feedback(view, (node for node, _ in before.pacer.out)),
-            view.progress.cycle + 1,
+            view.progress.model_version if counts_commits else view.progress.cycle + 1,
         )
-        is_outdated = view.costs_vary and view.round_trip is not None
-        last = PreferredDuration() if is_outdated else before.preferred
-        preferred = preferred_duration(view.nodes, pacer.percentile, last, view.round_trip)
+        preferred = self._preferred(view, pacer.percentile, before.preferred)
         known, fresh = self.rate_nodes(view, preferred.duration)
-        exploited = self._exploit(known, want, view)
+        exploited = self._exploit(known, self._exploiting(want, len(fresh.score), view), view)
         explored = self._explore(fresh, want - len(exploited), view)
         filled = self._fill(known, exploited, want - len(exploited) - len(explored), view)
         scores = sorted((*exploited, *explored, *filled), key=lambda score: score.trainer)
@@ -165,6 +170,19 @@ class Scored(Policy):
     def scores(self, state: State) -> list[Score] | None:
         return list(state.scores)
 
+    def _preferred(
+        self, view: SelectView, percentile: float, last: PreferredDuration
+    ) -> PreferredDuration:
+        if self.percentile_of == "free" and percentile < 100 and view.free:
+            table = view.table()
+            durations = np.sort(_durations(view, table)[table.free])
+            return PreferredDuration(
+                duration=float(durations[_place(len(durations), percentile / 100)])
+            )
+        if view.costs_vary and view.round_trip is not None:
+            last = PreferredDuration()
+        return preferred_duration(view.nodes, percentile, last, view.round_trip)
+
     def rate_nodes(self, view: SelectView, preferred: float) -> tuple[Rated, Rated]:
         """Score the free trainers that aren't excluded: the explored, and the unexplored ones.
 
@@ -174,10 +192,7 @@ class Scored(Policy):
         free = table.free.copy()
         free[barred_places(table, self.blacklist, self.blacklist_share)] = False
         known, fresh = (np.flatnonzero(free & each) for each in (table.count > 0, table.count == 0))
-        if view.round_trip is None:
-            duration = table.duration
-        else:
-            duration = table.column("round_trip", view.round_trip, varies=view.costs_vary)
+        duration = _durations(view, table)
         slow, penalty = np.flatnonzero(duration > preferred), np.ones(len(free))
         penalty[slow] = (preferred / duration[slow]) ** self.penalty
         reward = penalty[fresh]
@@ -209,14 +224,20 @@ class Scored(Policy):
         decayed = self.epsilon * self.epsilon_decay ** (view.progress.cycle + 1)
         return max(decayed, self.epsilon_min) if view.unexplored else 0.0
 
-    def _exploit(self, known: Rated, want: int, view: SelectView) -> list[Score]:
+    def _exploiting(self, want: int, unexplored: int, view: SelectView) -> int:
+        """Return how many slots go to explored trainers, if so many unexplored ones are free."""
+        if self.rounding == "explore_first":
+            return want - min(int(want * self.share(view)) + 1, unexplored, want)
         exact = want * (1.0 - self.share(view))
         extra = (
             derive(view.seed, "select", view.ordinal, "round") / 2**64
             if self.rounding == "fair"
             else 0.0
         )
-        size = min(int(exact + extra), want, len(known.score))
+        return min(int(exact + extra), want)
+
+    def _exploit(self, known: Rated, want: int, view: SelectView) -> list[Score]:
+        size = min(want, len(known.score))
         if not size:
             return []
         edge = nth_largest(known.score, size + 1)
@@ -244,7 +265,13 @@ class Oort(Scored):
     """Oort as published, for a synchronous loop."""
 
     type: Literal["oort"] = "oort"
-    rounding: Literal["down", "fair"] = "down"
+    rounding: Rounding = "down"
+
+
+def _durations(view: SelectView, table: Table) -> NDArray[np.int64]:
+    if view.round_trip is None:
+        return table.duration
+    return table.column("round_trip", view.round_trip, varies=view.costs_vary)
 
 
 def _feedback(view: SelectView, nodes: Iterable[str]) -> dict[str, TrainerHistory | Feedback]:

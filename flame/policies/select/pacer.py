@@ -13,6 +13,9 @@ updates accepted in the cycle. The published code counts the updates that return
 selection. Here an update counts in the cycle in which it is accepted. In a synchronous loop this is
 the same, and in an asynchronous one no update is missed. Cycles are numbered from 1.
 A dropped straggler counts with the mean U of its round, as in the published code.
+
+Where a commit takes many cycles, the pacer can count commits instead. Then "cycle" stands for the
+version of the model here, and an update counts for the version of the last selection before it.
 """
 
 from collections import defaultdict
@@ -27,6 +30,7 @@ class Pacing(NamedTuple):
 
     step: int
     delta: float
+    counts_commits: bool = False
 
 
 class Pacer(NamedTuple):
@@ -51,7 +55,11 @@ def advance_pacer(
     """Return the pacer for `cycle`, after adding accepted updates and completed windows."""
     back = [nodes[node] for node, count in pacer.out if nodes[node].count > count]
     out = tuple((node, count) for node, count in pacer.out if nodes[node].count == count)
-    gains = (*pacer.gains, *((node.last + 1, node.utility) for node in back))
+    gains = pacer.gains + tuple(
+        (pacer.cycle if pacing.counts_commits else node.last + 1, node.utility) for node in back
+    )
+    if cycle == pacer.cycle:
+        return pacer._replace(out=out, gains=gains)
     percentile = pacer.percentile
     for boundary in range((pacer.cycle // pacing.step + 1) * pacing.step, cycle + 1, pacing.step):
         percentile = _next_percentile(percentile, pacing, gains, boundary)
@@ -77,7 +85,7 @@ def after_selection(
 def _next_percentile(
     percentile: float, pacing: Pacing, gains: Iterable[tuple[int, float]], boundary: int
 ) -> float:
-    step, delta = pacing
+    step, delta = pacing.step, pacing.delta
     if boundary < 2 * step:
         return percentile
     before, now = (_window(gains, boundary - (2 - half) * step, step) for half in (0, 1))

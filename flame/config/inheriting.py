@@ -1,0 +1,90 @@
+"""What a baseline hands on to the settings that lie on top of it, and to those that extend it."""
+
+from collections.abc import Mapping, Sequence
+from functools import reduce
+from typing import Any
+
+from flame.config.layers import NOTHING, merge, spelled_out
+from flame.errors import ConfigError, unknown
+from flame.methods.algorithm import Scheduler
+from flame.methods.local_sgd import LIMITS
+from flame.policies.plugins import find
+
+EXTENDS = "extends"
+"""Key of a baseline for the name of another one, whose fields it has unless it sets them."""
+YIELDING = {"refill": "at_arrival_distinct", "dropouts": "free"}
+"""The choices of a baseline that other settings can rule out."""
+
+Fields = Mapping[str, Any]
+
+
+def extended(
+    blocks: Mapping[str, Fields], below: Mapping[str, Fields] = NOTHING
+) -> dict[str, Fields]:
+    """Return each baseline of a file with the fields that it inherits. Raises ConfigError.
+
+    below: flame's own baselines. One that extends its own name means the one there.
+    """
+
+    def whole(name: str, heirs: tuple[str, ...]) -> Fields:
+        if name in heirs:
+            circle = " extends ".join(f"`{each}`" for each in (*heirs, name))
+            raise ConfigError(f"baselines extend each other: {circle}", "remove one `extends`")
+        own = dict(blocks[name])
+        if (parent := own.pop(EXTENDS, None)) is None:
+            return own
+        if not isinstance(parent, str) or parent not in {*blocks, *below}:
+            where = f" in baselines.{name}.{EXTENDS}"
+            raise unknown("baseline", str(parent), [*{**blocks, **below}], where)
+        is_below = parent in below and (parent == name or parent not in blocks)
+        fields = below[parent] if is_below else whole(parent, (*heirs, name))
+        return merge(under(spelled_out(fields), [own]), spelled_out(own))
+
+    return {name: whole(name, ()) for name in blocks}
+
+
+def under(baseline: Fields, layers: Sequence[Fields], defaults: Fields = NOTHING) -> Fields:
+    """Return a baseline without the fields that would get in the way of a user's settings.
+
+    layers: what the user has set on top of it, from the lowest to the highest.
+    defaults: what the user has set for all baselines.
+    """
+    baseline = _without_limits(baseline, [defaults, *layers])
+    given = reduce(merge, map(spelled_out, layers), NOTHING)
+    dropped = {
+        key
+        for key, value in YIELDING.items()
+        if baseline.get(key) == value and (key in defaults or _rules_out(given, key))
+    }
+    return {key: value for key, value in baseline.items() if key not in dropped}
+
+
+def _rules_out(given: Fields, key: str) -> bool:
+    if key == "refill":  # a scheduler says itself who waits
+        return given.get("loop") == "sync" or _is_scheduler(given.get("method"))
+    # Replacing a trainer would void what Poisson sampling adds to differential privacy.
+    return given.get("awareness") == "none" or _type_of(given.get("select")) == "poisson"
+
+
+def _type_of(policy: Any) -> Any:
+    return policy.get("type") if isinstance(policy, Mapping) else getattr(policy, "type", None)
+
+
+def _is_scheduler(method: Any) -> bool:
+    if isinstance(method, Mapping) and ":" in str(method.get("type")):
+        try:
+            method = find("method", object, str(method["type"]))
+        except ValueError:  # the condition will report that, with its place
+            return False
+    return issubclass(method if isinstance(method, type) else type(method), Scheduler)
+
+
+def _without_limits(baseline: Fields, layers: Sequence[Fields]) -> Fields:
+    """The smallest limit on local work counts, so `epochs: 2` would end a user's `steps: 30`."""
+    methods = [method for layer in layers if isinstance(method := layer.get("method"), Mapping)]
+    given = {name for method in methods for name in LIMITS if method.get(name) is not None}
+    own = baseline.get("method")
+    if not given or not isinstance(own, Mapping):
+        return baseline
+    kept = {key: value for key, value in own.items() if key in given or key not in LIMITS}
+    return {**baseline, "method": kept}
