@@ -33,6 +33,7 @@ figures:
   loss-drop-per-gb: {family: productivity, arms: *systems, per: gb}
   bytes: {family: bytes, arms: *systems}
   engagements: {family: engagements, arms: *systems}
+  participation: {family: participation, arms: *systems}
   variance: {family: variance, arms: *systems}
   commit-rules: {family: commit_rules, arms: *systems}
 

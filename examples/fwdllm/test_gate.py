@@ -24,9 +24,10 @@ SYNCHRONOUS = {
 }
 ASYNCHRONOUS = {
     "concurrency": 6,
+    "stop": {"commits": 7},
     "commit": [
         {"type": "variance", "threshold": 1.05},
-        {"type": "plateau", "patience": 1, "eps": 0.2},
+        {"type": "plateau", "patience": 1, "eps": 0.25},
         {"type": "cap", "max": 3},
     ],
 }

@@ -41,6 +41,7 @@ class Activity:
     server_busy: the share of its modelled work (`server.charge`, `eval.seconds`); None without any.
     server_busy_measured: the share of its wall time that the server of a real run has worked.
     joules: of what each trainer has spent; None if the run has no joules.
+    assignments: of how many each trainer got; None in curves that releases up to 0.7 have saved.
     """
 
     shares: dict[str, float]
@@ -50,6 +51,7 @@ class Activity:
     server_busy: float | None
     server_busy_measured: float | None
     joules: Distribution | None = None
+    assignments: Distribution | None = None
 
 
 def activity(run: RunDir, end: int) -> Activity:
@@ -66,6 +68,7 @@ def activity(run: RunDir, end: int) -> Activity:
         _modelled_server_share(run, end),
         _measured_server_share(run),
         _spread_of_joules(run),
+        Distribution.of(table["assigns"].to_numpy()),
     )
 
 

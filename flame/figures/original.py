@@ -15,7 +15,7 @@ FIGURES = {
     "bytes": {"family": "bytes"},
     "sessions": {"family": "engagements"},
 }
-"""Its five experiments. Such a file lists no figures. What it calls sessions are engagements."""
+"""Its five experiments. Such a file lists no figures. Engagements stand in for its sessions."""
 
 
 def translated(given: Mapping[str, Any]) -> Mapping[str, Any]:

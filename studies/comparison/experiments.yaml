@@ -28,10 +28,11 @@ run_sets:
         server_opt: {lr: 0.3}
     seeds: [1, 2, 3]
 
-  # The rates are the best of the sweep comparison-async-rates.
+  # The rates are the winners of `comparison-async-tuned`.
   comparison-async: &comparison-async
     <<: *comparison
     about: FwdLLM's probes in the asynchronous loops of FedBuff and Felix, on the condition of `comparison`
+    stop: {target: {at_least: 0.8, window: 2}, stall: null, runtime_s: 900}
     baselines: [fedbuff_forward, felix_forward]
     override:
       fedbuff_forward: {commit: *comparison-gate, server_opt: {lr: 0.1}}
@@ -51,24 +52,33 @@ run_sets:
       fwdllm_plus: {<<: *comparison-plus, server_opt: {lr: 0.1}}
       fluxtune: {<<: *comparison-fluxtune, server_opt: {lr: 1.0}}
 
-  comparison-async-delays:
+  comparison-async-delays: &comparison-async-delays
     <<: *comparison-async
     about: The experiment `comparison-async` with the original's delays instead of a price for every pass
     delays: *original-delays
     wan: {}
-    stop: {<<: *until-target, target: {at_least: 0.8, window: 1}}
+    stop: *until-target
 
   # Each minute, every client is offline with a chance of a half.
+  # The timeout is the 300 s of the original's FwdLLM, which `time_scale` makes 30 s.
   comparison-absences: &comparison-absences
     <<: *comparison
     about: Ten minutes of `comparison`, with clients that go offline
-    availability: {trace: syn_50, time_scale: 10}
+    availability: {trace: syn_50, time_scale: 10, abandon_s: 300}
     stop: {runtime_s: 600}
+
+  # No client of the synchronous systems needs more than six seconds.
+  comparison-timeout:
+    <<: *comparison-absences
+    about: The synchronous systems in `comparison-absences`, with a timeout of six seconds
+    availability: {trace: syn_50, time_scale: 10, abandon_s: 60}
+    baselines: [fwdllm, fwdllm_plus]
+    override: {fwdllm: *comparison-fwdllm, fwdllm_plus: *comparison-plus}
 
   comparison-freed:
     <<: *comparison-absences
-    about: FluxTune in `comparison-absences`, with an absent client's place freed at once
-    dropouts: free
+    about: FluxTune in `comparison-absences` without the timeout, since it frees an absent client's place at once
+    availability: {trace: syn_50, time_scale: 10}
     baselines: [fluxtune]
     override: {fluxtune: *comparison-fluxtune}
 
@@ -88,6 +98,22 @@ run_sets:
     eval: *validating
     stop: {<<: *until-validated, runtime_s: 5400}
     tune: {<<: *rates, override: {fluxtune: {server_opt.lr: [0.03, 0.1, 0.3, 1.0, 3.0]}}}
+    seeds: [4]
+
+  comparison-async-tuned:
+    <<: *comparison-async
+    about: Tunes the learning rates of `comparison-async` on validation rows
+    eval: *validating
+    stop: {<<: *until-validated, runtime_s: 240}
+    tune: *rates
+    seeds: [4]
+
+  comparison-async-delays-tuned:
+    <<: *comparison-async-delays
+    about: Tunes the learning rates of `comparison-async-delays` on validation rows
+    eval: *validating
+    stop: *until-validated
+    tune: *rates
     seeds: [4]
 
 sweeps:

@@ -17,12 +17,12 @@ run_sets:
     trainers: 100
     goal: 10
     concurrency: 30
-    # Twenty passes took 3.6 to 7.6 s there.
+    # Twenty passes took 3.6 to 7.6 s on its shared GPUs.
     delays: {lognormal: {}, factor: 2, computing_s: 0.28}
     eval: {initial: true}
     stop: {target: {at_least: 0.84, window: 20}, runtime_s: 172800}
     baselines: [fwdllm, fwdllm_plus, fluxtune]
-    # A cap comes only with the plateau rule, the gate sees the rates, and a lap has 150 bins.
+    # Only FluxTune has a cap, the gate sees the rates, and a lap has 150 bins.
     override:
       fwdllm: {concurrency: 10, select: {every: 150}, commit: &original-gate [{type: variance, threshold: 0.3, weighted: true}]}
       fwdllm_plus: {concurrency: 10, commit: *original-gate}
@@ -37,7 +37,7 @@ run_sets:
     method: {estimator: {type: from_gradient, compare_every: 500}, perturb: {distribution: gaussian16}}
     kernels: bfloat16
     eval: {initial: true, rows: 1000, every: 10, batch_size: 8}
-    # Three evaluations span twenty commits, as the original's twenty do. Its longest run took 7.4 hours.
+    # Three evaluations span twenty commits, as the original's twenty do. Its FwdLLM++ peaked after 7.4 hours.
     stop: {target: {at_least: 0.84, window: 3}, stall: null, runtime_s: 27000, cpu_s: 10800}
     baselines: [fwdllm, fwdllm_plus, fluxtune, fluxtune_simplified]
 
@@ -50,6 +50,49 @@ run_sets:
       fedbuff_forward_lap: {select: {every: 150}, commit: [{type: variance, threshold: 0.3}]}
       fedbuff_forward: {commit: [{type: variance, threshold: 0.3}]}
       felix_forward: {commit: [{type: variance, threshold: 0.3}]}
+
+  # The original's records p1_fwdllm and p1_fluxtune, which charge an update by its passes. Nothing is tuned.
+  recorded-fwdllm: &recorded-fwdllm
+    about: The condition of the original's recorded learning curve of FwdLLM; a seed takes about two CPU hours
+    task: {<<: *original-task, padding: attended}
+    partition: {type: niid_label, alpha: 1.0}
+    method: {estimator: {type: from_gradient, compare_every: 0}, perturb: {distribution: gaussian16}}
+    kernels: int16
+    trainers: 100
+    goal: 10
+    concurrency: 10
+    # Twenty quantiles of the delays of its hundred clients, from 2.5 to 97.5 %.
+    delays: &recorded-delays {values: [2, 3, 4, 5, 5, 7, 7, 8, 10, 10, 12, 13, 14, 15, 16, 18, 21, 22, 27, 36], floor: 4, factor: 4.78}
+    eval: {rows: 500, every: 10, batch_size: 8}
+    stop: {commits: 250}
+    baselines: [fwdllm_paper]
+    override:
+      fwdllm_paper: {commit: [{type: variance, threshold: 0.3}]}
+    seeds: [2, 3]
+
+  recorded-fluxtune: &recorded-fluxtune
+    <<: *recorded-fwdllm
+    about: The condition of the original's recorded learning curve of FluxTune; it takes about five CPU hours
+    concurrency: 30
+    delays: {<<: *recorded-delays, factor: 0.478}
+    wan: {seconds: 0.06}
+    stop: {commits: 300}
+    baselines: [fluxtune_annealed]
+    override: {}
+    seeds: [2]
+
+  recorded-fwdllm-masked:
+    <<: *recorded-fwdllm
+    about: The experiment `recorded-fwdllm` with masked padding, until an accuracy of 0.8
+    task: *original-task
+    stop: &until-learned {target: {at_least: 0.8, window: 1}, stall: null, commits: 300}
+    seeds: [2]
+
+  recorded-fluxtune-masked:
+    <<: *recorded-fluxtune
+    about: The experiment `recorded-fluxtune` with masked padding, until an accuracy of 0.8
+    task: *original-task
+    stop: *until-learned
 
   original-short:
     about: A short version of `original-cpu` with two clients per commit, for trying changes to the model
@@ -73,9 +116,9 @@ run_sets:
     about: FluxTune in `original`, with and without its plateau rule and its weighting of updates
     baselines: &original-parts [fluxtune_r1, fluxtune_r2, fluxtune_r3, fluxtune]
     override: &original-rules
-      fluxtune_r1: {commit: *original-gate}
+      fluxtune_r1: &original-capped {commit: [{type: variance, threshold: 0.3, weighted: true}, {type: cap, max: 20}]}
       fluxtune_r2: *original-fluxtune
-      fluxtune_r3: {commit: *original-gate}
+      fluxtune_r3: *original-capped
       fluxtune: *original-fluxtune
 
   original-ablation-cpu: &original-ablation-cpu

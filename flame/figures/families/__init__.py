@@ -2,7 +2,7 @@
 
 from flame.figures.families.ablation import Ablation
 from flame.figures.families.bars import Bars, ProductivityBars
-from flame.figures.families.distributions import Busy, ClientEnergy, Engagements
+from flame.figures.families.distributions import Busy, ClientEnergy, Engagements, Participation
 from flame.figures.families.family import Family
 from flame.figures.families.learning import Learning
 from flame.figures.families.sessions import Sessions
@@ -19,6 +19,7 @@ FAMILIES: dict[str, type[Family]] = {
     "bytes": Bytes,
     "client_energy": ClientEnergy,
     "engagements": Engagements,
+    "participation": Participation,
     "sessions": Sessions,
     "variance": VarianceDecay,
     "commit_rules": CommitRules,

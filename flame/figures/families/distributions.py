@@ -1,6 +1,6 @@
-"""Cumulative distributions, a curve per arm: the busy shares of trainers, their energy, and the
-lengths of their engagements. A curve shows the fraction up to each value, and the legend has the
-median.
+"""Cumulative distributions, a curve per arm: the busy shares of trainers, their energy, how often
+they took part, and the lengths of their engagements. A curve shows the fraction up to each value,
+and the legend has the median.
 """
 
 from collections.abc import Callable, Sequence
@@ -141,6 +141,33 @@ class ClientEnergy(Family):
         axes.set_ylabel("share of clients (fraction)")
         legend_above(figure, axes, 1)
         told = "energy of each client until the end of its run, also of those never selected"
+        return Picture(figure, f"{told}; {describe_seeds(scene.arms)}")
+
+
+class Participation(Family):
+    """How many assignments each client got. A client that was never selected counts with none."""
+
+    family: Literal["participation"] = "participation"
+
+    @property
+    def needs_full(self) -> bool:
+        return True
+
+    def draw(self, scene: Scene) -> Picture:
+        figure, axes = panel(2.3)
+        for arm in scene.arms:
+            seeds = [each.assignments for each in arm.activities if each.assignments]
+            if len(seeds) < len(arm.runs):
+                raise ConfigError(
+                    f"the saved curves of `{arm.name}` don't say how often each client took part",
+                    "save them again with `flame export curve`",
+                )
+            median = fmean(seed.at(50) or 0.0 for seed in seeds)
+            _draw_cumulative(axes, arm, seeds, 1.0, f"{arm.label}, median {number(median)}")
+        axes.set_xlabel("assignments of a client (count)")
+        axes.set_ylabel("share of clients (fraction)")
+        legend_above(figure, axes, 1)
+        told = "how often each client took part, also those never selected"
         return Picture(figure, f"{told}; {describe_seeds(scene.arms)}")
 
 
