@@ -26,6 +26,7 @@ from flame.data.files import Say, silent
 from flame.data.sources import IN_WHEEL, KNOWN, PREPARED, Source, find_source
 from flame.errors import ConfigError
 from flame.folders import data_folder
+from flame.system.marks import cache_mark
 
 NAME = re.compile(r"\w[\w.-]{0,150}")
 """Of a data set: it names a folder, and files."""
@@ -52,7 +53,8 @@ class Prepared(Corpus):
         self, model: str, tokens: int, tokenize: Callable[[list[str]], NDArray[np.int32]]
     ) -> NDArray[np.int32]:
         """The array that `tokenize` makes of the texts the first time, such as ids and mask."""
-        path = self.folder / f"ids-{self.digest[:16]}-{model}-{tokens}.npy"
+        code = cache_mark("token ids")
+        path = self.folder / f"ids-{self.digest[:16]}-{model}-{tokens}-{code}.npy"
         if not path.exists():
             made = tokenize(self.texts)
             try:
@@ -67,7 +69,8 @@ def read_prepared(path: Path) -> Prepared:
     if path.suffix != ".h5":
         return Prepared(**vars(Corpus.read(path)), path=path)
     with path.open("rb") as file:
-        copy = path.parent / "cache" / f"{file_digest(file, 'blake2b').hexdigest()[:16]}.parquet"
+        digest = file_digest(file, "blake2b").hexdigest()[:16]
+    copy = path.parent / "cache" / f"{digest}-{cache_mark('copy of a corpus')}.parquet"
     try:
         corpus = Corpus.read(copy)
     except ConfigError:

@@ -1,9 +1,14 @@
 """A cache belongs to the code that filled it."""
 
+import numpy as np
 import pytest
 
+from flame.data.corpus import Corpus
+from flame.data.fednlp import write_corpus
+from flame.data.prepared import read_prepared
 from flame.system.marks import FILLED_BY, cache_mark
 from flame.system.source import running_source
+from flame.tasks.text.prefix import PrefixCache
 from tests.telemetry.other_code import POLICY, edited_flame, source_on_disk
 
 NETWORK = "flame/tasks/text/network.py"
@@ -27,6 +32,24 @@ def test_an_edit_refills_only_the_caches_of_its_file(file, addition, refilled):
     before = {cache: cache_mark(cache) for cache in FILLED_BY}
     with edited_flame(file, addition):
         assert {cache for cache in FILLED_BY if cache_mark(cache) != before[cache]} == refilled
+
+
+def test_activations_and_token_ids_do_not_outlive_their_bug(tmp_path):
+    rows, file = np.arange(2), tmp_path / "news_data.h5"
+    write_corpus(file, Corpus(["a", "b"], rows, ("x", "y"), rows, rows[:1], rows[1:]))
+
+    def cached(computed):
+        ids = read_prepared(file).token_ids("model", 1, lambda _: np.array([computed]))
+        return ids[0], PrefixCache(tmp_path, {}, lambda _: np.array([computed])).get(rows)[0]
+
+    with edited_flame(NETWORK):
+        assert cached(1) == (1, 1)
+    assert cached(2) == (2, 2)
+    with edited_flame(POLICY):
+        assert cached(3) == (2, 2)
+    with edited_flame("flame/data/fednlp.py"):
+        read_prepared(file)
+    assert len([*tmp_path.glob("cache/*.parquet")]) == 2
 
 
 def test_a_process_that_has_seen_an_edit_shares_with_neither_state(tmp_path):

@@ -5,7 +5,7 @@ These layers are frozen, so their activations depend only on weights, texts, cut
 
 - Each batch is one array file, named by the digest of its rows. Its folder is named by the digest
   of everything else that can change a bit: weights, data, cut, number of tokens, version of torch,
-  and vector instructions of the processor.
+  vector instructions of the processor, and flame's code.
 - A file is written whole or not at all, and mapped read-only. So processes share it without a lock.
 - The bits of a row depend on the shape of its batch. So a batch is always computed as a whole.
 - Methods that shuffle never use the same batch twice. For them the rows of a client are computed in
@@ -27,6 +27,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from flame.data.corpus import save
+from flame.system.marks import cache_mark
 
 Rows = NDArray[np.int64]
 Compute = Callable[[Rows], NDArray[Any]]
@@ -55,7 +56,7 @@ class PrefixCache:
         key: everything but the rows that can change a bit of `compute(rows)`.
         clients: the rows of each, where batches are shuffled; None where the same ones come again.
         """
-        text = json.dumps(dict(key), sort_keys=True)
+        text = json.dumps({**key, "code": cache_mark("frozen layers")}, sort_keys=True)
         self.folder = parent / blake2b(text.encode(), digest_size=10).hexdigest()
         self.hits, self.misses, self.note = 0, 0, note
         self._compute, self._text = compute, text
