@@ -114,7 +114,11 @@ def _stale_updates(run: Run, window: Window) -> int:
 
 
 def _suppressed_resends(run: Run, window: Window) -> int:
-    return _records(run, window, "dispatch", "payload").filter(payload="none").height
+    """Count the jobs without weights. A real server may send these just ahead, with the id 0."""
+    down = run.frame("comm", "direction", "peer", "id").filter(direction="down")
+    after_weights = down.filter(pl.col("id").shift().over("peer") == 0)
+    bare = _records(run, window, "dispatch", "id", "payload").filter(payload="none")
+    return bare.join(after_weights, on="id", how="anti").height
 
 
 def _weighed_down(run: Run, window: Window) -> int:

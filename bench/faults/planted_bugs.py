@@ -89,7 +89,7 @@ def plant(bug: Bug, copy: Path) -> None:
     for package in ("flame", "parity"):
         shutil.copytree(ROOT / package, copy / package)
     shutil.copy(ROOT / "experiments.yaml", copy)
-    clean = SourceEdit(file="flame/system/source.py", new=f"_source = lambda: {source._source()}")
+    clean = SourceEdit(file="flame/system/source.py", new=f"ROOT = Path({str(source.ROOT)!r})")
     for edit in (*bug.edits, clean):
         file = (copy / edit.file).resolve()
         if not (file.is_relative_to(copy) and file.is_file()):

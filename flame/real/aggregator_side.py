@@ -286,6 +286,8 @@ class AggregatorSide:
 
     def _on_query(self, driver: Driver, node: str, query: Query) -> None:
         lost = self._dispatches.on_query(node, query, driver.now)
+        if lost:
+            driver.note(Fault("lost", node, f"assignment {query.id} or its update didn't arrive"))
         if lost and self._has_queried:  # once, or each trainer would get its own copy
             self._has_queried = False
             driver.transport.repeat_tensors()

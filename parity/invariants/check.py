@@ -33,6 +33,7 @@ from parity.invariants.answers import (
     check_send_times,
 )
 from parity.invariants.away import check_beliefs, check_withholding
+from parity.invariants.repeats import check_repeats
 from parity.invariants.totals import check_counts, check_totals
 from parity.rungs.abandon_timeout import check_abandon_times
 from parity.rungs.clock import check_clock_order
@@ -333,6 +334,7 @@ LAWS: tuple[Law, ...] = (
     ),
     Law("answers", "every accepted update was sent", check_answers, ("task_send", "accepted")),
     Law("lost", "no update is lost on its way", check_lost_updates, ("task_send", "dispatch")),
+    Law("repeats", "only a loss or a restart repeats a message", check_repeats, ("comm",)),
     Law("counts", "running totals agree with the single records", check_counts, ("accepted",)),
     Law("rolled_up", "means and totals agree with the single records, to 1e-9", check_totals),
     Law("select", "selections follow `select`", check_selections, ("selection",), has_rung=True),

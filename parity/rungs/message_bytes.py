@@ -25,8 +25,8 @@ def message_bytes(pair: Pair, window: Window) -> Finding:
     """The simulation counts the bytes that the real run sends, for each payload kind and direction.
 
     All messages of the updates that were released in the common cycles count. Messages that the
-    session layer sends again are left out and shown. In the fidelity tier other cohorts send other
-    messages, so nothing is enforced.
+    session layer sends again are left out and shown; the invariant `repeats` judges them. In the
+    fidelity tier other cohorts send other messages, so nothing is enforced.
     """
     if pair.spans_first_release:
         return skipped("version 0.1 encoded messages in another way")

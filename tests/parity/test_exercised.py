@@ -9,6 +9,7 @@ import flame
 from flame.config.experiments import shipped
 from flame.errors import ConfigError
 from flame.examples.fwdllm.test_gate import ASYNCHRONOUS, SHARED
+from flame.telemetry.records import Comm
 from flame.telemetry.rundir import RunDir
 from parity.cli import main
 from parity.engine import Options
@@ -31,17 +32,28 @@ def test_the_counts_agree_with_other_records(tmp_path):
     reasons, updates = Counter(run.frame("agg_round")["reason"]), run.frame("accepted")
     jobs = run.frame("dispatch").select("trainer", "model_version")
     assert counts_of(run) == {
-        "commits": 5,
+        "commits": run.commits,
         "variance": reasons["natural"],
         "plateau": reasons["plateau"],
         "cap": reasons["cap"],
-        "evaluations": 5,
+        "evaluations": run.commits,
         "stale_updates": (updates["staleness"] > 0).sum(),
         "suppressed_resends": jobs.height - jobs.n_unique(),
         "grad_aware": updates["gated"].sum(),
     }
     assert unmet("all", counts_of(run)) == []
-    assert unmet("all", counts_of(run, max_bin=0)) == ["stale_updates", "variance", "plateau"]
+    assert unmet("all", counts_of(run, max_bin=0)) == ["stale_updates", "plateau", "cap"]
+
+
+def test_weights_that_travel_ahead_of_a_job_are_not_suppressed(tmp_path):
+    run = write_pair(tmp_path, condition(payload={"down": "once_per_version"})).real
+    before = counts_of(run)["suppressed_resends"]
+    job = RunDir(run.path).telemetry.frame("dispatch").filter(payload="none").row(0, named=True)
+    weights = Comm("down", "resend", 0, job["trainer"], 500, 1)
+    Edit(run).add(
+        weights, lambda record: record["kind"] == "dispatch" and record["id"] == job["id"]
+    )
+    assert counts_of(run)["suppressed_resends"] == before - 1
 
 
 @pytest.mark.slow
@@ -56,7 +68,11 @@ def test_absences_count_only_if_the_run_meets_one(awareness, time_scale, has_act
 
 def test_a_trainer_is_left_out_until_the_notice_of_its_return(tmp_path):
     availability = {"trace": "syn_10", "time_scale": 2000, "notice_s": 3000}
-    run = flame.run(flame.Condition(**FLUXTUNE, availability=availability), runs=tmp_path)
+    # If slots are held until the close, only absences narrow a selection.
+    chosen = flame.Condition(
+        **FLUXTUNE, availability=availability, refill="at_close", dropouts="wait"
+    )
+    run = flame.run(chosen, runs=tmp_path)
     made = run.frame("selection")
     narrowed = (made["eligible"] + made["in_flight"] < made["candidates"]).sum()
     assert counts_of(run)["absences"] == run.frame("withheld")["id"].n_unique() + narrowed
@@ -65,7 +81,7 @@ def test_a_trainer_is_left_out_until_the_notice_of_its_return(tmp_path):
 def test_a_rule_that_a_change_switches_on_is_counted(tmp_path):
     chosen = flame.Condition(**FLUXTUNE, changes=[{"cycle": 1, "set": {"commit": ["agg_goal"]}}])
     counts = counts_of(flame.run(chosen, runs=tmp_path))
-    assert (counts["agg_goal"], counts["plateau"]) == (5, 0)
+    assert (counts["agg_goal"], counts["plateau"]) == (chosen.stop.commits, 0)
 
 
 def test_a_pair_without_a_commit_never_says_same_model(tmp_path, judge):

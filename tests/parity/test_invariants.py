@@ -10,7 +10,7 @@ import pytest
 from flame.config import Condition
 from flame.core.progress import Progress
 from flame.core.time import SECOND
-from flame.telemetry.records import Fault, RunEnd
+from flame.telemetry.records import Comm, Fault, Peer, RunEnd
 from flame.telemetry.rundir import RunDir
 from parity.cli import main
 from parity.invariants.check import LAWS, Ruling, check_run, used_names
@@ -58,6 +58,7 @@ BROKEN: dict[str, Spoil] = {
     "withheld": lambda edit: edit.drop("withheld"),
     "given_up": lambda edit: edit.drop("abandoned"),
     "alternation": lambda edit: edit.drop("task_send", lambda record: record["id"] == 9),
+    "repeats": lambda edit: edit.repeat("comm", lambda record: record["id"] == 9, payload="resend"),
     "punctual": lambda edit: edit.each(
         "task_send", lambda record: record.update(stamp_ns=record["stamp_ns"] + 1)
     ),
@@ -290,6 +291,32 @@ def test_an_assignment_that_a_planned_fault_delayed_is_no_early_answer(tmp_path)
     late = Fault("planned", "t0", "assign 1 is 0.500 s late")
     Edit(run).add(late, lambda record: record["kind"] == "run_meta")
     assert _ruling(RunDir(run.path), "punctual").holds is None
+
+
+@pytest.mark.parametrize("direction", ["down", "up"])
+@pytest.mark.parametrize(
+    ("event", "holds"),
+    [
+        (Fault("lost", "t0", ""), True),
+        (Fault("planned", "t0", ""), True),
+        (Peer("t0", up=True, why="announced again", planned=False), True),
+        (Fault("respawn", "w0", ""), None),
+        (Fault("lost", "t1", ""), False),
+        (Fault("duplicate", "t0", ""), False),
+        (Peer("t0", up=False, why="it has left", planned=True), False),
+    ],
+)
+def test_only_a_loss_or_a_restart_excuses_a_repetition(tmp_path, direction, event, holds):
+    run = write_run(tmp_path, condition(), "real")
+    for record in (event, Comm(direction, "resend", 1, "t0", 500, 1)):
+        Edit(run).add(record, lambda record: record["kind"] == "run_end")
+    assert _ruling(run, "repeats").holds is holds
+
+
+def test_an_upload_that_the_transport_doubles_is_a_repetition(tmp_path):
+    run = write_run(tmp_path, condition(), "real")
+    Edit(run).add(Fault("duplicate", "t0", ""), lambda record: record["kind"] == "run_end")
+    assert "uploads were sent again" in _ruling(run, "repeats").result.faults[0]
 
 
 def test_resent_assignments_are_not_checked_for_lateness(tmp_path: Path) -> None:
