@@ -17,6 +17,7 @@ from flame.tasks.generators import keep_generators
 from flame.tasks.grad_mode import with_gradients
 from flame.telemetry.origin import compare, flame_edits, origin_of
 from flame.telemetry.rundir import RunDir
+from flame.telemetry.sweep_mark import is_of_sweep
 
 RESULTS = (
     "down_bytes",
@@ -32,20 +33,20 @@ RESULTS = (
 """The columns of a pin that tables report."""
 
 
-@keep_generators()
-@with_gradients()
 def repeat(run: RunDir, runs: Path, ui: Ui, device: str | None = None) -> tuple[Run, bool, str]:
     """Simulate the condition of a run again. Also returns whether the bits are the same, and a
     sentence on that.
 
     Raises ConfigError if the data aren't the run's, and TelemetryError if its code isn't trusted.
     """
-    if run.world.kind == "real" and run.condition.tier != "exact":
-        raise ConfigError(
-            f"`{run.label}` took its updates in the order of arrival, which never repeats",
-            "`flame twin` computes it again in that order",
-        )
-    world = _world_for(run, device)
+    again = simulate_again(run, world_for(run, device), runs, ui)
+    return again, *judge(run, RunDir(again.path))
+
+
+@keep_generators()
+@with_gradients()
+def simulate_again(run: RunDir, world: World, runs: Path, ui: Ui) -> Run:
+    """Make the new run, after checking that it has the inputs of the old one."""
     with prepare(run.runnable, world) as prepared:
         if run_fp(prepared.condition) != run.run_fp:
             raise ConfigError(
@@ -60,11 +61,12 @@ def repeat(run: RunDir, runs: Path, ui: Ui, device: str | None = None) -> tuple[
                 f"`{run.label}` can't be repeated: it had {' and '.join(differences.inputs)}",
                 "give this project the run's data and pretrained model",
             )
-        again = start(launch, run_set_of(run), runs)
-    return again, *_judge(run, RunDir(again.path), differences.remarks)
+        return start(launch, run_set_of(run), runs, for_sweep=is_of_sweep(run))
 
 
-def _judge(run: RunDir, again: RunDir, other_host: list[str]) -> tuple[bool, str]:
+def judge(run: RunDir, again: RunDir) -> tuple[bool, str]:
+    """Return whether the new run has the results of the old one, and a sentence on that."""
+    other_host = compare(origin_of(run), origin_of(again)).remarks
     then, now = (each.telemetry.frame("agg_round")["model"].to_list() for each in (run, again))
     edits = flame_edits(run)
     other_code = [f"it was made with other code than today's ({edits})"] if edits else []
@@ -94,8 +96,13 @@ def _other_result(run: RunDir, again: RunDir) -> str | None:
     return found.text if found and is_about_result else None
 
 
-def _world_for(run: RunDir, device: str | None) -> World:
+def world_for(run: RunDir, device: str | None) -> World:
     """Return a simulation on this host with all of the run's world that can change a result."""
+    if run.world.kind == "real" and run.condition.tier != "exact":
+        raise ConfigError(
+            f"`{run.label}` took its updates in the order of arrival, which never repeats",
+            "`flame twin` computes it again in that order",
+        )
     kept = run.world.model_dump(include={"level", "latency", "draw", "blobs", "matmul_precision"})
     if run.world.executor == "stacked":
         kept |= {"executor": "stacked", "allow_rounding": run.world.allow_rounding}

@@ -12,8 +12,9 @@ from dataclasses import dataclass
 from functools import cache, lru_cache, reduce
 from operator import or_
 
+from flame.config.condition import Condition
 from flame.system.marks import file_mark, marks_by_name, name_mark
-from flame.system.source import digest_of_source, running_source
+from flame.system.source import digest_of_source, later_sources, running_source
 
 SHOWS_RUNS = (
     "flame/__init__.py",
@@ -33,6 +34,18 @@ UNUSED_BY = {
     "sim": (*SHOWS_RUNS, "flame/real/"),
 }
 """Files whose edits can't change a run of this world."""
+_OF_CLASSIFIERS = ("classifier", "peft_classifier", "network", "first_token", "packed", "prefix")
+USED_ONLY_BY = {
+    **{f"flame/tasks/text/{name}.py": {"text"} for name in ("__init__", *_OF_CLASSIFIERS)},
+    "flame/tasks/text/": {"text", "generative", "images"},  # all load pretrained models with it
+    "flame/tasks/generative/": {"generative"},
+    "flame/tasks/images/": {"images"},
+    "flame/data/images/": {"images"},
+    "flame/networks.py": {"images", "own"},
+    "flame/tasks/surrogate.py": {"surrogate"},
+    "flame/tasks/toy.py": {"toy"},
+}
+"""Files that only some `task_kinds` compute with. The first entry that fits a file counts."""
 NAMED = 3
 """How many files a message names."""
 
@@ -103,14 +116,41 @@ def _edits(code: FlameCode, other: FlameCode) -> CodeEdits:
     return CodeEdits(files=tuple(files.get(name, "a file that is gone") for name in edited))
 
 
+def task_kinds(condition: Condition) -> frozenset[str]:
+    """Return the kind of flame's tasks from which this one derives, and `own` for users' code.
+
+    It is empty for a task that derives from none, and so may use any of them.
+    """
+    homes = (base.__module__.split(".") for base in type(condition.task).__mro__)
+    kinds = {home[2] for home in homes if home[:2] == ["flame", "tasks"]} - {"task"}
+    return frozenset(kinds | {"own"} if kinds and condition.external else kinds)
+
+
+def codes_in_use(world: str, condition: Condition) -> list[FlameCode]:
+    """Return the code of a run in this process: today's, and each edit that it may have loaded."""
+    kinds = task_kinds(condition)
+    first = todays_code(world, kinds)
+    later = (code_of_source(source, world, kinds) for source in later_sources())
+    return [first, *(code for code in later if _edits(first, code))]
+
+
 @cache
-def todays_code(world: str | None = None) -> FlameCode:
-    """Return the code of this process; with a world, only what a run of that kind uses."""
-    return code_of_source(running_source(), world)
+def todays_code(world: str | None = None, kinds: frozenset[str] = frozenset()) -> FlameCode:
+    """Return the code of this process; with a world and `task_kinds`, only what such a run uses."""
+    return code_of_source(running_source(), world, kinds)
 
 
-def code_of_source(source: Mapping[str, bytes], world: str | None = None) -> FlameCode:
-    """Return the code that these files stand for. world: as for `todays_code`."""
+def code_of_source(
+    source: Mapping[str, bytes], world: str | None = None, kinds: frozenset[str] = frozenset()
+) -> FlameCode:
+    """Return the code that these files stand for. world, kinds: as for `todays_code`."""
     unused = UNUSED_BY[world] if world else SHOWS_RUNS
-    marks = (file_mark(file, text) for file, text in source.items() if not file.startswith(unused))
+    used = (file for file in source if not file.startswith(unused) and is_used_by(kinds, file))
+    marks = (file_mark(file, source[file]) for file in used)
     return FlameCode(digest_of_source(source), "".join(marks))
+
+
+def is_used_by(kinds: frozenset[str], file: str) -> bool:
+    """Whether a run with these `task_kinds` may compute with a file."""
+    users = next((users for start, users in USED_ONLY_BY.items() if file.startswith(start)), None)
+    return not kinds or users is None or not kinds.isdisjoint(users)

@@ -11,6 +11,7 @@ Data in memory are compared whole, a lazy dataset by 32 rows, and those with `cl
 first client's. Frozen weights that differ between seeds get only a note.
 """
 
+from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
@@ -28,11 +29,14 @@ from flame.system.quoting import shell_word
 from flame.telemetry.checksums import intact
 from flame.telemetry.curve_file import CurveFile
 from flame.telemetry.flame_code import CodeEdits, FlameCode, code_edits
+from flame.telemetry.repeated import repeated_arm
 from flame.telemetry.rundir import RunDir
 
 NAME = "origin.json"
 ROUNDING = ("torch", "numpy", "transformers")
 """Libraries whose version may change the last bits."""
+OTHER_CODE = "made with other code than today's"
+RERUN = "`--rerun-outdated` (`rerun_outdated=True`) makes such runs again"
 
 Host = Mapping[str, str]
 """`device`, `processor`, `kernels` and versions of libraries, as far as they are known."""
@@ -49,7 +53,7 @@ class Origin:
         cluster. The launcher's is the last.
     modules: of the user's modules, by file.
     extends: the shorter run of which it has the first rounds.
-    flame: flame's code when it began, and each other one with which it went on.
+    flame: flame's code when it began, and each other one that it may have computed with.
     """
 
     data: str | None = None
@@ -273,12 +277,7 @@ def compare_shown(runs: Iterable[Shown]) -> Differences:
 
 def notes_on_code(runs: Sequence[Shown], today: FlameCode | None = None) -> Iterator[str]:
     """Say which runs were made with other code than today's: flame's, and the user's."""
-    if old := [run for run in runs if code_edits(run.origin.flame, today)]:
-        edits = code_edits((code for run in old for code in run.origin.flame), today)
-        folder = next((run.folder for run in old if run.folder), None)
-        some = f"{len(old)} of {len(runs)} runs" if len(runs) > 1 else "the run"
-        subject = f"{some} {'were' if len(old) > 1 else 'was'}"
-        yield describe_edits(subject, edits, shell_word(folder) if folder else None)
+    yield from notes_on_flame(runs, today)
     # Beside runs of the edited file, the older ones have rows of their own, and another remark.
     current = {file for run in runs for file in run.origin.modules or () if file not in run.edited}
     if files := sorted({file for run in runs for file in run.edited} - current):
@@ -288,13 +287,36 @@ def notes_on_code(runs: Sequence[Shown], today: FlameCode | None = None) -> Iter
         )
 
 
-def describe_edits(subject: str, edits: CodeEdits, run: str | None = "RUN") -> str:
-    """Return the one sentence on runs of other code. subject: such as `2 of 6 runs were`."""
-    test = f"`flame repeat {run}`" if run else "a new run"
-    return (
-        f"{subject} made with other code than today's ({edits}); {test} shows whether that changes"
-        " a result, and `--rerun-outdated` (`rerun_outdated=True`) makes such runs again"
-    )
+def notes_on_flame(
+    runs: Sequence[Shown], today: FlameCode | None = None, single: str = "the run"
+) -> Iterator[str]:
+    """Name the outdated runs, by what `flame repeat` has found. single: what one run is called."""
+    outdated, arms = defaultdict[bool | None, list[Shown]](list), defaultdict[bool, set[str]](set)
+    for run in runs:
+        if code_edits(run.origin.flame, today):
+            found = repeated_arm(run.folder, today) if run.folder else None
+            outdated[found.is_same if found else None].append(run)
+            if found:
+                arms[found.is_same].add(f"`{found.arm}`")
+    for is_same, old in outdated.items():
+        edits = code_edits((code for run in old for code in run.origin.flame), today)
+        some = f"{len(old)} of {len(runs)} runs" if len(runs) > 1 else single
+        subject = f"{some} {'were' if len(old) > 1 else 'was'}"
+        if is_same is None:
+            yield describe_edits(subject, edits, [run.folder for run in old if run.folder])
+        elif is_same:
+            names = ", ".join(sorted(arms[True]))
+            yield f"{subject} made before an edit; one repeated run each is unchanged for {names}"
+        else:
+            names = ", ".join(sorted(arms[False]))
+            yield f"{subject} {OTHER_CODE} ({edits}), and results have changed for {names}; {RERUN}"
+
+
+def describe_edits(subject: str, edits: CodeEdits, runs: Iterable[Path]) -> str:
+    """Return the sentence on runs that nobody has repeated. subject: such as `2 of 6 runs were`."""
+    folders = dict.fromkeys(shell_word(run.parent) for run in runs)
+    test = ", then ".join(f"`flame repeat {folder}`" for folder in folders) or "a new run"
+    return f"{subject} {OTHER_CODE} ({edits}); {test} shows which results that changes, and {RERUN}"
 
 
 def _between(first: Shown, run: Shown) -> Iterator[tuple[str, bool]]:

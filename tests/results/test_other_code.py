@@ -1,6 +1,7 @@
 """No run of other code passes for a new one: whatever reuses or shows it says so."""
 
 import sys
+from itertools import product
 from pathlib import Path
 from unittest.mock import patch
 
@@ -18,7 +19,7 @@ from flame.system.source import running_source
 from flame.telemetry.rundir import RunDir
 from flame.vectors import stepped
 from tests.launch.interrupted import cut_short
-from tests.telemetry.other_code import POLICY, edited_flame
+from tests.telemetry.other_code import POLICY, edited_flame, source_on_disk
 
 NOTE = f"made with other code than today's ({POLICY})"
 EXPERIMENTS = """
@@ -83,7 +84,7 @@ def test_tables_and_the_portal_count_the_runs_of_other_code():
     with edited_flame("flame/cli/screens/progress.py"):
         flame.run(condition(seed=2))
     [note] = flame.open_runs("runs").table().notes
-    assert note.startswith(f"1 of 2 runs was {NOTE}; `flame repeat {old.path}`")
+    assert note.startswith(f"1 of 2 runs was {NOTE}; `flame repeat {old.path.parent}`")
     assert [*CodeNotes().of_run_sets({run.name: run for run in stored()}).values()] == [[note]] * 2
     typed("export curve runs")
     assert f"1 of 2 runs was {NOTE}; a new run shows" in typed("table curves")
@@ -169,6 +170,60 @@ def test_repeat_says_whether_an_edit_changed_the_costs_of_equal_models():
     assert not is_same
     assert "the same models" in how
     assert "the time in seconds" in how
+
+
+def notes():
+    return " ".join(flame.open_runs("runs").table().notes)
+
+
+@pytest.mark.slow
+def test_repeating_a_folder_names_the_changed_arms_and_the_note_keeps_that(monkeypatch):
+    monkeypatch.setenv("FLAME_CORES", "2")
+    with edited_flame(), patch("flame.policies.rate.grad_aware.cosine", lambda *vectors: -1.0):
+        for (baseline, slots), seed in product((("fwdllm", 2), ("fluxtune", 3)), (1, 2)):
+            flame.run(condition(baseline=baseline, seed=seed, concurrency=slots), run_set="day")
+    assert f"4 of 4 runs were {NOTE}; `flame repeat runs`" in notes()
+    for _ in range(2):  # the second time it knows
+        said = typed("repeat runs", exit_code=1)
+        assert "`day/fluxtune` is changed" in said
+        assert "`day/fwdllm` is unchanged" in said
+        assert len(stored()) == 6
+    assert f"1 of 4 runs was {NOTE}, and results have changed for `day/fluxtune`;" in notes()
+    assert "one repeated run each is unchanged for `day/fwdllm`" in notes()
+    assert "flame repeat" not in notes()
+    with edited_flame(addition=b"LIMIT = 3"):
+        assert f"4 of 4 runs were {NOTE}; `flame repeat runs`" in notes()
+    for file in Path("runs").glob("*/repeated.json"):
+        file.write_text("{")
+    assert f"2 of 4 runs were {NOTE}; `flame repeat runs`" in notes()
+
+
+@pytest.mark.slow
+def test_an_arm_that_can_not_be_repeated_stays_outdated():
+    (flame.run(condition(), runs="first").path / "model.safetensors").rename("start.safetensors")
+    with edited_flame():
+        flame.run(condition(start_from="start.safetensors"))
+    Path("start.safetensors").unlink()
+    assert "arms: 1 unknown" in typed("repeat runs", exit_code=1)
+    assert "`flame repeat runs`" in notes()
+
+
+def test_a_folder_without_outdated_runs_needs_no_repeat():
+    with edited_flame("flame/tasks/images/task.py"):
+        flame.run(condition())
+    assert "no finished run in `runs` is outdated" in typed("repeat runs")
+    assert "hint" in typed("repeat .", exit_code=2)
+
+
+@pytest.mark.parametrize(("addition", "is_outdated"), [(b"A = 1", True), (b"# why", False)])
+def test_an_edit_during_a_run_is_recorded_although_it_is_undone(tmp_path, addition, is_outdated):
+    class Editing(Ui):
+        def started(self, *_):
+            (tmp_path / "copy" / POLICY).write_bytes(running_source()[POLICY] + addition)
+
+    with source_on_disk(tmp_path / "copy"):
+        flame.run(condition(), ui=Editing())
+    assert (NOTE in notes()) == is_outdated
 
 
 def test_a_plot_warns_of_runs_of_other_code():

@@ -1,5 +1,6 @@
 """`flame repeat`, `flame replay`, `flame twin`, `flame replicate` and `flame calibrate`."""
 
+from collections import Counter
 from contextlib import closing
 from pathlib import Path
 from typing import Annotated
@@ -13,7 +14,6 @@ from flame.cli.options import (
     Device,
     Force,
     RunPath,
-    RunsFolder,
     TrustCode,
     Yes,
     panel,
@@ -24,22 +24,47 @@ _making = panel("With a RUN_SET")
 
 
 def repeat(
-    run: RunPath,
+    run: Annotated[Path, typer.Argument(metavar="RUN", help="A run, or a folder of runs.")],
     trust_code: TrustCode = False,
     device: Device = None,
-    runs: RunsFolder = Path("runs"),
+    runs: Annotated[
+        Path | None,
+        typer.Option(metavar="DIR", help="For the new runs (default: the given folder, or runs)."),
+    ] = None,
 ) -> int:
-    """Simulate RUN again with its own copy of the code, and say whether the bits are the same."""
+    """Simulate RUN again with its own copy of the code, and say whether the bits are the same.
+
+    Of a folder, repeat one run of each arm that other code of flame made, and say which changed.
+    """
     from flame.cli.screens.progress import progress
     from flame.launch import repeating
     from flame.launch.replicate import open_run
+    from flame.telemetry.rundir import is_run
 
+    if run.is_dir() and not is_run(run):
+        return _repeat_folder(run, runs or run, device, trust_code=trust_code)
     trust_if_asked(run, trust_code)
     stored = open_run(run)
     with closing(progress(stored.condition)) as shown:
-        _, is_same, how = repeating.repeat(stored, runs, shown, device)
+        _, is_same, how = repeating.repeat(stored, runs or Path("runs"), shown, device)
     say(how)
     return WELL if is_same else BAD
+
+
+def _repeat_folder(folder: Path, runs: Path, device: str | None, *, trust_code: bool) -> int:
+    from flame.launch.sweeping.repeats import outdated_arms, repeat_arms
+
+    arms, outcomes = outdated_arms(folder, say), Counter[str]()
+    if not arms:
+        say(f"no finished run in `{folder}` is outdated")
+        return WELL
+    for arm in arms:
+        trust_if_asked(arm[0].path, trust_code)
+    for found in repeat_arms(arms, runs, device, say):
+        say(f"`{found.arm}` is {found.outcome}: {found.why}")
+        outcomes[found.outcome] += 1
+    say("arms: " + ", ".join(f"{count} {outcome}" for outcome, count in sorted(outcomes.items())))
+    return WELL if outcomes["unchanged"] == len(arms) else BAD
 
 
 def replay(

@@ -33,7 +33,7 @@ from flame.runtime.compute.learner import Learner
 from flame.system.heap import USUALLY_KEPT, OlderGarbage, keep_freed_memory
 from flame.tasks.generators import keep_generators
 from flame.tasks.torch_mode import chosen_precision
-from flame.telemetry.flame_code import todays_code
+from flame.telemetry.flame_code import codes_in_use
 from flame.telemetry.origin import Origin
 from flame.user_code.code import running_code
 
@@ -89,7 +89,9 @@ class PreparedRun:
 
     @cached_property
     def origin(self) -> Origin:
-        return replace(origin_here(self.learner), flame=[todays_code(self.world.kind)])
+        return replace(
+            origin_here(self.learner), flame=codes_in_use(self.world.kind, self.condition)
+        )
 
     def try_out(self, *, timed_for: Literal["sim", "real"] | None = None) -> TrialNotes:
         """Make the trial unless it has been made, and give the learner its counted work.
