@@ -14,6 +14,7 @@ from pathlib import Path
 
 from flame.config.condition import Condition
 from flame.config.fleet.counted import ClientCosts
+from flame.config.fleet.devices import Workloads
 from flame.core.compute import Request, Result, Work, Worked
 from flame.core.order import Order
 from flame.core.rng import derive
@@ -21,7 +22,6 @@ from flame.counting.jobs import DeviceCopy, batches_of, is_counted_by_running
 from flame.counting.lengths import lengths_of
 from flame.errors import ConfigError
 from flame.hardware.counts import Counts
-from flame.hardware.work import CountedWork
 from flame.methods.algorithm.scratch import scratch_settings
 from flame.roles.aggregator import Aggregator
 from flame.runtime.compute.learner import Learner
@@ -71,37 +71,40 @@ class Auditor:
         declared = order.work if order else 1.0
         job = AuditedJob(work.node, work.version, declared)
         workloads = self._workloads.of_loop(order.loop if order else None)
-        assert workloads.counted is not None
         try:
             with self._learner.threads(), self._copy.counting():
-                usual, metered = self._counts(work, workloads.counted.work)
+                times, usual, metered = self._counts(work, workloads, declared)
         except ConfigError as error:  # the run itself may well compute this job
             return replace(job, failure=error.what)
-        times = workloads.times(work.node, declared)
         charged = self._bill(work, Counts.in_sequence([(times, usual)]))
         if order is not None and not order.scales_flops:
             charged = replace(charged, flops=round(usual.flops))
         return replace(job, charged=charged, metered=self._bill(work, metered))
 
-    def _counts(self, work: Work, counted: CountedWork) -> tuple[Counts, Counts]:
-        """Return what a job is charged for its effort before its `work`, and what it takes.
+    def _counts(
+        self, work: Work, workloads: Workloads, declared: float
+    ) -> tuple[float, Counts, Counts]:
+        """Return the factor for a job's `work`, the charge for its effort, and what it takes.
 
         A client is charged for its usual batches. Here the charge is for the lengths that this
         job's happen to have, since their luck evens out.
         """
-        condition, copy = self._condition, self._copy
+        assert workloads.counted is not None
+        condition, copy, counted = self._condition, self._copy, workloads.counted.work
         task, samples, steps = self._learner.scope(work)
         batches = batches_of(condition.method, task, work, steps)
         if not is_counted_by_running(condition):
             by_table, metered = copy.plain_step(counted.loop(work.node).step, work, batches)
-            return Counts.in_sequence([(steps, by_table)]), Counts.in_sequence([(steps, metered)])
+            usual = Counts.in_sequence([(steps, by_table)])
+            return 1.0, usual, Counts.in_sequence([(steps, metered)])
         if counted.lengths:
             counted = replace(counted, lengths={work.node: lengths_of(copy.data, batches)})
         with scratch_settings(condition.method):
             job = copy.job(self._learner, work)
-        return ClientCosts(condition, counted).done(
-            work.node, samples, steps, job.effort
-        ), job.counts
+        costs = ClientCosts(condition, counted)
+        done = costs.done(work.node, samples, steps, job.effort)
+        share = done.flops / (costs.assignment(work.node, samples, steps).flops or 1)
+        return workloads.times_after(work.node, declared, job.effort, share), done, job.counts
 
     def _bill(self, work: Work, counts: Counts) -> JobBill:
         costs = self._workloads.counted

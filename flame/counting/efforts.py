@@ -26,6 +26,10 @@ class JobPair:
         """Whether the whole job stopped early, or skipped samples."""
         return bool(self._trained[1] < self._samples[1])
 
+    @property
+    def left_batches(self) -> bool:
+        return bool(self._drawn[1] < self._samples[1])
+
     def pace(self) -> LoopPace:
         """Return the pace of a loop that did all that it was allowed."""
         return LoopPace(

@@ -8,6 +8,7 @@ and the others are taken to be like those with the same device and form of messa
 out to be wrong for a compared one, all are compared.
 
 A job may stop early or skip samples. Its counts are then those that it would have without that.
+But where nothing scales them back, a loop that always skips as many samples is counted as it is.
 """
 
 from collections.abc import Callable, Collection, Hashable, Sequence
@@ -16,6 +17,7 @@ from functools import partial
 from random import Random
 
 from flame.config.fleet.counted import ClientCosts
+from flame.config.rounds import waits_for_all
 from flame.core.compute import PlannedWork, Work
 from flame.counting.efforts import JobPair
 from flame.counting.grid import BatchGrid
@@ -32,6 +34,10 @@ ENOUGH_STEPS = 8
 """A job with so many steps stands for its kind as well as a longer one."""
 RISING = 0.05
 """Memory grows with the steps if each half of a job adds this share to its peak."""
+OTHER_SEEDS = 4
+"""With so many, a loop must skip equally many samples to be taken as constant."""
+NEARLY_PLAIN = 0.9
+"""A step with this share of a plain step's FLOPs is no reason for a `work` below 1."""
 
 
 @dataclass(frozen=True)
@@ -84,9 +90,9 @@ class OwnLoops:
                 if (sent := kind.first[declared_work]).form is not None:
                     examples.append(CountedForm(sent.form, len(loops), 0, kind.signature))
                 loop_of |= dict.fromkeys(members if loops else (), len(loops))
-                loops.append(replace(loop, declared_work=declared_work))
+                loops.append(replace(loop, declared_work=self._work_of(loop, sent, plain)))
         work = replace(plain, loops=tuple(loops), loop_of=loop_of, plain=plain.loops[0])
-        return replace(work, examples=tuple(examples))
+        return replace(work, examples=tuple(examples), by_passes=True)
 
     def loop_of(self, work: Work, counted: CountedWork) -> LoopCounts:
         """Return the loop of one more job: a known one, if a single step shows that it is."""
@@ -141,9 +147,29 @@ class OwnLoops:
         size = self.grid.sizes[-1 if self._takes_steps else 0]
         batch = self.copy.task.rows(self.copy.largest_client)[:size]
         step, _, effort, _ = self._short(work, batch)
-        if effort is not None and effort.trained and effort.trained < len(batch):
-            return f"{step.backward_flops / effort.trained:.2g} for each sample that isn't skipped"
+        trained = effort.trained if effort else None
+        if trained and trained < len(batch) and not self._is_charged_as_it_is(work):
+            return f"{step.backward_flops / trained:.2g} for each sample that isn't skipped"
         return f"{step.flops:.2g} FLOPs, {step.total(CALLS):.2g} calls, {step.peak_bytes:.2g} bytes"
+
+    def _is_charged_as_it_is(self, work: Work) -> bool:
+        """Whether rounds don't settle, and a job that skips samples always keeps as many."""
+        condition = self.copy.condition
+        if waits_for_all(condition) and condition.concurrency <= condition.goal:
+            return False
+        jobs = (self._short(replace(work, seed=seed), steps=2) for seed in range(OTHER_SEEDS))
+        return len({job.effort for job in jobs}) == 1
+
+    def _work_of(self, loop: LoopCounts, sent: TrialAssignment, plain: CountedWork) -> float:
+        """Return the `work` that a loop stands for: 1 if the message's only means fewer steps."""
+        work, size = sent.work, self.grid.sizes[-1]
+        own, usual = (each.step.at(size, None).flops for each in (loop, plain.loops[0]))
+        if sent.declared_work >= 1 or own < NEARLY_PLAIN * usual:
+            return sent.declared_work
+        task, _, steps = self.learner.scope(work)
+        job = self.copy.job(self.learner, work)
+        jobs = JobPair(job, job, batches_of(self.copy.condition.method, task, work, steps))
+        return 1.0 if jobs.did_less and jobs.left_batches else sent.declared_work
 
     def _fullness(self, work: Work) -> tuple[int, int]:
         """A job stands well for others if it has several steps, and more than one full batch."""
@@ -163,7 +189,7 @@ class OwnLoops:
             return LoopCounts(shape.fitted(whole.counts, copy.by_table(shape, batches), 1))
         one_step = self._short(work)
         jobs = JobPair(one_step, whole, batches)
-        if jobs.did_less:
+        if jobs.did_less and (jobs.left_batches or not self._is_charged_as_it_is(work)):
             return jobs.in_full(plain.loops[0].step, plain.lengths.get(work.node))
         growth = 0.0 if plain.lengths else self._growth(one_step, whole, work, batches)
         peak_bytes = whole.counts.peak_bytes - growth * sum(map(len, batches))

@@ -2,7 +2,9 @@
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
+from contextlib import AbstractContextManager
 from functools import cached_property
+from math import ceil
 from typing import Any, NamedTuple, Self, cast
 
 import numpy as np
@@ -13,10 +15,11 @@ from flame.core.effort import Effort
 from flame.errors import ConfigError
 from flame.methods.local_sgd import LocalSgd
 from flame.methods.method import Bag, Given
+from flame.methods.model_passes import PassCounter
+from flame.methods.old_efforts import LossCalls
 from flame.methods.steps.resident import clip_gradients
-from flame.methods.steps.torch_steps import create_optimizer
+from flame.methods.steps.torch_steps import BareSgd, create_optimizer
 from flame.tasks.pytorch.model import as_pictures
-from flame.tasks.pytorch.nested import tensors as tensors_in
 from flame.tasks.pytorch.objective import Batch
 from flame.tasks.pytorch.snapshot import copy_module
 from flame.tasks.pytorch.state import pack_state, unpack_state
@@ -36,12 +39,6 @@ class BatchLoss(NamedTuple):
 
 def _mean_of(value: Tensor | float) -> Tensor:
     return torch.as_tensor(value).detach().float().mean()
-
-
-def _are_picked(outputs: Any) -> bool:
-    """Whether these are some of the model's outputs, which has then worked on all the samples."""
-    made_by = getattr(outputs, "grad_fn", None)
-    return made_by is not None and made_by.name().startswith(("Index", "Slice"))
 
 
 class Client:
@@ -66,8 +63,9 @@ class Client:
         self._logged = defaultdict[str, list[Tensor]](list)
         self._has_optimizer = False
         self._losses: list[BatchLoss] = []
-        self._batch_count = self._drawn_samples = 0
-        self._trained_samples: dict[tuple[int, int], int] = {}
+        self._batch_count = self._drawn_samples = self._loss_count = 0
+        self._passes = PassCounter()
+        self._loss_calls = LossCalls() if given.old_effort else None
         self._batch: Batch | None = None
 
     def batches(self) -> Iterator[tuple[Any, Any]]:
@@ -78,13 +76,17 @@ class Client:
         for batch in cast(Iterator[Batch], self._method.batches(self._task, given)):
             if batch.on_hits:
                 modes = {each: each.training for each in self.model.modules()}
+                passes = len(self._passes.made)
                 batch.report()
+                del self._passes.made[passes:]  # that was flame's own
                 for each, mode in modes.items():
                     each.training = mode
             self._batch = batch
             self._batch_count += 1
             self._drawn_samples += batch.samples.size
-            yield as_pictures(batch.inputs(training=True)), batch.y
+            x = as_pictures(batch.inputs(training=True))
+            self._passes.note_batch(x, batch.samples.size)
+            yield x, batch.y
 
     def outputs(self, x: Any, y: Any) -> Any:
         """Call the model as the task does. For most models this is `model(x)`."""
@@ -94,31 +96,56 @@ class Client:
         """Return the task's loss of a batch."""
         loss = self._task.model.losses(outputs, y).mean()
         if loss.requires_grad and not torch._C._are_functorch_transforms_active():
-            self._note_pass(outputs, y)
+            self._loss_count += 1
+            if self._loss_calls is not None:
+                moment = self._batch_count, len(self._losses)
+                self._loss_calls.note(outputs, y, self._batch, moment)
         return loss
 
-    def _note_pass(self, outputs: Any, y: Any) -> None:
-        """All losses between two batches or steps are one pass, as those of several exits are."""
-        size = whole = self._batch.samples.size if self._batch else 1
-        if (self._batch is None or y is not self._batch.y) and not _are_picked(outputs):
-            size = next((len(each) for each in tensors_in(y) if each.dim()), whole)
-        moment = self._batch_count, len(self._losses)
-        so_far = self._trained_samples.get(moment, 0)
-        self._trained_samples[moment] = max(so_far, size, min(so_far + size, whole))
+    def _counting_passes(self) -> AbstractContextManager[None]:
+        return self._passes.watching(self.model, self._task.parameters.tensors[-1])
 
     def effort(self) -> Effort | None:
-        """Return what `fit` has done; None if that is one pass over each of its batches."""
-        sizes, drawn = self._trained_samples.values(), self._drawn_samples
-        steps, shown = self._losses_of_steps(), {batch for batch, _ in self._trained_samples}
-        if shown and all(step.batch in shown for step in steps if step.is_step):
-            effort = Effort(len(sizes), sum(sizes) or None, drawn)
-        else:  # a loss that `fit` computes itself may span all batches since the last step
-            effort = Effort(max([len(steps), *(step.batch for step in steps)]), None, drawn)
+        """Return what `fit` has done; None if that is one pass over each of its batches, or if
+        flame can't tell.
+        """
+        steps, drawn = self._losses_of_steps(), self._drawn_samples
+        effort = self._effort_by_passes(steps) or self._effort_by_steps(steps)
+        if self._loss_calls is not None:
+            effort = self._loss_calls.effort(steps, drawn)
         allowed = self._method.count_steps(
             len(self._task.rows(self.given.client)), self.given.unit_s
         )
-        is_whole = effort.passes == self._batch_count == allowed and effort.trained in (None, drawn)
-        return None if is_whole else effort
+        if effort is not None and effort.passes == self._batch_count == allowed:
+            return None if effort.trained in (None, drawn) else effort
+        return effort
+
+    def _effort_by_passes(self, steps: list[BatchLoss]) -> Effort | None:
+        """Return None unless the model's passes account for all steps and losses."""
+        made, trained = self._passes.made, [each for each, _ in self._passes.trained]
+        losses = max(len(steps), min(self._loss_count, self._batch_count))
+        are_enough = len(made) >= losses and len(trained) >= sum(step.is_step for step in steps)
+        if not (self._passes.is_complete and are_enough):
+            return None
+        return Effort(
+            len({each.moment for each in trained}),
+            sum(each.samples or 0 for each in trained) or None,
+            self._drawn_samples,
+            sum(each.samples or 0 for each in {*made}.difference(trained)),
+        )
+
+    def _effort_by_steps(self, steps: list[BatchLoss]) -> Effort | None:
+        """Count whole batches, by whatever shows the most. Logged losses alone prove nothing."""
+        passes, per_step = self._passes, max(1, getattr(self._method, "forward_passes", 1))
+        shown = max(
+            len(passes.trained) or ceil(len(passes.made) / per_step),
+            len(passes.gradients) or self._loss_count,
+            min(self._loss_count, self._batch_count),
+            sum(step.is_step for step in steps),
+        )
+        if not (shown and steps and self._batch_count):
+            return None
+        return Effort(max(shown, len(steps), steps[-1].batch), None, self._drawn_samples, 0)
 
     @cached_property
     def optimizer(self) -> torch.optim.Optimizer:
@@ -129,14 +156,22 @@ class Client:
 
     def step(self, loss: Tensor) -> None:
         """Take a step of `optimizer` down a loss, with `max_grad_norm`, and log the loss."""
-        self.optimizer.zero_grad()
+        optimizer = self._optimizer_of_step()
+        optimizer.zero_grad()
         self._task.model.backward(loss)
         if self._method.max_grad_norm:
-            groups = self.optimizer.param_groups  # `fit` may have added tensors of its own
+            groups = optimizer.param_groups  # `fit` may have added tensors of its own
             tensors = [tensor for group in groups for tensor in group["params"]]
             clip_gradients(tensors, self._method.max_grad_norm)
-        self.optimizer.step()
+        optimizer.step()
         self._note_loss(_mean_of(loss), is_step=True)
+
+    def _optimizer_of_step(self) -> torch.optim.Optimizer | BareSgd:
+        is_plain = self._method.optimizer.is_plain and "optimizer" not in vars(self)
+        if is_plain and self.device.type == "cpu":
+            self._has_optimizer = True
+            return BareSgd(self._task.parameters.tensors, self._method.lr)
+        return self.optimizer
 
     def log(self, **numbers: Tensor | float) -> None:
         """Record numbers. A run keeps their means for each assignment.
@@ -151,6 +186,7 @@ class Client:
     def _note_loss(self, loss: Tensor, *, is_step: bool) -> None:
         size = self._batch.samples.size if self._batch else 1
         self._losses.append(BatchLoss(loss, size, self._batch_count, is_step))
+        self._passes.moment += 1
         if self._batch:
             self._batch.samples.check(loss)
 

@@ -42,7 +42,8 @@ class TorchMethod(LocalSgd):
         from flame.methods.torch_client import Client
 
         with Client(self, task, given) as client:
-            self.fit(client)
+            with client._counting_passes():
+                self.fit(client)
             x, losses, steps, memory, metrics = client.results()
         trained = Trained(given.theta - x, losses, steps, x)
         answer = self.answer(task, given, trained, memory)

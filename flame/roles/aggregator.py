@@ -150,13 +150,13 @@ class Aggregator:
             reuses_slots=frees_slot_at_arrival(condition),
         )
         model_bytes = self.model.shelf.full().nbytes
-        self._spending = Spending(workloads, self.roster)
+        self._spending = Spending(workloads, self.roster, counts_open_jobs=facts.corrected_costs)
         self.orders = orders_of(condition, self.model, uploads, workloads, facts, self._spending)
         self._too_small = workloads.counted.too_small(facts.samples) if workloads.counted else {}
         costs = Costs(condition, model_bytes, uploads.max_bytes(), workloads, self._spending)
         state = RoundState(self.roster, self.inbox, self.cycle)
         timetable = Timetable(condition, self.roster, self.cycle)
-        self._settlement = Settlement(condition, state, timetable, workloads, is_on=facts.settles)
+        self._settlement = Settlement(condition, state, timetable, workloads, costs, facts)
         self._dispatcher = Dispatcher(
             condition, self._policies, state, self.orders, costs, timetable, detailed=self._detailed
         )
@@ -396,6 +396,8 @@ class Aggregator:
     def _leave(self, node: str) -> Row | None:
         row = self.roster.leave(node)
         if row is not None:
+            if self._settlement.was_awaited(row):
+                self._emit_settled(row)
             self._spending.end(row, cancelled_at=self.inbox.frontier)
             self.inbox.void((UPDATE, node, row.id))
             self._effects += self._stragglers.cancel_timers(row)
@@ -446,9 +448,8 @@ class Aggregator:
         if misfit := self.orders.misfit(row, update.payload):
             self._stop("CRASH", misfit)
             return
-        if self._settlement.note_release(row, update, key[0]) and self._detailed:
-            flops = self._spending.planned(row).flops
-            self._emit(records.settled_record(at, self.roster, row, flops))
+        if self._settlement.note_release(row, update, key[0]):
+            self._emit_settled(row)
         delta, sent = self._intake.take(row, update, vector(self.model.weights["theta"]))
         broken = self._intake.not_finite
         if broken and len(broken) >= min(self.cycle.slots, self.condition.trainers):
@@ -488,6 +489,11 @@ class Aggregator:
         upload.digest = upload_digest(update.payload.tensors) if self._detailed else ""
         upload.update = update if self.model.is_combined else None
         self.cycle.accept(upload)
+
+    def _emit_settled(self, row: Row) -> None:
+        if self._detailed:
+            flops = self._spending.planned(row).flops
+            self._emit(records.settled_record(self.cycle.progress, self.roster, row, flops))
 
     def _emit_accepted(
         self,

@@ -130,7 +130,7 @@ class Dispatcher:
             roster.missed,
             round_trip if self._as_published else None,
             samples_used if self._as_published else None,
-            self._orders.vary or self._timetable.varies,
+            self._orders.vary or self._timetable.varies or self._costs.has_settled_times,
         )
 
     def _ask(self, question: Question, stamp: int, payload: Payload, effects: list[Effect]) -> None:
@@ -210,7 +210,7 @@ class Dispatcher:
             member = self._roster.members[node]
             was_asked = poll is not None and poll.has_model(node, at.model_version)
             order = self._orders.order(member.profile, None if was_asked else member.held, stamp)
-            has_payload = was_asked and order.is_model
+            has_payload = was_asked and self._orders.is_whole_model(order)
             orders.append((order, has_payload))
             trips.append(self._timetable.trip(node, order, at, has_payload=has_payload))
         found: list[tuple[str, Order, Legs]] = []

@@ -5,7 +5,7 @@ condition, and from how many of their samples have arrived. An algorithm chooses
 each client, and declares its cost.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
@@ -100,6 +100,10 @@ class Orders:
         """Return the payload with which a selector asks for losses."""
         return self._model.shelf.payload(None)
 
+    def is_whole_model(self, order: Order) -> bool:
+        """Whether a trainer that has just been asked for its loss has all tensors of an order."""
+        return True
+
     def form_of(self, order: Order) -> MessageForm | None:
         """Return the form of an algorithm's message."""
         return None
@@ -125,11 +129,12 @@ class AlgorithmOrders(Orders):
         model: Model,
         wire: Wire,
         workloads: Workloads,
-        samples: Mapping[str, int],
+        facts: Facts,
         spending: Spending,
     ) -> None:
         super().__init__(condition, model, wire, workloads)
-        self._clients = ModelledClients(condition, workloads, samples)
+        self._clients = ModelledClients(condition, workloads, facts.samples)
+        self._reuses_polls = facts.corrected_costs
         if workloads.counted is not None:
             self.count_with(workloads.counted.work.stored_loop)
         self._arrays = StateArrays()
@@ -188,6 +193,9 @@ class AlgorithmOrders(Orders):
         if loop is not None and workloads.counted is not None:
             self._too_large += len(workloads.counted.too_small({node: now.samples}))
         return Order(payload, int(reply_bytes), False, offer.work, steps, offer.scales_flops, loop)
+
+    def is_whole_model(self, order: Order) -> bool:
+        return self._reuses_polls and order.payload.tensors == self.whole_model().tensors
 
     def form_of(self, order: Order) -> MessageForm:
         return self._wire.form(self._wire.by_name(self._wire.unpack(order.payload.tensors)))
@@ -268,8 +276,7 @@ def orders_of(
     facts: Facts,
     spending: Spending,
 ) -> Orders:
-    spending.counts_open_jobs = facts.corrected_costs
     if isinstance(uploads, Wire):
-        return AlgorithmOrders(condition, model, uploads, workloads, facts.samples, spending)
+        return AlgorithmOrders(condition, model, uploads, workloads, facts, spending)
     pooled = sum(facts.samples.values()) if condition.method.pools_samples else None
     return Orders(condition, model, uploads, workloads, pooled)

@@ -144,7 +144,8 @@ def _layout_of(payload: Payload) -> dict[str, Any]:
     if payload.plan is not None:
         plain["plan"] = astuple(payload.plan)
     if payload.effort is not None:
-        plain["effort"] = astuple(payload.effort)
+        counts = astuple(payload.effort)
+        plain["effort"] = counts[:-1] if payload.effort.is_old else counts
     if payload.padding:
         plain["padding"] = payload.padding
     return plain if payload.base is None else plain | {"base": payload.base}
@@ -298,11 +299,11 @@ def _payload(raw: Any, body: memoryview) -> Payload:
 
 def _effort(raw: Any) -> Effort:
     match raw:
-        case [int(passes), int() | None as trained, int(drawn)] if all(
+        case [int(passes), int() | None as trained, int(drawn), *looked] if len(looked) < 2 and all(
             part is None or (type(part) is int and part >= 0) for part in raw
         ):
-            return Effort(passes, trained, drawn)
-    raise CodecError(f"an effort must be three counts, not {_show(raw)}")
+            return Effort(passes, trained, drawn, *looked)
+    raise CodecError(f"an effort must be three or four counts, not {_show(raw)}")
 
 
 def _plan(raw: Any) -> Plan:

@@ -480,7 +480,7 @@ class AggRound:
     peak_bytes: int | None = None
     """The most memory that any of that work needed."""
     joules: float | None = None
-    """That the clients' devices spent on it, if the watts of all are known."""
+    """That the clients' devices spent in this cycle, also on open jobs, if all have watts."""
     client_joules: dict[str, float] | None = None
     """The same by trainer, with the waiting for the close and the answers to a selector."""
     step_norm: float | None = None

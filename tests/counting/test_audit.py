@@ -9,13 +9,28 @@ from flame.launch.continuing import resume
 from flame.tasks.task import TaskWarning
 from flame.telemetry.audited import complaint_of, read_audit
 from flame.telemetry.rundir import RunDir
+from tests.counting.loops import by_hand
 from tests.counting.small import GRADIENT, Sentences, condition, device_file
 from tests.launch.interrupted import books, cut_short
 
 
 class LaterTwice(flame.Algorithm):
-    """From round 4 on, each step has a second gradient."""
+    """From round 4 on, each step has a second gradient, which bypasses the model."""
 
+    def fit(self, client):
+        for x, y in client.batches():
+            if client.version > 2:
+                own = {name: w.detach().requires_grad_() for name, w in client.parameters.items()}
+                client.loss(by_hand(own, x), y).backward()
+            client.step(client.loss(client.model(x), y))
+
+
+class Declared(LaterTwice):
+    def send(self, server, client):
+        return flame.Message(server.weights, work=2 if server.version > 2 else 1)
+
+
+class TwiceThroughModel(flame.Algorithm):
     def fit(self, client):
         for x, y in client.batches():
             if client.version > 2:
@@ -23,9 +38,8 @@ class LaterTwice(flame.Algorithm):
             client.step(client.loss(client.model(x), y))
 
 
-class Declared(LaterTwice):
-    def send(self, server, client):
-        return flame.Message(server.weights, work=2 if server.version > 2 else 1)
+class AlsoDeclared(TwiceThroughModel):
+    send = Declared.send
 
 
 class Loops(flame.Algorithm):
@@ -42,6 +56,13 @@ def on_board(tmp_path):
     return lambda method, **more: condition(
         method, hardware=board, **{"stop": {"rounds": 4}} | more
     )
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("method", [TwiceThroughModel(), AlsoDeclared()])
+def test_further_passes_through_the_model_are_charged_once(on_board, tmp_path, method):
+    run = flame.run(on_board(method), runs=tmp_path)
+    assert run.virtual_s == pytest.approx(5 * 25 * GRADIENT / 1e6)
 
 
 def test_a_wrong_bill_is_named_by_the_run_its_table_and_its_curve_file(on_board, tmp_path):

@@ -11,7 +11,7 @@ from flame.tasks.task import TaskWarning
 from flame.telemetry.rundir import RunDir
 from flame.telemetry.slots import slots_of
 from parity.invariants.check import check_run
-from tests.counting.small import FORWARD, GRADIENT, WEIGHT_BYTES, condition, device_file
+from tests.counting.small import FORWARD, GRADIENT, WEIGHT_BYTES, TwoLayers, condition, device_file
 from tests.launch.interrupted import books, cut_short
 
 STEP_S = 5 * GRADIENT / 1e6
@@ -99,6 +99,64 @@ def test_the_times_are_those_of_a_server_that_knew_the_steps(name, tmp_path):
     assert closes[0] == pytest.approx(closes[1], abs=10)
     assert len(closes[0]) >= 3
     assert broken_laws(early) == {}
+
+
+class OddOnesStop(StopsEarly):
+    def fit(self, client):
+        for x, y in client.batches():
+            client.step(client.loss(client.model(x), y))
+            if client.number % 2:
+                break
+
+
+class Quickest(flame.Policy):
+    """Tries all clients, and then takes those with the shortest round trips."""
+
+    def choose(self, view, want, state):
+        table = view.table()
+        trips = table.column("trip", view.round_trip, varies=view.costs_vary)
+        ranked = sorted(zip(table.count > 0, trips, table.names, strict=True))
+        return [str(name) for *_, name in ranked[:want]], state
+
+    def scores(self, state): ...
+
+
+def test_selectors_see_the_settled_times(tmp_path):
+    settings = WITH_DELAYS | IN_PAIRS | {"select": Quickest(), "stop": {"rounds": 4}}
+    run = flame.run(condition(OddOnesStop(), **settings), runs=tmp_path)
+    assert round_times(run) == pytest.approx([6, 2, 2, 2])
+
+
+def with_leaves(leaves):
+    population = {"leaves": leaves, "joins": {"t4": 5.0, "t5": 5.0}}
+    sizes = {"task": TwoLayers(sizes=(25,) * 6), "trainers": 6}
+    return condition(OddOnesStop(), population=population, **sizes, **WITH_DELAYS)
+
+
+@pytest.mark.parametrize(("at_s", "counted"), [(3.0, "0123"), (1.0, "0245")])
+def test_an_update_that_has_arrived_survives_its_clients_leave(at_s, counted, tmp_path):
+    run = flame.run(with_leaves({"t1": at_s, "t3": at_s}), runs=tmp_path)
+    assert sorted(run.frame("accepted")["trainer"][:4]) == [f"t{number}" for number in counted]
+    assert round_times(run) == pytest.approx([6 if at_s > 2 else 5 + 6, 6])
+    assert broken_laws(run) == {}
+
+
+@pytest.mark.slow
+@pytest.mark.real
+def test_a_pair_with_leaves_is_equal(tmp_path):
+    made = with_leaves({"t1": 3.0, "t3": 4.0})
+    assert flame.pair(made, runs=tmp_path, wait=False).verdict == "EQUAL"
+
+
+def test_a_model_that_came_with_a_question_is_not_sent_again(tmp_path):
+    settings = WITH_DELAYS | IN_PAIRS | {"select": "power_of_choice", "wan": {"down_mbit": 0.001}}
+    own, plain = (
+        flame.run(condition(each, **settings), runs=tmp_path)
+        for each in (TwoLosses(), flame.FedAvg(batch_size=5))
+    )
+    assert round_times(own)[0] == round_times(plain)[0]
+    assert own.frame("poll")["down_bytes"][0] == plain.frame("poll")["down_bytes"][0]
+    assert broken_laws(own) == {}
 
 
 class SendsSome(flame.Algorithm):

@@ -32,7 +32,7 @@ from flame.config.fleet.wan import Wan
 from flame.config.registry import bandwidths, delays, scores
 from flame.core.effort import Effort
 from flame.core.link_trace import LinkTrace
-from flame.core.order import LoopKey
+from flame.core.order import LoopKey, Order
 from flame.core.plan import Plan
 from flame.core.population import Derived, Same
 from flame.core.profile import Profile
@@ -133,6 +133,15 @@ class Workloads:
         assert self.counted is not None
         return work / self.counted.work.loop(node).declared_work
 
+    def times_after(self, node: str, work: float, effort: Effort | None, share: float) -> float:
+        """Return `times` for a job that has done this share of its counted work.
+
+        A `work` that differs in the same direction may mean the same, and yields to the meter.
+        """
+        times = self.times(node, work)
+        is_metered = effort is not None and not effort.is_old and (times - 1) * (share - 1) > 0
+        return 1.0 if is_metered else times
+
     def message_ns(self, usual: Profile, steps: int | None, work: float) -> int:
         """Return the time of the `steps` and the `work` that an algorithm's message declares."""
         node, samples = usual.node, usual.samples
@@ -154,21 +163,26 @@ class Workloads:
         condition = condition.model_copy(update=shorter)
         return _profile(condition, self._delays, {node: samples}, node).delay_ns
 
-    def done(self, usual: Profile, plan: Plan | None, effort: Effort | None) -> WorkShare:
+    def done(
+        self, usual: Profile, plan: Plan | None, effort: Effort | None, order: Order | None
+    ) -> WorkShare:
         """Return how much of its planned work a trainer has done, given the effort it reports."""
         if effort is None and self.counted is None:
             return WorkShare()
         plan = plan or Plan(usual.delay_ns)
         node, samples = usual.node, plan.samples or usual.samples
         steps, time, flops = plan.steps or self._steps(node, samples), 1.0, 1.0
+        work = order.work if order else 1.0
         if self.counted is not None:
             planned = self.counts(node, samples, steps)
             done = self.counted.done(node, samples, steps, effort)
             flops = done.flops / planned.flops if planned.flops else 1.0
+            correction = self.times_after(node, work, effort, flops) / self.times(node, work)
+            flops *= correction if order and order.scales_flops else 1
         if self._priced is not None:
-            time = self._ns(node, done) / self._ns(node, planned)
+            time = correction * self._ns(node, done) / self._ns(node, planned)
         elif effort is not None:
-            share = min(1.0, self._share_of_delay(samples, steps, effort))
+            share = min(1.0, self._share_of_delay(samples, steps, effort, work))
             is_timed_for = partial(self._is_timed_for, node, samples, plan)
             time = 1.0 if is_timed_for(effort.passes) or is_timed_for(share * steps) else share
         return WorkShare(time, flops)
@@ -179,15 +193,28 @@ class Workloads:
         is_fewer = steps < (plan.steps or self._steps(node, samples))
         return is_fewer and isclose(in_seconds(plan.duration_ns), timed_s, rel_tol=0.01)
 
-    def _share_of_delay(self, samples: int, steps: int, effort: Effort) -> float:
-        """A delay is the time of a step, or with `per_pass` that of so many samples."""
-        batches = partial(mean_batches, self._condition, samples)
-        cost = self._condition.method.unit_cost(samples)
+    def _share_of_delay(self, samples: int, steps: int, effort: Effort, work: float) -> float:
+        """A delay is the time of a step, or with `per_pass` that of so many samples.
+
+        A step that trains on more than it has declared counts as several.
+        """
+        method, per_pass = self._condition.method, self._condition.delays.per_pass
+        assert isinstance(method, LocalSgd)
+        batches, cost = partial(mean_batches, self._condition, samples), method.unit_cost(samples)
+        of_steps = batches(effort.passes) / batches(steps)
+        if cost is None or not effort.trained:
+            return of_steps
         # A method that declares other passes than a plain step's has allowed for what it skips.
-        is_plain = cost is not None and cost.forward == cost.backward == 1
-        if self._condition.delays.per_pass and cost and is_plain and effort.trained:
-            return round(effort.trained / (cost.samples * batches(steps)), 9)
-        return batches(effort.passes) / batches(steps)
+        follows_samples = per_pass is not None and cost.forward == cost.backward == 1
+        of_samples = round(effort.trained / (cost.samples * batches(steps)), 9)
+        if effort.is_old:
+            return of_samples if follows_samples else of_steps
+        if per_pass is None:
+            of_batches = _batches_for(method, samples, effort.trained) / batches(steps)
+            return max(of_steps, of_batches / max(1, work))
+        unskipped = max(of_steps, of_samples / max(1, work) / max(1, cost.forward, cost.backward))
+        looking = (effort.looked or 0) / effort.trained / (1 + per_pass.backward)
+        return min(unskipped, of_samples * (1 + looking)) if follows_samples else unskipped
 
     def _steps(self, node: str, samples: int) -> int:
         method = self._condition.method
@@ -202,6 +229,14 @@ class Workloads:
     def _ns(self, node: str, counts: Counts) -> int:
         assert self._priced is not None
         return max(1, seconds(self._priced.seconds(node, counts)))
+
+
+def _batches_for(method: LocalSgd, samples: int, trained: int) -> int:
+    """Return how many of a client's batches it takes to train on so many samples."""
+    size = min(samples, method.batch_size)
+    in_epoch = samples - samples % size if method.drop_last else samples
+    epochs, rest = divmod(trained, in_epoch)
+    return epochs * ceil(in_epoch / size) + ceil(rest / size)
 
 
 def delays_per_assignment(condition: Condition, samples: int, delay: float) -> float:

@@ -43,6 +43,24 @@ class TorchSteps:
         return state_of(self._optimizer, self._leaves)
 
 
+class BareSgd:
+    """Takes the steps of `torch.optim.SGD` without options, but doesn't import torch's compiler."""
+
+    def __init__(self, tensors: Sequence[torch.Tensor], lr: float) -> None:
+        self._tensors, self._lr = tensors, lr
+        self.param_groups = [{"params": tensors}]
+
+    def zero_grad(self) -> None:
+        for each in self._tensors:
+            each.grad = None
+
+    @torch.no_grad()
+    def step(self) -> None:
+        for each in self._tensors:
+            if each.grad is not None:
+                each.add_(each.grad, alpha=-self._lr)
+
+
 def create_optimizer(
     name: str, options: Mapping[str, Any], lr: float, tensors: Sequence[torch.Tensor], state: Bag
 ) -> torch.optim.Optimizer:

@@ -39,6 +39,7 @@ class Costs:
         self._method, self._workloads = condition.method, workloads
         self._declared: dict[str, _Declared] = {}
         self._last_round_trips: dict[str, int] = {}
+        self._settled_shares: dict[str, float] = {}
 
     def note(self, node: str, order: Order) -> None:
         """Expect a trainer's next assignments to cost what this message of an algorithm does."""
@@ -51,8 +52,21 @@ class Costs:
         """Where times vary, a server knows only how long a trainer took the last time."""
         self._last_round_trips[node] = ns
 
+    def note_settled(self, node: str, share: float) -> None:
+        """Expect a trainer to take this share of its declared time again."""
+        if share != self._settled_shares.get(node, 1):
+            self._settled_shares[node] = share
+
+    @property
+    def has_settled_times(self) -> bool:
+        """Whether a trainer has ever taken another time than was declared."""
+        return bool(self._settled_shares)
+
     def round_trip(self, device: Profile) -> int:
         """Return the ns for the download, the work, and the upload."""
+        return round(self._settled_shares.get(device.node, 1) * self._declared_trip(device))
+
+    def _declared_trip(self, device: Profile) -> int:
         if device.node in self._last_round_trips:
             return self._last_round_trips[device.node]
         if device.node in self._declared:

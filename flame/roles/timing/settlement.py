@@ -7,7 +7,8 @@ has truly arrived and its predecessor has counted, and so the round closes at th
 
 The first update in the inbox may count at any time after its download. So no later row is released
 until it has arrived and got its stamp. Timers, joins and evaluations then fall into place by their
-own stamps, and nothing depends on the wall clock.
+own stamps, and nothing depends on the wall clock. Only an update that has arrived when its client
+leaves goes ahead of its predecessors, since it would otherwise be lost.
 
 In any other round the first K updates decide, and a due can't move without changing them. There
 the declared values are charged, and the run says if its clients did something else.
@@ -20,11 +21,13 @@ from flame.config.fleet.devices import Workloads, WorkShare, networks
 from flame.config.rounds import waits_for_all
 from flame.core.messages import Update
 from flame.methods.torch_method import TorchMethod
-from flame.roles.inbox import UPDATE
+from flame.roles.inbox import FAULT, UPDATE
 from flame.roles.roster import Row
 from flame.roles.round_state import RoundState
+from flame.roles.timing.costs import Costs
 from flame.roles.timing.legs import Trip
 from flame.roles.timing.timetable import Timetable
+from flame.tasks.task import Facts
 
 TOLERATED = 0.01
 """A job or a reply that is within this share of what was declared isn't worth a warning."""
@@ -34,7 +37,7 @@ MORE = "jobs did more work than they were charged"
 
 
 class Settlement:
-    """is_on: False for a run of an earlier release, which has charged what was declared."""
+    """facts: say which of these rules a run of an earlier release lacks."""
 
     def __init__(
         self,
@@ -42,16 +45,19 @@ class Settlement:
         state: RoundState,
         timetable: Timetable,
         workloads: Workloads,
-        *,
-        is_on: bool,
+        costs: Costs,
+        facts: Facts,
     ) -> None:
         self._roster, self._inbox, self._cycle = state
         self._timetable, self._workloads, self._networks = timetable, workloads, networks(condition)
         self._has_own_loop = condition.has_users_method and isinstance(
             condition.method, TorchMethod
         )
-        self._may_settle = is_on and self._has_own_loop and waits_for_all(condition)
+        self._costs, self._is_corrected = costs, facts.corrected_costs
+        self._may_settle = facts.settles and self._has_own_loop and waits_for_all(condition)
         self._mischarged = Counter[str]()
+        self._saved_twice = 0
+        self._has_meter = bool(condition.hardware)
 
     def settle_next(self) -> bool:
         """Give the next update its true stamp. Returns False if all rows must wait for it."""
@@ -63,12 +69,34 @@ class Settlement:
             return True
         row = roster.open[key[3]]
         if row.is_settled or first < (row.receiving.stop, *key[1:]):
-            return True
+            return self._settle_leaving()
         if (update := inbox.content(key[1:])) is None:
             return False
         self._retime(row, update)
         inbox.move(key, max(inbox.frontier, row.due))
+        return self._settle_leaving()
+
+    def _settle_leaving(self) -> bool:
+        """If leaves are next, put before them those of their clients' updates that have arrived."""
+        inbox, first = self._inbox, self._inbox.first()
+        if first is None or first[1] != FAULT or not self._is_corrected:
+            return True
+        for row in self._roster.open.values():
+            key, leave = inbox.key((UPDATE, row.node, row.id)), inbox.key((FAULT, row.node, 0))
+            may_be_done = not row.is_settled and row.receiving.stop < first[0]
+            if key is None or leave is None or leave[0] != first[0] or not may_be_done:
+                continue
+            if (update := inbox.content(key[1:])) is None:
+                return False
+            self._retime(row, update)
+            if row.due < leave[0]:
+                inbox.move(key, max(inbox.frontier, row.due))
+                break
         return True
+
+    def was_awaited(self, row: Row) -> bool:
+        """Whether the update of a voided row was waited for, which may have delayed later jobs."""
+        return row.is_settled and self._is_corrected
 
     def note_release(self, row: Row, update: Update, stamp: int) -> bool:
         """Returns whether the update counts otherwise than it was declared."""
@@ -89,7 +117,18 @@ class Settlement:
         return False
 
     def doubt(self) -> str | None:
-        """Say which costs are only those that were declared; None if all are true."""
+        """Say which costs may be wrong; None if all are true."""
+        return "; ".join(filter(None, (self._only_declared(), self._counted_twice()))) or None
+
+    def _counted_twice(self) -> str | None:
+        if not self._saved_twice:
+            return None
+        return (
+            f"{self._saved_twice} jobs had a `work` below 1 and also left out steps or samples, so"
+            " one saving may count twice; use `work` only for what a full step costs"
+        )
+
+    def _only_declared(self) -> str | None:
         found = [f"{count} {what}" for what, count in self._mischarged.items() if count]
         if not found:
             return None
@@ -103,11 +142,20 @@ class Settlement:
     def _retime(self, row: Row, update: Update) -> None:
         """A client that would never get to send at its true time keeps the declared one."""
         share, row.is_settled = self._done(row, update), True
+        order, effort = row.order, update.payload.effort
+        if order and order.work < 1 and effort and not (effort.is_old or self._has_meter):
+            self._saved_twice += share.time < 1 or effort.passes < order.steps
         work_ns = round(share.time * self._roster.work_ns(row))
         legs = self._timetable.retimed(row, Trip(row.node, 0, work_ns, update.payload.nbytes))
         if legs is not None and (due := self._roster.due(row.node, row.stamp, legs)) is not None:
+            declared_ns = self._roster.on_time(row) - row.stamp
             row.legs, row.due, row.flops_share = legs, due, share.flops
+            if self._is_corrected and declared_ns:
+                true_ns = self._roster.on_time(row) - row.stamp
+                self._costs.note_settled(row.node, true_ns / declared_ns)
 
     def _done(self, row: Row, update: Update) -> WorkShare:
         workloads = self._workloads.of_loop(row.order.loop if row.order else None)
-        return workloads.done(self._roster.devices[row.node], row.plan, update.payload.effort)
+        return workloads.done(
+            self._roster.devices[row.node], row.plan, update.payload.effort, row.order
+        )

@@ -29,16 +29,19 @@ class Spent(NamedTuple):
 
 
 class Spending:
-    """Does nothing in a run whose work isn't counted."""
+    """Does nothing in a run whose work isn't counted.
 
-    def __init__(self, workloads: Workloads, roster: Roster) -> None:
+    counts_open_jobs: False for a run of an earlier release.
+    """
+
+    def __init__(self, workloads: Workloads, roster: Roster, *, counts_open_jobs: bool) -> None:
         self._workloads, self._roster = workloads, roster
         self._costs: ClientCosts | None = workloads.counted
         groups = self._costs.work.devices if self._costs else ()
         self._has_watts = bool(groups) and all(each.watts for group in groups for each in group)
         self._flops = self._peak_bytes = self._joules = 0.0
         self._client_joules: dict[str, float] = {}
-        self.counts_open_jobs = True
+        self._counts_open_jobs = counts_open_jobs
         self._counted: dict[int, Activity] = {}
         """Of each open assignment, the part that earlier cycles have paid for."""
 
@@ -89,7 +92,7 @@ class Spending:
             if self._roster.members[row.node].row is row:
                 waiting_ns = max(0, stamp - upload.stamp) + row.queued_ns
                 self._add(row.node, 0, 0, IDLE, waiting_ns)
-        if self._has_watts and self.counts_open_jobs:
+        if self._has_watts and self._counts_open_jobs:
             self._add_open_jobs(stamp)
         energy = (self._joules, self._client_joules) if self._has_watts else (None, None)
         spent = Spent(float(round(self._flops)), round(self._peak_bytes), *energy)

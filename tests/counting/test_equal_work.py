@@ -1,0 +1,142 @@
+"""A client is charged for its work, however its loop is written."""
+
+import warnings
+from functools import cache
+from io import BytesIO
+from itertools import islice, product
+
+import pytest
+import torch
+from torch.nn.functional import cross_entropy
+
+import flame
+from tests.counting.loops import LOOPS, Written, by_hand
+from tests.counting.small import FORWARD, GRADIENT, TwoLayers, condition, device_file
+
+TRAINING = {"batch_size": 4, "steps": 8, "epochs": None}
+CLOCKS = ("delays", "per_pass", "hardware")
+ROUNDS = {"plain": {}, "deadline": {"deadline_s": 1e6}, "async": {"loop": "async", "goal": 1}}
+
+
+@pytest.fixture(scope="module")
+def charge(tmp_path_factory):
+    """Gives the share of FedAvg's time that a method takes, and the text of its warnings."""
+    folder = tmp_path_factory.mktemp("equal_work")
+    per_pass = {"backward": GRADIENT / FORWARD - 1}
+    clocks = {
+        "delays": {"delays": {"values": [1.0]}},
+        "per_pass": {"delays": {"values": [1.0], "per_pass": per_pass}},
+        "hardware": {"hardware": device_file(folder)},
+    }
+    two = {"trainers": 2, "goal": 2, "concurrency": 2, "count_work": False}
+
+    @cache
+    def seconds(kind, clock, rounds, **more):
+        settings = two | clocks[clock] | ROUNDS[rounds]
+        made = condition(kind(**TRAINING, **more), TwoLayers(sizes=(32, 32)), **settings)
+        with warnings.catch_warnings(record=True) as said:
+            warnings.simplefilter("always")
+            run = flame.run(made, runs=folder)
+        assert run.verdict == "COMPLETED"
+        return run.virtual_s, " ".join(str(each.message) for each in said)
+
+    def charge(kind, clock, rounds="plain", **more):
+        own, said = seconds(kind, clock, rounds, **more)
+        return own / seconds(flame.FedAvg, clock, rounds)[0], said
+
+    return charge
+
+
+@pytest.mark.parametrize("way", LOOPS)
+@pytest.mark.parametrize(
+    ("clock", "rounds"),
+    [
+        pytest.param(*both, marks=[pytest.mark.slow] * (both != ("delays", "plain")))
+        for both in product(CLOCKS, ROUNDS)
+    ],
+)
+def test_the_work_of_fedavg_takes_its_time(way, clock, rounds, charge):
+    share, said = charge(Written, clock, rounds, way=way)
+    assert share == pytest.approx(1, rel=0.01)
+    assert "the costs are" not in said
+    assert "costs are off" not in said
+
+
+def test_a_loop_that_shows_no_work_is_asked_to_declare_it(charge):
+    _, said = charge(Written, "delays", way="unseen")
+    assert "takes 1 steps, but its modelled time is that of 8" in said
+
+
+class Hardest(flame.Algorithm):
+    is_quarter: bool = True
+
+    def fit(self, client):
+        for x, y in client.batches():
+            with torch.no_grad():
+                order = cross_entropy(client.model(x), y, reduction="none").argsort()
+            hard = order[-1:] if self.is_quarter else order[order[0] :]
+            client.step(cross_entropy(client.model(x[hard]), y[hard]))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("clock", "rounds"), [("per_pass", "plain"), *product(["hardware"], ROUNDS)]
+)
+def test_skipped_samples_cost_the_look_at_them(clock, rounds, charge):
+    assert charge(Hardest, clock, rounds)[0] == pytest.approx(FORWARD / GRADIENT + 1 / 4)
+
+
+@pytest.mark.slow
+def test_a_deadline_allows_for_all_samples_if_their_number_varies(charge):
+    share, said = charge(Hardest, "hardware", "deadline", is_quarter=False)
+    assert share == pytest.approx(FORWARD / GRADIENT + 1, rel=0.05)
+    assert "upper bounds" in said
+
+
+class ThreeSteps(flame.Algorithm):
+    way: str = "model"
+    declared: float = 1.0
+    since: int = 0
+
+    def send(self, server, client):
+        return flame.Message(
+            server.weights, work=self.declared if server.version >= self.since else 1
+        )
+
+    def fit(self, client):
+        model = client.model
+        if self.way == "compiled":
+            model = torch.compile(model, backend="eager", fullgraph=True)
+        if self.way == "scripted":
+            torch.jit.script(client.frozen_copy())
+            torch.save(model, BytesIO())
+            model = torch.jit.script(model)
+        if self.way == "traced":
+            model = torch.jit.trace(model, torch.ones(4, 8))
+        for x, y in islice(client.batches(), 3):
+            outputs = by_hand(client.parameters, x) if self.way == "by hand" else model(x)
+            client.step(cross_entropy(outputs, y))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("way", ["model", "by hand", "compiled", "scripted", "traced"])
+def test_stopping_early_saves_the_steps_that_were_left(way, charge):
+    assert charge(ThreeSteps, "delays", way=way)[0] == pytest.approx(3 / 8)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("since", [0, 1])
+def test_the_meter_decides_on_a_saving_that_is_also_declared(since, charge):
+    share, said = charge(ThreeSteps, "hardware", declared=1 / 3, since=since)
+    assert (share, said) == (pytest.approx(3 / 8), "")
+
+
+@pytest.mark.slow
+def test_with_a_deadline_the_declared_saving_counts(charge):
+    assert charge(ThreeSteps, "hardware", "deadline", declared=3 / 8) == (pytest.approx(3 / 8), "")
+
+
+def test_cheaper_and_fewer_steps_both_count_with_a_warning(charge):
+    share, said = charge(ThreeSteps, "delays", declared=1 / 4)
+    assert share == pytest.approx(3 / 8 / 4)
+    assert "4 jobs had a `work` below 1" in said
