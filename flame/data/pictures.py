@@ -15,54 +15,83 @@ from numpy.typing import NDArray
 from PIL import Image, ImageOps
 
 from flame.data.class_numbers import number_classes
+from flame.data.files import Say, as_warning
 from flame.errors import ConfigError
 
 Size = tuple[int, int]
 OF_SYSTEMS = ("Thumbs.db", "desktop.ini", "__MACOSX")
 """What file managers leave in folders."""
+NOTES = (".txt", ".md", ".csv", ".tsv", ".json", ".jsonl", ".xml", ".yaml", ".yml")
+"""Files that lie beside pictures. Any other must be one, so that none is left out unnoticed."""
+DIM = 64
+"""Of 255: the white of a scan that has 14 of its file's 16 bits."""
 
 
 class MixedSizes(ConfigError):
     """Pictures differ in size, and none was given to scale them to."""
 
 
+class PictureStack:
+    """Grows in place, so that the pixels are held once. shape: (c, h, w) of each picture."""
+
+    def __init__(self) -> None:
+        self.shape: tuple[int, ...] = ()
+        self._bytes = bytearray()
+
+    def append(self, picture: NDArray[np.uint8]) -> None:
+        self.shape = self.shape or picture.shape
+        if len(picture) > self.shape[0] and (picture != picture[0]).any():  # the first colour
+            greys, self._bytes, self.shape = self.pixels(), bytearray(), picture.shape
+            for grey in greys:
+                self.append(grey)
+        self._bytes += np.broadcast_to(picture[: self.shape[0]], self.shape).tobytes()
+
+    def pixels(self) -> NDArray[np.uint8]:
+        return np.frombuffer(self._bytes, np.uint8).reshape(-1, *self.shape)
+
+
 def decode(
     files: Iterable[bytes | Path | NDArray[np.uint8]],
     size: Size | None = None,
     fit: Callable[[Image.Image], Image.Image] | None = None,
+    say: Say = as_warning,
 ) -> NDArray[np.uint8]:
     """Pictures (n, c, h, w), of 8 bits; grey if the first one is, and no other has a colour.
 
     files: paths, contents, or pixels (c, h, w).
     size: (h, w) that they are scaled to; None where all have the same.
     fit: gives each picture a common size in another way.
+    say: takes a line if pictures of 16 bits lose their contrast.
     Raises ConfigError for different sizes, and for a file that isn't a picture.
     """
-    found = list[NDArray[np.uint8]]()
+    found, brightest = PictureStack(), 0
     for number, file in enumerate(files):
         name = f"`{file}`" if isinstance(file, Path | str) else number
         try:
             with _open(file) as opened:
                 picture = _eight_bits(ImageOps.exif_transpose(opened))
+                if opened.mode.startswith("I"):
+                    brightest = max(brightest, int(np.max(picture)))
         except (OSError, ValueError, SyntaxError, Image.DecompressionBombError) as error:
             what = f"picture {name} can't be read: {error}"
             raise ConfigError(what, "take it out, or replace it") from None
         picture = fit(picture) if fit else picture
         pixels = np.atleast_3d(np.asarray(picture.resize(size[::-1]) if size else picture))
-        if found and pixels.shape[:2] != found[0].shape[1:]:
+        if found.shape and pixels.shape[:2] != found.shape[1:]:
             raise MixedSizes(
-                f"picture {name} differs in size from those before: {found[0].shape[1:]} and"
+                f"picture {name} differs in size from those before: {found.shape[1:]} and"
                 f" {pixels.shape[:2]}",
                 "give the size to scale them to, such as `size=(32, 32)`",
             )
         found.append(pixels.transpose(2, 0, 1))
-    if not found:
+    if not found.shape:
         raise ConfigError("there are no pictures", "give a table with rows")
-    is_grey = len(found[0]) == 1 and all((each == each[0]).all() for each in found)
-    stacked = np.empty((len(found), 1 if is_grey else 3, *found[0].shape[1:]), np.uint8)
-    for place, each in zip(stacked, found, strict=True):
-        place[:] = each[: len(place)]
-    return stacked
+    if 0 < brightest <= DIM:
+        say(
+            f"the pictures of 16 bits keep only {brightest + 1} of 256 grey levels, since white is"
+            " taken to be 65535; scale them to that, or save them with 8 bits"
+        )
+    return found.pixels()
 
 
 def _open(file: bytes | Path | NDArray[np.uint8]) -> Image.Image:
@@ -114,6 +143,7 @@ def pictures_in(path: Path) -> tuple[list[Path], list[str]]:
         file
         for file in sorted(path.glob("*/**/*"))
         if file.is_file()
+        and file.suffix.lower() not in NOTES
         and not any(part[0] == "." or part in OF_SYSTEMS for part in file.relative_to(path).parts)
     ]
     if not files:

@@ -22,7 +22,9 @@ from numpy.typing import NDArray
 from PIL.Image import Image
 
 from flame.data.corpus import nine_to_one, save
+from flame.data.files import Say
 from flame.data.images.sources import ImageSource, ImageSplit, find_source, is_folder
+from flame.data.names import spelling
 from flame.data.owners import number_owners
 from flame.data.pictures import decode
 from flame.data.splits import split_named
@@ -66,7 +68,7 @@ class DecodedImages:
 
 @dataclass(frozen=True)
 class ImageRequest:
-    """Which images are wanted. The first four fields are settings of the task.
+    """Which images are wanted. All fields but `fitted` are settings of the task.
 
     fitted: names the `fit` that gives them a common size; None for none.
     """
@@ -76,6 +78,7 @@ class ImageRequest:
     label: str | None = None
     size: int | None = None
     fitted: str | None = None
+    split: str | None = None
 
     def stored(self) -> DecodedImages | None:
         """Return the images if today's code has decoded them."""
@@ -106,7 +109,7 @@ class ImageRequest:
             return found
         files = self._listing()
         try:
-            source = find_source(self.data, self.image, self.label)
+            source = find_source(self.data, self.image, self.label, self.split)
         except ConfigError as error:
             if is_folder(self.data) or (older := self.stored_by_any_code()) is None:
                 raise
@@ -146,7 +149,7 @@ class ImageRequest:
     def _stem(self) -> Path:
         """How the folders of all code begin. It is the whole name of that of flame 0.7."""
         data = str(Path(self.data).expanduser().resolve()) if is_folder(self.data) else self.data
-        key = repr((1, data, self.image, self.label, self.size, self.fitted))
+        key = repr((1, data, self.image, self.label, self.size, self.fitted)) + (self.split or "")
         digest = blake2b(key.encode(), digest_size=6).hexdigest()
         # Hidden, so that it is no part of a data set in the folder of data itself.
         return data_folder() / ".decoded" / f"{name_part(Path(data).name)}-{digest}"
@@ -177,7 +180,7 @@ def _decode(
     if not tested:
         trained = splits["train"]
         splits["train"], splits["test"] = (trained[part] for part in nine_to_one(len(trained)))
-    pixels = _pixels(used, is_labelled, size, fit)
+    pixels = _pixels(used, is_labelled, size, fit, source.doubts.append)
     columns = pl.concat([split.columns for split in used])
     hasher = blake2b(repr(pixels.shape).encode(), digest_size=16)
     for array in (pixels, labels, *splits.values()):
@@ -235,17 +238,26 @@ def _pixels(
     is_labelled: list[bool],
     size: int | None,
     fit: Callable[[Image], Image] | None,
+    say: Say,
 ) -> NDArray[np.uint8]:
     if size is None and all(isinstance(split.images, np.ndarray) for split in used):
         return np.concatenate([np.asarray(split.images) for split in used])
     files = compress(chain.from_iterable(split.images for split in used), is_labelled)
     shown = track(files, "decoding the images", sum(is_labelled))
-    return decode(shown, (size, size) if size else None, fit)
+    return decode(shown, (size, size) if size else None, fit, say)
 
 
 def _doubts(
     origin: str, classes: list[str], labels: NDArray[np.int64], splits: dict[str, Any]
 ) -> Iterator[str]:
+    usual = {spelling(name): name for name in classes}
+    twins = [name for name in classes if usual[spelling(name)] != name]
+    is_alphabet = len(twins) > 10 and all(len(name) == 1 for name in twins)  # as in EMNIST
+    if twins and not is_alphabet:
+        yield (
+            f"`{twins[0]}` and `{usual[spelling(twins[0])]}` are two classes of {origin}; if they"
+            " are one, spell all labels alike"
+        )
     if len(untrained := np.setdiff1d(labels[splits["test"]], labels[splits["train"]])):
         yield (
             f"{len(untrained)} classes of {origin}, such as `{classes[untrained[0]]}`, have test"

@@ -1,25 +1,34 @@
 """Finds the images and the labels of a data set, without decoding them."""
 
+import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
-from glob import iglob
 from pathlib import Path
 from typing import Any
 
 import polars as pl
-from PIL.Image import registered_extensions
 
 from flame.data.downloads import NAME
-from flame.data.files import silent
+from flame.data.files import Say, silent
 from flame.data.hub import load_splits
+from flame.data.images import file_table
 from flame.data.images.benchmarks import BENCHMARKS, benchmark_of
-from flame.data.pictures import OF_SYSTEMS, pictures_in
+from flame.data.images.columns import (
+    LABELS,
+    choose,
+    first_values,
+    rows_by_split,
+    spelled_as,
+    splits_in,
+)
+from flame.data.images.file_table import FILE, METADATA, SPLIT
 from flame.data.splits import split_named
 from flame.errors import ConfigError, nearest
 
-OF_DATASETS = ("*.parquet", "*.arrow", "metadata.csv", "metadata.jsonl")
+OF_DATASETS = (".parquet", ".arrow")
 """A folder with such a file is read by the `datasets` library."""
-LABELS = ("label", "labels", "class", "target", "y")
+CARD = re.compile(rb"^(configs|dataset_info):", re.MULTILINE)
+"""So are metadata beside a README that declares their splits or classes in this way."""
 
 
 @dataclass
@@ -57,16 +66,15 @@ def is_folder(data: str) -> bool:
     return data not in BENCHMARKS and Path(data).expanduser().is_dir()
 
 
-def find_source(data: str, image: str | None, label: str | None) -> ImageSource:
+def find_source(
+    data: str, image: str | None, label: str | None, split: str | None = None
+) -> ImageSource:
     """Return what the task's settings of these names stand for. Raises ConfigError."""
     if is_folder(data):
-        folder = Path(data).expanduser()
-        # Unlike `rglob`, this skips hidden folders, such as that of flame's decoded images.
-        if any(any(iglob(f"**/{each}", root_dir=folder, recursive=True)) for each in OF_DATASETS):
-            return _of_library(str(folder), image, label)
-        _refuse_columns(data, image, label)
-        return _of_class_folders(folder)
+        return _of_folder(Path(data).expanduser(), image, label, split)
     if data in BENCHMARKS:
+        if split is not None:
+            raise ConfigError(f"`{data}` has no column of splits", "remove `task.split`")
         return _of_benchmark(data, image, label)
     if "/" not in data or not NAME.fullmatch(data.partition(":")[0]) or Path(data).exists():
         raise ConfigError(
@@ -75,7 +83,7 @@ def find_source(data: str, image: str | None, label: str | None) -> ImageSource:
             f" {', '.join(BENCHMARKS)}",
         )
     known = benchmark_of(data)
-    return _of_library(data, image, label or (known.label if known else None))
+    return _of_library(data, image, label or (known.label if known else None), split)
 
 
 def _of_benchmark(data: str, image: str | None, label: str | None) -> ImageSource:
@@ -101,49 +109,120 @@ def _refuse_columns(data: str, image: str | None, label: str | None) -> None:
         raise ConfigError(f"`{data}` has no columns to choose", "remove `image` and `label`")
 
 
-# ---- a folder for each class
+# ---- a local folder
 
 
-def _of_class_folders(folder: Path) -> ImageSource:
-    """A folder is a split only if it has folders itself: `train` is also a class of vehicles."""
-    entries = _visible_in(folder)
-    splits = [each for each in entries if split_named(each) and _has_folders(each)]
+def _of_folder(
+    folder: Path, image: str | None, label: str | None, split: str | None
+) -> ImageSource:
+    names, card = file_table.names_in(folder), folder / "README.md"
+    has_metadata = any(Path(each).name in METADATA for each in names)
+    has_card = has_metadata and card.is_file() and CARD.search(card.read_bytes())
+    if has_card or any(each.endswith(OF_DATASETS) for each in names):
+        return _of_library(str(folder), image, label, split)
     found = ImageSource(f"`{folder}`", {})
-    for name, place in ({each.name: each for each in splits} or {"train": folder}).items():
-        files, labels = pictures_in(place)
-        found.splits[name] = ImageSplit(files, [*labels])
-        if all(split_named(Path(label)) for label in {*labels}):
-            raise ConfigError(
-                f"the images in `{files[0].parent}` have no class",
-                "put those of each class into a folder of its own, inside that of their split",
-            )
-    unused = [each for each in entries if each not in splits and (splits or each.is_file())]
-    unused += [each for split in splits for each in _visible_in(split) if each.is_file()]
-    if unused := [each for each in unused if each.is_dir() or _is_image(each)]:
-        more = f" and {len(unused) - 1} more are" if unused[1:] else " is"
-        found.doubts.append(f"`{unused[0]}`{more} left out, as no folder of a class has it")
+    say = found.doubts.append
+    if has_metadata:
+        table = file_table.of_metadata(folder, names, image, say)
+    else:
+        _refuse_columns(str(folder), image, None)
+        table = file_table.of_class_folders(folder, say)
+    levels = file_table.levels_of(table[FILE]).drop(table.columns, strict=False)
+    table = table.hstack(levels)
+    is_above = has_metadata and file_table.lies_above_splits(names)
+    columns = table.drop(FILE, SPLIT).columns
+    likely = [each for each in columns if each.lower() in LABELS]
+    if label in (None, "label") and (is_above or not has_metadata):
+        likely, label = spelled_as("label", columns) or likely, None
+        if len(likely) != 1:
+            label = _level_of_classes(folder, table, levels.columns, say, takes_last=is_above)
+    label = choose(str(folder), "label", label, likely, columns)
+    if missing := table[label].null_count():
+        say(f"{missing} images of `{folder}` have no label, and are left out")
+    table = table.drop_nulls(label)
+    if is_above:
+        found.classes = _in_order_of_folders(table[label], table["folder"])
+    for name, rows in _by_split(folder, table, label, split, say).items():
+        files, labels = [folder / each for each in rows[FILE]], rows[label].to_list()
+        labels = [None] * len(labels) if {*labels} <= {"-1", "-1.0"} else labels
+        found.splits[name] = ImageSplit(files, labels, rows.select(columns))
+    if label in levels.columns:
+        _leave_out_unsorted(found)
     return found
 
 
-def _visible_in(folder: Path) -> list[Path]:
-    return sorted(each for each in folder.glob("[!.]*") if each.name not in OF_SYSTEMS)
+def _level_of_classes(
+    folder: Path, table: pl.DataFrame, levels: list[str], say: Say, *, takes_last: bool
+) -> str:
+    """Return the first level that varies and names no splits, and point out the others."""
+    held_out = [each for each in table[SPLIT].drop_nulls().unique() if not _is_train(each)]
+    trained = table.filter(~pl.col(SPLIT).is_in(held_out).fill_null(False))
+    trained = trained if trained.height else table
+    values = {each: trained[each].drop_nulls().unique() for each in levels if each != "folder"}
+    named = [each for each in values if not all(split_named(Path(name)) for name in values[each])]
+    if not named:
+        raise ConfigError(
+            f"the images in `{(folder / trained[FILE][0]).parent}` have no class",
+            "put those of each class into a folder of its own, inside that of their split, or name"
+            " the columns of their `metadata.csv` in `task.image` and `task.label`",
+        )
+    varied = [each for each in named if len(values[each]) > 1] or named[:1]
+    chosen = varied.pop(-1 if takes_last else 0)
+    others = [*varied, *table.drop(FILE, SPLIT, *levels).columns]
+    if others:
+        listed = " or ".join(f"`{each}` ({first_values(trained[each])})" for each in others[:5])
+        say(
+            f"the classes of `{folder}` are taken to be `{chosen}`"
+            f" ({first_values(trained[chosen])}), but may be {listed}; say which in `task.label`"
+        )
+    return "folder" if takes_last and chosen == named[-1] else chosen
 
 
-def _has_folders(folder: Path) -> bool:
-    return any(map(Path.is_dir, _visible_in(folder)))
+def _in_order_of_folders(labels: pl.Series, folders: pl.Series) -> list[str]:
+    """Return the classes if each has one folder, in the order of these, as `datasets` has them."""
+    pairs = sorted({*zip(folders.fill_null(""), labels, strict=True)})
+    are_alike = len(pairs) == labels.n_unique() == folders.n_unique()
+    return [label for _, label in pairs] if are_alike else []
 
 
-def _is_image(file: Path) -> bool:
-    return file.suffix.lower() in registered_extensions()
+def _by_split(
+    folder: Path, table: pl.DataFrame, label: str, split: str | None, say: Say
+) -> dict[str, pl.DataFrame]:
+    """Folders for several splits come before a column."""
+    splits: pl.Series | None = table[SPLIT] if table[SPLIT].count() else None
+    if split or table[SPLIT].n_unique() == 1:
+        column = splits_in(str(folder), table.drop(FILE, SPLIT, label), split, say)
+        splits = splits if column is None else column
+    if splits is None:
+        return {"train": table}
+    return {name: table[rows] for name, rows in rows_by_split(str(folder), splits, say).items()}
+
+
+def _leave_out_unsorted(source: ImageSource) -> None:
+    """A folder such as `test/images` is no class."""
+    splits = source.splits
+    trained = {label for name in filter(_is_train, splits) for label in splits[name].labels}
+    for name in [each for each in splits if trained and trained.isdisjoint(splits[each].labels)]:
+        source.doubts.append(
+            f"the split `{name}` of {source.origin} is left out, since its folders, such as"
+            f" `{splits.pop(name).labels[0]}`, are no classes of the training images; to use it,"
+            " sort its images into a folder for each class"
+        )
+
+
+def _is_train(name: str) -> bool:
+    return split_named(Path(name)) == "train"
 
 
 # ---- the `datasets` library
 
 
-def _of_library(name: str, image: str | None, label: str | None) -> ImageSource:
+def _of_library(
+    name: str, image: str | None, label: str | None, split: str | None = None
+) -> ImageSource:
     splits = load_splits(name, silent)  # which says if the library is missing
 
-    from datasets import ClassLabel, Image, Value
+    from datasets import ClassLabel, Image, Value, concatenate_datasets
 
     features = next(iter(splits.values())).features
 
@@ -152,33 +231,21 @@ def _of_library(name: str, image: str | None, label: str | None) -> ImageSource:
 
     scalars = having(ClassLabel | Value)
     likely = [each for each in scalars if each in having(ClassLabel) or each.lower() in LABELS]
-    image = _choose(name, "image", image, having(Image), having(Image))
-    label = _choose(name, "label", label, likely, scalars)
+    image = choose(name, "image", image, having(Image), having(Image))
+    label = choose(name, "label", label, likely, scalars)
     found = ImageSource(f"`{name}`", {}, getattr(features[label], "names", ()))
-    for split, rows in splits.items():
+    if split or len(splits) == 1:
+        whole, say = concatenate_datasets([*splits.values()]), found.doubts.append
+        others = whole.select_columns(scalars).to_polars().drop(label)
+        if (column := splits_in(name, others, split, say)) is not None:
+            parts = rows_by_split(name, column, say)
+            splits = {part: whole.select(rows) for part, rows in parts.items()}
+    for part, rows in splits.items():
         columns = rows.select_columns(scalars).to_polars()
         labels = _class_names(columns[label], rows.features[label])
         files = rows.select_columns(image).cast_column(image, Image(decode=False))
-        found.splits[str(split)] = ImageSplit(_contents(files, image), labels, columns)
+        found.splits[str(part)] = ImageSplit(_contents(files, image), labels, columns)
     return found
-
-
-def _choose(
-    name: str, setting: str, given: str | None, likely: list[str], possible: list[str]
-) -> str:
-    """Return the column that is given, or else the only likely one."""
-    if given in possible or (given is None and len(likely) == 1):
-        return given or likely[0]
-    if not possible:
-        raise ConfigError(
-            f"`{name}` has no column of {setting}s",
-            "give a data set whose features are an `Image` and a class for it",
-        )
-    what = (
-        f"has no column `{given}` of {setting}s" if given else f"doesn't say which is the {setting}"
-    )
-    choices = possible if given or not likely else likely
-    raise ConfigError(f"`{name}` {what}", f"set `task.{setting}` to one of {', '.join(choices)}")
 
 
 def _class_names(column: pl.Series, feature: Any) -> list[str | None]:

@@ -15,6 +15,7 @@ from torch import Tensor
 from flame.core.population import InTurn
 from flame.data.augment import crop_and_flip
 from flame.data.images.benchmarks import BENCHMARKS, benchmark_of, usual_name
+from flame.data.images.columns import first_values, spelled_as
 from flame.data.images.decoded import DecodedImages
 from flame.data.owners import doubts_about
 from flame.errors import ConfigError
@@ -108,6 +109,7 @@ class ImageData(Data):
         parts = [
             f"{len(images.splits['train'])} training and {len(images.splits['test'])} test images"
             f" of {' x '.join(map(str, images.pixels.shape[1:]))} in {len(images.classes)} classes",
+            f"({first_values(pl.Series(images.classes))})",
             f"from {images.origin}",
         ]
         return f"{' '.join(parts)}; {preprocessing}; {changes}"
@@ -123,12 +125,12 @@ class ImageData(Data):
         rule, columns = self._setting.partition, self.images.columns
         if not isinstance(rule, Column):
             return {}
-        if rule.by not in columns.columns:
+        if len(named := spelled_as(rule.by, columns.columns)) != 1:
             raise ConfigError(
                 f"`{self._task.data}` has no column `{rule.by}`",
                 f"set `partition.by` to one of {', '.join(columns.columns)}"
                 if columns.width
                 else "use another `partition`, such as `dirichlet`",
             )
-        owners = columns[rule.by].gather(self.images.splits["train"])
+        owners = columns[named[0]].gather(self.images.splits["train"])
         return {rule.by: owners.cast(pl.String).fill_null("").to_numpy()}

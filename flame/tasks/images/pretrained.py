@@ -46,7 +46,7 @@ class OpenPretrained(OpenImages, TunedTask):
         classes = dict(enumerate(images.classes))
         tuned = Tuned(pretrained, processor, "ImageClassification", lora, setting, id2label=classes)
         if task.trainable == "head":
-            tuned.module.base_model.requires_grad_(False)
+            _body_of(tuned.module, task.model).requires_grad_(False)
         for part in tuned.module.modules():
             if isinstance(part, _NormBase) and is_frozen(part):
                 part.register_forward_pre_hook(_keep_statistics)
@@ -71,6 +71,15 @@ class OpenPretrained(OpenImages, TunedTask):
                 f"`{model}` fails on these images: {' '.join(str(error).split())[:200]}",
                 "use another model",
             ) from error
+
+
+def _body_of(classifier: Any, model: str) -> Any:
+    """Return all but the head. CLIP and SigLIP call the whole classifier their `base_model`."""
+    if classifier.base_model is not classifier:
+        return classifier.base_model
+    if not hasattr(classifier, "vision_model"):
+        raise ConfigError(f"the head of `{model}` can't be found", "use another `task.trainable`")
+    return classifier.vision_model
 
 
 def _locate(model: str) -> Pretrained:
@@ -99,7 +108,7 @@ def _settings(processor: Any) -> str:
 
 def _images_for(task: ImageSettings, processor: Any) -> tuple[DecodedImages, dict[str, bool]]:
     """Return the images, and the options with which the processor finishes them."""
-    whole = ImageRequest(task.data, task.image, task.label, task.size)
+    whole = ImageRequest(task.data, task.image, task.label, task.size, split=task.split)
     fitted = replace(whole, fitted=_settings(processor))
     if fitted.stored_by_any_code() is None:
         with suppress(MixedSizes):

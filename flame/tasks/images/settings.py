@@ -21,7 +21,8 @@ class ImageSettings(Policy):
         Hugging Face, or its directory.
     norm: of `resnet18` and `resnet20`. `group` has two groups, and no statistics to average.
     trainable: of a pretrained classifier: `all` parameters, the `head`, or LoRA and the head.
-    image, label: the columns, if several fit.
+    image, label, split: the columns, if several fit. The levels of a folder are the columns
+        `folder_1`, `folder_2` and so on, and `folder` is the one that has the file.
     size: scale the images to so many pixels each way; None leaves them as they are.
     augment: crop and flip the images of local training at random. None does so for CIFAR and Tiny
         ImageNet.
@@ -36,6 +37,7 @@ class ImageSettings(Policy):
     trainable: PeftLora | Literal["all", "head"] = "all"
     image: str | None = None
     label: str | None = None
+    split: str | None = None
     size: PositiveInt | None = None
     augment: bool | None = None
     normalize: bool = True

@@ -11,6 +11,7 @@ from safetensors.torch import load_file
 
 import flame
 from flame import networks
+from flame.data.corpus import nine_to_one
 from flame.launch.results.exporting import export_model
 from flame.runtime.compute.learner import Learner
 from tests.tasks.images import plain
@@ -71,6 +72,19 @@ def test_a_network_trains_as_in_a_plain_loop(task, digits):
     assert_like_a_plain_loop(condition(task | {"augment": True}), splits, padding=2)
 
 
+def test_each_domain_is_a_client_as_in_a_plain_loop(digits):
+    x, y = digits["train"]
+    domains = write_folders(Path("set"), {"ink": (x[:25], y[:25]), "pen": (x[25:], y[25:])})
+    x, y = map(torch.cat, zip(*domains, strict=True))
+    train, test = nine_to_one(len(y))
+    of = condition({"label": "folder_2"}, partition={"type": "column", "by": "folder_1"})
+    task = Learner(of).task
+    owned = [sorted(train[task.rows(client)]) for client in of.nodes]
+    assert owned == [[*train[train < 25]], [*train[train >= 25]]]
+    assert "in 10 classes (0, 1, 2, 3, ...)" in task.facts.summary
+    assert_like_a_plain_loop(of, [(x[train], y[train]), (x[test], y[test])])
+
+
 def test_the_saved_weights_fit_the_network_of_that_name(digits):
     (_, (x, y)) = write_folders(Path("set"), digits)
     task = {"model": "resnet20", "normalize": False}
@@ -93,6 +107,9 @@ def publish(kind):
     config = hf.ViTConfig(image_size=24, intermediate_size=16, **sizes)
     if kind == "resnet":
         config = hf.ResNetConfig(embedding_size=4, hidden_sizes=[8], depths=[1], layer_type="basic")
+    if kind in ("clip", "siglip"):
+        vision = sizes | {"image_size": 24, "intermediate_size": 16}
+        config = hf.AutoConfig.for_model(kind, vision_config=vision)
     config.num_labels = 10
     hf.AutoModelForImageClassification.from_config(config).save_pretrained(kind)
     processor = {
@@ -102,6 +119,16 @@ def publish(kind):
     }
     Path(kind, "preprocessor_config.json").write_text(json.dumps(processor))
     return hf.AutoImageProcessor.from_pretrained(kind, backend="pil")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("kind", ["clip", "siglip"])
+def test_the_head_of_a_contrastive_model_trains(kind, digits):
+    write_folders(Path("set"), digits)
+    publish(kind)
+    run = flame.run(condition({"model": kind, "trainable": "head"}))
+    assert {*load_file(run.path / "model.safetensors")} == {"classifier.weight", "classifier.bias"}
+    assert run.frame("agg_round")["model"].n_unique() == 3
 
 
 @pytest.mark.slow
