@@ -28,6 +28,7 @@ def seconds_of_work(baseline, **delays):
         ("fluxtune", {}, [5, 9]),
         ("fluxtune", {"factor": 2}, [5, 5]),
         ("fwdllm", {}, [1, 9]),
+        ("fwdllm", {"floor": 4, "factor": 2}, [2, 4.5]),
         ("fwdllm", {"factor": 4}, [0.5, 2.25]),
         ("backprop", {"factor": 4}, [0.75, 2.25]),
         ("fwdllm", {"factor": 10, "per_pass": {}}, [0.5, 1.8]),

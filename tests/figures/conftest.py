@@ -56,6 +56,7 @@ FIGURES: dict[str, dict[str, Any]] = {
     "traffic": {"family": "bytes"},
     "busy": {"family": "busy"},
     "engaged": {"family": "engagements"},
+    "took-part": {"family": "participation"},
     "rules": {"family": "commit_rules"},
     "stays": {"family": "sessions"},
     "decay": {"family": "variance", "least": 1},

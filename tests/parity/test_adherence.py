@@ -17,6 +17,7 @@ from flame.policies.select import oort
 from flame.policies.server_opt import Sgd
 from flame.policies.sizes import VarTracking
 from flame.policies.staleness import SameBin
+from flame.roles import aggregator
 from flame.roles.active_policies import ActivePolicies
 from flame.roles.cycle import Cycle
 from flame.roles.roster import Roster
@@ -188,6 +189,16 @@ BUGS = {
         PACED,
         (oort, "advance_pacer", counts_faster),
         "`pacer_counts: commits`",
+    ),
+    "slots stay taken until the close": (
+        FLUXTUNE,
+        (Roster, "vacate", lambda self, row, frees_trainer: None),
+        "`refill: at_arrival_distinct`",
+    ),
+    "a client doesn't wait for the close": (
+        FLUXTUNE,
+        (aggregator, "frees_trainer_at_arrival", lambda condition: True),
+        "at most one assignment at a time",
     ),
     "the pacer never moves": (
         PACED,
