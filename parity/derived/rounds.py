@@ -7,6 +7,7 @@ import numpy as np
 import polars as pl
 
 from flame.config import rounds
+from flame.config.condition import Availability, Population
 from flame.core.time import in_seconds, seconds
 from parity.derived.ledger import ledger_of
 from parity.derived.schedule import is_scheduled, wrong_decisions
@@ -52,6 +53,27 @@ def wrong_refills(run: Run) -> Iterator[str]:
     wrong = sent.with_columns(taken=taken).filter(pl.col("taken") != pl.col("in_flight"))
     for _, key, found, wanted in wrong.iter_rows():
         yield f"id {key}: {found} slots in use, but `refill: {run.condition.refill}` gives {wanted}"
+    if rounds.frees_slot_at_arrival(run.condition) and _fills_at_once(run):
+        yield from _idle_slots(run)
+
+
+def _fills_at_once(run: Run) -> bool:
+    """Whether a free trainer stays free, and nothing else can keep a free slot empty."""
+    condition = run.condition
+    is_steady = condition.availability == Availability() and condition.population == Population()
+    is_plain = condition.sizes.type == "static" and not condition.changes and not is_scheduled(run)
+    takes_any = condition.select.type in ("all", "random", "fedbuff", "oort", "async_oort")
+    return is_steady and is_plain and takes_any and run.frame("intrusion").is_empty()
+
+
+def _idle_slots(run: Run) -> Iterator[str]:
+    """Between two updates there must be a selection, if the one before has left a trainer free."""
+    chosen = run.frame("selection", "_seq", "eligible", "chosen").sort("_seq")
+    spare = chosen.select(last="_seq", spare=pl.col("eligible") > pl.col("chosen").list.len())
+    updates = run.frame("accepted", "_seq", "id").sort("_seq")
+    updates = updates.join_asof(spare, left_on="_seq", right_on="last")
+    for key in updates.filter("spare", pl.col("last") == pl.col("last").shift(-1))["id"]:
+        yield f"id {key}: its slot stayed idle, in spite of `refill: {run.condition.refill}`"
 
 
 def _late_members(run: Run) -> Counter[int]:

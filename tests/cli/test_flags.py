@@ -9,6 +9,7 @@ from flame.cli.screens import follow
 from flame.config import Condition
 from flame.config.experiments import Experiments
 from flame.launch.preflight import flags
+from flame.launch.preflight.stopping import stopping
 from flame.telemetry.rundir import RunName
 from tests.cli.fixtures import SECTIONS
 
@@ -30,12 +31,16 @@ PLATEAU = {"type": "plateau", "patience": 3, "eps": 0.15}
 
 @pytest.mark.parametrize(
     ("policy", "rules"),
-    [("off", [GATE]), ("fixed_cap", [GATE, CAP]), ("plateau", [GATE, PLATEAU, CAP])],
+    [("off", [GATE, CAP]), ("fixed_cap", [GATE, CAP]), ("plateau", [GATE, PLATEAU, CAP])],
 )
 def test_a_stopping_policy_keeps_the_numbers_of_the_baseline(
     policy: str, rules: list[dict[str, Any]]
 ) -> None:
     assert commit(var_stopping_policy=policy) == rules
+
+
+def test_the_policy_off_removes_the_plateau_rule_and_adds_no_cap() -> None:
+    assert stopping("off", "")([GATE, PLATEAU]) == [GATE]
 
 
 def test_settings_apply_to_the_policy_in_any_order_of_the_flags() -> None:

@@ -65,6 +65,7 @@ def planned(flame, monkeypatch):
         ("--k 2", "goal=2"),
         ("--max-runtime-s 60", "stop.runtime_s=60"),
         ("--delay-divisor 4", "delays.factor=4"),
+        ("--delay-floor 4", "delays.floor=4"),
         ("--min-initial-trainers 5", "limits.min_trainers=5"),
         ("--sim-wall-ceiling-h 0.5", "stop.wall_s=1800"),
         (
@@ -83,14 +84,14 @@ def test_asynchronous_baselines_have_their_own_concurrency(planned):
 
 
 def test_a_gate_without_a_cap_needs_no_force_and_the_trace_is_explained(flame):
-    flags = "--var-stopping-policy off --var-threshold 1 --avail-trace mobiperf_2st"
+    flags = '--set commit=[{"type":"variance","threshold":1}] --avail-trace mobiperf_2st'
     result = flame("run", "small", "--only", "gated", "--dry-run", *flags.split())
     assert result.exit_code == 0, result.output
     assert "fitted to `mobiperf_*`" in result.output
 
 
 @pytest.mark.parametrize(
-    "flags", ["--k", "--num-gpus x", "--avail-traces syn_0,syn_20", "--delay-floor 4"]
+    "flags", ["--k", "--num-gpus x", "--avail-traces syn_0,syn_20", "--min-initial-frac 1"]
 )
 def test_what_cannot_be_rewritten_is_refused_by_its_own_name(refused, flags):
     refused(["run", "small", *flags.split()], flags.split()[0])

@@ -50,10 +50,10 @@ def test_passes_that_are_unknown_cannot_be_timed():
 
 
 @pytest.mark.parametrize("run_set", [*SETS, "original-ablation-small"])
-def test_only_the_plateau_rule_comes_with_a_cap(run_set):
+def test_only_the_gate_of_fluxtune_has_a_cap(run_set):
     for resolved in shipped().resolve(run_set):
         rules = {rule.type: rule for rule in resolved.condition.commit}
-        assert ("cap" in rules) == ("plateau" in rules)
+        assert ("cap" in rules) == ("variance" in rules and "fluxtune" in resolved.condition.name)
         assert "pool_size" in rules or rules["variance"].weighted
 
 

@@ -11,7 +11,7 @@ from flame.policies.commit import Cap, Plateau, Variance
 from flame.policies.commit.view import BinView, first_match
 from flame.policies.rate.view import RateView
 from flame.vectors import half_variance
-from tests.policies.test_oort import Node, seen, view
+from tests.policies.oort_views import Node, seen, view
 
 FLUXTUNE = flame.Condition(baseline="fluxtune", stop={"cycles": 1})
 

@@ -1,7 +1,6 @@
 """Oort's selection: each term by hand, and the whole rule against a naive implementation."""
 
 from collections import Counter
-from collections.abc import Sequence
 from dataclasses import dataclass, field
 from itertools import permutations
 from math import inf, log, sqrt
@@ -17,9 +16,8 @@ from pydantic import ValidationError
 from scipy.stats import chisquare
 
 from flame.config import Condition
-from flame.core.progress import Progress
 from flame.core.rng import derive
-from flame.policies.select import AsyncOort, FedBuff, Oort, Random, SelectView
+from flame.policies.select import AsyncOort, FedBuff, Oort, Random
 from flame.policies.select.draw import draw_places
 from flame.policies.select.oort import (
     How,
@@ -44,39 +42,7 @@ from tests.determinism import study
 from tests.determinism.conditions import random_condition
 from tests.determinism.digests import condition, digest, simulate
 from tests.determinism.trace import Trace, difference
-
-
-@dataclass
-class Node:
-    """What the aggregator knows of a trainer."""
-
-    duration: int = 1
-    utility: float = 0.0
-    last: int = 0
-    count: int = 0
-
-
-def seen(utility: float, *, last: int = 0, duration: int = 1, count: int = 1) -> Node:
-    return Node(duration, utility, last, count)
-
-
-def view(
-    nodes: dict[str, Node],
-    *,
-    cycle: int = 0,
-    free: Sequence[str] | None = None,
-    ordinal: int = 0,
-    seed: int = 1,
-) -> SelectView:
-    unexplored = sum(node.count == 0 for node in nodes.values())
-    return SelectView(
-        list(nodes) if free is None else free,
-        Progress(cycle=cycle),
-        seed,
-        ordinal,
-        nodes,
-        unexplored,
-    )
+from tests.policies.oort_views import Node, seen, view
 
 
 def scores(

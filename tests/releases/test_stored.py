@@ -103,6 +103,24 @@ def test_an_interrupted_run_goes_on_and_pairs_with_a_new_one(stored, kind):
 
 RETUNED = {"comparison": ["server_opt"], "comparison-delays": ["server_opt", "stop"]}
 """The settings of shipped experiments that 0.6 chose on the test rows, as the changelog says."""
+OORT_OF_0_7 = {
+    "percentile": 30.0,
+    "percentile_of": "all",
+    "pacer_counts": "cycles",
+    "epsilon_decay": 0.98,
+    "rounding": "fair",
+}
+
+
+def schedule_of_0_7(condition):
+    """Return what the changelog says to set in a baseline whose schedule was corrected."""
+    if condition.name == "fedbuff_forward":
+        return {"refill": "at_close"}
+    if not condition.name.startswith(("fluxtune", "felix", "async_oort")):
+        return {}
+    is_oort = condition.select.type == "async_oort"
+    select = condition.select.model_copy(update=OORT_OF_0_7 if is_oort else {})
+    return {"refill": "at_close", "dropouts": "wait", "select": select}
 
 
 @pytest.mark.warns("is deprecated; use", release="40803a5")
@@ -115,6 +133,7 @@ def test_its_run_sets_mean_what_they_meant(stored):
             (stored / "condition.json").write_text(json.dumps(then))
             run = RunDir(stored)
             as_then = {key: getattr(run.condition, key) for key in RETUNED.get(name, ())}
+            as_then |= schedule_of_0_7(now.condition)
             today = now.condition.model_copy(update=as_then) if as_then else now.condition
             assert run_fp(today) == run.run_fp, (name, today.baseline)
 

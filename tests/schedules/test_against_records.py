@@ -18,9 +18,9 @@ def test_fluxtune_takes_the_recorded_time():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("wrong", [{"refill": "at_close"}, {"select": {"pacer_counts": "cycles"}}])
-def test_another_schedule_misses_the_record(wrong):
-    assert FORTY_COMMITS.simulated_s(1, **wrong) > 1.1 * FORTY_COMMITS.seconds
+def test_a_pacer_that_counts_cycles_misses_the_record():
+    wrong = FORTY_COMMITS.simulated_s(1, select={"pacer_counts": "cycles"})
+    assert wrong > 1.1 * FORTY_COMMITS.seconds
 
 
 @pytest.mark.slow

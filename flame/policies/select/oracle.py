@@ -1,4 +1,4 @@
-"""The oracle: selects by the current utility of every trainer (a baseline of FluxTune).
+"""The oracle: selects by the current utility of every trainer.
 
 Other selectors use the utility that a trainer last reported. Here every free trainer is asked
 before each selection, which takes no modelled time. So this is an upper bound for selection by
