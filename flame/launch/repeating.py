@@ -6,6 +6,7 @@ from flame.config.fingerprint import run_fp
 from flame.config.world import World
 from flame.errors import ConfigError
 from flame.launch.carrying_out import Launch, run_set_of
+from flame.launch.corrections import corrected_costs, corrected_data
 from flame.launch.ended_run import Run
 from flame.launch.preflight.preparing import prepare
 from flame.launch.resuming import with_resources
@@ -58,7 +59,8 @@ def simulate_again(run: RunDir, world: World, runs: Path, ui: Ui) -> Run:
         differences = compare(origin_of(run), launch.origin, had_data=launch.learner.task.had_data)
         if differences.inputs:
             raise ConfigError(
-                f"`{run.label}` can't be repeated: it had {' and '.join(differences.inputs)}",
+                f"`{run.label}` can't be repeated: it had {' and '.join(differences.inputs)}"
+                + corrected_data(run, differences.inputs),
                 "give this project the run's data and pretrained model",
             )
         return start(launch, run_set_of(run), runs, for_sweep=is_of_sweep(run))
@@ -70,7 +72,7 @@ def judge(run: RunDir, again: RunDir) -> tuple[bool, str]:
     then, now = (each.telemetry.frame("agg_round")["model"].to_list() for each in (run, again))
     edits = flame_edits(run)
     other_code = [f"it was made with other code than today's ({edits})"] if edits else []
-    causes = "; ".join([*other_code, *other_host])
+    causes = "; ".join([*other_code, *corrected_costs(run), *other_host])
     if then != now[: len(then)]:
         same = next((n for n, model in enumerate(now) if then[n : n + 1] != [model]), len(now))
         cause = causes or "look for code that reads a clock or global state"
