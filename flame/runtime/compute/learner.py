@@ -49,6 +49,8 @@ from flame.methods.algorithm.wire import Wire
 from flame.methods.baselines.fedbn import FedBn
 from flame.methods.baselines.fedrep import FedRep
 from flame.methods.bins import OnBins
+from flame.methods.forward_gradient.estimators import CentralDifference
+from flame.methods.forward_gradient.rounding import rounding_warnings
 from flame.methods.local_sgd import LocalSgd
 from flame.methods.method import Answer, Bag, Given, Method
 from flame.methods.uploads import UNSENT
@@ -160,6 +162,11 @@ class Learner:
             if ([*outside(condition)] or self.facts.device != "cpu") and not is_tried_later:
                 self._try_task(client)
             condition.method.check(self.task, client)
+            estimator = getattr(condition.method, "estimator", None)
+            if self.facts.kernels == "int16" and isinstance(estimator, CentralDifference):
+                batch = self.task.objective(self.task.rows(client)[: condition.method.batch_size])
+                theta = vector(self.facts.init["theta"])
+                self.trial_warnings += rounding_warnings(batch, theta, estimator)
             if condition.streaming is not None and isinstance(condition.method, LocalSgd):
                 at_first = partial(condition.streaming.arrived, stamp=0, fewest=1)
                 self.trial_warnings += condition.method.streaming_risks(self.task, client, at_first)

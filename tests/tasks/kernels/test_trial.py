@@ -43,9 +43,9 @@ class Probe(flame.Task):
         return samples(1)
 
 
-def condition(task, kernels):
+def condition(task, kernels, method="local_sgd"):
     sizes = {"trainers": 2, "goal": 2, "concurrency": 2, "stop": {"commits": 2}}
-    return flame.Condition(task=task, method="local_sgd", kernels=kernels, **sizes)
+    return flame.Condition(task=task, method=method, kernels=kernels, **sizes)
 
 
 def test_a_product_that_is_wrong_missing_or_slow_fails(monkeypatch):
@@ -94,6 +94,22 @@ def test_a_run_records_its_fallback_and_learns_as_without(verdicts, tmp_path):
     losses = [run.curve()["loss"].to_list() for run in (fast, plain)]
     assert losses[0] != losses[1]
     assert losses[0] == pytest.approx(losses[1], rel=0.01)
+
+
+class BelowFrozen(Probe):
+    def model(self):
+        return nn.Sequential(nn.Linear(6, 16), nn.Linear(16, 2).requires_grad_(False))
+
+
+@pytest.mark.parametrize(("h", "warnings"), [(1e-2, 0), (2e-6, 1)])
+def test_a_step_that_is_lost_in_integers_is_named(verdicts, monkeypatch, h, warnings):
+    if why := integers.INT16.why_missing():
+        pytest.skip(why)
+    # That check refuses such a step only if its one probe happens to be far off.
+    monkeypatch.setattr("flame.methods.forward_gradient.self_check", lambda *_: None)
+    method = {"type": "forward_gradient", "estimator": {"type": "central_difference", "h": h}}
+    said = Learner(condition(BelowFrozen(), "int16", method)).trial_warnings
+    assert sum("of a central difference is rounding" in text for text in said) == warnings
 
 
 def test_a_setting_without_effect_is_noted(verdicts):
