@@ -8,7 +8,7 @@ It is found by pytest where flame is installed; else `-p flame.pytest_parity` lo
 `--parity-pin` writes the pins. Nothing of flame is imported before a test asks for it.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal
 
@@ -36,7 +36,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     group.addoption(
         "--parity-pin",
         action="store_true",
-        help="write the missing pins of `parity_ladder`, and renew those that don't hold",
+        help="write the missing pins, and renew those that don't hold",
     )
 
 
@@ -79,6 +79,36 @@ def parity_ladder(request: pytest.FixtureRequest, tmp_path: Path) -> Ladder:
         return result
 
     return ladder
+
+
+@pytest.fixture
+def parity_measures(request: pytest.FixtureRequest) -> Callable[..., None]:
+    """Call it with the runs of one arm: it holds what figures derive from them against a pin.
+
+    pinned: the file, relative to the test's folder.
+    target, window: costs are counted until so many evaluations in a row have reached this score.
+    rounding: the share by which numbers may differ.
+    """
+
+    def measures(
+        runs: "Sequence[Run]",
+        *,
+        pinned: Path | str,
+        target: float,
+        window: int = 1,
+        rounding: float = 1e-4,
+    ) -> None:
+        from flame.analysis.figure_numbers import figure_numbers
+        from flame.launch.pinning import renew_numbers, why_numbers_differ
+
+        pin = request.path.parent / pinned
+        numbers = figure_numbers([run.path for run in runs], target, window)
+        if changed := why_numbers_differ(pin, numbers, rounding):
+            if not request.config.getoption("--parity-pin"):
+                pytest.fail(changed, pytrace=False)
+            renew_numbers(pin, numbers)
+
+    return measures
 
 
 def _judge(

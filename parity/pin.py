@@ -131,17 +131,18 @@ def _last_line(run: Run) -> PinLine:
 
 def write_pin(path: Path, lines: Sequence[PinLine]) -> None:
     """Write the lines, with as many digits as a comparison needs."""
-    shortened = ({name: _short(name, value) for name, value in line.items()} for line in lines)
+    short = ({name: shortened(name, value) for name, value in line.items()} for line in lines)
     texts = (
         yaml.safe_dump(line, default_flow_style=True, sort_keys=False, width=sys.maxsize >> 32)
-        for line in shortened
+        for line in short
     )
     write_durably(path, (HEAD + "".join(f"- {text}" for text in texts)).encode())
 
 
-def _short(name: str, value: Any) -> Any:
+def shortened(name: str, value: Any) -> Any:
+    """Return the value or the list of a column with the digits that a pin keeps."""
     if isinstance(value, list):
-        return [_short(name, each) for each in value]
+        return [shortened(name, each) for each in value]
     if not isinstance(value, float):
         return value
     short = round(value, DIGITS) if name in TIMES else float(f"{value:.{DIGITS}g}")

@@ -9,9 +9,9 @@ A short real run of the toy is struck by a blow at a moment, N times each:
                have closed), end (the verdict is written; of a worker, which leaves before that: the
                last cycle has closed)
 
-Asked of each: no process is left 15 s after the launcher has ended, telemetry can be read, `flame
-status` gives a right verdict and finds no stray. Processes are found by a mark in their
-environment, so none is missed that was adopted.
+Asked of each: no process is left 15 s after the launcher has ended, telemetry can be read and has
+no needless repetition, `flame status` gives a right verdict and finds no stray. Processes are
+found by a mark in their environment, so none is missed that was adopted.
 """
 
 import argparse
@@ -34,6 +34,8 @@ import psutil
 from flame.errors import TelemetryError
 from flame.launch.folder.listing import verdict_of
 from flame.telemetry.rundir import RunDir
+from parity.evidence import Run
+from parity.invariants.repeats import check_repeats
 from tests.waiting import COMMAND_S
 
 MARK = "FLAME_KILL_MATRIX"
@@ -93,7 +95,7 @@ class Outcome:
     left: tuple[str, ...]
     gone_s: float
     closes: int | None
-    unreadable: str
+    telemetry_fault: str
 
     @property
     def faults(self) -> list[str]:
@@ -101,7 +103,7 @@ class Outcome:
         found = [f"left: {', '.join(self.left)}"] if self.left else []
         if self.verdict not in right(self.blow, self.moment):
             found.append(f"verdict {self.verdict}")
-        return [*found, f"telemetry: {self.unreadable}"] if self.unreadable else found
+        return [*found, f"telemetry: {self.telemetry_fault}"] if self.telemetry_fault else found
 
     def __str__(self) -> str:
         closes = "-" if self.closes is None else self.closes
@@ -238,7 +240,7 @@ def struck(blow: Blow, moment: str, folder: Path) -> Outcome:
         one.launcher.wait(COMMAND_S)
         there, gone_s = one.left()
         assert one.run is not None, (folder / "launcher.log").read_text()
-        closes, unreadable = _read(one.run)
+        closes, telemetry_fault = _read(one.run)
         return Outcome(
             blow,
             moment,
@@ -247,7 +249,7 @@ def struck(blow: Blow, moment: str, folder: Path) -> Outcome:
             tuple(map(_described, there)),
             gone_s,
             closes,
-            unreadable,
+            telemetry_fault,
         )
     finally:
         for process in [*one.processes()]:
@@ -261,8 +263,8 @@ def _read(run: Path) -> tuple[int | None, str]:
     if not any((run / "telemetry").glob("*.jsonl")):
         return None, ""
     try:
-        telemetry = RunDir(run).telemetry
-        return telemetry.frame("agg_round").height, ""
+        stored = Run("real", RunDir(run))
+        return stored.rounds.height, "; ".join(check_repeats(stored).faults)
     except TelemetryError as error:
         return None, str(error).partition("\n")[0]
 

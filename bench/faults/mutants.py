@@ -1,11 +1,13 @@
-"""Plants random bugs in the code that both worlds share, and counts those that the pins notice.
+"""Plants random bugs that change a paper's numbers, and counts those that the shipped gate fails.
 
-    python -m bench.faults.mutants [--count 40] [--seed 1]
+    python -m bench.faults.mutants [--count 30] [--seed 1] [--uncovered]
 
-A mutant changes one operator or constant, in a line that the three simulations of
-examples/fwdllm/test_gate.py execute. Mutants are drawn until `--count` of them have changed a run,
-which means any record but for measured times. Only the simulations are made and held against their
-pins, since such a bug leaves a pair equal. The exit code is 1 if one of these mutants passes.
+A mutant changes one operator or constant, in a line that `bench.faults.short_paper` executes. The
+`AREAS` take turns, and each draws until a mutant has changed a number of the figures. Mutants that
+raise an error don't count, since nobody could overlook them. The gate then makes its simulations
+with the mutant. Its pairs are left out, because such a bug leaves a pair equal.
+
+`--uncovered` lists instead the lines that the paper and `original-cpu` execute, but not the gate.
 """
 
 import argparse
@@ -14,30 +16,44 @@ import gc
 import os
 import pickle
 import random
-import re
 import resource
+import shutil
+import signal
+import traceback
 import warnings
 from collections import Counter
 from collections.abc import Callable, Iterator
 from importlib import import_module
-from itertools import zip_longest
+from itertools import cycle, islice
 from pathlib import Path
 from tempfile import TemporaryDirectory, TemporaryFile
 from types import CodeType, FunctionType
 from typing import Any, NamedTuple
 
 import coverage
+import pytest
 
-import flame
-from flame.launch.pinning import why_pin_fails, why_simulation_fails
-from flame.telemetry.rundir import RunDir
-from parity.explainer.earliest import MEASURED
-from parity.explainer.pinned import PIN_ROUNDING
+from bench.faults import short_paper
+from bench.faults.short_paper import ROOT
 
-ROOT = Path(__file__).parents[2]
-SHARED = ("core/*", "methods/*", "policies/*", "roles/*", "vectors.py")
-OF_THE_HOST = ("run_meta", "resource", "step_timing")
-CPU_S = 40
+AREAS = {
+    "rules": ("core/", "methods/", "policies/", "roles/", "vectors.py"),
+    "text task": ("tasks/",),
+    "devices": ("config/fleet/", "counting/", "hardware/"),
+    "measures": ("analysis/", "costs.py"),
+}
+SLOW_IMPORTS = (
+    "flame.counting.count",
+    "flame.figures.book",
+    "flame.launch.pinning",
+    "flame.launch.run",
+    "flame.tasks.text.classifier",
+    "transformers.models.auto.tokenization_auto",
+    "transformers.models.auto.modeling_auto",
+    "transformers.models.bert.modeling_bert",
+    "transformers.models.distilbert.modeling_distilbert",
+)
+CPU_S, MEMORY_BYTES = 60, 12 << 30
 SWAPS: dict[type, type] = {
     ast.Add: ast.Sub,
     ast.Sub: ast.Add,
@@ -54,7 +70,6 @@ SWAPS: dict[type, type] = {
     ast.Or: ast.And,
     ast.USub: ast.UAdd,
 }
-gate = import_module("flame.examples.fwdllm.test_gate")
 
 
 class Mutant(NamedTuple):
@@ -64,14 +79,6 @@ class Mutant(NamedTuple):
     function: int
     place: int
     line: int
-
-
-class Outcome(NamedTuple):
-    """Of one system. records: each with its cycle. pin, other: why the gate fails, if it does."""
-
-    records: list[tuple[int, Any]]
-    pin: str | None
-    other: str | None
 
 
 def mutate(node: ast.AST) -> bool:
@@ -131,28 +138,26 @@ def plant(mutant: Mutant) -> None:
             function.__code__ = changed[old.co_qualname]
 
 
-def run_gate(runs: str) -> Iterator[Outcome]:
-    for baseline, (settings, required) in gate.SYSTEMS.items():
-        condition = flame.Condition(baseline=baseline, **gate.SHARED, **settings)
-        path = flame.run(condition, runs=runs).path
-        records, closed = [], 0
-        for record in (line["record"] for line in RunDir(path).telemetry.lines()):
-            if record["kind"] not in OF_THE_HOST:
-                records.append((closed, {k: v for k, v in record.items() if k not in MEASURED}))
-                closed += record["kind"] == "agg_round"
-        pin = why_pin_fails(Path(gate.__file__).with_name(f"{baseline}.pin"), path, PIN_ROUNDING)
-        yield Outcome(records, pin, None if pin else why_simulation_fails(path, required))
+def in_a_child(work: Callable[[Path], Any], mutant: Mutant | None = None) -> Any:
+    """Return what `work` returns in a copy of this process, given an empty folder.
 
-
-def in_a_child(work: Callable[[str], Any]) -> Any:
-    """Return what `work` returns in a copy of this process; None if it raises or hangs."""
-    with TemporaryDirectory() as runs, TemporaryFile() as answer:
+    Returns None if it raises or hangs. This process computes nothing itself, since the threads of
+    polars don't survive a fork.
+    """
+    with TemporaryDirectory() as folder, TemporaryFile() as answer:
         if (child := os.fork()) == 0:
             try:
-                resource.setrlimit(resource.RLIMIT_CPU, (CPU_S, CPU_S))
-                os.dup2(os.open(os.devnull, os.O_WRONLY), 2)
-                answer.write(pickle.dumps(work(runs)))
+                if mutant is not None:
+                    resource.setrlimit(resource.RLIMIT_CPU, (CPU_S, CPU_S))
+                    resource.setrlimit(resource.RLIMIT_DATA, (MEMORY_BYTES, MEMORY_BYTES))
+                    signal.alarm(10 * CPU_S)
+                    for stream in (1, 2):
+                        os.dup2(os.open(os.devnull, os.O_WRONLY), stream)
+                    plant(mutant)
+                answer.write(pickle.dumps(work(Path(folder))))
                 answer.flush()
+            except Exception:
+                traceback.print_exc()
             finally:
                 os._exit(0)
         os.waitpid(child, 0)
@@ -160,62 +165,114 @@ def in_a_child(work: Callable[[str], Any]) -> Any:
         return pickle.loads(written) if (written := answer.read()) else None
 
 
-def executed_lines(runs: str) -> dict[str, set[int]]:
-    meter = coverage.Coverage(
-        None, config_file=False, include=[str(ROOT / "flame" / each) for each in SHARED]
-    )
-    with meter.collect():
-        list(run_gate(runs))
-    data = meter.get_data()
-    return {file: set(data.lines(file) or ()) for file in sorted(data.measured_files())}
+def executed_lines(work: Callable[[Path], Any]) -> dict[str, set[int]]:
+    def measured(folder: Path) -> dict[str, set[int]]:
+        meter = coverage.Coverage(None, config_file=False, include=[f"{ROOT}/flame/*"])
+        with meter.collect():
+            work(folder)
+        data = meter.get_data()
+        return {file: set(data.lines(file) or ()) for file in sorted(data.measured_files())}
+
+    return in_a_child(measured)
 
 
-def judge(mutant: Mutant, clean: list[Outcome]) -> tuple[str, str]:
-    """Return what became of a mutant, and a detail."""
-
-    def work(runs: str) -> tuple[str, str]:
-        plant(mutant)
-        verdict = "changed nothing", ""
-        for right, found in zip(clean, run_gate(runs), strict=True):
-            both = zip_longest(right.records, found.records)
-            if (first := next((one or two for one, two in both if one != two), None)) is None:
-                continue
-            where = f"`{first[1]['kind']}` in cycle {first[0]}"
-            if named := re.search(r"first at cycle (\d+)", found.pin or ""):
-                # An evaluation is recorded later than the cycle that made its model.
-                is_right = int(named[1]) == first[0] - (first[1]["kind"] == "agg_eval")
-                how = "the right" if is_right else "another"
-                return f"the pin fails, and names {how} cycle", f"{where}, named {named[1]}"
-            if found.other and "UNTESTED" not in found.other:
-                return "an invariant fails", found.other.partition("\n")[0]
-            verdict = "PASSES", where
-        return verdict
-
-    return in_a_child(work) or ("the gate raises an error", "")
+def area_of(file: str) -> str | None:
+    name = Path(file).relative_to(ROOT / "flame").as_posix()
+    return next((area for area, starts in AREAS.items() if name.startswith(starts)), None)
 
 
-def main() -> int:
+def gate_passes(folder: Path) -> bool:
+    options = ["-qx", "-k", "not both_worlds", "-p", "no:cacheprovider", f"--basetemp={folder}/t"]
+    return pytest.main([str(ROOT / "examples" / "fwdllm"), *options]) == 0
+
+
+class MutantTrial:
+    """Makes the clean paper in a folder. A mutant then repeats only the steps that it is in."""
+
+    def __init__(self, clean: Path) -> None:
+        self._clean = clean
+        in_a_child(lambda _: short_paper.prepare(clean))
+        runs = clean / "runs"
+        self._filling = executed_lines(lambda folder: short_paper.simulate(clean, folder))
+        self._simulating = executed_lines(lambda _: short_paper.simulate(clean, runs))
+        self._drawing = executed_lines(lambda _: short_paper.drawn_numbers(runs))
+        self._records = in_a_child(lambda _: short_paper.records(runs))
+        self._numbers = in_a_child(lambda _: short_paper.drawn_numbers(runs))
+        steps = (self._filling, self._simulating, self._drawing)
+        files = sorted({file for step in steps for file in step if area_of(file)})
+        self.lines = {file: {n for step in steps for n in step.get(file, ())} for file in files}
+
+    def changes_a_number(self, mutant: Mutant) -> bool | None:
+        """Return None if the paper can't be made."""
+        fills, simulates, draws = (
+            mutant.line in step.get(mutant.file, ())
+            for step in (self._filling, self._simulating, self._drawing)
+        )
+
+        def work(folder: Path) -> bool:
+            runs = self._clean / "runs"
+            if fills or simulates:
+                # Caches are keyed by the files on disk, which don't have the mutant.
+                stale = ("cache", "prefix") if area_of(mutant.file) == "text task" else ()
+                left_out = shutil.ignore_patterns(*stale)
+                shutil.copytree(self._clean / "news", folder / "news", ignore=left_out)
+                short_paper.simulate(folder, runs := folder / "runs")
+                if not draws and short_paper.records(runs) == self._records:
+                    return False
+            return short_paper.differ(short_paper.drawn_numbers(runs), self._numbers)
+
+        return in_a_child(work, mutant)
+
+
+def list_uncovered(trial: MutantTrial, clean: Path) -> None:
+    original = executed_lines(lambda folder: short_paper.simulate_original(clean, folder))
+    gate, wanted, missed = executed_lines(gate_passes), 0, 0
+    for file in filter(area_of, sorted({*trial.lines, *original})):
+        lines = trial.lines.get(file, set()) | original.get(file, set())
+        if uncovered := sorted(lines - gate.get(file, set())):
+            print(Path(file).relative_to(ROOT), *uncovered)
+        wanted, missed = wanted + len(lines), missed + len(uncovered)
+    print(f"The gate executes {wanted - missed} of {wanted} lines.")
+
+
+def try_mutants(trial: MutantTrial, count: int, seed: int) -> None:
+    if not in_a_child(gate_passes):
+        raise SystemExit("the gate fails without a mutant")
+    mutants = [mutant for file, lines in trial.lines.items() for mutant in mutants_in(file, lines)]
+    random.Random(seed).shuffle(mutants)
+    draws = {area: iter([each for each in mutants if area_of(each.file) == area]) for area in AREAS}
+    tally = Counter[str]()
+    for area in islice(cycle(AREAS), count):
+        for mutant in draws[area]:
+            if has_changed := trial.changes_a_number(mutant):
+                outcome = "THE GATE PASSES" if in_a_child(gate_passes, mutant) else "the gate fails"
+            else:
+                outcome = "raises an error" if has_changed is None else "changes no number"
+            tally[outcome] += 1
+            place = f"{Path(mutant.file).relative_to(ROOT)}:{mutant.line}"
+            print(f"{area:10} {place}  {outcome}", flush=True)
+            if has_changed:
+                break
+    print(f"{tally.total()} of {len(mutants)} mutants:", dict(tally.most_common()))
+
+
+def main() -> None:
     parser = argparse.ArgumentParser(description=(__doc__ or "").partition("\n")[0])
-    parser.add_argument("--count", type=int, default=40)
+    parser.add_argument("--count", type=int, default=30)
     parser.add_argument("--seed", type=int, default=1)
+    parser.add_argument("--uncovered", action="store_true")
     asked = parser.parse_args()
     warnings.simplefilter("ignore")
-    import_module("flame.launch.run")
-    clean = in_a_child(lambda runs: [*run_gate(runs)])
-    assert not any(each.pin or each.other for each in clean), "the gate fails without a mutant"
-    lines = in_a_child(executed_lines)
-    mutants = [mutant for file in lines for mutant in mutants_in(file, lines[file])]
-    random.Random(asked.seed).shuffle(mutants)
-    tally = Counter[str]()
-    for mutant in mutants:
-        what, detail = judge(mutant, clean)
-        tally[what] += 1
-        print(f"{Path(mutant.file).relative_to(ROOT)}:{mutant.line}  {what}  {detail}", flush=True)
-        if tally.total() - tally["changed nothing"] == asked.count:
-            break
-    print(f"{tally.total()} of {len(mutants)} mutants:", dict(tally.most_common()))
-    return int(bool(tally["PASSES"]))
+    for module in SLOW_IMPORTS:
+        import_module(module)
+    with TemporaryDirectory() as clean:
+        os.environ["XDG_STATE_HOME"] = clean  # no mutant may store a verdict on the user's kernels
+        trial = MutantTrial(Path(clean))
+        if asked.uncovered:
+            list_uncovered(trial, Path(clean))
+        else:
+            try_mutants(trial, asked.count, asked.seed)
 
 
 if __name__ == "__main__":
-    raise SystemExit(main())
+    main()

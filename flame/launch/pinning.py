@@ -1,21 +1,31 @@
-"""What the fixture `parity_ladder` checks besides a pair: its pin, and a simulation by itself."""
+"""What the fixtures for pytest check besides a pair: pins, and a simulation by itself."""
 
 from collections.abc import Sequence
+from math import isclose
 from pathlib import Path
 
+import yaml
+from pydantic import TypeAdapter, ValidationError
+
+from flame.analysis.figure_numbers import Numbers
+from flame.config.files.yaml_files import read_file
 from flame.errors import ConfigError
+from flame.system.durable import write_durably
 from flame.telemetry.rundir import RunDir
 from parity.evidence import BY_RULES, Pair, Run, window_of
 from parity.exercised import exercised_by, unmet
 from parity.explainer.pinned import pin_difference
 from parity.invariants.check import LAWS, check_laws
-from parity.pin import RENEW, lines_of, read_pin, write_pin
+from parity.pin import RENEW, lines_of, read_pin, shortened, write_pin
+
+MISSING = "`{}` doesn't exist. " + f"{RENEW} writes it; commit it with your test."
+IF_MEANT = f"If you meant to change the result, {RENEW} renews the pin."
 
 
 def why_pin_fails(pin: Path, simulation: Path, rounding: float) -> str | None:
     """Say how a simulation differs from its pin, and what to do; None if the pin holds."""
     if not pin.exists():
-        return f"`{pin}` doesn't exist. {RENEW} writes it; commit it with your test."
+        return MISSING.format(pin)
     try:
         found = pin_difference(read_pin(pin), _opened(simulation), rounding)
     except ConfigError as error:
@@ -28,7 +38,7 @@ def why_pin_fails(pin: Path, simulation: Path, rounding: float) -> str | None:
             f"The result differs from `{pin}`, first at cycle {found.cycle}.",
             f"✗ {what}",
             *(f"  {line}" for line in why),
-            f"If you meant to change the result, {RENEW} renews the pin.",
+            IF_MEANT,
         ]
     )
 
@@ -36,6 +46,40 @@ def why_pin_fails(pin: Path, simulation: Path, rounding: float) -> str | None:
 def renew_pin(pin: Path, simulation: Path) -> None:
     """Write the pin of a simulation."""
     write_pin(pin, lines_of(_opened(simulation)))
+
+
+def why_numbers_differ(pin: Path, numbers: Numbers, rounding: float) -> str | None:
+    """Name the pinned numbers of figures that have changed; None if the pin holds.
+
+    Numbers that the pin doesn't have are left out, since a later flame may derive more.
+    """
+    if not pin.exists():
+        return MISSING.format(pin)
+    try:
+        pinned = TypeAdapter(Numbers).validate_python(read_file(pin) or None)
+    except (ConfigError, ValidationError):
+        return f"`{pin}` is no pin of measures; restore it, or write it again with {RENEW}."
+
+    def is_same(one: float | None, other: float | None) -> bool:
+        if one is None or other is None:
+            return one is other
+        return isclose(one, other, rel_tol=rounding, abs_tol=1e-12)
+
+    changes = []
+    for name, before in pinned.items():
+        now = shortened(name, numbers.get(name, []))
+        if len(now) != len(before) or not all(map(is_same, before, now)):
+            changes.append(f"✗ {name}: {shortened(name, before)} in the pin, but now {now}")
+    if not changes:
+        return None
+    return "\n".join([f"The result differs from `{pin}`.", *changes, IF_MEANT])
+
+
+def renew_numbers(pin: Path, numbers: Numbers) -> None:
+    """Write the pin of these numbers, with a line for each name."""
+    short = {name: shortened(name, values) for name, values in numbers.items()}
+    text = yaml.safe_dump(short, default_flow_style=None, sort_keys=False, width=10_000)
+    write_durably(pin, f"# Pinned measures of flame. {RENEW} renews them.\n{text}".encode())
 
 
 def why_simulation_fails(simulation: Path, require: str | Sequence[str]) -> str | None:

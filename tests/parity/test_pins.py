@@ -9,9 +9,10 @@ import pytest
 from typer.testing import CliRunner
 
 import flame
+from flame.analysis.figure_numbers import figure_numbers
 from flame.cli import app
 from flame.errors import ConfigError
-from flame.launch.pinning import renew_pin, why_pin_fails
+from flame.launch.pinning import renew_numbers, renew_pin, why_pin_fails
 from flame.telemetry.rundir import RunDir
 from parity.evidence import Run
 from parity.explainer.pinned import PIN_ROUNDING, pin_difference
@@ -47,6 +48,24 @@ def test_the_shipped_pins_hold(parity_ladder, baseline):
     run = parity_ladder(system(baseline), real=False, pinned=pin, require=required)
     assert len(read_pin(pin)) == run.cycles + 1
     assert pin.stat().st_size < 20_000
+
+
+def test_a_pin_of_measures_names_the_number_that_has_changed(fluxtune, parity_measures, tmp_path):
+    def failure(**options):
+        with pytest.raises(pytest.fail.Exception) as failed:
+            parity_measures([fluxtune.dir], pinned=pin, target=0.0, **options)
+        return str(failed.value)
+
+    pin, numbers = tmp_path / "measures.pin", figure_numbers([fluxtune.dir.path], 0.0, 1)
+    first, second = fluxtune.rounds.filter("committed")["stamp_ns"][:2] / 1e9
+    assert numbers["time to target"] == [first]
+    assert "doesn't exist" in failure()
+    renew_numbers(pin, numbers)
+    parity_measures([fluxtune.dir], pinned=pin, target=0.0)
+    assert f"time to target: [{first:g}] in the pin, but now [{second:g}]" in failure(window=2)
+    for damaged in (b"", b"{}", b"- {cycle: 0}", b"peak: [high]", b"peak: [", b"\xff\x00"):
+        pin.write_bytes(damaged)
+        assert "is no pin of measures" in failure()
 
 
 def test_a_wrong_sign_in_both_worlds_is_named_with_its_cycle_and_setting(
