@@ -36,7 +36,8 @@ def clock_invariants(pair: Pair, window: Window) -> Finding:
     stage=8,
     tier=INV,
     needs="agg_round.cycle",
-    reads="accepted agg_eval dispatch run_end straggler task_recv task_send trainer_round",
+    reads="accepted agg_eval comm dispatch fault peer run_end straggler task_recv task_send"
+    " trainer_round",
     upstream="TC1 Kl Oc",
     alone=True,
 )
