@@ -30,8 +30,17 @@ class JobPair:
     def left_batches(self) -> bool:
         return bool(self._drawn[1] < self._samples[1])
 
+    @property
+    def groups_batches(self) -> bool:
+        """Whether a job trains once on each batch, but repeats a lone one to fill its step."""
+        is_one_pass = self._trained[1] == self._drawn[1] == self._samples[1]
+        return bool(is_one_pass and self._trained[0] > self._samples[0])
+
     def pace(self) -> LoopPace:
         """Return the pace of a loop that did all that it was allowed."""
+        if self.groups_batches:
+            passes = Line(0.0, self._passes[1] / self._steps[1])
+            return LoopPace(passes, training_share=self._training_share)
         return LoopPace(
             Line.through(*zip(self._steps, self._passes, strict=True)),
             Line.through(*zip(self._samples, self._trained, strict=True)),

@@ -194,7 +194,11 @@ class OwnLoops:
         growth = 0.0 if plain.lengths else self._growth(one_step, whole, work, batches)
         peak_bytes = whole.counts.peak_bytes - growth * sum(map(len, batches))
         counts = replace(whole.counts, peak_bytes=peak_bytes)
-        loop = self._in_parts(counts, one_step.counts, work, batches, plain)
+        if jobs.groups_batches:  # its single step would be taken for work that is done once
+            shape = plain.loops[0].step
+            loop = LoopCounts(shape.fitted(counts, copy.by_table(shape, batches), len(batches)))
+        else:
+            loop = self._in_parts(counts, one_step.counts, work, batches, plain)
         pace = jobs.pace() if self._reports_effort else None
         return replace(loop, bytes_per_sample=growth, pace=pace)
 

@@ -62,6 +62,14 @@ def test_the_work_of_fedavg_takes_its_time(way, clock, rounds, charge):
     assert "costs are off" not in said
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("way", ["per_fedavg", "per_fedavg_by_hand"])
+def test_pairs_of_batches_cost_the_same_on_a_larger_client(way, tmp_path):
+    task, settings = TwoLayers(sizes=(32, 32, 32, 128)), {"hardware": device_file(tmp_path)}
+    made = condition(Written(way=way, batch_size=4), task, deadline_s=1e6, **settings)
+    assert flame.run(made, runs=tmp_path).virtual_s == pytest.approx(2 * 128 * GRADIENT / 1e6)
+
+
 def test_a_loop_that_shows_no_work_is_asked_to_declare_it(charge):
     _, said = charge(Written, "delays", way="unseen")
     assert "takes 1 steps, but its modelled time is that of 8" in said
