@@ -169,7 +169,9 @@ def runs_at_once(plan: Plan, measured: Mapping[str, LearnerFacts], machine: Mach
         most = min(most, len(gpus))
         cores = most * max(condition.threads for condition in plan.conditions)
     start_s = START_S + max(each.opening_s for each in measured.values())
-    in_turn = min(_all_s(plan, measured, machine.cores, 1))
+    # A pool that can't fork starts late, and anew in each run.
+    has_pool = bool(gpus) or all(each.forks for each in measured.values())
+    in_turn = min(_all_s(plan, measured, machine.cores if has_pool else cores // most, 1))
     return most if min(_all_s(plan, measured, cores, most)) + start_s < in_turn else 1
 
 

@@ -18,6 +18,7 @@ from flame.launch.preflight.placement import Gpu, Seat, seats
 from flame.launch.preflight.preparing import prepare
 from flame.launch.preflight.trial.notes import TrialNotes
 from flame.runtime.compute.learner import Learner, device_for
+from flame.runtime.compute.sizing import can_fork
 from flame.system.allocation import available_memory, cores, usable_cores
 from flame.tasks import gradients
 from flame.tasks.device import free, list_devices, release, visible
@@ -46,6 +47,7 @@ class LearnerFacts:
     reusing_s: seconds of a unit of work whose gradient is at hand; None if none is ever reused.
     cached: bytes that caches add to each process with a learner.
     has_norms: whether the model has normalisation layers or buffers.
+    forks: whether a pool can start at once, as forks of the run's process.
     """
 
     fault: ConfigError | None = None
@@ -68,6 +70,7 @@ class LearnerFacts:
     aggregator_bytes: int = 0
     has_norms: bool = False
     work: CountedWork | None = None
+    forks: bool = True
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,7 +96,8 @@ def measure(condition: Condition, *worlds: World, done: Path | None = None) -> L
     is_real = any(world.kind == "real" for world in worlds)
     try:
         with prepare(condition, worlds[0]) as prepared:
-            measured = _opened(prepared.learner)
+            forks = can_fork(prepared.condition, prepared.learner)
+            measured = replace(_opened(prepared.learner), forks=forks)
             if done is not None:
                 with suppress(TelemetryError):
                     work = read_work(done, is_counted=condition.counts_work)
