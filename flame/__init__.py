@@ -2,6 +2,8 @@
 
 import lazy_loader
 
+from flame.system import first_import as _first_import  # noqa: F401
+
 __version__ = "0.7.0"
 
 # `__init__.pyi` lists the public names. Each is imported when it is first used.

@@ -1,7 +1,7 @@
 """Chooses the winner among the finished runs of a grid, and says what is doubtful about it."""
 
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -12,16 +12,17 @@ from flame.analysis.opened import OpenedRun, open_run
 from flame.analysis.paper_table import heading
 from flame.analysis.tuning import (
     ON_THE_TEST_SET,
+    Seeds,
     best_arm,
-    cheapest_arm,
     edges,
-    is_below,
     is_on_test_set,
+    standing_of,
     tuning_metric,
 )
+from flame.config.checks.differences import is_below
 from flame.config.files.sweeps import Point, describe_point
 from flame.config.files.tune import COST_COLUMNS, Search
-from flame.config.fingerprint import SHARED, seedless_fp
+from flame.config.fingerprint import SHARED, condition_fp, seedless_fp
 from flame.costs import OPTIONAL
 from flame.errors import ConfigError, reading_runs
 from flame.telemetry.rundir import RunDir
@@ -29,61 +30,98 @@ from flame.telemetry.winners import Winner
 
 OF_THE_PROBLEM = [name for name in SHARED if name not in ("task", "goal")]
 """Settings of the data, the devices and the measuring. The task's may be those of its model."""
+ON_THE_EDGE = " is on the edge of its grid, so a better value may lie beyond it"
+OUT_OF_REACH = " with all tuning seeds, so the best score has won; run longer, or lower the target"
+TIED = " ties with another point, and has won as the earlier one in the grid"
+UNREPORTED = " is tuned by its personal models, but tables show these only with `eval.held_out`"
 
 
-def choose(search: Search, paths: Sequence[Path]) -> tuple[Point, Winner]:
+def choose(search: Search, ends: Sequence[Path | str]) -> tuple[Point, Winner]:
     """Return the best point, and its record. Raises ConfigError if no point has ended well.
 
-    paths: the finished run of each of the search's trials, in their order.
+    ends: the finished run of each of the search's trials, or else the error with which it crashed.
     """
-    tune, doubts = search.tune, []
-    with reading_runs("delete that run, and run the experiment again"):
-        runs = [open_run(RunDir(path)) for path in paths]
-    point_of = {run: point for run, (point, _) in zip(runs, search.trials, strict=True)}
-    arms = defaultdict[int, list[OpenedRun]](list)
-    for run in runs:
-        arms[id(point_of[run])].append(run)
-
-    metric = tuning_metric(runs)
-    by = title = heading(metric, runs)[0]
-    best = best_arm(arms.values(), metric)
-    if best is None:
-        raise ConfigError(
-            f"no point of `{tune.where}` has ended well with a score for `{search.baseline}`",
-            "`flame runs` shows how they ended; if they diverged, try smaller rates",
-        )
-    if tune.by != "score" and tune.target is not None:
-        column = COST_COLUMNS[tune.by]
-        goal = f"{title} {tune.target:g}" + f" in {tune.window} evaluations" * (tune.window > 1)
-        if column in OPTIONAL and not best[0].has_cost(column):
-            raise not_recorded(best[0].name, column)
-        if cheapest := cheapest_arm(arms.values(), metric, column, tune.target, tune.window):
-            best, by = cheapest, f"{tune.by} to {goal}"
-        else:
-            doubts.append(
-                f"{search.baseline}: no point reached {goal} with all tuning"
-                " seeds, so the best score has won; run longer, or lower the target"
-            )
-
-    point = point_of[best[0]]
-    for name in edges(point, [*point_of.values()], fewest=2):
-        doubts.append(
-            f"{search.baseline}: {describe_point({name: point[name]})} is on the edge of its grid,"
-            " so a better value may lie beyond it"
-        )
-    for name in (name for name in point if is_below(name, OF_THE_PROBLEM)):
-        doubts.append(f"`{name}` was tuned, but it changes the problem, so the easiest one has won")
-    if len(arms) > 1 and is_on_test_set(metric):
-        doubts.append(ON_THE_TEST_SET)
+    tune = search.tune
+    point, by, doubts = _best_point(search, ends) if search.grid else ({}, "", [])
+    chosen = next((each for at, each in search.written if at is point), search.untuned)
     return point, Winner(
         run_set=search.run_set,
         baseline=search.baseline,
         key=search.key,
         time=f"{datetime.now(UTC):%Y%m%dT%H%M%S%f}Z",
         untuned=seedless_fp(search.untuned),
-        chosen=best[0].arm.seedless_fp,
+        chosen=seedless_fp(chosen),
         point=to_jsonable_python(point, fallback=repr),
         grid=to_jsonable_python(search.grid, fallback=repr),
         how=f"by {by} on seed{'s' * (len(tune.seeds) > 1)} {', '.join(map(str, tune.seeds))}",
         doubts=doubts,
+        shared=condition_fp(chosen),
+        seeds=tune.reported,
+        is_one_job=tune.is_one_job,
     )
+
+
+def _best_point(search: Search, ends: Sequence[Path | str]) -> tuple[Point, str, list[str]]:
+    """Also returns by what it was chosen, and the doubts."""
+    tune, name, points = search.tune, search.baseline, [point for point, _ in search.written]
+    tried = [*zip(points, ends, strict=True)]
+    crashes = {describe_point(point): end for point, end in tried if isinstance(end, str)}
+    doubts = [
+        f"{name}: `{place}` has crashed, and so lost: {' '.join(error.split())}"
+        for place, error in crashes.items()
+    ]
+    arms = defaultdict[int, list[OpenedRun]](list)
+    with reading_runs("delete that run, and run the experiment again"):
+        for point, end in tried:
+            if describe_point(point) not in crashes:
+                arms[id(point)].append(open_run(RunDir(Path(end))))
+    runs = [run for arm in arms.values() for run in arm]
+
+    metric = tuning_metric(runs)
+    by = title = heading(metric, runs)[0]
+    best = best_arm(arms.values(), metric, tune=tune)
+    if best is None:
+        what = f"no point of `{tune.where}` has ended well with a score for `{name}`"
+        hint = "`flame runs` shows how they ended; if they diverged, try smaller rates"
+        raise ConfigError("; ".join([what, *doubts]), hint)
+    if tune.by != "score" and tune.target is not None:
+        column = COST_COLUMNS[tune.by]
+        goal = f"{title} {tune.target:g}" + f" in {tune.window} evaluations" * (tune.window > 1)
+        if column in OPTIONAL and not best[0].has_cost(column):
+            raise not_recorded(best[0].name, column)
+        if all(standing_of(run, metric, tune=tune).cost is not None for run in best):
+            by = f"{tune.by} to {goal}"
+        else:
+            doubts.append(f"{name}: no point reached {goal}{OUT_OF_REACH}")
+
+    point = next(each for each in points if arms.get(id(each)) is best)
+    if best_arm(reversed(arms.values()), metric, tune=tune) is not best:
+        doubts.append(f"{name}: {describe_point(point)}{TIED}")
+    else:
+        for setting in edges(point, points):
+            doubts.append(f"{name}: {describe_point({setting: point[setting]})}{ON_THE_EDGE}")
+    return point, by, [*doubts, *_doubts_on_method(search, runs, metric)]
+
+
+def _doubts_on_method(search: Search, runs: Seeds, metric: str) -> Iterator[str]:
+    for name in (name for name in search.grid if is_below(name, OF_THE_PROBLEM)):
+        yield f"`{name}` was tuned, but it changes the problem, so the easiest one has won"
+    if is_on_test_set(metric):
+        if len(runs) > len(search.tune.seeds):
+            yield ON_THE_TEST_SET
+    elif any(run.verdict == "STALLED" for run in runs):
+        yield "`stop.stall` has ended tuning runs, and looks at the test set; set it to `null`"
+    if metric == "personal_validation" and "held_out" not in runs[0].curve.columns:
+        yield search.baseline + UNREPORTED
+
+
+def joined_doubts(winners: Iterable[Winner]) -> list[str]:
+    """Return one sentence for each kind of doubt, with all baselines that it concerns."""
+    subjects = defaultdict[str, list[str]](list)
+    for doubt in dict.fromkeys(doubt for winner in winners for doubt in winner.doubts):
+        kind = next(filter(doubt.endswith, (ON_THE_EDGE, OUT_OF_REACH, TIED, UNREPORTED)), doubt)
+        subjects[kind].append(doubt.removesuffix(kind))
+    return [
+        first + kind + f" (likewise {'; '.join(others)})" * bool(others)
+        for kind, (first, *others) in subjects.items()
+    ]

@@ -3,10 +3,10 @@
 The name of a directory contains a run-set, but a sweep, a flag or a fork may have changed the
 condition. So the runs of a run-set are those with its condition in experiments.yaml, whatever the
 seed. If the file doesn't have the run-set, the condition of the newest run counts. Among these,
-`flame.telemetry.experiment` chooses.
+`flame.telemetry.reported` chooses.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Literal
@@ -20,16 +20,14 @@ from flame.config.plug_in_code import as_released
 from flame.errors import TelemetryError, reading_runs
 from flame.telemetry.curve_file import CurveFile, curve_files_in
 from flame.telemetry.experiment import (
-    ArmKey,
     arm_of,
     can_serve,
     in_one_world_each,
     is_finished,
     is_whole,
-    newest,
 )
+from flame.telemetry.reported import SWEPT, ListedRun, is_in_scope, list_run, report
 from flame.telemetry.rundir import RunDir, named_like_runs
-from flame.telemetry.sweep_mark import is_of_sweep
 from flame.telemetry.winners import Winners
 
 World = Literal["real", "sim"]
@@ -58,13 +56,28 @@ def _finished_or_saved(folder: Path, world: World) -> list[RunDir]:
 def by_fingerprint(folder: Path, world: World = "sim") -> dict[str, RunDir]:
     """Return the newest run of each condition that a sweep could have made, by run_fp."""
     least = worlds.World(kind=world, level="summary")
-    whole = filter(is_whole, finished_runs(folder, world))
-    return {run.run_fp: run for run in whole if can_serve(run, least)}
+    serving = (
+        run for run in finished_runs(folder, world) if is_whole(run) and can_serve(run, least)
+    )
+    # A sweep names its points itself, so neither a tuning nor a mark leaves one out.
+    listed = {list_run(run, is_named=True): run for run in serving}
+    return {run.run_fp: run for run in _reported(listed)[0]}
 
 
 def simulations_in(folder: Path) -> list[RunDir]:
     """Return the simulations that a folder stands for: one arm of each condition."""
-    return in_one_world_each(newest(_finished_or_saved(folder, "sim")))
+    winners, whole = Winners(folder), filter(is_whole, _finished_or_saved(folder, "sim"))
+    listed = {list_run(run, winners): run for run in whole if is_in_scope(run, None, winners)}
+    # These are grouped by baseline, so a seed that two run-sets have must count once.
+    return [*{run.run_fp: run for run in _reported(listed)[0]}.values()]
+
+
+def _reported(listed: Mapping[ListedRun, RunDir]) -> tuple[list[RunDir], list[RunDir]]:
+    """Return the reported runs in one world of each condition, and the other seeds of these."""
+    left_out = report(listed).left_out
+    shown = in_one_world_each([run for entry, run in listed.items() if entry not in left_out])
+    arms = {*map(arm_of, shown)}
+    return shown, [listed[run] for run, why in left_out.items() if why == SWEPT and run.arm in arms]
 
 
 def tuned_points(folder: Path, run_set: str, registry: Experiments) -> dict[str, Point | None]:
@@ -120,21 +133,19 @@ def own(
         name: (condition_fp(condition), seedless_fp(condition))
         for name, condition in written.items()
     }
+    winners = Winners(folder)
     if not known:
-        wanted = {run.condition.baseline: arm_of(run).condition for run in named}
+        present = (run for run in named if not winners.has_replaced(run))
+        wanted = {run.condition.baseline: arm_of(run).condition for run in present}
     _adopt_released(named, written)
     its = [run for run in named if wanted.get(run.condition.baseline) == arm_of(run).condition]
     others = {run.condition.baseline: run for run in named if run not in its}
-    asked = {_arm_and_seed(run) for run in its if not is_of_sweep(run)}
-    found = Own({}, others, written)
-    for run in in_one_world_each(newest(its)):
-        is_extra = _arm_and_seed(run) not in asked and any(arm == arm_of(run) for arm, _ in asked)
-        (found.swept if is_extra else found.runs)[run.condition.baseline, run.condition.seed] = run
-    return found
+    shown, swept = _reported({list_run(run, winners): run for run in its})
+    return Own(_by_name_and_seed(shown), others, written, _by_name_and_seed(swept))
 
 
-def _arm_and_seed(run: RunDir) -> tuple[ArmKey, int]:
-    return arm_of(run), run.condition.seed
+def _by_name_and_seed(runs: list[RunDir]) -> dict[tuple[str, int], RunDir]:
+    return {(run.condition.baseline, run.condition.seed): run for run in runs}
 
 
 def _adopt_released(runs: list[RunDir], written: dict[str, Condition]) -> None:

@@ -384,12 +384,13 @@ class LearningRun:
         row = curves.first_at_score(self.curve, score, self.window, self.sign)
         return Cost.of(row) if row and self._full else NOTHING
 
-    def to_reach(self, score: float, cost: str) -> float | None:
+    def to_reach(self, score: float, cost: str, metric: str = "score") -> float | None:
         """Return one cost until `score` was first reached: `time` in seconds, or an axis of
         `flame.costs`. None if it never was, or if the run's telemetry is too little for it.
         """
         self.check_recorded(TARGET_COLUMNS[cost])
-        return curves.cost_to(self.curve, score, TARGET_COLUMNS[cost], self.window, self.sign)
+        curve = self.curve.with_columns(score=metric)
+        return curves.cost_to(curve, score, TARGET_COLUMNS[cost], self.window, self.sign)
 
     def check_recorded(self, column: str) -> None:
         """Raise ConfigError for an optional cost that this run doesn't have."""

@@ -3,8 +3,7 @@
 Only `condition.json`, the verdict and the telemetry are read, so no code of a run is imported.
 """
 
-from collections import Counter, defaultdict
-from collections.abc import Hashable, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cache
 from pathlib import Path
@@ -22,21 +21,19 @@ from flame.core.direction import is_error, sign_of
 from flame.costs import OPTIONAL, TARGET_COLUMNS
 from flame.errors import ConfigError, TelemetryError
 from flame.telemetry.curve_file import UNFINISHED, CurveFile, curve_files_in, is_curve_file, run_at
-from flame.telemetry.experiment import ArmKey, arm_of, is_whole
 from flame.telemetry.origin import Shown, compare_shown
+from flame.telemetry.reported import ListedRun, is_in_scope, list_run, report
 from flame.telemetry.rundir import RunDir, is_run
-from flame.telemetry.sweep_mark import is_of_sweep, swept_seeds_note
-from flame.telemetry.winners import Winner, Winners
+from flame.telemetry.winners import Winners
 
 MIXED = "not one experiment: "
 """How a note begins if runs of one condition had other data, code or weights."""
-LEFT_OUT = "runs left out: "
 FAILED = ("DIVERGED", "STARVED")
 COSTS = frozenset({*TARGET_COLUMNS.values(), "commits", "epsilon"})
 
 
-@dataclass(frozen=True, slots=True, eq=False)
-class OpenedRun:
+@dataclass(frozen=True, eq=False, kw_only=True)
+class OpenedRun(ListedRun):
     """What tables need of a run. It holds no telemetry, so that thousands fit into memory.
 
     curve: that of `LearningRun`; without columns if the run has recorded nothing.
@@ -44,27 +41,14 @@ class OpenedRun:
     measures: its values of the `MEASURES` that aren't `on_demand`, if it has an evaluation, and
         the scores of its written answers.
     baseline: as its condition has it; in `settings` it is the condition's `name`.
-    arm: equal for all seeds of a condition.
-    is_chosen: it was named itself, and not found in a folder; or somebody has saved its curve.
     is_personal: its clients have models of their own.
     audit, task_score, sign, basis: those of `LearningRun`.
-    winner: the result of the tuning that has chosen its settings.
-    set_aside: why it is in no arm, although it is whole; empty for most runs.
-    is_of_sweep: it was found in a folder, and only a sweep has asked for it.
-    place: orders the rows of a table before the names of runs do.
     """
 
-    path: Path
-    name: str
     settings: Settings
     baseline: str
-    run_fp: str
-    arm: ArmKey
     verdict: str
     commits: int
-    is_whole: bool
-    is_fork: bool
-    is_chosen: bool
     is_in_rounds: bool
     score_name: str
     curve: pl.DataFrame
@@ -76,10 +60,6 @@ class OpenedRun:
     task_score: str = ""
     sign: int = 1
     basis: Basis | None = None
-    winner: Winner | None = None
-    set_aside: str = ""
-    place: int = 0
-    is_of_sweep: bool = False
 
     @property
     def unscored_rounds(self) -> int:
@@ -152,30 +132,16 @@ def read_runs(paths: Iterable[Path], run_set: str | None) -> tuple[list[OpenedRu
     for path in paths:
         if is_run(path) or is_curve_file(path):
             run, winners = run_at(path), winners_in(path.resolve().parent)
-            runs[path.resolve()] = replace(open_run(run), winner=winners.of(run))
+            runs[path.resolve()] = open_run(run, winners)
             continue
         for inner in runs_in(path):
             try:
                 run, winners = run_at(inner), winners_in(path.resolve())
-                if _is_wanted(run, run_set, winners):
-                    runs.setdefault(inner.resolve(), _found_in_folder(run, winners))
+                if is_in_scope(run, run_set, winners):
+                    runs.setdefault(inner.resolve(), open_run(run, winners, is_named=False))
             except TelemetryError as error:
                 unreadable.append(f"left out: {error}")
     return list(runs.values()), unreadable
-
-
-def _is_wanted(run: RunDir, run_set: str | None, winners: Winners) -> bool:
-    if run_set is None:
-        return winners.tuned_by(run) is None
-    return run.name is not None and run.name.run_set == run_set.replace("_", "-")
-
-
-def _found_in_folder(run: RunDir, winners: Winners) -> OpenedRun:
-    opened = open_run(run, is_chosen=is_curve_file(run.path))
-    set_aside = "of former winners of the tuning" if winners.has_replaced(run) else ""
-    return replace(
-        opened, winner=winners.of(run), set_aside=set_aside, is_of_sweep=is_of_sweep(run)
-    )
 
 
 def runs_in(folder: Path) -> list[Path]:
@@ -196,7 +162,7 @@ def runs_in(folder: Path) -> list[Path]:
     return found
 
 
-def open_run(run: RunDir, *, is_chosen: bool = True) -> OpenedRun:
+def open_run(run: RunDir, winners: Winners | None = None, *, is_named: bool = True) -> OpenedRun:
     """Read one run. Raises TelemetryError."""
     ending = run.verdict
     verdict = ending.verdict if ending else UNFINISHED
@@ -216,17 +182,11 @@ def open_run(run: RunDir, *, is_chosen: bool = True) -> OpenedRun:
             }
         measures |= learned.answer_scores
     return OpenedRun(
-        path=run.path,
-        name=run.label,
+        **vars(list_run(run, winners, is_named=is_named)),
         settings=settings_of(run),
         baseline=run.condition.baseline,
-        run_fp=run.run_fp,
-        arm=arm_of(run),
         verdict=verdict,
         commits=ending.commits if ending else 0,
-        is_whole=is_whole(run),
-        is_fork=run.parent is not None,
-        is_chosen=is_chosen,
         is_in_rounds=is_in_rounds(run.condition),
         score_name=score_name,
         curve=curve,
@@ -241,53 +201,13 @@ def open_run(run: RunDir, *, is_chosen: bool = True) -> OpenedRun:
     )
 
 
-def _only_swept(runs: Sequence[OpenedRun]) -> set[OpenedRun]:
-    """Return the runs of sweeps that would add a seed to an arm of their experiment's own runs."""
-    own = defaultdict[Hashable, set[int]](set)
-    for run in runs:
-        if run.is_whole and not run.is_of_sweep:
-            own[run.settings["run_set"], run.arm].add(run.settings["seed"])
-    return {
-        run
-        for run in runs
-        if (seeds := own.get((run.settings["run_set"], run.arm)))
-        if run.is_whole and run.settings["seed"] not in seeds
-    }
-
-
 def into_arms(runs: Sequence[OpenedRun]) -> tuple[list[list[OpenedRun]], list[str]]:
-    """Group runs into arms, with the newest run of each seed. Also returns what was left out.
-
-    A run that isn't whole is never averaged: it is left out, or is its own arm if it was chosen.
-    """
-    with_simulation = {
-        run.run_fp for run in runs if run.is_whole and run.settings["world"] == "sim"
-    }
-    arms: dict[Hashable, dict[int, OpenedRun]] = defaultdict(dict)
-    left_out, swept = Counter[str](), _only_swept(runs)
-    for run in sorted(runs, key=lambda run: (run.place, run.name)):
-        world, seed = run.settings["world"], run.settings["seed"]
-        if not run.is_whole and run.is_chosen:
-            arms[run.path][seed] = run
-        elif not run.is_whole:
-            left_out["forked" if run.is_fork else "unfinished"] += 1
-        elif run in swept:
-            continue
-        elif run.set_aside:
-            left_out[run.set_aside] += 1
-        elif world == "real" and run.run_fp in with_simulation and not run.is_chosen:
-            left_out["real with a simulation"] += 1
-        else:
-            seeds = arms[run.settings["run_set"], run.arm]
-            if seed in seeds:
-                left_out["repeated later"] += 1
-            seeds[seed] = run
-    counts = ", ".join(f"{count} {why}" for why, count in left_out.items())
-    notes = [LEFT_OUT + counts] if counts else []
-    notes += filter(None, [swept_seeds_note(run.settings["seed"] for run in swept)])
-    differences = compare_shown(run.shown for seeds in arms.values() for run in seeds.values())
+    """Return the arms that are reported, and what a reader must know of them and of the rest."""
+    reported = report(runs)
+    differences = compare_shown(run.shown for arm in reported.arms for run in arm)
+    notes = [*reported.notes()]
     notes += [MIXED + what for what in differences.inputs] + differences.remarks
-    for seeds in arms.values():
-        doubted = [run for run in seeds.values() if run.audit]
+    for arm in reported.arms:
+        doubted = [run for run in arm if run.audit]
         notes += [f"{run.settings['baseline']}: {run.audit}" for run in doubted[:1]]
-    return [[seeds[seed] for seed in sorted(seeds)] for seeds in arms.values()], notes
+    return reported.arms, notes

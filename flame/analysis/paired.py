@@ -13,7 +13,8 @@ from statistics import fmean, stdev
 
 from flame.analysis.seeds import OverSeeds
 from flame.analysis.settings import COMMON, describe
-from flame.analysis.tuning import Seeds, is_below
+from flame.analysis.tuning import Seeds
+from flame.config.checks.differences import is_below
 from flame.errors import ConfigError
 
 LEVEL = 0.95
@@ -63,12 +64,14 @@ class SpeedUp:
         return absent if self.factor is None else f"{'> ' * self.is_bound}{self.factor:.2f}×"
 
 
-def speed_up(arm: Seeds, reference: Seeds, target: float, cost: str, window: int = 1) -> SpeedUp:
+def speed_up(
+    arm: Seeds, reference: Seeds, target: float, cost: str, window: int = 1, metric: str = "score"
+) -> SpeedUp:
     """Return the ratio of the mean costs. A reference that missed counts with all that it spent."""
     theirs = {run.settings["seed"]: run for run in reference}
     pairs = [(run, theirs[seed]) for run in arm if (seed := run.settings["seed"]) in theirs]
-    own = OverSeeds(run.cost_to(target, cost, window=window) for run, _ in pairs).mean
-    reached = {other: other.cost_to(target, cost, window=window) for _, other in pairs}
+    own = OverSeeds(run.cost_to(target, cost, metric, window) for run, _ in pairs).mean
+    reached = {other: other.cost_to(target, cost, metric, window) for _, other in pairs}
     spent = OverSeeds(run.final(cost) if at is None else at for run, at in reached.items()).mean
     if not own or spent is None:
         return SpeedUp()

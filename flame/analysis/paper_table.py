@@ -3,11 +3,11 @@
 import re
 import sys
 from collections import Counter, defaultdict
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from html import escape
-from itertools import zip_longest
-from math import floor, log10
+from itertools import groupby, zip_longest
+from math import floor, isclose, log10
 from operator import methodcaller
 from shutil import get_terminal_size
 from typing import Any
@@ -61,6 +61,8 @@ class Measure:
     may_miss: a seed without a value missed a target.
     differences: of each arm from its reference; None for a reference. Empty if there is none.
     speed_ups: the same, for a cost that is shown as a factor instead.
+    signs: for each arm, -1 if less is better, and else 1.
+    group: the settings that its column stands for, if these go across the table.
     """
 
     key: str
@@ -70,6 +72,16 @@ class Measure:
     may_miss: bool = False
     differences: Sequence[Difference | None] = ()
     speed_ups: Sequence[SpeedUp | None] = ()
+    signs: Sequence[int] = ()
+    group: tuple[str, ...] = ()
+
+    def best_rows(self) -> list[int]:
+        """Return the rows that are bold: in a column of a group, those with the best mean."""
+        if not self.group or len(self.values) < 2 or len({*self.signs} - {0}) > 1:
+            return []
+        means = enumerate(OverSeeds(seeds).mean for seeds in self.values)
+        merits = {row: self.signs[row] * mean for row, mean in means if mean is not None}
+        return [row for row in merits if isclose(merits[row], max(merits.values()))]
 
     def series(self) -> list[pl.Series]:
         """Return its columns of `Table.frame`."""
@@ -104,7 +116,9 @@ class Measure:
         cells = [f"{self.title} ({unit})" if unit else self.title]
         for row, difference, factor in zip_longest(rows, self.differences, self.speed_ups):
             if row.mean is None:
-                cells.append(row.instead_of_mean("never") if self.may_miss else ABSENT)
+                cells.append(
+                    row.instead_of_mean("never") if self.may_miss and row.seeds else ABSENT
+                )
             elif factor is not None:
                 cells.append(factor.text(ABSENT))
             elif difference is not None:
@@ -153,7 +167,9 @@ class Table:
             [name, *(as_text(label[name]) if name in label else ABSENT for label in self._labels)]
             for name in self._names
         ]
-        columns += [measure.column() for measure in self._measures]
+        for measure in self._measures:
+            title, *cells = measure.column()
+            columns.append([" ".join([*measure.group, title]), *cells])
         return [[" ".join(cell.splitlines()) for cell in row] for row in zip(*columns, strict=True)]
 
     def csv(self) -> str:
@@ -162,7 +178,7 @@ class Table:
 
     def markdown(self) -> str:
         """Return the table as Markdown, with the notes below it."""
-        titles, *rows = self._padded([[*map(markdown_cell, row)] for row in self.cells()])
+        titles, *rows = self._padded(self._marked_up(markdown_cell, "**{}**"))
         rule = [
             "-" * len(title) if place < len(self._names) else "-" * (len(title) - 1) + ":"
             for place, title in enumerate(titles)
@@ -172,13 +188,13 @@ class Table:
 
     def latex(self) -> str:
         """Return a `tabular` for the package booktabs, with the notes as comments."""
-        cells = [[re.sub(".", _latex_sign, cell) for cell in row] for row in self.cells()]
+        cells = self._marked_up(_as_latex, r"\textbf{{{}}}")
         titles, *rows = (" & ".join(row) + r" \\" for row in self._padded(cells))
         alignment = "l" * len(self._names) + "r" * len(self._measures)
         lines = [
             rf"\begin{{tabular}}{{{alignment}}}",
             r"\toprule",
-            titles,
+            *(self._latex_heads() if any(each.group for each in self._measures) else [titles]),
             r"\midrule",
             *rows,
             r"\bottomrule",
@@ -212,6 +228,28 @@ class Table:
         names = dict.fromkeys(name for label in self._labels for name in label)
         return sorted(names, key=lambda name: name == "seeds")
 
+    def _marked_up(self, escaped: Callable[[str], str], bold: str) -> list[list[str]]:
+        titles, *rows = [[*map(escaped, row)] for row in self.cells()]
+        for place, measure in enumerate(self._measures, len(self._names)):
+            for row in measure.best_rows():
+                rows[row][place] = bold.format(rows[row][place])
+        return [titles, *rows]
+
+    def _latex_heads(self) -> Iterator[str]:
+        """Yield a line of titles for each setting, and one for the measures."""
+        heads = [(*measure.group, measure.column()[0]) for measure in self._measures]
+        if len({head[-1] for head in heads}) == 1:  # a single measure stands above all
+            heads = [(head[-1], *head[:-1]) for head in heads]
+        for level in range(1, len(heads[0])):
+            cells, rules, last = [""] * len(self._names), [], len(self._names)
+            for head, alike in groupby(head[:level] for head in heads):
+                span = len([*alike])
+                cells.append(rf"\multicolumn{{{span}}}{{c}}{{{_as_latex(head[-1])}}}")
+                rules.append(rf"\cmidrule(lr){{{last + 1}-{last + span}}}")
+                last += span
+            yield from (" & ".join(cells) + r" \\", " ".join(rules))
+        yield " & ".join(map(_as_latex, [*self._names, *(head[-1] for head in heads)])) + r" \\"
+
     def _padded(self, rows: Sequence[Sequence[str]]) -> list[list[str]]:
         widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
         labels = len(self._names)
@@ -224,8 +262,8 @@ class Table:
         ]
 
 
-def _latex_sign(sign: re.Match[str]) -> str:
-    return LATEX.get(sign[0], sign[0])
+def _as_latex(text: str) -> str:
+    return "".join(LATEX.get(sign, sign) for sign in " ".join(text.splitlines()))
 
 
 def frame_of(rows: Sequence[Mapping[str, Any]]) -> pl.DataFrame:
@@ -275,7 +313,8 @@ def make_table(
             for arm, reference in zip(arms, references, strict=False)
         ]
         values = [[*map(value, arm)] for arm in arms]
-        return Measure(key, title + suffix, values, units, bool(suffix), differences)
+        signs = [-1 if suffix else arm[0].sign_of(name) for arm in arms]
+        return Measure(key, title + suffix, values, units, bool(suffix), differences, signs=signs)
 
     measures = [
         measure(name, column, methodcaller("final", column)) for name, column in finals.items()
@@ -283,7 +322,12 @@ def make_table(
     notes = [*notes, *tuning_notes(arm[0].winner for arm in arms if arm[0].winner)]
     notes += [*_bad_endings(arms, labels), *_early_evaluations(runs)]
     notes += [*_unequal_work(arms, labels), *_extremes(arms, labels)]
-    if target is not None or {"score", "loss", *MEASURES}.intersection(metrics):
+    reaching = main_metric(runs)
+    if target is not None and reaching != "score":
+        notes.append(f"the target is one of {heading(reaching, runs)[0]}, for all rows")
+    if (target is not None and reaching == "score") or {"score", "loss", *MEASURES}.intersection(
+        metrics
+    ):
         notes += _personal_models(runs)
     notes += dict.fromkeys(
         f"{run.settings['baseline']}: {run.task_score} is that of the server's model; the"
@@ -303,10 +347,12 @@ def make_table(
             )
         for name, column in wanted.items():
             if column not in missing:
-                spent = methodcaller("cost_to", target, column, window=window)
+                spent = methodcaller("cost_to", target, column, reaching, window)
                 key = f"{name.removesuffix('_to')}_to_target"
                 factors = [
-                    None if arm is reference else speed_up(arm, reference, target, column, window)
+                    None
+                    if arm is reference
+                    else speed_up(arm, reference, target, column, window, reaching)
                     for arm, reference in zip(arms, references if speedup else (), strict=False)
                 ]
                 measures.append(
@@ -367,17 +413,23 @@ def usual_metrics(runs: Sequence[OpenedRun]) -> list[str]:
     return [*["held_out"] * is_personal, "score", "loss", *written, *["epsilon"] * is_private]
 
 
+def main_metric(runs: Sequence[OpenedRun]) -> str:
+    """Return the column that a target is about: that of personal models, if there are any."""
+    is_scored = all("held_out" in run.curve.columns for run in runs if run.curve.height)
+    return "held_out" if is_scored and any(run.is_personal for run in runs) else "score"
+
+
 def _personal_models(runs: Sequence[OpenedRun]) -> list[str]:
     personal = [run for run in runs if run.is_personal]
     if not personal:
         return []
     names = ", ".join(dict.fromkeys(run.settings["baseline"] for run in personal))
-    remedy = "report `held_out`"
+    remedy, also = "report `held_out`", ", as is any target" * (main_metric(runs) == "score")
     if not all("held_out" in run.curve.columns for run in personal):
         remedy = "to score those, set `eval.held_out: 0.2` and keep the telemetry level `full`"
     return [
         f"{names}: {heading('score', runs)[0]} and loss are of the server's model, and not of the"
-        f" clients' personal ones; {remedy}"
+        f" clients' personal ones{also}; {remedy}"
     ]
 
 

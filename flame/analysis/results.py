@@ -11,9 +11,9 @@ from warnings import warn
 
 import polars as pl
 
+from flame.analysis.columns import in_columns
 from flame.analysis.curve import with_plain_names
 from flame.analysis.opened import (
-    LEFT_OUT,
     MIXED,
     OpenedRun,
     into_arms,
@@ -21,22 +21,41 @@ from flame.analysis.opened import (
     with_one_meaning,
 )
 from flame.analysis.paired import LEVEL, apart, reference_of
-from flame.analysis.paper_table import Table, frame_of, make_table, metric_column, target_costs
-from flame.analysis.settings import COMMON, NAMES, OTHER_NAMES, as_text, describe, differing
+from flame.analysis.paper_table import (
+    ABSENT,
+    Table,
+    frame_of,
+    main_metric,
+    make_table,
+    metric_column,
+    target_costs,
+)
+from flame.analysis.settings import (
+    COMMON,
+    NAMES,
+    OTHER_NAMES,
+    as_text,
+    describe,
+    differing,
+    sort_key,
+)
 from flame.analysis.tuning import (
     NOT_TUNED,
     ON_THE_TEST_SET,
     Seeds,
     best_arm,
     into_rivals,
-    is_below,
     is_on_test_set,
     tuning_metric,
     tuning_notes,
 )
+from flame.config.checks.differences import is_below
 from flame.costs import Axis
 from flame.errors import ComparisonWarning, ConfigError, unknown
 from flame.telemetry.curve_file import is_curve_file
+from flame.telemetry.reported import LEFT_OUT
+from flame.telemetry.winners import FOLDER as TUNING
+from flame.telemetry.winners import is_revision
 
 if TYPE_CHECKING:
     from flame.figures.drawing import Drawing
@@ -89,9 +108,10 @@ def read_results(runs: Any, run_set: str | None = None) -> "Results":
     if not opened:
         which = f" of run-set `{run_set}`" if run_set else ""
         where = ", ".join(f"`{path}`" for path in paths) or "the empty list"
-        raise ConfigError(
-            "; ".join([f"no run{which} is in {where}", *unreadable[:1]]), "see `flame runs`"
-        )
+        hint = "see `flame runs`"
+        if any((path / TUNING).is_dir() for path in paths):
+            hint += "; tuning runs are no results, so let their experiment run to its end"
+        raise ConfigError("; ".join([f"no run{which} is in {where}", *unreadable[:1]]), hint)
     return Results(opened, unreadable)
 
 
@@ -217,12 +237,13 @@ class Results:
         pandas: return a frame of pandas instead of polars.
         """
         rows, costs = [], target_costs(self._runs) if target is not None else []
+        reaching = main_metric(self._runs)
         for run in self._runs:
             metrics = [name for name in run.curve.columns if name not in INTERNAL]
             first = ("score", "loss", "peak", "sustained")
             row = {name: run.final(name) for name in (*first, *metrics)}
             for cost in costs:
-                row[f"{cost}_to_target"] = run.cost_to(target or 0.0, cost)
+                row[f"{cost}_to_target"] = run.cost_to(target or 0.0, cost, reaching)
             rows.append(row)
         return _convert(self._with_settings(frame_of(rows), range(len(rows)), None), pandas)
 
@@ -245,6 +266,7 @@ class Results:
         versus: str | Mapping[str, Any] | None = None,
         speedup: bool = False,
         window: int = 1,
+        columns: str | Sequence[str] = (),
     ) -> Table:
         """Return mean and standard deviation over the seeds of each arm.
 
@@ -259,6 +281,9 @@ class Results:
         speedup: show their costs to the target as the reference's mean cost divided by their own.
             If the reference missed the target, all that it has spent gives a lower bound.
         window: the evaluations in a row that must reach the target, as in a figs.yaml.
+        columns: settings that go across, such as `["task.data", "partition.alpha"]`. The metrics
+            are then by default the score, and the time to a target. LaTeX and Markdown have the
+            best of each column in bold.
         """
         if window < 1 or (window > 1 and target is None):
             hint = "give both, such as `--target 0.8 --window 2`"
@@ -268,13 +293,17 @@ class Results:
             raise ConfigError("a speed-up needs a reference and a target", hint)
         if metrics is not None:
             metrics = [metrics] if isinstance(metrics, str) else list(dict.fromkeys(metrics))
+        across = [*map(self._setting, [columns] if isinstance(columns, str) else columns)]
+        if across and metrics is None:
+            score = main_metric([run for arm in self._arms for run in arm])
+            metrics = [score] if target is None else [score, "time"]
         notes, references = [*self._notes, *self._grouped[1]], list[Seeds]()
         if versus is not None:
             wanted = {"baseline": versus} if isinstance(versus, str) else versus
             references, more = self._references(wanted)
             notes += [*more, *[SPEED_UPS] * speedup]
         notes = list(dict.fromkeys(notes))
-        return make_table(
+        table = make_table(
             self._arms,
             self._labels,
             metrics,
@@ -284,23 +313,31 @@ class Results:
             speedup=speedup,
             window=window,
         )
+        return in_columns(table, self._arms, across) if across else table
 
     def tuned(self) -> Table:
         """Return the values that tuning has chosen, and those that it has tried, for an appendix.
 
         Raises ConfigError if no arm was tuned.
         """
-        winners = [
-            *{arm[0].winner.key: arm[0].winner for arm in self._arms if arm[0].winner}.values()
-        ]
-        if not winners:
+        won = {run.winner.key: (run.winner, run.settings) for run, *_ in self._arms if run.winner}
+        if not won:
             raise ConfigError("none of these runs was tuned", "give their experiment a `tune`")
+        winners = [winner for winner, _ in won.values()]
+        given = [
+            {name: value for name, value in settings.items() if not is_below(name, winner.tuned)}
+            for winner, settings in won.values()
+        ]
         is_mixed = len({winner.run_set for winner in winners}) > 1
+        names = [*["run_set"] * is_mixed, "baseline", *differing(given)]
         rows = [
-            ({"run_set": winner.run_set} if is_mixed else {})
-            | {"baseline": winner.baseline, "setting": name, "chosen": winner.point[name]}
-            | {"tried": ", ".join(map(as_text, values))}
-            for winner in winners
+            {name: settings.get(name, ABSENT) for name in names}
+            | {
+                "setting": name,
+                "chosen": winner.point[name],
+                "tried": ", ".join(map(as_text, values)),
+            }
+            for winner, settings in zip(winners, given, strict=True)
             for name, values in winner.grid.items()
         ]
         return Table(rows, [], tuning_notes(winners))
@@ -412,7 +449,7 @@ class Results:
 
         def order(arm: list[OpenedRun]) -> tuple[Any, ...]:
             settings = arm[0].settings
-            values = (_sort_key(settings.get(name)) for name in self.differing)
+            values = (sort_key(settings.get(name)) for name in self.differing)
             return first[settings["run_set"], settings["baseline"]], *values
 
         return sorted(arms, key=order)
@@ -426,9 +463,12 @@ class Results:
             return len({run.settings[name] for run in firsts}) > 1
 
         names = [*filter(varies, ["run_set"]), "baseline", *filter(varies, ["world"])]
+        present = [run.settings for run in self._runs if not run.is_replaced]
+        of_former = {*filter(is_revision, self.differing)} if len(present) < len(self) else set()
+        of_former -= {*differing(present)}
+        names += [name for name in self.differing if name not in of_former]
         labels = [
-            {name: run.settings[name] for name in (*names, *self.differing) if name in run.settings}
-            for run in firsts
+            {name: run.settings[name] for name in names if name in run.settings} for run in firsts
         ]
         alike = Counter(map(as_text, labels))
         for label, run in zip(labels, firsts, strict=True):
@@ -448,6 +488,8 @@ class Results:
     def _setting(self, given: str) -> str:
         name = OTHER_NAMES.get(given, given)
         known = {name for run in self._runs for name in run.settings}
+        if name not in known and f"{name}.type" in known:
+            return f"{name}.type"
         if name not in known:
             near = unknown("setting", given, sorted(known), "").hint.partition("Known")[0]
             differ = ", ".join((*NAMES, *self.differing))
@@ -492,12 +534,6 @@ def _of_seeds(runs: Sequence[OpenedRun], wanted: Any) -> list[OpenedRun]:
 
 def _is_equal(value: Any, wanted: Any) -> bool:
     return bool(value == wanted) or as_text(value) == wanted
-
-
-def _sort_key(value: Any) -> tuple[bool, float, str]:
-    if isinstance(value, int | float):
-        return False, value, ""
-    return True, 0, as_text(value)
 
 
 def _convert(frame: pl.DataFrame, pandas: bool) -> Any:

@@ -83,6 +83,13 @@ def as_text(value: Any) -> str:
     return value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
 
 
+def sort_key(value: Any) -> tuple[bool, float, str]:
+    """Order the values of a setting: numbers by size, and then the others as text."""
+    if isinstance(value, int | float):
+        return False, value, ""
+    return True, 0, as_text(value)
+
+
 def describe(run: Settings, names: Sequence[str]) -> str:
     """Return some settings of a run as `method.lr=0.1 goal=5`, without those that it lacks."""
     return " ".join(f"{name}={as_text(run[name])}" for name in names if name in run)

@@ -14,6 +14,7 @@ import polars as pl
 from flame.analysis.finished import by_fingerprint
 from flame.analysis.learned import not_recorded
 from flame.analysis.opened import OpenedRun, open_run
+from flame.analysis.paper_table import main_metric
 from flame.analysis.seeds import OverSeeds
 from flame.config.condition import Condition
 from flame.config.experiments import Experiments
@@ -125,4 +126,4 @@ def _value(run: OpenedRun, measure: str, target: float | None) -> float | None:
         return run.final(column)
     if target is None:
         raise ConfigError(f"`{measure}` needs a target score", "set `target: 0.8`")
-    return run.cost_to(target, column)
+    return run.cost_to(target, column, main_metric([run]))

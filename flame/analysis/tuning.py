@@ -6,12 +6,17 @@ some, so that the test set stays fit for reporting.
 """
 
 from collections import defaultdict
-from collections.abc import Callable, Collection, Hashable, Iterable, Sequence
+from collections.abc import Collection, Hashable, Iterable, Sequence
+from functools import partial
+from math import inf
+from typing import NamedTuple
 
 from flame.analysis.opened import COSTS, FAILED, OpenedRun
 from flame.analysis.seeds import OverSeeds
 from flame.analysis.settings import COMMON, as_text
+from flame.config.checks.differences import is_below
 from flame.config.files.sweeps import Point, describe_point
+from flame.config.files.tune import COST_COLUMNS, Tune
 from flame.telemetry.origin import compare_shown
 from flame.telemetry.winners import Winner
 
@@ -26,9 +31,12 @@ ON_THE_TEST_SET = (
 )
 
 
-def is_below(name: str, settings: Iterable[str]) -> bool:
-    """Whether a setting is one of these, or a part of one."""
-    return any(f"{name}.".startswith(f"{setting}.") for setting in settings)
+class Standing(NamedTuple):
+    """What ranks a run, in this order; less is better. error: its score, or minus that."""
+
+    cost: float | None = None
+    error: float | None = None
+    loss: float | None = None
 
 
 def into_rivals(arms: Iterable[Seeds], over: Collection[str] = ()) -> list[list[Seeds]]:
@@ -82,55 +90,69 @@ def is_on_test_set(metric: str) -> bool:
     return not is_other_data and metric not in COSTS
 
 
-def best_arm(
-    arms: Iterable[Seeds], metric: str = "score", *, lowest: bool | None = None
-) -> Seeds | None:
-    """Return the arm with the best mean of a final metric; of equal ones the first.
+def tie_breaker(metric: str) -> str:
+    """Return the loss that decides between equal values of a column. It is of no other rows."""
+    if is_on_test_set(metric):
+        return "loss"
+    return "train_set_loss" if metric.startswith("train_") else "validation_loss"
 
-    lowest: whether less is better; by default as the runs say.
 
-    An arm competes only if none of its seeds diverged or starved, and no other such arm has more
-    seeds: the best of many single runs would beat any honest mean.
+def ranks(arms: Sequence[Sequence[Standing]]) -> list[int]:
+    """Return the places in `arms` of those that compete: the best first, equal ones as given.
+
+    An arm competes only if each of its seeds has a score. More seeds win, since the best of many
+    single runs would beat any honest mean. Then the means of cost, score and loss decide.
     """
+
+    def order(place: int) -> list[float]:
+        means = (OverSeeds(values).mean for values in zip(*arms[place], strict=True))
+        return [-len(arms[place]), *(inf if mean is None else mean for mean in means)]
+
+    sound = (at for at, arm in enumerate(arms) if OverSeeds(s.error for s in arm).mean is not None)
+    return sorted(sound, key=order)
+
+
+def standing_of(
+    run: OpenedRun, metric: str, *, lowest: bool | None = None, tune: Tune | None = None
+) -> Standing:
+    """Return what ranks a run. One that diverged or starved has nothing.
+
+    lowest: whether less of the metric is better; by default as the run says.
+    tune: may ask for the lowest cost until the metric first reached a target.
+    """
+    if not run.is_whole or run.verdict in FAILED or (value := run.final(metric)) is None:
+        return Standing()
+    cost = None
+    if tune is not None and tune.by != "score" and tune.target is not None:
+        cost = run.cost_to(tune.target, COST_COLUMNS[tune.by], metric, tune.window)
+    is_error = run.sign_of(metric) < 0 if lowest is None else lowest
+    return Standing(cost, value if is_error else -value, run.final(tie_breaker(metric)))
+
+
+def best_arm(
+    arms: Iterable[Seeds],
+    metric: str = "score",
+    *,
+    lowest: bool | None = None,
+    tune: Tune | None = None,
+) -> Seeds | None:
+    """Return the first arm by `ranks`; None if none competes."""
     rivals = [*arms]
     if lowest is None:
         lowest = any(run.sign_of(metric) < 0 for arm in rivals for run in arm)
-    best = _best_arms(rivals, lambda run: run.final(metric), lowest=lowest)
-    return best[0] if best else None
+    standing = partial(standing_of, metric=metric, lowest=lowest, tune=tune)
+    return next((rivals[at] for at in ranks([[*map(standing, arm)] for arm in rivals])), None)
 
 
-def cheapest_arm(
-    arms: Iterable[Seeds], metric: str, cost: str, target: float, window: int = 1
-) -> Seeds | None:
-    """Return the arm with the lowest mean of a cost until a metric first reached the target.
-
-    Arms compete as in `best_arm`, and only if all their seeds got there. Costs grow in steps, so
-    several may be equal; then the final metric decides.
-    """
-    cheapest = _best_arms(arms, lambda run: run.cost_to(target, cost, metric, window), lowest=True)
-    return best_arm(cheapest, metric) or next(iter(cheapest), None)
-
-
-def _best_arms(
-    arms: Iterable[Seeds], value: Callable[[OpenedRun], float | None], *, lowest: bool
-) -> list[Seeds]:
-    by_rank = defaultdict[tuple[int, float], list[Seeds]](list)
-    for arm in arms:
-        mean = OverSeeds(map(value, arm)).mean
-        if mean is not None and all(run.is_whole and run.verdict not in FAILED for run in arm):
-            by_rank[len(arm), -mean if lowest else mean].append(arm)
-    return by_rank[max(by_rank)] if by_rank else []
-
-
-def edges(best: Point, points: Sequence[Point], fewest: int = 3) -> list[str]:
+def edges(best: Point, points: Sequence[Point]) -> list[str]:
     """Return the numeric settings in which a better value may lie outside of those tried.
 
-    fewest: a setting with fewer values doesn't count. Nor does 0, which most can't go below.
+    A setting with two values doesn't count. Nor does 0, which most can't go below.
     """
     found = []
     for name, value in best.items():
         tried = [point[name] for point in points if name in point]
-        is_range = all(type(each) in (int, float) for each in tried) and len({*tried}) >= fewest
+        is_range = all(type(each) in (int, float) for each in tried) and len({*tried}) > 2
         if is_range and (value == max(tried) or 0 != value == min(tried)):
             found.append(name)
     return found

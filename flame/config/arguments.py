@@ -5,15 +5,25 @@
 Unlike the values of a file, these may be objects, such as `flame.FedProx(mu=0.1)`.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
+from functools import partial
 from typing import Any
 
 import numpy as np
-from pydantic import BaseModel
 
 from flame.config.condition import Condition
 from flame.config.files.sweeps import Point
-from flame.config.layers import Layer, Patch, merge, spelled_out, stack
+from flame.config.layers import (
+    Layer,
+    Patch,
+    changed,
+    given_to,
+    is_object,
+    merge,
+    patched,
+    spelled_out,
+    stack,
+)
 from flame.errors import ConfigError, plain_values
 
 Arguments = Mapping[str, Any]
@@ -25,7 +35,7 @@ def arguments_of(algorithm: Any, shared: Arguments) -> dict[str, Any]:
     algorithm: the name of a baseline, a method or its class, some settings, or a condition.
     """
     if isinstance(algorithm, Condition):
-        own = {name: value for name, value in _given(algorithm).items() if name != "seed"}
+        own = {name: value for name, value in given_to(algorithm).items() if name != "seed"}
     elif isinstance(algorithm, Mapping):
         own = plain_values(algorithm)
     else:
@@ -36,10 +46,10 @@ def arguments_of(algorithm: Any, shared: Arguments) -> dict[str, Any]:
     arguments = merge(below, above)
     for name in below.keys() & above.keys():
         lower, upper = below[name], above[name]
-        if _is_object(upper) and _has_only_settings(lower):
-            arguments[name] = _class_of(upper)(**{**lower, **_given(upper)})
-        elif _is_object(lower) and _has_only_settings(upper):
-            arguments[name] = _class_of(lower)(**{**_given(lower), **upper})
+        if is_object(upper) and _has_only_settings(lower):
+            arguments[name] = changed(upper, {**lower, **given_to(upper)})
+        elif is_object(lower):
+            arguments[name] = _over(upper, lower)
     return arguments
 
 
@@ -53,7 +63,8 @@ def condition_at(arguments: Arguments, point: Point, seed: int) -> Condition:
             whole = Condition(**arguments).model_dump(mode="json", include={name})
             arguments = {**arguments, **stack([Layer("the condition", whole)], [patch])}
         else:
-            arguments = _with_value(spelled_out(arguments), patch.path, patch.value)
+            patch = Patch(patch.path, partial(_over, patch.value), patch.flag)
+            arguments = patched(spelled_out(arguments), patch.path, patch)
     return Condition(**arguments, seed=seed)
 
 
@@ -66,32 +77,10 @@ def as_lists(value: Any) -> Any:
     return value.tolist() if isinstance(value, np.ndarray | np.generic) else value
 
 
-def _with_value(owner: Any, path: Sequence[str], value: Any) -> Any:
-    if not path:
-        return value
-    name, *rest = path
-    if _is_object(owner):
-        inner = _with_value(getattr(owner, name, None), rest, value)
-        return _class_of(owner)(**{**_given(owner), name: inner})
-    settings = {"type": owner} if isinstance(owner, str) else owner or {}
-    if not isinstance(settings, Mapping):
-        raise ConfigError(f"`tune` sets `{name}` of `{owner}`", "name a setting in its `grid`")
-    return {**settings, name: _with_value(settings.get(name), rest, value)}
+def _over(upper: Any, lower: Any) -> Any:
+    """Let mere settings change an object below them, as `merge` lets them change a mapping."""
+    return changed(lower, upper) if is_object(lower) and _has_only_settings(upper) else upper
 
 
 def _has_only_settings(value: Any) -> bool:
     return isinstance(value, Mapping) and "type" not in value
-
-
-def _is_object(value: Any) -> bool:
-    return issubclass(_class_of(value), BaseModel)
-
-
-def _class_of(value: Any) -> Any:
-    return value if isinstance(value, type) else type(value)
-
-
-def _given(value: Any) -> dict[str, Any]:
-    """Return the arguments with which an object was made; none for a class."""
-    names = () if isinstance(value, type) else value.model_fields_set - {"type", "source"}
-    return {name: getattr(value, name) for name in names}

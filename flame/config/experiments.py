@@ -174,9 +174,16 @@ class Experiments:
         ]
 
     def searches(
-        self, run_set: str, only: Sequence[str] | None = None, patches: Sequence[Patch] = ()
+        self,
+        run_set: str,
+        only: Sequence[str] | None = None,
+        patches: Sequence[Patch] = (),
+        *,
+        gridless: bool = False,
     ) -> list[Search]:
         """Return the tuning of each baseline that has a grid. What a flag sets isn't tuned.
+
+        gridless: also of the baselines to which the file gives none.
 
         Raises ConfigError.
         """
@@ -197,7 +204,8 @@ class Experiments:
             for name in chosen.baselines
             if not only or name in only
         )
-        return [search for search in found if search is not None]
+        grids = chosen.tune.grids
+        return [each for each in found if each.grid or (gridless and not grids[each.baseline])]
 
     def swept(self, name: str) -> list[tuple[Point, Resolved]]:
         """Return the conditions of a sweep, ordered by point, baseline and seed, without
@@ -415,7 +423,7 @@ def _run_set(name: str, block: Any, known: Mapping[str, Any]) -> RunSet:
     seeds = _distinct(_list(values, "seeds", where), f"{where}.seeds")
     tune = parse_tune(values["tune"], baselines, f"{where}.tune") if "tune" in values else None
     if tune is not None:
-        tune.check_fresh(seeds)
+        tune = tune.reporting(seeds)
     return RunSet(
         name,
         str(values.get("about", "")),

@@ -14,6 +14,8 @@ from dataclasses import dataclass
 from functools import reduce
 from typing import Any
 
+from pydantic import BaseModel
+
 from flame.config.errors import Place
 from flame.config.files.yaml_files import read_yaml
 from flame.config.fleet.delays import SOURCES
@@ -138,7 +140,7 @@ def stack(
         if has_old_settings(values := patch.as_layer()):
             merged = old.merge(merged, values, f" in `{patch.flag}`", shared=False)
         else:
-            merged = old.follow(merged, _patch(old.before(merged, values), patch.path, patch))
+            merged = old.follow(merged, patched(old.before(merged, values), patch.path, patch))
     return old.finish(merged, {".".join(patch.path): patch.value for patch in patches})
 
 
@@ -217,7 +219,7 @@ def spelled_out(values: Mapping[str, Any]) -> dict[str, Any]:
     return spelled
 
 
-def _patch(value: Any, path: Place, patch: Patch) -> Any:
+def patched(value: Any, path: Place, patch: Patch) -> Any:
     """Return a copy of `value` with the patch applied at `path`.
 
     Entries of lists are addressed by index or by `type`.
@@ -228,17 +230,36 @@ def _patch(value: Any, path: Place, patch: Patch) -> Any:
         return patch.value
     key, rest, value = path[0], path[1:], _as_mapping(value)
     if isinstance(value, Mapping):
-        return merge(value, {key: _patch(value.get(key), rest, patch)})
+        return merge(value, {key: patched(value.get(key), rest, patch)})
+    if is_object(value):
+        return changed(value, {key: patched(getattr(value, key, None), rest, patch)})
     if isinstance(value, list):
         at = _entry(value, key, patch)
-        return [*value[:at], _patch(value[at], rest, patch), *value[at + 1 :]]
+        return [*value[:at], patched(value[at], rest, patch), *value[at + 1 :]]
     if value is None:
-        return {key: _patch(None, rest, patch)}
+        return {key: patched(None, rest, patch)}
     parent = ".".join(patch.path[: len(patch.path) - len(path)])
     raise ConfigError(
         f"`{patch.flag}`: `{parent}` is {shown(value)}, which has no `{key}`",
         f"set `{parent}` itself",
     )
+
+
+def is_object(value: Any) -> bool:
+    """Whether a value is a policy or its class, as Python may give in place of a mapping."""
+    return issubclass(value if isinstance(value, type) else type(value), BaseModel)
+
+
+def given_to(policy: Any) -> dict[str, Any]:
+    """Return the arguments with which an object was made; none for a class."""
+    names = () if isinstance(policy, type) else policy.model_fields_set - {"type", "source"}
+    return {name: getattr(policy, name) for name in names}
+
+
+def changed(policy: Any, settings: Mapping[str, Any]) -> Any:
+    """Return an object of the same class, with these settings over its own."""
+    kind = policy if isinstance(policy, type) else type(policy)
+    return kind(**{**given_to(policy), **settings})
 
 
 def _entry(entries: list[Any], key: str, patch: Patch) -> int:

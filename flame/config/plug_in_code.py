@@ -8,8 +8,10 @@ import json
 import pickle
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
+from dataclasses import replace
 from multiprocessing.reduction import ForkingPickler
 from typing import Any
+from weakref import finalize
 
 from flame.config.condition import Condition
 from flame.config.fingerprint import run_fp
@@ -26,7 +28,13 @@ from flame.user_code.code import (
     pickle_by_name,
     released_digest,
     running,
+    running_code,
 )
+from flame.user_code.importing import imported_as
+from flame.user_code.values import ModuleValues, values_now
+
+_STORED_VALUES: dict[int, ModuleValues] = {}
+"""The values of the run from which a plug-in was loaded, by its id."""
 
 
 def plug_ins(condition: Condition) -> list[Any]:
@@ -58,6 +66,23 @@ def code_of(condition: Condition) -> Code:
         return Code.joined(parts)
 
 
+def keep_values(condition: Condition, values: ModuleValues | None) -> Condition:
+    """Let a condition of a stored run have that run's values, whatever the modules have now."""
+    if values is not None:
+        for policy in outside(condition):
+            _STORED_VALUES[id(policy)] = values
+            finalize(policy, _STORED_VALUES.pop, id(policy), None)
+    return condition
+
+
+def _code_with_values(condition: Condition) -> Code:
+    code, outer = code_of(condition), running_code()
+    values = outer.values if code.sources.items() <= outer.sources.items() else None
+    for policy in outside(condition):
+        values = values or _STORED_VALUES.get(id(policy))
+    return replace(code, values=values or values_now(imported_as(code.modules)))
+
+
 def _found_again(policy: Any, seed: int) -> Code:
     code = current_code(policy.type, type(policy), seed)
     now = code.sources[policy.type]
@@ -87,7 +112,7 @@ def with_its_code(condition: Condition) -> Iterator[Condition]:
 
     Raises ConfigError if a plug-in's code isn't there.
     """
-    code = code_of(condition)
+    code = _code_with_values(condition)
     with ExitStack() as stack:
         with _explained():
             stack.enter_context(running(code))
@@ -132,7 +157,7 @@ def run_fps(condition: Condition) -> set[str]:
 
 
 def _send(condition: Condition) -> Any:
-    code = code_of(condition)
+    code = _code_with_values(condition)
     if not code.sources:
         return condition.__reduce_ex__(pickle.DEFAULT_PROTOCOL)
     return _receive, (pickle_by_name(condition), code)

@@ -1,7 +1,7 @@
 """Finds the earlier runs of a condition, so that nothing is computed twice.
 
 A run counts if it has the condition's fingerprint, can serve in the world that is asked for
-(`flame.telemetry.experiment`), and was computed from today's data and frozen weights
+(`flame.telemetry.experiment`), and was computed from today's values, data and frozen weights
 (`flame.telemetry.origin`). One that other code of flame made counts with a note, unless the user
 has asked to make such runs again.
 """
@@ -31,6 +31,7 @@ from flame.telemetry.origin import (
     legacy_settings,
     not_recorded,
     origin_of,
+    other_values,
     settings_without_code,
 )
 from flame.telemetry.rundir import RunDir, RunName
@@ -85,8 +86,8 @@ def why_outdated(
     """Say why a run with the right fingerprint doesn't count. If it does, note what differs."""
     before = origin_of(run)
     differences = compare(before, here, had_data=had_data)
-    if differences.inputs:
-        return f"it had {' and '.join(differences.inputs)}"
+    if inputs := [*filter(None, [*differences.inputs, other_values(before, here)])]:
+        return f"it had {' and '.join(inputs)}"
     if differences.remarks:
         note(f"was computed on another kind of host ({'; '.join(differences.remarks)})")
     if (missing := not_recorded(run, before)) is not None:
@@ -110,13 +111,14 @@ class Earlier:
     shorter: list[RunDir] = field(default_factory=list)
     others: list[RunDir] = field(default_factory=list)
 
-    def ignores(self, run: RunDir) -> bool:
-        return self.rerun_outdated and bool(flame_edits(run))
+    def may_use(self, run: RunDir, world: World) -> bool:
+        return can_serve(run, world) and not (self.rerun_outdated and flame_edits(run))
 
     def add(self, run: RunDir) -> None:
         """Take a newer run of the condition."""
         if is_finished(run):
-            self.done = run
+            # An older one that went on would end as the older one, which tables don't show.
+            self.done, self.begun = run, None
         elif trace(run.path).going:
             self.going = run
         elif (run.path / CHECKPOINT).exists():
@@ -156,7 +158,7 @@ def earlier_runs(
             continue
         with suppress(TelemetryError):
             run = RunDir(path)
-            if not can_serve(run, world) or found.ignores(run):
+            if not found.may_use(run, world):
                 continue
             if run.run_fp in wanted:
                 found.add(run)

@@ -12,7 +12,7 @@ from pathlib import Path
 from flame.config.condition import Condition
 from flame.config.errors import explaining
 from flame.config.layers import Layer, Patch, stack, writer
-from flame.config.plug_in_code import with_its_code
+from flame.config.plug_in_code import keep_values, with_its_code
 from flame.config.world import World
 from flame.core.time import in_seconds
 from flame.errors import ConfigError, reading_runs
@@ -26,6 +26,7 @@ from flame.runtime.run_device import device_of
 from flame.telemetry.origin import compare, origin_of
 from flame.telemetry.replays import same_in_equal_cycles
 from flame.telemetry.rundir import GOOD, Parent, RunDir
+from flame.user_code.code import running_code
 
 
 def fork_run(
@@ -52,6 +53,7 @@ def fork_run(
         )
     with with_its_code(condition) as copied:
         forked = _fork_condition(copied, cycle, [Patch.parse(text) for text in sets])
+        keep_values(forked, running_code().values)
     _check_reach(forked, parent, cycle)
     simulated = {"kind": "sim", "device": device_of(parent), "unplanned": unplanned(parent)}
     world = World.model_validate(parent.world.model_dump() | simulated | _OF_NOBODY)

@@ -57,6 +57,9 @@ def save(
     notes = CodeNotes().of_run_sets({run.label: run.path for run in runs})
     for run, each in zip(runs, packed, strict=True):
         each["meta"]["code_notes"] = notes.get(run.label, [])
+    metas = {run.path: each["meta"] for run, each in zip(runs, packed, strict=True)}
+    for meta, choice in zip(metas.values(), choices_of(metas), strict=True):
+        meta.update(choice)
     data = {"runs": packed, "parity": parity}
     title = ", ".join(dict.fromkeys(history.condition.name for history in histories))
     file.parent.mkdir(parents=True, exist_ok=True)
@@ -75,9 +78,8 @@ def pack(history: History, most_bytes: int, parting: int | None = None) -> Recor
     first = shown["vt"] if shown else None
     cycles = max(closes, default=0) + 1
     span = -(-cycles // MOST_POINTS)
-    [choice] = choices_of([history.run.path])
     packed: Record = {
-        "meta": history.meta() | ranking(history.run) | choice,
+        "meta": history.meta() | ranking(history.run),
         "nodes": {path: history.node(path) for path in inner},
         "targets": costs_to_targets(history.run),
         "events": _events(history.since(ROOT)),
@@ -91,10 +93,11 @@ def pack(history: History, most_bytes: int, parting: int | None = None) -> Recor
         begin = cycles - max(1, kept)
         since = closes[begin]["seq"] if begin and begin in closes else 0
         made = {path: _node(history, path, span, since) for path in trainers}
-        size = len(orjson.dumps(made))
+        note = {"note": _note(span, begin)}
+        size = len(orjson.dumps(made | note))
         if size <= room or kept <= 1:
             packed["rows"] |= made
-            return packed | {"note": _note(span, begin)}
+            return packed | note
         kept = int(kept * min(0.9, room / size))
 
 

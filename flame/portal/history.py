@@ -18,7 +18,7 @@ from typing import Any
 import orjson
 
 from flame.analysis.opened import open_run
-from flame.analysis.tuning import is_on_test_set, tuning_metric
+from flame.analysis.tuning import is_on_test_set, tie_breaker, tuning_metric
 from flame.config.checks.differences import flatten
 from flame.config.fleet.counted import ClientCosts
 from flame.config.wording.described import describe_parts
@@ -360,8 +360,8 @@ def ranking(run: RunDir) -> Record:
 
     Raises TelemetryError.
     """
-    last = run.telemetry.frame("agg_eval", "score", "metrics", "stamp_ns").tail(1).rows()
-    score, metrics, stamp = last[0] if last else (None, None, None)
+    last = run.telemetry.frame("agg_eval", "score", "loss", "metrics", "stamp_ns").tail(1).rows()
+    score, loss, metrics, stamp = last[0] if last else (None,) * 4
     found, method, arm = orjson.loads(metrics or "{}"), run.condition.method, arm_of(run)
     metric = "validation_score" if "validation_score" in found else "score"
     value = found.get("validation_score", score)
@@ -373,10 +373,11 @@ def ranking(run: RunDir) -> Record:
         value = opened.final(metric := tuning_metric([opened]))
         costs["energy"] = opened.final("joules") if opened.has_cost("joules") else None
     by = "the test set" if is_on_test_set(metric) else "validation data"
+    loss = (found | {"loss": loss}).get(tie_breaker(metric))
     rivalry = [arm.condition_fp, arm.kind, arm.world, method.type]
     return {
         "rivalry": " ".join(rivalry),
-        "tuned": {"value": value, "sign": sign, "by": by},
+        "tuned": {"value": value, "sign": sign, "loss": loss, "by": by},
         **costs,
     }
 

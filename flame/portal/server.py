@@ -190,8 +190,9 @@ class Portal:
 
     async def runs(self, request: Request) -> Response:
         runs = self._sources.runs()
-        choices = zip(runs.items(), choices_of(runs.values()), strict=True)
-        listed = [self._summary(name, path) | choice for (name, path), choice in choices]
+        summaries = {path: self._summary(name, path) for name, path in runs.items()}
+        choices = zip(summaries.values(), choices_of(summaries), strict=True)
+        listed = [summary | choice for summary, choice in choices]
         notes = self._code_notes.of_run_sets(runs)
         listed = [each | {"code_notes": notes.get(each["run"], [])} for each in listed]
         return _json(_without_common_settings(listed))

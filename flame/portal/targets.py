@@ -4,7 +4,7 @@ import polars as pl
 
 from flame.analysis.curve import trained
 from flame.analysis.opened import open_run
-from flame.analysis.paper_table import TITLES, heading, target_costs, usual_metrics
+from flame.analysis.paper_table import TITLES, heading, main_metric, target_costs, usual_metrics
 from flame.portal.records import Record
 from flame.telemetry.rundir import RunDir
 
@@ -22,7 +22,8 @@ def costs_to_targets(run: RunDir) -> Record:
     if not opened.curve.height:
         return {"scores": [], "costs": {}, "last": {}, "sign": opened.sign, "notes": []}
     score = opened.sign * pl.col("score")
-    best = trained(opened.curve).drop_nulls("score").filter(score.cum_max().is_first_distinct())
+    curve = trained(opened.curve).with_columns(score=main_metric([opened]))
+    best = curve.drop_nulls("score").filter(score.cum_max().is_first_distinct())
     costs = {}
     for column in filter(opened.has_cost, target_costs([opened])):
         title, units = TITLES.get(column, (column, ((1.0, ""),)))

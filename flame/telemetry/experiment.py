@@ -2,11 +2,11 @@
 
     is_whole      only a run that went from its start to one of its stop rules counts; no fork does
     arm_of        runs are seeds of one arm if they share their condition and `world_settings`
-    newest        of several runs of one seed of an arm, the newest is shown
     can_serve     a run spares a new one if it has the same bits and at least as much telemetry
     repeat_of     a newer run makes an older one needless only if it can replace it in all of these
 
-Whether the data and the code of a run are still today's is the matter of `flame.telemetry.origin`.
+Whether the data and the code of a run are still today's is the matter of `flame.telemetry.origin`,
+and which runs are shown that of `flame.telemetry.reported`.
 
 `--latency`, `--faults` and `--no-wait` make another arm, and in arrival order so do `--workers`,
 `--remote` and `--broker`. To serve, a run also needs the same `draw` and `--allow-rounding`.
@@ -74,12 +74,6 @@ def is_plain(run: RunDir) -> bool:
 def arm_of(run: RunDir) -> ArmKey:
     world = orjson.dumps(world_settings(run)).decode()
     return ArmKey(run.condition_fp, seedless_fp(run.condition), run.world.kind, world)
-
-
-def newest(runs: Iterable[RunDir]) -> list[RunDir]:
-    """Return the newest whole run of each seed of each arm. runs: oldest first."""
-    whole = filter(is_whole, runs)
-    return [*{(arm_of(run), run.condition.seed): run for run in whole}.values()]
 
 
 def in_one_world_each(runs: Sequence[RunDir]) -> list[RunDir]:

@@ -21,6 +21,7 @@ import orjson
 from pydantic import TypeAdapter
 
 from flame.config.condition import Condition
+from flame.config.fingerprint import seedless_fp
 from flame.errors import TelemetryError
 from flame.migrations.added import LEGACY
 from flame.policies.plugins import outside
@@ -31,6 +32,7 @@ from flame.telemetry.curve_file import CurveFile
 from flame.telemetry.flame_code import CodeEdits, FlameCode, code_edits
 from flame.telemetry.repeated import repeated_arm
 from flame.telemetry.rundir import RunDir
+from flame.user_code.values import named
 
 NAME = "origin.json"
 ROUNDING = ("torch", "numpy", "transformers")
@@ -54,6 +56,7 @@ class Origin:
     modules: of the user's modules, by file.
     extends: the shorter run of which it has the first rounds.
     flame: flame's code when it began, and each other one that it may have computed with.
+    values: those in the user's modules, as texts (`flame.user_code.values`).
     """
 
     data: str | None = None
@@ -64,6 +67,7 @@ class Origin:
     modules: Mapping[str, str] | None = None
     extends: str | None = None
     flame: Sequence[FlameCode] = ()
+    values: Mapping[str, str] | None = None
 
     def write(self, run: Path) -> None:
         write_durably(run / NAME, orjson.dumps(self, option=orjson.OPT_INDENT_2))
@@ -174,6 +178,23 @@ def edited_modules(one: Origin, other: Origin) -> str:
     return ", ".join(f"`{file}`" for file in before if _differ(before[file], after.get(file)))
 
 
+def other_values(one: Origin, other: Origin, seeds: tuple[int, int] | None = None) -> str | None:
+    """Name the values in the user's modules that differ, unless each is just its run's seed."""
+    if one.values is None or other.values is None:
+        return None
+    names = {**one.values, **other.values}
+    texts = {
+        name: (one.values.get(name, "unset"), other.values.get(name, "unset")) for name in names
+    }
+    of_seeds = seeds and tuple(map(str, seeds))
+    apart = [name for name, two in texts.items() if two[0] != two[1] and two != of_seeds]
+    if not apart:
+        return None
+    first = texts[apart[0]]
+    is_readable = len(apart) == 1 and not any(text.startswith("#") for text in first)
+    return f"other values of {named(apart)}" + f" ({' and '.join(first)})" * is_readable
+
+
 def flame_edits(run: RunDir) -> CodeEdits:
     """Say how the code of flame that made a run differs from today's."""
     return code_edits(origin_of(run).flame)
@@ -246,6 +267,9 @@ class Shown:
     """None for a curve file."""
     edited: Sequence[str] = ()
     """Its `edits_of_user`."""
+    row: str = field(default="", kw_only=True)
+    """Equal for the seeds of one condition."""
+    seed: int = field(default=0, kw_only=True)
 
     @classmethod
     def of(cls, run: RunDir) -> "Shown":
@@ -255,7 +279,18 @@ class Shown:
         task = condition.model_dump_json(include={"task", "trainers"})
         missing, legacy = not_recorded(run, origin), legacy_settings(condition)
         folder, edited = None if isinstance(run, CurveFile) else run.path, edits_of_user(run)
-        return cls(run.label, origin, draws_of(condition), task, missing, legacy, folder, edited)
+        return cls(
+            run.label,
+            origin,
+            draws_of(condition),
+            task,
+            missing,
+            legacy,
+            folder,
+            edited,
+            row=seedless_fp(condition),
+            seed=condition.seed,
+        )
 
 
 def compare_shown(runs: Iterable[Shown]) -> Differences:
@@ -267,7 +302,7 @@ def compare_shown(runs: Iterable[Shown]) -> Differences:
         if run.missing is not None:
             said = f"`{run.label}` is of an earlier release, which didn't record {run.missing}"
             remarks.setdefault(run.missing, said)
-        for key in (run.draws, run.task, ""):
+        for key in (run.draws, run.task, run.row, ""):
             first = first_with.setdefault(key, run)
             for what, is_input in _between(first, run):
                 said = f"`{first.label}` and `{run.label}` have {what}"
@@ -327,6 +362,9 @@ def _between(first: Shown, run: Shown) -> Iterator[tuple[str, bool]]:
         yield f"other hosts ({hosts})", False
     if corrections := corrections_between(first.legacy, run.legacy):
         yield corrections, False
+    seeds = first.seed, run.seed
+    if first.row == run.row and (values := other_values(first.origin, run.origin, seeds)):
+        yield values, False
     if first.task != run.task:
         return
     same_draws = first.draws == run.draws

@@ -34,7 +34,7 @@ from flame.config import Condition, World
 from flame.config.checks.ranges import ANY_NUMBERS
 from flame.config.fingerprint import condition_fp, run_fp
 from flame.config.fleet.devices import profiles
-from flame.config.plug_in_code import as_released
+from flame.config.plug_in_code import as_released, keep_values
 from flame.core.messages import AGGREGATOR
 from flame.errors import ConfigError, TelemetryError
 from flame.migrations import fingerprints
@@ -176,7 +176,7 @@ class RunDir:
                     stored_condition(self._settings()), context=ANY_NUMBERS
                 )
 
-        return _valid(self._settings_file, load)
+        return keep_values(_valid(self._settings_file, load), code.values)
 
     @cached_property
     def code(self) -> Code | None:

@@ -1,4 +1,4 @@
-"""Marks the runs that only a sweep has asked for.
+"""Marks the runs that only a sweep has asked for, or an earlier version of a tuned experiment.
 
 A sweep chooses settings on its seeds, so these flatter the settings, and mustn't be averaged with
 the experiment's own. The mark is an empty file in the run's folder. It goes when the experiment
@@ -38,5 +38,5 @@ def swept_seeds_note(seeds: Iterable[int], option: str = "`--seeds`") -> str | N
     seeds_named = f"seed{'s' * (len(names) > 1)} {', '.join(names)}"
     return (
         f"the experiment's own settings are shown without {seeds_named}, which only a sweep has"
-        f" run; {option} chooses any"
+        f" run, or an earlier version of it; {option} chooses any"
     )

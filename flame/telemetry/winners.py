@@ -1,27 +1,39 @@
 """What tuning has chosen: a small file for each search, in the folder `tuning` beside the runs.
 
 So tables and the portal know the winners without experiments.yaml or the user's code, and also
-after the tuning runs were deleted. A baseline that is tuned again with another grid or goal gets
-another file. The newest one counts, and the runs of the former winners are set aside.
+after the tuning runs were deleted. A winner replaces the earlier ones of its experiment and
+baseline that differ only in code, the contents of data, `tune` or `eval`. Those for other settings
+stay.
 """
 
-from dataclasses import dataclass
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from functools import cached_property
+from glob import escape
 from pathlib import Path
 from typing import Any
 
 import orjson
 from pydantic import TypeAdapter, ValidationError
 
+from flame.config.checks.differences import flatten, is_below
 from flame.config.files.tune import SUFFIX
 from flame.config.fingerprint import seedless_fp
-from flame.errors import ConfigError
+from flame.errors import ConfigError, TelemetryError
 from flame.system.durable import write_durably
 from flame.system.quoting import name_part
+from flame.telemetry.curve_file import run_at
+from flame.telemetry.experiment import is_whole
+from flame.telemetry.origin import Shown, compare_shown, other_values
 from flame.telemetry.rundir import RunDir
+from flame.telemetry.sweep_mark import mark
+from flame.user_code.modules import short_digest
 
 FOLDER = "tuning"
 NAMES = f"*_{'[0-9a-f]' * 12}.json"
 """A user's own folder of this name may have other files."""
+BEGUN, CODE = ".begun", ".source"
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,6 +45,10 @@ class Winner:
     untuned, chosen: the `seedless_fp` of the baseline before tuning, and at its best `point`.
     how: by what it was chosen, and on which seeds, in words.
     doubts: what a reader must know of the choice, such as that it lies on the edge of the grid.
+    shared: the `condition_fp` at its best point, which has the contents of the devices' files.
+    seeds, is_one_job: the seeds that the experiment asks for, and `Tune.is_one_job`.
+
+    A baseline without a grid has one too, with an empty point, so that it is replaced like others.
     """
 
     run_set: str
@@ -45,9 +61,20 @@ class Winner:
     grid: dict[str, list[Any]]
     how: str
     doubts: list[str]
+    shared: str = ""
+    seeds: Sequence[int] = ()
+    is_one_job: bool = False
+
+    @property
+    def tuned(self) -> set[str]:
+        """The settings that it has chosen, as tables name them."""
+        names = {name for name, _ in flatten(self.point)}
+        return {name.removesuffix(".type").replace("stop.rounds", "stop.commits") for name in names}
 
     def write(self, runs: Path) -> None:
-        name = f"{name_part(self.run_set)}_{name_part(self.baseline)}_{self.key}.json"
+        # Other data may give the same search another winner, and the former one must stay known.
+        digest = short_digest(f"{self.key} {self.chosen} {self.shared}".encode())
+        name = f"{name_part(self.run_set)}_{name_part(self.baseline)}_{digest}.json"
         write_durably(runs / FOLDER / name, orjson.dumps(self, option=orjson.OPT_INDENT_2))
 
 
@@ -59,34 +86,112 @@ class Winners:
 
     def __init__(self, runs: Path) -> None:
         self.all = sorted(map(_read, (runs / FOLDER).glob(NAMES)), key=lambda each: each.time)
-        self._newest = {(each.run_set, each.baseline, each.untuned): each for each in self.all}
+        self._runs = runs
+        begun = [file.name.removesuffix(BEGUN) for file in (runs / FOLDER).glob(f"*{BEGUN}")]
+        self._tuned = {name + SUFFIX: name for name in (*begun, *(w.run_set for w in self.all))}
+
+    @staticmethod
+    def announce(runs: Path, run_set: str) -> None:
+        """Let the tuning runs of an experiment be known as such before it has a winner."""
+        write_durably(runs / FOLDER / f"{run_set}{BEGUN}", b"")
+
+    def elect(self, winner: Winner, trial: RunDir | None) -> None:
+        """Record a winner, and mark the other seeds of its settings that no longer belong to it.
+
+        These were taken out of the experiment, or had other data or values than this trial.
+        """
+        arm = winner.run_set, winner.chosen
+        last = next((w for w in reversed(self.all) if (w.run_set, w.chosen) == arm), winner)
+        asked = winner.seeds
+        if winner.is_one_job and last.is_one_job:
+            winner = replace(winner, seeds=sorted({*last.seeds, *asked}))
+        for run in self._stored(winner.run_set, without=asked):
+            if run.path.is_dir() and seedless_fp(run.condition) == winner.chosen:
+                is_taken_out = run.condition.seed in {*last.seeds} - {*winner.seeds}
+                if is_taken_out or (trial and _had_other_inputs(run, trial, asked[0])):
+                    mark(run.path, is_of_sweep=True)
+        winner.write(self._runs)
 
     def point_of(self, key: str) -> dict[str, Any] | None:
-        """Return the best point of a search; None if that hasn't been made."""
-        return next((each.point for each in self.all if each.key == key), None)
+        """Return the last best point of a search; None if that hasn't been made."""
+        return next((each.point for each in reversed(self.all) if each.key == key), None)
 
     def tuned_by(self, run: RunDir) -> str | None:
         """Return the experiment that a run has served to tune; None for any other run."""
-        tuned = {each.run_set + SUFFIX: each.run_set for each in self.all}
-        return tuned.get(run.name.run_set) if run.name else None
+        return self._tuned.get(run.name.run_set) if run.name else None
 
     def of(self, run: RunDir) -> Winner | None:
         """Return the present winner whose settings a run has, if there is one."""
-        return next((each for each in self._won_by(run) if each is self._successor(each)), None)
+        present = (each for each in self._won_by(run) if each is self._successors[id(each)])
+        return next((each for each in present if each.point), None)
 
     def has_replaced(self, run: RunDir) -> bool:
         """Whether a run has the settings of a former winner, and wasn't asked for since."""
-        later = [self._successor(each) for each in self._won_by(run)]
-        return any(run.label < each.time for each in later) and self.of(run) is None
+        later = [(each, self._successors[id(each)]) for each in self._won_by(run)]
+        is_present = any(each is successor for each, successor in later)
+        return not is_present and any(run.label < successor.time for _, successor in later)
 
     def _won_by(self, run: RunDir) -> list[Winner]:
         if not self.all or run.name is None:
             return []
         arm = run.name.run_set, seedless_fp(run.condition)
-        return [each for each in reversed(self.all) if (each.run_set, each.chosen) == arm]
+        won = (each for each in reversed(self.all) if (each.run_set, each.chosen) == arm)
+        return [each for each in won if each.shared in ("", run.condition_fp)]
 
-    def _successor(self, winner: Winner) -> Winner:
-        return self._newest[winner.run_set, winner.baseline, winner.untuned]
+    @cached_property
+    def _successors(self) -> dict[int, Winner]:
+        """The newest winner that replaces each one, or else that itself."""
+        return {
+            id(old): next(new for new in reversed(self.all) if self._replaces(new, old))
+            for old in self.all
+        }
+
+    def _replaces(self, new: Winner, old: Winner) -> bool:
+        if (new.run_set, new.baseline) != (old.run_set, old.baseline):
+            return False
+        if new.untuned == old.untuned or (new.point and new.key == old.key):
+            return True
+        if not {new.chosen, old.chosen} <= self._settings.keys():
+            return False
+        one, other = self._settings[new.chosen], self._settings[old.chosen]
+        apart = {name for name in one | other if one.get(name) != other.get(name)}
+        # An edit may give a class another field.
+        edited = [name.removesuffix(CODE) for name in apart if name.endswith(CODE)]
+        revised = {name for name in one.keys() ^ other.keys() if is_below(name, edited)}
+        revised |= {*filter(is_revision, apart)}
+        # Without a revision, what only one has tuned was given to the other, as by a flag.
+        tuned = new.tuned | old.tuned if revised else new.tuned & old.tuned
+        return all(is_below(name, [*tuned, "limits"]) for name in apart - revised)
+
+    @cached_property
+    def _settings(self) -> dict[str, dict[str, Any]]:
+        """The settings of the experiments' runs, by their `seedless_fp`."""
+        runs = (run for name in self._tuned.values() for run in self._stored(name))
+        conditions = {seedless_fp(run.condition): run.condition for run in runs}
+        return {
+            key: dict(flatten(condition.model_dump(mode="json", exclude={"seed"})))
+            for key, condition in conditions.items()
+        }
+
+    def _stored(self, run_set: str, without: Sequence[int] = ()) -> Iterator[RunDir]:
+        """Yield the whole runs of an experiment, without some seeds."""
+        for path in self._runs.glob(f"*Z_{escape(run_set)}_*"):
+            with suppress(TelemetryError):
+                run = run_at(path)
+                if run.name and run.name.seed not in without and is_whole(run):
+                    yield run
+
+
+def _had_other_inputs(run: RunDir, trial: RunDir, seed: int) -> bool:
+    """seed: the one that today's script may have among its values."""
+    one, other = Shown.of(run), Shown.of(trial)
+    values = other_values(one.origin, other.origin, (one.seed, seed))
+    return bool(values or compare_shown([one, other]).inputs)
+
+
+def is_revision(setting: str) -> bool:
+    """Whether another value of a setting makes a new version of a study, and not another one."""
+    return setting.endswith(CODE) or is_below(setting, ["eval"])
 
 
 def _read(file: Path) -> Winner:

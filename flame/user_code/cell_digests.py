@@ -39,7 +39,7 @@ from flame.user_code.script_settings import (
 
 LOCAL = "<locals>"
 _ATOMS = (type(None), bool, int, float, complex, str, type(...))
-_BOOKKEEPING = ("_abc_impl", "model_config", "model_fields", "model_computed_fields")
+BOOKKEEPING = ("_abc_impl", "model_config", "model_fields", "model_computed_fields")
 
 
 class NotCopied(ValueError):
@@ -325,7 +325,7 @@ def _members(kind: type) -> Iterator[tuple[str, Any]]:
     for name, member in sorted(members.items()):
         is_special = name.startswith("__") or issubclass(kind, Enum)
         is_method = isinstance(member, FunctionType) and not name.startswith("__annotate")
-        if is_method or not (is_special or name in _BOOKKEEPING):
+        if is_method or not (is_special or name in BOOKKEEPING):
             yield name, _hash_of_0_4(kind, member) if name == "__hash__" else member
 
 

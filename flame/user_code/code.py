@@ -37,6 +37,7 @@ from flame.user_code.modules import (
     read_modules,
     short_digest,
 )
+from flame.user_code.values import ModuleValues, with_values
 
 
 @dataclass(frozen=True)
@@ -44,6 +45,7 @@ class Code:
     """sources: the digest of each plug-in, by its `type`.
     former_sources: what release 0.4 made of those whose digest it took otherwise.
     own_seeds: a script's settings `seed` that count as code, as they aren't the condition's.
+    values: those in its modules; None if they are left as they are.
     """
 
     sources: Mapping[str, str] = field(default_factory=dict)
@@ -51,6 +53,7 @@ class Code:
     cells: Cells | None = None
     former_sources: Mapping[str, str] = field(default_factory=dict, compare=False)
     own_seeds: Mapping[str, int] = field(default_factory=dict, compare=False)
+    values: ModuleValues | None = field(default=None, compare=False)
 
     @classmethod
     def joined(cls, parts: Iterable["Code"]) -> "Code":
@@ -256,6 +259,8 @@ def running(code: Code) -> Iterator[None]:
     with ExitStack() as stack:
         stack.enter_context(importing_from(code.modules))
         stack.enter_context(watching_imports(code.sources))
+        if code.values is not None and code.values is not running_code().values:
+            stack.enter_context(with_values(code.values, code.modules))
         copies = stack.enter_context(code.cells.unpacked()) if code.cells else {}
         _COPIED.update({copy: code for copy in copies.values() if isinstance(copy, type)})
         for where, source in code.sources.items():

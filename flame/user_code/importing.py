@@ -25,7 +25,10 @@ from weakref import WeakKeyDictionary
 
 import psutil
 
+from flame.system import first_import
+from flame.system.warning import warn_user
 from flame.user_code.modules import Module, Modules, file_of, read_modules, with_parents
+from flame.user_code.values import Texts, ValuesWarning, named, texts_of
 
 TICK_S = 0.02
 """The time of a file may lag behind the clock by this much."""
@@ -155,13 +158,43 @@ def import_current(names: Iterable[str], plug_in: str = "") -> dict[str, Module]
         outdated = _outdated(modules)
         if not outdated and all(name in sys.modules for name in names):
             return modules
+        early = (
+            name for name in outdated & first_import.MODULES if name not in _FINDER.imported_at
+        )
+        unsure = {
+            name: texts_of(modules[name])
+            for name in early
+            if sys.modules[name] not in _FINDER.sources
+        }
         for name in outdated:
             _retire(name)
         with _serving(modules, may_reuse=True):
             for name in names:
                 import_module(name)
+        for name, before in unsure.items():
+            _warn_of_lost_values(modules[name], before)
         modules = read_modules(names, plug_in)  # an import may have added to `sys.path`
     raise ImportError(f"{', '.join(sorted(_outdated(modules)))} changed with every import")
+
+
+def imported_as(modules: Modules) -> Modules:
+    """Return those of these modules that are imported with just this code."""
+    outdated = _outdated(modules)
+    return {
+        name: each
+        for name, each in modules.items()
+        if sys.modules.get(name) and name not in outdated
+    }
+
+
+def _warn_of_lost_values(module: Module, before: Texts) -> None:
+    now = texts_of(module)
+    if lost := [f"{module.name}.{name}" for name in before if before[name] != now.get(name)]:
+        warn_user(
+            f"`{module.file}` was imported again, since it may have been edited, and that has"
+            f" changed {named(lost)}; to keep what you set, import flame before `{module.name}`",
+            ValuesWarning,
+        )
 
 
 def _retire(name: str) -> None:
@@ -199,7 +232,8 @@ def _outdated(modules: Modules) -> set[str]:
 
 
 def _imported_at(name: str) -> float:
-    return _FINDER.imported_at.get(name, _FINDER.started_at)
+    earliest = _FINDER.started_at if name in first_import.MODULES else first_import.TIME
+    return _FINDER.imported_at.get(name, earliest)
 
 
 def _replaced_since(importer: str, imported: str) -> bool:

@@ -2,6 +2,7 @@
 
     code/code.json       the plug-ins with their digests, and where each module was
     code/models.py       the modules, as in the tree of imports
+    code/values.json     the values in the modules, with pickles of the plain ones
     code/cells.pickle    classes of a notebook or a script; cells.txt shows their text
 
 Large arrays of such classes are outside of the run (`arrays`), and so is a large pickle.
@@ -21,6 +22,7 @@ from pathlib import Path
 from typing import Any
 
 import orjson
+from pydantic import TypeAdapter
 
 from flame.folders import state_folder
 from flame.system.durable import write_durably
@@ -28,9 +30,11 @@ from flame.user_code.arrays import locate, mapped, store_if_large
 from flame.user_code.cells import Cells
 from flame.user_code.code import Code
 from flame.user_code.modules import Module
+from flame.user_code.values import ModuleValues
 
-FOLDER, INDEX, CELLS = "code", "code.json", "cells.pickle"
+FOLDER, INDEX, CELLS, VALUES = "code", "code.json", "cells.pickle", "values.json"
 
+_VALUES = TypeAdapter(dict[str, dict[str, dict[str, str]]])
 _TRUSTED: set[str] = set()
 """For users whose state folder can't be written."""
 
@@ -60,6 +64,8 @@ def write_code(run: Path, code: Code) -> None:
             index["cells"]["pickle"] = str(outside)
         else:
             write_durably(folder / CELLS, cells.pickled)
+    if values := _values_as_json(code):
+        write_durably(folder / VALUES, values)
     write_durably(folder / INDEX, orjson.dumps(index, option=orjson.OPT_INDENT_2))
     trust(code)
 
@@ -73,7 +79,7 @@ def read_code(run: Path) -> Code | None:
         index = orjson.loads((folder / INDEX).read_bytes())
         modules = {name: _read_module(run, name, index) for name in index["modules"]}
         cells = _read_cells(folder, index["cells"]) if "cells" in index else None
-        return Code(dict(index["sources"]), modules, cells)
+        return Code(dict(index["sources"]), modules, cells, values=_read_values(folder / VALUES))
     except OSError as error:
         what = f"`{error.filename}` can't be read: {error.strerror}"
     except (orjson.JSONDecodeError, LookupError, TypeError, AttributeError):
@@ -106,12 +112,34 @@ def _read_cells(folder: Path, entry: dict[str, Any]) -> Cells:
     return cells
 
 
+def _values_as_json(code: Code) -> bytes:
+    if code.values is None or not code.values.texts:
+        return b""
+    return orjson.dumps(code.values, default=bytes.hex)
+
+
+def _read_values(file: Path) -> ModuleValues | None:
+    if not file.exists():
+        return None
+    try:
+        texts, pickles = _VALUES.validate_json(file.read_bytes()).values()
+        return ModuleValues(
+            texts,
+            {
+                name: {key: bytes.fromhex(text) for key, text in pickles[name].items()}
+                for name in texts
+            },
+        )
+    except (ValueError, KeyError):
+        raise ValueError(f"`{file}` was changed; use a good copy of the run") from None
+
+
 def _identity(code: Code) -> str:
     """Unlike a fingerprint, it is long enough to withstand somebody who wants to deceive."""
     modules = {name: blake2b(module.source).hexdigest() for name, module in code.modules.items()}
     cells = blake2b(code.cells.pickled + code.cells.array_names).hexdigest() if code.cells else None
     plain = orjson.dumps([code.sources, modules, cells], option=orjson.OPT_SORT_KEYS)
-    return blake2b(plain, digest_size=32).hexdigest()
+    return blake2b(plain + _values_as_json(code), digest_size=32).hexdigest()
 
 
 def trust(code: Code) -> None:

@@ -16,13 +16,12 @@ from typing import Any
 
 import pytest
 
-from flame.cli.screens import sweep
 from flame.config.condition import Condition
 from flame.config.world import World
 from flame.core.compute import Combine, Evaluate, Request, Result, Work
 from flame.errors import ConfigError
 from flame.launch.run import run
-from flame.launch.sweeping import on_ray, reuse, transfer
+from flame.launch.sweeping import on_ray, reuse, study, transfer
 from flame.launch.sweeping.crew import Crew, Job
 from flame.launch.sweeping.on_ray import Cluster
 from flame.launch.ui import Ui
@@ -111,7 +110,7 @@ def on_cluster(of: Condition, runs: Path, ui: Ui | None = None) -> Any:
 def test_the_runs_of_a_sweep_come_back_from_the_cluster(
     ray: Any, flame: Any, sections: dict[str, Any], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(sweep, "memory_of_run", lambda machine: 1 << 20)
+    monkeypatch.setattr(study, "memory_of_run", lambda machine: 1 << 20)
     sections["sweeps"] = {"it": {"run_set": "small", "only": ["plain"], "grid": {"goal": [1, 2]}}}
     done = flame("sweep", "it", "--executor", "ray")
     assert (done.exit_code, "hosts differ" in done.output) == (0, False), done.output
@@ -129,7 +128,7 @@ def test_a_sweep_leaves_out_the_runs_of_a_host_with_other_inputs(
 ) -> None:
     origin_here = reuse.origin_here
     monkeypatch.setattr(reuse, "origin_here", lambda own: replace(origin_here(own), init="other"))
-    monkeypatch.setattr(sweep, "memory_of_run", lambda machine: 1 << 20)
+    monkeypatch.setattr(study, "memory_of_run", lambda machine: 1 << 20)
     sections["sweeps"] = {"it": {"run_set": "small", "only": ["plain"], "grid": {"goal": [1]}}}
     done = flame("sweep", "it", "--executor", "ray")
     assert (done.exit_code, "is left out" in done.output) == (1, True), done.output

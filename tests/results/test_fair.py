@@ -32,10 +32,13 @@ def kept(results, *settings):
 
 @pytest.mark.slow
 def test_best_chooses_on_validation_data_even_if_the_test_set_disagrees(tmp_path):
-    few = {"eval": {"validation": 0.05, "rows": 16}}
+    few = {"eval": {"validation": 0.05, "rows": 16}, "seed": 2}
     runs = [simulate(tmp_path, lr=lr, **few) for lr in (0.001, 0.03, 0.3, 3, 30)]
     finals = flame.open_runs(runs).finals()
-    by_validation, by_test = (finals[name].arg_max() for name in ("validation_score", "score"))
+    by_validation, by_test = (  # the loss decides between equal scores
+        finals.with_row_index().sort(f"{of}score", f"{of}loss", descending=[True, False])[0, 0]
+        for of in ("validation_", "")
+    )
     assert by_validation != by_test
     with warnings.catch_warnings(action="error", category=ComparisonWarning):
         assert flame.open_runs(runs).best().paths == [runs[by_validation].path]

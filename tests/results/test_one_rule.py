@@ -20,6 +20,7 @@ from flame.launch.folder.prune import PruneRules, choose_runs
 from flame.launch.forking import fork_run
 from flame.launch.sweeping.arms import Arm, find
 from flame.launch.ui import Ui
+from flame.portal.choices import choices_of
 from flame.portal.history import summarize
 from flame.telemetry.rundir import RunDir
 
@@ -102,13 +103,13 @@ def arms_of_table(folder):
 
 
 def arms_of_portal(folder):
-    """As `armsOf` of the page: the last whole run of each seed of each group."""
+    """As `armsOf` of the page: the reported runs of each group."""
     groups = {}
-    for path in sorted(folder.runs.iterdir()):
-        listed = summarize(path, "COMPLETED")
-        if listed["is_whole"]:
-            groups.setdefault(listed["group"], {})[listed["seed"]] = path
-    return [seeds.values() for seeds in groups.values()]
+    listed = {path: summarize(path, "COMPLETED") for path in sorted(folder.runs.iterdir())}
+    for path, choice in zip(listed, choices_of(listed), strict=True):
+        if choice.get("is_reported"):
+            groups.setdefault(listed[path]["group"], []).append(path)
+    return groups.values()
 
 
 def arms_by_asking(ask):

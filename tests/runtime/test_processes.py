@@ -15,6 +15,8 @@ from rich.console import Console
 
 import flame
 from flame.cli.screens import batch
+from flame.cli.screens.making import MakingFlags
+from flame.cli.screens.study import RunsScreen
 from flame.config.experiments import load
 from flame.config.fingerprint import run_fp
 from flame.core.compute import Work
@@ -22,7 +24,9 @@ from flame.launch.folder.asking import request_stop
 from flame.launch.preflight.estimates.duration import runs_at_once
 from flame.launch.preflight.estimates.measure import LearnerFacts, Machine
 from flame.launch.preflight.plan import Plan
+from flame.launch.sweeping.arms import RunBatch
 from flame.launch.sweeping.places import Processes
+from flame.launch.sweeping.study import carry_out
 from flame.runtime.compute import pool, pool_process, sizing
 from flame.runtime.compute.executors import attempt
 from flame.runtime.compute.learner import Learner
@@ -142,14 +146,26 @@ def test_runs_go_side_by_side_where_that_is_faster(
 ):
     plan = plan_of([wide(seed=n, stop={"commits": commits}) for n in range(seeds)], tmp_path, world)
     measured = LearnerFacts(unit_s=unit_s, samples=dict.fromkeys(plan.conditions[0].nodes, 8))
-    assert runs_at_once(plan, {"custom": measured}, Machine(2, 1 << 40, 1)) == expected
+    assert (
+        runs_at_once(plan, dict.fromkeys(plan.baselines, measured), Machine(2, 1 << 40, 1))
+        == expected
+    )
+
+
+def test_runs_whose_pool_cannot_fork_go_side_by_side(tmp_path):
+    plan = plan_of(
+        [wide(seed=n, stop={"commits": 100}) for n in range(6)], tmp_path, flame.World(pool="auto")
+    )
+    samples, machine = dict.fromkeys(plan.conditions[0].nodes, 8), Machine(2, 1 << 40, 1)
+    for forks, expected in ((True, 1), (False, 2)):
+        measured = LearnerFacts(unit_s=0.1, samples=samples, forks=forks, opening_s=10)
+        assert runs_at_once(plan, dict.fromkeys(plan.baselines, measured), machine) == expected
 
 
 def side_by_side(plan):
-    return [
-        pair.ends[0]
-        for pair in batch._together(plan, Processes(2, batch.ProgressRelay), Console(), Console())
-    ]
+    runs, screen = RunBatch.of(plan), RunsScreen(MakingFlags(), Console())
+    [*carry_out(runs, Processes(2, screen.relay()), screen)]
+    return [screen._outcome(arm, runs) for arm in runs.arms if arm.end]
 
 
 def test_a_run_beside_others_is_the_same_and_survives_their_errors(inline, tmp_path):

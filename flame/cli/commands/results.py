@@ -183,6 +183,10 @@ def table(
     window: Annotated[
         int, typer.Option(metavar="N", help="Evaluations in a row that must reach --target.")
     ] = 1,
+    columns: Annotated[
+        str | None,
+        typer.Option(metavar="A,B", help="Settings that go across: task.data,partition.alpha."),
+    ] = None,
 ) -> None:
     """Print mean and standard deviation over seeds, and the costs of reaching a target."""
     from flame.cli.screens.results import Selection, show_table
@@ -197,6 +201,7 @@ def table(
         tuned=tuned,
         speedup=speedup,
         window=window,
+        columns=_names(columns) or (),
     )
 
 

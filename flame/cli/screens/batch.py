@@ -1,4 +1,4 @@
-"""Runs the conditions of a plan, in one world or both, and compares the pairs.
+"""Shows how the runs of a plan go, and makes and compares its pairs.
 
 A run that ends badly doesn't stop the others; an interrupted one does. A table at the end shows how
 each ended.
@@ -8,7 +8,6 @@ from collections.abc import Callable, Sequence
 from contextlib import closing
 from dataclasses import dataclass
 from functools import partial
-from itertools import product
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TextIO, cast
 
@@ -18,9 +17,11 @@ from rich.text import Text
 
 from flame.analysis.curve import last
 from flame.analysis.learned import LearningRun
+from flame.cli import consoles
 from flame.cli.consoles import table
 from flame.cli.screens import follow
 from flame.cli.screens.answers import show_answers
+from flame.cli.screens.approving import MakingFlags
 from flame.cli.screens.debugging import display
 from flame.cli.screens.progress import Applies, Live, Plain, Printed, progress
 from flame.cli.screens.slopes import show_slope_differences
@@ -31,9 +32,7 @@ from flame.costs import JOULES, SECONDS, Scale
 from flame.launch.pair import Runner, compare, run_both
 from flame.launch.preflight.plan import Plan
 from flame.launch.run import Run
-from flame.launch.sweeping.crew import Crew, Job
-from flame.launch.sweeping.places import Processes
-from flame.launch.sweeping.relay import ProgressRelay
+from flame.launch.sweeping.crew import Job
 from flame.launch.twin import twin
 from flame.tasks import Task
 from flame.telemetry.rundir import GOOD, RunDir
@@ -72,9 +71,11 @@ class Outcome:
         """Whether the run ended as it should."""
         return self.verdict in GOOD and not self.broke
 
-    def take(self, run: Run, shown: Live | Plain, *, may_be_kept: bool = False) -> None:
+    def take(self, run: Run, shown: Live | Plain | None, *, may_be_kept: bool = False) -> None:
         """Keep a run that has ended, with its last scores. An earlier run has shown none."""
-        self.run, self.score, self.score_name = run, shown.state.score, shown.state.score_name
+        self.run = run
+        if shown is not None:
+            self.score, self.score_name = shown.state.score, shown.state.score_name
         if may_be_kept and self.score is None and self.well:
             learned = LearningRun(RunDir(run.path))
             self.score, self.score_name = last(learned.evaluations), learned.score
@@ -107,38 +108,16 @@ class Pair:
         )
 
 
-def carry_out(
-    plan: Plan,
-    out: Console,
-    err: Console,
-    after: frozenset[str] = frozenset(),
-    lenient: bool = False,
-    at_once: int = 1,
-    going_on: str = "",
-    gpus: Sequence[str] = (),
-    require: Sequence[str] = (),
-) -> bool:
-    """Run everything, print reports and the table, then run the hooks in `after`.
-
-    going_on: the command that continues after an interruption.
-    gpus: are dealt to runs that go side by side.
-    require: the mechanisms that must act in each pair.
-
-    Returns whether everything went well.
-    """
-    if at_once > 1:
-        runs = len(plan.conditions) * len(plan.worlds)
-        pairs = _together(plan, Processes(at_once, ProgressRelay, gpus, runs), out, err)
-    else:
-        pairs = _in_turn(plan, out, err, after, lenient=lenient, require=require)
-    if len(plan.conditions) > 1:  # a single pair has printed its report
-        _show_extents([pair.report for pair in pairs if pair.report], out)
+def show_ending(pairs: list[Pair], planned: int, flags: MakingFlags, out: Console) -> bool:
+    """Print the table, and run the hooks. Returns whether all of so many runs went well."""
+    err, after, going_on = consoles.err(), flags.after, flags.going_on
     if pairs:
         out.print(closing_table(pairs, out))
     ends = [end for pair in pairs for end in pair.ends]
     show_slope_differences((end.run.path for end in ends if end.run and end.well), out)
-    left = len(plan.resolved) * len(plan.worlds) - sum(min(len(pair.ends), 2) for pair in pairs)
-    if left and (at_once > 1 or any(end.verdict == "INTERRUPTED" for end in ends)):
+    left = planned - sum(min(len(pair.ends), 2) for pair in pairs)
+    has_failed_pair = any(pair.why for pair in pairs)  # which may lack its second run
+    if left and (not has_failed_pair or any(end.verdict == "INTERRUPTED" for end in ends)):
         err.print(Text(f"  interrupted: {left} runs were not started", "yellow"))
     if going_on and (left or any(end.verdict in ("INTERRUPTED", "WALL_CEILING") for end in ends)):
         err.out(f"to go on: {going_on}", highlight=False)  # on one line, so that it can be pasted
@@ -161,62 +140,40 @@ def _label(condition: Condition) -> str:
     return f"{condition.name} s{condition.seed}"
 
 
-def _together(plan: Plan, place: Processes, out: Console, err: Console) -> list[Pair]:
-    jobs = [
-        Job(condition, world, plan.run_set, plan.runs, plan.resume, plan.rerun_outdated)
-        for condition, world in product(plan.conditions, plan.worlds)
-    ]
-    printed: Printed = set()
-    shown = [_Labelled(job.condition, err, printed) for job in jobs]
-    crew, pairs = Crew(place, err.print), {}
-    for number, ended in crew.carry_out(range(len(jobs)), lambda n: crew.run(jobs[n], shown[n])):
-        end = Outcome(jobs[number].condition, jobs[number].world)
-        pairs[number] = Pair([end])
-        if isinstance(ended, str):
-            end.fail(ended, err)
-            continue
-        end.take(ended, shown[number], may_be_kept=plan.resume)
-        if end.verdict == "INTERRUPTED":
-            crew.may_start = False
-        if end.well:
-            show_answers(ended.path, end.condition, out)
-    return [pairs[number] for number in sorted(pairs)]
+def display_among(condition: Condition, printed: Printed, *, is_alone: bool) -> Live | Plain:
+    """Return the display for one run of a command. is_alone: no other goes on beside it."""
+    if not is_alone:
+        return _Labelled(condition, consoles.err(), printed)
+    shown = display(condition, consoles.err())
+    shown.subject, shown.printed = _label(condition), printed
+    return shown
 
 
-def _in_turn(
-    plan: Plan, out: Console, err: Console, after: frozenset[str], **options: Any
-) -> list[Pair]:
-    pairs: list[Pair] = []
-    printed: Printed = set()
-    is_paired = plan.sim is not None and plan.real is not None
-    # A pair takes one turn, and so does each replicate.
-    for condition, world in product(plan.conditions, plan.worlds[:1] if is_paired else plan.worlds):
-        runner = _ShownRunner(plan, err, printed)
+def make_pairs(plan: Plan, flags: MakingFlags, out: Console) -> bool:
+    """Run each condition in both worlds, and compare the runs. Returns whether all went well."""
+    assert plan.sim is not None
+    assert plan.real is not None
+    pairs, are_many = list[Pair](), len(plan.conditions) > 1
+    options = {"lenient": flags.lenient, "require": flags.require}
+    for condition in plan.conditions:
+        runner = _ShownRunner(plan, consoles.err(), flags.printed)
         pairs.append(pair := Pair(runner.ends))
         try:
-            if plan.sim is None or plan.real is None:
-                runner.run(condition, world)
-            else:
-                sim, real = run_both(condition, plan.sim, plan.real, runner)
-                if "parity" in after:
-                    pair.report = _compare(
-                        real.path,
-                        sim.path,
-                        out,
-                        is_one_of_many=len(plan.conditions) > 1,
-                        **options,
-                    )
+            sim, real = run_both(condition, plan.sim, plan.real, runner)
+            if "parity" in flags.after:
+                pair.report = _compare(real.path, sim.path, out, is_one_of_many=are_many, **options)
         except _Interrupted:
             break
         except Exception as error:  # an error in one run or comparison must not stop the others
-            if is_paired:
-                pair.why = f"not compared: {type(error).__name__}: {error}"
-                out.print(Text(pair.why, "bold red"))
+            pair.why = f"not compared: {type(error).__name__}: {error}"
+            out.print(Text(pair.why, "bold red"))
         if runner.is_interrupted:
             break
         if pair.ends and (first := pair.ends[0]).run and first.well:
             show_answers(first.run.path, condition, out)
-    return pairs
+    if are_many:  # a single pair has printed its report
+        _show_extents([pair.report for pair in pairs if pair.report], out)
+    return show_ending(pairs, 2 * len(plan.conditions), flags, out)
 
 
 class _Interrupted(Exception):
@@ -249,8 +206,7 @@ class _ShownRunner(Runner):
             raise _Interrupted
         self.ends.append(end)
         try:
-            with closing(display(end.condition, self._err)) as shown:
-                shown.subject, shown.printed = _label(end.condition), self._printed
+            with closing(display_among(end.condition, self._printed, is_alone=True)) as shown:
                 ended = start(ui=shown)
             end.take(ended, shown, may_be_kept=self._plan.resume)
         except Exception as error:

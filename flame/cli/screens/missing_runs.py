@@ -1,37 +1,44 @@
 """`flame figs`: says which runs of a figs.yaml are missing, and makes them if the user agrees.
 
 An arm without `seeds` can be drawn from any seeds of its run-set. If only further seeds of such
-arms are missing, nobody is asked, but `--yes` makes them too.
+arms are missing, nobody is asked, but `--yes` makes them too. It also checks the data of the runs
+that are there, and whether the winners of a tuning are still the best.
 """
 
 from collections import defaultdict
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
+from itertools import chain
 from pathlib import Path
-from typing import TYPE_CHECKING, Literal
+from typing import Literal
 
-from flame.analysis.finished import own, tuned_points
+from flame.analysis.finished import own
 from flame.cli import consoles
 from flame.cli.consoles import say
-from flame.config.experiments import Experiments
+from flame.cli.screens.making import Made, MakingFlags, make_runs
+from flame.cli.screens.tuning import show_tuning
+from flame.config.experiments import Experiments, Resolved, RunSet
 from flame.config.files.sweeps import Point
+from flame.config.files.tune import SUFFIX
 from flame.config.world import World
 from flame.data.prepared import prepare, present
 from flame.data.sources import IN_WHEEL
 from flame.errors import ConfigError
 from flame.figures.arms import ArmSet, Given
-from flame.figures.spec import Figs
+from flame.figures.spec import Arm, Figs
 from flame.folders import data_folder
 from flame.launch.preflight.plan import Plan
+from flame.launch.sweeping.arms import Arm as PlannedRun
+from flame.launch.sweeping.reuse import UNCHECKED, check_inputs
 from flame.tasks import Text
 from flame.telemetry.origin import flame_edits
 from flame.telemetry.sweep_mark import is_of_sweep
 
-if TYPE_CHECKING:
-    from flame.cli.screens.making import Made, MakingFlags
-
 Tuned = Mapping[str, Mapping[str, Point]]
 """The best point of each baseline, by run-set."""
+WrittenArm = tuple[Arm, RunSet, str]
+"""An arm of a figs.yaml, with its run-set and its baseline."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,29 +69,34 @@ def make_missing_runs(
 
     Raises ConfigError if the user declines, or if the runs can't be made.
     """
-    missing = find_missing(figs, runs, replaced, rerun_outdated=rerun_outdated)
-    if not missing or figs.registry is None:
+    if (registry := figs.registry) is None:
         return
-    or_outdated = ", or were made with other code" if rerun_outdated else ""
-    say(f"These runs of {figs.path.name} aren't in `{runs}`{or_outdated}:")
-    for entry in missing:
-        say(f"  {entry}")
-    if not yes and not any(entry.is_needed for entry in missing):
-        say("The figures show the other seeds; --yes makes these first.")
-        return
-
-    from flame.cli.screens.making import Made, MakingFlags, make_runs
-
-    plans = _plans(missing, figs.registry, runs, {})
     flags = MakingFlags(yes=yes, is_offer=not rerun_outdated, rerun_outdated=rerun_outdated)
+    arms = [*_arms_of_run_sets(figs, registry, replaced)]
+    look = partial(_find_missing, arms, registry, runs, flags)
+    missing = look()
+    plans = _plans(missing, registry, runs, {})
+    if missing:
+        or_outdated = (
+            ", or were made with other code" if rerun_outdated else ", or are outdated" * yes
+        )
+        say(f"These runs of {figs.path.name} aren't in `{runs}`{or_outdated}:")
+        for entry in missing:
+            say(f"  {entry}")
+    if not yes and not any(entry.is_needed for entry in missing):
+        if missing:
+            say("The figures show the other seeds; --yes makes these first.")
+        return
+
     for plan in plans:
         _prepare_demo_data(plan)
-    commands = " and ".join(f"`{_command(plan)}`" for plan in plans)
-    run_sets = " and ".join(dict.fromkeys(f"`{plan.run_set}`" for plan in plans))
-    made = _winners(plans, figs.registry, flags)
+    commands = " and ".join(f"`{_command(plan)}`" for plan in plans) or "`flame run`"
+    names = [plan.run_set for plan in plans] or [run_set.name for _, run_set, _ in arms]
+    run_sets = " and ".join(f"`{name}`" for name in dict.fromkeys(names))
+    made = _winners(arms, missing, registry, runs, flags)
     if not isinstance(made, Made):
-        # stdout lists the files of the figures, and nothing else
-        made = make_runs(_plans(missing, figs.registry, runs, made), flags, consoles.err())
+        plans = _plans(look() if made else missing, registry, runs, made)
+        made = make_runs(plans, flags, consoles.err())  # stdout lists only the files of the figures
     if made is Made.REFUSED_BY_CHECK:
         raise ConfigError(
             f"the runs of {run_sets} can't be started",
@@ -103,24 +115,31 @@ def make_missing_runs(
         raise ConfigError(error.what, f"--yes makes all missing runs, as does {commands}") from None
 
 
-def find_missing(
-    figs: Figs, runs: Path, replaced: Collection[str] = (), *, rerun_outdated: bool = False
-) -> list[Missing]:
-    """Return the missing runs that a run-set describes. Drawing reports all other faults."""
-    found = []
+def _arms_of_run_sets(figs: Figs, registry: Experiments, replaced: Given) -> Iterator[WrittenArm]:
+    """Yield the arms that a run-set describes. Drawing reports all other faults."""
     for key, arm in figs.arms.items():
-        if key in replaced or arm.run_set is None or figs.registry is None:
-            continue
-        run_set = figs.registry.run_sets.get(arm.run_set.replace("_", "-"))
-        baseline = arm.baseline or key
-        if run_set is None or baseline not in run_set.baselines:
-            continue
-        its = own(runs, run_set.name, figs.registry, arm.world)
-        finished = its.runs if arm.seeds is None else its.runs | its.swept
-        by_seed = {seed: run for (name, seed), run in finished.items() if name == baseline}
+        run_set = registry.run_sets.get((arm.run_set or "").replace("_", "-"))
+        if key not in replaced and run_set and (arm.baseline or key) in run_set.baselines:
+            yield arm, run_set, arm.baseline or key
+
+
+def _find_missing(
+    arms: Sequence[WrittenArm],
+    registry: Experiments,
+    runs: Path,
+    flags: MakingFlags,
+) -> list[Missing]:
+    found, stored = [], [_stored(*each, registry, runs) for each in arms]
+    if flags.yes or flags.rerun_outdated:  # else figures need no data
+        for note in check_inputs([*chain(*stored)], World()):
+            if UNCHECKED in note:  # making the others again says why
+                say(f"note: {note}")
+    for (arm, run_set, baseline), planned in zip(arms, stored, strict=True):
+        by_seed = {each.condition.seed: each.done for each in planned if each.done}
         swept = {seed for seed in by_seed if arm.seeds is None and is_of_sweep(by_seed[seed])}
         wanted = arm.seeds or [*dict.fromkeys([*run_set.seeds, *sorted(by_seed.keys() - swept)])]
-        outdated = {seed for seed in by_seed if rerun_outdated and flame_edits(by_seed[seed])}
+        outdated = {seed for seed in by_seed if flags.rerun_outdated and flame_edits(by_seed[seed])}
+        outdated |= {each.condition.seed for each in planned if each.outdated}
         if seeds := tuple(seed for seed in wanted if seed not in by_seed or seed in outdated):
             is_needed = arm.seeds is not None or not by_seed or bool(outdated)
             # Beside its own runs, those of a sweep count only once the run-set has asked for them.
@@ -129,23 +148,41 @@ def find_missing(
     return found
 
 
-def _winners(plans: Sequence[Plan], registry: Experiments, flags: "MakingFlags") -> "Tuned | Made":
-    """Return the best points of the plans' baselines. Those that have none yet are tuned first."""
-    from flame.cli.screens.tuning import tune
+def _stored(
+    arm: Arm, run_set: RunSet, baseline: str, registry: Experiments, runs: Path
+) -> list[PlannedRun]:
+    """Return the runs that an arm would show, each with its condition as it is written today."""
+    its, found = own(runs, run_set.name, registry, arm.world), []
+    for (name, seed), run in (its.runs if arm.seeds is None else its.runs | its.swept).items():
+        if name == baseline:
+            condition = its.written[name].model_copy(update={"seed": seed})
+            found.append(PlannedRun({}, Resolved(run_set.name, condition, {}), done=run))
+    return found
 
-    found = defaultdict[str, dict[str, Point]](dict)
-    for plan in plans:
-        if (section := registry.run_set(plan.run_set).tune) is None:
-            continue
-        section.check_fresh(plan.seeds)
-        known = tuned_points(plan.runs, plan.run_set, registry)
-        found[plan.run_set] |= {name: point for name, point in known.items() if point}
-        is_open = {name: flags.rerun_outdated or not point for name, point in known.items()}
-        if untuned := [name for name in plan.baselines if is_open.get(name)]:
-            chosen = tune(registry.searches(plan.run_set, untuned), World(), plan.runs, flags)
-            if not isinstance(chosen, dict):
-                return chosen
-            found[plan.run_set] |= chosen
+
+def _winners(
+    arms: Sequence[WrittenArm],
+    missing: Sequence[Missing],
+    registry: Experiments,
+    runs: Path,
+    flags: MakingFlags,
+) -> Tuned | Made:
+    """Tune the arms' baselines, but none that has all its runs and whose grid was deleted."""
+    lacking = {(entry.run_set, entry.baseline) for entry in missing}
+    baselines = defaultdict[str, list[str]](list)
+    for _, run_set, baseline in arms:
+        has_grid = any(runs.glob(f"*_{run_set.name}{SUFFIX}_*_sim"))
+        if run_set.tune and (has_grid or (run_set.name, baseline) in lacking):
+            baselines[run_set.name].append(baseline)
+    for entry in missing:
+        if section := registry.run_set(entry.run_set).tune:
+            section.check_fresh(entry.seeds)
+    found = {}
+    for name, only in baselines.items():
+        chosen = show_tuning(registry.searches(name, only, gridless=True), World(), runs, flags)
+        if not isinstance(chosen, dict):
+            return chosen
+        found[name] = chosen
     return found
 
 

@@ -13,6 +13,7 @@ from flame.cli.consoles import err
 from flame.config.condition import Condition
 from flame.config.stops import StopRules
 from flame.launch.results.progress import Applies, State, Stateful, columns, span
+from flame.system.warning import kind_of
 from flame.telemetry.records import AggEval
 from flame.telemetry.rundir import GOOD
 
@@ -70,8 +71,9 @@ class Screen(Stateful):
             self._remark(text, "yellow")
 
     def _is_new(self, text: str) -> bool:
+        is_warning = text.startswith("warning: ")
         # A warning after the first cycle is about a result, which another baseline may not share.
-        key = (self.subject if self.state.at.cycle else "", text)
+        key = (self.subject if self.state.at.cycle else "", kind_of(text) if is_warning else text)
         is_new = key not in self.printed
         self.printed.add(key)
         return is_new

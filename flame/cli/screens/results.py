@@ -101,9 +101,10 @@ def show_table(
     tuned: bool = False,
     speedup: bool = False,
     window: int = 1,
+    columns: Sequence[str] = (),
 ) -> None:
     """Print the table to stdout. tuned: that of the chosen values. Raises ConfigError."""
-    if tuned and (metrics or versus or speedup or window != 1 or target is not None):
+    if tuned and (metrics or columns or versus or speedup or window != 1 or target is not None):
         raise ConfigError("`--tuned` shows settings, and no measures", "remove the other flags")
     run_set = selection.run_set
     if not selection.paths and run_set is None:
@@ -113,7 +114,9 @@ def show_table(
     table = (
         results.tuned()
         if tuned
-        else results.table(target, metrics, versus=reference, speedup=speedup, window=window)
+        else results.table(
+            target, metrics, versus=reference, speedup=speedup, window=window, columns=columns
+        )
     )
     if form == "text":
         print_table(table)

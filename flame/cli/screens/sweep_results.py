@@ -10,12 +10,14 @@ from flame.analysis.paper_table import heading
 from flame.analysis.seeds import OverSeeds
 from flame.analysis.tuning import (
     ON_THE_TEST_SET,
+    Seeds,
     best_arm,
     edges,
     into_rivals,
     is_on_test_set,
     tuning_metric,
 )
+from flame.config.files.tune import Tune
 from flame.errors import TelemetryError
 from flame.launch.sweeping.arms import Arm
 from flame.telemetry.origin import host_differences
@@ -62,17 +64,21 @@ def rows(arms: Sequence[Arm], scored: Scored) -> Iterator[list[str]]:
         ]
 
 
-def best_points(arms: Sequence[Arm], scored: Scored) -> Iterator[str]:
-    """Yield a line with the best point of each baseline, for each choice of data and devices."""
+def best_points(arms: Sequence[Arm], scored: Scored, tune: Tune | None) -> Iterator[str]:
+    """Yield a line with the best point of each baseline, for each choice of data and devices.
+
+    tune: the section whose grid the sweep is. All its points compete, by its measure.
+    """
     points, has_used_test_set = {arm.place: arm.point for arm in arms}, False
     for baseline, by_place in scored.items():
         places = {runs[0].path: place for place, runs in by_place.items()}
-        groups = into_rivals(by_place.values())
+        arms_of_baseline: list[Seeds] = [*by_place.values()]
+        groups = [arms_of_baseline] if tune else into_rivals(arms_of_baseline)
         for rivals in groups:
             if len(rivals) == 1 and len(groups) > 1:  # there is nothing to choose
                 continue
             metric = tuning_metric([run for runs in rivals for run in runs])
-            winner = best_arm(rivals, metric)
+            winner = best_arm(rivals, metric, tune=tune)
             if winner is None:
                 among = f" among `{places[rivals[0][0].path]}` and its rivals" * (len(groups) > 1)
                 yield f"best of {baseline}: none{among}, as no point has a score and ended well"

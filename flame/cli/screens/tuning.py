@@ -1,18 +1,18 @@
 """Tunes the baselines of a run-set, before `flame run` or `flame figs` runs their winners."""
 
-from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from flame.analysis.choosing import choose
+from flame.analysis.paper_table import main_metric
 from flame.analysis.results import in_given_order
 from flame.analysis.settings import as_text
 from flame.cli import consoles
 from flame.cli.consoles import say
+from flame.cli.screens.approving import NotStarted
 from flame.cli.screens.making import Made, MakingFlags, make_runs
 from flame.cli.screens.results import print_table
-from flame.cli.screens.sweep import make_missing
+from flame.cli.screens.study import GridScreen
 from flame.config.experiments import Experiments
 from flame.config.files.sweeps import Point, describe_point
 from flame.config.files.tune import Search, Tune
@@ -20,7 +20,8 @@ from flame.config.layers import Patch
 from flame.config.world import World
 from flame.launch.earlier import earlier_runs
 from flame.launch.preflight.plan import Plan
-from flame.launch.sweeping.arms import Arm, trial_arms, tuning_world
+from flame.launch.sweeping.arms import UnfinishedRuns
+from flame.launch.sweeping.study import tune
 
 
 def run_tuned(
@@ -41,16 +42,17 @@ def run_tuned(
     section = registry.run_set(untuned.run_set).tune
     assert section is not None
     section.check_fresh(untuned.seeds)
-    searches = registry.searches(untuned.run_set, [*untuned.baselines], patches)
-    for search in searches:
+    searches = registry.searches(untuned.run_set, [*untuned.baselines], patches, gridless=True)
+    grids = [search for search in searches if search.grid]
+    for search in grids:
         say(f"tuning {search.baseline}: {_describe_grid(search)}")
-    chosen = tune(searches, untuned.worlds[0], untuned.runs, flags) if searches else {}
+    chosen = show_tuning(searches, untuned.worlds[0], untuned.runs, flags)
     if isinstance(chosen, Made):
         return chosen
 
     # Who has agreed to hours of tuning isn't there to answer again.
     plan = replace(at_winners(chosen), resume=True)
-    made = make_runs([plan], replace(flags, yes=flags.yes or bool(searches)), consoles.err())
+    made = make_runs([plan], replace(flags, yes=flags.yes or bool(grids)), consoles.err())
     if made in (Made.ALL, Made.NOT_ALL):
         _show_table(plan, section)
     return made
@@ -65,14 +67,14 @@ def _show_table(plan: Plan, section: Tune) -> None:
     world = plan.worlds[0]
     done = [earlier_runs(each, world, plan.run_set, plan.runs).done for each in plan.conditions]
     if all(done):
-        metrics = None if section.by == "score" else ["score", section.by]
         consoles.err().print()
         results = in_given_order([run.path for run in done if run])
+        metrics = None if section.by == "score" else [main_metric(results._runs), section.by]
         window = 1 if section.target is None else section.window
         print_table(results.table(section.target, metrics, window=window))
 
 
-def tune(
+def show_tuning(
     searches: Sequence[Search], asked: World, runs: Path, flags: MakingFlags
 ) -> dict[str, Point] | Made:
     """Make the missing runs of the grids, and record the winners. Raises ConfigError.
@@ -81,27 +83,17 @@ def tune(
 
     Returns the best point of each baseline, or why there are none yet.
     """
-    arms_of = [*map(trial_arms, searches)]
-    # The pre-flight check compares the baselines at each point with each other.
-    by_point = defaultdict[str, list[Arm]](list)
-    for arm in (arm for arms in arms_of for arm in arms):
-        by_point[arm.place].append(arm)
-    every = [arm for arms in by_point.values() for arm in arms]
-    world = tuning_world(asked)
-    made = make_missing(every, world, runs, None, flags, consoles.err(), "tuning runs")
-    if made not in (Made.ALL, Made.NOT_ALL):
-        return made
-    if missing := [arm for arm in every if arm.done is None]:
-        say(f"no winner is chosen while tuning runs are unfinished: {len(missing)} of {len(every)}")
+    screen, rerun = GridScreen(flags, "tuning runs"), flags.rerun_outdated
+    try:
+        chosen = tune(searches, asked, runs, screen, rerun_outdated=rerun, dry_run=flags.dry_run)
+    except NotStarted as refusal:
+        return refusal.made
+    except UnfinishedRuns as error:
+        say(f"no winner is chosen while tuning runs are unfinished: {error.what}")
         if flags.going_on:
             say(f"to go on: {flags.going_on}")
         return Made.NOT_ALL
-
-    chosen = {}
-    for search, arms in zip(searches, arms_of, strict=True):
-        point, winner = choose(search, [arm.done.path for arm in arms if arm.done])
-        if not flags.dry_run:
-            winner.write(runs)
-        say(f"best of {search.baseline}: {describe_point(point)}, {winner.how}")
-        chosen[search.baseline] = point
-    return chosen
+    for point, winner in chosen:
+        if point:
+            say(f"best of {winner.baseline}: {describe_point(point)}, {winner.how}")
+    return {winner.baseline: point for point, winner in chosen}

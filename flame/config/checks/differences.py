@@ -1,6 +1,6 @@
 """A condition as single fields, such as `stop.cycles`, and those in which two differ."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
 from flame.config.condition import Condition
@@ -21,6 +21,11 @@ def flatten(value: Any, place: str = "") -> Iterator[tuple[str, Any]]:
         return
     for name, inner in value.items():
         yield from flatten(inner, f"{place}.{name}" if place else str(name))
+
+
+def is_below(name: str, settings: Iterable[str]) -> bool:
+    """Whether a setting is one of these, or a part of one."""
+    return any(f"{name}.".startswith(f"{setting}.") for setting in settings)
 
 
 def differences(

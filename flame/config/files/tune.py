@@ -9,17 +9,22 @@ tune:
   window: 3                                       # evaluations in a row at the target; default 1
 """
 
-from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
 from hashlib import blake2b
+from itertools import combinations
 from math import isfinite
 from typing import Any
 
 from flame.config.condition import Condition
 from flame.config.files.sweeps import Point, check_apart, grid_axes, points_of, repeated
 from flame.config.fingerprint import run_fp
+from flame.config.stops import Stall
 from flame.costs import OPTIONAL, TARGET_COLUMNS
+from flame.data.images.benchmarks import benchmark_of
 from flame.errors import ConfigError, check_mapping, shown, unknown
+from flame.methods import Algorithm
+from flame.tasks.images import Images
 
 KEYS = ("by", "grid", "override", "seeds", "target", "window")
 COST_COLUMNS = {"rounds": "commits"} | TARGET_COLUMNS
@@ -36,6 +41,8 @@ class Tune:
 
     where: its place, for messages.
     grids: the values of each setting, for each baseline.
+    reported: the seeds of the experiment itself.
+    is_one_job: it is a call with a single seed, which adds to other such calls.
     """
 
     where: str
@@ -44,6 +51,13 @@ class Tune:
     by: str
     target: float | None
     window: int
+    reported: Sequence[int] = ()
+    is_one_job: bool = False
+
+    def reporting(self, seeds: Sequence[int], *, is_one_job: bool = False) -> "Tune":
+        """Return the section of an experiment with these seeds. Raises ConfigError."""
+        self.check_fresh(seeds)
+        return replace(self, reported=[*map(int, seeds)], is_one_job=is_one_job)
 
     def check_fresh(self, reported: Collection[int]) -> None:
         """Raise ConfigError if a seed would both choose the settings and judge them."""
@@ -60,16 +74,14 @@ class Tune:
         baseline: str,
         condition_at: Callable[[Point, int], Condition],
         fixed: Collection[str] = (),
-    ) -> "Search | None":
-        """Return the tuning of a baseline; None if it has nothing to tune. Raises ConfigError.
+    ) -> "Search":
+        """Return the tuning of a baseline, whose grid may be empty. Raises ConfigError.
 
         condition_at: makes the baseline's condition for a point and a seed.
         fixed: settings that a flag has given, and that are therefore not tuned.
         """
         grid = {name: values for name, values in self.grids[baseline].items() if name not in fixed}
-        if not grid:
-            return None
-        points = points_of(grid_axes(grid, self.where), self.where)
+        points = points_of(grid_axes(grid, self.where), self.where) if grid else ()
         trials = [(point, condition_at(point, seed)) for point in points for seed in self.seeds]
         check_apart(self.where, trials)
         for _, condition in trials:
@@ -92,7 +104,7 @@ class Search:
     """The tuning of one baseline.
 
     untuned: its condition without any point of the grid.
-    trials: its condition at each point, for each tuning seed.
+    written: its condition at each point, for each tuning seed.
     """
 
     run_set: str
@@ -100,14 +112,65 @@ class Search:
     tune: Tune
     grid: Grid
     untuned: Condition
-    trials: Sequence[tuple[Point, Condition]]
+    written: Sequence[tuple[Point, Condition]]
+
+    @property
+    def trials(self) -> list[tuple[Point, Condition]]:
+        """The conditions that are run."""
+        if any(name.startswith(("stop.target", "stop.stall")) for name in self.grid):
+            return [*self.written]
+        return [(point, _blind_to_tests(condition)) for point, condition in self.written]
 
     @property
     def key(self) -> str:
         """A fingerprint of all that decides the winner, apart from the data."""
-        tune, runs = self.tune, [run_fp(condition) for _, condition in self.trials]
+        tune, runs = self.tune, [run_fp(condition) for _, condition in self.written]
         text = repr([self.run_set, self.baseline, tune.by, tune.target, tune.window, runs])
         return blake2b(text.encode(), digest_size=6).hexdigest()
+
+
+def _blind_to_tests(condition: Condition) -> Condition:
+    """Return a condition that no test row can end, if it may have validation rows.
+
+    A target moves to these rows. Where they may lack its metric, the run goes on to its limit.
+    """
+    stop, target, task = condition.stop, condition.stop.target, condition.task
+    has_rows = bool(condition.eval.validation) or callable(getattr(task, "validation", None))
+    may_have_rows = has_rows or (isinstance(task, Images) and not benchmark_of(task.data))
+    if not may_have_rows or not (target or stop.stall):
+        return condition
+    metric = (target and target.metric) or "score"
+    if metric.startswith(("validation_", "train_")):
+        if stop.stall == Stall():  # every target brings it along, and `choose` says if it acted
+            return condition
+    elif target and has_rows and metric in ("score", "loss") and _scores_as_usual(condition):
+        target = target.model_copy(update={"metric": f"validation_{metric}"})
+    else:
+        target = None
+    stop = stop.model_copy(update={"target": target, "stall": None})
+    return condition.model_copy(update={"stop": stop})
+
+
+def _scores_as_usual(condition: Condition) -> bool:
+    """Whether it is tuned by the task's score of the server's model."""
+    method = condition.method
+    has_own = isinstance(method, Algorithm) and type(method).evaluate is not Algorithm.evaluate
+    return not (has_own or method.has_personal_models)
+
+
+def overwritten_differences(searches: Sequence[Search]) -> Iterator[str]:
+    """Warn of baselines that differ only in what their grids set, as an ablation may."""
+
+    def nameless(condition: Condition) -> str:
+        return run_fp(condition.model_copy(update={"baseline": ""}))
+
+    tried = [(each, {nameless(condition) for _, condition in each.written}) for each in searches]
+    for (one, its), (other, theirs) in combinations(tried, 2):
+        if its and its == theirs:
+            yield (
+                f"the grid makes `{one.baseline}` and `{other.baseline}` the same algorithm; to"
+                f" keep a setting of one, give it `null` in `{one.tune.where}.override`"
+            )
 
 
 def parse_tune(section: Any, baselines: Sequence[str], where: str) -> Tune:

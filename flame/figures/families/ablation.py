@@ -53,7 +53,7 @@ class Ablation(Family):
                 f"an ablation has four arms, this one {len(scene.arms)}",
                 "list them: `arms: [neither, first, second, both]`",
             )
-        values = [[self._value(run, scene.target) for run in arm.runs] for arm in scene.arms]
+        values = [[self._value(run, scene) for run in arm.runs] for arm in scene.arms]
         seeds = [*map(OverSeeds, values)]
         known = [each.known for each in seeds]
         size, label = self._scale([value for each in known for value in each], scene)
@@ -61,7 +61,11 @@ class Ablation(Family):
         for place, shade, each, arm in zip(PLACES, RAMP, seeds, scene.arms, strict=True):
             if each.mean is None:
                 target = scene.target or 0.0
-                absent = missed(arm, target, self.measure, size) if self.needs_target else "none"
+                absent = (
+                    missed(arm, target, self.measure, size, scene.usual_metric)
+                    if self.needs_target
+                    else "none"
+                )
                 draw_missed(axes, place, each, size, absent)
             else:
                 _bar(axes, place, colormaps["Blues"](shade), [value / size for value in each.known])
@@ -90,7 +94,7 @@ class Ablation(Family):
             annotate(axes, f"published\n{peak:.3f}", (place, top), (0, 5), ha="center")
         return [1.05 * top] if peaks else []
 
-    def _value(self, run: LearningRun, target: float | None) -> float | None:
+    def _value(self, run: LearningRun, scene: Scene) -> float | None:
         match self.measure:
             case "sustained":
                 return run.sustained()
@@ -98,7 +102,7 @@ class Ablation(Family):
                 return run.peak()
             case "per_passes":
                 return productivity(run).per_million_passes
-        return run.to_reach(target or 0.0, self.measure)
+        return run.to_reach(scene.target or 0.0, self.measure, scene.usual_metric)
 
     def _scale(self, values: list[float], scene: Scene) -> tuple[float, str]:
         if self.measure in ("sustained", "peak"):

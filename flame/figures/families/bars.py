@@ -109,7 +109,9 @@ def bars_of(scene: Scene, values: Sequence[Sequence[Value]]) -> list[Bar]:
     ]
 
 
-def missed(arm: StyledArm, target: float, cost: str, axis_size: float) -> str:
+def missed(
+    arm: StyledArm, target: float, cost: str, axis_size: float, metric: str = "score"
+) -> str:
     """Say what the seeds that haven't reached a target had spent, such as `> 7.4 h`.
 
     A run that was stopped may still have been learning, so only one that failed gets `never`.
@@ -119,7 +121,7 @@ def missed(arm: StyledArm, target: float, cost: str, axis_size: float) -> str:
     if not arm.is_finished:
         return "not yet"
     quantity = QUANTITIES[cost]
-    short = [run for run in arm.runs if run.to_reach(target, cost) is None]
+    short = [run for run in arm.runs if run.to_reach(target, cost, metric) is None]
     spent = [run.curve[quantity.column][-1] for run in short]
     has_failed = any(run.run.verdict and run.run.verdict.verdict in FAILED for run in short)
     if has_failed or not spent or None in spent:
@@ -147,20 +149,24 @@ class Bars(Family):
         return self.cost in FULL_AXES
 
     def draw(self, scene: Scene) -> Picture:
-        target = scene.target or 0.0
-        values = [[run.to_reach(target, self.cost) for run in arm.runs] for arm in scene.arms]
+        target, metric = scene.target or 0.0, scene.usual_metric
+        values = [
+            [run.to_reach(target, self.cost, metric) for run in arm.runs] for arm in scene.arms
+        ]
         figure, axes = panel()
         quantity = QUANTITIES[self.cost]
         size, unit = quantity.scale(
             [value for each in values for value in each if value is not None]
         )
         bars = [
-            replace(bar, absent=missed(arm, target, self.cost, size))
+            replace(bar, absent=missed(arm, target, self.cost, size, metric))
             for bar, arm in zip(bars_of(scene, values), scene.arms, strict=True)
         ]
         draw_bars(axes, bars, size, "never")
         axes.set_ylabel(f"{_short(quantity, scene.arms)} to {target:g} ({unit})")
         notes = [f"cost of {scene.reaching}", describe_bars(scene)]
+        if metric != "score":
+            notes.append("the target is one of the clients' held-out scores")
         if any(None in seeds for seeds in values):
             notes.append(MISSED)
         return Picture(figure, "; ".join(notes))

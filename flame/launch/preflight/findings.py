@@ -7,6 +7,7 @@ from pathlib import Path
 
 from flame.config.checks.collapse import collapses
 from flame.config.condition import Condition
+from flame.errors import ConfigError
 from flame.launch.earlier import earlier_runs
 from flame.launch.folder.clean import Trace, clean, traces
 from flame.launch.preflight.checks.absences import long_waits
@@ -15,7 +16,7 @@ from flame.launch.preflight.estimates.disk import full_disk
 from flame.launch.preflight.estimates.duration import runs_at_once
 from flame.launch.preflight.estimates.holding import bytes_held, room_for_runs
 from flame.launch.preflight.estimates.measure import LearnerFacts, Machine, machine, measure
-from flame.launch.preflight.gate import issues
+from flame.launch.preflight.gate import issues, unshared_settings
 from flame.launch.preflight.gpu_lanes import gpu_lanes
 from flame.launch.preflight.issue import Issue
 from flame.launch.preflight.plan import Plan
@@ -35,6 +36,8 @@ class Findings:
     swept: runs whose remaining processes `--clean` would end.
     cautions: warnings about how to read the results; they don't prevent a run.
     at_once: how many runs to make side by side. gpus: those that they take in turn.
+    faults: the issues that keep a learner from being created.
+    unfair: the issues and cautions that concern the comparison, which no single run can know.
     """
 
     measured: Mapping[str, LearnerFacts]
@@ -45,6 +48,8 @@ class Findings:
     cautions: Sequence[str] = ()
     at_once: int = 1
     gpus: Sequence[str] = ()
+    faults: Sequence[ConfigError] = ()
+    unfair: Sequence[str] = ()
 
 
 def examine(*plans: Plan, sweep: bool = False, dry: bool = False) -> Findings:
@@ -54,11 +59,13 @@ def examine(*plans: Plan, sweep: bool = False, dry: bool = False) -> Findings:
     dry: only list those processes.
     """
     first, known = plans[0], dict[str, LearnerFacts]()
-    measured, machines = [], []
-    for plan in plans:
-        facts = _measure(plan, known)
-        measured.append((plan, facts))
-        machines.append(_machine(plan, facts))
+    measured = [(plan, _measure(plan, known)) for plan in plans]
+    if first.may_crash:
+        sound = {name: it for _, facts in measured for name, it in facts.items() if not it.fault}
+        for _, facts in measured:
+            facts |= {name: sound.get(name, it) for name, it in facts.items() if it.fault}
+    faults = [each.fault for _, facts in measured for each in facts.values() if each.fault]
+    machines, unfair = [_machine(plan, facts) for plan, facts in measured], []
     fullest = max(machines, key=lambda here: here.needed)
     largest = replace(fullest, held=max(here.held for here in machines))
 
@@ -70,8 +77,9 @@ def examine(*plans: Plan, sweep: bool = False, dry: bool = False) -> Findings:
     for (plan, facts), here in zip(measured, machines, strict=True):
         for issue in issues(plan, facts, replace(fullest, held=here.held), in_the_way):
             points_with_issue[issue].append(plan.point)
-        unequal = [*unequal_updates(plan), *unequal_work(plan, facts)]
-        for caution in (*plan.cautions, *_collapses(plan, facts), *unequal, *long_waits(plan)):
+        unequal = [*unequal_updates(plan), *unequal_work(plan, facts), *long_waits(plan)]
+        unfair += [*unequal, *(issue.what for issue in unshared_settings(plan))]
+        for caution in (*plan.cautions, *_collapses(plan, facts), *unequal):
             points_with_caution[caution].append(plan.point)
     found = [
         replace(issue, what=issue.what + _where(points, len(plans)))
@@ -80,25 +88,32 @@ def examine(*plans: Plan, sweep: bool = False, dry: bool = False) -> Findings:
     found.sort(key=lambda issue: not issue.blocking)
 
     at_once, gpus = 1, []
-    if not any(each.blocking for each in found):
+    is_blocked = any(each.blocking for each in found)
+    if not faults:  # Python goes on despite the other issues
         gpus = gpu_lanes(first.worlds[-1], known.values())
         if first.point is None:
-            at_once = runs_at_once(*measured[0], largest)
+            at_once = 1 if is_blocked else runs_at_once(*measured[0], largest)
         elif first.real is None:
             room = room_for_runs([each for plan in plans for each in plan.conditions], largest)
             at_once = min(room, len(gpus) or room)
+    if not is_blocked:
         found[:0] = full_disk(measured, first.runs, at_once)
     going = [each for each in alive if each.going]
     cautions = [text + _where(points, len(plans)) for text, points in points_with_caution.items()]
-    return Findings(measured[0][1], largest, found, going, swept, cautions, at_once, gpus)
+    return Findings(
+        measured[0][1], largest, found, going, swept, cautions, at_once, gpus, faults, unfair
+    )
 
 
 def _measure(plan: Plan, known: dict[str, LearnerFacts]) -> dict[str, LearnerFacts]:
     """Measure the learner of each baseline, unless one of its shape is known."""
     measured = {}
     for name, resolved in plan.baselines.items():
-        shape = resolved.condition.model_dump_json(include=SHAPE)
-        if shape not in known:
+        settings = resolved.condition.model_dump(mode="json", include=SHAPE)
+        if plan.may_crash:  # a rate changes no size
+            settings["method"].pop("lr", None)
+        shape = repr(settings)
+        if shape not in known or (plan.may_crash and known[shape].fault):
             condition, done = _next_to_run(plan, name)
             known[shape] = measure(condition, *plan.worlds, done=done)
         measured[name] = known[shape]
@@ -108,7 +123,7 @@ def _measure(plan: Plan, known: dict[str, LearnerFacts]) -> dict[str, LearnerFac
 def _next_to_run(plan: Plan, baseline: str) -> tuple[Condition, Path | None]:
     """Return its first condition that needs a run; if none does, the first one with its run."""
     finished = []
-    for condition in (each for each in plan.conditions if each.baseline == baseline):
+    for condition in (each.condition for each in plan.by_baseline[baseline]):
         for world in plan.worlds:
             done = (
                 plan.resume

@@ -1,5 +1,6 @@
 """What a command will run: conditions, and the worlds for each."""
 
+from collections import Counter, defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -25,6 +26,8 @@ class Plan:
     """The point of a sweep that these runs are at, as `a.b=1 c=2`."""
     rerun_outdated: bool = False
     """Whether `resume` passes over runs that other code of flame made."""
+    may_crash: bool = False
+    """Whether it is a point of a tuning, which only loses if its trial fails."""
 
     @property
     def conditions(self) -> list[Condition]:
@@ -34,9 +37,16 @@ class Plan:
     @property
     def baselines(self) -> dict[str, Resolved]:
         """The first condition of each baseline. The others differ only in their seed."""
-        found: dict[str, Resolved] = {}
+        return {name: seeds[0] for name, seeds in self.by_baseline.items()}
+
+    @property
+    def by_baseline(self) -> dict[str, list[Resolved]]:
+        """The seeds of each baseline. In Python two may have one name, and then get a number."""
+        found, seen = defaultdict[str, list[Resolved]](list), Counter[tuple[str, int]]()
         for each in self.resolved:
-            found.setdefault(each.condition.baseline, each)
+            name, seed = each.condition.name, each.condition.seed
+            seen[name, seed] += 1
+            found[name if seen[name, seed] == 1 else f"{name} #{seen[name, seed]}"].append(each)
         return found
 
     @property

@@ -182,7 +182,8 @@ def origin_here(learner: Learner) -> Origin:
     facts = learner.facts
     host = describe_host(facts.device)
     contents, modules = learner.task.contents(), running_code().digests
-    return Origin(facts.data, contents, facts.model, digest_of(facts.init), [host], modules)
+    origin = Origin(facts.data, contents, facts.model, digest_of(facts.init), [host], modules)
+    return replace(origin, values=values.record) if (values := running_code().values) else origin
 
 
 def _hosted_here(condition: Condition, world: World) -> list[str] | None:

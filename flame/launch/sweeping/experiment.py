@@ -1,45 +1,40 @@
 """`flame.experiment`: several algorithms and seeds from Python, side by side and perhaps tuned."""
 
 import warnings
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import replace
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
-from itertools import chain
+from logging import getLogger
 from pathlib import Path
 from typing import Any
 
 from pydantic import BaseModel
 
-from flame.analysis.choosing import choose
+from flame.analysis.choosing import joined_doubts
 from flame.analysis.results import Results, in_given_order
 from flame.config.arguments import arguments_of, as_lists, condition_at
 from flame.config.experiments import Resolved
 from flame.config.files.sweeps import Point
-from flame.config.files.tune import Search, parse_tune
+from flame.config.files.tune import parse_tune
 from flame.config.fingerprint import run_fp
 from flame.config.world import World
 from flame.errors import ComparisonWarning, ConfigError, plain_values
 from flame.launch.preflight.checks.before_run import check_possible
-from flame.launch.preflight.estimates.holding import bytes_held, room_for_runs
-from flame.launch.preflight.estimates.measure import machine, measure
-from flame.launch.preflight.gpu_lanes import gpu_lanes
-from flame.launch.results.notebook import count_runs
-from flame.launch.sweeping.arms import Arm, find, trial_arms, tuning_world
-from flame.launch.sweeping.crew import Crew, End
-from flame.launch.sweeping.places import Processes
+from flame.launch.results.notebook import count_runs, default_ui
+from flame.launch.sweeping import study
+from flame.launch.sweeping.arms import Arm, RunBatch, trial_arms
+from flame.launch.sweeping.places import MakeUi
 from flame.launch.sweeping.relay import Report
-from flame.launch.sweeping.reuse import drop_outdated
 from flame.launch.ui import Ui
 from flame.system.quoting import name_part
-from flame.system.warning import warn_user
+from flame.system.warning import each_kind_once, warn_user
 from flame.tasks.generators import keep_generators
 from flame.tasks.grad_mode import with_gradients
 from flame.tasks.task import TaskWarning
-from flame.telemetry.sweep_mark import mark
 
 
 @keep_generators()
 @with_gradients()
+@each_kind_once()
 def experiment(
     algorithms: Sequence[Any],
     *,
@@ -75,7 +70,7 @@ def experiment(
         raise ConfigError(f"`seeds` is `{seeds}`", "give a list, such as `seeds=[1, 2, 3]`")
     every, seeds = [arguments_of(each, settings) for each in algorithms], [*seeds]
     name, folder = name_part(run_set).replace("_", "-"), Path(runs)
-    make = partial(_make_missing, runs=folder, rerun_outdated=rerun_outdated)
+    ui = _ScriptUi()
 
     def arms_at(points: Sequence[Point]) -> list[Arm]:
         return [
@@ -89,29 +84,21 @@ def experiment(
     if tune is not None:
         names = [arm.condition.name for arm in arms[:: len(seeds)]]
         section = parse_tune(as_lists(plain_values(tune)), names, "tune")
-        section.check_fresh(seeds)
+        section = section.reporting(seeds, is_one_job=len(seeds) == 1)
         searches = [
             section.search(name, baseline, partial(condition_at, arguments))
             for baseline, arguments in zip(names, every, strict=True)
         ]
-        grids = [trial_arms(search) if search else [] for search in searches]
-        _check(trials := [*chain(*grids)], tuning_world(world))
-        make(trials, tuning_world(world))
-        arms = arms_at([*map(partial(_winner, runs=folder), searches, grids)])
-    make(arms, world)
-    for path in _paths(arms):
-        mark(path, is_of_sweep=False)
-    return in_given_order(_paths(arms))
-
-
-def _winner(search: Search | None, trials: Sequence[Arm], runs: Path) -> Point:
-    if search is None:
-        return {}
-    point, winner = choose(search, _paths(trials))
-    winner.write(runs)
-    for doubt in winner.doubts:
-        warn_user(doubt, ComparisonWarning)
-    return point
+        _check([arm for search in searches for arm in trial_arms(search)], World())
+        chosen = study.tune(searches, world, folder, ui, rerun_outdated=rerun_outdated)
+        for doubt in joined_doubts(winner for _, winner in chosen):
+            ui.warned(doubt)
+        arms = arms_at([point for point, _ in chosen])
+    study.finish([batch := RunBatch(arms, world, folder, rerun_outdated)], ui)
+    if ui.kept:
+        getLogger("flame").warning("flame kept %d of %d runs from `%s`", ui.kept, ui.needed, folder)
+    batch.check_finished()
+    return in_given_order([arm.done.path for arm in arms if arm.done])
 
 
 def _check(arms: Sequence[Arm], world: World) -> None:
@@ -127,60 +114,42 @@ def _check(arms: Sequence[Arm], world: World) -> None:
         check_possible(arm.condition, world)
 
 
-def _paths(arms: Sequence[Arm]) -> list[Path]:
-    return [arm.done.path for arm in arms if arm.done]
+class _ScriptUi(study.StudyUi):
+    """Warns where the command would refuse. kept, needed: counts of runs, with those of tuning."""
 
+    def __init__(self) -> None:
+        self.kept = self.needed = 0
+        self._relayed = _Warnings()
 
-def _make_missing(arms: Sequence[Arm], world: World, runs: Path, rerun_outdated: bool) -> None:
-    """Give each arm its finished run. Raises ConfigError if one has none in the end."""
-    for arm in arms:
-        arm.rerun_outdated = rerun_outdated
-    find(arms, world, runs)
-    for note in drop_outdated(arms, world, runs):
-        warn_user(note, TaskWarning)
-    waiting = [arm for arm in arms if arm.free]
-    ends = {id(arm): end for arm, end in _carry_out(waiting, world, runs)} if waiting else {}
-    find(arms, world, runs)
-    if missing := [arm for arm in arms if arm.done is None]:
-        end = ends.get(id(missing[0]), "another process is running it")
-        why = end if isinstance(end, str) else f"{end.verdict}: {end.reason} (`{end.path}`)"
-        raise ConfigError(
-            f"{len(missing)} of {len(arms)} runs haven't finished, such as `{missing[0]}`: {why}",
-            "remove the cause and repeat the call, which keeps the finished runs",
-        )
+    def warned(self, text: str) -> None:
+        warn_user(text, ComparisonWarning)
 
+    def noted(self, text: str) -> None:
+        warn_user(text, TaskWarning)
 
-def _carry_out(arms: Sequence[Arm], world: World, runs: Path) -> Iterator[tuple[Arm, End]]:
-    """Make runs side by side if there is room for that, and else in this process."""
-    place = _side_by_side(arms, world)
-    if place is None:
-        for arm in arms:
-            yield arm, arm.job(world, runs).run_here()
-        return
+    def looked_up(self, batch: RunBatch) -> None:
+        self.kept += len(batch.kept)
+        self.needed += len(batch.arms)
 
-    if "pool" not in world.model_fields_set:  # these processes are flame's own, so they may fork
-        world = world.model_copy(update={"pool": "auto"})
-    crew, said = Crew(place, lambda text: None), _Warnings()
-    ends = crew.carry_out(arms, lambda arm: crew.run(arm.job(world, runs), said))
-    for ended in count_runs(ends, len(arms)):
-        while said.warnings:  # here, since only this thread has the user's line below it
-            warn_user(*said.warnings.pop(0))
-        yield ended
-    crew.pass_signals_on()
+    def approve(self, checked: study.Checked) -> None:
+        for batch, found in checked:
+            if found.faults and batch.waiting:
+                raise found.faults[0]
+            for text in found.unfair:
+                self.warned(text)
 
+    def relay(self) -> MakeUi:
+        return _relay_warnings
 
-def _side_by_side(arms: Sequence[Arm], world: World) -> Processes | None:
-    """Return as many processes as cores, memory and GPUs allow. The first run stands for all."""
-    if len(arms) < 2 or world.kind == "real" or world.executor not in (None, "stacked"):
-        return None
-    conditions, facts = [arm.condition for arm in arms], measure(arms[0].condition, world)
-    if facts.fault is not None:
-        raise facts.fault
-    held = max(bytes_held(each, facts.vector) for each in conditions) + facts.cached
-    room = room_for_runs(conditions, replace(machine(0, broker=False), held=held))
-    gpus = gpu_lanes(world, [facts])
-    at_once = min(room, len(gpus) or room)
-    return Processes(at_once, _relay_warnings, gpus, len(arms)) if at_once > 1 else None
+    def display(self, arm: Arm, *, is_here: bool) -> Ui:
+        return default_ui(arm.condition) if is_here else self._relayed
+
+    def follow(self, batch: RunBatch, ended: Iterable[Arm]) -> bool:
+        total, relayed = len(batch.waiting), self._relayed.warnings
+        for _ in count_runs(ended, total) if total > 1 else ended:
+            while relayed:  # here, since only this thread has the user's line below it
+                warn_user(*relayed.pop(0))
+        return True
 
 
 class _Warnings(Ui):

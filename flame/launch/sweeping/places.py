@@ -10,6 +10,7 @@ from dataclasses import replace
 from itertools import count, cycle, islice
 from multiprocessing.connection import Connection
 from threading import Lock
+from warnings import simplefilter
 
 from flame.config.plug_in_code import pickle_with_code
 from flame.launch.sweeping.crew import KILLED, End, Job, NotBegun, describe_failure
@@ -19,9 +20,16 @@ from flame.runtime.compute.executors import enter_process, fork_server, without_
 from flame.runtime.compute.learner import device_for
 from flame.runtime.compute.pool_process import END_S
 from flame.system.allocation import CORES, usable_cores
+from flame.user_code.values import ValuesWarning
 
 MakeUi = Callable[[Callable[[Report], None]], Ui]
 """Makes the `Ui` of a run, given what sends a report to the launcher."""
+
+
+class ValuesRefused(str):
+    """The end of a run that hasn't begun, since its process lacks a value of the script."""
+
+    __slots__ = ()
 
 
 def shares_of_cores(cores: int, at_once: int, runs: int) -> Iterator[int]:
@@ -100,7 +108,10 @@ def _main(job: bytes, relay: MakeUi, environment: dict[str, str], pipe: Connecti
     # The launcher passes Ctrl-C on. A real run that also got it itself would count it twice.
     signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGINT])
     enter_process(environment)
+    simplefilter("error", ValuesWarning)
     try:
         send(pickle.loads(job).run(relay(send)))
+    except ValuesWarning as warning:
+        send(ValuesRefused(warning))
     except Exception as error:  # the other runs go on
         send(describe_failure(error))

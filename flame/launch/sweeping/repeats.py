@@ -21,10 +21,11 @@ from flame.launch.repeating import judge, simulate_again, world_for
 from flame.launch.sweeping.crew import Crew, End, Job, describe_failure
 from flame.launch.sweeping.places import Processes
 from flame.launch.ui import Ui
-from flame.telemetry.experiment import arm_of, is_finished, newest
+from flame.telemetry.experiment import arm_of, is_finished, is_whole
 from flame.telemetry.flame_code import task_kinds, todays_code
 from flame.telemetry.origin import flame_edits, origin_of
 from flame.telemetry.repeated import RepeatedArm, repeated_arm
+from flame.telemetry.reported import list_run, report
 from flame.telemetry.rundir import RunDir
 
 
@@ -59,7 +60,9 @@ def outdated_arms(folder: Path, say: Callable[[str], None]) -> list[list[RunDir]
         raise ConfigError(f"`{folder}` has no run that can be repeated", "give a folder of runs")
     arms = defaultdict[Hashable, list[RunDir]](list)
     for run_set, runs in by_run_set.items():
-        for run in filter(flame_edits, newest(runs)):
+        listed = {list_run(run, is_named=True): run for run in filter(is_whole, runs)}
+        left_out = report(listed).left_out
+        for run in filter(flame_edits, (listed[each] for each in listed if each not in left_out)):
             codes = (code.marks or code.version for code in origin_of(run).flame)
             arms[run_set, arm_of(run), *codes].append(run)
     return [*arms.values()]

@@ -1,4 +1,4 @@
-"""Checks that the finished runs of a sweep were computed from today's data and frozen weights."""
+"""Checks that the finished runs were computed from today's values, data and frozen weights."""
 
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
@@ -11,9 +11,19 @@ from flame.launch.preflight.preparing import origin_here, prepare, with_scripts_
 from flame.launch.sweeping.arms import Arm, find
 from flame.telemetry.origin import Shown, draws_of, notes_on_code
 
+UNCHECKED = "counts as done, but its data can't be checked"
+
 
 def drop_outdated(arms: Sequence[Arm], world: World, runs: Path) -> list[str]:
     """Let runs that had other inputs count as missing. Returns what the user should know."""
+    said = check_inputs(arms, world)
+    find([arm for arm in arms if arm.outdated], world, runs)
+    kept = [Shown.of(arm.done) for arm in arms if arm.done is not None]
+    return [*notes_on_code(kept), *_edits(arms, world, runs), *said]
+
+
+def check_inputs(arms: Sequence[Arm], world: World) -> list[str]:
+    """Note in each arm whether its run is `outdated`. Returns each finding once."""
     alike: dict[str, list[Arm]] = defaultdict(list)
     notes = Counter[str]()
     for arm in arms:
@@ -27,14 +37,11 @@ def drop_outdated(arms: Sequence[Arm], world: World, runs: Path) -> list[str]:
             _check(group, world, notes)
         except (ConfigError, TelemetryError) as error:
             why = getattr(error, "what", error)
-            notes[f"counts as done, but its data can't be checked: {why}"] += len(group)
-    find([arm for arm in arms if arm.outdated], world, runs)
-    said = [
+            notes[f"{UNCHECKED}: {why}"] += len(group)
+    return [
         f"{'one run' if count == 1 else f'each of {count} runs'} {what}"
         for what, count in notes.items()
     ]
-    kept = [Shown.of(arm.done) for arm in arms if arm.done is not None]
-    return [*notes_on_code(kept), *_edits(arms, world, runs), *said]
 
 
 def _edits(arms: Sequence[Arm], world: World, runs: Path) -> Iterator[str]:

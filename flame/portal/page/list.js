@@ -34,16 +34,16 @@ function differingSettings(metas) {
 const describeSettings = (meta, names) => names.filter((name) => name in (meta.condition || {}))
   .map((name) => `${name}=${settingText(meta.condition[name])}`).join(" ");
 
-/** An entry for each condition: the mean over the newest whole run of each seed (`flame.telemetry.experiment`). */
+/** An entry for each condition: the mean over its reported runs (`flame.portal.choices`). */
 function armsOf(index) {
-  const finished = index.filter((run) => run.is_whole && !run.is_replaced);
-  return groupBy(finished, (run) => [run.run_set, run.group]).map((all) => {
-    const seeds = groupBy(all, (run) => [run.seed]), own = seeds.filter((repeats) => repeats.some((run) => !run.is_of_sweep));
-    const runs = (own.length ? own : seeds).map((repeats) => repeats.at(-1));
+  const groups = groupBy(index, (run) => [run.run_set, run.group]);
+  return groups.filter((all) => all.some((run) => run.is_reported)).map((all) => {
+    const runs = all.filter((run) => run.is_reported);
+    const swept = groupBy(all.filter((run) => run.is_of_sweep), (run) => [run.seed]).length;
     const scores = runs.map((run) => run.score), score = scores.every(Number.isFinite) ? mean(scores) : null;
     const deviation = score == null ? null : deviationOf(scores);
     const { verdict } = runs.find((run) => ["DIVERGED", "STARVED"].includes(run.verdict[0])) || runs[0];
-    return { ...runs.at(-1), runs: runs.map((run) => run.run), members: runs, verdict, score, deviation, swept: seeds.length - runs.length };
+    return { ...runs.at(-1), runs: runs.map((run) => run.run), members: runs, verdict, score, deviation, swept };
   });
 }
 
@@ -55,14 +55,12 @@ function costOf(entry, name) {
 const scoreText = ({ score, deviation }) =>
   (score == null ? "-" : score.toFixed(3) + (deviation == null ? "" : ` ± ${deviation.toFixed(3)}`));
 
-/** The best condition among rivals, by the rules of `flame.analysis.tuning`. */
+/** The best condition among rivals, as `flame.analysis.tuning` has ranked them. */
 function bestLines(arms) {
   const rivals = groupBy(arms.filter((arm) => !arm.is_tuning && !arm.winner), (arm) => [arm.run_set, arm.baseline, arm.rivalry])
     .filter((group) => group.length > 1);
   return rivals.flatMap((group) => {
-    const values = (arm) => arm.members.map((run) => (run.tuned?.value ?? NaN) * run.tuned?.sign);
-    const sound = group.filter((arm) => values(arm).every(Number.isFinite) && !["DIVERGED", "STARVED"].includes(arm.verdict[0]));
-    const [best] = sound.sort((a, b) => b.runs.length - a.runs.length || mean(values(b)) - mean(values(a)));
+    const [best] = group.filter((arm) => arm.rank != null).sort((a, b) => a.rank - b.rank);
     if (!best) return [];
     const family = arms.filter((arm) => arm.run_set === best.run_set && arm.baseline === best.baseline);
     const link = h("a", { href: address({ runs: best.runs.join() }) }, describeSettings(best, differingSettings(family)));
@@ -82,7 +80,11 @@ function winnerLines(arms) {
 }
 
 const sweptLines = (arms) => arms.filter((arm) => arm.swept).map((arm) =>
-  h("p", { class: "note" }, h("b", {}, arm.baseline), `: its mean leaves out ${plural(arm.swept, "seed")} that only a sweep has run`));
+  h("p", { class: "note" }, h("b", {}, arm.baseline), `: its mean leaves out ${plural(arm.swept, "seed")} that only a sweep has run, or an earlier version`));
+
+const replacedLines = (index) => groupBy(index.filter((run) => run.is_replaced), (run) => [run.run_set]).map((runs) =>
+  h("p", { class: "note" }, h("b", {}, runs[0].run_set), ": the means leave out ",
+    h("a", { href: address({ runs: runs.map((run) => run.run).join() }) }, `${plural(runs.length, "run")} of former winners`)));
 
 /** Names runs that are averaged or ranked together, but were computed from other data or weights. */
 function mixedLines(arms) {
@@ -187,7 +189,7 @@ function listCard(index) {
       .map((entry) => row([box(entry), first.show(entry)], others.map((column) => column.show(entry))));
     const rivals = found(armsOf(index), columnsOf(index, settings, true));
     best.replaceChildren(...mixedLines(rivals), ...codeLines(rivals.flatMap((arm) => arm.members)),
-      ...winnerLines(rivals), ...bestLines(rivals), ...sweptLines(rivals));
+      ...winnerLines(rivals), ...bestLines(rivals), ...sweptLines(rivals), ...replacedLines(index));
     body.replaceChildren(table(columns.map(head), rows),
       rows.length < entries.length ? quiet(`These are ${rows.length} of ${entries.length}. Sort or filter them.`) : "");
   }

@@ -14,8 +14,7 @@ from flame.config.arguments import arguments_of, condition_at
 from flame.config.baselines import AlgorithmWarning
 from flame.config.fingerprint import run_fp
 from flame.errors import ComparisonWarning
-from flame.launch.sweeping import experiment as module
-from flame.launch.sweeping.places import Processes
+from flame.launch.preflight import findings
 from flame.telemetry.rundir import RunDir
 from tests.refusals import assert_refused
 from tests.telemetry.other_code import edited_flame
@@ -41,7 +40,7 @@ def in_a_folder(tmp_path, monkeypatch):
 @pytest.fixture
 def two_at_once(monkeypatch):
     """However many cores and how much memory this machine has."""
-    monkeypatch.setattr(module, "_side_by_side", lambda *_: Processes(2, module._relay_warnings))
+    monkeypatch.setattr(findings, "room_for_runs", lambda *_: 2)
 
 
 def models(paths):
@@ -183,10 +182,10 @@ SCRIPT = """
 import os, signal, sys
 import torch
 import flame
-from flame.launch.sweeping import experiment
+from flame.launch.preflight import findings
 
 signal.signal(signal.SIGINT, signal.default_int_handler)  # a shell's background jobs ignore it
-experiment.room_for_runs = lambda *_: 2
+findings.room_for_runs = lambda *_: 2
 X = torch.randn(80, 4, generator=torch.Generator().manual_seed(0))
 print("the script has begun")
 

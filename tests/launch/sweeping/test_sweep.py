@@ -14,15 +14,17 @@ import pytest
 from typer.testing import CliRunner
 
 from flame.cli import app
-from flame.cli.screens import sweep as screen
+from flame.cli.screens import study as screen
+from flame.cli.screens.making import MakingFlags
 from flame.config.experiments import Experiments, load
 from flame.config.layers import read_yaml
 from flame.config.world import World
 from flame.launch.folder.clean import trace
 from flame.launch.run import make_directory
-from flame.launch.sweeping.arms import Arm
+from flame.launch.sweeping.arms import Arm, RunBatch
 from flame.launch.sweeping.crew import Crew, End, Job
 from flame.launch.sweeping.places import Processes
+from flame.launch.sweeping.study import carry_out
 from flame.launch.ui import Ui
 from flame.telemetry.rundir import RunDir
 from tests.refusals import assert_refused
@@ -174,11 +176,16 @@ def said(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     return lines
 
 
+def make_arms(arms, runs, place):
+    batch, shown = RunBatch(arms, World(), runs), screen.GridScreen(MakingFlags(), "runs")
+    shown.follow(batch, carry_out(batch, place, shown))
+
+
 def test_a_second_signal_stops_at_once(
     registry: Callable[[int], Path], tmp_path: Path, said: list[str]
 ) -> None:
     arms = [Arm(point, each) for point, each in load(registry(4)).swept("steps")]
-    screen.make_arms(arms, World(), tmp_path, place := Endless(), set())
+    make_arms(arms, tmp_path, place := Endless())
     assert place.calls == ["start"] * 2 + ["stop"] * 2 + ["close"] * 2
     assert said[:2] == [
         "SIGINT: waiting for the runs to end in order; repeat the command to continue",
@@ -188,7 +195,7 @@ def test_a_second_signal_stops_at_once(
 
 
 def test_only_a_warning_is_printed_once(said: list[str]) -> None:
-    printed = {"known before"}
+    printed = {("", "known before")}
     for arm in ("first", "second"):
         for text in ("known before", "warning: few rows", "w1 is missing"):
             screen._Notes(arm, printed).noted(text)
@@ -243,7 +250,7 @@ def test_runs_that_another_sweep_starts_meanwhile_are_not_repeated(
     place = Endless()
     ended, _ = (make_directory(tmp_path, "small", arm.condition, World(kind="sim")) for arm in arms)
     (ended / "verdict.json").write_bytes(orjson.dumps({"verdict": "COMPLETED", "reason": ""}))
-    screen.make_arms(arms, World(), tmp_path, place, set())
+    make_arms(arms, tmp_path, place)
     assert place.calls == []
     assert sorted(row.partition("seed 1: ")[2] for row in said) == [
         "has already been run",

@@ -95,7 +95,7 @@ def test_winner_and_table_are_those_of_a_plain_loop(by):
     ]
     assert len(flame.open_runs("runs")) == 2
     assert {each.method.lr for _, each in conditions_of("main", None, None, None, [])} == {lr}
-    listed = [*choices_of(folders())]  # by the portal
+    listed = choices_of({path: {} for path in folders()})  # by the portal
     assert [each.get("is_tuning") for each in listed] == [True] * 3 + [None] * 2
     assert listed[-1]["winner"]["point"] == f"method.lr={lr}"
     assert len(rows("--run-set", "main-tuning")) == 3
@@ -108,7 +108,7 @@ def test_winner_and_table_are_those_of_a_plain_loop(by):
 @pytest.mark.slow
 def test_a_grown_grid_computes_only_new_points_and_its_winner_replaces_the_former():
     write({"grid": {"method.lr": [3.0, 10.0]}})
-    assert "method.lr=3.0 is on the edge" in command("run", "main").stdout
+    assert "on the edge" not in command("run", "main").stdout  # as either of two values is
     [former], before = rows(), folders()
     write({"grid": {"method.lr": [0.1, 3.0, 10.0]}})
     assert own(Path("runs"), "main", load()).runs == {}

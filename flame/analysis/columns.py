@@ -1,0 +1,87 @@
+"""The field's usual table: algorithms down, and settings such as data set and alpha across."""
+
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+from typing import Any
+
+from flame.analysis.paper_table import ABSENT, Measure, Table
+from flame.analysis.settings import COMMON, as_text, sort_key
+from flame.analysis.tuning import Seeds
+from flame.config.checks.differences import is_below
+from flame.errors import ConfigError
+
+Label = Mapping[str, Any]
+TUNED = "tuned"
+
+
+def in_columns(table: Table, arms: Sequence[Seeds], names: Sequence[str]) -> Table:
+    """Turn a table with a row for each arm into one with these settings across.
+
+    Raises ConfigError if two arms would share a cell.
+    """
+    settings = [arm[0].settings for arm in arms]
+    groups = [tuple(_title(name, each.get(name)) for name in names) for each in settings]
+    labels = [_label(label, arm, names) for label, arm in zip(table._labels, arms, strict=True)]
+    cells = [(group, label.get("baseline")) for group, label in zip(groups, labels, strict=True)]
+    shown = {"baseline", *_varying(labels, cells)}
+    shown |= {name for name in _varying(labels, groups) if is_below(name, COMMON)}
+    hidden = [*_varying(labels, [label.get("baseline") for label in labels])]
+
+    rows, places = dict[str, Label](), defaultdict[str, dict[tuple[str, ...], int]](dict)
+    for place, (label, group) in enumerate(zip(labels, groups, strict=True)):
+        row = {name: value for name, value in label.items() if name in shown}
+        rows[key := as_text(row)] = row
+        if places[key].setdefault(group, place) != place:
+            what = f"`{settings[place]['baseline']}` has several winners at `{' '.join(group)}`"
+            raise ConfigError(what, "keep one with `--where`")
+    order = sorted(range(len(arms)), key=lambda at: [sort_key(settings[at].get(n)) for n in names])
+    measures = [
+        _column(measure, group, [row.get(group) for row in places.values()])
+        for group in dict.fromkeys(groups[at] for at in order)
+        for measure in table._measures
+    ]
+    counts = [sorted({len(arms[at]) for at in row.values()}) for row in places.values()]
+    seeds = [each[0] if len(each) == 1 else f"{each[0]} to {each[-1]}" for each in counts]
+    notes = table.notes
+    if hidden := [name for name in hidden if name not in shown]:
+        notes = [*notes, f"the columns also differ in `{'`, `'.join(hidden)}`"]
+    return Table(
+        [{**row, "seeds": n} for row, n in zip(rows.values(), seeds, strict=True)], measures, notes
+    )
+
+
+def _title(name: str, value: Any) -> str:
+    """A name speaks for itself, and a number needs its setting."""
+    if isinstance(value, str):
+        return value.removeprefix("__main__:")
+    return f"{name.rpartition('.')[2]}={ABSENT if value is None else as_text(value)}"
+
+
+def _label(label: Label, arm: Seeds, across: Sequence[str]) -> Label:
+    tuned = arm[0].winner.tuned if arm[0].winner else ()
+    kept = (name for name in label if name not in (*across, "seeds"))
+    return {name: TUNED if is_below(name, tuned) else label[name] for name in kept}
+
+
+def _varying(labels: Sequence[Label], keys: Sequence[object]) -> Iterator[str]:
+    """Yield the settings that differ among labels with the same key."""
+    for name in dict.fromkeys(name for label in labels for name in label):
+        values = (as_text(label.get(name)) for label in labels)
+        if len({*zip(keys, values, strict=True)}) > len({*keys}):
+            yield name
+
+
+def _column(measure: Measure, group: tuple[str, ...], places: Sequence[int | None]) -> Measure:
+    def pick(by_arm: Sequence[Any], absent: Any = None) -> list[Any]:
+        return [absent if at is None else by_arm[at] for at in places] if by_arm else []
+
+    return replace(
+        measure,
+        key=f"{' '.join(group)} {measure.key}",
+        group=group,
+        signs=pick(measure.signs, 0),
+        values=pick(measure.values, ()),
+        differences=pick(measure.differences),
+        speed_ups=pick(measure.speed_ups),
+    )

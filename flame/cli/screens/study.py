@@ -1,0 +1,156 @@
+"""Shows a study on the terminal, and asks before its runs start."""
+
+from collections.abc import Iterable, Sequence
+from itertools import chain
+
+from rich.console import Console
+
+from flame.cli import consoles
+from flame.cli.consoles import say
+from flame.cli.screens.answers import show_answers
+from flame.cli.screens.approving import Made, MakingFlags, NotStarted, approve, check
+from flame.cli.screens.batch import Outcome, Pair, display_among, show_ending
+from flame.cli.screens.progress import Live, Plain, Printed
+from flame.launch.carrying_out import run_at
+from flame.launch.preflight.findings import Findings
+from flame.launch.sweeping.arms import Arm, RunBatch
+from flame.launch.sweeping.crew import End
+from flame.launch.sweeping.places import MakeUi
+from flame.launch.sweeping.relay import ProgressRelay
+from flame.launch.sweeping.study import Checked, StudyUi, finish
+from flame.launch.ui import Ui
+from flame.system.long_loops import track
+from flame.system.warning import kind_of
+from flame.telemetry.rundir import GOOD
+
+
+class StudyScreen(StudyUi):
+    """made: what has become of the runs."""
+
+    keeps_signals = True
+
+    def __init__(self, flags: MakingFlags) -> None:
+        self.flags, self.made = flags, Made.ALL
+
+    def finish(self, batches: Sequence[RunBatch]) -> Made:
+        try:
+            finish(batches, self)
+        except NotStarted as refusal:
+            return refusal.made
+        return self.made
+
+    def warned(self, text: str) -> None:
+        say(f"warning: {text}")
+
+    def noted(self, text: str) -> None:
+        say(f"note: {text}")
+
+    def signalled(self, text: str) -> None:
+        say(text)
+
+    def check(self, batch: RunBatch) -> Findings:
+        return check(batch.plans, self.flags)
+
+    def approve(self, checked: Checked) -> None:
+        if checked:
+            count = sum(len(batch.waiting) for batch, _ in checked)
+            approve([found for _, found in checked], count, self.flags)
+
+
+class GridScreen(StudyScreen):
+    """Prints a line for each run of a sweep or a tuning. what: the word for these runs."""
+
+    def __init__(self, flags: MakingFlags, what: str) -> None:
+        super().__init__(flags)
+        self._what = what
+
+    def noted(self, text: str) -> None:
+        self.flags.printed.add(("", kind_of(text)))
+        super().noted(text)
+
+    def signalled(self, text: str) -> None:
+        say(f"{text}; repeat the command to continue")
+
+    def looked_up(self, batch: RunBatch) -> None:
+        consoles.err().print(f"{len(batch.arms)} {self._what}: {_describe_counts(batch.arms)}")
+
+    def display(self, arm: Arm, *, is_here: bool) -> Ui:
+        return _Notes(arm, self.flags.printed)
+
+    def follow(self, batch: RunBatch, ended: Iterable[Arm]) -> bool:
+        total = len(batch.waiting)
+        for count, arm in enumerate(track(ended, "running", total), 1):
+            say(f"[{count}/{total}] {arm}: {_describe_end(arm.end)}")
+        return True
+
+
+class RunsScreen(StudyScreen):
+    """Shows the progress of an experiment's own runs, and then a table of how they ended."""
+
+    def __init__(self, flags: MakingFlags, out: Console) -> None:
+        super().__init__(flags)
+        self._out, self._shown = out, dict[int, Live | Plain]()
+
+    def looked_up(self, batch: RunBatch) -> None:
+        if batch.kept:
+            say(f"kept {len(batch.kept)} of {len(batch.arms)} runs, which have ended before")
+
+    def relay(self) -> MakeUi:
+        return ProgressRelay
+
+    def display(self, arm: Arm, *, is_here: bool) -> Ui:
+        self._shown[id(arm)] = display_among(arm.condition, self.flags.printed, is_alone=is_here)
+        return self._shown[id(arm)]
+
+    def follow(self, batch: RunBatch, ended: Iterable[Arm]) -> bool:
+        ends = {id(arm): self._outcome(arm, batch) for arm in chain(batch.kept, ended)}
+        pairs = [Pair([ends[id(arm)]]) for arm in batch.arms if id(arm) in ends]
+        if not show_ending(pairs, len(batch.arms), self.flags, self._out):
+            self.made = Made.NOT_ALL
+        return self.made is Made.ALL
+
+    def _outcome(self, arm: Arm, batch: RunBatch) -> Outcome:
+        outcome, end = Outcome(arm.condition, batch.world), arm.end
+        if arm.done is not None and arm.done.verdict is not None:
+            end = run_at(arm.done.path, arm.done.verdict)
+        if isinstance(end, str):
+            outcome.fail(end, consoles.err())
+            return outcome
+        outcome.take(end, self._shown.get(id(arm)), may_be_kept=batch.reuses)
+        if outcome.well:
+            show_answers(end.path, arm.condition, self._out)
+        return outcome
+
+
+class _Notes(Ui):
+    """Prints the notes of a run. A warning, which most runs would repeat, is printed once."""
+
+    def __init__(self, arm: Arm, printed: Printed) -> None:
+        self._arm, self._printed = arm, printed
+
+    def noted(self, text: str) -> None:
+        is_warning, kind = text.startswith("warning:"), ("", kind_of(text))
+        if kind not in self._printed:
+            say(f"{self._arm}: {text}" if is_warning else f"note: {self._arm}: {text}")
+        if is_warning:
+            self._printed.add(kind)
+
+
+def _describe_end(end: End) -> str:
+    if isinstance(end, str):
+        return end
+    reason = end.reason.partition("\n")[0]
+    return end.verdict if end.verdict in GOOD else f"{end.verdict}: {reason} ({end.path.name})"
+
+
+def _describe_counts(arms: Sequence[Arm]) -> str:
+    """Return a summary, such as `8 done, 0 to resume, 2 to start`."""
+    done, free = sum(arm.done is not None for arm in arms), sum(arm.free for arm in arms)
+    begun = sum(arm.free and arm.begun is not None for arm in arms)
+    elsewhere = len(arms) - done - free
+    others = (
+        f", {elsewhere} {'is' if elsewhere == 1 else 'are'} being run by another process"
+        if elsewhere
+        else ""
+    )
+    return f"{done} done, {begun} to resume, {free - begun} to start{others}"

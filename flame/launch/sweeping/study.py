@@ -1,0 +1,208 @@
+"""The one way to get finished runs, for `flame run`, `sweep`, `figs` and `flame.experiment`.
+
+    1. Find the stored runs, and drop those that had other code, values or data (`reuse`).
+    2. Make the pre-flight check, which also says how many runs fit on this machine.
+    3. Make the missing runs: in this process, in several, or on a cluster.
+
+`tune` does that for grids, and records their winners. Nothing here prints or asks: a `StudyUi`
+does. Only pairs are made elsewhere (`flame.launch.pair`).
+"""
+
+from collections import defaultdict
+from collections.abc import Generator, Iterable, Iterator, Sequence
+from contextlib import closing
+from dataclasses import replace
+from itertools import chain
+from pathlib import Path
+
+from flame.analysis.choosing import choose
+from flame.config.files.sweeps import Point
+from flame.config.files.tune import Search, overwritten_differences
+from flame.config.world import World
+from flame.launch.preflight.estimates.holding import memory_of_run
+from flame.launch.preflight.findings import Findings, examine
+from flame.launch.preflight.preparing import sharing_trials
+from flame.launch.sweeping.arms import Arm, RunBatch, find, trial_arms
+from flame.launch.sweeping.crew import Crew, End, Place, describe_failure
+from flame.launch.sweeping.places import MakeUi, Processes, ValuesRefused
+from flame.launch.sweeping.relay import Relay
+from flame.launch.sweeping.reuse import drop_outdated
+from flame.launch.ui import Ui
+from flame.runtime.compute.executors import start_fork_server
+from flame.runtime.compute.learner import device_for
+from flame.telemetry.sweep_mark import mark
+from flame.telemetry.winners import Winner, Winners
+
+Checked = Sequence[tuple[RunBatch, Findings]]
+
+
+class StudyUi:
+    """Follows a study, and may refuse it. This class shows nothing."""
+
+    keeps_signals = False
+    """Whether Ctrl-C and TERM end only the runs, and not the program too."""
+
+    def warned(self, text: str) -> None:
+        """Something keeps the study from being what it seems."""
+
+    def noted(self, text: str) -> None:
+        """Stored runs don't count, or the runs are made in an unusual way."""
+
+    def signalled(self, text: str) -> None:
+        """A signal is ending the runs of other processes."""
+
+    def looked_up(self, batch: RunBatch) -> None:
+        """Each arm has its stored runs."""
+
+    def check(self, batch: RunBatch) -> Findings:
+        """Make the pre-flight check."""
+        if batch.jobs != 1 and len(batch.waiting) > 1:
+            start_fork_server()  # it imports torch while this process makes the trials
+        return examine(*batch.plans)
+
+    def approve(self, checked: Checked) -> None:
+        """Raise unless the missing runs may start."""
+
+    def relay(self) -> MakeUi:
+        """Return what sends the progress of a run from another process."""
+        return Relay
+
+    def display(self, arm: Arm, *, is_here: bool) -> Ui:
+        """Return what follows one run. is_here: it is made in this process."""
+        return Ui()
+
+    def follow(self, batch: RunBatch, ended: Iterable[Arm]) -> bool:
+        """Take each arm when its run has ended. Returns whether the next batch may start."""
+        return not [arm for arm in ended if not arm.well]
+
+
+def finish(batches: Sequence[RunBatch], ui: StudyUi) -> None:
+    """Give each arm its finished run, or else the `end` of the attempt."""
+    for batch in batches:
+        if batch.reuses:
+            find(batch.arms, batch.world, batch.runs)
+            for note in drop_outdated(batch.arms, batch.world, batch.runs):
+                ui.noted(note)
+        ui.looked_up(batch)
+    with sharing_trials() as shared:
+        checked = [(batch, ui.check(batch)) for batch in batches if batch.plans]
+        ui.approve(checked)
+        for batch, found in checked:
+            if (place := _place(batch, found, ui)) is not None:
+                shared.close()  # each process opens the task itself
+            with closing(carry_out(batch, place, ui)) as ended:
+                if not ui.follow(batch, ended):
+                    return
+
+
+def tune(
+    searches: Sequence[Search],
+    asked: World,
+    runs: Path,
+    ui: StudyUi,
+    *,
+    rerun_outdated: bool = False,
+    dry_run: bool = False,
+) -> list[tuple[Point, Winner]]:
+    """Return the best point of each search, and record it. Raises UnfinishedRuns and ConfigError.
+
+    asked: the world of the experiment's own runs. Tuning is simulated, with the telemetry of costs.
+    """
+    for text in overwritten_differences(searches):
+        ui.warned(text)
+    grids = [*map(trial_arms, searches)]
+    by_point = defaultdict[str, list[Arm]](list)  # the pre-flight compares those of one point
+    for arm in chain(*grids):
+        by_point[arm.place].append(arm)
+    simulated = asked if asked.kind == "sim" else World(device=asked.device)
+    world = simulated.model_copy(update={"level": "full"})
+    batch = RunBatch([*chain(*by_point.values())], world, runs, rerun_outdated=rerun_outdated)
+    finish([batch] if batch.arms else [], ui)
+    for grid in grids:
+        has_all = all(arm.done or arm.crash for arm in grid)
+        if grid and not (has_all and any(arm.done for arm in grid)):
+            batch.check_finished()
+
+    chosen = []
+    for search, grid in zip(searches, grids, strict=True):
+        point, winner = choose(search, [arm.done.path if arm.done else arm.crash for arm in grid])
+        if not dry_run:
+            Winners(runs).elect(winner, next((arm.done for arm in grid if arm.done), None))
+        chosen.append((point, winner))
+    return chosen
+
+
+def _place(batch: RunBatch, found: Findings, ui: StudyUi) -> Place | None:
+    """Return where the missing runs are made; None for this process."""
+    waiting, asked = batch.waiting, batch.asked
+    if batch.cluster is not None:
+        from flame.launch.sweeping.on_ray import Cluster
+        from flame.runtime.compute.cluster import check_device
+
+        for device in {device_for(arm.condition, asked.device) for arm in waiting}:
+            check_device(batch.cluster, device, asked.gpus)
+        return Cluster(batch.cluster, memory_of_run(found.machine), batch.jobs, asked.gpus)
+    at_once = min(batch.jobs or found.at_once, len(waiting))
+    if at_once < 2 and not batch.is_sweep:
+        return None
+    return Processes(at_once, ui.relay(), found.gpus, len(waiting))
+
+
+def carry_out(batch: RunBatch, place: Place | None, ui: StudyUi) -> Generator[Arm, None, None]:
+    """Make the missing runs, and yield each arm when its run has ended."""
+    for run_set in {arm.tunes for arm in batch.arms if arm.tunes}:
+        Winners.announce(batch.runs, run_set)
+    for arm in batch.arms:
+        if arm.done is not None and arm.is_reported:
+            mark(arm.done.path, is_of_sweep=False)
+    waiting = batch.waiting
+    yield from _here(batch, waiting, ui) if place is None else _elsewhere(batch, place, ui)
+    if batch.cluster is not None:  # each host reads its own copy of the data
+        drop_outdated(made := [arm for arm in waiting if arm.done], batch.world, batch.runs)
+        for arm in (arm for arm in made if arm.done is None):
+            ui.warned(
+                f"`{arm.outdated}` is left out, because its host has other data or weights than"
+                " this one; copy them there, and repeat the sweep"
+            )
+
+
+def _here(batch: RunBatch, arms: Sequence[Arm], ui: StudyUi) -> Iterator[Arm]:
+    for arm in arms:
+        if (job := batch.job_for(arm)) is not None:
+            try:
+                with closing(ui.display(arm, is_here=True)) as shown:
+                    arm.take(job.run(shown) if ui.keeps_signals else job.run_here(shown))
+            except Warning:  # the user's filters have made it an error
+                raise
+            except Exception as error:  # the other runs go on
+                arm.end, arm.error = describe_failure(error), error
+        yield arm
+        if arm.is_interrupted and ui.keeps_signals:
+            return
+
+
+def _elsewhere(batch: RunBatch, place: Place, ui: StudyUi) -> Iterator[Arm]:
+    def make(arm: Arm) -> End:
+        if refusals:
+            return refusals[0]
+        if (job := batch.job_for(arm)) is None:
+            return arm.end
+        if "pool" not in job.world.model_fields_set:  # flame's own processes may fork
+            job = replace(job, world=job.world.model_copy(update={"pool": "auto"}))
+        return crew.run(job, ui.display(arm, is_here=False))
+
+    crew, waiting, refusals = Crew(place, ui.signalled), batch.waiting, list[str]()
+    for arm, end in crew.carry_out(waiting, make):
+        if isinstance(end, ValuesRefused):
+            refusals.append(end)
+            continue
+        arm.take(end)
+        if arm.is_interrupted and ui.keeps_signals and not batch.is_sweep:
+            crew.may_start = False
+        yield arm
+    if not ui.keeps_signals:
+        crew.pass_signals_on()
+    if refusals and crew.may_start:
+        ui.noted(f"the runs stay in one process: {refusals[0]}")
+        batch.world = batch.world.model_copy(update={"pool": 0})
+        yield from _here(batch, [arm for arm in waiting if not arm.end], ui)

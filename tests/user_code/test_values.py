@@ -1,0 +1,170 @@
+"""What a script sets in its modules reaches every process, and decides which runs are kept."""
+
+import shutil
+import sys
+from importlib import import_module
+from pathlib import Path
+
+import numpy as np
+import pytest
+
+import flame as library
+from flame.launch.preflight import findings
+from flame.telemetry.origin import origin_of
+from flame.telemetry.rundir import RunDir
+from flame.user_code.modules import read_modules
+from flame.user_code.values import ValuesWarning, values_now, with_values
+from tests.user_code.conftest import forget_modules, model_of
+
+OPTIONS = """
+import argparse, dataclasses, logging, os, pathlib
+import numpy as np
+
+HERE = pathlib.Path(__file__).parent
+TOKEN = os.environ.get("MY_TOKEN")
+LOG = logging.getLogger(__name__)
+FIRST, CACHE, NAMES, ORDER = 0, {}, {"a", "b"}, sorted
+SMALL, LARGE = {"width": 1}, {"width": 2}
+SIZE, ROWS = SMALL, np.zeros(5000)
+args = argparse.Namespace(seed=0, layers=[1])
+
+@dataclasses.dataclass(frozen=True)
+class Frozen:
+    rate: float = 0.1
+
+class Plain:
+    rate = 0.1
+
+frozen, plain = Frozen(), Plain()
+"""
+SELECTOR = """
+import flame, options
+
+class From(flame.Policy):
+    def choose(self, view, want, state):
+        options.CACHE[len(options.CACHE)] = object()
+        options.args.wanted = want
+        return sorted(options.ORDER(view.free)[options.FIRST :][:want]), state
+
+    def scores(self, state): ...
+"""
+SHARED = {
+    "select": "chosen:From",
+    "trainers": 4,
+    "goal": 2,
+    "concurrency": 2,
+    "stop": {"rounds": 2},
+}
+
+
+@pytest.fixture
+def options(project, monkeypatch):
+    monkeypatch.setenv("FLAME_CORES", "1")
+    monkeypatch.setenv("MY_TOKEN", "very secret")
+    Path("options.py").write_text(OPTIONS)
+    Path("chosen.py").write_text(SELECTOR)
+    library.Condition(baseline="fedavg", **SHARED)
+    return import_module("options")
+
+
+def study(seeds=(1,), **more):
+    return library.experiment("fedavg", seeds=seeds, **SHARED, **more).paths
+
+
+@pytest.mark.parametrize(
+    ("change", "holds"),
+    [
+        ("FIRST = np.float32(2)", "FIRST == 2"),
+        ("NEW = (1, None)", "NEW == (1, None)"),
+        ("args.layers.append(5)", "args.layers == [1, 5]"),
+        ("del args.seed", "'seed' not in args"),
+        ("NAMES.add('c')", "len(NAMES) == 3"),
+        ("SIZE = LARGE", "(SIZE['width'], SMALL['width']) == (2, 1)"),
+        ("SMALL['width'] = 7", "SIZE is SMALL and SIZE['width'] == 7"),
+        ("Plain.rate = 3", "plain.rate == 3"),
+        ("plain.rate = 3", "plain.rate == 3"),
+        ("frozen = Frozen(3)", "frozen.rate == 3"),
+        ("ORDER = list", "ORDER is list"),
+        ("ROWS = np.ones(3)", "ROWS.sum() == 3"),
+    ],
+)
+def test_a_new_import_gets_the_values_and_then_its_own_again(options, project, change, holds):
+    modules = read_modules(["options"])
+    untouched = values_now(modules).record
+    exec(change, vars(options))
+    values = values_now(modules)
+    assert values.record != untouched
+    forget_modules(project)
+    with with_values(values, modules):
+        assert eval(holds, vars(sys.modules["options"]))
+    assert values_now(modules).record == untouched
+
+
+def test_a_large_array_is_only_compared(options, project):
+    options.ROWS = np.ones(5000)
+    values = values_now(modules := read_modules(["options"]))
+    forget_modules(project)
+    with pytest.warns(ValuesWarning, match="`options.ROWS`"), with_values(values, modules):
+        assert not sys.modules["options"].ROWS.any()
+
+
+def test_a_run_is_kept_until_the_script_changes_a_value(options, caplog, flame):
+    [first] = study()
+    assert options.CACHE
+    assert study() == [first]
+    assert "kept 1 of 1 runs" in caplog.text
+    options.FIRST = 2
+    with pytest.warns(UserWarning, match=r"other values of `options.FIRST` \(0 and 2\)"):
+        [second] = study()
+    assert model_of(second) != model_of(first)
+    assert flame("repeat", str(first)).exit_code == 0
+    assert options.FIRST == 2
+
+
+def test_a_table_names_the_values_that_differ_in_a_row_but_not_the_seed(options):
+    for seed in (1, 2):
+        options.args.seed = seed
+        study([seed])
+    assert library.open_runs().table().notes == []
+    options.args.seed, options.FIRST = 3, 1
+    study([3])
+    [note] = library.open_runs().table().notes
+    assert note.endswith("have other values of `options.FIRST` (0 and 1)")
+
+
+def test_a_moved_project_keeps_its_runs_and_they_hold_no_secret(
+    options, project, monkeypatch, tmp_path_factory
+):
+    [run] = study()
+    assert origin_of(RunDir(run)).values["options.TOKEN"].startswith("#")
+    assert "TOKEN" not in RunDir(run).code.values.pickles["options"]
+    moved = shutil.copytree(project, tmp_path_factory.mktemp("moved") / "project")
+    forget_modules(project)
+    monkeypatch.chdir(moved)
+    monkeypatch.syspath_prepend(moved)
+    try:
+        assert study() == [run]
+    finally:
+        forget_modules(moved)
+
+
+@pytest.mark.slow
+@pytest.mark.warns("stay in one process: `options.ORDER`", name="ORDER")
+@pytest.mark.parametrize(
+    ("name", "value"), [("FIRST", 2), ("ORDER", lambda free: sorted(free)[2:])]
+)
+def test_the_cores_change_no_result(options, monkeypatch, name, value):
+    [untouched] = study(runs="untouched")
+    setattr(options, name, value)
+    alone = study([1, 2], runs="alone")
+    monkeypatch.setattr(findings, "room_for_runs", lambda *_: 2)
+    together = study([1, 2])
+    assert [*map(model_of, together)] == [*map(model_of, alone)]
+    assert model_of(alone[0]) != model_of(untouched)
+    assert {RunDir(path).world.pool for path in together} == {"auto" if name == "FIRST" else 0}
+
+
+@pytest.mark.slow
+def test_a_real_run_has_the_values_too(options):
+    options.FIRST = 2
+    assert library.pair(library.Condition(baseline="fedavg", **SHARED), wait=False).passed
