@@ -105,6 +105,7 @@ class Setting:
     has_users_method: whether code of the user's gets the model, and may change it between steps.
     replay_steps: whether training steps may be repeated from a recording.
     train_batch: samples in a training step; None if the method doesn't say.
+    is_forward_only: whether the method never backpropagates, so that the model needn't be able to.
     """
 
     seed: int
@@ -124,6 +125,7 @@ class Setting:
     has_users_method: bool = field(default=False, kw_only=True)
     replay_steps: bool = field(default=True, kw_only=True)
     train_batch: int | None = field(default=None, kw_only=True)
+    is_forward_only: bool = field(default=False, kw_only=True)
 
 
 class Objective(Protocol):

@@ -36,7 +36,8 @@ def test_a_newcomer_can_read_the_demo(flame, monkeypatch):
     # The rows of the first screen show the settings that differ from the defaults, by their names.
     assert re.findall(SETTING, printed[printed.index("a cycle collects") :]) == []
     assert printed.index("a cycle collects") < printed.index("] cycle 0")
-    assert [*Counter(re.findall(r"warning:? +(.*)", printed)).values()] == [1]
+    assert [*Counter(re.findall(r"warning:? +(.*)", printed)).values()] == [1, 1]
+    assert "texts are cut" in printed
     first_run = printed.partition("COMPLETED")[0]
     first, *_, last = map(float, re.findall(r"accuracy (0\.\d+)", first_run))
     assert last > first + 0.2

@@ -1,11 +1,17 @@
 """Methods that need only forward passes, on models that have no gradient or only 16 bits."""
 
+import tracemalloc
+
+import numpy as np
 import pytest
 import torch
 from torch import nn
 
 import flame
+from flame.core.progress import Progress
 from flame.errors import ConfigError
+from flame.policies.server_opt import StepView, TrustRatio
+from flame.vectors import norm
 
 X = torch.randn(16, 8, generator=torch.Generator().manual_seed(0))
 Y = 0.8 * X.sum(1, keepdim=True)
@@ -58,7 +64,7 @@ def by_differences(task, **more):
 @pytest.mark.warns("are uncertain")
 @pytest.mark.warns("multiplies in float16", dtype="float16")
 @pytest.mark.parametrize("dtype", ["float32", "float16"])
-@pytest.mark.parametrize("kind", ["rounded", "detached"])
+@pytest.mark.parametrize("kind", ["rounded", "detached", "only_forward"])
 def test_central_differences_train_through_a_layer_without_a_gradient(kind, dtype, tmp_path):
     condition = by_differences(Sums(kind=kind, dtype=dtype), hardware=["raspberry_pi_5"])
     losses = flame.run(condition, runs=tmp_path).curve()["loss"]
@@ -95,3 +101,18 @@ def test_decomfl_holds_one_snapshot():
     priced = flame.price(flame.Condition(task=Deep(), baseline="decomfl", **settings, **ALONE))
     weights = sum(each.nbytes for each in Deep().model().parameters())
     assert 2 <= priced["peak_bytes"][0] / weights < 2.2
+
+
+def test_the_trust_ratio_steps_in_the_memory_of_its_result():
+    theta, aggregate = np.random.default_rng(0).standard_normal((2, 2_000_000), np.float32)
+    tracemalloc.start()
+    try:
+        moved, _ = TrustRatio().step(
+            theta, aggregate, StepView(Progress(0, 0, 0, 0, 0), 1, 1), None
+        )
+        peak = tracemalloc.get_traced_memory()[1]
+    finally:
+        tracemalloc.stop()
+    assert peak < 1.5 * theta.nbytes
+    step = 0.02 * norm(theta) * (aggregate.astype(np.float64) / norm(aggregate))
+    assert np.array_equal(moved, (theta - step).astype(np.float32))

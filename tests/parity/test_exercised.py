@@ -119,6 +119,7 @@ def test_a_misspelt_mechanism_is_refused():
 
 @pytest.mark.slow
 @pytest.mark.text
+@pytest.mark.warns("texts are cut")
 def test_the_default_pairs_leave_nothing_untested(tmp_path):
     for resolved in shipped().resolve("quick-pairs"):
         with pytest.warns(UserWarning, match="also in the training rows"):

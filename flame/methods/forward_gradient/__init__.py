@@ -76,7 +76,8 @@ class ForwardGradient(OnBins):
         probes = self.perturb.draw(given.seed, layout, last)  # (P, p)
         slopes, metrics = self._measure(task, given, probes)
         d = slopes.d.astype(theta.dtype).astype(np.float64)  # the precision in which they are sent
-        found = self.perturb.combine(given.seed, d, probes)
+        found, count = self.perturb.combine(given.seed, d, probes), len(probes)
+        del probes  # each is twice the size of the model
         sent = {"delta": found.delta.astype(theta.dtype)}
         length = norm(sent["delta"])
         if self.up == "seeds":
@@ -89,7 +90,7 @@ class ForwardGradient(OnBins):
             slopes.losses,
             norm=length,
             passes=slopes.passes,
-            probes=len(probes),
+            probes=count,
             metrics=metrics,
         )
 

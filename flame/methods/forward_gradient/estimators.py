@@ -27,7 +27,7 @@ from flame.policies.plugins import slot
 from flame.policies.policy import Policy
 from flame.tasks.generators import seeded
 from flame.tasks.task import Objective
-from flame.vectors import Vector, mean, norm
+from flame.vectors import Vector, elementwise, mean, norm
 
 AUTO_REACH = 0.1
 """With `h: auto`, h is this over sqrt(p), so the length of h v doesn't depend on p (E||v||^2 =
@@ -119,8 +119,12 @@ def _losses_around(
         yield from cast(Any, objective).losses_around(theta, probes, h)
         return
     for v in probes:
-        ahead = objective.losses((theta + h * v).astype(theta.dtype))
-        yield ahead, objective.losses((theta - h * v).astype(theta.dtype))
+        ahead = objective.losses(_moved(theta, v, h))
+        yield ahead, objective.losses(_moved(theta, v, -h))
+
+
+def _moved(theta: Vector, probe: Vector, h: float) -> Vector:
+    return elementwise(lambda x, v: (x + h * v).astype(x.dtype), theta, probe)
 
 
 class FromGradient(Policy):

@@ -35,7 +35,7 @@ from pydantic import Field, NonNegativeFloat, PositiveFloat, PositiveInt, model_
 from flame.migrations.added import has_own_setting
 from flame.policies.policy import Policy
 from flame.policies.server_opt.step import StepView, Wide, descend, wide
-from flame.vectors import Vector, norm
+from flame.vectors import Vector, elementwise, norm
 
 Schedule = Literal["constant", "linear", "inverse", "exponential"]
 LAW: dict[Schedule, str] = {
@@ -86,14 +86,16 @@ class TrustRatio(Policy):
         self, theta: Vector, aggregate: Vector, view: StepView, state: Wide | None
     ) -> tuple[Vector, Wide | None]:
         """Return the next theta. It doesn't change if there is no direction."""
-        direction = wide(aggregate)
+        direction = aggregate
         if self.has_momentum:
-            state = direction = direction if state is None else self.momentum * state + direction
+            latest = wide(aggregate)
+            state = direction = latest if state is None else self.momentum * state + latest
         length = norm(direction)
         if length == 0:
             return theta.copy(), state
         reach = self._share(view, theta.size) * max(norm(theta), self.floor)
-        return descend(theta, reach * (direction / length)), state
+        moved = elementwise(lambda x, g: descend(x, reach * (wide(g) / length)), theta, direction)
+        return moved, state
 
     def _share(self, view: StepView, size: int) -> float:
         rho = self.rho_at(view.progress.model_version)

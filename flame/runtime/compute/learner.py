@@ -49,6 +49,7 @@ from flame.methods.algorithm.wire import Wire
 from flame.methods.baselines.fedbn import FedBn
 from flame.methods.baselines.fedrep import FedRep
 from flame.methods.bins import OnBins
+from flame.methods.forward_gradient import ForwardGradient
 from flame.methods.forward_gradient.estimators import CentralDifference
 from flame.methods.forward_gradient.rounding import rounding_warnings
 from flame.methods.local_sgd import LocalSgd
@@ -546,7 +547,14 @@ def setting_of(
         has_users_method=condition.has_users_method,
         replay_steps=condition.replay_steps,
         train_batch=getattr(method, "batch_size", None),
+        is_forward_only=_is_forward_only(method),
     )
+
+
+def _is_forward_only(method: Method) -> bool:
+    if isinstance(method, ForwardGradient):
+        return isinstance(method.estimator, CentralDifference)
+    return isinstance(method, Algorithm) and not method.backward_passes
 
 
 def device_for(condition: Condition, asked: str) -> str:

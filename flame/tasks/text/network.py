@@ -171,10 +171,10 @@ class Network:
         held = {name: device.get(values) for name, values in self.top.named_parameters()}
         shapes = tuple(tuple(held[name].shape) for name in chosen)
         self.layout = Layout(chosen, shapes, norms=norms_among(chosen, self.top))
-        self.init: NDArray[np.float32] = initial(held, self.layout, seed, init)
+        theta = initial(held, self.layout, seed, init)
         for name, part, shape in self.layout.slices():
             parameter = self.top.get_parameter(name).requires_grad_()
-            device.copy(self.init[part].reshape(shape), parameter.detach())
+            device.copy(theta[part].reshape(shape), parameter.detach())
 
     def below(
         self, ids: NDArray[np.int32], mask: NDArray[np.int32], *marks: NDArray[np.int32]

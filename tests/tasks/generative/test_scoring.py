@@ -11,6 +11,8 @@ from flame.telemetry.answer_scores import NAME, read_answer_scores
 from flame.telemetry.rundir import RunDir
 from tests.tasks.generative.conftest import ROWS
 
+pytestmark = pytest.mark.text
+
 
 def test_guessing_one_of_two_words_gets_half_of_the_answers():
     criterion, sums = AnswerTokens(axis=-1, dense=True), None

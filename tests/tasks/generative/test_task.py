@@ -113,13 +113,14 @@ def test_a_model_that_has_learned_an_answer_gives_it(condition, kind, tmp_path):
         ("distilbert", "bfloat16"),
     ],
 )
+@pytest.mark.warns("texts are cut")
 def test_a_classifier_trains_and_loads_with_peft(
     text_condition, tiny, writer, kind, dtype, tmp_path, capsys
 ):
     path = str(tiny(kind)) if kind == "distilbert" else writer(kind)
     lora = {"type": "peft_lora", "base_dtype": dtype}
     how = {"method": "forward_gradient", "commit": [{"type": "agg_goal"}]}
-    condition = text_condition(model=path, tokens=60, trainable=lora, **how)
+    condition = text_condition(model=path, tokens=24, trainable=lora, **how)
     run = flame.run(condition, runs=tmp_path)
     model, own = exported(run, tmp_path / "out", capsys), run.model()
     assert {each.dtype for each in own.parameters() if each.requires_grad} == {torch.float32}

@@ -23,10 +23,17 @@ def rows(count: int = 5, tokens: int = 16) -> tuple[np.ndarray, np.ndarray]:
     return (rng.integers(1000, 20000, (count, tokens)) * mask).astype(np.int32), mask
 
 
+def start_of(network: Network) -> np.ndarray:
+    trained = map(network.top.get_parameter, network.layout.names)
+    return torch.nn.utils.parameters_to_vector(trained).detach().numpy()
+
+
 def theta_of(network: Network) -> "torch.Tensor":
     generator = np.random.default_rng(3)
     return torch.tensor(
-        (network.init + 0.1 * generator.standard_normal(network.init.size)).astype(np.float32)
+        (start_of(network) + 0.1 * generator.standard_normal(start_of(network).size)).astype(
+            np.float32
+        )
     )
 
 

@@ -16,7 +16,7 @@ from flame.tasks.text.network import Network, pool
 from flame.tasks.text.parts import first_layer
 from flame.tasks.text.pretrained import MINILM, Pretrained, downloaded, locate
 from tests.tasks.text.learners import logits, off_start
-from tests.tasks.text.networks import count, rows, theta_of, trainable
+from tests.tasks.text.networks import count, rows, start_of, theta_of, trainable
 
 pytestmark = pytest.mark.text
 
@@ -50,7 +50,7 @@ def test_a_head_uses_the_pooled_features_of_the_whole_network(tiny):
     x = network.below(ids, mask)
     assert (network.stage, x.shape) == ("pooled", (5, 32))
     assert network.layout.names == ("head.weight", "head.bias")
-    assert not network.init.any()
+    assert not start_of(network).any()
     theta = theta_of(network)
     with torch.no_grad():
         got = logits(network, theta, torch.tensor(x), torch.tensor(mask))
@@ -85,7 +85,7 @@ def test_the_initial_theta_has_pretrained_biases_and_a_zero_head(tiny):
             if name.startswith("head.")
             else held[name.removeprefix("encoder.")].numpy()
         )
-        assert np.array_equal(network.init[part].reshape(shape), expected)
+        assert np.array_equal(start_of(network)[part].reshape(shape), expected)
 
 
 class TestCounts:

@@ -25,7 +25,7 @@ from tests.tasks.text.learners import (  # noqa: E402
     logits,
     off_start,
 )
-from tests.tasks.text.networks import count, rows, theta_of, trainable  # noqa: E402
+from tests.tasks.text.networks import count, rows, start_of, theta_of, trainable  # noqa: E402
 
 KINDS, PARTS = ("bert", "roberta", "distilbert"), ("lora", "adapter", "all")
 
@@ -70,7 +70,7 @@ def test_the_initial_network_equals_the_pretrained_one(tiny, kind, part):
     )
     found = []
     for each in (network, plain):
-        theta = torch.tensor(each.init)
+        theta = torch.tensor(start_of(each))
         theta[-132:] = torch.linspace(-1, 1, 132)  # a head that sees something
         with torch.no_grad():
             found.append(
@@ -82,10 +82,10 @@ def test_the_initial_network_equals_the_pretrained_one(tiny, kind, part):
 def test_the_random_matrix_depends_on_the_seed(tiny):
     pretrained, chosen = Pretrained(tiny("bert")), trainable("lora", last_layers=1)
     one, again, other = (Network(pretrained, chosen, 4, seed) for seed in (1, 1, 2))
-    assert np.array_equal(one.init, again.init)
-    assert not np.array_equal(one.init, other.init)
+    assert np.array_equal(start_of(one), start_of(again))
+    assert not np.array_equal(start_of(one), start_of(other))
     for name, part, shape in one.layout.slices():
-        values = one.init[part]
+        values = start_of(one)[part]
         assert np.any(values) == ("down.weight" in name)
         if "down.weight" in name:
             assert np.abs(values).max() <= 1 / np.sqrt(shape[1])

@@ -22,6 +22,7 @@ from flame.tasks.task import Setting
 from flame.tasks.text.inputs import TextInputs
 from flame.tasks.text.pretrained import locate
 
+pytestmark = pytest.mark.text
 ROWS = [
     ("a fine film.", "it is fine", "yes"),
     ("the plot is long and the film is dull", "it is short", "no"),

@@ -73,6 +73,7 @@ class Trial:
             self._tried = {name: self._read(name, rows) for name, rows in self._rows.items()}
             labels = [y for each in self.data.at_hand() for _, y in self.data.survey(each)]
         self._has_labels = labels[0] is not None
+        self._is_forward_only = setting.is_forward_only
         self._is_old = setting.inference != "verified"
         self._inference = Inference(task, self._caller, self.data, labels, is_old=self._is_old)
         if any(map(nn.parameter.is_lazy, [*module.parameters(), *module.buffers()])):
@@ -160,7 +161,7 @@ class Trial:
         with self._training():
             losses = self._caller.finite_losses(name, self._augmented(samples))
             # A loss without a gradient is left to the method, which may need none.
-            if losses.requires_grad:
+            if losses.requires_grad and not self._is_forward_only:
                 with self._task.blame("the backward pass", "try the model in a plain torch loop"):
                     self.model.backward(losses)
         return score
