@@ -68,3 +68,4 @@ def _check(group: Sequence[Arm], world: World, notes: Counter[str]) -> None:
             if why is not None:
                 arm.outdated = arm.done.label
                 notes[f"is computed again, because {why}"] += 1
+        prepared.leave_open()

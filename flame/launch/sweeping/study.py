@@ -78,13 +78,13 @@ class StudyUi:
 
 def finish(batches: Sequence[RunBatch], ui: StudyUi) -> None:
     """Give each arm its finished run, or else the `end` of the attempt."""
-    for batch in batches:
-        if batch.reuses:
-            find(batch.arms, batch.world, batch.runs)
-            for note in drop_outdated(batch.arms, batch.world, batch.runs):
-                ui.noted(note)
-        ui.looked_up(batch)
     with sharing_trials() as shared:
+        for batch in batches:
+            if batch.reuses:
+                find(batch.arms, batch.world, batch.runs)
+                for note in drop_outdated(batch.arms, batch.world, batch.runs):
+                    ui.noted(note)
+            ui.looked_up(batch)
         checked = [(batch, ui.check(batch)) for batch in batches if batch.plans]
         ui.approve(checked)
         for batch, found in checked:
