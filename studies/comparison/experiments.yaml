@@ -32,7 +32,6 @@ run_sets:
   comparison-async: &comparison-async
     <<: *comparison
     about: FwdLLM's probes in the asynchronous loops of FedBuff and Felix, on the condition of `comparison`
-    stop: {target: {at_least: 0.8, window: 2}, stall: null, runtime_s: 900}
     baselines: [fedbuff_forward, felix_forward]
     override:
       fedbuff_forward: {commit: *comparison-gate, server_opt: {lr: 0.1}}
@@ -57,7 +56,7 @@ run_sets:
     about: The experiment `comparison-async` with the original's delays instead of a price for every pass
     delays: *original-delays
     wan: {}
-    stop: *until-target
+    stop: {<<: *until-target, target: {at_least: 0.8, window: 1}}
 
   # Each minute, every client is offline with a chance of a half.
   # The timeout is the 300 s of the original's FwdLLM, which `time_scale` makes 30 s.

@@ -1,13 +1,13 @@
 # What each of FluxTune's optimizations gains. These names work in every folder.
 
 x-rules:
-  - &strict {type: variance, threshold: 0.03}
-  - &easy {type: variance, threshold: 0.1}
+  - &strict {type: variance, threshold: 0.05}
+  - &easy {type: variance, threshold: 0.15}
   - &plateau {type: plateau, patience: 3, eps: 0.15}
   - &cap {type: cap, max: 20}
 
 run_sets:
-  # FluxTune's condition and rate in `comparison`. As in the original, R1 and R3 have no cap.
+  # FluxTune's condition and rate in `comparison`, with half the uploads in a cycle.
   optimizations: &optimizations
     about: FluxTune with and without each optimization, under a strict gate; figs.yaml draws these runs
     task: {type: text, data: r8, padding: minimal}
@@ -15,19 +15,26 @@ run_sets:
     method: {estimator: from_gradient, perturb: {distribution: gaussian16}, max_bins: 4}
     kernels: bfloat16
     trainers: 100
-    goal: 10
+    goal: 5
     concurrency: 30
     delays: {lognormal: {}, factor: 20, per_pass: {batch_size: 8}}
     wan: {seconds: 0.05, down_mbit: 1, up_mbit: 1}
     server_opt: {lr: 0.3}
     commit: [*strict, *plateau, *cap]
     eval: {rows: 512, initial: true}
-    stop: {target: {at_least: 0.8, window: 2}, stall: null, runtime_s: 1800}
+    stop: {commits: 32, runtime_s: 3600}
     baselines: [fluxtune_r1, fluxtune_r2, fluxtune_r3, fluxtune, fluxtune_resend]
     override:
-      fluxtune_r1: {commit: [*strict]}
-      fluxtune_r3: {commit: [*strict]}
+      fluxtune_r1: {commit: [*strict, *cap]}
+      fluxtune_r3: {commit: [*strict, *cap]}
     seeds: [1, 2, 3]
+
+  optimizations-uncapped:
+    <<: *optimizations
+    about: R1 and R3 of the experiment `optimizations` without their cap
+    commit: [*strict]
+    baselines: [fluxtune_r1, fluxtune_r3]
+    override: {}
 
   optimizations-apart:
     <<: *optimizations
@@ -39,8 +46,9 @@ run_sets:
 
   optimizations-easy:
     <<: *optimizations
-    about: The experiment `optimizations` under the easier gate of `comparison`
+    about: The experiment `optimizations` under an easier gate
     commit: [*easy, *plateau, *cap]
+    stop: {commits: 64, runtime_s: 3600}
     override:
-      fluxtune_r1: {commit: [*easy]}
-      fluxtune_r3: {commit: [*easy]}
+      fluxtune_r1: {commit: [*easy, *cap]}
+      fluxtune_r3: {commit: [*easy, *cap]}

@@ -84,7 +84,7 @@ def test_asynchronous_baselines_have_their_own_concurrency(planned):
 
 
 def test_a_gate_without_a_cap_needs_no_force_and_the_trace_is_explained(flame):
-    flags = '--set commit=[{"type":"variance","threshold":1}] --avail-trace mobiperf_2st'
+    flags = "--var-stopping-policy uncapped --var-threshold 1 --avail-trace mobiperf_2st"
     result = flame("run", "small", "--only", "gated", "--dry-run", *flags.split())
     assert result.exit_code == 0, result.output
     assert "fitted to `mobiperf_*`" in result.output

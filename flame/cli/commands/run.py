@@ -78,7 +78,7 @@ def run(
         int | None, _forward("M", "commit.cap.max: maximum cycles per bin")
     ] = None,
     var_stopping_policy: Annotated[
-        str | None, _forward("P", "commit: off, fixed_cap or plateau, besides the variance")
+        str | None, _forward("P", "commit: plateau, fixed_cap, off (keeps a cap) or uncapped")
     ] = None,
     partition: Annotated[str | None, _field("P", "partition.type")] = None,
     avail_trace: Annotated[

@@ -1,5 +1,6 @@
 """`--var-stopping-policy`: the commit rules besides the variance gate.
 
+    uncapped     only the gate: a bin whose updates never agree goes on until the run ends
     off          the gate, and the baseline's cap if it has one
     fixed_cap    the gate, then a cap on cycles
     plateau      the gate, then a plateau of V, then the cap
@@ -14,6 +15,7 @@ from typing import Any
 from flame.errors import ConfigError, unknown
 
 RULES = {
+    "uncapped": ("variance",),
     "off": ("variance",),
     "fixed_cap": ("variance", "cap"),
     "plateau": ("variance", "plateau", "cap"),
