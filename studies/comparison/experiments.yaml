@@ -34,7 +34,7 @@ run_sets:
     about: FwdLLM's probes in the asynchronous loops of FedBuff and Felix, on the condition of `comparison`
     baselines: [fedbuff_forward, felix_forward]
     override:
-      fedbuff_forward: {commit: *comparison-gate, server_opt: {lr: 0.1}}
+      fedbuff_forward: {commit: *comparison-gate, server_opt: {lr: 0.3}}
       felix_forward: {commit: *comparison-gate, server_opt: {lr: 0.1}}
 
   # The time model of `original`: an update lasts as long as its client's delay, or its passes if they take longer.
@@ -49,7 +49,7 @@ run_sets:
     override:
       fwdllm: *comparison-fwdllm
       fwdllm_plus: {<<: *comparison-plus, server_opt: {lr: 0.1}}
-      fluxtune: {<<: *comparison-fluxtune, server_opt: {lr: 1.0}}
+      fluxtune: *comparison-fluxtune
 
   comparison-async-delays: &comparison-async-delays
     <<: *comparison-async
@@ -57,6 +57,10 @@ run_sets:
     delays: *original-delays
     wan: {}
     stop: {<<: *until-target, target: {at_least: 0.8, window: 1}}
+    # The winners of `comparison-async-delays-tuned`.
+    override:
+      fedbuff_forward: {commit: *comparison-gate, server_opt: {lr: 1.0}}
+      felix_forward: {commit: *comparison-gate, server_opt: {lr: 0.3}}
 
   # Each minute, every client is offline with a chance of a half.
   # The timeout is the 300 s of the original's FwdLLM, which `time_scale` makes 30 s.

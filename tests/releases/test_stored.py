@@ -101,8 +101,15 @@ def test_an_interrupted_run_goes_on_and_pairs_with_a_new_one(stored, kind):
         command("diff", cut.path, new)
 
 
-RETUNED = {"comparison": ["server_opt"], "comparison-delays": ["server_opt", "stop"]}
-"""The settings of shipped experiments that 0.6 chose on the test rows, as the changelog says."""
+RETUNED = {
+    "comparison": ["server_opt"],
+    "comparison-delays": ["server_opt", "stop"],
+    "comparison-absences": ["availability"],
+    **{f"comparison-{name}": ["server_opt"] for name in ("delays-tuned", "async", "async-delays")},
+    **{f"optimizations{name}": ["goal", "commit", "stop"] for name in ("", "-apart", "-easy")},
+    **{f"original-ablation{name}": ["commit"] for name in ("", "-cpu", "-small")},
+}
+"""The settings of shipped experiments that were chosen again, as the changelog says."""
 OORT_OF_0_7 = {
     "percentile": 30.0,
     "percentile_of": "all",
