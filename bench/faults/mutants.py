@@ -3,7 +3,7 @@
     python -m bench.faults.mutants [--count 30] [--seed 1] [--uncovered]
 
 A mutant changes one operator or constant, in a line that `bench.faults.short_paper` executes. The
-`AREAS` take turns, and each draws until a mutant has changed a number of the figures. Mutants that
+`AREAS` draw in turn, until `--count` mutants have changed a number of the figures. Mutants that
 raise an error don't count, since nobody could overlook them. The gate then makes its simulations
 with the mutant. Its pairs are left out, because such a bug leaves a pair equal.
 
@@ -24,7 +24,7 @@ import warnings
 from collections import Counter
 from collections.abc import Callable, Iterator
 from importlib import import_module
-from itertools import cycle, islice
+from itertools import chain, zip_longest
 from pathlib import Path
 from tempfile import TemporaryDirectory, TemporaryFile
 from types import CodeType, FunctionType
@@ -37,8 +37,8 @@ from bench.faults import short_paper
 from bench.faults.short_paper import ROOT
 
 AREAS = {
-    "rules": ("core/", "methods/", "policies/", "roles/", "vectors.py"),
-    "text task": ("tasks/",),
+    "text task": ("tasks/text/",),
+    "rules": ("core/", "methods/", "policies/", "roles/", "tasks/", "vectors.py"),
     "devices": ("config/fleet/", "counting/", "hardware/"),
     "measures": ("analysis/", "costs.py"),
 }
@@ -53,6 +53,7 @@ SLOW_IMPORTS = (
     "transformers.models.bert.modeling_bert",
     "transformers.models.distilbert.modeling_distilbert",
 )
+CAUGHT, MISSED = "the gate fails", "THE GATE PASSES"
 CPU_S, MEMORY_BYTES = 60, 12 << 30
 SWAPS: dict[type, type] = {
     ast.Add: ast.Sub,
@@ -213,10 +214,13 @@ class MutantTrial:
             runs = self._clean / "runs"
             if fills or simulates:
                 # Caches are keyed by the files on disk, which don't have the mutant.
-                stale = ("cache", "prefix") if area_of(mutant.file) == "text task" else ()
+                stale = ("cache", "prefix") if "/flame/tasks/" in mutant.file else ()
                 left_out = shutil.ignore_patterns(*stale)
                 shutil.copytree(self._clean / "news", folder / "news", ignore=left_out)
-                short_paper.simulate(folder, runs := folder / "runs")
+                runs = folder / "runs"
+                if area_of(mutant.file) != "devices":  # counting takes as long as all the rest
+                    shutil.copytree(self._clean / "runs" / "device", runs / "device")
+                short_paper.simulate(folder, runs)
                 if not draws and short_paper.records(runs) == self._records:
                     return False
             return short_paper.differ(short_paper.drawn_numbers(runs), self._numbers)
@@ -240,19 +244,18 @@ def try_mutants(trial: MutantTrial, count: int, seed: int) -> None:
         raise SystemExit("the gate fails without a mutant")
     mutants = [mutant for file, lines in trial.lines.items() for mutant in mutants_in(file, lines)]
     random.Random(seed).shuffle(mutants)
-    draws = {area: iter([each for each in mutants if area_of(each.file) == area]) for area in AREAS}
+    by_area = [[each for each in mutants if area_of(each.file) == area] for area in AREAS]
     tally = Counter[str]()
-    for area in islice(cycle(AREAS), count):
-        for mutant in draws[area]:
-            if has_changed := trial.changes_a_number(mutant):
-                outcome = "THE GATE PASSES" if in_a_child(gate_passes, mutant) else "the gate fails"
-            else:
-                outcome = "raises an error" if has_changed is None else "changes no number"
-            tally[outcome] += 1
-            place = f"{Path(mutant.file).relative_to(ROOT)}:{mutant.line}"
-            print(f"{area:10} {place}  {outcome}", flush=True)
-            if has_changed:
-                break
+    for mutant in filter(None, chain.from_iterable(zip_longest(*by_area))):
+        if tally[CAUGHT] + tally[MISSED] == count:
+            break
+        if has_changed := trial.changes_a_number(mutant):
+            outcome = MISSED if in_a_child(gate_passes, mutant) else CAUGHT
+        else:
+            outcome = "raises an error" if has_changed is None else "changes no number"
+        tally[outcome] += 1
+        place = f"{Path(mutant.file).relative_to(ROOT)}:{mutant.line}"
+        print(f"{area_of(mutant.file):10} {place}  {outcome}", flush=True)
     print(f"{tally.total()} of {len(mutants)} mutants:", dict(tally.most_common()))
 
 

@@ -62,14 +62,15 @@ def _shortened(run_set: str, baseline: str, more: dict[str, Any]) -> flame.Condi
 
 
 def simulate(data: Path, runs: Path) -> None:
-    """Make the run of each arm, in a folder of its name."""
+    """Make the run of each arm, in a folder of its name, unless that is there."""
     os.environ["FLAME_DATA"] = str(data)
     arms = {name: _shortened("comparison", name, {}) for name in SYSTEMS}
     settings = arms["fwdllm_plus"].model_dump(exclude={"delays", "hardware"}, exclude_unset=True)
     arms["device"] = flame.Condition(**settings, hardware=["raspberry_pi_5"])
     for name, condition in arms.items():
-        run = flame.run(condition, runs=runs / name)
-        assert run.verdict != "CRASH", run.reason
+        if not (runs / name).exists():
+            run = flame.run(condition, runs=runs / name)
+            assert run.verdict != "CRASH", run.reason
 
 
 def simulate_original(data: Path, runs: Path) -> None:

@@ -76,8 +76,8 @@ def repeat_arms(
     for arm in arms:
         run, paths = arm[0], [each.path for each in arm]
         if all(known := [*map(repeated_arm, paths)]) and known[0]:
-            outcome = "unchanged" if known[0].is_same else "changed"
-            yield ArmFinding(_name(run), outcome, "it has already been repeated with today's code")
+            why = "it has already been repeated with today's code"
+            yield ArmFinding(_name(run), "unchanged" if known[0].is_same else "changed", why)
             continue
         try:
             world = world_for(run, device)

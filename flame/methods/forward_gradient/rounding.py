@@ -10,20 +10,22 @@ from math import sqrt
 import numpy as np
 
 from flame.core.rng import derive
+from flame.methods.forward_gradient import ForwardGradient
 from flame.methods.forward_gradient.estimators import CentralDifference
 from flame.methods.forward_gradient.perturb.noise import direction
-from flame.tasks.task import Objective
-from flame.vectors import Vector, norm
+from flame.tasks.task import OpenTask
+from flame.vectors import norm, vector
 
 PROBES, LONGER = 3, 1.01
 TOLERATED = 0.05
 """The share of a typical slope from which the noise is named."""
 
 
-def rounding_warnings(
-    objective: Objective, theta: Vector, estimator: CentralDifference
-) -> Iterator[str]:
-    """Yield a warning if the kernels have too few digits for this step."""
+def rounding_warnings(method: ForwardGradient, task: OpenTask, client: str) -> Iterator[str]:
+    """Yield a warning if the kernels have too few digits for the method's step."""
+    if not isinstance(estimator := method.estimator, CentralDifference):
+        return
+    objective, theta = task.objective(method.bin(task, client, 0)), vector(task.facts.init["theta"])
     seed = derive(0, "self-check", "rounding")
     probes = np.stack([direction(seed, number, theta.size, "sphere") for number in range(PROBES)])
     slopes = estimator.measure(objective, theta, probes).d
