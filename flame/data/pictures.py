@@ -71,7 +71,7 @@ def decode(
             with _open(file) as opened:
                 picture = _eight_bits(ImageOps.exif_transpose(opened))
                 if opened.mode.startswith("I"):
-                    brightest = max(brightest, int(np.max(picture)))
+                    brightest = max(brightest, int(np.asarray(picture).max()))
         except (OSError, ValueError, SyntaxError, Image.DecompressionBombError) as error:
             what = f"picture {name} can't be read: {error}"
             raise ConfigError(what, "take it out, or replace it") from None

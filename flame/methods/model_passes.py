@@ -43,7 +43,7 @@ class PassCounter:
     def __init__(self) -> None:
         self.moment = 0
         self.made: list[ModelPass] = []
-        self.trained: set[tuple[ModelPass, int]] = set()
+        self.trained: dict[tuple[ModelPass, int], None] = {}
         self.gradients: set[int] = set()
         self._row_sizes: set[int] = set()
         self._is_in_model = False
@@ -62,7 +62,7 @@ class PassCounter:
                 add(model.register_forward_hook(self._leave_model, with_kwargs=True))
             if (layer := _first_layer(model)) is not model and _takes_hooks(layer):
                 add(layer.register_forward_hook(self._note_pass, with_kwargs=True))
-            for module in filter(_takes_hooks, {model, layer}):
+            for module in filter(_takes_hooks, (model, layer)):
                 if not hasattr(module, BEFORE_SCRIPTING):
                     vars(module)[BEFORE_SCRIPTING] = HookRemover(module)
                     hooks.callback(vars(module).pop, BEFORE_SCRIPTING)
@@ -101,7 +101,7 @@ class PassCounter:
                 output.grad_fn.register_prehook(partial(self._note_training, made))
 
     def _note_training(self, made: ModelPass, gradients: Any) -> None:
-        self.trained.add((made, _current_gradient()))
+        self.trained[made, _current_gradient()] = None
 
     def _note_gradient(self, gradient: Tensor) -> None:
         self.gradients.add(_current_gradient())

@@ -4,14 +4,11 @@ Only a resumed run of that release uses it, since its stored counts are scaled t
 """
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from flame.core.effort import Effort
 from flame.tasks.pytorch.nested import tensors
 from flame.tasks.pytorch.objective import Batch
-
-if TYPE_CHECKING:
-    from flame.methods.torch_client import BatchLoss
 
 
 class LossCalls:
@@ -30,8 +27,9 @@ class LossCalls:
         so_far = self._samples.get(moment, 0)
         self._samples[moment] = max(so_far, size, min(so_far + size, whole))
 
-    def effort(self, steps: "Sequence[BatchLoss]", drawn: int) -> Effort:
+    def effort(self, steps: Sequence[tuple[int, bool]], drawn: int) -> Effort:
+        """steps: the number of each one's batch, and whether `client.step` took it."""
         shown = {batch for batch, _ in self._samples}
-        if shown and all(step.batch in shown for step in steps if step.is_step):
+        if shown and all(batch in shown for batch, is_step in steps if is_step):
             return Effort(len(self._samples), sum(self._samples.values()) or None, drawn)
-        return Effort(max([len(steps), *(step.batch for step in steps)]), None, drawn)
+        return Effort(max([len(steps), *(batch for batch, _ in steps)]), None, drawn)

@@ -112,7 +112,7 @@ class Client:
         steps, drawn = self._losses_of_steps(), self._drawn_samples
         effort = self._effort_by_passes(steps) or self._effort_by_steps(steps)
         if self._loss_calls is not None:
-            effort = self._loss_calls.effort(steps, drawn)
+            effort = self._loss_calls.effort([(each.batch, each.is_step) for each in steps], drawn)
         allowed = self._method.count_steps(
             len(self._task.rows(self.given.client)), self.given.unit_s
         )
