@@ -90,7 +90,7 @@ class TextInputs:
     def _tokenize(self) -> NDArray[np.int32]:
         if self._template:
             arrays = self._prompts.tokenize(self._rows())
-            self._pretrained.check_known(arrays[0], self._pretrained.tokenizer())
+            self._pretrained.check_known(arrays[0][arrays[1] > 0], self._pretrained.tokenizer())
             return arrays
         first, second = self._segments()
         return self._pretrained.tokenize(first, self._tokens, second)

@@ -217,7 +217,7 @@ class Pretrained:
         )
         ids, mask = encoded["input_ids"], encoded["attention_mask"]
         mask[:, 0] = 1  # of a text without any token, too: its mean would be NaN
-        self.check_known(ids, tokenizer)
+        self.check_known(ids[mask > 0], tokenizer)  # GPT-2 pads with its unknown token
         has_types = partners and np.any(encoded.get("token_type_ids"))
         is_read = has_types and self.config.get("type_vocab_size", 0) > 1
         types = [encoded["token_type_ids"]] if is_read else []

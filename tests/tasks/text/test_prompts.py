@@ -48,6 +48,7 @@ def make_tokenizer(kind):
         core.post_processor = processors.BertProcessing(("</s>", 2), ("<s>", 0))
     return transformers.PreTrainedTokenizerFast(
         tokenizer_object=core._tokenizer,
+        unk_token="<pad>",  # as in GPT-2, whose padding mustn't count as unknown words
         mask_token=AddedToken("<mask>", lstrip=True),
         model_input_names=["input_ids", "attention_mask"] + ["token_type_ids"] * (kind == "bert"),
         **SPECIAL,

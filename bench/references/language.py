@@ -1,0 +1,110 @@
+"""Prompts and written answers of pretrained models, against plain transformers.
+
+    python -m bench.references.language logits         after `flame data prepare` of sst2 and rte
+    python -m bench.references.language answers DIR    DIR has SQuAD as train.csv and test.csv
+
+The tables of SQuAD need the columns `question`, `context` and `answer`.
+"""
+
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+import numpy as np
+import polars as pl
+import torch
+import typer
+from torchmetrics.text import ROUGEScore, SQuAD
+from transformers import AutoModelForCausalLM, AutoModelForMaskedLM, AutoTokenizer
+
+import flame
+from flame.data.prepared import find, read_prepared
+from flame.folders import data_folder
+from flame.policies.partition import Uniform
+from flame.tasks.task import Setting
+from flame.tasks.text.pretrained import locate
+
+MASKED = ("distilbert/distilbert-base-uncased", "FacebookAI/roberta-base")
+DECODERS = ("distilbert/distilgpt2", "HuggingFaceTB/SmolLM2-135M-Instruct")
+WRITER = "google/flan-t5-small"
+WORDS = {
+    "sst2": {"negative": "terrible", "positive": "great"},
+    "rte": {"entailment": "Yes", "not_entailment": "No"},
+}
+PROMPTS = [
+    ("sst2", "{sentence} It was {label}.", "head", MASKED + DECODERS),
+    ("sst2", 'Review: "{sentence}"\nVerdict: {label}', "peft_lora", MASKED + DECODERS),
+    ("rte", "{sentence1}? {label}, {sentence2}", "lora", MASKED),
+    ("rte", '{sentence1}\nIs "{sentence2}" true?\n{label}', "head", DECODERS),
+]
+app = typer.Typer()
+
+
+@app.command()
+def logits(rows: int = 6) -> None:
+    """Print the largest difference of the untrained logits on the first training rows."""
+    setting = Setting(1, ("t0",), Uniform(), bin_size=rows, prefix_cache=False)
+    for data, template, trainable, models in PROMPTS:
+        for model in models:
+            prompt = {"template": template, "label_words": WORDS[data], "padding": "minimal"}
+            task = flame.Text(data=data, model=model, trainable=trainable, tokens=200, **prompt)
+            opened = task.open(setting)
+            batch = opened.data.read(np.arange(rows))
+            with torch.no_grad():
+                gap = opened.model.outputs(batch.x, batch.y) - plain_logits(task, rows)
+            print(f"{gap.abs().max():.1e}  {data}  {model}  {trainable}", flush=True)
+
+
+def plain_logits(task: flame.Text, rows: int) -> torch.Tensor:
+    folder, is_masked = locate(task.model).path, task.model in MASKED
+    loader = AutoModelForMaskedLM if is_masked else AutoModelForCausalLM
+    model = loader.from_pretrained(folder, dtype=torch.float32)
+    tokenizer = AutoTokenizer.from_pretrained(folder)
+    space = " " if " {label}" in task.template else ""
+    words = [space + word for word in task.label_words.values()]
+    word_ids = [token for (token,) in tokenizer(words, add_special_tokens=False).input_ids]
+    template = task.template if is_masked else task.template.split(space + "{label}")[0]
+    texts, found = pl.DataFrame(read_prepared(find(task.data, data_folder())).fields), []
+    for row in texts.head(rows).to_dicts():
+        ids = tokenizer.encode(template.format(label=tokenizer.mask_token, **row))
+        place = ids.index(tokenizer.mask_token_id) if is_masked else -1
+        found.append(model(torch.tensor([ids])).logits[0, place, word_ids])
+    return torch.stack(found)
+
+
+@app.command()
+def answers(squad: Path, every: int = 4) -> None:
+    """Print flame's scores after one round, and those of `generate`, on every so many test rows."""
+    test = pl.read_csv(squad / "test.csv").gather_every(every)
+    with TemporaryDirectory() as folder:
+        test.write_csv(f"{folder}/test.csv")
+        task = flame.Generative(
+            model=WRITER,
+            data=str(squad / "train.csv"),
+            test_data=f"{folder}/test.csv",
+            prompt=["question", "context"],
+            answer="answer",
+        )
+        alone = {"trainers": 1, "goal": 1, "concurrency": 1, "stop": {"rounds": 1}}
+        method = {"steps": 2, "batch_size": 1}
+        condition = flame.Condition(
+            task=task, baseline="fedavg", method=method, eval={"every": 0}, **alone
+        )
+        run = flame.run(condition, runs=folder)
+        print("flame", run.score_answers())
+        model = run.model()
+    tokenizer = AutoTokenizer.from_pretrained(locate(WRITER).path)
+    of_squad, rouge = SQuAD(), ROUGEScore(rouge_keys="rougeL")
+    for question, context, answer in test.select("question", "context", "answer").rows():
+        asked = tokenizer(f"{question}\n\n{context}", truncation=True, return_tensors="pt")
+        written = model.generate(**asked, do_sample=False, max_new_tokens=task.new_tokens)
+        text = tokenizer.decode(written[0], skip_special_tokens=True)
+        of_squad.update(
+            {"id": "", "prediction_text": text}, {"id": "", "answers": {"text": [answer]}}
+        )
+        rouge.update(text, answer)
+    scores = of_squad.compute() | rouge.compute()
+    print("plain", {name: float(value) for name, value in scores.items()}, f"{len(test)} rows")
+
+
+if __name__ == "__main__":
+    app()
