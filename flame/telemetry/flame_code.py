@@ -13,6 +13,7 @@ from functools import cache, lru_cache, reduce
 from operator import or_
 
 from flame.config.condition import Condition
+from flame.policies.plugins import outside
 from flame.system.marks import file_mark, marks_by_name, name_mark
 from flame.system.source import digest_of_source, later_sources, running_source
 
@@ -123,7 +124,9 @@ def task_kinds(condition: Condition) -> frozenset[str]:
     """
     homes = (base.__module__.split(".") for base in type(condition.task).__mro__)
     kinds = {home[2] for home in homes if home[:2] == ["flame", "tasks"]} - {"task"}
-    return frozenset(kinds | {"own"} if kinds and condition.external else kinds)
+    # `external` dumps the settings, into which an algorithm may have put anything by now.
+    has_plug_ins = any(outside(condition)) or condition.external
+    return frozenset(kinds | {"own"} if kinds and has_plug_ins else kinds)
 
 
 def codes_in_use(world: str, condition: Condition) -> list[FlameCode]:
