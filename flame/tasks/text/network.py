@@ -146,6 +146,7 @@ class Network:
         self._pooling, self._kernels = pooling, kernels
         self._whole: nn.Module | None = None
         self.words = words
+        self._transform: nn.Module | None
         self._transform, head = words.load_top() if words else (None, _zeros(pretrained, classes))
         self._head_sizes = head.in_features, head.out_features
         self.cut = first_layer(pretrained, trainable)

@@ -62,7 +62,8 @@ class PromptTemplate:
         Without a value for the label, the text ends where a decoder would write it. That is before
         the last space, which belongs to the word.
         """
-        text, filled = self.literals[0], []
+        text = self.literals[0]
+        filled: list[FilledField] = []
         for name, literal in zip(self.fields, self.literals[1:], strict=True):
             if name not in values:
                 return text.removesuffix(" "), filled

@@ -205,6 +205,19 @@ def test_prompts_are_priced_and_train_by_forward_mode(task_of, trainable, tmp_pa
     assert flame.price(condition)["peak_bytes"][0] > 0
 
 
+@pytest.mark.slow
+def test_a_real_run_with_label_words_equals_its_simulation(task_of, tmp_path):
+    task = task_of(trainable={"type": "lora", "last_layers": 1})
+    condition = flame.Condition(
+        task=task, baseline="scalars", method={"batch_size": 4}, **ONE_CLIENT
+    )
+    worlds = flame.World(kind="real", workers=1, wait=False), flame.World(pool=0)
+    real, simulated = (flame.run(condition, world, runs=tmp_path) for world in worlds)
+    assert real.commits == 3
+    assert real.frame("agg_round")["model"].equals(simulated.frame("agg_round")["model"])
+    assert real.curve()["time_s", "loss"].equals(simulated.curve()["time_s", "loss"])
+
+
 def test_each_template_has_its_own_cache(task_of):
     first, second = (outputs(task_of(template=each).open(SETTING)) for each in (MIDDLE, LAST))
     assert not torch.allclose(first, second)
