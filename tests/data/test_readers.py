@@ -181,8 +181,8 @@ def test_images_of_different_sizes_need_a_target_size(tmp_path: Path) -> None:
 
 def test_a_file_that_is_not_an_image_is_named(tmp_path: Path) -> None:
     (tmp_path / "a").mkdir()
-    (tmp_path / "a" / "notes.txt").write_text("no picture")
-    with pytest.raises(ConfigError, match=r"notes.txt` can't be read"):
+    (tmp_path / "a" / "scan.dcm").write_text("no picture")
+    with pytest.raises(ConfigError, match=r"scan.dcm` can't be read"):
         flame.data.read_folder(tmp_path)
 
 
