@@ -19,7 +19,11 @@ def check_repeats(run: Run) -> CheckResult:
     """Check that each trainer with a repeated message had a reason for that."""
     messages = run.frame("comm", "direction", "payload", "peer", "message_bytes", "_incarnation")
     faults = run.frame("fault", "what", "node")
-    was_resumed = messages.filter(direction="down")["_incarnation"].n_unique() > 1
+    # A resumed server goes on in its own files, so only the workers' records show a new start.
+    lives = messages.filter(direction="up")["_incarnation"].n_unique()
+    if not lives:
+        return CheckResult(0)
+    was_resumed = lives > 1 or run.frame("run_meta", "_node")["_node"].is_duplicated().any()
     was_disturbed = run.lost_trainers or faults["what"].is_in(OF_ALL).any()
     if was_resumed or was_disturbed or run.dir.parent is not None:
         return CheckResult(0, note="a process or a connection was disturbed, or started again")

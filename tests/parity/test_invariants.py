@@ -313,6 +313,22 @@ def test_only_a_loss_or_a_restart_excuses_a_repetition(tmp_path, direction, even
     assert _ruling(run, "repeats").holds is holds
 
 
+def test_a_resumed_run_may_repeat_its_open_jobs(tmp_path):
+    def with_new_workers(lines):
+        is_new = [
+            line["record"].get("direction") == "up" and line["record"]["id"] > 8 for line in lines
+        ]
+        return [
+            line | {"incarnation": "2"} if new else line
+            for line, new in zip(lines, is_new, strict=True)
+        ]
+
+    run = write_run(tmp_path, condition(), "real")
+    BROKEN["repeats"](Edit(run))
+    Edit(run).lines(with_new_workers)
+    assert "started again" in _ruling(run, "repeats").result.note
+
+
 def test_an_upload_that_the_transport_doubles_is_a_repetition(tmp_path):
     run = write_run(tmp_path, condition(), "real")
     Edit(run).add(Fault("duplicate", "t0", ""), lambda record: record["kind"] == "run_end")
