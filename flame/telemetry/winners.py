@@ -105,10 +105,12 @@ class Winners:
         asked = winner.seeds
         if winner.is_one_job and last.is_one_job:
             winner = replace(winner, seeds=sorted({*last.seeds, *asked}))
-        for run in self._stored(winner.run_set, without=asked):
+        for run in self._stored(winner.run_set):
             if run.path.is_dir() and seedless_fp(run.condition) == winner.chosen:
                 is_taken_out = run.condition.seed in {*last.seeds} - {*winner.seeds}
-                if is_taken_out or (trial and _had_other_inputs(run, trial, asked[0])):
+                if run.condition.seed in asked:
+                    mark(run.path, is_of_sweep=False)
+                elif is_taken_out or (trial and _had_other_inputs(run, trial, asked[0])):
                     mark(run.path, is_of_sweep=True)
         winner.write(self._runs)
 
@@ -173,12 +175,12 @@ class Winners:
             for key, condition in conditions.items()
         }
 
-    def _stored(self, run_set: str, without: Sequence[int] = ()) -> Iterator[RunDir]:
-        """Yield the whole runs of an experiment, without some seeds."""
+    def _stored(self, run_set: str) -> Iterator[RunDir]:
+        """Yield the whole runs of an experiment."""
         for path in self._runs.glob(f"*Z_{escape(run_set)}_*"):
             with suppress(TelemetryError):
                 run = run_at(path)
-                if run.name and run.name.seed not in without and is_whole(run):
+                if is_whole(run):
                     yield run
 
 
