@@ -51,7 +51,7 @@ class LabelWords:
         """Mark the mask token of each prompt (b, tokens), or for a decoder the last token."""
         if self._mask_id is None:
             return mask.where(mask.cumsum(1) == mask.sum(1, keepdim=True), 0)
-        marks = (ids == self._mask_id).long()
+        marks: Tensor = (ids == self._mask_id).long()
         if (marks.sum(1) != 1).any():
             raise ValueError("each prompt needs one mask token, in the place of `{label}`")
         return marks
