@@ -42,10 +42,12 @@ figures:
     arms: &r1-to-r4 [fluxtune_r1, fluxtune_r2, fluxtune_r3, fluxtune_r4]
     parts: [plateau, grad_aware]
     measure: time
-    caption: The plateau rule comes with its cap. Time has a price for every pass
+    target: &late-target 0.87
+    caption: All have the cap. Time has a price for every pass
   optimizations-bytes:
     family: bars
     arms: [fluxtune_r1, fluxtune_r2, fluxtune_r3, fluxtune_r4, fluxtune_resend]
     cost: bytes
+    target: *late-target
     caption: All but the last suppress resends
   optimizations-commit-rules: {family: commit_rules, arms: *r1-to-r4}

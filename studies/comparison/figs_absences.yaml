@@ -5,12 +5,11 @@ window: 2
 
 arms:
   fwdllm: {dirs: ["curves/*_comparison_fwdllm_n100_*"]}
-  fwdllm-absences: {dirs: ["curves/*_comparison-absences_fwdllm_n100_*"]}
+  fwdllm-absences: {dirs: ["curves/*_comparison-timeout_fwdllm_n100_*"]}
   fwdllm_plus: {dirs: ["curves/*_comparison_fwdllm_plus_n100_*"]}
-  plus-absences: {dirs: ["curves/*_comparison-absences_fwdllm_plus_n100_*"]}
+  plus-absences: {dirs: ["curves/*_comparison-timeout_fwdllm_plus_n100_*"]}
   fluxtune: {dirs: ["curves/*_comparison_fluxtune_n100_*"]}
-  fluxtune-absences: {dirs: ["curves/*_comparison-absences_fluxtune_n100_*"]}
-  fluxtune-freed: {dirs: ["curves/*_comparison-freed_fluxtune_n100_*"]}
+  fluxtune-absences: {dirs: ["curves/*_comparison-freed_fluxtune_n100_*"]}
 
 looks:
   fwdllm: {line: "-"}
@@ -19,7 +18,6 @@ looks:
   plus-absences: {name: FwdLLM++ with absences, colour: "#E69F00", line: ":", marker: x}
   fluxtune: {line: "-"}
   fluxtune-absences: {name: FluxTune with absences, colour: "#D55E00", line: ":", marker: x}
-  fluxtune-freed: {name: FluxTune frees places, colour: "#D55E00", line: "--", marker: o}
 
 figures:
   absences: {family: learning, laps: false, marks: false, mixed: true, caption: Time has a price for every pass}

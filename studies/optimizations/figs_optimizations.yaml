@@ -3,12 +3,13 @@
 #
 #   flame export curve RUNS --out studies/optimizations/curves     renews the curves
 
-target: 0.8
+target: 0.87
 window: 2
 
 arms:
   fluxtune_r1: {dirs: ["curves/*_optimizations_fluxtune_r1_n100_*"]}
-  cap: {dirs: ["curves/*_optimizations-apart_fluxtune_r1_n100_*"]}
+  gate: {dirs: ["curves/*_optimizations-uncapped_fluxtune_r1_n100_*"]}
+  uncapped-r3: {dirs: ["curves/*_optimizations-uncapped_fluxtune_r3_n100_*"]}
   plateau: {dirs: ["curves/*_optimizations-apart_fluxtune_r2_n100_*"]}
   fluxtune_r2: {dirs: ["curves/*_optimizations_fluxtune_r2_n100_*"]}
   fluxtune_r3: {dirs: ["curves/*_optimizations_fluxtune_r3_n100_*"]}
@@ -24,6 +25,7 @@ figures:
     measure: time
     parts: [plateau, grad_aware]
     arms: [fluxtune_r1, fluxtune_r2, fluxtune_r3, r4]
-    caption: The gate is at 0.03, and the plateau rule comes with its cap
-  easy: {<<: *time, arms: [easy-r1, easy-r2, easy-r3, easy-r4], caption: "The gate is at 0.1, and the plateau rule comes with its cap"}
-  apart: {<<: *time, parts: [cap, plateau], arms: [fluxtune_r1, cap, plateau, fluxtune_r2], caption: The gate is at 0.03}
+    caption: The gate is at 0.05, and all have the cap
+  easy: {<<: *time, arms: [easy-r1, easy-r2, easy-r3, easy-r4], caption: "The gate is at 0.15, and all have the cap"}
+  apart: {<<: *time, parts: [cap, plateau], arms: [gate, fluxtune_r1, plateau, fluxtune_r2], caption: The gate is at 0.05}
+  cap: {<<: *time, parts: [cap, grad_aware], arms: [gate, fluxtune_r1, uncapped-r3, fluxtune_r3], caption: R1 and R3 without and with their cap}
