@@ -31,7 +31,12 @@ PLATEAU = {"type": "plateau", "patience": 3, "eps": 0.15}
 
 @pytest.mark.parametrize(
     ("policy", "rules"),
-    [("uncapped", [GATE]), ("off", [GATE, CAP]), ("fixed_cap", [GATE, CAP]), ("plateau", [GATE, PLATEAU, CAP])],
+    [
+        ("uncapped", [GATE]),
+        ("off", [GATE, CAP]),
+        ("fixed_cap", [GATE, CAP]),
+        ("plateau", [GATE, PLATEAU, CAP]),
+    ],
 )
 def test_a_stopping_policy_keeps_the_numbers_of_the_baseline(
     policy: str, rules: list[dict[str, Any]]

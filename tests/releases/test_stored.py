@@ -141,6 +141,8 @@ def test_its_run_sets_mean_what_they_meant(stored):
             run = RunDir(stored)
             as_then = {key: getattr(run.condition, key) for key in RETUNED.get(name, ())}
             as_then |= schedule_of_0_7(now.condition)
+            if "dropouts" in registry.run_set(name).shared:
+                as_then.pop("dropouts", None)
             today = now.condition.model_copy(update=as_then) if as_then else now.condition
             assert run_fp(today) == run.run_fp, (name, today.baseline)
 
