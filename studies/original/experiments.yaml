@@ -64,7 +64,7 @@ run_sets:
     # Twenty quantiles of the delays of its hundred clients, from 2.5 to 97.5 %.
     delays: &recorded-delays {values: [2, 3, 4, 5, 5, 7, 7, 8, 10, 10, 12, 13, 14, 15, 16, 18, 21, 22, 27, 36], floor: 4, factor: 4.78}
     eval: {rows: 500, every: 10, batch_size: 8}
-    stop: {commits: 250}
+    stop: {commits: 250, runtime_s: 172800}
     baselines: [fwdllm_paper]
     override:
       fwdllm_paper: {commit: [{type: variance, threshold: 0.3}]}
@@ -85,7 +85,7 @@ run_sets:
     <<: *recorded-fwdllm
     about: The experiment `recorded-fwdllm` with masked padding, until an accuracy of 0.8
     task: *original-task
-    stop: &until-learned {target: {at_least: 0.8, window: 1}, stall: null, commits: 300}
+    stop: &until-learned {target: {at_least: 0.8, window: 1}, stall: null, commits: 300, runtime_s: 172800}
     seeds: [2]
 
   recorded-fluxtune-masked:
