@@ -82,6 +82,7 @@ run_sets:
     <<: *comparison-absences
     about: FluxTune in `comparison-absences` without the timeout, since it frees an absent client's place at once
     availability: {trace: syn_50, time_scale: 10}
+    dropouts: free
     baselines: [fluxtune]
     override: {fluxtune: *comparison-fluxtune}
 

@@ -90,7 +90,7 @@ def test_a_rate_that_is_one_per_cent_off_fails_at_the_first_commit(parity_ladder
 
 
 @pytest.mark.parametrize(
-    ("commits", "words"), [(4, "the pin next goes on, but the run ends"), (6, "the pin next ends")]
+    ("commits", "words"), [(6, "the pin next goes on, but the run ends"), (8, "the pin next ends")]
 )
 def test_another_length_fails(parity_ladder, commits, words):
     assert words in failure_of(parity_ladder, system(stop={"commits": commits}))
@@ -111,7 +111,7 @@ def test_every_value_is_compared_and_only_computed_ones_may_be_rounded(fluxtune)
             for share in (PIN_ROUNDING / 10, 0.01):
                 line = lines[place] | {column: changed(lines[place][column], share)}
                 found[share] = pin_difference([*lines[:place], line, *lines[place + 1 :]], fluxtune)
-            assert (found[0.01].cycle, found[0.01].quantity) == (min(place, 13), f"pin.{column}")
+            assert (found[0.01].cycle, found[0.01].quantity) == (min(place, 20), f"pin.{column}")
             exact = "sent due down_bytes clients staleness passes up_bytes time reason end"
             assert (found[PIN_ROUNDING / 10] is not None) == (column in exact.split()), column
 
@@ -169,7 +169,7 @@ def test_diff_takes_a_pin_on_either_side(fluxtune):
         return done.exit_code, done.output
 
     run = fluxtune.dir.path
-    equal = (0, "equal: 14 cycles, with the numbers up to rounding\n")
+    equal = (0, "equal: 21 cycles, with the numbers up to rounding\n")
     assert diff(run, PINS / "fluxtune.pin") == diff(PINS / "fluxtune.pin", run) == equal
     code, said = diff(run, PINS / "fwdllm.pin")
     assert code == 1
