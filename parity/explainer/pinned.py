@@ -7,7 +7,7 @@ median of its column.
 
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
-from itertools import zip_longest
+from itertools import takewhile, zip_longest
 from math import isclose
 from statistics import median
 from typing import Any, TypeGuard
@@ -49,6 +49,9 @@ def pin_difference(
     _, one, two = first_unequal(pinned, made, is_same)
     if one is None or two is None:  # both have an end, where they differ at the latest
         return None
+    if one["column"] == two["column"] == "sent":
+        causes = zip(_before_choice(pinned, one, two), _before_choice(made, one, two), strict=False)
+        one, two = next((cause for cause in causes if not is_same(*cause)), (one, two))
     split = split_of(one["cycle"], *(_as_record(each, one, two) for each in (one, two)))
     return split and describe_split(Pair(run, run), names, split, same_inputs=False)
 
@@ -66,6 +69,21 @@ def _records(lines: Sequence[PinLine], columns: Sequence[str]) -> Iterator[Plain
                 continue
             for trainer, each in zip_longest(_listed(line.get(owners)), _listed(value)):
                 yield place | {"trainer": trainer, "value": each}
+
+
+def _before_choice(records: Sequence[Plain], one: Plain, two: Plain) -> list[Plain]:
+    """Return the values of a cycle that can explain why it has two different lists of clients.
+
+    Slots are refilled during a cycle. So the due times of its first jobs decide who is free for
+    the later ones, and a rejected update adds a job.
+    """
+    first, second = _listed(one["value"]), _listed(two["value"])
+    both = zip(first, second, strict=False)
+    alike = len([*takewhile(lambda names: names[0] == names[1], both)])
+    of_cycle = [record for record in records if record["cycle"] == one["cycle"]]
+    dues = [record for record in of_cycle if record["column"] == "due"]
+    rejected = [record for record in of_cycle if record["column"] == "rejected"]
+    return dues[:alike] + (rejected if len(first) != len(second) else [])
 
 
 def _listed(value: Any) -> list[Any]:

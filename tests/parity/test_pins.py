@@ -96,6 +96,21 @@ def test_another_length_fails(parity_ladder, commits, words):
     assert words in failure_of(parity_ladder, system(stop={"commits": commits}))
 
 
+@pytest.mark.parametrize(
+    ("change", "words"),
+    [
+        ({"staleness": "exact"}, "pin.rejected"),
+        ({"delays": {"values": [0.9, 0.1, 0.5]}}, "pin.due"),
+        ({"select": "async_oort"}, "pin.sent"),
+    ],
+)
+def test_the_selector_is_blamed_only_for_its_own_choice(parity_ladder, tmp_path, change, words):
+    at_random = system("fluxtune", select="fedbuff")
+    made = flame.run(flame.Condition(**at_random), runs=tmp_path)
+    renew_pin(pin := tmp_path / "random.pin", made.path)
+    assert words in failure_of(parity_ladder, at_random | change, pin)
+
+
 def changed(value, share):
     if isinstance(value, list):
         return [changed(value[0], share), *value[1:]]
