@@ -14,6 +14,8 @@ PYTEST := $(BIN)/python -m pytest --dist worksteal
 CORE := $(addprefix tests/,user_code/test_scripts.py user_code/test_cells.py tasks/kernels \
 	tasks/pytorch/test_modules.py tasks/text/test_packed.py methods/test_local_step.py \
 	methods/algorithm/test_defaults.py methods/forward_gradient/test_estimators.py launch/test_resume.py)
+IS_RECENT := import sys; sys.version_info >= (3, 11) or sys.exit("error: flame needs Python 3.11 or newer, \
+	but $(PYTHON) is %d.%d\nhint: name another, as in `make demo PYTHON=python3.12`" % sys.version_info[:2])
 # Else each of the many processes that a test run starts would compile all of flame again.
 unexport PYTHONDONTWRITEBYTECODE
 
@@ -26,12 +28,14 @@ data: $(R8)
 # flwr comes without its requirements: it wants an older typer than amqtt 0.12 does, for a command
 # line that isn't used here.
 $(READY): pyproject.toml constraints.txt
+	@$(PYTHON) -c '$(IS_RECENT)'
 	$(PYTHON) -m venv $(VENV)
 	$(PIP) --editable '.[dev,docs]'
 	$(PIP) --no-deps flwr
 	touch $@
 
 $(VENV)/.runs: pyproject.toml constraints.txt
+	@$(PYTHON) -c '$(IS_RECENT)'
 	$(PYTHON) -m venv $(VENV)
 	$(PIP) --no-compile --editable .
 	touch $@
