@@ -142,8 +142,9 @@ class Tuned:
 
         usual: Any = TRANSFORMERS_MODELS_TO_LORA_TARGET_MODULES_MAPPING
         targets = lora.target_modules or usual.get(model.config.model_type, "all-linear")
-        matrices = (name for name, each in model.named_parameters() if each.dim() == 2)
-        known = sorted({name.split(".")[-2] for name in matrices if "." in name})
+        matrices = (name for name, each in model.named_parameters() if each.dim() >= 2)
+        layers = {name.split(".")[-2] for name in matrices if "." in name}
+        known = sorted(name for name in layers if not name.isdecimal())
         hint = f"set `task.trainable.target_modules` to a list of some of {', '.join(known)}"
         modules = [f".{name}" for name, _ in model.named_modules()]
         for name in lora.target_modules if isinstance(lora.target_modules, tuple) else ():
