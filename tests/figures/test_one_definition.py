@@ -4,6 +4,7 @@ import re
 import shutil
 import socket
 from pathlib import Path
+from statistics import fmean, median_low
 
 import orjson
 import pytest
@@ -121,6 +122,16 @@ def test_curve_files_give_the_tables_of_their_runs(folders, curves):
     assert saved.curves()["mcc"].to_list() == pytest.approx(whole.curves()["mcc"].to_list(), 5e-4)
     tables = (comparison(runs_by_name([*map(str, each)])) for each in ([curves], folders))
     assert_frame_equal(*tables, check_exact=True)
+
+
+def test_participation_counts_the_assignments_of_every_client(figs, folders):
+    runs = [RunDir(folder) for folder in folders if "_fluxtune_stable_" in folder.name]
+    medians = []
+    for run in runs:
+        sent = run.telemetry.frame("dispatch")["trainer"].to_list()
+        medians.append(median_low(map(sent.count, run.condition.nodes)))
+    figure = drawn(figs({"one": {"family": "participation"}}, arms=ARMS), "one").figure
+    assert in_legend(figure, "median")[1] == pytest.approx(fmean(medians), rel=5e-3)
 
 
 def test_a_figure_that_needs_records_says_so(figs, curves, tmp_path):
