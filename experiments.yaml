@@ -145,7 +145,7 @@ run_sets:
       fluxtune: {commit: [{type: variance, threshold: 1.8}, {type: plateau, patience: 1, eps: 0.2}, {type: cap, max: 3}]}
     seeds: [1]
 
-# A run-set over a grid or a list of points: `flame sweep NAME`. Simulations only; what is there isn't run again.
+# A run-set over a grid or a list of points: `flame sweep NAME`. What is there isn't run again.
 sweeps:
   toy-rates:
     about: A first sweep to try, over FwdLLM's learning rate and variance threshold on `toy`

@@ -61,7 +61,7 @@ def test_each_result_has_the_numbers_of_the_section_that_it_cites():
     sections = (ROOT / "docs" / "validation.md").read_text().lower().split("\n## ")
     by_anchor = {section.partition("\n")[0].replace(" ", "-"): section for section in sections}
     results = re.findall(r"\[([^]]+)\]\(docs/validation\.md#([\w-]+)\)", README)
-    assert len(results) == 4
+    assert len(results) == 5
     for claim, anchor in results:
         assert all(each in by_anchor[anchor] for each in re.findall(NUMBER, claim) or [claim]), (
             claim

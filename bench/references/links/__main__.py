@@ -1,11 +1,10 @@
 """Prints the figures of bench/references/README.md.
 
-python -m bench.references.links traces     the links in $FLAME_SHARED_DATA/links against SimPy
+python -m bench.references.links traces DIR the recorded links in DIR against SimPy
 python -m bench.references.links server     the server's link against fair sharing in SimPy
 python -m bench.references.links cost       CPU time that the server's link adds to an assignment
 """
 
-import os
 import sys
 import warnings
 from pathlib import Path
@@ -17,18 +16,17 @@ import numpy as np
 
 from bench.references.links.comparisons import LOOPS, Sharing, error_on_traces, simulate
 
-DATA = Path(os.environ.get("FLAME_SHARED_DATA", Path(__file__).parents[4] / "shared" / "data"))
 SEEDS = (11, 12, 13)
 LOADS = (0.5, 1.5, 5.0)
 LINES = (0.05, 0.2, 1.0)
 """One for each seed."""
 
 
-def traces(folder: Path) -> None:
-    journeys = sorted((DATA / "links" / "hsdpa").glob("*"))
-    lte = [[DATA / "links" / "mahimahi" / f"ATT-LTE-driving-2016.{way}"] for way in ("down", "up")]
+def traces(folder: Path, links: Path) -> None:
+    journeys = sorted((links / "hsdpa").glob("*"))
+    lte = [[links / "mahimahi" / f"ATT-LTE-driving-2016.{way}"] for way in ("down", "up")]
     if not journeys:
-        sys.exit(f"there is no links/hsdpa in {DATA}; set $FLAME_SHARED_DATA")
+        sys.exit(f"`{links}` has no folder hsdpa; bench/references/README.md says where to get it")
     for name, (down, up) in {"HSDPA": (journeys, journeys[::-1]), "Mahimahi": lte}.items():
         error_s = error_on_traces(folder, down, up, size=800_000, clients=20, updates=400)
         print(f"{name}: 400 updates of 20 clients, at most {1e3 * error_s:.6f} ms apart")
@@ -70,7 +68,7 @@ def cost(folder: Path) -> None:
 
 if __name__ == "__main__":
     parts = {part.__name__: part for part in (traces, server, cost)}
-    if len(sys.argv) != 2 or sys.argv[1] not in parts:
+    if len(sys.argv) != 2 + ("traces" in sys.argv[1:2]) or sys.argv[1] not in parts:
         sys.exit(__doc__)
     with TemporaryDirectory() as runs, warnings.catch_warnings(action="ignore"):
-        parts[sys.argv[1]](Path(runs))
+        parts[sys.argv[1]](Path(runs), *map(Path, sys.argv[2:]))
