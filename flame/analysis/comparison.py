@@ -12,7 +12,7 @@ from typing import Any
 import polars as pl
 
 from flame.analysis import curve as curves
-from flame.analysis.learned import LearningRun
+from flame.analysis.learned import LearningRun, main_metric
 from flame.analysis.measures import MEASURES
 from flame.analysis.productivity import productivity
 from flame.analysis.seeds import OverSeeds
@@ -122,19 +122,22 @@ def comparison(
     arms: Mapping[str, Sequence[LearningRun]], targets: Sequence[float] = ()
 ) -> pl.DataFrame:
     """Return a row per name: number of seeds, mean scores and costs, and how many seeds reached
-    each target. Costs are those of the last evaluation.
+    each target. Costs are those of the last evaluation. With personal models, the targets are
+    those of `held_out`, which then has a column too.
 
     Raises ConfigError.
     """
     same_condition([learned.run for group in arms.values() for learned in group])
     for name, group in arms.items():
         one_arm(name, [learned.run for learned in group])
-    return pl.DataFrame(
-        [_row(name, group, targets) for name, group in arms.items()], infer_schema_length=None
-    )
+    metric = main_metric([learned for group in arms.values() for learned in group])
+    rows = [_row(name, group, targets, metric) for name, group in arms.items()]
+    return pl.DataFrame(rows, infer_schema_length=None)
 
 
-def _row(name: str, group: Sequence[LearningRun], targets: Sequence[float]) -> dict[str, Any]:
+def _row(
+    name: str, group: Sequence[LearningRun], targets: Sequence[float], metric: str
+) -> dict[str, Any]:
     gains = [productivity(learned) for learned in group]
     whole = [learned.last_cost for learned in group]
     lasting = [learned.sustained() for learned in group]
@@ -164,8 +167,11 @@ def _row(name: str, group: Sequence[LearningRun], targets: Sequence[float]) -> d
     }
     for measure in ("busy_median", "server_busy", "engagement_median"):
         row[measure] = _mean([*map(MEASURES[measure].value, group)])
+    if metric != "score":
+        row[metric] = _mean([run.curve[metric][-1] if run.curve.height else None for run in group])
+        row["targets_of"] = metric
     for target in targets:
-        row |= _to(target, group)
+        row |= _to(target, group, metric)
     return row
 
 
@@ -173,12 +179,14 @@ def _last_time_s(learned: LearningRun) -> float:
     return float(learned.curve["time_s"][-1]) if learned.curve.height else learned.end / 1e9
 
 
-def _to(target: float, group: Sequence[LearningRun]) -> dict[str, Any]:
+def _to(target: float, group: Sequence[LearningRun], metric: str) -> dict[str, Any]:
     """Return the number of seeds that reached a target, and the means if all did."""
-    there = [learned for learned in group if learned.reached(target) is not None]
+    there = [learned for learned in group if learned.to_reach(target, "time", metric) is not None]
     row: dict[str, Any] = {f"reached_{target:g}": len(there)}
     for column, cost in (("time_s", "time"), ("passes", "passes"), ("bytes", "bytes")):
-        row[f"{column}_to_{target:g}"] = _mean([run.to_reach(target, cost) for run in group])
+        row[f"{column}_to_{target:g}"] = _mean(
+            [run.to_reach(target, cost, metric) for run in group]
+        )
     return row
 
 

@@ -1,10 +1,10 @@
 """What one run has learned, and at which cost (`flame.analysis.ledger`)."""
 
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
-from typing import Any, Literal
+from typing import Any, Literal, Protocol
 
 import orjson
 import polars as pl
@@ -80,6 +80,21 @@ def loss_drop_note(runs: Iterable["LearningRun"]) -> str | None:
     sources = sorted({run.first_loss.source for run in runs} - {"first_model"})
     starts = ", or from ".join(LOSS_SOURCES[source] for source in sources)
     return f"without `eval.initial: true`, the loss drop starts from {starts}" if sources else None
+
+
+class RunWithCurve(Protocol):
+    @property
+    def curve(self) -> pl.DataFrame: ...
+
+    @property
+    def is_personal(self) -> bool: ...
+
+
+def main_metric(runs: Sequence[RunWithCurve]) -> str:
+    """Return the column that a target is about: that of personal models, if there are any."""
+    scored = ("held_out" in run.curve.columns for run in runs if run.curve.height)
+    has_personal = any(run.is_personal and run.curve.height for run in runs)
+    return "held_out" if has_personal and all(scored) else "score"
 
 
 def not_recorded(run: str, column: str) -> ConfigError:
@@ -389,7 +404,7 @@ class LearningRun:
         `flame.costs`. None if it never was, or if the run's telemetry is too little for it.
         """
         self.check_recorded(TARGET_COLUMNS[cost])
-        curve = self.curve.with_columns(score=metric)
+        curve = self.curve.with_columns(score=metric) if self.curve.height else self.curve
         return curves.cost_to(curve, score, TARGET_COLUMNS[cost], self.window, self.sign)
 
     def check_recorded(self, column: str) -> None:

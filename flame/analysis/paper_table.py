@@ -14,7 +14,7 @@ from typing import Any
 
 import polars as pl
 
-from flame.analysis.learned import loss_drop_note, not_recorded
+from flame.analysis.learned import loss_drop_note, main_metric, not_recorded
 from flame.analysis.measures import COLUMN_TITLES, LOSS_DROPS, MEASURES
 from flame.analysis.opened import OpenedRun
 from flame.analysis.paired import Difference, SpeedUp, paired_difference, speed_up
@@ -411,12 +411,6 @@ def usual_metrics(runs: Sequence[OpenedRun]) -> list[str]:
     is_private = any("epsilon" in run.curve.columns for run in runs)
     written = [name for name in ANSWER_SCORES if any(name in run.measures for run in runs)]
     return [*["held_out"] * is_personal, "score", "loss", *written, *["epsilon"] * is_private]
-
-
-def main_metric(runs: Sequence[OpenedRun]) -> str:
-    """Return the column that a target is about: that of personal models, if there are any."""
-    is_scored = all("held_out" in run.curve.columns for run in runs if run.curve.height)
-    return "held_out" if is_scored and any(run.is_personal for run in runs) else "score"
 
 
 def _personal_models(runs: Sequence[OpenedRun]) -> list[str]:

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 import polars as pl
 
-from flame.analysis.learned import LearningRun
+from flame.analysis.learned import LearningRun, main_metric
 
 HOUR = 3600.0
 
@@ -54,13 +54,14 @@ def cost_to(learned: LearningRun, targets: Sequence[float]) -> pl.DataFrame:
     """Return a row per target score: time_s, passes, bytes and compute_h until it was first
     reached; null if it never was.
     """
+    metric = main_metric([learned])
     rows = [
         {
             "target": target,
-            "time_s": learned.to_reach(target, "time"),
-            "passes": learned.to_reach(target, "passes"),
-            "bytes": learned.to_reach(target, "bytes"),
-            "compute_h": _over(learned.to_reach(target, "compute"), HOUR),
+            "time_s": learned.to_reach(target, "time", metric),
+            "passes": learned.to_reach(target, "passes", metric),
+            "bytes": learned.to_reach(target, "bytes", metric),
+            "compute_h": _over(learned.to_reach(target, "compute", metric), HOUR),
         }
         for target in targets
     ]

@@ -13,6 +13,7 @@ import polars as pl
 
 from flame.analysis.columns import in_columns
 from flame.analysis.curve import with_plain_names
+from flame.analysis.learned import main_metric
 from flame.analysis.opened import (
     MIXED,
     OpenedRun,
@@ -25,7 +26,6 @@ from flame.analysis.paper_table import (
     ABSENT,
     Table,
     frame_of,
-    main_metric,
     make_table,
     metric_column,
     target_costs,

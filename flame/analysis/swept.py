@@ -12,9 +12,8 @@ from warnings import warn
 import polars as pl
 
 from flame.analysis.finished import by_fingerprint
-from flame.analysis.learned import not_recorded
+from flame.analysis.learned import main_metric, not_recorded
 from flame.analysis.opened import OpenedRun, open_run
-from flame.analysis.paper_table import main_metric
 from flame.analysis.seeds import OverSeeds
 from flame.config.condition import Condition
 from flame.config.experiments import Experiments
@@ -26,7 +25,7 @@ from flame.migrations.settings import (
     new_path,
 )
 from flame.system.quoting import shell_word
-from flame.telemetry.origin import Shown, notes_on_code
+from flame.telemetry.origin import notes_on_code
 from flame.telemetry.rundir import RunDir
 
 
@@ -44,21 +43,21 @@ def swept(
     Raises ConfigError.
     """
     there = by_fingerprint(folder)
-    rows: list[dict[str, Any]] = []
-    shown: list[Shown] = []
-    for _, resolved in registry.swept(name):
-        condition = resolved.condition
-        run = there.get(run_fp(condition)) or there.get(run_fp(as_released(condition)))
-        opened = None if run is None else _read(run, name)
-        shown += [opened.shown] if opened else []
-        value = None if opened is None else _value(opened, measure, target)
+    conditions = [resolved.condition for _, resolved in registry.swept(name)]
+    stored = (
+        there.get(run_fp(each)) or there.get(run_fp(as_released(each))) for each in conditions
+    )
+    runs = [None if run is None else _read(run, name) for run in stored]
+    rows, metric = list[dict[str, Any]](), main_metric([*filter(None, runs)])
+    for condition, run in zip(conditions, runs, strict=True):
+        value = None if run is None else _value(run, measure, target, metric)
         place = {axis: field(condition, axis) for axis in axes}
         rows.append(
             place
             | {
                 "baseline": condition.baseline,
                 "seed": condition.seed,
-                "run": run.label if run else None,
+                "run": run.name if run else None,
                 "value": value,
             }
         )
@@ -70,7 +69,7 @@ def swept(
             f"none of the {table.height} simulations of sweep `{name}` is in `{folder}`",
             f"run it: `flame sweep {shell_word(name)}`",
         )
-    for note in notes_on_code(shown):
+    for note in notes_on_code([run.shown for run in runs if run]):
         warn(f"sweep `{name}`: {note}", ComparisonWarning, stacklevel=2)
     return table
 
@@ -117,7 +116,7 @@ def _read(run: RunDir, sweep: str) -> OpenedRun:
         return open_run(run)
 
 
-def _value(run: OpenedRun, measure: str, target: float | None) -> float | None:
+def _value(run: OpenedRun, measure: str, target: float | None, metric: str) -> float | None:
     if (column := TARGET_COLUMNS.get(measure.removesuffix("_to"))) is None:
         return run.final("score" if measure == "last" else measure)
     if column in OPTIONAL and run.curve.height and not run.has_cost(column):
@@ -126,4 +125,4 @@ def _value(run: OpenedRun, measure: str, target: float | None) -> float | None:
         return run.final(column)
     if target is None:
         raise ConfigError(f"`{measure}` needs a target score", "set `target: 0.8`")
-    return run.cost_to(target, column, main_metric([run]))
+    return run.cost_to(target, column, metric)

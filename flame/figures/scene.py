@@ -8,7 +8,7 @@ from typing import Literal
 from matplotlib.figure import Figure
 
 from flame.analysis.activity import Activity
-from flame.analysis.learned import LearningRun
+from flame.analysis.learned import LearningRun, main_metric
 from flame.analysis.measures import COLUMN_TITLES
 from flame.config.experiments import Experiments
 from flame.config.wording.words import is_in_rounds
@@ -87,9 +87,7 @@ class Scene:
     @property
     def usual_metric(self) -> str:
         """The score of the server's model says nothing about personal ones."""
-        runs = [learned for arm in self.arms for learned in arm.runs]
-        is_scored = all("held_out" in learned.metrics.columns for learned in runs)
-        return "held_out" if is_scored and any(run.is_personal for run in runs) else "score"
+        return main_metric([learned for arm in self.arms for learned in arm.runs])
 
     @property
     def is_in_rounds(self) -> bool:

@@ -3,8 +3,8 @@
 import polars as pl
 
 from flame.analysis.curve import trained
-from flame.analysis.opened import open_run
-from flame.analysis.paper_table import TITLES, heading, main_metric, target_costs, usual_metrics
+from flame.analysis.opened import OpenedRun, open_run
+from flame.analysis.paper_table import TITLES, heading, target_costs, usual_metrics
 from flame.portal.records import Record
 from flame.telemetry.rundir import RunDir
 
@@ -14,24 +14,35 @@ def costs_to_targets(run: RunDir) -> Record:
 
     `scores` rise once they are multiplied by `sign`, and each of `costs` has a title, a unit, and a
     value for each score. A cost that the run hasn't recorded is absent. `last` has the measures of
-    the last evaluation, and `notes` what a table would say of its basis.
+    the last evaluation, and `notes` what a table would say of its basis. `held_out` has
+    scores and costs of the clients' own models, which count beside any run that `is_personal`.
 
     Raises TelemetryError.
     """
     opened = open_run(run)
     if not opened.curve.height:
         return {"scores": [], "costs": {}, "last": {}, "sign": opened.sign, "notes": []}
-    score = opened.sign * pl.col("score")
-    curve = trained(opened.curve).with_columns(score=main_metric([opened]))
-    best = curve.drop_nulls("score").filter(score.cum_max().is_first_distinct())
+    found, metrics = _costs_by_score(opened, "score"), usual_metrics([opened])
+    if "held_out" in opened.curve.columns:
+        metrics.append("held_out")
+        found |= {
+            "held_out": _costs_by_score(opened, "held_out"),
+            "is_personal": opened.is_personal,
+        }
+    last = {
+        name: {"title": heading(name, [opened])[0], "value": opened.final(name)}
+        for name in (*metrics, *found["costs"])
+    }
+    notes = [*opened.basis.extremes.values()] if opened.basis and opened.is_whole else []
+    return found | {"last": last, "notes": notes}
+
+
+def _costs_by_score(opened: OpenedRun, metric: str) -> Record:
+    sign = opened.sign_of(metric)
+    is_best = (sign * pl.col(metric)).cum_max().is_first_distinct()
+    best = trained(opened.curve).drop_nulls(metric).filter(is_best)
     costs = {}
     for column in filter(opened.has_cost, target_costs([opened])):
         title, units = TITLES.get(column, (column, ((1.0, ""),)))
         costs[column] = {"title": title, "unit": units[0][1], "values": best[column].to_list()}
-    last = {
-        name: {"title": heading(name, [opened])[0], "value": opened.final(name)}
-        for name in (*usual_metrics([opened]), *costs)
-    }
-    notes = [*opened.basis.extremes.values()] if opened.basis and opened.is_whole else []
-    scores = best["score"].to_list()
-    return {"scores": scores, "costs": costs, "last": last, "sign": opened.sign, "notes": notes}
+    return {"scores": best[metric].to_list(), "costs": costs, "sign": sign}

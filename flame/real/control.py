@@ -114,9 +114,10 @@ class Stalled:
 
 @dataclass(slots=True)
 class Noted:
-    """Aggregator to launcher: show this to the user."""
+    """Aggregator to launcher: show this to the user. warning: its category, if it is one."""
 
     text: str
+    warning: type[Warning] | None = None
 
 
 @dataclass(slots=True)

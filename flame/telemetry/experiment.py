@@ -18,7 +18,6 @@ from warnings import warn
 
 import orjson
 
-from flame.config.fingerprint import seedless_fp
 from flame.config.world import World
 from flame.errors import ComparisonWarning, TelemetryError
 from flame.telemetry.rundir import CUT_SHORT, RunDir
@@ -73,7 +72,7 @@ def is_plain(run: RunDir) -> bool:
 
 def arm_of(run: RunDir) -> ArmKey:
     world = orjson.dumps(world_settings(run)).decode()
-    return ArmKey(run.condition_fp, seedless_fp(run.condition), run.world.kind, world)
+    return ArmKey(run.condition_fp, run.seedless_fp, run.world.kind, world)
 
 
 def in_one_world_each(runs: Sequence[RunDir]) -> list[RunDir]:

@@ -21,7 +21,6 @@ import orjson
 from pydantic import TypeAdapter
 
 from flame.config.condition import Condition
-from flame.config.fingerprint import seedless_fp
 from flame.errors import TelemetryError
 from flame.migrations.added import LEGACY
 from flame.policies.plugins import outside
@@ -288,7 +287,7 @@ class Shown:
             legacy,
             folder,
             edited,
-            row=seedless_fp(condition),
+            row=run.seedless_fp,
             seed=condition.seed,
         )
 

@@ -32,7 +32,7 @@ from pydantic import TypeAdapter, ValidationError
 
 from flame.config import Condition, World
 from flame.config.checks.ranges import ANY_NUMBERS
-from flame.config.fingerprint import condition_fp, run_fp
+from flame.config.fingerprint import condition_fp, run_fp, seedless_fp
 from flame.config.fleet.devices import profiles
 from flame.config.plug_in_code import as_released, keep_values
 from flame.core.messages import AGGREGATOR
@@ -273,6 +273,11 @@ class RunDir:
         """Fingerprint of the fields that compared baselines share."""
         return self._migrated.get("condition_fp") or str(self._field("condition_fp"))
 
+    @cached_property
+    def seedless_fp(self) -> str:
+        """Fingerprint of what all seeds of its condition share."""
+        return seedless_fp(self.condition)
+
     @property
     def is_of_first_release(self) -> bool:
         """Whether version 0.1 started it."""
@@ -297,6 +302,7 @@ class RunDir:
         self.condition = Condition.stored(
             condition.model_dump(mode="json") | {"seed": self.condition.seed}
         )
+        self.seedless_fp = seedless_fp(self.condition)
         self._migrated = {
             "run_fp": run_fp(self.condition),
             "condition_fp": condition_fp(self.condition),

@@ -19,7 +19,6 @@ from pydantic import TypeAdapter, ValidationError
 
 from flame.config.checks.differences import flatten, is_below
 from flame.config.files.tune import SUFFIX
-from flame.config.fingerprint import seedless_fp
 from flame.errors import ConfigError, TelemetryError
 from flame.system.durable import write_durably
 from flame.system.quoting import name_part
@@ -106,7 +105,7 @@ class Winners:
         if winner.is_one_job and last.is_one_job:
             winner = replace(winner, seeds=sorted({*last.seeds, *asked}))
         for run in self._stored(winner.run_set):
-            if run.path.is_dir() and seedless_fp(run.condition) == winner.chosen:
+            if run.path.is_dir() and run.seedless_fp == winner.chosen:
                 is_taken_out = run.condition.seed in {*last.seeds} - {*winner.seeds}
                 if run.condition.seed in asked:
                     mark(run.path, is_of_sweep=False)
@@ -136,7 +135,7 @@ class Winners:
     def _won_by(self, run: RunDir) -> list[Winner]:
         if not self.all or run.name is None:
             return []
-        arm = run.name.run_set, seedless_fp(run.condition)
+        arm = run.name.run_set, run.seedless_fp
         won = (each for each in reversed(self.all) if (each.run_set, each.chosen) == arm)
         return [each for each in won if each.shared in ("", run.condition_fp)]
 
@@ -169,7 +168,7 @@ class Winners:
     def _settings(self) -> dict[str, dict[str, Any]]:
         """The settings of the experiments' runs, by their `seedless_fp`."""
         runs = (run for name in self._tuned.values() for run in self._stored(name))
-        conditions = {seedless_fp(run.condition): run.condition for run in runs}
+        conditions = {run.seedless_fp: run.condition for run in runs}
         return {
             key: dict(flatten(condition.model_dump(mode="json", exclude={"seed"})))
             for key, condition in conditions.items()

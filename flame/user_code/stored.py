@@ -34,7 +34,7 @@ from flame.user_code.values import ModuleValues
 
 FOLDER, INDEX, CELLS, VALUES = "code", "code.json", "cells.pickle", "values.json"
 
-_VALUES = TypeAdapter(dict[str, dict[str, dict[str, str]]])
+_VALUES = TypeAdapter(ModuleValues)
 _TRUSTED: set[str] = set()
 """For users whose state folder can't be written."""
 
@@ -113,24 +113,13 @@ def _read_cells(folder: Path, entry: dict[str, Any]) -> Cells:
 
 
 def _values_as_json(code: Code) -> bytes:
-    if code.values is None or not code.values.texts:
-        return b""
-    return orjson.dumps(code.values, default=bytes.hex)
+    return _VALUES.dump_json(code.values) if code.values and code.values.texts else b""
 
 
 def _read_values(file: Path) -> ModuleValues | None:
-    if not file.exists():
-        return None
     try:
-        texts, pickles = _VALUES.validate_json(file.read_bytes()).values()
-        return ModuleValues(
-            texts,
-            {
-                name: {key: bytes.fromhex(text) for key, text in pickles[name].items()}
-                for name in texts
-            },
-        )
-    except (ValueError, KeyError):
+        return _VALUES.validate_json(file.read_bytes()) if file.exists() else None
+    except ValueError:
         raise ValueError(f"`{file}` was changed; use a good copy of the run") from None
 
 

@@ -9,7 +9,7 @@ module that only a run has imported.
 
 import pickle
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from enum import Enum
@@ -18,6 +18,8 @@ from importlib import import_module
 from types import FunctionType, ModuleType
 from typing import Any
 from weakref import WeakKeyDictionary
+
+from pydantic import ConfigDict, with_config
 
 from flame.system.warning import warn_user
 from flame.user_code.cell_digests import BOOKKEEPING, is_of_script
@@ -28,12 +30,15 @@ Texts = dict[str, str]
 _ABSENT = object()
 _FILLED = WeakKeyDictionary[ModuleType, dict[str, tuple[str | None, str | None]]]()
 """For each value that runs have changed, its text before and after them; None if it had none."""
+_SET_HERE: dict[str, bool] = {}
+"""The last run's values that this process didn't have by itself, and whether it has got each."""
 
 
 class ValuesWarning(UserWarning):
     """A value in a user's module isn't what the script has set."""
 
 
+@with_config(ConfigDict(ser_json_bytes="hex", val_json_bytes="hex"))
 @dataclass(frozen=True)
 class ModuleValues:
     """texts: by module, in the order of their imports. pickles: of what can travel."""
@@ -68,36 +73,51 @@ def values_now(modules: Modules) -> ModuleValues:
 def with_values(values: ModuleValues, modules: Modules) -> Iterator[None]:
     """Let the modules have these values, and afterwards their own again."""
     load = cache(pickle.loads)  # two names of one object have one pickle, and stay one object
+    _SET_HERE.clear()
     with ExitStack() as undo:
-        apart, before = [], dict[str, Texts]()
+        before = dict[str, Texts]()
         # The import of one of a circle may fail until another has been imported.
         for name in [name for name in values.texts if name in modules] * 2:
-            if name in before or not _can_import(name):
-                continue
-            module, wanted, before[name] = (
-                sys.modules[name],
-                values.texts[name],
-                texts_of(modules[name]),
-            )
-            if not (differing := _differing(wanted, module, before[name])):
-                continue
-            for variable, pickled in values.pickles[name].items():
-                if any(f"{each}.".startswith(f"{variable}.") for each in differing):
-                    with suppress(Exception):  # it then still differs
-                        undo.callback(
-                            _swap, module, variable, _swap(module, variable, load(pickled)[1])
-                        )
-            before[name] = texts_of(modules[name])
-            apart += [f"{name}.{each}" for each in _differing(wanted, module, before[name])]
-        if apart:
-            warn_user(
-                f"{named(apart)} can't be given to another process, whose import makes another"
-                " value; use a number or a text for it, or make it inside your class",
-                ValuesWarning,
-            )
+            if name not in before and _can_import(name):
+                before[name] = _set_values(modules[name], values, load, undo)
+        if why := why_values_differ():
+            warn_user(why, ValuesWarning)
         before |= {name: texts_of(each) for name, each in modules.items() if name not in before}
         undo.callback(_note_filled, modules, before)
         yield
+
+
+def _set_values(
+    module: Module, values: ModuleValues, load: Callable[[bytes], Any], undo: ExitStack
+) -> Texts:
+    """Set the variables of a module that differ. Returns the texts that it has then."""
+    imported, wanted, texts = sys.modules[module.name], values.texts[module.name], texts_of(module)
+    if not (differing := _differing(wanted, imported, texts)):
+        return texts
+    for variable, pickled in values.pickles.get(module.name, {}).items():
+        if any(f"{each}.".startswith(f"{variable}.") for each in differing):
+            with suppress(Exception):  # it then still differs
+                former = _swap(imported, variable, load(pickled)[1])
+                undo.callback(_swap, imported, variable, former)
+    texts = texts_of(module)
+    lost = _differing(wanted, imported, texts)
+    _SET_HERE.update({f"{module.name}.{each}": each not in lost for each in (*differing, *lost)})
+    return texts
+
+
+def set_by_script() -> list[str]:
+    """In a new process of a run, name the values that an import alone doesn't give."""
+    return [*_SET_HERE]
+
+
+def why_values_differ() -> str | None:
+    """Say which of a run's values this process lacks; None if it has all."""
+    if not (lost := [name for name, is_set in _SET_HERE.items() if not is_set]):
+        return None
+    return (
+        f"{named(lost)} can't be given to another process, whose import makes another value;"
+        " use a number or a text for it, or make it inside your class"
+    )
 
 
 def named(names: list[str]) -> str:

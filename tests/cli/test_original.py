@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from flame.cli.original import RULES, translate
-from flame.cli.screens import making
+from flame.cli.screens import study
 from flame.config.experiments import load, shipped
 from flame.errors import ConfigError
 
@@ -42,7 +42,7 @@ analyses: [{id: one}]
 def planned(flame, monkeypatch):
     """Return a function that gives the conditions of `flame run family ...`."""
     plans = []
-    monkeypatch.setattr(making, "make_runs", lambda new, *_: plans.extend(new) or making.Made.ALL)
+    monkeypatch.setattr(study, "make_runs", lambda new, *_: plans.extend(new) or study.Made.ALL)
 
     def conditions(flags):
         result = flame(*shlex.split(f"run family --seeds 1 --only fwdllm_plus,fluxtune {flags}"))

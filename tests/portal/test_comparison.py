@@ -52,3 +52,36 @@ def test_the_list_names_the_winners_and_leaves_a_sweeps_seed_out(reader, tmp_pat
     reader.page.wait_for_selector("#targets tbody tr")
     assert "mae of at most" in reader.text("#targets")
     assert reader.text("#targets tbody td >> nth=1") == "2"  # rounds
+
+
+def test_the_list_leads_to_the_runs_of_former_winners(reader, tmp_path, monkeypatch):
+    monkeypatch.setenv("FLAME_CORES", "1")
+    settings = {"seeds": [1], "runs": tmp_path, "eval": {"validation": 0.2}, **SMALL}
+    former, _ = (
+        flame.experiment("fedavg", tune={"grid": {"method.lr": [lr]}}, **settings)
+        for lr in (0.01, 0.1)
+    )
+    reader.open(saved(sorted(tmp_path.glob("*_sim")), tmp_path), "#runs=all")
+    assert reader.text("#index tbody").count("former winner") == 1
+    reader.page.click("text=1 run of former winners")
+    assert former.paths[0].name in reader.page.url
+
+
+def test_beside_personal_models_all_costs_are_those_of_the_table(reader, tmp_path, monkeypatch):
+    monkeypatch.setenv("FLAME_CORES", "1")
+    settings = {
+        "eval": {"held_out": 0.3},
+        "partition": {"type": "dirichlet", "alpha": 0.1},
+        **SMALL,
+    }
+    results = flame.experiment(["fedavg", "ditto"], seeds=[1], runs=tmp_path, **settings)
+    shared = results.where(baseline="fedavg")
+    target = shared.curves().select("score", "held_out").mean_horizontal().max()
+    rounds = results.finals(target)["rounds_to_target"].to_list()
+    assert rounds[0] != shared.finals(target)["rounds_to_target"][0]
+    names = ",".join(path.name for path in results.paths)
+    reader.open(saved(results.paths, tmp_path), f"#runs={names}&target={target}")
+    reader.page.wait_for_selector("#targets tbody tr")
+    assert "held-out accuracy of at least" in reader.text("#targets")
+    shown = [reader.text(f"#targets tbody tr >> nth={row} >> td >> nth=1") for row in (0, 1)]
+    assert shown == [str(each or "never") for each in rounds]

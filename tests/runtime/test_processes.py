@@ -15,7 +15,7 @@ from rich.console import Console
 
 import flame
 from flame.cli.screens import batch
-from flame.cli.screens.making import MakingFlags
+from flame.cli.screens.approving import MakingFlags
 from flame.cli.screens.study import RunsScreen
 from flame.config.experiments import load
 from flame.config.fingerprint import run_fp

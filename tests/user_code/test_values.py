@@ -10,6 +10,7 @@ import pytest
 
 import flame as library
 from flame.launch.preflight import findings
+from flame.launch.ui import Ui
 from flame.telemetry.origin import origin_of
 from flame.telemetry.rundir import RunDir
 from flame.user_code.modules import read_modules
@@ -47,6 +48,10 @@ class From(flame.Policy):
         return sorted(options.ORDER(view.free)[options.FIRST :][:want]), state
 
     def scores(self, state): ...
+
+class Scaled(flame.FedAvg):
+    def work(self, task, given):
+        return flame.FedAvg(lr=options.ORDER([0.1, 0.5])[0]).work(task, given)
 """
 SHARED = {
     "select": "chosen:From",
@@ -168,3 +173,14 @@ def test_the_cores_change_no_result(options, monkeypatch, name, value):
 def test_a_real_run_has_the_values_too(options):
     options.FIRST = 2
     assert library.pair(library.Condition(baseline="fedavg", **SHARED), wait=False).passed
+
+
+@pytest.mark.slow
+def test_a_pool_that_lacks_a_value_is_not_used(options):
+    condition = library.Condition(method="chosen:Scaled", **SHARED)
+    options.ORDER = lambda items: sorted(items)[::-1]
+    notes, ui = [], Ui()
+    ui.noted = notes.append
+    pooled = library.run(condition, library.World(pool=1), ui=ui)
+    assert "stays in one process: `options.ORDER` can't" in " ".join(notes)
+    assert model_of(pooled.path) == model_of(library.run(condition).path)

@@ -121,7 +121,8 @@ def replicate(
     force: Force = False,
 ) -> int:
     """Run the condition of RUN again, for `flame parity --floor`."""
-    from flame.cli.screens.making import MakingFlags, make_runs
+    from flame.cli.screens.approving import MakingFlags
+    from flame.cli.screens.study import make_runs
     from flame.launch.folder.listing import folder_of
     from flame.launch.replicate import FOLDER, open_run, plan_of
 

@@ -16,7 +16,8 @@ from typing import Literal
 from flame.analysis.finished import own
 from flame.cli import consoles
 from flame.cli.consoles import say
-from flame.cli.screens.making import Made, MakingFlags, make_runs
+from flame.cli.screens.approving import Made, MakingFlags
+from flame.cli.screens.study import make_runs
 from flame.cli.screens.tuning import show_tuning
 from flame.config.experiments import Experiments, Resolved, RunSet
 from flame.config.files.sweeps import Point

@@ -47,7 +47,8 @@ def from_flags(given: Mapping[str, Any], typed: Collection[str], going_on: str =
     patches = flags.patches(fields, given["sets"] or [])
     made = paced(planned, patches, given, typed)
 
-    from flame.cli.screens.making import MakingFlags, make_runs
+    from flame.cli.screens.approving import MakingFlags
+    from flame.cli.screens.study import make_runs
 
     asked = MakingFlags(
         dry_run=given["dry_run"],

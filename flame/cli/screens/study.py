@@ -1,6 +1,7 @@
-"""Shows a study on the terminal, and asks before its runs start."""
+"""Makes the runs of a command, as a study or as pairs. Shows a study on the terminal."""
 
 from collections.abc import Iterable, Sequence
+from dataclasses import replace
 from itertools import chain
 
 from rich.console import Console
@@ -8,11 +9,21 @@ from rich.console import Console
 from flame.cli import consoles
 from flame.cli.consoles import say
 from flame.cli.screens.answers import show_answers
-from flame.cli.screens.approving import Made, MakingFlags, NotStarted, approve, check
-from flame.cli.screens.batch import Outcome, Pair, display_among, show_ending
+from flame.cli.screens.approving import (
+    Made,
+    MakingFlags,
+    NotStarted,
+    approve,
+    check,
+    has_breakpoints,
+)
+from flame.cli.screens.batch import Outcome, Pair, display_among, make_pairs, show_ending
+from flame.cli.screens.debugging import for_debugger
 from flame.cli.screens.progress import Live, Plain, Printed
 from flame.launch.carrying_out import run_at
 from flame.launch.preflight.findings import Findings
+from flame.launch.preflight.plan import Plan
+from flame.launch.preflight.preparing import sharing_trials
 from flame.launch.sweeping.arms import Arm, RunBatch
 from flame.launch.sweeping.crew import End
 from flame.launch.sweeping.places import MakeUi
@@ -24,20 +35,35 @@ from flame.system.warning import kind_of
 from flame.telemetry.rundir import GOOD
 
 
+def make_runs(plans: Sequence[Plan], flags: MakingFlags, out: Console) -> Made:
+    """Make the runs of some plans. After a plan whose runs didn't all end well, no other starts.
+
+    out: for the closing tables.
+    """
+    if flags.rerun_outdated:
+        plans = [replace(plan, resume=True, rerun_outdated=True) for plan in plans]
+    if any(map(has_breakpoints, plans)):
+        plans = [for_debugger(plan, consoles.err()) for plan in plans]
+    try:
+        if any(plan.sim and plan.real for plan in plans):
+            [plan] = plans
+            with sharing_trials():
+                approve([check(plans, flags)], 2 * len(plan.resolved), flags)
+                is_well = make_pairs(plan, flags, out)
+        else:
+            is_well = finish([*map(RunBatch.of, plans)], RunsScreen(flags, out))
+    except NotStarted as refusal:
+        return refusal.made
+    return Made.ALL if is_well else Made.NOT_ALL
+
+
 class StudyScreen(StudyUi):
-    """made: what has become of the runs."""
+    """Raises NotStarted unless the checks and the user let the runs start."""
 
     keeps_signals = True
 
     def __init__(self, flags: MakingFlags) -> None:
-        self.flags, self.made = flags, Made.ALL
-
-    def finish(self, batches: Sequence[RunBatch]) -> Made:
-        try:
-            finish(batches, self)
-        except NotStarted as refusal:
-            return refusal.made
-        return self.made
+        self.flags = flags
 
     def warned(self, text: str) -> None:
         say(f"warning: {text}")
@@ -105,9 +131,7 @@ class RunsScreen(StudyScreen):
     def follow(self, batch: RunBatch, ended: Iterable[Arm]) -> bool:
         ends = {id(arm): self._outcome(arm, batch) for arm in chain(batch.kept, ended)}
         pairs = [Pair([ends[id(arm)]]) for arm in batch.arms if id(arm) in ends]
-        if not show_ending(pairs, len(batch.arms), self.flags, self._out):
-            self.made = Made.NOT_ALL
-        return self.made is Made.ALL
+        return show_ending(pairs, len(batch.arms), self.flags, self._out)
 
     def _outcome(self, arm: Arm, batch: RunBatch) -> Outcome:
         outcome, end = Outcome(arm.condition, batch.world), arm.end

@@ -15,7 +15,7 @@ from typing import Any
 from rich.console import Console
 
 from flame.cli.consoles import BAD, REFUSED, WELL, say, table
-from flame.cli.screens.approving import Made, MakingFlags
+from flame.cli.screens.approving import MakingFlags, NotStarted
 from flame.cli.screens.study import GridScreen
 from flame.cli.screens.sweep_results import best_points, different_hosts, read_scores, rows
 from flame.config.experiments import load
@@ -27,6 +27,7 @@ from flame.errors import ConfigError
 from flame.launch.preflight.flags import ONLY_REAL, ONLY_SIM, worlds
 from flame.launch.results.live.following import VARIABLE as LOG
 from flame.launch.sweeping.arms import Arm, RunBatch
+from flame.launch.sweeping.study import finish
 
 
 def world_of(mode: str | None, given: Mapping[str, Any], *, free: bool) -> World:
@@ -89,9 +90,13 @@ def sweep(
     what = "real runs" if asked.kind == "real" else "simulations"
     screen = GridScreen(MakingFlags(yes=True, dry_run=dry_run, force=force), what)
     batch = RunBatch(arms, asked, runs, rerun_outdated=rerun_outdated, jobs=jobs, is_sweep=True)
-    stopped = screen.finish([batch]) is Made.REFUSED_BY_CHECK
-    if stopped and not dry_run:
-        return REFUSED
+    checked = WELL
+    try:
+        finish([batch], screen)
+    except NotStarted as refusal:
+        if not dry_run:
+            return REFUSED
+        checked = refusal.made.exit_code
     scored = read_scores(arms)
     if asked.executor is not None and (hosts := different_hosts(scored)):
         say(f"warning: the hosts differ ({hosts}), so the last bits of a run depend on its host")
@@ -108,7 +113,7 @@ def sweep(
         )
     )
     if dry_run:
-        return REFUSED if stopped else WELL
+        return checked
     for line in best_points(arms, scored, registry.run_set(tuned).tune if tuned else None):
         out.print(line, soft_wrap=True)
     return WELL if all(arm.well for arm in arms) else BAD

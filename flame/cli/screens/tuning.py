@@ -4,15 +4,14 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from flame.analysis.paper_table import main_metric
+from flame.analysis.learned import main_metric
 from flame.analysis.results import in_given_order
 from flame.analysis.settings import as_text
 from flame.cli import consoles
 from flame.cli.consoles import say
-from flame.cli.screens.approving import NotStarted
-from flame.cli.screens.making import Made, MakingFlags, make_runs
+from flame.cli.screens.approving import Made, MakingFlags, NotStarted
 from flame.cli.screens.results import print_table
-from flame.cli.screens.study import GridScreen
+from flame.cli.screens.study import GridScreen, make_runs
 from flame.config.experiments import Experiments
 from flame.config.files.sweeps import Point, describe_point
 from flame.config.files.tune import Search, Tune

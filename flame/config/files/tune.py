@@ -19,7 +19,6 @@ from typing import Any
 from flame.config.condition import Condition
 from flame.config.files.sweeps import Point, check_apart, grid_axes, points_of, repeated
 from flame.config.fingerprint import run_fp
-from flame.config.stops import Stall
 from flame.costs import OPTIONAL, TARGET_COLUMNS
 from flame.data.images.benchmarks import benchmark_of
 from flame.errors import ConfigError, check_mapping, shown, unknown
@@ -117,9 +116,9 @@ class Search:
     @property
     def trials(self) -> list[tuple[Point, Condition]]:
         """The conditions that are run."""
-        if any(name.startswith(("stop.target", "stop.stall")) for name in self.grid):
-            return [*self.written]
-        return [(point, _blind_to_tests(condition)) for point, condition in self.written]
+        blind = [(point, _blind_to_tests(condition)) for point, condition in self.written]
+        is_apart = len({run_fp(condition) for _, condition in blind}) == len(blind)
+        return blind if is_apart else [*self.written]  # the grid is one of these very rules
 
     @property
     def key(self) -> str:
@@ -133,6 +132,7 @@ def _blind_to_tests(condition: Condition) -> Condition:
     """Return a condition that no test row can end, if it may have validation rows.
 
     A target moves to these rows. Where they may lack its metric, the run goes on to its limit.
+    The stall guard, which every target brings along, reads only test rows, so it is dropped.
     """
     stop, target, task = condition.stop, condition.stop.target, condition.task
     has_rows = bool(condition.eval.validation) or callable(getattr(task, "validation", None))
@@ -140,12 +140,9 @@ def _blind_to_tests(condition: Condition) -> Condition:
     if not may_have_rows or not (target or stop.stall):
         return condition
     metric = (target and target.metric) or "score"
-    if metric.startswith(("validation_", "train_")):
-        if stop.stall == Stall():  # every target brings it along, and `choose` says if it acted
-            return condition
-    elif target and has_rows and metric in ("score", "loss") and _scores_as_usual(condition):
+    if target and has_rows and metric in ("score", "loss") and _scores_as_usual(condition):
         target = target.model_copy(update={"metric": f"validation_{metric}"})
-    else:
+    elif not metric.startswith(("validation_", "train_")):
         target = None
     stop = stop.model_copy(update={"target": target, "stall": None})
     return condition.model_copy(update={"stop": stop})

@@ -12,14 +12,17 @@ from flame.config.experiments import Resolved
 from flame.config.files.sweeps import Point, describe_point
 from flame.config.files.tune import SUFFIX, Search
 from flame.config.plug_in_code import run_fps
+from flame.config.stops import Stall
 from flame.config.world import RAY, World
 from flame.errors import ConfigError, TelemetryError
 from flame.launch.carrying_out import run_set_of
-from flame.launch.earlier import Earlier, continued_in
+from flame.launch.earlier import Earlier, continued_in, with_stop
 from flame.launch.folder.listing import run_paths
 from flame.launch.preflight.plan import Plan
 from flame.launch.sweeping.crew import KILLED, End, Job
 from flame.telemetry.rundir import CUT_SHORT, GOOD, RunDir
+
+UNSTALLED = ("CONVERGED", "DID_NOT_CONVERGE", "DIVERGED", "STARVED")
 
 
 @dataclass(slots=True)
@@ -110,10 +113,13 @@ def find(arms: Sequence[Arm], world: World, runs: Path) -> None:
     for each in arms:
         each.done, each.begun, each.last, each.going = None, None, None, None
     wanted = {fingerprint: arm for arm in arms for fingerprint in run_fps(arm.condition)}
+    guarded = {fingerprint: arm for arm in arms for fingerprint in _with_stall_guard(arm)}
     for path in run_paths(runs):
         with suppress(TelemetryError):
             run = RunDir(path)
             arm = wanted.get(run.run_fp)
+            if run.run_fp in guarded and run.verdict and run.verdict.verdict in UNSTALLED:
+                arm = arm or guarded[run.run_fp]
             if arm is None or path.name <= arm.outdated:
                 continue
             if arm.is_reported and run_set_of(run) != arm.resolved.run_set:
@@ -122,6 +128,14 @@ def find(arms: Sequence[Arm], world: World, runs: Path) -> None:
                 arm.add(run)
                 if (verdict := (arm.done or run).verdict) is not None:
                     arm.last = verdict.verdict
+
+
+def _with_stall_guard(arm: Arm) -> set[str]:
+    """Return the fingerprints of a trial with the usual guard, as release 0.7 has made it."""
+    if not (arm.tunes and arm.condition.stop.target) or arm.condition.stop.stall:
+        return set()
+    stop = arm.condition.stop.model_copy(update={"stall": Stall()})
+    return run_fps(with_stop(arm.condition, stop))
 
 
 def plans_of(arms: Sequence[Arm], world: World, runs: Path) -> list[Plan]:

@@ -76,8 +76,8 @@ class StudyUi:
         return not [arm for arm in ended if not arm.well]
 
 
-def finish(batches: Sequence[RunBatch], ui: StudyUi) -> None:
-    """Give each arm its finished run, or else the `end` of the attempt."""
+def finish(batches: Sequence[RunBatch], ui: StudyUi) -> bool:
+    """Give each arm its run, or the `end` of the attempt. Returns False if `follow` has."""
     with sharing_trials() as shared:
         for batch in batches:
             if batch.reuses:
@@ -92,7 +92,8 @@ def finish(batches: Sequence[RunBatch], ui: StudyUi) -> None:
                 shared.close()  # each process opens the task itself
             with closing(carry_out(batch, place, ui)) as ended:
                 if not ui.follow(batch, ended):
-                    return
+                    return False
+    return True
 
 
 def tune(

@@ -112,7 +112,7 @@ function columnsOf(index, settings, isByArm) {
     return column(name, value, (entry) => text(value(entry)));
   };
   const title = (entry) => [h("a", { href: address({ runs: entry.runs.join() }) }, entry.baseline || entry.run),
-    quiet(` ${entry.run_set || ""}`)];
+    quiet(` ${entry.run_set || ""}${entry.is_replaced ? ", former winner" : ""}`)];
   const started = (entry) => (entry.started
     ? new Date(entry.started * 1000).toLocaleString([], { dateStyle: "medium", timeStyle: "short" }) : "-");
   const compared = (entry) => {

@@ -22,13 +22,13 @@ function usualTarget(runs) {
   const sign = signOf(runs), { condition } = runs[0].meta;
   const wanted = condition[`stop.target.${sign > 0 ? "at_least" : "at_most"}`];
   if (wanted != null && (condition["stop.target.metric"] ?? "score") === "score") return wanted;
-  const reached = Math.min(...runs.flatMap((run) => run.targets.scores.slice(-1)).map((score) => sign * score));
+  const reached = Math.min(...runs.flatMap((run) => run.reaching.scores.slice(-1)).map((score) => sign * score));
   const rounded = Number(reached.toPrecision(2)), step = 10 ** (Math.floor(Math.log10(Math.abs(reached))) - 1);
   return sign * (rounded <= reached ? rounded : Number((rounded - step).toPrecision(2)));
 }
 
 /** A cost of each run that has reached the target. */
-const costsTo = (runs, column, target) => runs.map(({ targets: { scores, costs, sign } }) =>
+const costsTo = (runs, column, target) => runs.map(({ reaching: { scores, costs, sign } }) =>
   costs[column]?.values[scores.findIndex((score) => sign * score >= sign * target)]).filter((value) => value != null);
 
 /** Mean and deviation if all seeds reached the target; `-` if one hasn't recorded this cost. */
@@ -50,13 +50,17 @@ function targetsCard(view) {
     const costs = Object.assign({}, ...runs.map((run) => run.targets.costs)), columns = Object.keys(costs);
     made.element.hidden = !runs.some((run) => run.targets.scores.length);
     if (made.element.hidden) return;
+    const isScored = runs.every(({ targets }) => targets.held_out || !targets.scores.length);
+    const personal = isScored && runs.find((run) => run.targets.is_personal);
+    for (const run of runs) run.reaching = (personal && run.targets.held_out) || run.targets;
     field.placeholder = usualTarget(runs);
     const target = Number(field.value || field.placeholder);
     const title = (column) => (column === "commits" && view.inRounds ? "rounds" : costs[column].title);
     const texts = columns.map((column) => inOneUnit(costsTo(runs, column, target), costs[column].unit));
     const rows = armsShown(view).map((arm) => row(arm.name,
       [arm.runs.length, ...columns.map((column, place) => costText(arm.runs, column, target, texts[place]))]));
-    bound.textContent = `${keysOf(view).score.label} of at ${signOf(runs) > 0 ? "least" : "most"}`;
+    const score = personal ? personal.targets.last.held_out.title : keysOf(view).score.label;
+    bound.textContent = `${score} of at ${signOf(runs) > 0 ? "least" : "most"}`;
     body.replaceChildren(table(["", "seeds", ...columns.map(title)], rows));
   }
 

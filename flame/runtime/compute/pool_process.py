@@ -23,6 +23,7 @@ from typing import Any
 import numpy as np
 import psutil
 
+from flame.config.plug_in_code import pickle_with_code
 from flame.core.compute import Request, Worked, weights_of, with_weights
 from flame.core.tensor import LARGE, Tensor
 from flame.runtime.compute.executors import (
@@ -37,12 +38,17 @@ from flame.runtime.compute.shares import EvaluateShare, attempt_share
 from flame.system.allocation import peak_memory
 from flame.system.heap import keep_freed_memory
 from flame.system.tracebacks import describe_error
+from flame.user_code.values import why_values_differ
 
 Make = Callable[[], Learner]
 END_S = 5.0
 IDLE_S = 5.0
 """A fork that uses no CPU for so long waits for a thread that only its parent has."""
 _LENGTH = struct.Struct("<Q")
+
+
+class PoolLacksValues(BrokenExecutor):
+    """A new process can't get a value that the script has set in a module."""
 
 
 class PoolProcess:
@@ -57,7 +63,9 @@ class PoolProcess:
         self._socket, theirs = socket.socketpair()
         self._socket.settimeout(patience)
         context = get_context("fork") if isinstance(source, Learner) else fork_server()
-        self._process = context.Process(target=_serve, args=(source, theirs, dict(os.environ)))
+        # Loading it executes the user's modules, which need the environment first.
+        sent = source if isinstance(source, Learner) else pickle_with_code(source)
+        self._process = context.Process(target=_serve, args=(sent, theirs, dict(os.environ)))
         with theirs, without_main(), warnings.catch_warnings():
             # The other threads write the run's files, which the fork never touches.
             warnings.filterwarnings("ignore", ".*multi-threaded.*fork", DeprecationWarning)
@@ -82,6 +90,8 @@ class PoolProcess:
             raise BrokenExecutor(
                 "a process of the pool has ended; if memory ran out, use a smaller `--pool`"
             ) from None
+        if isinstance(answer, PoolLacksValues):
+            raise answer
         if isinstance(answer, str):
             raise BrokenExecutor(f"a process of the pool can't load the task: {answer}")
         finished, self.counts, self.peak, self.loaded = answer
@@ -122,19 +132,22 @@ def identity(learner: Learner) -> str:
     return f"{facts.data}+{facts.model}" if facts else ""
 
 
-def _serve(source: Learner | Make, link: socket.socket, environment: dict[str, str]) -> None:
+def _serve(sent: Learner | bytes, link: socket.socket, environment: dict[str, str]) -> None:
     gc.freeze()  # a collection would copy the pages of a fork, and finalize its parent's objects
     enter_process(environment)
     signal.signal(signal.SIGTERM, signal.SIG_DFL)
     sys.stdout, sys.stderr = sys.__stdout__, sys.__stderr__  # not those of a progress display
+    source: Learner | Make = sent if isinstance(sent, Learner) else pickle.loads(sent)
     keep_freed_memory()  # each assignment allocates the same gradients and optimizer state
     shared = peak_memory()
     with suppress(EOFError, ConnectionError):
         try:
+            if not isinstance(source, Learner) and (why := why_values_differ()):
+                raise PoolLacksValues(why)
             learner = source if isinstance(source, Learner) else source()
         except Exception as error:  # user code may raise anything
             _receive(link)
-            _send(link, describe_error(error))
+            _send(link, error if isinstance(error, PoolLacksValues) else describe_error(error))
             return
         inherited = learner.counts() if learner is source else {}
         held: dict[str, Tensor] = {}

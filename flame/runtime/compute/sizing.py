@@ -28,7 +28,7 @@ from flame.runtime.compute.executors import Executor, Finished, Inline, Schedule
 from flame.runtime.compute.host import processor
 from flame.runtime.compute.learner import Learner, device_for
 from flame.runtime.compute.pool import AHEAD_BYTES, Pool, Trial
-from flame.runtime.compute.pool_process import Make
+from flame.runtime.compute.pool_process import Make, PoolLacksValues
 from flame.system.allocation import available_memory, peak_memory, usable_cores
 from flame.tasks.device import free, gpus, list_devices, peak, release
 from flame.tasks.torch_mode import OUT_OF_MEMORY
@@ -139,7 +139,11 @@ def _with_processes(
     pool = Pool(learner, 0, condition.limits.compute_s, longest_first, reuses)
     if world.pool != "auto":
         release(learner.facts.device)
-        pool.grow([*map(source, range(world.pool))])
+        try:
+            pool.grow([*map(source, range(world.pool))])
+        except PoolLacksValues as error:
+            note(f"the run stays in one process: {error}")
+            return Inline(learner)
         return pool
     most = most_processes(condition, usable_cores())
     if most < 2:

@@ -9,10 +9,13 @@ import yaml
 from typer.testing import CliRunner
 
 import flame
+from flame.analysis.comparison import comparison
+from flame.analysis.productivity import cost_to
 from flame.analysis.tuning import Standing, ranks
 from flame.cli import app
 from flame.config.experiments import load
 from flame.errors import ComparisonWarning
+from flame.figures.page import runs_by_name
 from flame.launch.preflight import findings
 from flame.system.warning import each_kind_once, warn_user
 from tests.refusals import assert_refused
@@ -74,6 +77,7 @@ def test_python_warns_of_an_unfair_comparison():
         ({"target": {"metric": "loss", "at_most": 0.1}}, {}, "validation_loss"),
         ({"target": {"metric": "mcc", "at_least": 0.8}}, {}, None),
         ({"target": {"at_least": 0.8}}, {"baselines": ["ditto"]}, None),
+        ({"target": {"metric": "validation_loss", "at_most": 0.1}}, {}, "validation_loss"),
         ({"stall": {"window_s": 1}}, {}, None),
     ],
 )
@@ -84,6 +88,24 @@ def test_no_test_row_ends_a_tuning_run_that_has_validation_rows(stop, more, metr
     write(stop={"rounds": 3, **stop}, **more, eval={})
     [search] = load().searches("main")
     assert search.trials == search.written
+
+
+@pytest.mark.parametrize(
+    ("seconds", "verdict", "made"), [(1, "DID_NOT_CONVERGE", 1), (9000, "STALLED", 2)]
+)
+def test_a_trial_with_a_stall_guard_is_kept_unless_that_has_ended_it(seconds, verdict, made):
+    stop = {"rounds": 8, "target": {"metric": "validation_score", "at_least": 2}}
+    settings = {
+        "stop": stop,
+        "delays": {"values": [seconds]},
+        "tune": {"grid": {"method.lr": [1e-9]}},
+    }
+    write(**settings)
+    [(_, guarded)] = load().searches("main")[0].written
+    assert flame.run(guarded, run_set="main-tuning").verdict == verdict
+    study(**settings)
+    verdicts = flame.open_runs(run_set="main-tuning").finals()["verdict"]
+    assert (len(verdicts), verdicts[-1]) == (made, "DID_NOT_CONVERGE")
 
 
 def test_the_winner_has_the_target_as_it_was_written():
@@ -161,6 +183,11 @@ def test_a_target_is_one_of_personal_models():
     time = curve.filter(held_out=target)["time"][0]
     assert results.table(target, "time").frame["time_to_target_mean"][0] == time
     assert results.finals(target)["time_to_target"][0] == time
+    arms = runs_by_name(["runs"])
+    row = comparison(arms, [target]).row(0, named=True)
+    assert (row[f"reached_{target:g}"], row[f"time_s_to_{target:g}"]) == (1, time)
+    assert (row["targets_of"], row["held_out"]) == ("held_out", curve["held_out"][-1])
+    assert cost_to(arms["ditto"][0], [target])["time_s"][0] == time
 
 
 def test_settings_go_across_with_the_best_in_bold():

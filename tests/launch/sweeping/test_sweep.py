@@ -15,7 +15,7 @@ from typer.testing import CliRunner
 
 from flame.cli import app
 from flame.cli.screens import study as screen
-from flame.cli.screens.making import MakingFlags
+from flame.cli.screens.approving import MakingFlags
 from flame.config.experiments import Experiments, load
 from flame.config.layers import read_yaml
 from flame.config.world import World
