@@ -319,7 +319,7 @@ def make_table(
     measures = [
         measure(name, column, methodcaller("final", column)) for name, column in finals.items()
     ]
-    notes = [*notes, *tuning_notes(arm[0].winner for arm in arms if arm[0].winner)]
+    notes = [*notes, *tuning_notes(arms)]
     notes += [*_bad_endings(arms, labels), *_early_evaluations(runs)]
     notes += [*_unequal_work(arms, labels), *_extremes(arms, labels)]
     reaching = main_metric(runs)

@@ -46,6 +46,7 @@ from flame.analysis.tuning import (
     best_arm,
     into_rivals,
     is_on_test_set,
+    tuned_for,
     tuning_metric,
     tuning_notes,
 )
@@ -320,16 +321,10 @@ class Results:
 
         Raises ConfigError if no arm was tuned.
         """
-        won = {run.winner.key: (run.winner, run.settings) for run, *_ in self._arms if run.winner}
-        if not won:
+        if not (won := tuned_for(self._arms)):
             raise ConfigError("none of these runs was tuned", "give their experiment a `tune`")
-        winners = [winner for winner, _ in won.values()]
-        given = [
-            {name: value for name, value in settings.items() if not is_below(name, winner.tuned)}
-            for winner, settings in won.values()
-        ]
-        is_mixed = len({winner.run_set for winner in winners}) > 1
-        names = [*["run_set"] * is_mixed, "baseline", *differing(given)]
+        is_mixed = len({winner.run_set for winner, _ in won}) > 1
+        names = [*["run_set"] * is_mixed, "baseline", *differing([given for _, given in won])]
         rows = [
             {name: settings.get(name, ABSENT) for name in names}
             | {
@@ -337,10 +332,10 @@ class Results:
                 "chosen": winner.point[name],
                 "tried": ", ".join(map(as_text, values)),
             }
-            for winner, settings in zip(winners, given, strict=True)
+            for winner, settings in won
             for name, values in winner.grid.items()
         ]
-        return Table(rows, [], tuning_notes(winners))
+        return Table(rows, [], tuning_notes(self._arms))
 
     def _references(self, wanted: Mapping[str, Any]) -> tuple[list[Seeds], list[str]]:
         """Return the arm that each arm is compared with, and what a reader must know of them."""

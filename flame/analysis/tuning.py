@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from flame.analysis.opened import COSTS, FAILED, OpenedRun
 from flame.analysis.seeds import OverSeeds
-from flame.analysis.settings import COMMON, as_text
+from flame.analysis.settings import COMMON, Settings, as_text, describe, differing
 from flame.config.checks.differences import is_below
 from flame.config.files.sweeps import Point, describe_point
 from flame.config.files.tune import COST_COLUMNS, Tune
@@ -158,11 +158,29 @@ def edges(best: Point, points: Sequence[Point]) -> list[str]:
     return found
 
 
-def tuning_notes(winners: Iterable[Winner]) -> list[str]:
-    """Say which values were chosen and how, and what is doubtful about them."""
-    chosen, doubts = defaultdict[str, list[str]](list), []
-    for winner in winners:
-        chosen[winner.how].append(f"{winner.baseline} {describe_point(winner.point)}")
-        doubts += winner.doubts
+def tuned_for(arms: Iterable[Seeds]) -> list[tuple[Winner, Settings]]:
+    """Return each winner among the arms, with the settings that its tuning was given."""
+    won = {run.winner.key: (run.winner, run.settings) for run, *_ in arms if run.winner}
+    return [
+        (
+            winner,
+            {name: each for name, each in settings.items() if not is_below(name, winner.tuned)},
+        )
+        for winner, settings in won.values()
+    ]
+
+
+def tuning_notes(arms: Iterable[Seeds]) -> list[str]:
+    """Say which values were chosen, for what and how, and what is doubtful about them."""
+    chosen, doubts, won = defaultdict[str, list[str]](list), [], tuned_for(arms)
+    for winner, given in won:
+        name = winner.baseline
+        apart = describe(given, differing([its for each, its in won if each.baseline == name]))
+        title = f"{name} ({apart})" if apart else name
+        chosen[winner.how].append(f"{title} {describe_point(winner.point)}")
+        doubts += [
+            title + doubt.removeprefix(name) if doubt.startswith(f"{name}: ") else doubt
+            for doubt in winner.doubts
+        ]
     notes = [f"tuned {how}: {'; '.join(dict.fromkeys(each))}" for how, each in chosen.items()]
     return [*notes, *dict.fromkeys(doubts)]

@@ -11,6 +11,7 @@ from rich.console import Console
 from rich.text import Text
 
 from flame.cli.screens.preflight import grid_of, in_words, machine_rows
+from flame.config.baselines import shipped_baselines
 from flame.config.checks.comparable import shared_fps
 from flame.config.checks.differences import flatten
 from flame.config.condition import Condition
@@ -111,6 +112,15 @@ def _setting_rows(
         values[name] = {key: in_words("values", value) for key, value in plain} | read
         keys = [key for key in notable_settings(condition) if not key.startswith(hidden)]
         notable[name] = {key: values[name][key] for key in (*read, *keys)}
+    # What a shipped name implies would seem to differ, if only the user's baselines showed it.
+    spelt_out = [
+        pair
+        for name in notable
+        if name not in shipped_baselines()
+        for pair in notable[name].items()
+    ]
+    for name, settings in notable.items():
+        settings.update(pair for pair in spelt_out if pair in values[name].items())
     counts = Counter(pair for settings in notable.values() for pair in settings.items())
     first = values[conditions[0].baseline]
     usual = {"rounds": first["rounds"]}

@@ -200,6 +200,7 @@ def test_settings_go_across_with_the_best_in_bold():
     assert table.cells()[0] == ["baseline", "seeds", "alpha=0.5 loss", "alpha=10.0 loss"]
     assert table.frame["alpha=10.0 loss_mean"].to_list() == means[10.0]
     assert table.frame["alpha=0.5 loss_mean"].to_list() == [*means[0.5], None]
+    assert "fedavg (partition.alpha=0.5) method.lr=0.2" in " ".join(table.notes)
     best = means[10.0].index(min(means[10.0]))
     rows = table.markdown().splitlines()[2:4]
     assert ["**" in row.split("|")[-2] for row in rows] == [best == 0, best == 1]
