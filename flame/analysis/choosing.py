@@ -25,6 +25,7 @@ from flame.config.files.tune import COST_COLUMNS, Search
 from flame.config.fingerprint import SHARED, condition_fp, seedless_fp
 from flame.costs import OPTIONAL
 from flame.errors import ConfigError, reading_runs
+from flame.telemetry.origin import origin_of
 from flame.telemetry.rundir import RunDir
 from flame.telemetry.winners import Winner
 
@@ -44,6 +45,7 @@ def choose(search: Search, ends: Sequence[Path | str]) -> tuple[Point, Winner]:
     tune = search.tune
     point, by, doubts = _best_point(search, ends) if search.grid else ({}, "", [])
     chosen = next((each for at, each in search.written if at is point), search.untuned)
+    codes = (code for end in ends if isinstance(end, Path) for code in origin_of(RunDir(end)).flame)
     return point, Winner(
         run_set=search.run_set,
         baseline=search.baseline,
@@ -58,6 +60,7 @@ def choose(search: Search, ends: Sequence[Path | str]) -> tuple[Point, Winner]:
         shared=condition_fp(chosen),
         seeds=tune.reported,
         is_one_job=tune.is_one_job,
+        flame=[*dict.fromkeys(codes)],
     )
 
 

@@ -22,7 +22,7 @@ from flame.costs import OPTIONAL, TARGET_COLUMNS
 from flame.errors import ConfigError, TelemetryError
 from flame.telemetry.curve_file import UNFINISHED, CurveFile, curve_files_in, is_curve_file, run_at
 from flame.telemetry.origin import Shown, compare_shown
-from flame.telemetry.reported import ListedRun, is_in_scope, list_run, report
+from flame.telemetry.reported import ListedRun, is_in_scope, list_run, old_tunings, report
 from flame.telemetry.rundir import RunDir, is_run
 from flame.telemetry.winners import Winners
 
@@ -205,7 +205,7 @@ def into_arms(runs: Sequence[OpenedRun]) -> tuple[list[list[OpenedRun]], list[st
     """Return the arms that are reported, and what a reader must know of them and of the rest."""
     reported = report(runs)
     differences = compare_shown(run.shown for arm in reported.arms for run in arm)
-    notes = [*reported.notes()]
+    notes = [*reported.notes(), *old_tunings(run for arm in reported.arms for run in arm)]
     notes += [MIXED + what for what in differences.inputs] + differences.remarks
     for arm in reported.arms:
         doubted = [run for run in arm if run.audit]

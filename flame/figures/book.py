@@ -26,6 +26,7 @@ from flame.figures.spec import Figs
 from flame.folders import make_dated_folder
 from flame.system.quoting import markdown_cell
 from flame.telemetry.origin import Shown, compare_shown
+from flame.telemetry.reported import list_runs, old_tunings
 
 LATEST = "latest"
 
@@ -63,9 +64,10 @@ def make(
     if provide_runs is not None:
         provide_runs(figs, runs, wanted.instead)
     cast = ArmSet(figs, runs, wanted.instead, blind=wanted.style.blind)
-    shown = [Shown.of(learned.run) for arm in cast.all for learned in arm.runs]
+    stored = [learned.run for arm in cast.all for learned in arm.runs]
+    remarks = compare_shown(map(Shown.of, stored)).remarks
     audits = [f"{run.run.label}: {run.audit}" for arm in cast.all for run in arm.runs if run.audit]
-    for remark in (*compare_shown(shown).remarks, *audits):
+    for remark in (*remarks, *old_tunings(list_runs(stored)), *audits):
         warn(remark, ComparisonWarning, stacklevel=2)
     pictures = {
         name: _draw(

@@ -30,6 +30,7 @@ from flame.figures.scene import Scene, StyledArm
 from flame.migrations.deprecation import old_names
 from flame.telemetry.curve_file import run_at
 from flame.telemetry.origin import Shown, notes_on_code
+from flame.telemetry.reported import list_runs, old_tunings
 from flame.telemetry.rundir import RunDir, is_run
 
 EXPERIMENTS: Mapping[str, Family] = {
@@ -62,7 +63,8 @@ def runs_by_name(items: Sequence[str]) -> dict[str, list[LearningRun]]:
             for run in _runs(Path(path)):
                 baseline = run.condition.name
                 found.setdefault(name or baseline, []).append(read_learning(run))
-    for note in notes_on_code([Shown.of(each.run) for arm in found.values() for each in arm]):
+    stored = [each.run for arm in found.values() for each in arm]
+    for note in (*notes_on_code([*map(Shown.of, stored)]), *old_tunings(list_runs(stored))):
         warn(note, ComparisonWarning, stacklevel=2)
     return found
 

@@ -12,7 +12,7 @@ from flame.analysis.tuning import Standing, ranks
 from flame.config.files.sweeps import describe_point
 from flame.errors import ConfigError, TelemetryError
 from flame.portal.records import Record
-from flame.telemetry.reported import REPLACED, SWEPT, ListedRun, list_run, report
+from flame.telemetry.reported import REPLACED, SWEPT, ListedRun, list_run, old_tunings, report
 from flame.telemetry.rundir import RunDir
 from flame.telemetry.winners import Winner, Winners
 
@@ -40,7 +40,7 @@ def choices_of(summaries: Mapping[Path, Record]) -> list[Record]:
         for place, arm in enumerate(arms):
             for listed in arm:
                 found[listed.path] |= {"is_reported": True, "rank": rank_of.get(place)}
-                found[listed.path] |= _of_winner(listed.winner) if listed.winner else {}
+                found[listed.path] |= _of_winner(listed.winner, arm) if listed.winner else {}
     return [*found.values()]
 
 
@@ -57,6 +57,6 @@ def _standing(summary: Record) -> Standing:
     return Standing(None, -tuned["sign"] * tuned["value"], tuned["loss"])
 
 
-def _of_winner(winner: Winner) -> Record:
-    point = describe_point(winner.point)
-    return {"winner": {"point": point, "how": winner.how, "doubts": winner.doubts}}
+def _of_winner(winner: Winner, arm: list[ListedRun]) -> Record:
+    point, doubts = describe_point(winner.point), [*winner.doubts, *old_tunings(arm)]
+    return {"winner": {"point": point, "how": winner.how, "doubts": doubts}}

@@ -8,12 +8,15 @@ their simulation. A run that the user has named counts all the same.
 from collections import Counter, defaultdict
 from collections.abc import Hashable, Iterable, Iterator
 from dataclasses import dataclass
+from functools import cache
 from pathlib import Path
 from typing import Generic, TypeVar
 
 from flame.system.quoting import shell_word
 from flame.telemetry.curve_file import CurveFile
 from flame.telemetry.experiment import ArmKey, arm_of, is_whole
+from flame.telemetry.flame_code import code_edits
+from flame.telemetry.origin import flame_edits
 from flame.telemetry.rundir import RunDir
 from flame.telemetry.sweep_mark import is_of_sweep, swept_seeds_note
 from flame.telemetry.winners import Winner, Winners
@@ -31,6 +34,7 @@ class ListedRun:
     winner: the result of the tuning that has chosen its settings.
     is_replaced, is_of_sweep: it was found in a folder, and has the settings of a former winner; or
         only a sweep has asked for it.
+    has_old_tuning: it was made with today's flame, as by `flame repeat`, but its tuning wasn't.
     place: orders the arms before the names of runs do.
     """
 
@@ -46,12 +50,14 @@ class ListedRun:
     winner: Winner | None
     is_replaced: bool
     is_of_sweep: bool
+    has_old_tuning: bool
     place: int = 0
 
 
 def list_run(run: RunDir, winners: Winners | None = None, *, is_named: bool = False) -> ListedRun:
     """Read no more of a run than its settings. Raises TelemetryError."""
     is_replaced = winners is not None and winners.has_replaced(run)
+    winner = winners.of(run) if winners else None
     return ListedRun(
         path=run.path,
         name=run.label,
@@ -62,10 +68,26 @@ def list_run(run: RunDir, winners: Winners | None = None, *, is_named: bool = Fa
         is_whole=is_whole(run),
         is_fork=run.parent is not None,
         is_chosen=is_named or isinstance(run, CurveFile),
-        winner=winners.of(run) if winners else None,
+        winner=winner,
+        has_old_tuning=bool(winner and code_edits(winner.flame) and not flame_edits(run)),
         is_replaced=is_replaced and not is_named,
         is_of_sweep=is_of_sweep(run) and not is_named,
     )
+
+
+def list_runs(runs: Iterable[RunDir]) -> list[ListedRun]:
+    """List each run with the winners of its own folder."""
+    winners_in = cache(Winners)
+    return [list_run(run, winners_in(run.path.parent)) for run in runs]
+
+
+def old_tunings(runs: Iterable[ListedRun]) -> Iterator[str]:
+    """Say which new runs have settings that other code of flame has chosen."""
+    if names := sorted({run.winner.baseline for run in runs if run.winner and run.has_old_tuning}):
+        yield (
+            f"the tuning of `{'`, `'.join(names)}` is from other code than today's, which may"
+            " choose otherwise; run the experiment with `--rerun-outdated` (`rerun_outdated=True`)"
+        )
 
 
 def is_in_scope(run: RunDir, run_set: str | None, winners: Winners) -> bool:

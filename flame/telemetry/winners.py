@@ -24,6 +24,7 @@ from flame.system.durable import write_durably
 from flame.system.quoting import name_part
 from flame.telemetry.curve_file import run_at
 from flame.telemetry.experiment import is_whole
+from flame.telemetry.flame_code import FlameCode
 from flame.telemetry.origin import Shown, compare_shown, other_values
 from flame.telemetry.rundir import RunDir
 from flame.telemetry.sweep_mark import mark
@@ -46,6 +47,7 @@ class Winner:
     doubts: what a reader must know of the choice, such as that it lies on the edge of the grid.
     shared: the `condition_fp` at its best point, which has the contents of the devices' files.
     seeds, is_one_job: the seeds that the experiment asks for, and `Tune.is_one_job`.
+    flame: the code that has made its tuning runs. Release 0.7 didn't record it.
 
     A baseline without a grid has one too, with an empty point, so that it is replaced like others.
     """
@@ -63,6 +65,7 @@ class Winner:
     shared: str = ""
     seeds: Sequence[int] = ()
     is_one_job: bool = False
+    flame: Sequence[FlameCode] = (FlameCode("0.7.0"),)
 
     @property
     def tuned(self) -> set[str]:

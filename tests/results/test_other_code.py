@@ -208,6 +208,22 @@ def test_an_arm_that_can_not_be_repeated_stays_outdated():
     assert "`flame repeat runs`" in notes()
 
 
+@pytest.mark.slow
+def test_a_repeated_winner_does_not_hide_that_its_tuning_is_outdated():
+    tuned = "seeds: [1], tune: {grid: {method.lr: [0.1]}}"
+    Path("experiments.yaml").write_text(EXPERIMENTS.replace("seeds: [1, 2]", tuned))
+    with edited_flame():
+        typed("run day --yes")
+    said = "the tuning of `fedavg` is from other code"
+    assert said not in notes()
+    typed(f"repeat {stored()[-1]}")
+    assert said in notes()
+    with pytest.warns(ComparisonWarning, match=said):
+        typed("figs")
+    typed("run day --yes --rerun-outdated")
+    assert "other code" not in notes()
+
+
 def test_a_folder_without_outdated_runs_needs_no_repeat():
     with edited_flame("flame/tasks/images/task.py"):
         flame.run(condition())

@@ -137,6 +137,14 @@ def test_a_table_names_the_values_that_differ_in_a_row_but_not_the_seed(options)
     assert note.endswith("have other values of `options.FIRST` (0 and 1)")
 
 
+def test_a_table_names_the_values_that_differ_between_its_columns(options):
+    for first, lr in enumerate((0.1, 0.2)):
+        options.FIRST = first
+        study(method={"lr": lr})
+    [note] = library.open_runs().table(columns="method.lr").notes
+    assert note == "fedavg: its columns have other values of `options.FIRST` (0 and 1)"
+
+
 def test_a_moved_project_keeps_its_runs_and_they_hold_no_secret(
     options, project, monkeypatch, tmp_path_factory
 ):
