@@ -95,9 +95,9 @@ class Client:
     def loss(self, outputs: Any, y: Any) -> Tensor:
         """Return the task's loss of a batch."""
         loss = self._task.model.losses(outputs, y).mean()
-        if loss.requires_grad and not torch._C._are_functorch_transforms_active():
+        if loss.requires_grad:
             self._loss_count += 1
-            if self._loss_calls is not None:
+            if self._loss_calls is not None and not torch._C._are_functorch_transforms_active():
                 moment = self._batch_count, len(self._losses)
                 self._loss_calls.note(outputs, y, self._batch, moment)
         return loss

@@ -118,6 +118,24 @@ def unseen(client, steps):
     client.load({name: each - 0.01 * each.grad for name, each in weights.items()})
 
 
+def sample_by_sample(client, steps):
+    for x, y in client.batches():
+        for row, label in zip(x, y, strict=True):
+            (loss := cross_entropy(client.model(row), label)).backward()
+        descend(client.model)
+        client.log(loss=loss)
+
+
+def adapted_in_a_transform(client, steps):
+    def loss_of(weights, x, y):
+        return client.loss(by_hand(weights, x), y)
+
+    for support, (x, y) in in_pairs(client.batches()):
+        slopes, _ = grad_and_value(loss_of)(client.weights(), *support)
+        weights = {name: each - 0.01 * slopes[name] for name, each in client.parameters.items()}
+        client.step(client.loss(functional_call(client.model, weights, x), y))
+
+
 LOOPS = {
     loop.__name__: loop
     for loop in (
@@ -133,6 +151,8 @@ LOOPS = {
         layer_by_layer,
         transformed,
         unseen,
+        sample_by_sample,
+        adapted_in_a_transform,
     )
 }
 

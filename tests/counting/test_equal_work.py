@@ -120,7 +120,7 @@ class ThreeSteps(flame.Algorithm):
             torch.save(model, BytesIO())
             model = torch.jit.script(model)
         if self.way == "traced":
-            model = torch.jit.trace(model, torch.ones(4, 8))
+            model = torch.jit.trace(model, torch.ones(4, 8), check_trace=False)
         for x, y in islice(client.batches(), 3):
             outputs = by_hand(client.parameters, x) if self.way == "by hand" else model(x)
             client.step(cross_entropy(outputs, y))
@@ -129,7 +129,30 @@ class ThreeSteps(flame.Algorithm):
 @pytest.mark.slow
 @pytest.mark.parametrize("way", ["model", "by hand", "compiled", "scripted", "traced"])
 def test_stopping_early_saves_the_steps_that_were_left(way, charge):
-    assert charge(ThreeSteps, "delays", way=way)[0] == pytest.approx(3 / 8)
+    share, said = charge(ThreeSteps, "delays", way=way)
+    assert share == pytest.approx(3 / 8)
+    assert " less" not in said
+
+
+class BesideTheModel(ThreeSteps):
+    """Takes half of its steps, each with twice the work."""
+
+    def fit(self, client):
+        peer = TwoLayers().model()
+        for x, y in islice(client.batches(), 4):
+            if self.way == "peer":
+                outputs = client.model(x) + peer(x)
+            else:
+                outputs = by_hand(client.parameters, x) + by_hand(client.parameters, 2 * x)
+            client.step(client.loss(outputs, y))
+
+
+@pytest.mark.parametrize("way", ["peer", pytest.param("by hand", marks=pytest.mark.slow)])
+@pytest.mark.parametrize("clock", ["delays", pytest.param("per_pass", marks=pytest.mark.slow)])
+def test_the_meter_finds_work_beside_the_model_and_its_remedy_holds(way, clock, charge):
+    _, said = charge(BesideTheModel, clock, way=way)
+    assert all(part in said for part in ("50% of its time", "100% of the FLOPs", "work=2)"))
+    assert charge(BesideTheModel, clock, way=way, declared=2) == (pytest.approx(1), "")
 
 
 @pytest.mark.slow

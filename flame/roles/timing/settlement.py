@@ -118,26 +118,20 @@ class Settlement:
 
     def doubt(self) -> str | None:
         """Say which costs may be wrong; None if all are true."""
-        return "; ".join(filter(None, (self._only_declared(), self._counted_twice()))) or None
-
-    def _counted_twice(self) -> str | None:
-        if not self._saved_twice:
-            return None
-        return (
-            f"{self._saved_twice} jobs had a `work` below 1 and also left out steps or samples, so"
-            " one saving may count twice; use `work` only for what a full step costs"
-        )
-
-    def _only_declared(self) -> str | None:
-        found = [f"{count} {what}" for what, count in self._mischarged.items() if count]
-        if not found:
-            return None
-        costs = "as declared" if self._mischarged[MORE] else "upper bounds"
-        return (
-            f"the costs are {costs}: {' and '.join(found)}; a client is charged what it did only"
-            " in rounds that wait for all replies, without `wan.server_up_mbit`. Elsewhere, let"
-            " `send` declare the `steps` and `reply_bytes` that no job exceeds"
-        )
+        doubts = []
+        if found := [f"{count} {what}" for what, count in self._mischarged.items() if count]:
+            costs = "as declared" if self._mischarged[MORE] else "upper bounds"
+            doubts.append(
+                f"the costs are {costs}: {' and '.join(found)}; a client is charged what it did"
+                " only in rounds that wait for all replies, without `wan.server_up_mbit`."
+                " Elsewhere, let `send` declare the `steps` and `reply_bytes` that no job exceeds"
+            )
+        if self._saved_twice:
+            doubts.append(
+                f"{self._saved_twice} jobs had a `work` below 1 and also left out steps or samples,"
+                " so one saving may count twice; use `work` only for what a full step costs"
+            )
+        return "; ".join(doubts) or None
 
     def _retime(self, row: Row, update: Update) -> None:
         """A client that would never get to send at its true time keeps the declared one."""

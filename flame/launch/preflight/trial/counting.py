@@ -14,6 +14,7 @@ from flame.errors import ConfigError
 from flame.hardware.counts import Counts
 from flame.hardware.device import GIGA
 from flame.hardware.work import CountedWork, LoopCounts
+from flame.launch.preflight.trial.notes import SavingJob
 from flame.methods.algorithm import Algorithm
 from flame.policies.select import CohortRule
 from flame.roles.aggregator import Aggregator
@@ -164,6 +165,18 @@ def _check_enough_fit(condition: Condition, too_small: Mapping[str, Counts]) -> 
             f"{fewer}lower `method.batch_size`, train fewer weights, or give larger devices;"
             " `flame hardware price` shows what fits where",
         )
+
+
+def verify_saving(condition: Condition, learner: Learner, job: SavingJob) -> list[str]:
+    """Return a warning if a job has done more than it was charged."""
+    if not learner.task.is_repeatable or learner.facts.device != "cpu":
+        return []
+    from flame.counting.savings import wrong_saving  # imports torch
+
+    try:
+        return [*wrong_saving(condition, learner, *job)]
+    except ConfigError as error:  # the run doesn't need the counts
+        return [f"the saving of clients that do less isn't verified, since {error.what}"]
 
 
 def verify_passes(condition: Condition, learner: Learner, trial: Aggregator | None) -> list[str]:

@@ -16,6 +16,7 @@ from time import perf_counter
 
 from flame.config.condition import Condition
 from flame.config.fleet.faults import Faults
+from flame.config.rounds import waits_for_all
 from flame.config.stops import StopRules
 from flame.core.compute import (
     Combine,
@@ -31,7 +32,7 @@ from flame.core.compute import (
 from flame.errors import ConfigError
 from flame.launch.preflight.checks.doubts import ignored_rows
 from flame.launch.preflight.trial.like_fedavg import acting_settings, fedavg_agrees
-from flame.launch.preflight.trial.notes import JobNote, TrialNotes
+from flame.launch.preflight.trial.notes import JobNote, SavingJob, TrialNotes
 from flame.methods import Flower
 from flame.methods.algorithm import Algorithm, Scheduler
 from flame.policies.commit import AggGoal
@@ -217,6 +218,16 @@ class _Computer:
         travelled = [*work.given.values(), *worked.sent.values()]
         notes.rounds_weights |= any(tensor.dtype == "bfloat16" for tensor in travelled)
         notes.sent_sparse |= worked.sent_sparse
+        if worked.effort and waits_for_all(condition) and not condition.hardware:
+            self._note_saving(work, worked)
+
+    def _note_saving(self, work: Work, worked: Worked) -> None:
+        member, notes = self.aggregator.roster.members[work.node], self.notes
+        if (row := member.row) is None:
+            return
+        done = self.aggregator.workloads.done(member.profile, row.plan, worked.effort, row.order)
+        if done.time < (notes.saving.charged if notes.saving else 1):
+            notes.saving = SavingJob(work, done.time, row.order.work if row.order else 1)
 
     def _is_same_on_half(self, work: Work, worked: Worked) -> bool:
         """Whether a client's update stays the same when it gets only half of its rows."""

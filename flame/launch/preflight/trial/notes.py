@@ -1,7 +1,7 @@
 """What the trial before a run has seen. Warnings and estimates are functions of these notes."""
 
 from dataclasses import dataclass, field
-from typing import Self
+from typing import NamedTuple, Self
 
 from flame.core.compute import Work, Worked
 from flame.hardware.work import CountedWork
@@ -34,6 +34,14 @@ class JobNote:
         return cls(work.node, work.version, unit_s, worked.steps, timed_steps, sent, kept)
 
 
+class SavingJob(NamedTuple):
+    """charged: the share of its declared time that it has cost. declared_work: of its message."""
+
+    work: Work
+    charged: float
+    declared_work: float
+
+
 @dataclass(slots=True)
 class TrialNotes:
     """Most stay empty with flame's own methods, whose rounds aren't tried.
@@ -42,6 +50,7 @@ class TrialNotes:
     warnings: of the guards around single calls.
     metrics: the names that an evaluation has; None if there was none.
     work: the counted operations, if the condition needs them.
+    saving: the job that has saved the most time under `delays`, until it is verified.
     rounds: how often an algorithm has combined replies.
     used: the settings that it has used there (`Combined.used`).
     has_differed: whether a job gave another result when it was computed again.
@@ -55,6 +64,7 @@ class TrialNotes:
     warnings: list[str] = field(default_factory=list)
     metrics: list[str] | None = None
     work: CountedWork | None = None
+    saving: SavingJob | None = None
     rounds: int = 0
     used: set[str] = field(default_factory=set)
     has_differed: bool = False

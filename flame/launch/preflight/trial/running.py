@@ -2,7 +2,7 @@
 
 from flame.config.condition import Condition
 from flame.core.compute import Evaluate, Evaluated
-from flame.launch.preflight.trial.counting import TrialCounter, verify_passes
+from flame.launch.preflight.trial.counting import TrialCounter, verify_passes, verify_saving
 from flame.launch.preflight.trial.first_round import needs_rounds, try_first_rounds
 from flame.launch.preflight.trial.notes import TrialNotes
 from flame.methods.algorithm.scratch import scratch_settings
@@ -33,6 +33,9 @@ def make_trial(condition: Condition, learner: Learner) -> tuple[TrialNotes, Aggr
             notes.work = counter.for_run(aggregator, is_repeatable)
         if condition.delays.per_pass is not None and not condition.hardware:
             notes.warnings += verify_passes(condition, learner, aggregator)
+        if notes.saving is not None and not notes.has_differed:
+            notes.warnings += verify_saving(condition, learner, notes.saving)
+        notes.saving = None  # it holds a model
     target, facts = condition.stop.target, learner.facts
     is_usual = target is None or target.metric in (None, "loss", "score", facts.score)
     if not is_usual and notes.metrics is None:  # only an evaluation tells which there are

@@ -1,0 +1,38 @@
+"""Holds the saving of a job under `delays` against the meter.
+
+The saving follows from the passes through the task's model (`flame.methods.model_passes`). These
+miss whatever a loop computes beside it, such as a second model.
+"""
+
+from collections.abc import Iterator
+
+from flame.config.condition import Condition
+from flame.core.compute import Work
+from flame.counting.declared import TOLERATED
+from flame.counting.jobs import DeviceCopy, batches_of
+from flame.runtime.compute.learner import Learner
+
+COMPARED_BATCHES = 4
+"""So many of a job's first batches give the FLOPs of plain training for a sample."""
+
+
+def wrong_saving(
+    condition: Condition, learner: Learner, work: Work, charged: float, declared_work: float
+) -> Iterator[str]:
+    """charged: the share of its declared time that the job has cost. Raises ConfigError."""
+    method, copy = condition.method, DeviceCopy(condition, learner.task)
+    task, samples, steps = learner.scope(work)
+    batches, cost = batches_of(method, task, work, steps), method.unit_cost(samples)
+    compared = batches[:COMPARED_BATCHES]
+    with copy.counting():
+        plain = sum(copy.passes.gradient(rows).flops for rows in compared) / sum(map(len, compared))
+        metered = copy.job(learner, work).counts.flops
+    passes = max(1, cost.forward, cost.backward) if cost else 1
+    allowed = plain * sum(map(len, batches)) * passes * max(1, declared_work)
+    if allowed and (done := metered / allowed) > TOLERATED * charged:
+        yield (
+            f"`{work.node}` is charged {charged:.0%} of its time for doing less, but its job has"
+            f" {done:.0%} of the FLOPs, so its steps cost more than plain ones; use `hardware`, or"
+            " let `send` of a `flame.Algorithm` return"
+            f" `flame.Message(..., work={max(1, declared_work) * done / charged:.2g})`"
+        )
