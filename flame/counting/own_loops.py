@@ -108,7 +108,9 @@ class OwnLoops:
         shortest = self._short(work, rows).counts
         if not self._takes_steps:
             return shortest
-        return self._short(work, rows, steps=2).counts.minus(shortest)
+        second = self._short(work, rows, steps=2).counts.minus(shortest)
+        waits_for_pair = not shortest.flops
+        return Counts.in_sequence([(0.5, second)]) if waits_for_pair else second
 
     @property
     def _takes_steps(self) -> bool:
@@ -153,12 +155,16 @@ class OwnLoops:
         return f"{step.flops:.2g} FLOPs, {step.total(CALLS):.2g} calls, {step.peak_bytes:.2g} bytes"
 
     def _is_charged_as_it_is(self, work: Work) -> bool:
-        """Whether rounds don't settle, and a job that skips samples always keeps as many."""
+        """Whether rounds don't settle, and a job that skips samples always keeps as many.
+
+        One that skips nothing in its first steps stops early, which other jobs may do later.
+        """
         condition = self.copy.condition
         if waits_for_all(condition) and condition.concurrency <= condition.goal:
             return False
         jobs = (self._short(replace(work, seed=seed), steps=2) for seed in range(OTHER_SEEDS))
-        return len({job.effort for job in jobs}) == 1
+        first, *others = {job.effort for job in jobs}
+        return first is not None and not others
 
     def _work_of(self, loop: LoopCounts, sent: TrialAssignment, plain: CountedWork) -> float:
         """Return the `work` that a loop stands for: 1 if the message's only means fewer steps."""

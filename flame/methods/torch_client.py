@@ -105,6 +105,15 @@ class Client:
     def _counting_passes(self) -> AbstractContextManager[None]:
         return self._passes.watching(self.model, self._task.parameters.tensors[-1])
 
+    def _count_passes(self, in_step: float, steps: int) -> int:
+        """Return the declared passes, or those of the gradients if these are more.
+
+        Gradients of the parts of a batch count as one.
+        """
+        samples = [each.samples or 0 for each, _ in self._passes.trained]
+        batches = sum(samples) * self._batch_count / max(1, self._drawn_samples)
+        return round(max(in_step * steps, min(in_step, 2) * min(len(samples), batches)))
+
     def effort(self) -> Effort | None:
         """Return what `fit` has done; None if that is one pass over each of its batches, or if
         flame can't tell.

@@ -47,5 +47,5 @@ class TorchMethod(LocalSgd):
             x, losses, steps, memory, metrics = client.results()
         trained = Trained(given.theta - x, losses, steps, x)
         answer = self.answer(task, given, trained, memory)
-        passes = round((self.forward_passes + 1) * steps)
+        passes = client._count_passes(self.forward_passes + 1, steps)
         return replace(answer, metrics=metrics, passes=passes, effort=client.effort())

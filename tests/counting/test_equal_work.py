@@ -75,6 +75,43 @@ def test_a_loop_that_shows_no_work_is_asked_to_declare_it(charge):
     assert "takes 1 steps, but its modelled time is that of 8" in said
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("way", ["per_fedavg", "accumulating", "in_two_parts", "reused_batch"])
+def test_the_passes_are_those_of_fedavg_however_many_steps_are_logged(way, tmp_path):
+    method, task = Written(way=way, **TRAINING), TwoLayers(sizes=(32,) * 4)
+    run = flame.run(condition(method, task, hardware=device_file(tmp_path)), runs=tmp_path)
+    assert run.frame("trainer_round")["passes"].to_list() == [2 * 8] * 8
+
+
+class FromAList(flame.Algorithm):
+    way: str = "some"
+
+    def fit(self, client):
+        batches = [*client.batches()]
+        chosen = {
+            "some": batches[: 8 if client.number else 2],
+            "thrice": batches * 3,
+            "whole pairs": batches[: len(batches) // 2 * 2],
+        }
+        for x, y in chosen[self.way]:
+            client.step(client.loss(client.model(x), y))
+
+
+@pytest.mark.slow
+def test_a_deadline_allows_for_all_batches_if_a_client_stops_within_its_list(charge):
+    share, said = charge(FromAList, "hardware", "deadline")
+    assert share == pytest.approx(1)
+    assert "upper bounds" in said
+
+
+@pytest.mark.slow
+def test_passes_are_not_asked_for_where_they_would_make_the_time_wrong(charge):
+    assert charge(FromAList, "per_pass", way="whole pairs") == (pytest.approx(1), "")
+    _, said = charge(FromAList, "per_pass", way="thrice")
+    assert "that ratio as `work`" in said
+    assert "forward_passes" not in said
+
+
 class Hardest(flame.Algorithm):
     is_quarter: bool = True
 

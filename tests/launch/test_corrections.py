@@ -39,7 +39,7 @@ def test_a_longer_run_keeps_the_old_rules_and_names_the_corrections(tmp_path, mo
     with monkeypatch.context() as patch:
         patch.setattr(Learner, "use_work", use_old_rules)
         patch.setattr(OwnLoops, "count", lambda *given: replace(count(*given), by_passes=False))
-        patch.setattr("flame.counting.audit.drawn_job", lambda condition, number: number + 1)
+        patch.setattr("flame.counting.audit.Auditor.follow", lambda *job: None)
         old = flame.run(short, runs=tmp_path)
         patch.setattr(Learner, "use_work", use_work)
         longer = extend(old.path, long, flame.World(), ui := Noting())

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
+from typing import Any, cast
 
 import numpy as np
 import polars as pl
@@ -21,6 +21,7 @@ from flame.folders import data_folder
 from flame.policies.partition import PartitionRule
 from flame.system.quoting import name_part
 from flame.tasks.generative import Generative
+from flame.tasks.images import Images
 from flame.tasks.task import OpenTask, Setting
 from flame.tasks.text import Text
 from flame.tasks.text.data.partitions import carried_name, name_of, parts_of, store_partition
@@ -75,7 +76,11 @@ def show_run_set(name: str, changes: Sequence[str], out: Path | None) -> None:
     if len(classes) > MAX_CLASSES:
         raise _without_classes()
     counts = [np.bincount(np.searchsorted(classes, own), minlength=len(classes)) for own in labels]
-    _show_counts(np.array(counts), [str(int(each)) for each in classes], out, name)
+    names = cast(Any, task).data.images.classes if isinstance(condition.task, Images) else None
+    titles = [names[int(each)] if names else str(int(each)) for each in classes]
+    _show_counts(np.array(counts), titles, out, name)
+    for warning in task.warnings():
+        typer.echo(f"warning: {warning}", err=True)
 
 
 def _labels(task: OpenTask, node: str) -> NDArray[Any]:

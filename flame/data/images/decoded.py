@@ -77,8 +77,8 @@ class ImageRequest:
     image: str | None = None
     label: str | None = None
     size: int | None = None
-    fitted: str | None = None
     split: str | None = None
+    fitted: str | None = None
 
     def stored(self) -> DecodedImages | None:
         """Return the images if today's code has decoded them."""
@@ -258,6 +258,8 @@ def _doubts(
             f"`{twins[0]}` and `{usual[spelling(twins[0])]}` are two classes of {origin}; if they"
             " are one, spell all labels alike"
         )
+    if "-1" in classes and len(classes) > 2:
+        yield f"`-1` is a class of {origin}; if it stands for no label, leave those cells empty"
     if len(untrained := np.setdiff1d(labels[splits["test"]], labels[splits["train"]])):
         yield (
             f"{len(untrained)} classes of {origin}, such as `{classes[untrained[0]]}`, have test"

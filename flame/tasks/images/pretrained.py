@@ -108,7 +108,7 @@ def _settings(processor: Any) -> str:
 
 def _images_for(task: ImageSettings, processor: Any) -> tuple[DecodedImages, dict[str, bool]]:
     """Return the images, and the options with which the processor finishes them."""
-    whole = ImageRequest(task.data, task.image, task.label, task.size, split=task.split)
+    whole = ImageRequest(task.data, task.image, task.label, task.size, task.split)
     fitted = replace(whole, fitted=_settings(processor))
     if fitted.stored_by_any_code() is None:
         with suppress(MixedSizes):

@@ -59,9 +59,7 @@ class OpenNetwork(OpenImages):
 
     def __init__(self, task: ImageSettings, setting: Setting) -> None:
         try:
-            images = ImageRequest(
-                task.data, task.image, task.label, task.size, split=task.split
-            ).load()
+            images = ImageRequest(task.data, task.image, task.label, task.size, task.split).load()
         except MixedSizes as error:
             raise ConfigError(error.what, "set `task.size`, such as 64, to scale them") from None
         data, device = ImageData(task, images, setting), Device(setting.device)

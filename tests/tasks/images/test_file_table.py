@@ -8,6 +8,7 @@ import numpy as np
 import pytest
 from PIL import Image
 
+from flame.cli.screens.partitions import show_run_set
 from flame.data.images.decoded import ImageRequest
 from flame.data.pictures import decode
 from tests.refusals import assert_refused
@@ -125,6 +126,22 @@ def test_values_stay_as_they_are_typed_and_doubtful_ones_are_named():
     assert images.columns["site"].to_list() == ["1.1", "1.10", "1.1"]
     for part in ("`Mild` and `mild`", "`split` of `set` isn't used", "1 images of `set` have no"):
         assert part in read()[1]
+
+
+@pytest.mark.parametrize(("classes", "is_said"), [("-1 0 1", True), ("-1 1", False)])
+def test_minus_one_is_a_doubtful_class_beside_several_others(classes, is_said):
+    write(*tree(classes, "1.png 2.png"))
+    assert ("`-1` is a class" in read()[1]) == is_said
+
+
+@pytest.mark.slow
+def test_data_show_names_the_classes_and_the_doubts(capsys):
+    write(*tree("art photo", "cat dog", "1.png 2.png 3.png"))
+    two = ["trainers=2", "goal=2", "concurrency=2", "partition=uniform"]
+    show_run_set("images-smoke", ["task={type: images, data: set, size: 16}", *two], None)
+    shown = capsys.readouterr().err
+    assert "photo" in next(line for line in shown.splitlines() if "samples" in line)
+    assert "warning: the classes of `set` are taken to be `folder_1`" in shown
 
 
 @pytest.mark.parametrize(

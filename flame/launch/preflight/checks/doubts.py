@@ -122,7 +122,10 @@ def _doubts_on_algorithm(condition: Condition, notes: TrialNotes) -> Iterator[st
 def declare_steps(condition: Condition) -> str:
     """Return how a method says how many steps it takes."""
     if isinstance(condition.method, Algorithm):
-        return "return `flame.Message(..., steps=...)` from `send`, or give it `work`"
+        return (
+            "if its work differs as much, give that ratio as `work` in the `flame.Message` of"
+            " `send`, or set its `steps` and take one for each batch"
+        )
     return "override `units` of the method, or derive it from `flame.Algorithm`"
 
 

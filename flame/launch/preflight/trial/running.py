@@ -31,11 +31,8 @@ def make_trial(condition: Condition, learner: Learner) -> tuple[TrialNotes, Aggr
         if counter is not None:
             is_repeatable = learner.task.is_repeatable and not notes.has_differed
             notes.work = counter.for_run(aggregator, is_repeatable)
-        if condition.delays.per_pass is not None and not condition.hardware:
-            notes.warnings += verify_passes(condition, learner, aggregator)
-        if notes.saving is not None and not notes.has_differed:
-            notes.warnings += verify_saving(condition, learner, notes.saving)
-        notes.saving = None  # it holds a model
+        if not condition.hardware:
+            notes.warnings += _verify_delays(condition, learner, aggregator, notes)
     target, facts = condition.stop.target, learner.facts
     is_usual = target is None or target.metric in (None, "loss", "score", facts.score)
     if not is_usual and notes.metrics is None:  # only an evaluation tells which there are
@@ -44,3 +41,15 @@ def make_trial(condition: Condition, learner: Learner) -> tuple[TrialNotes, Aggr
         notes.metrics = [*metrics_of(evaluated, facts.score)]
     notes.warnings[:0] = learner.trial_warnings
     return notes, aggregator
+
+
+def _verify_delays(
+    condition: Condition, learner: Learner, trial: Aggregator | None, notes: TrialNotes
+) -> list[str]:
+    """A method that is told to declare `work` isn't also told to declare passes: they multiply."""
+    saving, notes.saving = notes.saving, None  # it holds a model
+    found = verify_saving(condition, learner, saving) if saving and not notes.has_differed else []
+    if condition.delays.per_pass is None:
+        return found
+    takes_more_steps = any(job.steps > job.timed_steps for job in notes.jobs if job.timed_steps)
+    return found + verify_passes(condition, learner, None if found or takes_more_steps else trial)
