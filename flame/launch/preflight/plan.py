@@ -44,7 +44,9 @@ class Plan:
         """The seeds of each baseline. In Python two may have one name, and then get a number."""
         found, seen = defaultdict[str, list[Resolved]](list), Counter[tuple[str, int]]()
         for each in self.resolved:
-            name, seed = each.condition.name, each.condition.seed
+            # A command looks them up in its file, where one may be called `custom` too.
+            name = each.condition.baseline if self.point is None else each.condition.name
+            seed = each.condition.seed
             seen[name, seed] += 1
             found[name if seen[name, seed] == 1 else f"{name} #{seen[name, seed]}"].append(each)
         return found

@@ -65,6 +65,13 @@ def test_python_keeps_all_runs_of_the_file_and_pool_0_is_one_process(caplog, mon
     assert len({json.loads(file.read_text())["pid"] for file in launchers}) == 1
 
 
+def test_a_baseline_of_a_file_may_have_the_name_of_unnamed_ones():
+    write(baselines=["custom"])
+    with Path("experiments.yaml").open("a") as file:
+        file.write("baselines: {custom: {method: fedavg}}")
+    assert "best of custom: method.lr=0.1" in command("run", "main")
+
+
 def test_python_warns_of_an_unfair_comparison():
     with pytest.warns(ComparisonWarning, match="`trainers` differs between the baselines"):
         assert len(study(["fedavg", {"baseline": "fedavg", "trainers": 5}], tune=None)) == 2

@@ -31,7 +31,7 @@ def disk_needed(plans: Sequence[Measured], at_once: int = 1) -> tuple[float, flo
     kept, passing = [0.0, 0.0], [0.0, 0.0]
     for plan, measured in plans:
         for name, resolved in plan.baselines.items():
-            count = sum(each.baseline == name for each in plan.conditions)
+            count = len(plan.by_baseline[name])
             for world in plan.worlds if measured[name].fault is None else ():
                 with suppress(ConfigError):  # of a file of devices, which the gate reports
                     sizes = sorted(_of_run(resolved.condition, measured[name], world), key=sum)
