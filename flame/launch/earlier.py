@@ -114,9 +114,12 @@ class Earlier:
     def may_use(self, run: RunDir, world: World) -> bool:
         return can_serve(run, world) and not (self.rerun_outdated and flame_edits(run))
 
-    def add(self, run: RunDir) -> None:
+    def add(self, run: RunDir, world: World) -> None:
         """Take a newer run of the condition."""
-        if is_finished(run):
+        if not self.may_use(run, world):
+            if can_serve(run, world) and is_finished(run):  # outdated, but it hides the older ones
+                self.done = self.begun = None
+        elif is_finished(run):
             # An older one that went on would end as the older one, which tables don't show.
             self.done, self.begun = run, None
         elif trace(run.path).going:
@@ -158,10 +161,10 @@ def earlier_runs(
             continue
         with suppress(TelemetryError):
             run = RunDir(path)
-            if not found.may_use(run, world):
-                continue
             if run.run_fp in wanted:
-                found.add(run)
+                found.add(run, world)
+            elif not found.may_use(run, world):
+                continue
             # `condition_fp` has the stop rules, and spares a large sweep the reading of its runs.
             elif run.condition_fp != shared and _is_shorter(run, condition):
                 found.shorter.append(run)

@@ -12,6 +12,7 @@ import flame
 from flame.cli import app
 from flame.errors import ComparisonWarning
 from flame.launch.repeating import repeat
+from flame.launch.sweeping.repeats import outdated_arms
 from flame.launch.ui import Ui
 from flame.portal.code_notes import CodeNotes
 from flame.roles.timing.timetable import Timetable
@@ -64,6 +65,24 @@ def test_a_kept_run_is_named_and_made_again_only_when_asked():
     assert new.path != old.path
     assert flame.run(condition(), rerun_outdated=True).path == new.path
     assert not any("other code" in note for note in flame.open_runs("runs").table().notes)
+
+
+def test_after_an_edit_is_undone_the_flag_makes_the_run_that_tables_show():
+    typed(command := "run day --seeds 1 --yes --rerun-outdated")
+    with edited_flame():
+        typed(command)
+    for _ in range(2):
+        typed(command)
+        assert (len(stored()), notes()) == (3, "runs left out: 2 repeated later")
+
+
+def test_a_former_winner_is_not_repeated():
+    small = {"trainers": 2, "goal": 2, "concurrency": 2, "stop": {"rounds": 1}, "seeds": [1]}
+    with edited_flame():
+        for lr in (0.1, 0.2):
+            present = flame.experiment("fedavg", tune={"grid": {"method.lr": [lr]}}, **small)
+    repeats = [arm[0] for arm in outdated_arms(Path("runs"), print)]
+    assert [run.path for run in repeats if run.name.run_set == "custom"] == present.paths
 
 
 def test_an_extended_run_stays_outdated():

@@ -163,7 +163,7 @@ class Participation(Family):
                     "save them again with `flame export curve`",
                 )
             median = fmean(seed.at(50) or 0.0 for seed in seeds)
-            _draw_cumulative(axes, arm, seeds, 1.0, f"{arm.label}, median {number(median)}")
+            _draw_cumulative(axes, arm, seeds, 1.0, f"{arm.label}, lower median {number(median)}")
         axes.set_xlabel("assignments of a client (count)")
         axes.set_ylabel("share of clients (fraction)")
         legend_above(figure, axes, 1)

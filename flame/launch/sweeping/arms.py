@@ -124,10 +124,9 @@ def find(arms: Sequence[Arm], world: World, runs: Path) -> None:
                 continue
             if arm.is_reported and run_set_of(run) != arm.resolved.run_set:
                 continue
-            if arm.may_use(run, world):
-                arm.add(run)
-                if (verdict := (arm.done or run).verdict) is not None:
-                    arm.last = verdict.verdict
+            arm.add(run, world)
+            if arm.may_use(run, world) and (verdict := (arm.done or run).verdict) is not None:
+                arm.last = verdict.verdict
 
 
 def _with_stall_guard(arm: Arm) -> set[str]:

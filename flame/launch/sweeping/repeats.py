@@ -27,6 +27,7 @@ from flame.telemetry.origin import flame_edits, origin_of
 from flame.telemetry.repeated import RepeatedArm, repeated_arm
 from flame.telemetry.reported import list_run, report
 from flame.telemetry.rundir import RunDir
+from flame.telemetry.winners import Winners
 
 
 class ArmFinding(NamedTuple):
@@ -58,9 +59,10 @@ def outdated_arms(folder: Path, say: Callable[[str], None]) -> list[list[RunDir]
             say(f"left out: {error}")
     if not by_run_set:
         raise ConfigError(f"`{folder}` has no run that can be repeated", "give a folder of runs")
-    arms = defaultdict[Hashable, list[RunDir]](list)
+    arms, winners = defaultdict[Hashable, list[RunDir]](list), Winners(folder)
     for run_set, runs in by_run_set.items():
-        listed = {list_run(run, is_named=True): run for run in filter(is_whole, runs)}
+        present = (run for run in runs if is_whole(run) and not winners.has_replaced(run))
+        listed = {list_run(run, is_named=True): run for run in present}
         left_out = report(listed).left_out
         for run in filter(flame_edits, (listed[each] for each in listed if each not in left_out)):
             codes = (code.marks or code.version for code in origin_of(run).flame)
