@@ -44,7 +44,7 @@ def test_runs_get_the_gpus_of_one_kind_that_have_room(needed, lanes, monkeypatch
     assert gpu_lanes.gpu_lanes(world, [LearnerFacts()]) == []
     seeds = [Resolved("it", long.model_copy(update={"seed": n}), {}) for n in range(6)]
     plan, machine = Plan("it", seeds, [world], Path()), Machine(8, 1 << 50, 1)
-    assert runs_at_once(plan, {long.name: facts}, machine) == len(lanes)
+    assert runs_at_once(plan, {long.baseline: facts}, machine) == len(lanes)
 
 
 def test_the_number_of_a_gpu_makes_no_other_host():
