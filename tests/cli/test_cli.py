@@ -37,7 +37,7 @@ def test_help_imports_nothing_heavy(arguments: list[str]) -> None:
 
 
 def test_without_a_run_set_all_are_listed(flame: Any) -> None:
-    result = flame("run")
+    result = flame("run", "--verbose")
     assert result.exit_code == 2
     assert "four trainers on made-up data" in result.stderr
     assert "flame run small --mode both" in result.stderr

@@ -41,9 +41,9 @@ def test_verbose_shows_all_settings(flame):
     assert "heartbeat_s" in result.stderr
 
 
-def test_the_list_begins_with_own_run_sets_and_those_for_newcomers(flame):
+def test_the_list_has_own_run_sets_and_those_for_newcomers(flame):
     names = [line.split()[0] for line in flame("run").stderr.splitlines() if line[:4].strip()]
-    assert " ".join(names[:8]) == "Your small To toy local images-smoke demo Studies"
+    assert " ".join(names[:9]) == "Your small To toy local images-smoke fashion-mnist demo hint:"
 
 
 def test_a_free_run_is_not_told_to_become_one(refused):

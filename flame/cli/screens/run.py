@@ -29,7 +29,7 @@ def from_flags(given: Mapping[str, Any], typed: Collection[str], going_on: str =
     Raises ConfigError.
     """
     if not (given["run_set"] or given["named"]):
-        return list_run_sets(given["experiments"])
+        return list_run_sets(given["experiments"], verbose=given["verbose"])
     fields, carrying = (
         {name: given[name] for name in names} for names in (flags.FIELDS, flags.CARRYING)
     )
