@@ -202,19 +202,21 @@ def test_repeating_a_folder_names_the_changed_arms_and_the_note_keeps_that(monke
         for (baseline, slots), seed in product((("fwdllm", 2), ("fluxtune", 3)), (1, 2)):
             flame.run(condition(baseline=baseline, seed=seed, concurrency=slots), run_set="day")
     assert f"4 of 4 runs were {NOTE}; `flame repeat runs`" in notes()
+    table = flame.open_runs().table().csv()
     for _ in range(2):  # the second time it knows
         said = typed("repeat runs", exit_code=1)
         assert "`day/fluxtune` is changed" in said
         assert "`day/fwdllm` is unchanged" in said
-        assert len(stored()) == 6
-    assert f"1 of 4 runs was {NOTE}, and results have changed for `day/fluxtune`;" in notes()
+        assert len(flame.open_runs("runs/repeated").paths) == 2
+    assert flame.open_runs().table().csv() == table
+    assert f"2 of 4 runs were {NOTE}, and results have changed for `day/fluxtune`;" in notes()
     assert "one repeated run each is unchanged for `day/fwdllm`" in notes()
     assert "flame repeat" not in notes()
     with edited_flame(addition=b"LIMIT = 3"):
         assert f"4 of 4 runs were {NOTE}; `flame repeat runs`" in notes()
     for file in Path("runs").glob("*/repeated.json"):
         file.write_text("{")
-    assert f"2 of 4 runs were {NOTE}; `flame repeat runs`" in notes()
+    assert f"4 of 4 runs were {NOTE}; `flame repeat runs`" in notes()
 
 
 @pytest.mark.slow

@@ -29,7 +29,7 @@ def repeat(
     device: Device = None,
     runs: Annotated[
         Path | None,
-        typer.Option(metavar="DIR", help="For the new runs (default: the given folder, or runs)."),
+        typer.Option(metavar="DIR", help="For the new runs (default: runs, or FOLDER/repeated)."),
     ] = None,
 ) -> int:
     """Simulate RUN again with its own copy of the code, and say whether the bits are the same.
@@ -42,7 +42,8 @@ def repeat(
     from flame.telemetry.rundir import is_run
 
     if run.is_dir() and not is_run(run):
-        return _repeat_folder(run, runs or run, device, trust_code=trust_code)
+        # Beside the others, a repeat would replace one seed of its row.
+        return _repeat_folder(run, runs or run / "repeated", device, trust_code=trust_code)
     trust_if_asked(run, trust_code)
     stored = open_run(run)
     with closing(progress(stored.condition)) as shown:
