@@ -341,6 +341,8 @@ def make_table(
         asked = [each for each in TARGET_COLUMNS.values() if each in metrics and each not in TITLES]
         wanted = chosen or {column: column for column in (*target_costs(runs), *asked)}
         missing = _missing_costs(runs)
+        if any(_starts_at(run, target, reaching) for run in runs):
+            notes.append("an untrained model already has the target, but only trained ones count")
         if window > 1:
             notes.append(
                 f"costs are those of the first {window} evaluations in a row at the target"
@@ -362,6 +364,12 @@ def make_table(
                 notes.append(missing[column])
     rows = [{**label, "seeds": len(arm)} for label, arm in zip(labels, arms, strict=True)]
     return Table(rows, measures, notes)
+
+
+def _starts_at(run: OpenedRun, target: float, metric: str) -> bool:
+    """Whether the evaluation before the first round is at the target."""
+    scores = run.curve.filter(version=0)[metric].drop_nulls() if metric in run.curve else []
+    return any(run.sign_of(metric) * (score - target) >= 0 for score in scores)
 
 
 def _chosen_costs(

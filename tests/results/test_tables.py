@@ -265,3 +265,11 @@ def test_a_last_round_without_a_score_is_noted(target, tmp_path):
     condition = flame.Condition(task="toy", baseline="fedavg", eval={"every": 2}, stop=stop)
     flame.run(condition, runs=tmp_path)
     assert "as at round 4 of 5" in " ".join(repr(flame.open_runs(tmp_path).table()).split())
+
+
+def test_a_note_says_if_the_untrained_model_has_the_target(tmp_path):
+    condition = flame.Condition(baseline="fedavg", eval={"initial": True}, stop={"rounds": 1})
+    untrained = flame.run(condition, runs=tmp_path).frame("agg_eval")["score"][0]
+    for target, is_noted in ((untrained, True), (untrained + 0.01, False)):
+        notes = flame.open_runs(tmp_path).table(target).notes
+        assert any("untrained" in note for note in notes) == is_noted
