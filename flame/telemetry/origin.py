@@ -20,6 +20,7 @@ from pathlib import Path
 import orjson
 from pydantic import TypeAdapter
 
+from flame.config.baselines import shipped_baselines
 from flame.config.condition import Condition
 from flame.errors import TelemetryError
 from flame.migrations.added import LEGACY
@@ -31,6 +32,7 @@ from flame.telemetry.curve_file import CurveFile
 from flame.telemetry.flame_code import CodeEdits, FlameCode, code_edits
 from flame.telemetry.repeated import repeated_arm
 from flame.telemetry.rundir import RunDir
+from flame.user_code.modules import short_digest
 from flame.user_code.values import named
 
 NAME = "origin.json"
@@ -56,6 +58,7 @@ class Origin:
     extends: the shorter run of which it has the first rounds.
     flame: flame's code when it began, and each other one that it may have computed with.
     values: those in the user's modules, as texts (`flame.user_code.values`).
+    baseline: of what flame's baseline of its name said; None if flame has none.
     """
 
     data: str | None = None
@@ -67,6 +70,7 @@ class Origin:
     extends: str | None = None
     flame: Sequence[FlameCode] = ()
     values: Mapping[str, str] | None = None
+    baseline: str | None = None
 
     def write(self, run: Path) -> None:
         write_durably(run / NAME, orjson.dumps(self, option=orjson.OPT_INDENT_2))
@@ -197,6 +201,12 @@ def other_values(one: Origin, other: Origin, seeds: tuple[int, int] | None = Non
 def flame_edits(run: RunDir) -> CodeEdits:
     """Say how the code of flame that made a run differs from today's."""
     return code_edits(origin_of(run).flame)
+
+
+def baseline_digest(condition: Condition) -> str | None:
+    """Return today's `Origin.baseline`."""
+    fields = shipped_baselines().get(condition.baseline)
+    return short_digest(orjson.dumps(fields, option=orjson.OPT_SORT_KEYS)) if fields else None
 
 
 def edits_of_user(run: RunDir) -> list[str]:

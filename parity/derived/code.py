@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 
 from flame.telemetry.flame_code import CodeEdits
-from flame.telemetry.origin import edits_of_user, flame_edits
+from flame.telemetry.origin import baseline_digest, edits_of_user, flame_edits, origin_of
 from parity.evidence import Pair, Run
 
 
@@ -26,6 +26,10 @@ def edits_since(run: Run) -> Edits:
 def changed_code(pair: Pair) -> str | None:
     """Say whose code has changed since which run, and what to run again; None if nothing has."""
     outdated = {run.side: edits for run in pair.runs if (edits := run.derived(edits_since))}
+    recorded = {origin_of(run.dir).baseline for run in pair.runs} - {None}
+    if recorded - {baseline_digest(run.dir.condition) for run in pair.runs}:
+        name = pair.real.dir.condition.baseline
+        return f"flame's baseline `{name}` has changed since; run both again (`--mode both`)"
     if not outdated:
         return None
     owners = ["flame's"] if any(edits.of_flame for edits in outdated.values()) else []

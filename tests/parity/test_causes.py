@@ -6,6 +6,7 @@ import pytest
 
 import flame
 from bench.faults.planted_bugs import PLANTED, ROOT, Bug, read_file
+from flame.config.baselines import shipped_baselines
 from flame.policies.rate.constant import Constant
 from flame.roles.active_policies import ActivePolicies
 from flame.roles.dispatcher import Dispatcher
@@ -122,6 +123,14 @@ def test_a_replay_by_other_code_is_no_nondeterminism(good, judge):
     assert "function of its inputs" not in text(report) + text(report, verbose=True)
     set_replay_result(good.real, difference="step 4: `rate` is now 0.5", step=4, now=1)
     assert judge(good).verdict == "DIFFERENT"
+
+
+def test_an_edit_of_the_pairs_own_baseline_is_named(tmp_path, monkeypatch):
+    run = flame.run(flame.Condition(baseline="fedavg", stop={"rounds": 1}), runs=tmp_path).path
+    monkeypatch.setitem(shipped_baselines()["fluxtune"], "goal", 7)
+    assert changed_code(sides(run, run)) is None
+    monkeypatch.setitem(shipped_baselines()["fedavg"], "goal", 7)
+    assert "baseline `fedavg` has changed" in changed_code(sides(run, run))
 
 
 def test_an_edit_of_the_users_code_is_named(tmp_path, monkeypatch):

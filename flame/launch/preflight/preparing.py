@@ -34,7 +34,7 @@ from flame.system.heap import USUALLY_KEPT, OlderGarbage, keep_freed_memory
 from flame.tasks.generators import keep_generators
 from flame.tasks.torch_mode import chosen_precision
 from flame.telemetry.flame_code import codes_in_use
-from flame.telemetry.origin import Origin
+from flame.telemetry.origin import Origin, baseline_digest
 from flame.user_code.code import running_code
 
 
@@ -90,7 +90,9 @@ class PreparedRun:
     @cached_property
     def origin(self) -> Origin:
         return replace(
-            origin_here(self.learner), flame=codes_in_use(self.world.kind, self.condition)
+            origin_here(self.learner),
+            flame=codes_in_use(self.world.kind, self.condition),
+            baseline=baseline_digest(self.condition),
         )
 
     def try_out(self, *, timed_for: Literal["sim", "real"] | None = None) -> TrialNotes:
