@@ -2,6 +2,7 @@
 
     python -m bench.references.language logits         after `flame data prepare` of sst2 and rte
     python -m bench.references.language answers DIR    DIR has SQuAD as train.csv and test.csv
+    python -m bench.references.language memory         the peak memory of tuning all weights
 
 The tables of SQuAD need the columns `question`, `context` and `answer`.
 """
@@ -20,6 +21,7 @@ import flame
 from flame.data.prepared import find, read_prepared
 from flame.folders import data_folder
 from flame.policies.partition import Uniform
+from flame.system.allocation import peak_memory
 from flame.tasks.task import Setting
 from flame.tasks.text.pretrained import locate
 
@@ -104,6 +106,24 @@ def answers(squad: Path, every: int = 4) -> None:
         rouge.update(text, answer)
     scores = of_squad.compute() | rouge.compute()
     print("plain", {name: float(value) for name, value in scores.items()}, f"{len(test)} rows")
+
+
+@app.command()
+def memory(probes: int = 1) -> None:
+    """Print the peak memory of two commits of `scalars` on all weights of distilgpt2."""
+    condition = flame.Condition(
+        task=flame.Text(data="sst2", model=DECODERS[0], trainable="all", tokens=32),
+        baseline="scalars",
+        method={"perturb": {"probes": probes}, "estimator": "central_difference"},
+        trainers=2,
+        goal=1,
+        concurrency=1,
+        stop={"commits": 2},
+        eval={"every": 0},
+    )
+    with TemporaryDirectory() as runs:
+        print(flame.run(condition, runs=runs).verdict)
+    print(f"peak memory: {peak_memory() / 1e9:.2f} GB")
 
 
 if __name__ == "__main__":
