@@ -4,7 +4,7 @@ The saving follows from the passes through the task's model (`flame.methods.mode
 miss whatever a loop computes beside it, such as a second model.
 """
 
-from collections.abc import Iterator
+from typing import NamedTuple
 
 from flame.config.condition import Condition
 from flame.core.compute import Work
@@ -16,10 +16,20 @@ COMPARED_BATCHES = 4
 """So many of a job's first batches give the FLOPs of plain training for a sample."""
 
 
+class WrongSaving(NamedTuple):
+    """is_refuted: whether less than half of it is real, so that the full time is nearer."""
+
+    warning: str
+    is_refuted: bool
+
+
 def wrong_saving(
     condition: Condition, learner: Learner, work: Work, charged: float, declared_work: float
-) -> Iterator[str]:
-    """charged: the share of its declared time that the job has cost. Raises ConfigError."""
+) -> WrongSaving | None:
+    """Return None if the meter confirms the saving. Raises ConfigError.
+
+    charged: the share of its declared time that the job would cost by its passes.
+    """
     method, copy = condition.method, DeviceCopy(condition, learner.task)
     task, samples, steps = learner.scope(work)
     batches, cost = batches_of(method, task, work, steps), method.unit_cost(samples)
@@ -29,10 +39,14 @@ def wrong_saving(
         metered = copy.job(learner, work).counts.flops
     passes = max(1, cost.forward, cost.backward) if cost else 1
     allowed = plain * sum(map(len, batches)) * passes * max(1, declared_work)
-    if allowed and (done := metered / allowed) > TOLERATED * charged:
-        yield (
-            f"`{work.node}` is charged {charged:.0%} of its time for doing less, but its job has"
-            f" {done:.0%} of the FLOPs, so its steps cost more than plain ones; use `hardware`, or"
-            " let `send` of a `flame.Algorithm` return"
-            f" `flame.Message(..., work={max(1, declared_work) * done / charged:.2g})`"
-        )
+    if not allowed or (done := metered / allowed) <= TOLERATED * charged:
+        return None
+    # An early stop that also validates has done more than it seems, but still saves much.
+    is_refuted = 1 - done < (1 - charged) / 2
+    warning = (
+        f"computing is charged {'in full' if is_refuted else 'too little'}: `{work.node}` seems to"
+        f" need {charged:.0%} of its time, but its job has {done:.0%} of the FLOPs; use `hardware`"
+        ", or let `send` of a `flame.Algorithm` return"
+        f" `flame.Message(..., work={max(1, declared_work) * done / charged:.2g})`"
+    )
+    return WrongSaving(warning, is_refuted)

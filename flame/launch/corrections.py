@@ -7,14 +7,16 @@ from flame.config.rounds import waits_for_all
 from flame.methods.torch_method import TorchMethod
 from flame.runtime.books.journal import read
 from flame.tasks.task import Facts
+from flame.telemetry.refuted_saving import read_refuted_saving
 from flame.telemetry.replays import CorruptJournal
 from flame.telemetry.rundir import RunDir
 
 
 def as_begun(facts: Facts, run: RunDir) -> Facts:
-    """A run of an earlier release goes on as it began, or its rounds couldn't be repeated."""
+    """A run goes on with the rules that it began with, or its rounds couldn't be repeated."""
     settles, corrected = _began_with(run, "settles"), _began_with(run, "corrected_costs")
-    return replace(facts, settles=settles, corrected_costs=corrected)
+    refuted = read_refuted_saving(run.path)
+    return replace(facts, settles=settles, corrected_costs=corrected, refuted_saving=refuted)
 
 
 def corrected_costs(run: RunDir) -> list[str]:

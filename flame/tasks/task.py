@@ -68,6 +68,7 @@ class Facts:
     frozen: shapes of the frozen weights and constant buffers that an algorithm may replace.
     settles: False if the run began in a release that charged a client all that was declared.
     corrected_costs: False if it began in a release up to 0.7, whose rules for costs it keeps.
+    refuted_saving: what the meter has found, if jobs that seem to do less are charged in full.
     """
 
     layout: Layout
@@ -88,6 +89,7 @@ class Facts:
     frozen: Mapping[str, tuple[int, ...]] = field(default_factory=dict, repr=False)
     settles: bool = True
     corrected_costs: bool = True
+    refuted_saving: str | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -21,6 +21,7 @@ FILES = (
     "order.json",
     "origin.json",
     "work.json",
+    "refuted_saving.txt",
     "audit.json",
     "clients.json",
     "model.json",

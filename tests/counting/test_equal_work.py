@@ -169,6 +169,26 @@ def test_stopping_early_saves_the_steps_that_were_left(way, charge):
     share, said = charge(ThreeSteps, "delays", way=way)
     assert share == pytest.approx(3 / 8)
     assert " less" not in said
+    assert "computing is charged" not in said
+
+
+class Validating(flame.Algorithm):
+    """Takes two steps, and looks at two more batches."""
+
+    def fit(self, client):
+        batches = client.batches()
+        for x, y in islice(batches, 2):
+            client.step(client.loss(client.model(x), y))
+        with torch.no_grad():
+            losses = [client.loss(client.model(x), y) for x, y in islice(batches, 2)]
+        client.log(loss=losses[-1])
+
+
+@pytest.mark.slow
+def test_a_saving_that_is_mostly_real_stays_with_a_warning(charge):
+    share, said = charge(Validating, "delays")
+    assert share == pytest.approx(2 / 8)
+    assert "charged too little" in said
 
 
 class BesideTheModel(ThreeSteps):
@@ -186,8 +206,10 @@ class BesideTheModel(ThreeSteps):
 
 @pytest.mark.parametrize("way", ["peer", pytest.param("by hand", marks=pytest.mark.slow)])
 @pytest.mark.parametrize("clock", ["delays", pytest.param("per_pass", marks=pytest.mark.slow)])
-def test_the_meter_finds_work_beside_the_model_and_its_remedy_holds(way, clock, charge):
-    _, said = charge(BesideTheModel, clock, way=way)
+def test_work_beside_the_model_is_charged_in_full_and_the_remedy_holds(way, clock, charge):
+    share, said = charge(BesideTheModel, clock, way=way)
+    assert share == pytest.approx(1)
+    assert said.count("charged in full") == 1
     assert all(part in said for part in ("50% of its time", "100% of the FLOPs", "work=2)"))
     assert charge(BesideTheModel, clock, way=way, declared=2) == (pytest.approx(1), "")
 

@@ -37,7 +37,7 @@ MORE = "jobs did more work than they were charged"
 
 
 class Settlement:
-    """facts: say which of these rules a run of an earlier release lacks."""
+    """facts: say which of these rules a run lacks."""
 
     def __init__(
         self,
@@ -58,6 +58,7 @@ class Settlement:
         self._mischarged = Counter[str]()
         self._saved_twice = 0
         self._has_meter = bool(condition.hardware)
+        self._refuted_saving = facts.refuted_saving
 
     def settle_next(self) -> bool:
         """Give the next update its true stamp. Returns False if all rows must wait for it."""
@@ -118,7 +119,7 @@ class Settlement:
 
     def doubt(self) -> str | None:
         """Say which costs may be wrong; None if all are true."""
-        doubts = []
+        doubts = [self._refuted_saving] if self._refuted_saving else []
         if found := [f"{count} {what}" for what, count in self._mischarged.items() if count]:
             costs = "as declared" if self._mischarged[MORE] else "upper bounds"
             doubts.append(
@@ -137,7 +138,9 @@ class Settlement:
         """A client that would never get to send at its true time keeps the declared one."""
         share, row.is_settled = self._done(row, update), True
         order, effort = row.order, update.payload.effort
-        if order and order.work < 1 and effort and not (effort.is_old or self._has_meter):
+        if self._refuted_saving:
+            share = share._replace(time=1.0)
+        elif order and order.work < 1 and effort and not (effort.is_old or self._has_meter):
             self._saved_twice += share.time < 1 or effort.passes < order.steps
         work_ns = round(share.time * self._roster.work_ns(row))
         legs = self._timetable.retimed(row, Trip(row.node, 0, work_ns, update.payload.nbytes))

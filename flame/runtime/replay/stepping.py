@@ -20,6 +20,7 @@ from flame.runtime.replay.results import Recorded, Results
 from flame.system.long_loops import track
 from flame.tasks.task import Facts
 from flame.telemetry.mismatch import LISTED, first_mismatch, in_words, name_of
+from flame.telemetry.refuted_saving import read_refuted_saving
 from flame.telemetry.replays import CorruptJournal, Divergence
 from flame.vectors import Layout
 
@@ -58,6 +59,7 @@ def open_journal(results: Results, path: Path) -> tuple[Recorded, Facts, Iterato
         work=results.work,
         settles=header.get("settles", False),
         corrected_costs=header.get("corrected_costs", False),
+        refuted_saving=read_refuted_saving(results.run.path),
     )
     with path.open("rb") as file:
         count = sum(1 for _ in file)

@@ -14,7 +14,7 @@ from flame.errors import ConfigError
 from flame.hardware.counts import Counts
 from flame.hardware.device import GIGA
 from flame.hardware.work import CountedWork, LoopCounts
-from flame.launch.preflight.trial.notes import SavingJob
+from flame.launch.preflight.trial.notes import SavingJob, TrialNotes
 from flame.methods.algorithm import Algorithm
 from flame.policies.select import CohortRule
 from flame.roles.aggregator import Aggregator
@@ -167,16 +167,24 @@ def _check_enough_fit(condition: Condition, too_small: Mapping[str, Counts]) -> 
         )
 
 
-def verify_saving(condition: Condition, learner: Learner, job: SavingJob) -> list[str]:
-    """Return a warning if a job has done more than it was charged."""
-    if not learner.task.is_repeatable or learner.facts.device != "cpu":
-        return []
+def verify_saving(
+    condition: Condition, learner: Learner, job: SavingJob, notes: TrialNotes
+) -> list[str]:
+    """Note whether the meter refutes the saving of a job. Returns warnings."""
+    unverified = "the saving of clients that do less isn't verified, since"
+    if notes.has_differed or not learner.task.is_repeatable:
+        return [f"{unverified} a job can't be repeated"]
+    if learner.facts.device != "cpu":
+        return [f"{unverified} jobs would be metered on the CPU"]
     from flame.counting.savings import wrong_saving  # imports torch
 
     try:
-        return [*wrong_saving(condition, learner, *job)]
+        wrong = wrong_saving(condition, learner, *job)
     except ConfigError as error:  # the run doesn't need the counts
-        return [f"the saving of clients that do less isn't verified, since {error.what}"]
+        return [f"{unverified} {error.what}"]
+    if wrong and wrong.is_refuted:
+        notes.refuted_saving = wrong.warning
+    return [wrong.warning] if wrong else []
 
 
 def verify_passes(condition: Condition, learner: Learner, trial: Aggregator | None) -> list[str]:

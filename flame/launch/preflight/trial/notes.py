@@ -51,6 +51,7 @@ class TrialNotes:
     metrics: the names that an evaluation has; None if there was none.
     work: the counted operations, if the condition needs them.
     saving: the job that has saved the most time under `delays`, until it is verified.
+    refuted_saving: as in `Facts`.
     rounds: how often an algorithm has combined replies.
     used: the settings that it has used there (`Combined.used`).
     has_differed: whether a job gave another result when it was computed again.
@@ -65,6 +66,7 @@ class TrialNotes:
     metrics: list[str] | None = None
     work: CountedWork | None = None
     saving: SavingJob | None = None
+    refuted_saving: str | None = None
     rounds: int = 0
     used: set[str] = field(default_factory=set)
     has_differed: bool = False

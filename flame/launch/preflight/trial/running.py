@@ -48,7 +48,7 @@ def _verify_delays(
 ) -> list[str]:
     """A method that is told to declare `work` isn't also told to declare passes: they multiply."""
     saving, notes.saving = notes.saving, None  # it holds a model
-    found = verify_saving(condition, learner, saving) if saving and not notes.has_differed else []
+    found = verify_saving(condition, learner, saving, notes) if saving else []
     if condition.delays.per_pass is None:
         return found
     takes_more_steps = any(job.steps > job.timed_steps for job in notes.jobs if job.timed_steps)

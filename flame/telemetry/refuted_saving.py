@@ -1,0 +1,20 @@
+"""Why a run under `delays` gives no time for doing less, `refuted_saving.txt`.
+
+Most runs don't have this file. Like the counted work, it is decided once, where the run starts. The
+aggregator's process, resumes and replays read it.
+"""
+
+from pathlib import Path
+
+from flame.system.durable import write_durably
+
+NAME = "refuted_saving.txt"
+
+
+def write_refuted_saving(run: Path, finding: str) -> None:
+    write_durably(run / NAME, finding.encode())
+
+
+def read_refuted_saving(run: Path) -> str | None:
+    path = run / NAME
+    return path.read_text("utf-8", "replace") if path.is_file() else None
