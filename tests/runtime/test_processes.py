@@ -152,6 +152,15 @@ def test_runs_go_side_by_side_where_that_is_faster(
     )
 
 
+def test_runs_that_a_gate_can_make_long_go_side_by_side(tmp_path):
+    for cap, expected in ((1, 1), (200, 2)):
+        rules = [{"type": "variance"}, {"type": "cap", "max": cap}]
+        seeds = [flame.Condition(seed=n, commit=rules, stop={"commits": 20}) for n in range(6)]
+        plan, machine = plan_of(seeds, tmp_path, AUTO), Machine(2, 1 << 40, 1)
+        measured = LearnerFacts(unit_s=1e-4, samples=dict.fromkeys(seeds[0].nodes, 8))
+        assert runs_at_once(plan, dict.fromkeys(plan.baselines, measured), machine) == expected
+
+
 def test_runs_whose_pool_cannot_fork_go_side_by_side(tmp_path):
     plan = plan_of(
         [wide(seed=n, stop={"commits": 100}) for n in range(6)], tmp_path, flame.World(pool="auto")

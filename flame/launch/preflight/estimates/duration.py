@@ -171,8 +171,10 @@ def runs_at_once(plan: Plan, measured: Mapping[str, LearnerFacts], machine: Mach
     start_s = START_S + max(each.opening_s for each in measured.values())
     # A pool that can't fork starts late, and anew in each run.
     has_pool = bool(gpus) or all(each.forks for each in measured.values())
-    in_turn = min(_all_s(plan, measured, machine.cores if has_pool else cores // most, 1))
-    return most if min(_all_s(plan, measured, cores, most)) + start_s < in_turn else 1
+    in_turn = _all_s(plan, measured, machine.cores if has_pool else cores // most, 1)
+    # Under a variance gate the shortest case is far too short, so the longest one counts too.
+    ends = zip(_all_s(plan, measured, cores, most), in_turn, strict=True)
+    return most if any(together + start_s < apart for together, apart in ends) else 1
 
 
 def _all_s(
