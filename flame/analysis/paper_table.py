@@ -368,7 +368,9 @@ def make_table(
 
 def _starts_at(run: OpenedRun, target: float, metric: str) -> bool:
     """Whether the evaluation before the first round is at the target."""
-    scores = run.curve.filter(version=0)[metric].drop_nulls() if metric in run.curve else []
+    if metric not in run.curve:
+        return False
+    scores = run.curve.filter(version=0)[metric].drop_nulls()
     return any(run.sign_of(metric) * (score - target) >= 0 for score in scores)
 
 
