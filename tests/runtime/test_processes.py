@@ -154,7 +154,7 @@ def test_runs_go_side_by_side_where_that_is_faster(
 
 def test_runs_that_a_gate_can_make_long_go_side_by_side(tmp_path):
     for cap, expected in ((1, 1), (200, 2)):
-        rules = [{"type": "variance"}, {"type": "cap", "max": cap}]
+        rules = [{"type": "variance", "threshold": 0.3}, {"type": "cap", "max": cap}]
         seeds = [flame.Condition(seed=n, commit=rules, stop={"commits": 20}) for n in range(6)]
         plan, machine = plan_of(seeds, tmp_path, AUTO), Machine(2, 1 << 40, 1)
         measured = LearnerFacts(unit_s=1e-4, samples=dict.fromkeys(seeds[0].nodes, 8))
