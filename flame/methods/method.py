@@ -56,7 +56,6 @@ class Given:
     frozen: as in `Facts`, for an algorithm.
     old_log: whether each logged loss counts as a step, and a Flower client's metrics are dropped
         (`eval.measuring: legacy`).
-    old_effort: whether the run's work was counted by a release up to 0.7.
     """
 
     client: str
@@ -75,7 +74,7 @@ class Given:
     time_s: float | None = None
     old_log: bool = False
     frozen: Mapping[str, tuple[int, ...]] | None = None
-    old_effort: bool = False
+    _old_effort: bool = False  # whether a release up to 0.7 has counted the run's work
 
 
 @dataclass(slots=True)

@@ -65,7 +65,7 @@ class Client:
         self._losses: list[BatchLoss] = []
         self._batch_count = self._drawn_samples = self._loss_count = 0
         self._passes = PassCounter()
-        self._loss_calls = LossCalls() if given.old_effort else None
+        self._loss_calls = LossCalls() if given._old_effort else None
         self._batch: Batch | None = None
 
     def batches(self) -> Iterator[tuple[Any, Any]]:

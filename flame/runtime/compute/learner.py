@@ -423,7 +423,7 @@ class Learner:
             self._condition.nodes.index(work.node),
         )
         given.old_log = self._condition.eval.measuring == "legacy"
-        given.old_effort = self.facts.work is not None and self.facts.work.has_old_efforts
+        given._old_effort = self.facts.work is not None and self.facts.work.has_old_efforts
         if isinstance(work, PlannedWork):
             given.plan, given.time_s = work.plan, in_seconds(work.stamp)
             if work.plan.steps and isinstance(method, LocalSgd) and method.draws_work:
