@@ -30,6 +30,8 @@ MOST_SENT, MOST_VISITED, MOST_HASHED = 2_000, 20_000, 1 << 22
 """Items of a value that travels, that are looked at, and of an array that are hashed."""
 SECRET = re.compile("KEY|TOKEN|SECRET|PASSW")
 """Values of such environment variables are never written into a run."""
+SECRET_NAME = re.compile(r"(?i)secret|passw|(api|access|auth|hf)_?(key|token)$|(^|\.)token$")
+"""Nor are texts under such a name, which may come from a file or an argument."""
 _ATOMS = (type(None), bool, int, float, complex, bytes, range, Enum, np.generic, np.dtype)
 _OF_TORCH = ("_modules", "_parameters", "_buffers")
 
@@ -51,6 +53,8 @@ class ValueTexts:
         self.can_travel &= self._visited <= MOST_SENT
 
     def _named(self, name: str, value: Any, depth: int) -> Iterator[tuple[str, str]]:
+        if isinstance(value, str) and value and SECRET_NAME.search(name):
+            self._secrets = [*self._secrets, repr(value)]
         entries = _settings_in(value) if depth < 3 else None
         if entries and len(entries) <= MOST_ENTRIES and {*map(type, entries)} == {str}:
             yield name, self._text([type(value), *entries], depth)

@@ -145,6 +145,15 @@ def test_a_table_names_the_values_that_differ_between_its_columns(options):
     assert note == "fedavg: its columns have other values of `options.FIRST` (0 and 1)"
 
 
+def test_a_secret_from_elsewhere_is_known_by_its_name(options):
+    options.args.api_key, options.PASSWORD, options.PAD_TOKEN = "k3y", "it's mine", "<pad>"
+    [run] = study()
+    values = origin_of(RunDir(run)).values
+    assert values["options.args.api_key"][0] == values["options.PASSWORD"][0] == "#"
+    assert values["options.PAD_TOKEN"] == "'<pad>'"
+    assert {"args", "PASSWORD"}.isdisjoint(RunDir(run).code.values.pickles["options"])
+
+
 def test_a_moved_project_keeps_its_runs_and_they_hold_no_secret(
     options, project, monkeypatch, tmp_path_factory
 ):
