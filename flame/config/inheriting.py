@@ -33,9 +33,11 @@ def extended(
         own = dict(blocks[name])
         if (parent := own.pop(EXTENDS, None)) is None:
             return own
-        if not isinstance(parent, str) or parent not in {*blocks, *below}:
-            where = f" in baselines.{name}.{EXTENDS}"
-            raise unknown("baseline", str(parent), [*{**blocks, **below}], where)
+        where = f"baselines.{name}.{EXTENDS}"
+        if not isinstance(parent, str):
+            raise ConfigError(f"`{where}` is `{parent}`", "give the name of a single baseline")
+        if parent not in {*blocks, *below}:
+            raise unknown("baseline", parent, [*{**blocks, **below}], f" in {where}")
         is_below = parent in below and (parent == name or parent not in blocks)
         fields = below[parent] if is_below else whole(parent, (*heirs, name))
         return merge(under(spelled_out(fields), [own]), spelled_out(own))

@@ -56,7 +56,7 @@ def test_inherited_epochs_do_not_cut_own_steps_short(resolve):
     ("baselines", "said"),
     [
         ({"a": {"extends": "fluxtun"}}, "`fluxtune`"),
-        ({"a": {"extends": ["fedavg"]}}, "baselines.a.extends"),
+        ({"a": {"extends": ["fedavg"]}}, "`baselines.a.extends` is"),
         ({"a": {"extends": "a"}}, "`a` extends `a`"),
         ({"a": {"extends": "b"}, "b": {"extends": "a"}}, "`a` extends `b` extends `a`"),
     ],
