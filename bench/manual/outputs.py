@@ -7,8 +7,7 @@ same words. A shown line is one in a block of `text`, or an indented one that a 
 prints. If the words have changed, it stops: edit the page by hand. Then read the sentences around
 each changed output. With `--check` nothing is written, and the exit code is 1 if a page is stale.
 
-Two outputs are left alone, since they need more than a command: the probe of another host in
-hosts.md, and the report on a planted bug in parity.md.
+The report on a planted bug in parity.md is left alone, since it needs more than a command.
 """
 
 import argparse
@@ -22,7 +21,6 @@ from bench.manual.walkthroughs import BLOCK, ROOT, WALKTHROUGHS, Walkthrough, ca
 PAGES = WALKTHROUGHS | {
     "readme": Walkthrough(["README.md"], []),
     "fluxtune": Walkthrough(["docs/fluxtune.md"], [], only="no block"),
-    "hosts": Walkthrough(["docs/hosts.md"], [], only="no block"),
 }
 QUOTED = {
     "parity": ["flame run toy --only fwdllm --mode both --no-wait", "flame check kept/*_sim"],
@@ -30,7 +28,6 @@ QUOTED = {
         f"FLAME_DATA='{ROOT}/data' '{ROOT}/expt_scripts/run_sequential.sh' --mode both"
         " --only fluxtune --no-wait"
     ],
-    "hosts": ["flame run toy --only async_goal --mode both --free"],
 }
 """Commands whose output a page quotes in part, in indented lines."""
 
@@ -68,6 +65,15 @@ def with_printed_lines(page: str, output: str) -> str:
     return page
 
 
+def check_quoted(page: str, output: str) -> None:
+    """Raise LookupError if only some lines of an indented block were printed."""
+    printed = {*map(words_of, output.splitlines())}
+    for block in re.findall(r"(?m)(?:^    \S.*\n)+", page):
+        stale = [line for line in block.splitlines() if words_of(line) not in printed]
+        if 0 < len(stale) < len(block.splitlines()):
+            raise LookupError(f"{output}\nno printed line has the words of:\n{stale[0]}")
+
+
 def renewed(name: str, folder: Path) -> str:
     """Return the page of a walk-through with today's outputs. Raises LookupError."""
     walkthrough = PAGES[name]
@@ -78,7 +84,9 @@ def renewed(name: str, folder: Path) -> str:
     shown = [text for kind, _, text in walkthrough.blocks() if kind == "text"]
     page = with_printed_blocks(page, shown, output)
     for command in QUOTED.get(name, ()):
-        page = with_printed_lines(page, type_in("sh", command, folder).stdout)
+        printed = type_in("sh", command, folder).stdout
+        check_quoted(page, printed)
+        page = with_printed_lines(page, printed)
     return page
 
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from bench.manual.outputs import with_printed_blocks, with_printed_lines
+from bench.manual.outputs import check_quoted, with_printed_blocks, with_printed_lines
 
 
 def page(*blocks):
@@ -25,5 +25,7 @@ def test_quoted_lines_get_theirs():
 def test_other_words_are_left_to_a_person():
     with pytest.raises(LookupError, match="loss 0"):
         with_printed_blocks(page("loss 0.8\n"), ["loss 0.8\n"], "accuracy 0.8\n")
+    with pytest.raises(LookupError, match="words of:\n    loss 0"):
+        check_quoted("    accuracy 0.7\n    loss 0.8\n", "accuracy 0.8\nerror 0.8\n")
     with pytest.raises(LookupError, match="quotes no line"):
         with_printed_lines("    loss 0.8\n", "accuracy 0.8\n")
