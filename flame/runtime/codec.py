@@ -143,9 +143,10 @@ def _layout_of(payload: Payload) -> dict[str, Any]:
     plain: dict[str, Any] = {"kind": payload.kind, "tensors": tensors}
     if payload.plan is not None:
         plain["plan"] = astuple(payload.plan)
-    if payload.effort is not None:
-        counts = astuple(payload.effort)
-        plain["effort"] = counts[:-1] if payload.effort.is_old else counts
+    if (effort := payload.effort) is not None:
+        # Pins have the sizes of messages, so the usual effort is as long as that of release 0.7.
+        counts = astuple(effort) if effort.looked else astuple(effort)[:-1]
+        plain["effort" if effort.is_old else "counts"] = counts
     if payload.padding:
         plain["padding"] = payload.padding
     return plain if payload.base is None else plain | {"base": payload.base}
@@ -282,7 +283,7 @@ def _filled(tensors: Mapping[str, Tensor]) -> Iterator[Buffer]:
 def _payload(raw: Any, body: memoryview) -> Payload:
     if (
         not isinstance(raw, dict)
-        or raw.keys() - {"base", "plan", "padding", "effort"} != {"kind", "tensors"}
+        or raw.keys() - {"base", "plan", "padding", "effort", "counts"} != {"kind", "tensors"}
         or not isinstance(raw["tensors"], list)
     ):
         raise CodecError(f"a payload must have a kind and a list of tensors, not {_show(raw)}")
@@ -292,17 +293,18 @@ def _payload(raw: Any, body: memoryview) -> Payload:
         raise CodecError(f"the padding of a payload must be a size, not {_show(padding)}")
     kind, tensors = raw["kind"], dict(_views(raw["tensors"], body))
     plan = _plan(raw["plan"]) if "plan" in raw else None
-    effort = _effort(raw["effort"]) if "effort" in raw else None
+    effort = _effort(raw["effort"], None) if "effort" in raw else None
+    effort = _effort(raw["counts"], 0) if "counts" in raw else effort
     tensors = as_results(tensors) if kind == "update" else tensors
     return Payload(kind, tensors, raw.get("base"), plan, padding, effort)
 
 
-def _effort(raw: Any) -> Effort:
+def _effort(raw: Any, usually_looked: int | None) -> Effort:
     match raw:
         case [int(passes), int() | None as trained, int(drawn), *looked] if len(looked) < 2 and all(
             part is None or (type(part) is int and part >= 0) for part in raw
         ):
-            return Effort(passes, trained, drawn, *looked)
+            return Effort(passes, trained, drawn, looked[0] if looked else usually_looked)
     raise CodecError(f"an effort must be three or four counts, not {_show(raw)}")
 
 
