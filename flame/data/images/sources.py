@@ -206,7 +206,7 @@ def _leave_out_unsorted(source: ImageSource) -> None:
         source.doubts.append(
             f"the split `{name}` of {source.origin} is left out, since its folders, such as"
             f" `{splits.pop(name).labels[0]}`, are no classes of the training images; to use it,"
-            " sort its images into a folder for each class"
+            f" put its images into folders named like those, such as `{min(map(str, trained))}`"
         )
 
 
