@@ -35,6 +35,7 @@ from flame.telemetry.origin import (
     settings_without_code,
 )
 from flame.telemetry.rundir import RunDir, RunName
+from flame.user_code.values import IGNORES
 
 LIMITS = ("cycles", "commits", "accepts", "runtime_s")
 EXTENDABLE = ("COMPLETED", "DID_NOT_CONVERGE", "INTERRUPTED", "WALL_CEILING")
@@ -80,13 +81,19 @@ def other_precision(run: RunDir, asked: World) -> str | None:
     return None if had == has else f"was computed with the matmul precision `{had}`, not `{has}`"
 
 
+def changed_values(run: RunDir, here: Origin) -> str | None:
+    """Name the values in the user's modules that have changed since a run, with the remedy."""
+    values = other_values(origin_of(run), here)
+    return values and f"{values}; list what no run reads in a variable `{IGNORES}` of that module"
+
+
 def why_outdated(
     run: RunDir, here: Origin, had_data: Callable[[str], bool], note: Callable[[str], None]
 ) -> str | None:
     """Say why a run with the right fingerprint doesn't count. If it does, note what differs."""
     before = origin_of(run)
     differences = compare(before, here, had_data=had_data)
-    if inputs := [*filter(None, [*differences.inputs, other_values(before, here)])]:
+    if inputs := [*filter(None, [*differences.inputs, changed_values(run, here)])]:
         return f"it had {' and '.join(inputs)}"
     if differences.remarks:
         note(f"was computed on another kind of host ({'; '.join(differences.remarks)})")

@@ -4,12 +4,13 @@ No source shows them, so they go with a run's code. Another process imports the 
 each variable that differs there. Then it compares again, and warns of what still differs.
 
 What a run changes itself, such as a cache, goes on counting as it was before the run. So does a
-module that only a run has imported.
+module that only a run has imported. Nothing shows which values a run reads, so all others count,
+unless a module lists their names in `FLAME_IGNORES`.
 """
 
 import pickle
 import sys
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from enum import Enum
@@ -21,12 +22,14 @@ from weakref import WeakKeyDictionary
 
 from pydantic import ConfigDict, with_config
 
+from flame.errors import ConfigError
 from flame.system.warning import warn_user
 from flame.user_code.cell_digests import BOOKKEEPING, is_of_script
 from flame.user_code.modules import Module, Modules
 from flame.user_code.value_texts import ValueTexts, secrets_here
 
 Texts = dict[str, str]
+IGNORES = "FLAME_IGNORES"
 _ABSENT = object()
 _FILLED = WeakKeyDictionary[ModuleType, dict[str, tuple[str | None, str | None]]]()
 """For each value that runs have changed, its text before and after them; None if it had none."""
@@ -56,6 +59,7 @@ class ModuleValues:
 def values_now(modules: Modules) -> ModuleValues:
     """Return the values of those modules that are imported."""
     texts, pickles, first_names = {}, dict[str, dict[str, bytes]](), dict[int, str]()
+    ignored = tuple(f"{name}." for module in modules for name in _ignored_by(module))
     for name in filter(modules.__contains__, [*sys.modules]):
         found, pickles[name] = Texts(), {}
         for variable, value, described in _described(modules[name]):
@@ -64,9 +68,19 @@ def values_now(modules: Modules) -> ModuleValues:
                 first = first_names.setdefault(id(value), f"{name}.{variable}")
                 with suppress(Exception):  # then it is only compared
                     pickles[name][variable] = pickle.dumps((first, value))
-        if counted := _as_before_runs(sys.modules[name], found):
+        before = _as_before_runs(sys.modules[name], found).items()
+        if counted := {each: text for each, text in before if not f"{each}.".startswith(ignored)}:
             texts[name] = counted
     return ModuleValues(texts, {name: pickles[name] for name in texts})
+
+
+def _ignored_by(module: str) -> Iterable[str]:
+    """These names hold for all modules, since one often imports another's variables."""
+    names = getattr(sys.modules.get(module), "__dict__", {}).get(IGNORES, ())
+    if not isinstance(names, list | tuple | set) or not all(type(each) is str for each in names):
+        what = f"`{module}.{IGNORES}` isn't a list of names"
+        raise ConfigError(what, f'write it like `{IGNORES} = ["STARTED", "args.output"]`')
+    return names
 
 
 @contextmanager

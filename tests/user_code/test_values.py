@@ -9,6 +9,7 @@ import numpy as np
 import pytest
 
 import flame as library
+from flame.errors import ConfigError
 from flame.launch.preflight import findings
 from flame.launch.ui import Ui
 from flame.telemetry.origin import origin_of
@@ -124,6 +125,28 @@ def test_a_run_is_kept_until_the_script_changes_a_value(options, caplog, flame):
     assert model_of(second) != model_of(first)
     assert flame("repeat", str(first)).exit_code == 0
     assert options.FIRST == 2
+
+
+@pytest.mark.parametrize("rounds", [2, 3])
+def test_a_script_hears_of_a_value_that_costs_it_a_run(options, rounds):
+    library.run(library.Condition(baseline="fedavg", **SHARED))
+    again = library.Condition(baseline="fedavg", **SHARED | {"stop": {"rounds": rounds}})
+    options.args.layers = [2]
+    with pytest.warns(UserWarning, match="`options.args.layers`.*`FLAME_IGNORES`"):
+        library.run(again, resume=True)
+
+
+def test_only_the_listed_values_are_ignored(options):
+    options.FLAME_IGNORES = ["STARTED", "args.layers", "SMALL", "SIZE", "FIR"]
+    [first] = study()
+    options.STARTED, options.args.layers, options.SMALL["width"] = 12.5, [2], 3
+    assert study() == [first]
+    options.FIRST = 2
+    with pytest.warns(UserWarning, match=r"other values of `options.FIRST` \(0 and 2\)"):
+        assert study() != [first]
+    options.FLAME_IGNORES = "STARTED"
+    with pytest.raises(ConfigError, match="isn't a list of names"):
+        study([2])
 
 
 def test_a_table_names_the_values_that_differ_in_a_row_but_not_the_seed(options):
