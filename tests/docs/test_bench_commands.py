@@ -21,6 +21,7 @@ SMALLEST = {
     "faults.swarm": ("0 1", "1"),
     "manual.sizes": ("", "flame/core"),
     "manual.walkthroughs": ("algorithms", "algorithms"),
+    "original.learning": ("", "commit of FwdLLM"),
     "peers": ("rounds --entries torch flame:bare --turns 2", "Each had 2 turns"),
     "references.links": ("cost", "1000 at work, async"),
     "speed.surrogate_scale": ("--clients 2000 --accepts 300", "2000 .* MB"),

@@ -39,6 +39,7 @@ PARSED_ONLY = {
     "flame data prepare": "downloads; tests/cli/test_origins.py",
     "flame run pictures --set task.data=": "needs pictures; tests/tasks/test_pictures.py",
     "flame run original": "needs AG News, and minutes of DistilBERT; tests/cli/test_original.py",
+    "flame run recorded-": "needs AG News, and minutes of DistilBERT",
     "flame run label-words": "needs SST-2; tests/tasks/text/test_prompts.py",
     "flame run fresh-head": "needs SST-2; tests/tasks/text/test_prompts.py",
     "flame run orders": "takes a minute; bench/manual/walkthroughs.py",
