@@ -7,13 +7,23 @@
 target: 0.8
 
 arms:
-  fwdllm: {dirs: ["recorded/*_recorded-fwdllm_fwdllm_paper_*"], label: FwdLLM}
+  fwdllm-attended: {dirs: ["recorded/*_recorded-fwdllm_fwdllm_paper_n100_*"], look: fwdllm_paper, label: FwdLLM}
+  fwdllm-masked:
+    dirs: ["recorded/*_recorded-fwdllm-masked_fwdllm_paper_n100_*"]
+    look: fwdllm_plus
+    label: FwdLLM, masked
+  fluxtune-masked:
+    dirs: ["recorded/*_recorded-fluxtune-masked_fluxtune_annealed_n100_*"]
+    look: fluxtune_simplified
+    label: FluxTune, masked
 
 figures:
   recorded-time: &curves
     family: learning
+    mixed: true
     laps: false
     marks: false
     published:
       FwdLLM as recorded: {file: recorded/fwdllm.csv, y: score}
+      FluxTune as recorded: {file: recorded/fluxtune.csv, y: score}
   recorded-commits: {<<: *curves, x: commits}
