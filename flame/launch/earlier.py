@@ -84,7 +84,7 @@ def other_precision(run: RunDir, asked: World) -> str | None:
 def changed_values(run: RunDir, here: Origin) -> str | None:
     """Name the values in the user's modules that have changed since a run, with the remedy."""
     values = other_values(origin_of(run), here)
-    return values and f"{values}; list what no run reads in a variable `{IGNORES}` of that module"
+    return values and f"{values}; if no run reads them, list them in `{IGNORES}` of their module"
 
 
 def why_outdated(

@@ -30,8 +30,9 @@ MOST_SENT, MOST_VISITED, MOST_HASHED = 2_000, 20_000, 1 << 22
 """Items of a value that travels, that are looked at, and of an array that are hashed."""
 SECRET = re.compile("KEY|TOKEN|SECRET|PASSW")
 """Values of such environment variables are never written into a run."""
-SECRET_NAME = re.compile(r"(?i)secret|passw|(api|access|auth|hf)_?(key|token)$|(^|\.)token$")
-"""Nor are texts under such a name, which may come from a file or an argument."""
+SECRET_NAME = re.compile("(?i)secret|passw")
+KEY_NAME, SHORTEST_KEY = re.compile("(?i)(key|token)$"), 16
+"""Nor are texts under such names. Shorter keys and tokens are mostly columns, or like `<pad>`."""
 _ATOMS = (type(None), bool, int, float, complex, bytes, range, Enum, np.generic, np.dtype)
 _OF_TORCH = ("_modules", "_parameters", "_buffers")
 
@@ -53,8 +54,7 @@ class ValueTexts:
         self.can_travel &= self._visited <= MOST_SENT
 
     def _named(self, name: str, value: Any, depth: int) -> Iterator[tuple[str, str]]:
-        if isinstance(value, str) and value and SECRET_NAME.search(name):
-            self._secrets = [*self._secrets, repr(value)]
+        self._note_secret(name, value)
         entries = _settings_in(value) if depth < 3 else None
         if entries and len(entries) <= MOST_ENTRIES and {*map(type, entries)} == {str}:
             yield name, self._text([type(value), *entries], depth)
@@ -62,6 +62,12 @@ class ValueTexts:
                 yield from self._named(f"{name}.{key}", entry, depth + 1)
         else:
             yield name, self._text(value, depth)
+
+    def _note_secret(self, name: Any, value: Any) -> None:
+        if isinstance(name, str) and isinstance(value, str) and value:
+            is_key = len(value) >= SHORTEST_KEY and KEY_NAME.search(name)
+            if is_key or SECRET_NAME.search(name):
+                self._secrets = [*self._secrets, repr(value)]
 
     def _text(self, value: Any, depth: int) -> str:
         self._visited += 1
@@ -85,6 +91,8 @@ class ValueTexts:
             return self._of_definition(value, depth)
         if issubclass(kind, set | frozenset):  # their order differs between processes
             return "set " + self._of_items(sorted(value, key=repr), depth)
+        if kind is tuple and len(value) == 2:  # such as an item of a dict
+            self._note_secret(*value)
         if issubclass(kind, list | tuple | dict):
             return self._of_items(value.items() if isinstance(value, dict) else value, depth)
         parts = _parts_of(value)

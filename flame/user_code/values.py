@@ -59,12 +59,14 @@ class ModuleValues:
 def values_now(modules: Modules) -> ModuleValues:
     """Return the values of those modules that are imported."""
     texts, pickles, first_names = {}, dict[str, dict[str, bytes]](), dict[int, str]()
-    ignored = tuple(f"{name}." for module in modules for name in _ignored_by(module))
+    listed = [f"{name}." for module in modules for name in _ignored_by(module)]
     for name in filter(modules.__contains__, [*sys.modules]):
         found, pickles[name] = Texts(), {}
+        # Warnings put the module before a name, and users copy that.
+        ignored = (*listed, *filter(None, (each.removeprefix(f"{name}.") for each in listed)))
         for variable, value, described in _described(modules[name]):
             found |= described.texts
-            if described.can_travel:
+            if described.can_travel and not f"{variable}.".startswith(ignored):
                 first = first_names.setdefault(id(value), f"{name}.{variable}")
                 with suppress(Exception):  # then it is only compared
                     pickles[name][variable] = pickle.dumps((first, value))

@@ -137,8 +137,9 @@ def test_a_script_hears_of_a_value_that_costs_it_a_run(options, rounds):
 
 
 def test_only_the_listed_values_are_ignored(options):
-    options.FLAME_IGNORES = ["STARTED", "args.layers", "SMALL", "SIZE", "FIR"]
+    options.FLAME_IGNORES = ["options.STARTED", "args.layers", "SMALL", "SIZE", "FIR"]
     [first] = study()
+    assert "SMALL" not in RunDir(first).code.values.pickles["options"]
     options.STARTED, options.args.layers, options.SMALL["width"] = 12.5, [2], 3
     assert study() == [first]
     options.FIRST = 2
@@ -169,12 +170,13 @@ def test_a_table_names_the_values_that_differ_between_its_columns(options):
 
 
 def test_a_secret_from_elsewhere_is_known_by_its_name(options):
-    options.args.api_key, options.PASSWORD, options.PAD_TOKEN = "k3y", "it's mine", "<pad>"
+    options.args.wandb_key, options.PASSWORD, options.PAD_TOKEN = "k3y" * 6, "it's mine", "<pad>"
+    options.SERVICES = [{"GITHUB_TOKEN": "t0ken" * 8}]
     [run] = study()
     values = origin_of(RunDir(run)).values
-    assert values["options.args.api_key"][0] == values["options.PASSWORD"][0] == "#"
+    assert values["options.args.wandb_key"][0] == values["options.PASSWORD"][0] == "#"
     assert values["options.PAD_TOKEN"] == "'<pad>'"
-    assert {"args", "PASSWORD"}.isdisjoint(RunDir(run).code.values.pickles["options"])
+    assert {"args", "PASSWORD", "SERVICES"}.isdisjoint(RunDir(run).code.values.pickles["options"])
 
 
 def test_a_moved_project_keeps_its_runs_and_they_hold_no_secret(
