@@ -7,23 +7,25 @@
 target: 0.8
 
 arms:
-  fwdllm-attended: {dirs: ["recorded/*_recorded-fwdllm_fwdllm_paper_n100_*"], look: fwdllm_paper, label: FwdLLM}
-  fwdllm-masked:
-    dirs: ["recorded/*_recorded-fwdllm-masked_fwdllm_paper_n100_*"]
-    look: fwdllm_plus
-    label: FwdLLM, masked
-  fluxtune-masked:
-    dirs: ["recorded/*_recorded-fluxtune-masked_fluxtune_annealed_n100_*"]
-    look: fluxtune_simplified
-    label: FluxTune, masked
+  fwdllm-attended: {dirs: ["recorded/*_recorded-fwdllm_fwdllm_paper_n100_*"], look: fwdllm-attended}
+  fwdllm-masked: {dirs: ["recorded/*_recorded-fwdllm-masked_fwdllm_paper_n100_*"], look: fwdllm-masked}
+  fluxtune-attended: {dirs: ["recorded/*_recorded-fluxtune_fluxtune_annealed_n100_*"], look: fluxtune-attended}
+  fluxtune-masked: {dirs: ["recorded/*_recorded-fluxtune-masked_fluxtune_annealed_n100_*"], look: fluxtune-masked}
+
+looks:
+  fwdllm-attended: {name: FwdLLM, colour: "#0072B2", line: "-", marker: .}
+  fwdllm-masked: {name: "FwdLLM, masked", colour: "#56B4E9", line: ":", marker: .}
+  fluxtune-attended: {name: FluxTune, colour: "#D55E00", line: "-", marker: .}
+  fluxtune-masked: {name: "FluxTune, masked", colour: "#E69F00", line: ":", marker: .}
 
 figures:
   recorded-time: &curves
     family: learning
     mixed: true
+    log_x: true
     laps: false
     marks: false
     published:
       FwdLLM as recorded: {file: recorded/fwdllm.csv, y: score}
       FluxTune as recorded: {file: recorded/fluxtune.csv, y: score}
-  recorded-commits: {<<: *curves, x: commits}
+  recorded-commits: {<<: *curves, x: commits, log_x: false}
