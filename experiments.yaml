@@ -1,4 +1,4 @@
-# The run-sets to begin with. `flame run RUN_SET` works in every folder; `flame run` alone lists all.
+# The run-sets to begin with. `flame run RUN_SET` works in every folder; `flame run --verbose` lists all.
 # flame/baselines.yaml has the algorithms, and each folder of studies/ has more run-sets.
 # An experiments.yaml in the current folder adds its own ones.
 #
