@@ -3,7 +3,7 @@
 Only `condition.json`, the verdict and the telemetry are read, so no code of a run is imported.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cache
 from pathlib import Path
@@ -21,8 +21,16 @@ from flame.core.direction import is_error, sign_of
 from flame.costs import OPTIONAL, TARGET_COLUMNS
 from flame.errors import ConfigError, TelemetryError
 from flame.telemetry.curve_file import UNFINISHED, CurveFile, curve_files_in, is_curve_file, run_at
-from flame.telemetry.origin import Shown, compare_shown
-from flame.telemetry.reported import ListedRun, is_in_scope, list_run, old_tunings, report
+from flame.telemetry.origin import Shown, compare_shown, other_values
+from flame.telemetry.reported import (
+    LEFT_OUT,
+    ListedRun,
+    ReportedRuns,
+    is_in_scope,
+    list_run,
+    old_tunings,
+    report,
+)
 from flame.telemetry.rundir import RunDir, is_run
 from flame.telemetry.winners import Winners
 
@@ -205,9 +213,20 @@ def into_arms(runs: Sequence[OpenedRun]) -> tuple[list[list[OpenedRun]], list[st
     """Return the arms that are reported, and what a reader must know of them and of the rest."""
     reported = report(runs)
     differences = compare_shown(run.shown for arm in reported.arms for run in arm)
-    notes = [*reported.notes(), *old_tunings(run for arm in reported.arms for run in arm)]
+    notes = [*reported.notes(), *_hidden_values(reported)]
+    notes += old_tunings(run for arm in reported.arms for run in arm)
     notes += [MIXED + what for what in differences.inputs] + differences.remarks
     for arm in reported.arms:
         doubted = [run for run in arm if run.audit]
         notes += [f"{run.settings['baseline']}: {run.audit}" for run in doubted[:1]]
     return reported.arms, notes
+
+
+def _hidden_values(reported: ReportedRuns[OpenedRun]) -> Iterator[str]:
+    """Say if a run has replaced one with other values, which the user may have meant to compare."""
+    shown = {(run.run_set, run.arm, run.seed): run for arm in reported.arms for run in arm}
+    for earlier in reversed(reported.left_out):
+        later = shown.get((earlier.run_set, earlier.arm, earlier.seed))
+        if later and (values := other_values(earlier.shown.origin, later.shown.origin)):
+            yield f"{LEFT_OUT}some had {values}; to compare values, make them fields of your class"
+            return

@@ -161,6 +161,16 @@ def test_a_table_names_the_values_that_differ_in_a_row_but_not_the_seed(options)
     assert note.endswith("have other values of `options.FIRST` (0 and 1)")
 
 
+def test_a_table_names_the_value_whose_runs_were_replaced(options):
+    study()
+    options.FIRST = 2
+    with pytest.warns(UserWarning, match="other values"):
+        study()
+    counted, named = library.open_runs().table().notes
+    assert counted == "runs left out: 1 repeated later"
+    assert named.startswith("runs left out: some had other values of `options.FIRST` (0 and 2);")
+
+
 def test_a_table_names_the_values_that_differ_between_its_columns(options):
     for first, lr in enumerate((0.1, 0.2)):
         options.FIRST = first
