@@ -101,6 +101,7 @@ def test_an_interrupted_run_goes_on_and_pairs_with_a_new_one(stored, kind):
         command("diff", cut.path, new)
 
 
+UP_TO_0_7 = {"40803a5", "87a93e2", "6fb9403", "5e97f08", "0db2cb7", "bf12b04", "cec1976"}
 RETUNED = {
     "comparison": ["server_opt"],
     "comparison-delays": ["server_opt", "stop"],
@@ -131,7 +132,7 @@ def schedule_of_0_7(condition):
 
 
 @pytest.mark.warns("is deprecated; use", release="40803a5")
-def test_its_run_sets_mean_what_they_meant(stored):
+def test_its_run_sets_mean_what_they_meant(stored, release):
     registry = load(stored / "theirs.yaml")
     for name, recorded in json.loads((stored / "conditions.json").read_text()).items():
         for now, then in zip(registry.resolve(name, seeds=[1]), recorded, strict=True):
@@ -139,8 +140,10 @@ def test_its_run_sets_mean_what_they_meant(stored):
                 continue
             (stored / "condition.json").write_text(json.dumps(then))
             run = RunDir(stored)
-            as_then = {key: getattr(run.condition, key) for key in RETUNED.get(name, ())}
-            as_then |= schedule_of_0_7(now.condition)
+            as_then = {}
+            if release in UP_TO_0_7:
+                as_then = {key: getattr(run.condition, key) for key in RETUNED.get(name, ())}
+                as_then |= schedule_of_0_7(now.condition)
             if "dropouts" in registry.run_set(name).shared:
                 as_then.pop("dropouts", None)
             today = now.condition.model_copy(update=as_then) if as_then else now.condition
