@@ -81,6 +81,20 @@ run_sets:
     override: {}
     seeds: [2]
 
+  # The record a10. A commit has one model and ten clients, so it costs a quarter of the gradients.
+  recorded-fluxtune-sync:
+    <<: *recorded-fwdllm
+    about: The condition of the original's recorded learning curve of synchronous FluxTune; it takes about three CPU hours
+    delays: {<<: *recorded-delays, factor: 0.478}
+    stop: {commits: 200}
+    baselines: [fluxtune_sync]
+    override:
+      fluxtune_sync:
+        select: {every: commit}
+        commit: [{type: pool_size, n: 50}]
+        server_opt: {rho: 0.07, schedule: exponential, over: 283}
+    seeds: [2]
+
   recorded-fwdllm-masked:
     <<: *recorded-fwdllm
     about: The experiment `recorded-fwdllm` with masked padding, until an accuracy of 0.8
