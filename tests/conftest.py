@@ -14,6 +14,8 @@ from hypothesis import settings
 
 from tests.waiting import EVENT_S, LIMITS_OF_FLAME
 
+MAKES_SUBCLASSES = "tests.tasks.pytorch.tasks"
+
 # The tests keep all cores busy, so the threads of these libraries would only wait for each other.
 # torch keeps its threads, since flame must set their number itself, but they sleep while they wait.
 os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
@@ -53,6 +55,20 @@ def classes_of_this_test():
     """Readers compare their classes with those read nearby, as in another test's folder."""
     if numbering := sys.modules.get("flame.data.class_numbers"):
         numbering._last_read.clear()
+
+
+@pytest.fixture(autouse=True)
+def subclasses_of_this_test():
+    """A run describes all values in its task's modules, which takes seconds for many classes."""
+
+    def made():
+        names = getattr(sys.modules.get(MAKES_SUBCLASSES), "__dict__", {})
+        return {name for name in names if name.startswith("Made")}
+
+    before = made()
+    yield
+    for name in made() - before:
+        delattr(sys.modules[MAKES_SUBCLASSES], name)
 
 
 @pytest.fixture(autouse=True)

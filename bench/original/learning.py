@@ -1,11 +1,11 @@
-"""flame's saved learning curves beside two that FluxTune's authors have recorded.
+"""flame's saved learning curves beside three that FluxTune's authors have recorded.
 
     python -m bench.original.learning [FOLDER]
 
 FOLDER has runs or curve files of the experiments `recorded-*`; by default, those that come with
-flame. The recorded points are from the digests p1_fwdllm and p1_fluxtune, which `records` credits.
-They include the first evaluation at the target. flame evaluates at other commits, so its values
-are interpolated.
+flame. The recorded points are from the digests p1_fwdllm, p1_fluxtune and a10, which `records`
+credits. They include the first evaluation at the target. flame evaluates at other commits, so its
+values are interpolated.
 """
 
 from argparse import ArgumentParser
@@ -20,7 +20,9 @@ import polars as pl
 import flame
 
 RECORDED = Path(__file__).parents[2] / "studies" / "original" / "recorded"
-SYSTEMS = ("FwdLLM", "FluxTune")
+SYSTEMS = {"FwdLLM": "fwdllm", "FluxTune": "fluxtune", "synchronous FluxTune": "fluxtune-sync"}
+"""Each system's name in its record's file and in its experiments."""
+
 TARGET = 0.8
 COMPARED = {
     "accuracy": ("score", ".3f"),
@@ -33,11 +35,11 @@ Seeds = Sequence[pl.DataFrame]
 
 
 def record_of(system: str) -> pl.DataFrame:
-    return pl.read_csv(RECORDED / f"{system.lower()}.csv")
+    return pl.read_csv(RECORDED / f"{SYSTEMS[system]}.csv")
 
 
 def seeds_of(curves: pl.DataFrame, system: str, suffix: str = "") -> Seeds:
-    own = curves.filter(run_set=f"recorded-{system.lower()}{suffix}")
+    own = curves.filter(run_set=f"recorded-{SYSTEMS[system]}{suffix}")
     return own.sort("seed", "commits").partition_by("run")
 
 
@@ -69,15 +71,16 @@ def points(system: str, seeds: Seeds) -> Iterator[list[str]]:
 
 def times(curves: pl.DataFrame) -> Iterator[list[str]]:
     """Yield the titles, and a row for the record and for each padding."""
-    yield [f"minutes to an accuracy of {TARGET}", *SYSTEMS, "FluxTune's lead"]
+    yield [f"minutes to an accuracy of {TARGET}", *SYSTEMS, "FluxTune's lead over FwdLLM"]
     rows = {
         "recorded": [[record_of(system)] for system in SYSTEMS],
         "flame": [seeds_of(curves, system) for system in SYSTEMS],
         "flame with masked padding": [seeds_of(curves, system, "-masked") for system in SYSTEMS],
     }
     for name, systems in rows.items():
-        slow, fast = ([*map(minutes_to_target, seeds)] or [nan] for seeds in systems)
-        yield [name, cell(slow, ".0f"), cell(fast, ".0f"), cell([fmean(slow) / fmean(fast)], ".1f")]
+        minutes = [[*map(minutes_to_target, seeds)] or [nan] for seeds in systems]
+        fwdllm, fluxtune, _ = map(fmean, minutes)
+        yield [name, *(cell(each, ".0f") for each in minutes), cell([fwdllm / fluxtune], ".1f")]
 
 
 def as_markdown(rows: Iterable[list[str]]) -> str:

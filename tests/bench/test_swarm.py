@@ -17,7 +17,7 @@ from flame.roles.dispatcher import Dispatcher
 from flame.roles.roster import Roster
 from flame.tasks.task import TaskWarning
 
-SEEDS = [*range(3), *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(3, 20))]
+SEEDS = [*range(2), *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(2, 20))]
 MOST_DRAWS = 1000
 
 
