@@ -11,16 +11,19 @@ arms:
   fwdllm-masked: {dirs: ["recorded/*_recorded-fwdllm-masked_fwdllm_paper_n100_*"], look: fwdllm-masked}
   fluxtune-attended: {dirs: ["recorded/*_recorded-fluxtune_fluxtune_annealed_n100_*"], look: fluxtune-attended}
   fluxtune-masked: {dirs: ["recorded/*_recorded-fluxtune-masked_fluxtune_annealed_n100_*"], look: fluxtune-masked}
+  fluxtune-sync: {dirs: ["recorded/*_recorded-fluxtune-sync_fluxtune_sync_n100_*"], look: fluxtune-synchronous}
 
 looks:
   fwdllm-attended: {name: FwdLLM, colour: "#0072B2", line: "-", marker: .}
   fwdllm-masked: {name: "FwdLLM, masked", colour: "#56B4E9", line: ":", marker: .}
   fluxtune-attended: {name: FluxTune, colour: "#D55E00", line: "-", marker: .}
   fluxtune-masked: {name: "FluxTune, masked", colour: "#E69F00", line: ":", marker: .}
+  fluxtune-synchronous: {name: synchronous FluxTune, colour: "#009E73", line: "-", marker: .}
 
 figures:
   recorded-time: &curves
     family: learning
+    arms: [fwdllm-attended, fwdllm-masked, fluxtune-attended, fluxtune-masked]
     mixed: true
     log_x: true
     laps: false
@@ -29,3 +32,9 @@ figures:
       FwdLLM as recorded: {file: recorded/fwdllm.csv, y: score}
       FluxTune as recorded: {file: recorded/fluxtune.csv, y: score}
   recorded-commits: {<<: *curves, x: commits, log_x: false}
+  recorded-sync:
+    <<: *curves
+    arms: [fluxtune-sync]
+    log_x: false
+    published:
+      as recorded: {file: recorded/fluxtune-sync.csv, y: score}
