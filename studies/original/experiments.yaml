@@ -84,16 +84,16 @@ run_sets:
   # The record a10. A commit has one model and ten clients, so it costs a quarter of the gradients.
   recorded-fluxtune-sync:
     <<: *recorded-fwdllm
-    about: The condition of the original's recorded learning curve of synchronous FluxTune; it takes about three CPU hours
+    about: The condition of the original's recorded learning curve of synchronous FluxTune; a seed takes about four CPU hours
     delays: {<<: *recorded-delays, factor: 0.478}
-    stop: {commits: 200}
+    stop: {commits: 250}
     baselines: [fluxtune_sync]
     override:
       fluxtune_sync:
         select: {every: commit}
         commit: [{type: pool_size, n: 50}]
         server_opt: {rho: 0.07, schedule: exponential, over: 283}
-    seeds: [2]
+    seeds: [2, 3]
 
   recorded-fwdllm-masked:
     <<: *recorded-fwdllm
