@@ -11,14 +11,16 @@ arms:
   fwdllm-masked: {dirs: ["recorded/*_recorded-fwdllm-masked_fwdllm_paper_n100_*"], look: fwdllm-masked}
   fluxtune-attended: {dirs: ["recorded/*_recorded-fluxtune_fluxtune_annealed_n100_*"], look: fluxtune-attended}
   fluxtune-masked: {dirs: ["recorded/*_recorded-fluxtune-masked_fluxtune_annealed_n100_*"], look: fluxtune-masked}
-  fluxtune-sync: {dirs: ["recorded/*_recorded-fluxtune-sync_fluxtune_sync_n100_*"], look: fluxtune-synchronous}
+  sync-seed-2: {dirs: ["recorded/*_recorded-fluxtune-sync_fluxtune_sync_n100_s2_*"], look: sync-seed-2}
+  sync-seed-3: {dirs: ["recorded/*_recorded-fluxtune-sync_fluxtune_sync_n100_s3_*"], look: sync-seed-3}
 
 looks:
   fwdllm-attended: {name: FwdLLM, colour: "#0072B2", line: "-", marker: .}
   fwdllm-masked: {name: "FwdLLM, masked", colour: "#56B4E9", line: ":", marker: .}
   fluxtune-attended: {name: FluxTune, colour: "#D55E00", line: "-", marker: .}
   fluxtune-masked: {name: "FluxTune, masked", colour: "#E69F00", line: ":", marker: .}
-  fluxtune-synchronous: {name: synchronous FluxTune, colour: "#009E73", line: "-", marker: .}
+  sync-seed-2: {name: "synchronous FluxTune, seed 2", colour: "#CC79A7", line: "--", marker: .}
+  sync-seed-3: {name: "synchronous FluxTune, seed 3", colour: "#009E73", line: "-", marker: .}
 
 figures:
   recorded-time: &curves
@@ -34,7 +36,7 @@ figures:
   recorded-commits: {<<: *curves, x: commits, log_x: false}
   recorded-sync:
     <<: *curves
-    arms: [fluxtune-sync]
+    arms: [sync-seed-2, sync-seed-3]
     log_x: false
     published:
       as recorded: {file: recorded/fluxtune-sync.csv, y: score}
