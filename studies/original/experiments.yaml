@@ -72,7 +72,7 @@ run_sets:
 
   recorded-fluxtune: &recorded-fluxtune
     <<: *recorded-fwdllm
-    about: The condition of the original's recorded learning curve of FluxTune; it takes about eight CPU hours
+    about: The condition of the original's recorded learning curve of FluxTune; it takes eight to fourteen CPU hours
     concurrency: 30
     delays: {<<: *recorded-delays, factor: 0.478}
     wan: {seconds: 0.06}
