@@ -264,6 +264,14 @@ class TestTrustRatio:
         )
         assert moved[0] == pytest.approx(-0.03 * share)
 
+    def test_the_exponential_schedule_ends_where_the_original_logged_it(self):
+        """The figures are of the run "P0 exp" in RUN_PLAN.md of dhruvsgarg/flame, at 1119883."""
+        policy = TrustRatio(rho=0.0671, schedule="exponential", over=300)
+        shares = np.array([policy.rho_at(commits) for commits in range(1071)])
+        growth_of_norm = np.sqrt(1 + shares**2).prod()
+        assert shares[-1] == pytest.approx(0.01127, rel=1e-3)
+        assert growth_of_norm == pytest.approx(1.927, rel=1e-3)
+
     def test_a_linear_schedule_needs_an_end(self) -> None:
         with pytest.raises(ValidationError, match="set it, such as `over: 600`"):
             TrustRatio(schedule="linear")
