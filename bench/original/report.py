@@ -30,7 +30,8 @@ def describe(run):
     print(f"  norm {norm:.3f}")
     step = run.condition.server_opt
     if step.type == "trust_ratio":
-        law = START_NORM * (1 + step.rho**2) ** (run.verdict.commits / 2)
+        shares = np.array([step.rho_at(commits) for commits in range(run.verdict.commits)])
+        law = START_NORM * np.sqrt(1 + shares**2).prod()
         print(f"  the original's law gives {law:.3f}; ours differs by {norm / law - 1:+.2%}")
 
 
