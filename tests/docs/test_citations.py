@@ -3,8 +3,6 @@
 import re
 from pathlib import Path
 
-import pytest
-
 ROOT = Path(__file__).parents[2]
 FOLDERS = ("bench", "docs", "examples", "expt_scripts", "flame", "parity", "studies", "tests")
 KINDS = (".md", ".py", ".sh", ".toml", ".yaml")
@@ -37,7 +35,6 @@ def broken(file: Path) -> list[str]:
     return found
 
 
-@pytest.mark.slow
 def test_every_citation_leads_somewhere() -> None:
     files = [*ROOT.iterdir(), *(path for folder in FOLDERS for path in (ROOT / folder).rglob("*"))]
     cited = [

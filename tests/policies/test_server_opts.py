@@ -265,7 +265,10 @@ class TestTrustRatio:
         assert moved[0] == pytest.approx(-0.03 * share)
 
     def test_the_exponential_schedule_ends_where_the_original_logged_it(self):
-        """The figures are of the run "P0 exp" in RUN_PLAN.md of dhruvsgarg/flame, at 1119883."""
+        """The figures are of the run "P0 exp" in the original's plan of runs.
+
+        https://github.com/dhruvsgarg/flame/blob/1119883/lib/python/examples/paper_expts_fluxtune/RUN_PLAN.md
+        """
         policy = TrustRatio(rho=0.0671, schedule="exponential", over=300)
         shares = np.array([policy.rho_at(commits) for commits in range(1071)])
         growth_of_norm = np.sqrt(1 + shares**2).prod()
