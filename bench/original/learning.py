@@ -54,7 +54,8 @@ def minutes_to_target(curve: pl.DataFrame) -> float:
 
 
 def cell(values: Iterable[float], form: str) -> str:
-    return " and ".join("-" if isnan(each) else format(each, form) for each in values) or "-"
+    *others, last = ("-" if isnan(each) else format(each, form) for each in values)
+    return f"{', '.join(others)} and {last}" if others else last
 
 
 def points(system: str, seeds: Seeds) -> Iterator[list[str]]:

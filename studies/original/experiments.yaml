@@ -68,7 +68,7 @@ run_sets:
     baselines: [fwdllm_paper]
     override:
       fwdllm_paper: {commit: [{type: variance, threshold: 0.3}]}
-    seeds: [2, 3]
+    seeds: [1, 2, 3]
 
   recorded-fluxtune: &recorded-fluxtune
     <<: *recorded-fwdllm
