@@ -1,11 +1,13 @@
 """Where data are stored, and whether a folder is writable."""
 
 import os
+from collections.abc import Iterable
 from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
 
 from flame.errors import ConfigError
+from flame.system.machine import longest_path
 
 _PACKAGE = Path(__file__).parent
 SHIPPED_FILES = _PACKAGE if (_PACKAGE / "experiments.yaml").is_file() else _PACKAGE.parent
@@ -31,6 +33,7 @@ def make_dated_folder(parent: Path, suffix: str = "") -> Path:
         parent.mkdir(parents=True, exist_ok=True)
         while True:
             folder = parent / f"{datetime.now(UTC):%Y%m%dT%H%M%S%f}Z{suffix}"
+            _check_length(folder)
             with suppress(FileExistsError):
                 folder.mkdir()
                 return folder
@@ -39,6 +42,20 @@ def make_dated_folder(parent: Path, suffix: str = "") -> Path:
             f"no folder can be created in `{parent}`: {error.strerror}",
             "use a folder that you can write to; to continue a run, copy it there first",
         ) from None
+
+
+def _check_length(folder: Path) -> None:
+    room_for_files = 70
+    if len(os.path.abspath(folder)) + room_for_files > longest_path():
+        raise ConfigError(
+            f"the files in `{folder.absolute()}` would have longer paths than Windows allows",
+            "use a folder with a shorter path, or set LongPathsEnabled in the registry",
+        )
+
+
+def in_order(paths: Iterable[Path]) -> list[Path]:
+    """Sort paths alike on all systems. By themselves, those of Windows ignore case."""
+    return sorted(paths, key=lambda path: path.parts)
 
 
 def nearest_existing(folder: Path) -> Path:

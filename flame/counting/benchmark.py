@@ -14,6 +14,7 @@ from flame.counting.benchmark_models import benchmark_models, inputs_of
 from flame.counting.meter import WorkMeter, unfused
 from flame.hardware.counts import Counts
 from flame.hardware.fitting import TimedStep
+from flame.system.clocks import process_time
 from flame.system.long_loops import track
 from flame.tasks.generators import seeded
 
@@ -74,7 +75,7 @@ def counts_of(step: Callable[[], object]) -> Counts:
 
 def seconds_of(step: Callable[[], object]) -> float:
     """With one thread this is CPU time, which other programs hardly change."""
-    clock = time.process_time if torch.get_num_threads() == 1 else time.perf_counter
+    clock = process_time if torch.get_num_threads() == 1 else time.perf_counter
     step()  # kernels are chosen and compiled in the first call
     times: list[float] = []
     while len(times) < FEWEST_TIMES or sum(times) < ENOUGH_S:

@@ -108,7 +108,7 @@ class Hollow(EagerMode):
         if size <= SMALL_BYTES:
             storage = torch.zeros(size, dtype=torch.uint8).untyped_storage()
         else:
-            pages = mmap.mmap(-1, size, flags=mmap.MAP_PRIVATE)
+            pages = mmap.mmap(-1, size, access=mmap.ACCESS_COPY)
             storage = torch.frombuffer(pages, dtype=torch.uint8).untyped_storage()
             setattr(storage, HOLLOW, True)
         hollow = torch.empty(0, dtype=tensor.dtype)

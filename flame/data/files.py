@@ -18,6 +18,7 @@ from warnings import warn
 import psutil
 
 from flame.errors import ConfigError
+from flame.system.machine import changed_ns
 
 Say = Callable[[str], None]
 """Takes a line for the user: progress, or what was left out."""
@@ -55,7 +56,7 @@ def read_once(reader: Reader) -> Reader:
         if not (file := Path(path).absolute()).is_file():
             return reader(path, *others)  # which says what is wrong
         now = file.stat()
-        key = now.st_ino, now.st_ctime_ns, now.st_size, others
+        key = now.st_ino, changed_ns(now), now.st_size, others
         if file not in kept or kept[file][0] != key:
             kept[file] = key, reader(path, *others)
         return kept[file][1]

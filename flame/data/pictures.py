@@ -17,6 +17,7 @@ from PIL import Image, ImageOps
 from flame.data.class_numbers import number_classes
 from flame.data.files import Say, as_warning
 from flame.errors import ConfigError
+from flame.folders import in_order
 
 Size = tuple[int, int]
 OF_SYSTEMS = ("Thumbs.db", "desktop.ini", "__MACOSX")
@@ -141,7 +142,7 @@ def pictures_in(path: Path) -> tuple[list[Path], list[str]]:
     """Return the files in the folders of the classes, and the class of each."""
     files = [
         file
-        for file in sorted(path.glob("*/**/*"))
+        for file in in_order(path.glob("*/**/*"))
         if file.is_file()
         and file.suffix.lower() not in NOTES
         and not any(part[0] == "." or part in OF_SYSTEMS for part in file.relative_to(path).parts)

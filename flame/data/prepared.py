@@ -14,7 +14,6 @@ from contextlib import suppress
 from dataclasses import dataclass
 from hashlib import file_digest
 from pathlib import Path
-from shlex import quote
 
 import numpy as np
 from numpy.typing import NDArray
@@ -27,6 +26,7 @@ from flame.data.sources import IN_WHEEL, KNOWN, PREPARED, Source, find_source
 from flame.errors import ConfigError
 from flame.folders import data_folder
 from flame.system.marks import cache_mark
+from flame.system.quoting import shell_word
 
 NAME = re.compile(r"\w[\w.-]{0,150}")
 """Of a data set: it names a folder, and files."""
@@ -89,7 +89,7 @@ def find(name: str, folder: Path) -> Path:
     how = (
         f"run `flame data prepare {name}`"
         if name in KNOWN
-        else f"prepare it with `flame data prepare {quote(name)} --file FILE --text-col COLUMN"
+        else f"prepare it with `flame data prepare {shell_word(name)} --file FILE --text-col COLUMN"
         " --label-col COLUMN`"
     )
     raise ConfigError(

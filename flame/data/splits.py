@@ -10,6 +10,7 @@ from glob import escape, glob
 from pathlib import Path
 
 from flame.errors import ConfigError
+from flame.folders import in_order
 
 ENDINGS = ((".arrow", ".parquet"), (".jsonl", ".ndjson"), (".csv", ".tsv"), (".json",))
 """The files of a folder, or of a split in it, are those of the first kind that it has."""
@@ -37,7 +38,7 @@ def files_of(path: Path) -> list[Path]:
             "give a CSV, JSON lines or Parquet file, or a folder that has some (of a dataset with"
             " splits, the folder of one split)",
         )
-    return sorted(found, key=str)
+    return sorted(found, key=Path.as_posix)
 
 
 def splits_of(path: Path) -> dict[str, list[Path]]:
@@ -47,7 +48,7 @@ def splits_of(path: Path) -> dict[str, list[Path]]:
     if files := _tables_in(path):
         return by_split([*files, *_further_splits(path, files)])
     found: dict[str, list[Path]] = {}
-    for folder in sorted(filter(Path.is_dir, path.iterdir())):
+    for folder in in_order(filter(Path.is_dir, path.iterdir())):
         if (split := split_named(folder)) and (files := _tables_in(folder)):
             found.setdefault(split, []).extend(files)
     return found
@@ -89,7 +90,7 @@ def other_splits(path: Path, split: str | None) -> dict[str, tuple[Path, str | N
         if own not in HELD_OUT or not part.parent.is_dir():
             continue
         found: dict[str, tuple[Path, str | None]] = {}
-        for other in sorted(part.parent.iterdir()):
+        for other in in_order(part.parent.iterdir()):
             name = split_named(other)
             if name and name != own and _title(other) == _title(part):
                 found.setdefault(name, (_like(place, part, other), None))

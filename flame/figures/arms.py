@@ -16,6 +16,7 @@ from flame.figures.families import Family
 from flame.figures.looks import Look, assign_looks
 from flame.figures.scene import StyledArm
 from flame.figures.spec import Arm, Figs
+from flame.folders import in_order
 from flame.system.quoting import shell_word
 from flame.system.warning import warn_user
 from flame.telemetry.curve_file import run_at
@@ -196,7 +197,7 @@ def _paths(given: str, folder: Path) -> list[Path]:
     if "*" not in given or (folder / given).exists():
         return [folder / given]
     pattern = "*".join(map(glob.escape, given.split("*")))
-    return sorted(folder / name for name in glob.glob(pattern, root_dir=folder))
+    return in_order(folder / name for name in glob.glob(pattern, root_dir=folder))
 
 
 def _refuse_unknown(key: str, arm: Arm, registry: Experiments | None, its: Own) -> None:

@@ -2,13 +2,15 @@
 
     figures/<UTC time>/NAME.pdf, NAME.png, captions.md, sources.json
 
-`figures/latest` links to the newest folder. Nothing is written before everything has been drawn.
+`figures/latest` is the newest folder. Nothing is written before everything has been drawn.
 Only the folder's name contains a date, so the same runs and file give the same bytes.
 """
 
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
+from shutil import copytree, rmtree
 from typing import Any
 from warnings import warn
 
@@ -24,6 +26,7 @@ from flame.figures.families import Family
 from flame.figures.scene import Picture, Scene, Style, StyledArm
 from flame.figures.spec import Figs
 from flame.folders import make_dated_folder
+from flame.system.durable import move
 from flame.system.quoting import markdown_cell
 from flame.telemetry.origin import Shown, compare_shown
 from flame.telemetry.reported import list_runs, old_tunings
@@ -182,7 +185,23 @@ def _sources(cast: ArmSet, wanted: Choice) -> dict[str, Any]:
 
 
 def _point(link: Path, folder: Path) -> None:
-    """Make `latest` link to the new folder."""
+    """Make `latest` link to the new folder, or be a copy of it where links can't be made."""
     fresh = link.with_name(f".{LATEST}.{folder.name}")
-    fresh.symlink_to(folder.name)
-    fresh.replace(link)
+    try:
+        fresh.symlink_to(folder.name, target_is_directory=True)
+        fresh.lstat()  # Wine reports success, and makes none
+    except OSError:  # exFAT has no links, and an ordinary account of Windows may make none
+        copytree(folder, fresh)
+    if fresh.is_symlink():
+        with suppress(OSError):  # Windows can't replace a link to a folder
+            fresh.replace(link)
+            return
+    try:
+        if link.is_symlink():
+            link.unlink()
+        elif (link / "sources.json").exists():  # any other folder of that name is the user's
+            rmtree(link)
+        move(fresh, link)
+    except OSError as error:  # on Windows, a viewer may hold a figure
+        (Path.unlink if fresh.is_symlink() else rmtree)(fresh)
+        warn(f"`{link}` can't be replaced: {error.strerror}; see `{folder}`", stacklevel=2)

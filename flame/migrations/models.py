@@ -3,11 +3,13 @@
 from hashlib import blake2b, file_digest
 from pathlib import Path
 
+from flame.folders import in_order
+
 
 def first_digest(folder: Path) -> str:
     """Return the digest that version 0.1 gave the model in a folder."""
     hasher = blake2b(digest_size=16)
-    for path in sorted(folder.iterdir()):
+    for path in in_order(folder.iterdir()):
         if path.suffix in (".safetensors", ".bin", ".json", ".txt", ".model"):
             with path.open("rb") as file:
                 hasher.update(f"{path.name} {file_digest(file, 'sha256').hexdigest()}\n".encode())

@@ -14,6 +14,7 @@ import orjson
 from flame.portal.alerts import Event
 from flame.portal.history import History
 from flame.portal.records import Record
+from flame.system.durable import move
 from flame.telemetry.rundir import RunDir
 
 MOST_BYTES = 32 << 20
@@ -75,7 +76,7 @@ class NodeLog:
         if self._size + len(line) > self._most and self._lines:
             self._dropped += self._older_lines
             self._older_lines = self._lines
-            self._file.replace(self._older)
+            move(self._file, self._older)
             self._begin()
             if self._dropped:
                 self._append(orjson.dumps(_dropped_event(record, self._dropped)) + b"\n")

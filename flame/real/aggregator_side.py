@@ -7,7 +7,6 @@ answered, and detects silent workers.
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
-from time import monotonic_ns
 from typing import Any
 
 from flame.core.effects import Stop
@@ -56,6 +55,7 @@ from flame.roles.aggregator import Aggregator
 from flame.roles.inbox import UPDATE
 from flame.roles.stuck import stuck_table
 from flame.runtime.books.client_models import ClientModelFiles
+from flame.system.clocks import monotonic_ns
 from flame.telemetry.records import AggEval, AggRound, Fault, Lateness, Peer
 
 SHOWN_TRAINERS = 5

@@ -9,8 +9,6 @@ from pathlib import Path
 
 import psutil
 
-from flame.system.posix import resource
-
 MEMBERSHIP, GROUPS = Path("/proc/self/cgroup"), Path("/sys/fs/cgroup")
 MEMORY_FILES = (
     ("memory.max", "memory.current", ""),
@@ -36,10 +34,8 @@ def usable_cores() -> int:
                 text = " ".join((group / name).read_text() for name in names)
                 quota, period = map(int, text.split())
                 found.append(ceil(quota / period))
-    with suppress(KeyError, ValueError):  # not every cluster enforces what it grants
-        found.append(int(os.environ["SLURM_CPUS_ON_NODE"]))
-    with suppress(KeyError, ValueError):
-        found.append(int(os.environ[CORES]))
+    # Not every cluster enforces what it grants.
+    found += map(_variable, ("SLURM_CPUS_ON_NODE", "SLURM_CPUS_PER_TASK", CORES))
     return min(count for count in found if count > 0)
 
 
@@ -51,11 +47,32 @@ def available_memory() -> int:
             with suppress(OSError, ValueError):
                 left = int((group / limit).read_text()) - int((group / used).read_text())
                 found.append(max(0, left + _cached(group, prefix)))
+    if granted := _granted_memory():
+        found.append(max(0, granted - psutil.Process().memory_info().rss))
     return min(found)
+
+
+def _granted_memory() -> int:
+    """Return the bytes of this task of a SLURM job, by its share of the cores; 0 for no limit."""
+    on_node = _variable("SLURM_CPUS_ON_NODE") or _variable("SLURM_CPUS_PER_TASK") or 1
+    own = min(on_node, _variable("SLURM_CPUS_PER_TASK") or on_node)
+    megabytes = _variable("SLURM_MEM_PER_NODE") or _variable("SLURM_MEM_PER_CPU") * on_node
+    is_one_of_several = _variable("SLURM_STEP_NUM_TASKS") > 1
+    return (megabytes * own // on_node if is_one_of_several else megabytes) << 20
+
+
+def _variable(name: str) -> int:
+    """Return the count in a variable of the environment; 0 if it has none."""
+    text = os.environ.get(name, "").strip()
+    return int(text) if text.isdecimal() else 0
 
 
 def peak_memory() -> int:
     """Return the most bytes that this process has had in RAM."""
+    if sys.platform == "win32":
+        return int(psutil.Process().memory_info().peak_wset)
+    import resource
+
     unit = 1 if sys.platform == "darwin" else 1024
     return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * unit
 

@@ -7,25 +7,45 @@ The tests imitate a loss of power by emptying files; no power was cut.
 """
 
 import os
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
+from filecmp import cmp
 from pathlib import Path
+from time import monotonic, sleep
 from uuid import uuid4
+
+BUSY_S = 10.0 if sys.platform == "win32" else 0.0
+"""How long to wait for a reader or a virus scanner, since Windows can't replace an open file."""
+RETRY_S = 0.05
 
 
 def sync(path: Path) -> None:
     """Wait until a file, or the names in a folder, are on the disk."""
-    descriptor = os.open(path, os.O_RDONLY)
+    descriptor = os.open(path, os.O_RDWR if sys.platform == "win32" else os.O_RDONLY)
     try:
         os.fsync(descriptor)
     finally:
         os.close(descriptor)
 
 
+def move(source: Path, target: Path) -> None:
+    """Rename a file or a folder. A file replaces the target in one step."""
+    until = monotonic() + BUSY_S
+    while monotonic() < until:
+        with suppress(PermissionError):
+            return os.replace(source, target)
+        with suppress(OSError):  # another process has filled the same cache, and keeps it mapped
+            if cmp(source, target, shallow=False):
+                return source.unlink()
+        sleep(RETRY_S)
+    return os.replace(source, target)
+
+
 def move_durably(aside: Path, path: Path) -> None:
     """Give a file that was written under another name its own."""
     sync(aside)
-    aside.replace(path)
+    move(aside, path)
     with suppress(OSError):  # some file systems can't sync a folder
         sync(path.parent)
 
@@ -45,6 +65,6 @@ def replacing(path: Path) -> Iterator[Path]:
     temporary = path.with_name(f"{path.name}.{uuid4().hex}.tmp")
     try:
         yield temporary
-        os.replace(temporary, path)
+        move(temporary, path)
     finally:
         temporary.unlink(missing_ok=True)

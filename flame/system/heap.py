@@ -10,11 +10,13 @@ keep growing. glibc's own limit applies only to the top of the heap, and `Trimme
 
 import ctypes
 import gc
+import sys
 from math import inf
 from time import monotonic
 
 import psutil
 
+_LIBC = ctypes.CDLL(None) if sys.platform == "linux" else None
 M_TRIM_THRESHOLD, M_MMAP_THRESHOLD = -1, -3
 """Parameters of glibc's `mallopt` (malloc.h)."""
 LARGEST = 32 << 20
@@ -29,7 +31,7 @@ LOOK_EVERY_S = 5.0
 
 def keep_freed_memory(kept: int = KEPT) -> None:
     """Keep so many bytes from now on. Nothing happens where the C library has no `mallopt`."""
-    mallopt = getattr(ctypes.CDLL(None), "mallopt", None)
+    mallopt = getattr(_LIBC, "mallopt", None)
     if mallopt is not None:
         mallopt(M_MMAP_THRESHOLD, LARGEST)
         mallopt(M_TRIM_THRESHOLD, kept)
@@ -51,7 +53,7 @@ class Trimmer:
             return
         self._next_look = monotonic() + LOOK_EVERY_S
         if _resident_bytes() > self._limit:
-            if malloc_trim := getattr(ctypes.CDLL(None), "malloc_trim", None):
+            if malloc_trim := getattr(_LIBC, "malloc_trim", None):
                 malloc_trim(ctypes.c_size_t(0))
             self._limit = _resident_bytes() + KEPT
 

@@ -2,6 +2,8 @@
 
 import re
 import shlex
+import sys
+from collections.abc import Iterable
 from pathlib import Path
 
 NAME_BYTES = 80
@@ -11,7 +13,20 @@ NAME_BYTES = 80
 def shell_word(value: Path | str) -> str:
     """Return a path as one argument of a printed command."""
     text = str(value)
-    return shlex.quote(f"./{text}" if text.startswith("-") else text)
+    return shell_line([f"./{text}" if text.startswith("-") else text])
+
+
+def shell_line(words: Iterable[str]) -> str:
+    """Return a command as it is typed in this system's shell."""
+    return " ".join(map(_for_windows if sys.platform == "win32" else shlex.quote, words))
+
+
+def _for_windows(word: str) -> str:
+    """Double quotes are the only ones that both cmd and PowerShell know."""
+    if re.fullmatch(r"[\w+=:./\\-]+", word):
+        return word
+    escaped = re.sub(r'(\\+)(?="|$)', r"\1\1", word).replace('"', '""')
+    return f'"{escaped}"'
 
 
 def name_part(text: str) -> str:

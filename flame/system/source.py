@@ -7,6 +7,7 @@ from hashlib import blake2b
 from pathlib import Path
 
 import flame
+from flame.system.machine import changed_ns
 
 PATTERNS = ("**/*.py", "**/*.c", "hardware/devices/*.yaml")
 """The code, and the devices whose prices it reads."""
@@ -47,7 +48,7 @@ def _note_state(change_times: tuple[int | None, ...]) -> None:
 
 def _change_time(file: str) -> int | None:
     try:
-        return os.stat(f"{ROOT}{file.removeprefix('flame')}").st_ctime_ns
+        return changed_ns(os.stat(f"{ROOT}{file.removeprefix('flame')}"))
     except OSError:
         return None
 

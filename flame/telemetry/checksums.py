@@ -13,6 +13,7 @@ from zlib import crc32
 import orjson
 
 from flame.errors import TelemetryError
+from flame.system.durable import move
 
 NAME = "checksums.json"
 FILES = (
@@ -68,7 +69,7 @@ def intact(run: Path, pattern: str) -> list[Path]:
         return found
     expected = {name: each for name, each in recorded.items() if _matches(name, pattern)}
     for path in found:
-        name, status = str(path.relative_to(run)), path.stat()
+        name, status = path.relative_to(run).as_posix(), path.stat()
         size, checksum = expected.pop(name, (None, None))
         if size is None:
             continue
@@ -106,7 +107,9 @@ def _worker(path: Path) -> str:
 
 
 def _measure(run: Path, files: list[Path]) -> dict[str, tuple[int, int]]:
-    return {str(path.relative_to(run)): (path.stat().st_size, _checksum(path)) for path in files}
+    return {
+        path.relative_to(run).as_posix(): (path.stat().st_size, _checksum(path)) for path in files
+    }
 
 
 def _write(run: Path, name: str, files: list[Path]) -> None:
@@ -114,7 +117,7 @@ def _write(run: Path, name: str, files: list[Path]) -> None:
     aside = run / f"{name}.part"
     own = crc32(orjson.dumps(stored))
     aside.write_bytes(orjson.dumps({"crc32": own, "files": stored}, option=orjson.OPT_INDENT_2))
-    aside.replace(run / name)
+    move(aside, run / name)
 
 
 @lru_cache(4096)

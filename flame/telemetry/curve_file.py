@@ -14,6 +14,7 @@ from pydantic import TypeAdapter, ValidationError
 
 from flame.data.files import MEASURED_BYTES, read_bytes
 from flame.errors import ConfigError
+from flame.folders import in_order
 from flame.telemetry.reader import Telemetry
 from flame.telemetry.rundir import RunDir, RunDirError, Verdict
 
@@ -88,7 +89,7 @@ def run_at(path: Path) -> RunDir:
 
 def curve_files_in(folder: Path) -> list[Path]:
     """Return the curve files in a folder, but none whose run lies beside it."""
-    files = sorted(folder.glob(f"*{SUFFIX}"))
+    files = in_order(folder.glob(f"*{SUFFIX}"))
     return [file for file in files if not (folder / file.name.removesuffix(SUFFIX)).is_dir()]
 
 

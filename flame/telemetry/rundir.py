@@ -37,9 +37,11 @@ from flame.config.fleet.devices import profiles
 from flame.config.plug_in_code import as_released, keep_values
 from flame.core.messages import AGGREGATOR
 from flame.errors import ConfigError, TelemetryError
+from flame.folders import in_order
 from flame.migrations import fingerprints
 from flame.migrations.corrections import with_stored_tf32
 from flame.migrations.settings import stored_condition
+from flame.system.machine import user_id
 from flame.system.quoting import name_part, shell_word
 from flame.telemetry.checksums import intact
 from flame.telemetry.reader import Telemetry
@@ -436,7 +438,7 @@ def is_run(path: Path) -> bool:
 
 def named_like_runs(folder: Path) -> list[Path]:
     """Return the directories in a folder that have the name of a run, oldest first."""
-    paths = sorted(folder.iterdir()) if folder.is_dir() else []
+    paths = in_order(folder.iterdir()) if folder.is_dir() else []
     return [path for path in paths if RunName.parse(path.name) and path.is_dir()]
 
 
@@ -485,7 +487,7 @@ def pair_up(runs: list[RunDir]) -> list[RunPair]:
 
 
 def _is_anothers(file: Path) -> bool:
-    return os.path.isfile(file) and file.stat().st_uid != os.getuid()
+    return os.path.isfile(file) and user_id() not in (None, file.stat().st_uid)
 
 
 def _twins_beside(runs: list[RunDir]) -> dict[str | None, RunDir]:

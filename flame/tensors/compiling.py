@@ -3,7 +3,6 @@
 import ctypes
 import logging
 import os
-import platform
 import shlex
 import subprocess
 from collections.abc import Mapping, Sequence
@@ -14,6 +13,8 @@ from tempfile import TemporaryDirectory
 from typing import Any
 
 from flame.folders import state_folder
+from flame.system.durable import sync
+from flame.system.machine import check_compiler, native_target
 
 FLAGS = ("-std=c99", "-O3", "-march=native", "-shared", "-fPIC")
 COMPILE_S = 60.0
@@ -34,10 +35,8 @@ def compiled_library(source: Path, signatures: Mapping[str, Sequence[Any]]) -> c
 
 def _load(source: Path) -> ctypes.CDLL:
     command = [*shlex.split(os.environ.get("CC") or "cc"), *FLAGS]
-    if platform.system() == "Darwin" and command[0] == "cc":
-        # Without the developer tools this fails quietly, while `cc` would offer to install them.
-        subprocess.run(["xcode-select", "-p"], capture_output=True, timeout=COMPILE_S, check=True)
-    recipe = repr((command, platform.system(), _processor(), source.read_bytes()))
+    check_compiler(command[0])
+    recipe = repr((command, native_target(), source.read_bytes()))
     name = f"{source.stem}-{blake2b(recipe.encode(), digest_size=8).hexdigest()}.so"
     with suppress(OSError, RuntimeError):  # the folder can't be written, or there is no home
         kept = state_folder() / "compiled" / name
@@ -51,15 +50,6 @@ def _load(source: Path) -> ctypes.CDLL:
         return ctypes.CDLL(str(_compile(command, source, Path(aside, name))))
 
 
-def _processor() -> str:
-    """Hosts with different processors may share the state folder."""
-    with suppress(OSError), open("/proc/cpuinfo", encoding="utf-8", errors="replace") as lines:
-        for line in lines:
-            if line.startswith(("flags", "Features")):
-                return line
-    return platform.node()
-
-
 def _compile(command: list[str], source: Path, target: Path) -> Path:
     subprocess.run(
         [*command, str(source), "-o", str(target)],
@@ -68,6 +58,5 @@ def _compile(command: list[str], source: Path, target: Path) -> Path:
         timeout=COMPILE_S,
         check=True,
     )
-    with target.open("rb") as file:  # loading a library that a crash has cut short kills a process
-        os.fsync(file.fileno())
+    sync(target)  # loading a library that a crash has cut short kills a process
     return target

@@ -49,9 +49,9 @@ def write_code(run: Path, code: Code) -> None:
     index: dict[str, Any] = {
         "sources": code.sources,
         "run": str(run.resolve()),
-        "project": str(Path.cwd()),
+        "project": Path.cwd().as_posix(),
         "modules": {
-            name: {"path": str(module.path), "digest": module.digest}
+            name: {"path": module.path.as_posix(), "digest": module.digest}
             for name, module in code.modules.items()
         },
     }
@@ -59,9 +59,9 @@ def write_code(run: Path, code: Code) -> None:
         write_durably(folder / "cells.txt", "\n\n".join(cells.texts.values()).encode())
         index["cells"] = {"digest": cells.digest, "python": cells.python, "texts": cells.texts}
         if cells.arrays:
-            index["cells"]["arrays"] = [*map(str, cells.arrays)]
+            index["cells"]["arrays"] = [*map(Path.as_posix, cells.arrays)]
         if (outside := store_if_large(memoryview(cells.pickled))) is not None:
-            index["cells"]["pickle"] = str(outside)
+            index["cells"]["pickle"] = outside.as_posix()
         else:
             write_durably(folder / CELLS, cells.pickled)
     if values := _values_as_json(code):
@@ -88,7 +88,7 @@ def read_code(run: Path) -> Code | None:
 
 
 def _read_module(run: Path, name: str, index: dict[str, Any]) -> Module:
-    if "/" in name or not all(name.split(".")):
+    if Path(name).name != name or not all(name.split(".")):
         raise KeyError(name)
     entry = index["modules"][name]
     path = Path(entry["path"])

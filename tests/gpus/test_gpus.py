@@ -255,7 +255,7 @@ def test_the_fork_server_imports_nothing_that_asks_for_a_gpu(has_gpu, monkeypatc
 
 
 def test_a_mac_forks_nothing(monkeypatch):
-    monkeypatch.setattr(executors, "sys", SimpleNamespace(platform="darwin"))
+    monkeypatch.setattr("flame.system.processes.CAN_FORK", False)
     assert executors.fork_server().get_start_method() == "spawn"
 
 

@@ -18,7 +18,7 @@ from flame.analysis.learned import LearningRun
 from flame.cli import app
 from flame.errors import ConfigError
 from flame.launch.results.live import detached, trackers
-from flame.system.posix import try_lock
+from flame.system.locks import try_lock
 from flame.telemetry.rundir import RunDir
 from tests.waiting import COMMAND_S
 

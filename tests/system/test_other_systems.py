@@ -1,25 +1,15 @@
 """What flame does on systems that the tests can only imitate."""
 
-import importlib
 import subprocess
 import sys
 
-import pytest
-
 from flame.runtime.compute import host
-from tests.refusals import assert_refused
-
-
-@pytest.mark.parametrize("missing", ["fcntl", "resource"])
-def test_windows_is_sent_to_wsl(monkeypatch, missing):
-    monkeypatch.setitem(sys.modules, missing, None)
-    monkeypatch.delitem(sys.modules, "flame.system.posix", raising=False)
-    assert_refused(lambda: importlib.import_module("flame.system.posix"), "WSL")
+from flame.system import machine
 
 
 def test_an_arm_processor_has_a_name(monkeypatch, tmp_path):
     (info := tmp_path / "cpuinfo").write_text("CPU implementer\t: 0x41\nCPU part\t: 0xd0b\n\n" * 2)
-    monkeypatch.setattr(host, "CPU_INFO", info)
+    monkeypatch.setattr(machine, "CPU_INFO", info)
     monkeypatch.setattr(sys, "platform", "linux")
     assert host.processor.__wrapped__().startswith("CPU implementer 0x41, CPU part 0xd0b (")
 

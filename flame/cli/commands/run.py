@@ -1,6 +1,5 @@
 """`flame run` and `flame resume`."""
 
-import shlex
 from contextlib import nullcontext
 from pathlib import Path
 from typing import Annotated, Literal
@@ -19,6 +18,7 @@ from flame.cli.options import (
     panel,
     trust_if_asked,
 )
+from flame.system.quoting import shell_line
 
 _usual = panel("Options")  # typer shows this panel first
 _real, _sim = panel("Real runs"), panel("Simulations")
@@ -217,7 +217,7 @@ def run(
 def _going_on(context: typer.Context) -> str:
     """Return the command that continues this one."""
     words = [word for word in context.meta[TYPED] if word != "--resume"]
-    return shlex.join(["flame", *words, "--resume"])
+    return shell_line(["flame", *words, "--resume"])
 
 
 def given_parameters(context: typer.Context) -> set[str]:

@@ -24,6 +24,7 @@ from flame.errors import ConfigError
 from flame.launch.folder.listing import run_paths, verdict_of
 from flame.launch.folder.stop import find_run
 from flame.portal.page import Theme
+from flame.system.processes import LOW_PRIORITY, apart_from_terminal
 from flame.telemetry.rundir import RunDir, is_run, pair_up, survey
 
 PAUSE_S = 0.5
@@ -150,17 +151,18 @@ def beside(runs: Path, err: Console) -> Iterator[None]:
     """Serve the portal from a process of its own, and on a terminal until Ctrl-C after the run."""
     words = ("portal", "--runs", str(runs), "--port", "0", "--newest")
     command = [sys.executable, "-m", "flame.cli", *words]
-    process = Popen(command, start_new_session=True, stderr=PIPE, text=True)
+    process = Popen(command, stderr=PIPE, text=True, **apart_from_terminal())
     assert process.stderr is not None
     err.print(process.stderr.readline().strip(), soft_wrap=True)
     Thread(target=copyfileobj, args=(process.stderr, sys.stderr), daemon=True).start()
-    psutil.Process(process.pid).nice(10)  # the run comes first
+    psutil.Process(process.pid).nice(LOW_PRIORITY)  # the run comes first
     try:
         yield
         if sys.stdin.isatty() and process.poll() is None:
             err.print("The portal is still open. Ctrl-C ends it.")
             with suppress(KeyboardInterrupt):
-                process.wait()
+                while process.poll() is None:  # on Windows, Ctrl-C doesn't interrupt `wait`
+                    sleep(0.2)
     finally:
         process.terminate()
         process.wait()

@@ -7,6 +7,7 @@ The order of rows and splits decides each client's samples, and so must never ch
 it is that of the `datasets` library.
 """
 
+import os
 import posixpath
 from glob import iglob
 from pathlib import Path, PurePosixPath
@@ -20,6 +21,7 @@ from flame.data.pictures import OF_SYSTEMS, pictures_in
 from flame.data.splits import WORDS, split_named
 from flame.data.tables import Table, read_columns
 from flame.errors import ConfigError
+from flame.folders import in_order
 
 METADATA = ("metadata.csv", "metadata.jsonl")
 FILE, SPLIT = "/file", "/split"
@@ -30,7 +32,7 @@ NO_VALUE = ("", "NA", "N/A", "n/a", "#N/A", "#NA", "<NA>", "NaN", "nan", "NULL",
 
 def names_in(folder: Path) -> list[str]:
     """Unlike `rglob`, this skips hidden folders, such as that of flame's decoded images."""
-    names = iglob("**", root_dir=folder, recursive=True)
+    names = (each.replace(os.sep, "/") for each in iglob("**", root_dir=folder, recursive=True))
     return sorted(each for each in names if {*each.split("/")}.isdisjoint(OF_SYSTEMS))
 
 
@@ -150,7 +152,7 @@ def _with_files(path: Path, image: str | None, say: Say) -> tuple[Table, str]:
 
 
 def _visible_in(folder: Path) -> list[Path]:
-    return sorted(each for each in folder.glob("[!.]*") if each.name not in OF_SYSTEMS)
+    return in_order(each for each in folder.glob("[!.]*") if each.name not in OF_SYSTEMS)
 
 
 def _has_folders(folder: Path) -> bool:

@@ -14,6 +14,7 @@ from pathlib import Path
 from time import monotonic, sleep
 
 from flame.launch.folder.signals import on_signals
+from flame.system.durable import move
 
 FILE = "stop"
 LOOK_S = 0.25
@@ -106,13 +107,13 @@ def keeping_signals() -> Iterator[None]:
 def request_stop(run: Path, why: str) -> None:
     """Ask a run to end. Its launcher notices within LOOK_S."""
     aside = run / f"{FILE}.part"
-    aside.write_text(why)
-    aside.replace(run / FILE)
+    aside.write_text(why, encoding="utf-8")
+    move(aside, run / FILE)
 
 
 def read_request(run: Path) -> str | None:
     """Return the reason in the stop file; None if there is none."""
     try:
-        return (run / FILE).read_text(errors="replace") or "asked to stop"
+        return (run / FILE).read_text("utf-8", "replace") or "asked to stop"
     except OSError:
         return None

@@ -2,7 +2,6 @@
 
 import os
 import pickle
-import signal
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, suppress
@@ -20,6 +19,7 @@ from flame.runtime.compute.executors import enter_process, fork_server, without_
 from flame.runtime.compute.learner import device_for
 from flame.runtime.compute.pool_process import END_S
 from flame.system.allocation import CORES, usable_cores
+from flame.system.processes import block_ctrl_c
 from flame.user_code.values import ValuesWarning
 
 MakeUi = Callable[[Callable[[Report], None]], Ui]
@@ -106,7 +106,7 @@ def _main(job: bytes, relay: MakeUi, environment: dict[str, str], pipe: Connecti
             pipe.send(message)
 
     # The launcher passes Ctrl-C on. A real run that also got it itself would count it twice.
-    signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGINT])
+    block_ctrl_c()
     enter_process(environment)
     simplefilter("error", ValuesWarning)
     try:

@@ -48,7 +48,7 @@ def _pieces(run: Path) -> Iterator[Piece]:
     for path in (run, *sorted(run.rglob("*"))):
         if path.is_relative_to(run / SPILLED):
             continue
-        name = str(path.relative_to(run.parent))
+        name = path.relative_to(run.parent).as_posix()
         if path.is_dir():
             yield Piece(name, None)
         elif path.is_file() and path != run / LOCK:

@@ -6,7 +6,6 @@ exits when the process that started it does, and can be restarted on the same po
 broker remembers nothing, so clients subscribe and announce themselves again.
 """
 
-import os
 import shutil
 import socket
 import subprocess
@@ -23,6 +22,8 @@ from flame.config.condition import Limits
 from flame.real.transport.access import ANONYMOUS, Access
 from flame.real.transport.mqtt import MAX_RETAINED
 from flame.real.transport.probe import probe
+from flame.system.machine import user_id
+from flame.system.processes import apart_from_terminal, terminate
 
 LOOPBACK = "127.0.0.1"
 STOP_GRACE_S = 3.0
@@ -152,7 +153,7 @@ def mosquitto_configuration(port: int, limits: Limits) -> str:
         "log_dest stderr",
         *(f"log_type {kind}" for kind in ("error", "warning", "notice")),
     ]
-    if os.geteuid() == 0:
+    if user_id() == 0:
         lines.append("user root")
     return "\n".join(lines) + "\n"
 
@@ -208,7 +209,8 @@ class PrivateBroker:
             return
         with suppress(OSError):
             process.stdin.close()  # type: ignore[union-attr]
-        process.terminate()
+        if process.poll() is None:
+            terminate(process.pid)
         try:
             process.wait(STOP_GRACE_S)
         except subprocess.TimeoutExpired:
@@ -226,9 +228,10 @@ class PrivateBroker:
     def _spawn(self, port: int) -> None:
         self.folder.mkdir(parents=True, exist_ok=True)
         command = self.command(port)
+        apart = {} if self.group is None else apart_from_terminal(self.group)
         with self.log.open("ab") as log:
             self._process = subprocess.Popen(
-                command, stdin=subprocess.PIPE, stdout=log, stderr=log, process_group=self.group
+                command, stdin=subprocess.PIPE, stdout=log, stderr=log, **apart
             )
 
     def _answers(self, port: int, deadline: float) -> bool:
@@ -273,11 +276,8 @@ def _free_port() -> int:
 
 
 def _is_free(port: int) -> bool:
-    with socket.socket() as trial:
-        trial.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        with suppress(OSError):
-            trial.bind((LOOPBACK, port))
-            return True
+    with suppress(OSError), socket.create_server((LOOPBACK, port)):
+        return True
     return False
 
 

@@ -8,7 +8,6 @@ itself is killed, the kernel kills the program (Linux). Signals are passed on to
 its exit code is returned.
 """
 
-import ctypes
 import os
 import signal
 import subprocess
@@ -17,13 +16,14 @@ import threading
 from contextlib import suppress
 from types import FrameType
 
+from flame.system.processes import dying_with_parent
+
 GRACE_S = 3.0
-_PR_SET_PDEATHSIG = 1
 
 
 def main(command: list[str]) -> int:
     """Run `command` and return its exit code."""
-    child = subprocess.Popen(command, stdin=subprocess.DEVNULL, preexec_fn=_die_with_parent)  # noqa: PLW1509
+    child = subprocess.Popen(command, stdin=subprocess.DEVNULL, **dying_with_parent())
 
     def pass_on(number: int, frame: FrameType | None) -> None:
         child.send_signal(number)
@@ -32,11 +32,6 @@ def main(command: list[str]) -> int:
         signal.signal(number, pass_on)
     threading.Thread(target=_end_with_stdin, args=(child,), daemon=True).start()
     return child.wait()
-
-
-def _die_with_parent() -> None:
-    with suppress(AttributeError, OSError):
-        ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
 
 
 def _end_with_stdin(child: subprocess.Popen[bytes]) -> None:

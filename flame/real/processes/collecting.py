@@ -19,6 +19,7 @@ from flame.real.copying import Copy, Source
 from flame.real.processes.channel import Channel
 from flame.real.processes.hosting import Spec
 from flame.runtime.books.blobs import Blobs
+from flame.system.durable import move
 from flame.telemetry.checksums import checksums_of, write_checksums_of
 from flame.telemetry.replays import CorruptFile
 
@@ -52,7 +53,7 @@ def missing_records(run: Path, worker: str, aside: Path, has_blobs: bool) -> Ite
             raise ValueError(f"it offers {name[:80]!r}, which isn't one of its files")
     yield (different := [name for name in files if here.get(name) != files[name]])
     for name in different:
-        (aside / name).replace(run / name)
+        move(aside / name, run / name)
     if changed := files.items() - checksums_of(worker, run).items():
         raise ValueError(f"`{min(changed)[0]}` has changed on its way")
     named, blobs = set[str](), Blobs(run / "blobs")

@@ -4,11 +4,8 @@ A run has one process group. Processes are started from a fork server that has l
 start within seconds and share its memory. At the end the group gets TERM, and KILL after a pause.
 """
 
-import os
-import signal
 from collections.abc import Callable
 from dataclasses import dataclass, replace
-from multiprocessing.connection import Connection
 from multiprocessing.process import BaseProcess
 from time import monotonic, sleep
 from typing import Any
@@ -20,6 +17,7 @@ from flame.real.processes.mains import aggregator_main, worker_main
 from flame.real.transport.seal import write_key
 from flame.real.transport.session import incarnation_of
 from flame.runtime.compute.executors import fork_server, without_main
+from flame.system.processes import PipeEnd, end_group, is_group_alive
 
 GRACE_S = 3.0
 FOUND_WAIT_S = 60.0
@@ -42,7 +40,7 @@ class Child:
     name: str
     nodes: list[str]
     process: BaseProcess
-    pipe: Connection
+    pipe: PipeEnd
     life: int = 0
     respawns: int = 0
     ready: bool = False
@@ -61,7 +59,7 @@ class Child:
             return
 
 
-def _has_group(pipe: Connection) -> bool:
+def _has_group(pipe: PipeEnd) -> bool:
     """Whether the first process has created the process group, which the others join."""
     try:
         return pipe.poll(FOUND_WAIT_S) and isinstance(pipe.recv(), Founded)
@@ -157,10 +155,10 @@ class Fleet:
     def tear_down(self) -> None:
         """End all processes: TERM, then KILL."""
         names = list(self.children)
-        for signum in (signal.SIGTERM, signal.SIGKILL):
-            if not self.join(names, 0.0) and not self._group_alive():
+        for kill in (False, True):
+            if not self.join(names, 0.0) and not is_group_alive(self.group):
                 break
-            self._signal_group(signum)
+            end_group(self.group, kill=kill)
             self.join(names, GRACE_S)
         for child in self.children.values():
             child.pipe.close()
@@ -168,19 +166,5 @@ class Fleet:
 
     def _wait_gone(self) -> None:
         until = monotonic() + GRACE_S
-        while self._group_alive() and monotonic() < until:
+        while is_group_alive(self.group) and monotonic() < until:
             sleep(0.02)
-
-    def _group_alive(self) -> bool:
-        try:
-            os.killpg(self._spec.group, 0)
-        except (ProcessLookupError, PermissionError):
-            return False
-        return self._spec.group != 0
-
-    def _signal_group(self, signum: int) -> None:
-        try:
-            if self._spec.group:
-                os.killpg(self._spec.group, signum)
-        except ProcessLookupError:
-            return

@@ -1,20 +1,23 @@
 """Decides which code a worker on another host runs for the user's classes.
 
-It runs its own files, if its owner has allowed their classes and they equal the run's. Only with
-`--trust-code` does it take the run's copy, which travels sealed like the initial weights.
+It runs its own files, if they equal the run's, and if their classes belong to a shipped baseline or
+its owner has allowed them. Only with `--trust-code` does it take the run's copy, which travels
+sealed like the initial weights.
 """
 
 from collections.abc import Callable, Collection, Mapping, Sequence
+from importlib import import_module
 from pathlib import Path
 
 from pydantic import TypeAdapter
 
+from flame.config.baselines import shipped_baselines
 from flame.errors import ConfigError
 from flame.system.quoting import shell_word
 from flame.user_code.code import Code, add_to_path, module_of
 from flame.user_code.modules import Module, read_modules
 
-_PACKED = TypeAdapter(tuple[dict[str, str], dict[str, tuple[Path, str]]])
+_PACKED = TypeAdapter(tuple[dict[str, str], dict[str, tuple[str, str]]])
 """The digests of the plug-ins; and path and bytes of each module, one character for a byte."""
 
 
@@ -34,7 +37,8 @@ def choose_code(
     Raises ConfigError.
     """
     if fetch is None:
-        _check_allowed(run, classes, allowed)
+        _check_allowed(run, classes, {*allowed, *_shipped_methods()})
+    import_module("flame.examples")  # in a checkout, only this tells where its modules are
     differences = _differences(classes, digests)
     if not differences:
         return Code()
@@ -44,6 +48,13 @@ def choose_code(
         f"the code of {', '.join(classes)} isn't the same on both hosts: {'; '.join(differences)}",
         "copy the launcher's files to the worker's folder, or start the worker with `--trust-code`",
     )
+
+
+def _shipped_methods() -> list[str]:
+    """A checkout's registry can be edited, so only classes inside flame's package count."""
+    methods = (fields.get("method") for fields in shipped_baselines().values())
+    names = (each.get("type") if isinstance(each, dict) else each for each in methods)
+    return [name for name in map(str, names) if name.startswith("flame.examples.")]
 
 
 def _check_allowed(run: str, classes: Sequence[str], allowed: Collection[str]) -> None:
@@ -81,7 +92,7 @@ def pack_code(code: Code) -> bytes:
         path = Path(module.file)
         if module.path.is_relative_to(Path.cwd()):
             path = module.path.relative_to(Path.cwd())
-        modules[name] = path, module.source.decode("latin-1")
+        modules[name] = path.as_posix(), module.source.decode("latin-1")
     return _PACKED.dump_json((dict(code.sources), modules))
 
 

@@ -13,7 +13,7 @@ from flame.methods.algorithm.state import whole
 from flame.methods.algorithm.wire import frozen_among
 from flame.roles.accountant import Accountant
 from flame.runtime.books.spent import spent_metadata
-from flame.system.durable import move_durably
+from flame.system.durable import move, move_durably
 from flame.tasks.task import FROZEN, Facts
 from flame.telemetry.rundir import MOVED
 from flame.tensors import bags
@@ -37,7 +37,7 @@ def write_model(
     state = whole(state or {})
     if state:
         bags.write(run / f"{SERVER_STATE}.part", state)
-        (run / f"{SERVER_STATE}.part").replace(run / SERVER_STATE)
+        move(run / f"{SERVER_STATE}.part", run / SERVER_STATE)
     moved = norm(vector(weights["theta"]) - vector(facts.init["theta"]))
     (run / MOVED).write_bytes(orjson.dumps({"moved": moved}))
     aside = run / f"{NAME}.part"

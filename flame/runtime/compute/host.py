@@ -2,15 +2,13 @@
 
 import os
 import platform
-import subprocess
 import sys
-from contextlib import suppress
 from functools import cache
-from pathlib import Path
 
 import numpy as np
 
-CPU_INFO = Path("/proc/cpuinfo")
+from flame.system.machine import processor_name
+
 SWITCHES = (
     "ATEN_CPU_CAPABILITY",
     "DNNL_MAX_CPU_ISA",
@@ -27,23 +25,11 @@ SWITCHES = (
 @cache
 def processor(device: str = "cpu") -> str:
     """Return the name of the processor, and that of the GPU if `device` is one."""
-    name = f"{_model_name() or platform.processor()} ({platform.machine()})".lstrip()
+    name = f"{processor_name()} ({platform.machine()})".lstrip()
     torch = sys.modules.get("torch")
     if torch is not None and device.startswith("cuda") and torch.cuda.is_available():
         return f"{name}, {torch.cuda.get_device_name(device)}"
     return name
-
-
-def _model_name() -> str:
-    with suppress(OSError, subprocess.SubprocessError):
-        if sys.platform == "darwin":
-            command = ["/usr/sbin/sysctl", "-n", "machdep.cpu.brand_string"]
-            return subprocess.check_output(command, text=True, timeout=10).strip()
-        rows = [line.partition(":") for line in CPU_INFO.read_text().splitlines()]
-        first = {key.strip(): value.strip() for key, _, value in reversed(rows)}
-        of_arm = (f"{key} {first[key]}" for key in ("CPU implementer", "CPU part") if key in first)
-        return first.get("model name") or ", ".join(of_arm)
-    return ""
 
 
 def kernels() -> str:

@@ -15,7 +15,6 @@ import warnings
 from collections.abc import Callable, Sequence
 from concurrent.futures import BrokenExecutor
 from contextlib import suppress
-from multiprocessing import get_context
 from multiprocessing.connection import wait
 from time import monotonic
 from typing import Any
@@ -37,6 +36,7 @@ from flame.runtime.compute.learner import Learner
 from flame.runtime.compute.shares import EvaluateShare, attempt_share
 from flame.system.allocation import peak_memory
 from flame.system.heap import keep_freed_memory
+from flame.system.processes import start_context
 from flame.system.tracebacks import describe_error
 from flame.user_code.values import why_values_differ
 
@@ -62,7 +62,7 @@ class PoolProcess:
     def __init__(self, source: Learner | Make, patience: float) -> None:
         self._socket, theirs = socket.socketpair()
         self._socket.settimeout(patience)
-        context = get_context("fork") if isinstance(source, Learner) else fork_server()
+        context = start_context(from_server=False) if isinstance(source, Learner) else fork_server()
         # Loading it executes the user's modules, which need the environment first.
         sent = source if isinstance(source, Learner) else pickle_with_code(source)
         self._process = context.Process(target=_serve, args=(sent, theirs, dict(os.environ)))

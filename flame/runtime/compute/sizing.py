@@ -11,7 +11,6 @@ memory. Work of less than about 4 ms gets no pool. A fork needs Linux, no GPU, a
 data in memory and one thread. Other processes share only frozen weights above 64 MiB.
 """
 
-import sys
 from collections import Counter
 from collections.abc import Callable, Mapping
 from concurrent.futures import BrokenExecutor
@@ -30,6 +29,7 @@ from flame.runtime.compute.learner import Learner, device_for
 from flame.runtime.compute.pool import AHEAD_BYTES, Pool, Trial
 from flame.runtime.compute.pool_process import Make, PoolLacksValues
 from flame.system.allocation import available_memory, peak_memory, usable_cores
+from flame.system.processes import CAN_FORK
 from flame.tasks.device import free, gpus, list_devices, peak, release
 from flame.tasks.torch_mode import OUT_OF_MEMORY
 
@@ -72,7 +72,7 @@ def can_fork(condition: Condition, learner: Learner) -> bool:
     It can't use the threads of OpenMP or of a GPU, and would share the position in any file that a
     user's dataset or client has open.
     """
-    if sys.platform != "linux" or not learner.task.forks or condition.threads > 1:
+    if not CAN_FORK or not learner.task.forks or condition.threads > 1:
         return False
     return runs_own_code(condition.method) and learner.facts.device == "cpu" and not gpus()
 

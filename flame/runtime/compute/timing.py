@@ -6,7 +6,6 @@ Times are process time, medians over bins, after a warm-up.
 
 from collections.abc import Callable, Iterator, Sequence
 from statistics import median
-from time import process_time
 
 from flame.config.condition import Condition, Payloads
 from flame.core.compute import Work
@@ -16,6 +15,7 @@ from flame.methods.bins import OnBins
 from flame.methods.forward_gradient.estimators import ForwardAd
 from flame.methods.forward_gradient.perturb import MeanOf
 from flame.runtime.compute.learner import Learner
+from flame.system.clocks import process_time
 
 Row = tuple[int, str, float, float]
 """Number of probes, how they are computed, ms per step, ms per probe."""

@@ -14,12 +14,12 @@ from functools import cache
 from hashlib import blake2b
 from pathlib import Path
 from tempfile import NamedTemporaryFile
-from time import process_time
 
 import torch
 from torch.nn.functional import linear
 
 from flame.folders import state_folder
+from flame.system.clocks import process_time
 from flame.system.marks import cache_mark
 from flame.tasks.kernels.integers import INT16
 from flame.tasks.kernels.products import Product

@@ -12,19 +12,22 @@ import numpy as np
 import torch
 from torch import nn
 
-from flame.system.posix import fcntl
+from flame.system.locks import try_lock, unlock
+from flame.system.machine import mapped_files
 from flame.tasks.pytorch.nested import bytes_of, size_of
 
 SMALLEST_BASE, SMALLEST = 64 << 20, 128 << 10
 """Bytes of all frozen weights, and of one, from which they are shared."""
 ALIGNMENT = 64
 """Each weight keeps its address modulo this, on which the last bits of a product may depend."""
+WRITE_S = 600.0
+"""How long a process waits for the one that writes the file."""
 
 
 def share_frozen(module: nn.Module, folder: Path) -> None:
     """Map the frozen parameters from a file in `folder`. They stay if it can't be written."""
     frozen = [each for each in module.parameters() if _is_shareable(each)]
-    mapped = _mapped_files()  # transformers maps the checkpoint, unless it converts the weights
+    mapped = mapped_files()  # transformers maps the checkpoint, unless it converts the weights
     frozen = [each for each in frozen if not any(each.data_ptr() in part for part in mapped)]
     if size_of(frozen) < SMALLEST_BASE:
         return
@@ -35,13 +38,14 @@ def share_frozen(module: nn.Module, folder: Path) -> None:
     with suppress(OSError, ValueError):
         folder.mkdir(exist_ok=True)
         with (folder / "frozen").open("a+b") as file:
-            fcntl.flock(file, fcntl.LOCK_EX)
+            if not try_lock(file, WRITE_S):
+                return
             if not file.seek(0, 2):
                 for start, each in zip(starts, frozen, strict=True):
                     file.write(bytes(start - file.tell()))
                     file.write(bytes_of(each))
                 file.flush()
-            fcntl.flock(file, fcntl.LOCK_UN)  # the mapping would keep it
+            unlock(file)
             memory = np.frombuffer(mmap.mmap(file.fileno(), end, access=mmap.ACCESS_COPY), np.uint8)
         for start, each in zip(starts, frozen, strict=True):
             stored = torch.from_numpy(memory[start : start + each.nbytes])
@@ -57,10 +61,3 @@ def _is_shareable(weight: nn.Parameter) -> bool:
         and weight.is_contiguous()
         and weight.nbytes >= SMALLEST
     )
-
-
-def _mapped_files() -> list[range]:
-    """Return the addresses at which this process has files; none where the system doesn't say."""
-    maps = Path("/proc/self/maps")
-    rows = [line.split() for line in maps.read_bytes().splitlines()] if maps.exists() else []
-    return [range(*(int(at, 16) for at in row[0].split(b"-"))) for row in rows if row[4] != b"0"]

@@ -11,7 +11,7 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
-from fnmatch import fnmatch
+from fnmatch import fnmatchcase
 from functools import cached_property
 from hashlib import blake2b, file_digest
 from inspect import signature
@@ -23,6 +23,7 @@ from numpy.typing import NDArray
 
 from flame.data.downloads import FILES, NAME, VOCABULARY, cached_model, download_model
 from flame.errors import ConfigError
+from flame.folders import in_order
 from flame.tasks.text.data.token_ids import stored_ids
 
 if TYPE_CHECKING:
@@ -49,7 +50,7 @@ class Pretrained:
         """The contents of config.json. Raises ConfigError where it can't be read."""
         path = self.path / "config.json"
         try:
-            return dict(json.loads(path.read_text()))
+            return dict(json.loads(path.read_bytes()))
         except (OSError, ValueError, TypeError) as error:
             raise ConfigError(f"`{path}` can't be read: {error}", "copy the model again") from None
 
@@ -117,8 +118,8 @@ class Pretrained:
     def digest(self) -> str:
         """Hex blake2b-128 over `LOADING` and digests of weights, configuration and tokenizer."""
         hasher = blake2b(b"%d" % LOADING, digest_size=16)
-        for path in sorted(self.path.iterdir()):
-            if any(fnmatch(path.name, each) for each in (*FILES, "*.bin")):
+        for path in in_order(self.path.iterdir()):
+            if any(fnmatchcase(path.name, each) for each in (*FILES, "*.bin")):
                 hasher.update(f"{path.name} {_sha256(path)}\n".encode())
         return hasher.hexdigest()
 

@@ -66,7 +66,7 @@ def test_without_locks_the_heartbeat_keeps_a_run(unfinished, monkeypatch):
     def unsupported(*arguments):
         raise OSError(errno.ENOLCK, "No locks available")
 
-    monkeypatch.setattr(lease.fcntl, "flock", unsupported)
+    monkeypatch.setattr("flame.system.locks._lock", unsupported)
     monkeypatch.setattr(lease, "BEAT_S", 0.05)
     monkeypatch.setattr(lease, "time", lambda: time() + 3600)  # this host's clock is wrong
     with Lease(unfinished):

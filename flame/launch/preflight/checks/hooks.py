@@ -68,7 +68,7 @@ def hidden_functions(method: Method) -> Iterator[tuple[str, str]]:
         for base in kind.__mro__
         if is_built_in(base) and not issubclass(Policy, base)
         for name, value in vars(base).items()
-        if isfunction(value)
+        if isfunction(value) and not name.startswith("__")  # Python 3.14 adds `__annotate_func__`
     }
     for name in sorted(inherited):
         if not callable(getattr(method, name)):

@@ -20,6 +20,7 @@ from flame.launch.preflight.trial.notes import TrialNotes
 from flame.runtime.compute.learner import Learner, device_for
 from flame.runtime.compute.sizing import can_fork
 from flame.system.allocation import available_memory, cores, usable_cores
+from flame.system.machine import DRIVER
 from flame.tasks import gradients
 from flame.tasks.device import free, list_devices, release, visible
 from flame.tasks.task import PLAIN
@@ -30,7 +31,6 @@ LEARNER_BYTES = 300 << 20
 ROUTINES_BYTES = 400 << 20
 """What oneDNN compiles for fast kernels on texts of all lengths, as measured with DistilBERT."""
 BROKER_BYTES = 80 << 20
-DRIVER = Path("/proc/driver/nvidia/gpus")
 
 
 @dataclass(frozen=True, slots=True)

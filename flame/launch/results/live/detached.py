@@ -1,25 +1,28 @@
 """Runs a callback in a process of its own, where no crash, hang or random draw reaches the run.
 
-The run appends each call as a line to a file without a name, and the other process follows that
+The run appends each call as a line to a temporary file, and the other process follows that
 file. A pipe would block the run once a stuck logger has let it fill up.
 
 The process's output isn't shown. At its end, a run waits at most a minute for it.
 """
 
+import faulthandler
 import json
 import os
-import signal
 import subprocess
 import sys
 from collections.abc import Iterator, Mapping
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from pathlib import Path
-from tempfile import TemporaryFile
+from tempfile import NamedTemporaryFile, TemporaryFile
 from time import sleep
-from typing import Any
+from typing import Any, BinaryIO
+
+import psutil
 
 from flame.launch.results.live.callback import Callback
 from flame.launch.results.live.trackers import create
+from flame.system.processes import apart_from_terminal, end_group
 
 END_S = 60.0
 """How long a run that has ended waits for its logger."""
@@ -38,16 +41,15 @@ class Detached(Callback):
         self.name = name
 
     def on_start(self, run: Path, settings: Mapping[str, Any]) -> None:
-        self._calls, self._output = TemporaryFile(), TemporaryFile()  # noqa: SIM115
-        descriptor = self._calls.fileno()
+        self._calls = NamedTemporaryFile(prefix="flame-", delete=False)  # noqa: SIM115
+        self._output = TemporaryFile()  # noqa: SIM115
         self._process = subprocess.Popen(
-            [sys.executable, "-P", "-m", __name__, self.name, str(descriptor), str(os.getpid())],
+            [sys.executable, "-P", "-m", __name__, self.name, self._calls.name, str(os.getpid())],
             stdin=subprocess.DEVNULL,
             stdout=self._output,
             stderr=self._output,
-            pass_fds=[descriptor],
-            env=os.environ | {"PYTHONPATH": os.pathsep.join(sys.path)},
-            start_new_session=True,  # so that it still logs the end after Ctrl-C
+            env=os.environ | {"PYTHONPATH": os.pathsep.join(sys.path), "PYTHONIOENCODING": "utf-8"},
+            **apart_from_terminal(),  # so that it still logs the end after Ctrl-C
         )
         self._send("on_start", str(run.resolve()), settings)
 
@@ -70,7 +72,7 @@ class Detached(Callback):
             raise
 
     def _wait(self) -> None:
-        with self._calls, self._output:
+        with _removing(self._calls.name), self._calls, self._output:
             try:
                 code = self._process.wait(END_S)
             except subprocess.TimeoutExpired:
@@ -83,9 +85,18 @@ class Detached(Callback):
                 raise LoggerError(errors[-1] if errors else f"its process ended with code {code}")
 
     def _kill(self) -> None:
-        with suppress(ProcessLookupError):
-            os.killpg(self._process.pid, signal.SIGKILL)  # with the helpers of its library
+        end_group(self._process.pid, kill=True)  # with the helpers of its library
         self._process.wait()
+
+
+@contextmanager
+def _removing(file: str) -> Iterator[None]:
+    """Both processes try, since either may be killed, and Windows lets only the last one."""
+    try:
+        yield
+    finally:
+        with suppress(OSError):
+            os.unlink(file)
 
 
 # ---- in the logger's process
@@ -94,13 +105,20 @@ FAILED = "flame logger failed: "
 """Marks the error among all that a library prints."""
 
 
-def _calls(descriptor: int, parent: int) -> Iterator[list[Any]]:
+def _has_ended(pid: int) -> bool:
+    with suppress(psutil.Error):
+        process = psutil.Process(pid)
+        is_another = process.create_time() > psutil.Process().create_time()
+        return is_another or process.status() == psutil.STATUS_ZOMBIE
+    return True
+
+
+def _calls(file: BinaryIO, parent: int) -> Iterator[list[Any]]:
     """Yield the calls of a run as they come. If its process dies, the last one says so."""
-    offset, rest = 0, b""
+    rest = b""
     while True:
-        is_orphan = os.getppid() != parent
-        chunk = os.pread(descriptor, CHUNK_BYTES, offset)
-        offset += len(chunk)
+        is_orphan = _has_ended(parent)
+        chunk = file.read(CHUNK_BYTES)
         *lines, rest = (rest + chunk).split(b"\n")
         yield from map(json.loads, lines)
         if not chunk and is_orphan:
@@ -109,13 +127,14 @@ def _calls(descriptor: int, parent: int) -> Iterator[list[Any]]:
             sleep(POLL_S)
 
 
-def _serve(name: str, descriptor: int, parent: int) -> None:
+def _serve(name: str, file: BinaryIO, parent: int) -> None:
     callback = create(name)
-    for method, *arguments in _calls(descriptor, parent):
+    for method, *arguments in _calls(file, parent):
         if method == "on_start":
             arguments[0] = Path(arguments[0])
         if method == "on_end":
-            signal.alarm(round(2 * END_S))  # a run that was killed can't end a stuck logger
+            # A run that was killed can't end a stuck logger.
+            faulthandler.dump_traceback_later(2 * END_S, exit=True)
         getattr(callback, method)(*arguments)
         if method == "on_end":
             return
@@ -123,6 +142,11 @@ def _serve(name: str, descriptor: int, parent: int) -> None:
 
 if __name__ == "__main__":
     try:
-        _serve(sys.argv[1], int(sys.argv[2]), int(sys.argv[3]))
+        with _removing(sys.argv[2]), open(sys.argv[2], "rb", buffering=0) as calls:
+            with suppress(
+                OSError
+            ):  # where an open file can lose its name, no kill leaves it behind
+                os.unlink(calls.name)
+            _serve(sys.argv[1], calls, int(sys.argv[3]))
     except Exception as error:
         sys.exit(f"\n{FAILED}{type(error).__name__}: {' '.join(str(error).split())}")

@@ -14,13 +14,12 @@ from contextlib import ExitStack, contextmanager, suppress
 from hashlib import blake2b
 from importlib.util import find_spec
 from pathlib import Path
-from time import monotonic, sleep
 from typing import Any, ClassVar
 
 from flame.errors import ConfigError, unknown
 from flame.folders import state_folder
 from flame.launch.results.live.callback import Callback
-from flame.system.posix import try_lock
+from flame.system.locks import try_lock
 
 PROJECT = "flame"
 """The project or experiment, unless the environment names one."""
@@ -107,9 +106,7 @@ def _in_turn(name: str) -> Iterator[None]:
         with suppress(OSError, RuntimeError):  # there are no locks, or there is no home
             state_folder().mkdir(parents=True, exist_ok=True)
             file = stack.enter_context((state_folder() / f"{name}.lock").open("ab"))
-            until = monotonic() + TURN_S
-            while try_lock(file) is False and monotonic() < until:
-                sleep(0.05)
+            try_lock(file, TURN_S)
         yield
 
 

@@ -1,6 +1,5 @@
 """One dataset of a user, read a batch at a time."""
 
-import sys
 import warnings
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -16,6 +15,7 @@ from torch.utils import data as loading
 
 from flame.data.delimited import some_of
 from flame.errors import ConfigError
+from flame.system.processes import start_context
 from flame.tasks.pytorch.model import Arguments
 from flame.tasks.pytorch.nested import map_tensors, size_of, tensors, tensors_by_path
 from flame.tasks.task import Rows
@@ -30,7 +30,7 @@ SCAN = 64
 """Rows that are read at a time where a whole dataset is gone through."""
 STACKED = (2, 16, 32, SCAN)
 """The sizes of the batches in which a task is tried before a run."""
-START_METHOD = "fork" if sys.platform == "linux" else "spawn"
+START_METHOD = start_context(from_server=False).get_start_method()
 """Each assignment starts workers, and one that isn't forked takes seconds to import torch."""
 
 
