@@ -9,11 +9,11 @@ from pydantic_core import to_jsonable_python
 
 from flame.analysis.learned import not_recorded
 from flame.analysis.opened import OpenedRun, open_run
-from flame.analysis.paper_table import heading
+from flame.analysis.paper_table import heading, metric_column
 from flame.analysis.tuning import (
-    ON_THE_TEST_SET,
     Seeds,
     best_arm,
+    chosen_on_test_set,
     edges,
     is_on_test_set,
     standing_of,
@@ -80,7 +80,9 @@ def _best_point(search: Search, ends: Sequence[Path | str]) -> tuple[Point, str,
                 arms[id(point)].append(open_run(RunDir(Path(end))))
     runs = [run for arm in arms.values() for run in arm]
 
-    metric = tuning_metric(runs)
+    metric = tuning_metric(runs, tune.metric)
+    if any(run.curve.height for run in runs):
+        metric = metric_column(metric, runs)
     by = title = heading(metric, runs)[0]
     best = best_arm(arms.values(), metric, tune=tune)
     if best is None:
@@ -111,7 +113,7 @@ def _doubts_on_method(search: Search, runs: Seeds, metric: str) -> Iterator[str]
         yield f"`{name}` was tuned, but it changes the problem, so the easiest one has won"
     if is_on_test_set(metric):
         if len(runs) > len(search.tune.seeds):
-            yield ON_THE_TEST_SET
+            yield chosen_on_test_set(runs, metric)
     elif any(run.verdict == "STALLED" for run in runs):
         yield "`stop.stall` has ended tuning runs, and looks at the test set; set it to `null`"
     if metric == "personal_validation" and "held_out" not in runs[0].curve.columns:

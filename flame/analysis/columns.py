@@ -5,16 +5,20 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
+from flame.analysis.measures import COLUMN_TITLES, MEASURES
 from flame.analysis.opened import OpenedRun
 from flame.analysis.paper_table import ABSENT, Measure, Table
-from flame.analysis.settings import COMMON, as_text, sort_key
-from flame.analysis.tuning import Seeds
+from flame.analysis.settings import COMMON, as_text, describe, sort_key
+from flame.analysis.tuning import Seeds, with_equal_inputs
 from flame.config.checks.differences import is_below
+from flame.core.direction import how_to_declare
 from flame.errors import ConfigError
 from flame.telemetry.origin import other_values
 
 Label = Mapping[str, Any]
 TUNED = "tuned"
+OF_AN_ALGORITHM = ("goal", "task.trainable", "eval.every", "eval.initial", "world")
+"""Common settings in which rows may differ and still compete for bold."""
 
 
 def in_columns(table: Table, arms: Sequence[Seeds], names: Sequence[str]) -> Table:
@@ -38,14 +42,24 @@ def in_columns(table: Table, arms: Sequence[Seeds], names: Sequence[str]) -> Tab
             what = f"`{settings[place]['baseline']}` has several winners at `{' '.join(group)}`"
             raise ConfigError(what, "keep one with `--where`")
     order = sorted(range(len(arms)), key=lambda at: [sort_key(settings[at].get(n)) for n in names])
-    measures = [
-        _column(measure, group, [row.get(group) for row in places.values()])
-        for group in dict.fromkeys(groups[at] for at in order)
-        for measure in table._measures
+    measures, notes = list[Measure](), [*table.notes]
+    for group in dict.fromkeys(groups[at] for at in order):
+        column = [row.get(group) for row in places.values()]
+        contests, unlike = _contests(
+            {row: arms[at] for row, at in enumerate(column) if at is not None}
+        )
+        measures += [
+            replace(_column(each, group, column), contests=contests) for each in table._measures
+        ]
+        if unlike:
+            notes.append(f"only rows with the same `{'`, `'.join(unlike)}` compete for bold")
+    notes = [*dict.fromkeys(notes)] + [
+        f"no `{each.key}` is bold, since its direction is unknown; {how_to_declare(each.key)}"
+        for each in table._measures
+        if not any(each.signs) and each.key not in (*MEASURES, *COLUMN_TITLES)
     ]
     counts = [sorted({len(arms[at]) for at in row.values()}) for row in places.values()]
     seeds = [each[0] if len(each) == 1 else f"{each[0]} to {each[-1]}" for each in counts]
-    notes = [*table.notes]
     for by_group in places.values():
         notes += _other_values([arms[at][0] for at in by_group.values()])
     if hidden := [name for name in hidden if name not in shown]:
@@ -63,6 +77,19 @@ def _other_values(row: Sequence[OpenedRun]) -> list[str]:
     )
     name = first.settings["baseline"]
     return [f"{name}: its columns have {text}" for text in dict.fromkeys(found) if text]
+
+
+def _contests(arms: Mapping[int, Seeds]) -> tuple[list[list[int]], list[str]]:
+    """Group the rows of a column by data, devices and stop rules. Also returns what parts them."""
+    runs = [arm[0] for arm in arms.values()]
+    free = [*OF_AN_ALGORITHM, *(name for run in runs if run.winner for name in run.winner.tuned)]
+    varying = _varying([run.settings for run in runs], [None] * len(runs))
+    unlike = [name for name in varying if is_below(name, COMMON) and not is_below(name, free)]
+    alike = defaultdict[str, list[Seeds]](list)
+    for arm in arms.values():
+        alike[describe(arm[0].settings, unlike)].append(arm)
+    groups = (group for each in alike.values() for group in with_equal_inputs(each))
+    return [[row for row in arms if arms[row] in group] for group in groups], unlike
 
 
 def _title(name: str, value: Any) -> str:

@@ -14,6 +14,7 @@ from flame.analysis.activity import Activity, activity
 from flame.analysis.basis import Basis, basis_of
 from flame.analysis.held_out import last_scores, over_trainers
 from flame.analysis.ledger import KINDS, Ledger
+from flame.analysis.meaning import ScoreMeaning, meaning_of
 from flame.analysis.variance import drawn_decay
 from flame.core.direction import is_error, sign_of
 from flame.core.time import SECOND
@@ -149,6 +150,11 @@ class LearningRun:
         return sign_of(self.run.telemetry.frame("run_meta")["lower_is_better"].any())
 
     @cached_property
+    def meaning(self) -> ScoreMeaning:
+        """The directions of its metrics, its kernels, and the warnings about its scores."""
+        return meaning_of(self.run)
+
+    @cached_property
     def basis(self) -> Basis | None:
         """What its result rests on; None before its first round."""
         return basis_of(self.run)
@@ -236,7 +242,8 @@ class LearningRun:
         scores = self._merged_work("held_out", *sizes)
         if not scores.height:
             return []
-        sign = self.sign if self.score == self.task_score else sign_of(is_error(self.task_score))
+        is_lower = self.meaning.directions.get(self.task_score, is_error(self.task_score))
+        sign = self.sign if self.score == self.task_score else sign_of(is_lower)
         return over_trainers(scores, self.evaluations["version"], sign).get_columns()
 
     @property

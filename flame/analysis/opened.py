@@ -4,7 +4,7 @@ Only `condition.json`, the verdict and the telemetry are read, so no code of a r
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import cache
 from pathlib import Path
 
@@ -12,14 +12,16 @@ import polars as pl
 
 from flame.analysis import curve as curves
 from flame.analysis.basis import Basis
-from flame.analysis.learned import LearningRun, apart_from_costs
-from flame.analysis.measures import COLUMN_TITLES, MEASURES
+from flame.analysis.learned import NORMS, LearningRun, apart_from_costs
+from flame.analysis.meaning import ScoreMeaning
+from flame.analysis.measures import COLUMN_TITLES, LOSS_DROPS, MEASURES
 from flame.analysis.saved import read_learning
 from flame.analysis.settings import Settings, settings_of
 from flame.config.wording.words import is_in_rounds
-from flame.core.direction import is_error, sign_of
+from flame.core.direction import MERITS, SERVER_VALIDATION, is_error, sign_of
 from flame.costs import OPTIONAL, TARGET_COLUMNS
 from flame.errors import ConfigError, TelemetryError
+from flame.telemetry.answer_scores import ANSWER_SCORES
 from flame.telemetry.curve_file import UNFINISHED, CurveFile, curve_files_in, is_curve_file, run_at
 from flame.telemetry.origin import Shown, compare_shown, other_values
 from flame.telemetry.reported import (
@@ -38,6 +40,7 @@ MIXED = "not one experiment: "
 """How a note begins if runs of one condition had other data, code or weights."""
 FAILED = ("DIVERGED", "STARVED")
 COSTS = frozenset({*TARGET_COLUMNS.values(), "commits", "epsilon"})
+OTHER_COSTS = ("wall_s", "compute_s", "uploads", "down_bytes", "up_bytes", "server_bytes")
 
 
 @dataclass(frozen=True, eq=False, kw_only=True)
@@ -50,7 +53,7 @@ class OpenedRun(ListedRun):
         the scores of its written answers.
     baseline: as its condition has it; in `settings` it is the condition's `name`.
     is_personal: its clients have models of their own.
-    audit, task_score, sign, basis: those of `LearningRun`.
+    audit, task_score, sign, basis, meaning: those of `LearningRun`.
     """
 
     settings: Settings
@@ -68,6 +71,7 @@ class OpenedRun(ListedRun):
     task_score: str = ""
     sign: int = 1
     basis: Basis | None = None
+    meaning: ScoreMeaning = field(default_factory=ScoreMeaning)
 
     @property
     def unscored_rounds(self) -> int:
@@ -88,16 +92,30 @@ class OpenedRun(ListedRun):
 
     def sign_of(self, metric: str) -> int:
         """Return -1 if less of a column or a measure is better, and else 1."""
+        return self.direction_of(metric) or 1
+
+    def direction_of(self, metric: str) -> int:
+        """Return -1 if less of a column or a measure is better, 1 if more is, and 0 if unknown."""
+        declared = self.meaning.directions
         if metric in ("score", "peak", "sustained") or (
             metric == self.score_name and self.sign < 0
         ):
             return self.sign
-        if metric in COSTS or metric.endswith(("loss", "_variance", "_to_peak")):
+        if metric == "validation_score" and SERVER_VALIDATION in self.curve:
+            return self.sign
+        plain = metric.removeprefix("validation_").removeprefix("train_")
+        if (is_lower := declared.get(metric, declared.get(plain))) is not None:
+            return sign_of(is_lower)
+        if metric in (*COSTS, *OTHER_COSTS) or metric.endswith(("loss", "_variance", "_to_peak")):
             return -1
-        if metric in COLUMN_TITLES:  # the task's score on other samples
+        if metric in COLUMN_TITLES and metric not in NORMS:  # the task's score on other samples
             is_same = self.task_score == self.score_name
-            return self.sign if is_same else sign_of(is_error(self.task_score))
-        return sign_of(is_error(metric))
+            return self.sign if is_same else self.sign_of(self.task_score)
+        if is_error(metric):
+            return -1
+        is_written = metric in ANSWER_SCORES and metric in self.measures
+        is_merit = metric in (self.task_score, *LOSS_DROPS) or MERITS.fullmatch(plain)
+        return 1 if is_written or is_merit else 0
 
     def reopened(self) -> LearningRun:
         """Read the run again, with its records."""
@@ -176,11 +194,12 @@ def open_run(run: RunDir, winners: Winners | None = None, *, is_named: bool = Tr
     verdict = ending.verdict if ending else UNFINISHED
     curve, score_name, measures, costs = pl.DataFrame(), "", {}, frozenset[str]()
     is_personal, audit, task_score, sign, basis = False, None, "", 1, None
+    meaning = ScoreMeaning()
     has_records = isinstance(run, CurveFile) or any(run.path.glob("telemetry/*"))
     if verdict not in ("CRASH", UNFINISHED) or has_records:
         learned = read_learning(run)
         curve, score_name, costs = learned.curve, learned.score, learned.optional_costs
-        is_personal, audit = learned.is_personal, learned.audit
+        is_personal, audit, meaning = learned.is_personal, learned.audit, learned.meaning
         task_score, sign, basis = learned.task_score, learned.sign, learned.basis
         if curve.height:
             measures = {
@@ -206,6 +225,7 @@ def open_run(run: RunDir, winners: Winners | None = None, *, is_named: bool = Tr
         task_score=task_score,
         sign=sign,
         basis=basis,
+        meaning=meaning,
     )
 
 

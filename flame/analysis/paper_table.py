@@ -15,13 +15,15 @@ from typing import Any
 import polars as pl
 
 from flame.analysis.learned import loss_drop_note, main_metric, not_recorded
+from flame.analysis.meaning import meaning_notes
 from flame.analysis.measures import COLUMN_TITLES, LOSS_DROPS, MEASURES
 from flame.analysis.opened import OpenedRun
 from flame.analysis.paired import Difference, SpeedUp, paired_difference, speed_up
 from flame.analysis.seeds import OverSeeds
 from flame.analysis.settings import as_text, describe
 from flame.analysis.text_table import fitted, wrap_words
-from flame.analysis.tuning import tuning_notes
+from flame.analysis.tuning import repeats_test_values, tuning_notes
+from flame.core.direction import SERVER_VALIDATION
 from flame.costs import COSTS, COSTS_TO, OPTIONAL, PLAIN_NAMES, SECONDS, TARGET_COLUMNS, column_of
 from flame.errors import ConfigError, unknown
 from flame.system.quoting import markdown_cell
@@ -37,6 +39,7 @@ TITLES = {"time_s": ("time", SECONDS)} | {
 """Columns of the curve that are shown under another word, and their units."""
 LOCAL_WORK = re.compile(r"method\.((\w+_)?(epochs|steps)|seconds|batch_size|partial_work\..*)")
 """The settings that say how much a client trains in a round."""
+RATE = "method.lr"
 LATEX = {
     **{sign: f"\\{sign}" for sign in "&%$#_{}"},
     "\\": r"\textbackslash{}",
@@ -61,8 +64,9 @@ class Measure:
     may_miss: a seed without a value missed a target.
     differences: of each arm from its reference; None for a reference. Empty if there is none.
     speed_ups: the same, for a cost that is shown as a factor instead.
-    signs: for each arm, -1 if less is better, and else 1.
+    signs: for each arm, -1 if less is better, 1 if more is, and 0 if that isn't known.
     group: the settings that its column stands for, if these go across the table.
+    contests: the rows that compete with each other for bold.
     """
 
     key: str
@@ -74,14 +78,19 @@ class Measure:
     speed_ups: Sequence[SpeedUp | None] = ()
     signs: Sequence[int] = ()
     group: tuple[str, ...] = ()
+    contests: Sequence[Sequence[int]] = ()
 
     def best_rows(self) -> list[int]:
-        """Return the rows that are bold: in a column of a group, those with the best mean."""
-        if not self.group or len(self.values) < 2 or len({*self.signs} - {0}) > 1:
-            return []
-        means = enumerate(OverSeeds(seeds).mean for seeds in self.values)
-        merits = {row: self.signs[row] * mean for row, mean in means if mean is not None}
-        return [row for row in merits if isclose(merits[row], max(merits.values()))]
+        """Return the rows that are bold: those with the best mean of each contest."""
+        means, best = [OverSeeds(seeds).mean for seeds in self.values], []
+        for rows in self.contests:
+            signs = {self.signs[row] for row in rows} - {0}
+            is_apart = len(rows) == 1 and len(self.contests) > 1
+            if len(means) > 1 and len(signs) == 1 and not is_apart:
+                [sign] = signs
+                merits = {row: sign * mean for row in rows if (mean := means[row]) is not None}
+                best += [row for row in merits if isclose(merits[row], max(merits.values()))]
+        return best
 
     def series(self) -> list[pl.Series]:
         """Return its columns of `Table.frame`."""
@@ -313,7 +322,7 @@ def make_table(
             for arm, reference in zip(arms, references, strict=False)
         ]
         values = [[*map(value, arm)] for arm in arms]
-        signs = [-1 if suffix else arm[0].sign_of(name) for arm in arms]
+        signs = [-1 if suffix else arm[0].direction_of(name) for arm in arms]
         return Measure(key, title + suffix, values, units, bool(suffix), differences, signs=signs)
 
     measures = [
@@ -321,7 +330,14 @@ def make_table(
     ]
     notes = [*notes, *tuning_notes(arms)]
     notes += [*_bad_endings(arms, labels), *_early_evaluations(runs)]
-    notes += [*_unequal_work(arms, labels), *_extremes(arms, labels)]
+    notes += [*_unequal_work(arms, labels), *_unequal_rates(arms, labels), *_extremes(arms, labels)]
+    named = zip(map(_row_name, labels), arms, strict=True)
+    notes += meaning_notes([(name, run.meaning) for name, arm in named for run in arm], metrics)
+    notes += [
+        f"`{name}` always equals its value on the test set, so it may be computed on that"
+        for name in finals.values()
+        if repeats_test_values(runs, name)
+    ]
     reaching = main_metric(runs)
     if target is not None and reaching != "score":
         notes.append(f"the target is one of {heading(reaching, runs)[0]}, for all rows")
@@ -415,6 +431,23 @@ def _unequal_work(
     return [f"local work differs: {'; '.join(groups)}"] if keys else []
 
 
+def _unequal_rates(
+    arms: Sequence[Sequence[OpenedRun]], labels: Sequence[Mapping[str, Any]]
+) -> list[str]:
+    """Name the clients' learning rates if they differ, unless a column or the tuning does."""
+    rows, is_hidden = defaultdict(list), False
+    for (run, *_), label in zip(arms, labels, strict=True):
+        if (rate := run.settings.get(RATE)) is not None:
+            rows[as_text(rate)].append(_row_name(label))
+            is_hidden |= RATE not in (*label, *(run.winner.tuned if run.winner else ()))
+    groups = [f"{rate} in {', '.join(names)}" for rate, names in rows.items()]
+    return [f"`{RATE}` differs: {'; '.join(groups)}"] if is_hidden and len(rows) > 1 else []
+
+
+def _row_name(label: Mapping[str, Any]) -> str:
+    return " ".join(map(as_text, label.values()))
+
+
 def usual_metrics(runs: Sequence[OpenedRun]) -> list[str]:
     """Return score and loss, and what runs with personal models or with privacy must report."""
     is_personal = any(run.is_personal and "held_out" in run.curve.columns for run in runs)
@@ -466,6 +499,8 @@ def heading(metric: str, runs: Sequence[OpenedRun]) -> tuple[str, Sequence[tuple
         return title, units[::-1]
     if metric in MEASURES:
         return MEASURES[metric].title.replace("{score}", score), MEASURES[metric].scales[::-1]
+    if metric == "validation_score" and any(SERVER_VALIDATION in run.curve for run in runs):
+        return f"validation {score}", ()
     if metric in COLUMN_TITLES:
         of_task = " or ".join(sorted({run.task_score for run in runs if run.task_score}))
         return COLUMN_TITLES[metric].replace("{score}", of_task or "score"), ()
@@ -508,7 +543,7 @@ def _extremes(
     """Say if a row rests on few clients, or on one round. A note quotes the first such run."""
     found = defaultdict[str, list[str]](list)
     for arm, label in zip(arms, labels, strict=True):
-        name = " ".join(as_text(value) for value in label.values())
+        name = _row_name(label)
         for run in arm:
             for kind, text in run.basis.extremes.items() if run.basis else ():
                 found[f"{name} {kind}"].append(f"{name}, seed {run.settings['seed']}: {text}")
@@ -523,7 +558,7 @@ def _bad_endings(
 ) -> list[str]:
     notes = []
     for arm, label in zip(arms, labels, strict=True):
-        name = " ".join(as_text(value) for value in label.values())
+        name = _row_name(label)
         endings = Counter(run.verdict for run in arm if run.verdict not in GOOD)
         notes += [f"{name}: {count} of {len(arm)} {verdict}" for verdict, count in endings.items()]
     return notes

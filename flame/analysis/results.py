@@ -44,6 +44,7 @@ from flame.analysis.tuning import (
     ON_THE_TEST_SET,
     Seeds,
     best_arm,
+    chosen_on_test_set,
     into_rivals,
     is_on_test_set,
     tuned_for,
@@ -51,6 +52,7 @@ from flame.analysis.tuning import (
     tuning_notes,
 )
 from flame.config.checks.differences import is_below
+from flame.core.direction import how_to_declare
 from flame.costs import Axis
 from flame.errors import ComparisonWarning, ConfigError, unknown
 from flame.telemetry.curve_file import is_curve_file
@@ -75,6 +77,7 @@ INTERNAL = ("version", "stamp_ns")
 """Columns of a curve that repeat `commits` and `time_s`."""
 RATES = ("method.lr",)
 """They are named of a reference even if all rows share them."""
+HIGHEST = "without a direction, the best arm is that with the highest"
 SPEED_UPS = (
     "×: the reference's mean cost divided by the row's; with >, the reference missed the target,"
     " and counts with all that it spent"
@@ -179,7 +182,7 @@ class Results:
 
         metric: whose mean at the end decides. By default the score on validation data, or with a
             warning that on the test set.
-        lowest: whether lower is better; by default for losses, errors and costs, and for a score
+        lowest: whether lower is better; by default for losses, errors and costs, and for a metric
             that is declared `lower_is_better`.
         over: settings such as `task.hidden` or `goal` to choose among as well.
 
@@ -187,8 +190,9 @@ class Results:
         more seeds.
         """
         chosen = self._best(metric, lowest, [over] if isinstance(over, str) else over)
-        if ON_THE_TEST_SET in chosen._notes:
-            warn(ON_THE_TEST_SET, ComparisonWarning, stacklevel=2)
+        for note in chosen._notes:
+            if note.startswith((ON_THE_TEST_SET, HIGHEST)):
+                warn(note, ComparisonWarning, stacklevel=2)
         return chosen
 
     def _best(
@@ -208,7 +212,10 @@ class Results:
             groups = into_rivals(arms, over)
             is_parted |= len(groups) > 1
             for rivals in groups:
-                by = metric or tuning_metric([run for arm in rivals for run in arm])
+                runs = [run for arm in rivals for run in arm]
+                by = metric or tuning_metric(runs)
+                if lowest is None and len(rivals) > 1 and not any(r.direction_of(by) for r in runs):
+                    notes.append(f"{HIGHEST} `{by}`; give `lowest`, or {how_to_declare(by)}")
                 winner = best_arm(rivals, by, lowest=lowest)
                 winners += winner or ()
                 if winner is None:
@@ -216,7 +223,7 @@ class Results:
                     name = f"{baseline} {where}".strip()
                     notes.append(f"left out: no arm of `{name}` has ended well with a `{by}`")
                 elif len(rivals) > 1 and is_on_test_set(by):
-                    notes.append(ON_THE_TEST_SET)
+                    notes.append(chosen_on_test_set(runs, by))
         if not winners:
             what = f"no arm has ended well with a `{metric or 'score'}`"
             raise ConfigError(what, "see `flame runs`")

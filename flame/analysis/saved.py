@@ -21,9 +21,11 @@ from pydantic import TypeAdapter
 from flame.analysis.activity import Activity
 from flame.analysis.basis import Basis
 from flame.analysis.learned import Cost, FirstLoss, LearningRun
+from flame.analysis.meaning import ScoreMeaning
 from flame.analysis.measures import COLUMN_TITLES
 from flame.config.world import OWN_BROKERS
 from flame.core.time import SECOND
+from flame.tasks.task import PLAIN
 from flame.telemetry.cpu import cpu_seconds
 from flame.telemetry.curve_file import FORMAT, MARK, UNFINISHED, CurveFile
 from flame.telemetry.origin import origin_of
@@ -84,6 +86,7 @@ class SavedValues:
     sign: Literal[-1, 1] = 1
     basis: Basis | None = None
     answer_scores: dict[str, float] = field(default_factory=dict)
+    meaning: ScoreMeaning | None = None
 
 
 _TABLE, _VALUES = TypeAdapter(SavedTable), TypeAdapter(SavedValues)
@@ -98,6 +101,10 @@ class SavedRun(LearningRun):
         self.score, self.device, self.end = saved.score, saved.device, saved.end
         self.task_score, self.sign = saved.task_score or saved.score, saved.sign
         self.basis, self.answer_scores = saved.basis, saved.answer_scores
+        unknown = (
+            None if run.condition.kernels == PLAIN else f"{run.condition.kernels} or a fallback"
+        )
+        self.meaning = saved.meaning or ScoreMeaning(kernels=unknown)
         self.is_personal, self.has_bins = saved.is_personal, saved.has_bins
         self.first_loss, self.whole_cost = saved.first_loss, saved.whole_cost
         self.traffic, self.activity, self.audit = saved.traffic, saved.activity, saved.audit
@@ -188,7 +195,12 @@ def _values(learned: LearningRun) -> SavedValues:
         -1 if learned.sign < 0 else 1,
         learned.basis,
         learned.answer_scores,
+        replace(learned.meaning, caveats=[*map(_without_quoted_places, learned.meaning.caveats)]),
     )
+
+
+def _without_quoted_places(text: str) -> str:
+    return "`".join(_without_places(text.split("`")))
 
 
 def _what_was_run(run: RunDir) -> dict[str, Any]:

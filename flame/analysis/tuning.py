@@ -17,6 +17,7 @@ from flame.analysis.settings import COMMON, Settings, as_text, describe, differi
 from flame.config.checks.differences import is_below
 from flame.config.files.sweeps import Point, describe_point
 from flame.config.files.tune import COST_COLUMNS, Tune
+from flame.core.direction import SERVER_SCORE, SERVER_VALIDATION
 from flame.telemetry.origin import compare_shown
 from flame.telemetry.winners import Winner
 
@@ -25,10 +26,7 @@ Seeds = Sequence[OpenedRun]
 
 NOT_TUNED = (*COMMON, "start_from", "method.type")
 """Settings in which rivals agree, with all that is below them."""
-ON_THE_TEST_SET = (
-    "the best settings were chosen on the test set, which flatters their test scores; give the"
-    " task a `validation`, or set `eval.validation: 0.1`"
-)
+ON_THE_TEST_SET = "the best settings were chosen on the test set, which flatters their test scores"
 
 
 class Standing(NamedTuple):
@@ -44,7 +42,7 @@ def into_rivals(arms: Iterable[Seeds], over: Collection[str] = ()) -> list[list[
     groups: dict[Hashable, list[Seeds]] = defaultdict(list)
     for arm in arms:
         groups[_setting_of(arm[0], over)].append(arm)
-    return [rivals for group in groups.values() for rivals in _with_equal_inputs(group)]
+    return [rivals for group in groups.values() for rivals in with_equal_inputs(group)]
 
 
 def _setting_of(run: OpenedRun, over: Collection[str]) -> Hashable:
@@ -56,7 +54,7 @@ def _setting_of(run: OpenedRun, over: Collection[str]) -> Hashable:
     )
 
 
-def _with_equal_inputs(arms: list[Seeds]) -> list[list[Seeds]]:
+def with_equal_inputs(arms: list[Seeds]) -> list[list[Seeds]]:
     """Part arms whose data were changed between their runs, which no setting shows."""
 
     def agree(*some: Seeds) -> bool:
@@ -72,16 +70,50 @@ def _with_equal_inputs(arms: list[Seeds]) -> list[list[Seeds]]:
     return groups
 
 
-def tuning_metric(runs: Sequence[OpenedRun]) -> str:
-    """Return the column by which these runs are ranked. The server's model says nothing about
-    personal ones, nor the task's metric about an algorithm's own score.
+def tuning_metric(runs: Sequence[OpenedRun], by: str = "score") -> str:
+    """Return the column that ranks these runs by a metric: that of the validation data, if it is
+    of the reported model. The server's weights say nothing about personal models, nor about an
+    algorithm's own score.
     """
-    if any(run.score_name != run.task_score for run in runs):
-        return "score"
-    is_personal = any(run.is_personal for run in runs)
-    choices = ("personal_validation", "held_out") if is_personal else ()
     known = {name for run in runs for name in run.curve.columns}
-    return next((name for name in (*choices, "validation_score") if name in known), "score")
+    if by != "score" and all(by != run.score_name for run in runs):
+        validated = f"validation_{by}"
+        return validated if validated in known and not repeats_test_values(runs, validated) else by
+    if any(run.is_personal and run.score_name == run.task_score for run in runs):
+        for name in filter(known.__contains__, ("personal_validation", "held_out")):
+            return name
+    own = [run for run in runs if run.score_name != run.task_score or SERVER_SCORE in run.curve]
+    if any(run.curve.height and SERVER_VALIDATION not in run.curve for run in own):
+        return "score"
+    is_validated = "validation_score" in known and not repeats_test_values(runs, "validation_score")
+    return "validation_score" if is_validated else "score"
+
+
+def repeats_test_values(runs: Sequence[OpenedRun], column: str) -> bool:
+    """Whether a column of validation never differs from that of the test set, as when `evaluate`
+    reads the test set by itself.
+    """
+    tested = column.removeprefix("validation_")
+    own = SERVER_VALIDATION if tested == "score" else column
+    curves = [run.curve for run in runs if {own, column, tested} <= {*run.curve.columns}]
+    are_equal = (curve[column].equals(curve[tested]) for curve in curves)
+    return tested != column and bool(curves) and all(are_equal)
+
+
+def chosen_on_test_set(runs: Sequence[OpenedRun], metric: str) -> str:
+    """Return the warning for a choice by a column of the test set, with the remedy that fits."""
+    if not is_on_test_set(better := tuning_metric(runs, metric)):
+        remedy = f"choose by `{better}`"
+    elif not any("validation_score" in run.curve for run in runs):
+        remedy = "give the task a `validation`, or set `eval.validation: 0.1`"
+    elif metric.startswith("held_out"):
+        remedy = "personal models need `eval.validation: 0.1`"
+    else:
+        remedy = (
+            f"`{metric}` isn't computed on the validation data, which an own `evaluate` gets from"
+            " `server.score` and `server.batches`"
+        )
+    return f"{ON_THE_TEST_SET}; {remedy}"
 
 
 def is_on_test_set(metric: str) -> bool:

@@ -37,8 +37,9 @@ from flame.config.inheriting import EXTENDS, extended, under
 from flame.config.layers import NOTHING, Layer, Patch, stack, writer
 from flame.config.stops import cut_short
 from flame.core.limits import MAX_RUNS
-from flame.errors import ConfigError, check_mapping, shown, unknown
+from flame.errors import ComparisonWarning, ConfigError, check_mapping, shown, unknown
 from flame.migrations.settings import new_path
+from flame.system.warning import warn_user
 
 SECTIONS = ("baselines", "defaults", "run_sets", "sweeps")
 OWN = ("about", "baselines", "override", "seeds", "tune")
@@ -140,11 +141,12 @@ class Experiments:
         only: Sequence[str] | None = None,
         seeds: Sequence[int] | None = None,
         patches: Sequence[Patch] = (),
-        tuned: Mapping[str, Point] = NOTHING,
+        tuned: Mapping[str, Point] | None = None,
     ) -> list[Resolved]:
         """Return the conditions of a run-set, ordered by baseline and seed.
 
-        tuned: the point of its grid at which a baseline runs. Without one, it is untuned.
+        tuned: the point of its grid at which a baseline runs. Without one, it is untuned. A run-set
+            that tunes itself says so, unless this is given.
 
         Raises ConfigError at the first invalid one.
         """
@@ -165,6 +167,14 @@ class Experiments:
         wanted = [name for name in chosen.baselines if not only or name in only]
         _limit_runs(f"run_sets.{chosen.name}", len(wanted) * len(seeds or chosen.seeds))
         where = f"run_sets.{chosen.name}.tune"
+        if tuned is None and chosen.tune and any(chosen.tune.grids[name] for name in wanted):
+            warn_user(
+                f"`resolve` gives the untuned settings of `{chosen.name}`; pass the winners of"
+                ' `flame table --tuned` as `tuned={"BASELINE": {"SETTING": VALUE}}`, or `tuned={}`'
+                " if you mean these",
+                ComparisonWarning,
+            )
+        tuned = tuned or NOTHING
         return [
             self._resolve(
                 chosen, name, seed, [*patches, *point_patches(where, tuned.get(name, {}))]
@@ -233,6 +243,7 @@ class Experiments:
                 only=chosen.only,
                 seeds=chosen.seeds,
                 patches=point_patches(where, point),
+                tuned=NOTHING,
             )
         ]
         check_apart(where, [(point, resolved.condition) for point, resolved in found])

@@ -1,12 +1,20 @@
 """Whether more or less of a metric is better."""
 
 import re
+from collections.abc import Mapping
 
 ERRORS = (
     "bpb bpc brier cer ece eer err error fid loss mae mape mase medae mse msle nll nmse nrmse"
     " perplexity ppl regret rmse rmsle smape wer"
 )
 NEGATIONS = "neg negative negated minus inverse drop reduction"
+MERITS = re.compile(r"accuracy|mcc|r2|recall_\d+|whole_answers")
+"""The metrics that flame computes itself, and of which more is better."""
+
+SERVER_SCORE, SERVER_VALIDATION = "server_score", "validation_server_score"
+"""In a run with validation data, the columns that keep the scores of the server's weights if an
+algorithm replaces `score`, or `validation_score`. They tell tuning whether both are of one model.
+"""
 
 
 def is_error(metric: str) -> bool:
@@ -19,3 +27,33 @@ def is_error(metric: str) -> bool:
 def sign_of(lower_is_better: bool | None) -> int:
     """Return the factor after which more of a score is better."""
     return -1 if lower_is_better else 1
+
+
+def declared_directions(*owners: object, score: str = "score") -> dict[str, bool]:
+    """Return whether less is better, for each metric that a `lower_is_better` names.
+
+    owners: tasks or algorithms. A later one wins.
+    score: the name of the task's score. What is declared of it also stands under `score`.
+    """
+    found: dict[str, bool] = {}
+    for owner in owners:
+        match declared := getattr(owner, "lower_is_better", None):
+            case bool():
+                own = {"score": declared}
+            case Mapping():
+                own = {str(name): bool(is_lower) for name, is_lower in declared.items()}
+            case str():
+                own = {declared: True}
+            case list() | tuple() | set() | frozenset():
+                own = dict.fromkeys(sorted(map(str, declared)), True)
+            case _:
+                own = {}
+        if score in own:
+            own.setdefault("score", own[score])
+        found |= own
+    return found
+
+
+def how_to_declare(metric: str) -> str:
+    """Return the remedy for a metric without a direction."""
+    return f'give your class `lower_is_better = {{"{metric}": True}}`, or `False` if more is better'

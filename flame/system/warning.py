@@ -22,6 +22,10 @@ _shown = set[tuple[str, type[Warning], str]]()
 _kinds = ContextVar[set[str] | None]("kinds_of_warnings", default=None)
 
 
+class ScoreCaveat(str):
+    """The text of a warning that changes what a score means. The run keeps it for its tables."""
+
+
 def kind_of(text: str) -> str:
     """Return what warnings share that differ only in their numbers, apart from quoted ones."""
     return re.sub(r"(`[^`]*`)|\b\d[\d.,]*", r"\1", text)

@@ -51,8 +51,9 @@ class Task(Policy):
     """The axis of the predictions that has the classes."""
     loss_reduction: ClassVar[Literal["mean", "sum"]]
     """How the task's loss of a batch comes from those of its samples."""
-    lower_is_better: ClassVar[bool]
-    """Whether the score is an error, so that tuning, targets, peaks and stalls look for less."""
+    lower_is_better: ClassVar[bool | Mapping[str, bool]]
+    """Whether the score is an error, so that tuning, targets, peaks and stalls look for less. A
+    dict says it of each metric that it names."""
 
     validation: ClassVar[Any]
     """Define `validation(self)` to return samples for tuning, in any form that `test` may have."""

@@ -1,5 +1,6 @@
 """The file with the scores of what a run's last model has written."""
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 from pydantic import TypeAdapter, ValidationError
@@ -8,7 +9,7 @@ from flame.system.durable import replacing
 from flame.telemetry.rundir import RunDir, RunDirError
 
 NAME = "answers.json"
-ANSWER_SCORES = ("exact_match", "f1", "rouge_l")
+ANSWER_SCORES = ("exact_match", "strict_match", "f1", "rouge_l")
 
 
 @dataclass(frozen=True)
@@ -17,23 +18,29 @@ class StoredAnswerScores:
 
     commits: int
     scores: dict[str, float]
+    doubts: Sequence[str] = ()
 
 
-def write_answer_scores(run: RunDir, scores: dict[str, float]) -> None:
-    """Keep the scores of a run that has ended."""
+def write_answer_scores(run: RunDir, scores: dict[str, float], doubts: Sequence[str] = ()) -> None:
+    """Keep the scores of a run that has ended, and the warnings about them."""
     assert run.verdict is not None
-    stored = StoredAnswerScores(run.verdict.commits, scores)
+    stored = StoredAnswerScores(run.verdict.commits, scores, doubts)
     with replacing(run.path / NAME) as temporary:
         temporary.write_bytes(TypeAdapter(StoredAnswerScores).dump_json(stored))
 
 
 def read_answer_scores(run: RunDir) -> dict[str, float]:
     """Return the scores; none if the last model wasn't scored. Raises RunDirError."""
-    file = run.path / NAME
+    return read_scored(run).scores
+
+
+def read_scored(run: RunDir) -> StoredAnswerScores:
+    """Return what `read_answer_scores` does, with the warnings."""
+    file, unscored = run.path / NAME, StoredAnswerScores(0, {})
     if not file.exists() or run.verdict is None:
-        return {}
+        return unscored
     try:
         stored = TypeAdapter(StoredAnswerScores).validate_json(file.read_bytes())
     except (OSError, ValidationError):
         raise RunDirError(f"`{file}` is damaged; `run.score_answers()` writes it again") from None
-    return stored.scores if stored.commits == run.verdict.commits else {}
+    return stored if stored.commits == run.verdict.commits else unscored

@@ -63,6 +63,8 @@ class RunMeta:
     kind: Literal["run_meta"] = "run_meta"
     lower_is_better: bool | None = None
     """Whether less of the score is better; None if neither task nor algorithm declares that."""
+    directions: dict[str, bool] | None = None
+    """The same for each metric that they name."""
 
 
 @dataclass

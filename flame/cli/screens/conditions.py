@@ -32,7 +32,7 @@ def list_conditions(experiments: Path | None, out: Console) -> int:
             run_fp(each.condition),
         ]
         for name, run_set in registry.run_sets.items()
-        for each in registry.resolve(name, seeds=run_set.seeds[:1])
+        for each in registry.resolve(name, seeds=run_set.seeds[:1], tuned={})
     ]
     out.print(
         table(
@@ -93,7 +93,10 @@ def find_condition(name: str, experiments: Path | None) -> Condition:
     registry = load(experiments)
     run_set, _, baseline = name.partition("/")
     found = registry.resolve(
-        run_set, only=[baseline] if baseline else None, seeds=_first_seed(registry, run_set)
+        run_set,
+        only=[baseline] if baseline else None,
+        seeds=_first_seed(registry, run_set),
+        tuned={},
     )
     if len(found) > 1:
         first = found[0].condition.baseline

@@ -45,7 +45,9 @@ def show_prices(
     patches = [*map(Patch.parse, sets)]
     if hardware is not None:
         patches.append(Patch(("hardware",), names(hardware), f"--hardware {hardware}"))
-    resolved = load(experiments).resolve(run_set, only=names(only), seeds=[1], patches=patches)
+    resolved = load(experiments).resolve(
+        run_set, only=names(only), seeds=[1], patches=patches, tuned={}
+    )
     blocks: dict[tuple[tuple[str, ...], ...], list[str]] = {}
     notes, samples = dict[str, list[str]](), set[int]()
     for condition in (each.condition for each in resolved):

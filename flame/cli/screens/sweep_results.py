@@ -9,9 +9,9 @@ from flame.analysis.opened import OpenedRun, open_run
 from flame.analysis.paper_table import heading
 from flame.analysis.seeds import OverSeeds
 from flame.analysis.tuning import (
-    ON_THE_TEST_SET,
     Seeds,
     best_arm,
+    chosen_on_test_set,
     edges,
     into_rivals,
     is_on_test_set,
@@ -69,7 +69,7 @@ def best_points(arms: Sequence[Arm], scored: Scored, tune: Tune | None) -> Itera
 
     tune: the section whose grid the sweep is. All its points compete, by its measure.
     """
-    points, has_used_test_set = {arm.place: arm.point for arm in arms}, False
+    points, doubts = {arm.place: arm.point for arm in arms}, []
     for baseline, by_place in scored.items():
         places = {runs[0].path: place for place, runs in by_place.items()}
         arms_of_baseline: list[Seeds] = [*by_place.values()]
@@ -77,13 +77,15 @@ def best_points(arms: Sequence[Arm], scored: Scored, tune: Tune | None) -> Itera
         for rivals in groups:
             if len(rivals) == 1 and len(groups) > 1:  # there is nothing to choose
                 continue
-            metric = tuning_metric([run for runs in rivals for run in runs])
+            compared = [run for runs in rivals for run in runs]
+            metric = tuning_metric(compared, tune.metric if tune else "score")
             winner = best_arm(rivals, metric, tune=tune)
             if winner is None:
                 among = f" among `{places[rivals[0][0].path]}` and its rivals" * (len(groups) > 1)
                 yield f"best of {baseline}: none{among}, as no point has a score and ended well"
                 continue
-            has_used_test_set |= len(rivals) > 1 and is_on_test_set(metric)
+            if len(rivals) > 1 and is_on_test_set(metric):
+                doubts.append(chosen_on_test_set(compared, metric))
             place, title = places[winner[0].path], heading(metric, winner)[0]
             line = f"best of {baseline}: {place}, with {title} {_mean(winner, metric)}"
             if ends := edges(points[place], [points[places[runs[0].path]] for runs in rivals]):
@@ -91,8 +93,7 @@ def best_points(arms: Sequence[Arm], scored: Scored, tune: Tune | None) -> Itera
             if any(arm.done is None for arm in arms if arm.condition.baseline == baseline):
                 line += "; some runs are missing"
             yield line
-    if has_used_test_set:
-        yield ON_THE_TEST_SET
+    yield from dict.fromkeys(doubts)
 
 
 def _mean(runs: Sequence[OpenedRun], metric: str) -> str:

@@ -56,7 +56,7 @@ def schema() -> Plain:
         "grid": SWEEP["grid"],
         "override": _by_name(BASELINE.pattern, grid),
         "seeds": seeds,
-        "by": {"enum": ["score", *COST_COLUMNS]},
+        "by": {"type": "string", "examples": ["score", *COST_COLUMNS]},
         "target": {"type": "number"},
         "window": {"type": "integer", "minimum": 1},
     }

@@ -4,7 +4,7 @@ tune:
   grid: {method.lr: [0.01, 0.1]}
   override: {fedprox: {method.mu: [0.01, 0.1]}}   # more of the grid; `null` removes a setting
   seeds: [0]                                      # the default
-  by: time                                        # default: score
+  by: time                                        # or a metric; default: score
   target: 0.8
   window: 3                                       # evaluations in a row at the target; default 1
 """
@@ -19,6 +19,7 @@ from typing import Any
 from flame.config.condition import Condition
 from flame.config.files.sweeps import Point, check_apart, grid_axes, points_of, repeated
 from flame.config.fingerprint import run_fp
+from flame.core.direction import declared_directions, how_to_declare, is_error
 from flame.costs import OPTIONAL, TARGET_COLUMNS
 from flame.data.images.benchmarks import benchmark_of
 from flame.errors import ConfigError, check_mapping, shown, unknown
@@ -52,6 +53,11 @@ class Tune:
     window: int
     reported: Sequence[int] = ()
     is_one_job: bool = False
+
+    @property
+    def metric(self) -> str:
+        """What is compared at the end, or has to reach the target."""
+        return "score" if self.by in COST_COLUMNS else self.by
 
     def reporting(self, seeds: Sequence[int], *, is_one_job: bool = False) -> "Tune":
         """Return the section of an experiment with these seeds. Raises ConfigError."""
@@ -89,6 +95,11 @@ class Tune:
 
     def _check_measured(self, condition: Condition) -> None:
         column = COST_COLUMNS.get(self.by)
+        known = ["score", *COST_COLUMNS, *declared_directions(condition.task, condition.method)]
+        if self.by not in known and not is_error(self.by):
+            error = unknown("measure", self.by, known, f" in {self.where}.by")
+            own = f"If it is a metric of `{condition.name}`, {how_to_declare(self.by)}"
+            raise ConfigError(error.what, f"{error.hint}. {own}")
         if not condition.eval.every:
             what = f"`{self.where}` needs scores, but `{condition.name}` has `eval.every: 0`"
             raise ConfigError(what, "remove that")
@@ -211,11 +222,12 @@ def _seeds(seeds: Any, where: str) -> list[int]:
 
 
 def _goal(block: Mapping[str, Any], where: str) -> tuple[str, float | None]:
-    by, target, known = block.get("by", "score"), block.get("target"), ["score", *COST_COLUMNS]
-    if by not in known:
-        raise unknown("measure", str(by), known, f" in {where}.by")
-    if by == "score" and target is None:
+    by, target = str(block.get("by", "score")), block.get("target")
+    if by not in COST_COLUMNS and target is None:  # only a condition knows the user's metrics
         return by, None
+    if by not in (known := ["score", *COST_COLUMNS]):
+        error = unknown("measure", by, known, f" in {where}.by")
+        raise ConfigError(error.what, f"{error.hint}. To tune by a metric, remove `target`")
     if target is None:
         what = f"`{where}.by` is `{by}`, which needs a score to reach"
         raise ConfigError(what, "add one, such as `target: 0.8`")

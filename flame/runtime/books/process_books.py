@@ -21,6 +21,7 @@ from flame.config.fingerprint import condition_fp, run_fp
 from flame.config.fleet.devices import profiles
 from flame.config.latency import read_law
 from flame.config.world import World
+from flame.core.direction import declared_directions
 from flame.core.messages import AGGREGATOR, Presence
 from flame.core.profile import Profile
 from flame.core.tensor import digest_of
@@ -148,6 +149,7 @@ def run_meta(
     if nodes is None:
         lists_trainers = world.level == "full" and condition.trainers <= LISTED
         nodes = [AGGREGATOR, *(condition.nodes if lists_trainers else ())]
+    directions = declared_directions(condition.task, condition.method, score=facts.score)
     return RunMeta(
         *fingerprints or (run_fp(condition), condition_fp(condition)),
         condition.seed,
@@ -166,7 +168,8 @@ def run_meta(
         processor=processor(facts.device),
         kernels=kernels() if facts.kernels in (None, PLAIN) else f"{kernels()}; {facts.kernels}",
         summary=facts.summary or None,
-        lower_is_better=condition.lower_is_better,
+        lower_is_better=directions.pop("score", None),
+        directions=directions or None,
     )
 
 

@@ -15,7 +15,7 @@ import numpy as np
 
 from flame.config.condition import Condition
 from flame.core.compute import Evaluated
-from flame.core.direction import is_error, sign_of
+from flame.core.direction import declared_directions, is_error, sign_of
 from flame.core.tensor import Tensor
 from flame.errors import ConfigError
 from flame.system.warning import warn_user
@@ -67,15 +67,27 @@ def evaluate(
     evaluated, settings = task.evaluate(weights), condition.eval
     if settings.held_out_after == "evaluation" and not condition.method.has_personal_models:
         evaluated = _with_clients(evaluated, task, condition, model)
-    if settings.validation:
-        kept_aside = map(task.validation_rows, condition.nodes)
-        evaluated = _with(evaluated, _on_clients_data(task, "validation", kept_aside, model))
-    elif own := task.validation_sets():
-        evaluated = _with(evaluated, _loss_and_score("validation", task.evaluate_rows(own, model)))
+    if settings.validation or task.validation_sets():
+        found = _on_clients_data(task, "validation", validation_sets(task, condition), model)
+        declared = declared_directions(condition.task, condition.method)
+        tunable = {
+            f"validation_{name}": value
+            for name, value in found.metrics.items()
+            if name in declared or is_error(name)
+        }
+        evaluated = _with(evaluated, tunable | _loss_and_score("validation", found))
     if settings.train_set:
         trained_on = map(task.rows, condition.nodes)
-        evaluated = _with(evaluated, _on_clients_data(task, "train_set", trained_on, model))
+        found = _on_clients_data(task, "train_set", trained_on, model)
+        evaluated = _with(evaluated, _loss_and_score("train_set", found))
     return evaluated
+
+
+def validation_sets(task: OpenTask, condition: Condition) -> Iterable[Rows]:
+    """Return the rows that the clients keep aside for validation, or else the task's own."""
+    if condition.eval.validation:
+        return filter(len, map(task.validation_rows, condition.nodes))
+    return task.validation_sets()
 
 
 def _with(evaluated: Evaluated, more: Numbers) -> Evaluated:
@@ -92,9 +104,9 @@ def _finite(value: float) -> float | None:
     return float(value) if isfinite(value) else None
 
 
-def _on_clients_data(task: OpenTask, name: str, sets: Iterable[Rows], model: Model) -> Numbers:
+def _on_clients_data(task: OpenTask, name: str, sets: Iterable[Rows], model: Model) -> Evaluated:
     try:
-        return _loss_and_score(name, task.evaluate_rows(filter(len, sets), model))
+        return task.evaluate_rows(filter(len, sets), model)
     except ConfigError as error:
         if not isinstance(error.__cause__, OSError):
             raise
@@ -133,8 +145,9 @@ def _with_clients(
     scores = np.full(len(sizes), np.nan)
     scores[np.flatnonzero(sizes)] = found
     # The task scores the clients, so what an algorithm declares may be meant for another score.
-    is_lower = condition.lower_is_better and is_error(task.facts.score)
-    sign = sign_of(getattr(condition.task, "lower_is_better", is_lower))
+    name = task.facts.score
+    is_lower = declared_directions(condition.method, score=name).get("score") and is_error(name)
+    sign = sign_of(declared_directions(condition.task, score=name).get("score", is_lower))
     summary = over_clients(scores, np.array(sizes), sign)
     if not settings.per_client:
         return _with(evaluated, {name: summary[name] for name in METRICS})

@@ -39,6 +39,8 @@ def _as_recorded(result: Result, recorded: Result) -> Result:
     if not (isinstance(result, Evaluated) and isinstance(recorded, Evaluated)):
         return result
     known = {name: value for name, value in result.metrics.items() if name in recorded.metrics}
+    if len(known) < len(result.metrics):  # up to 0.8, only the server's weights were validated
+        known |= {name: recorded.metrics[name] for name in known if name.startswith("validation_")}
     return replace(result, metrics=known)
 
 

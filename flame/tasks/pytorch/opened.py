@@ -10,6 +10,7 @@ from torch import Tensor
 
 from flame.core.rng import derive
 from flame.errors import ConfigError
+from flame.system.warning import ScoreCaveat
 from flame.tasks.device import Device
 from flame.tasks.generators import seeded
 from flame.tasks.kernels import choose_kernels
@@ -130,7 +131,7 @@ class OpenModule(TorchTask):
             other = data.source(number)
             both, compared = shared_rows(other, data.source(VALIDATION))
             if both and not is_by_chance(other, both, compared):
-                yield (
+                yield ScoreCaveat(
                     f"{both} of {compared} compared rows of `validation` are also in"
                     f" `{other.name}`, so tuning on them isn't fair; split the data once"
                 )

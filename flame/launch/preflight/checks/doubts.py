@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from flame.config.condition import Condition
-from flame.core.direction import is_error
+from flame.core.direction import declared_directions, is_error
 from flame.errors import ConfigError, unknown
 from flame.launch.preflight.checks.hooks import hidden_functions, uncalled_functions
 from flame.launch.preflight.trial.counting import doubts_on_work
@@ -14,6 +14,7 @@ from flame.methods.backprop import Backprop
 from flame.methods.flower import Flower
 from flame.policies.partition import Uniform
 from flame.roles.model import TAKE_ALL
+from flame.system.warning import ScoreCaveat
 from flame.tasks.own import Task
 from flame.tasks.task import Facts
 
@@ -45,8 +46,11 @@ def judge(condition: Condition, facts: Facts, notes: TrialNotes) -> list[str]:
 
 
 def _undeclared_error(condition: Condition, facts: Facts) -> Iterator[str]:
-    if condition.lower_is_better is None and is_error(facts.score):
-        yield (
+    is_lower = declared_directions(condition.task, condition.method, score=facts.score).get("score")
+    if is_lower and (misfit := condition.stop.error_misfit()):  # declared under the score's name
+        raise ConfigError(*misfit.split("; ", 1))
+    if is_lower is None and is_error(facts.score):
+        yield ScoreCaveat(
             f"the task's score is `{facts.score}`, but tuning, targets and peaks take a higher"
             " score as better; give the task `lower_is_better = True`, or `False` if that is right"
         )
@@ -92,7 +96,7 @@ def ignored_rows(condition: Condition) -> Iterator[str]:
         yield f"`partition: {condition.partition.type}` has no effect, since {cause}; {remedy}"
     for name in ("held_out", "validation"):
         if getattr(condition.eval, name):
-            yield (
+            yield ScoreCaveat(
                 f"{cause}, so it may train on the rows that `eval.{name}` keeps aside, and their"
                 f" scores may be far too high; {remedy}"
             )

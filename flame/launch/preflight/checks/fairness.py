@@ -8,6 +8,7 @@ from flame.config.checks.comparable import has_rounds
 from flame.config.fleet.delays import PerPass
 from flame.launch.preflight.estimates.measure import LearnerFacts
 from flame.launch.preflight.plan import Plan
+from flame.methods.algorithm import Scheduler
 
 
 def unequal_work(plan: Plan, measured: Mapping[str, LearnerFacts]) -> Iterator[str]:
@@ -36,7 +37,8 @@ def unequal_updates(plan: Plan) -> Iterator[str]:
     for name, condition in conditions.items():
         counts_commits = condition.stop.commits or condition.stop.cycles
         commits_each = not (has_rounds(condition) or condition.method.pools_samples)
-        if goal > 1 and counts_commits and commits_each:
+        decides_itself = isinstance(condition.method, Scheduler)
+        if goal > 1 and counts_commits and commits_each and not decides_itself:
             yield (
                 f"{name} commits every update, so `stop` gives the others {goal} times as many"
                 " updates; limit the runs by `stop.accepts` or `stop.runtime_s`"

@@ -19,6 +19,7 @@ from flame.core.rng import derive
 from flame.data.owners import doubts_about
 from flame.errors import ConfigError
 from flame.policies.partition import Column, Uniform
+from flame.system.warning import ScoreCaveat
 from flame.tasks.generators import seeded
 from flame.tasks.pytorch.data.dealing import by_owner, by_partition, doubts_on_split, evaluated_rows
 from flame.tasks.pytorch.data.masks import masked_labels, masked_twice, unused_mask
@@ -181,7 +182,7 @@ class UserData(Data):
             both, tested = shared_rows(train, test)
             is_leak = both > 0 and not is_by_chance(train, both, tested)
         if is_leak:
-            yield (
+            yield ScoreCaveat(
                 f"{both} of {tested} compared rows of `{test.name}` are also in"
                 f" `{train.name}`, so scores may be too high. Both are called with the same seed:"
                 " draw random data once, and split them"

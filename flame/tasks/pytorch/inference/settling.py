@@ -15,6 +15,7 @@ import torch
 from torch import Tensor
 
 from flame.errors import ConfigError
+from flame.system.warning import ScoreCaveat
 from flame.tasks.generators import seeded
 from flame.tasks.pytorch.data.datasets import UserData
 from flame.tasks.pytorch.data.samples import LABELS, Samples
@@ -85,7 +86,7 @@ class Inference:
         """Return what couldn't be verified."""
         has_default_score = not self.model.metrics or self.model.defaults.has_scored
         doubts = self._scoring.doubts if has_default_score else []
-        return [*doubts, *self._scoring.warnings, *self._others]
+        return [*map(ScoreCaveat, [*doubts, *self._scoring.warnings]), *self._others]
 
     @torch.no_grad()
     def try_losses(self) -> None:
