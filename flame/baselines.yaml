@@ -281,7 +281,7 @@ baselines:
 
   # Oort (OSDI'21): by utility and speed. The selector has the defaults of its code.
   oort:
-    note: asks 1.3 K clients, as its paper does; the authors' code asks 1.1 K
+    note: asks 1.3 K clients, as its paper does; `oort_authors` and `oort_fedscale` follow the published code, and have longer rounds
     select: {type: oort, percentile: 10, epsilon_decay: 0.95}
     over_select: 1.3
     stragglers: drop
@@ -289,6 +289,17 @@ baselines:
     method: {type: local_sgd, lr: 0.1, epochs: 2, shares: uniform}
     payload: {down: once_per_version}
     awareness: oracular
+
+  # The same with as many clients as the authors' code asks.
+  oort_authors:
+    extends: oort
+    over_select: 1.1
+
+  # The same with the defaults of FedScale's Oort.
+  oort_fedscale:
+    extends: oort
+    note: explores 4 of 13 clients where FedScale explores 3
+    select: {percentile: 30, epsilon_decay: 0.98, epsilon_min: 0.3, clip: 0.9, cut_off: 0.05}
 
   # The same choice in the asynchronous loop of the original FluxTune; late updates count as all others.
   # `dropouts: free` is our choice: the original gives up an absent client's slot after a timeout.
@@ -301,9 +312,11 @@ baselines:
     payload: {down: once_per_version}
     awareness: notified
 
-  # Felix: the same, and age and utility say what an update weighs.
+  # Felix: the same with its own constants, and age and utility say what an update weighs.
   felix:
     extends: async_oort
+    note: lacks the original's evaluation tasks, which refresh the utilities of clients
+    select: {percentile: 70, epsilon_decay: 0.999}
     rate: felix
 
   # Felix's rate, and a selector that knows what each client's utility is now. Its slots are free only at a close.
@@ -322,7 +335,7 @@ baselines:
     payload: {down: once_per_version}
     awareness: oracular
 
-  # REFL (EuroSys'23): who will soon be away comes first, and late updates are added to K fresh ones, weighed as in its code.
+  # REFL (EuroSys'23): who will soon be away comes first, and late updates are added to K fresh ones, weighed as in its paper.
   refl:
     note: always asks 1.3 K clients, without adapting that number to the expected late updates
     select: refl
@@ -330,7 +343,7 @@ baselines:
     stragglers: carry
     dropouts: drop
     method: {type: local_sgd, lr: 0.1, epochs: 2, shares: uniform}
-    rate: {type: refl, exp_divisor: 10}
+    rate: refl
     payload: {down: once_per_version}
     awareness: oracular
 
@@ -354,7 +367,7 @@ baselines:
   # FedKSeed (Qin et al., ICML 2024): steps without gradients along K fixed directions; K scalars go down.
   fedkseed:
     note: the time in which a client rebuilds the model from the seeds is modelled only with `hardware`
-    method: {type: "flame.examples.algorithms.fedkseed:FedKSeed", lr: 0.002}
+    method: {type: "flame.examples.algorithms.fedkseed:FedKSeed", lr: 0.002, batch_size: 1}
     select: {type: random, every: cycle}
 
   # DeComFL (Li et al., ICLR 2025): all clients of a round share their directions, so only scalars travel.

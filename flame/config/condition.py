@@ -72,8 +72,9 @@ from flame.vectors import Layout
 class Availability(Frozen):
     """When trainers are available (docs/devices.md#availability). By default always.
 
-    trace: a generator, or `file`. Time that a trace marks as fit only for evaluation counts as
-        offline.
+    trace: a generator, or `file`.
+    eval_only: whether a device that is fit only for evaluation counts as `offline` or `online`. The
+        second suits methods without a backward pass.
     path, key, skip_s, reuse: settings of a file; `skip_s` is the length of the start to leave out.
         By default that is 300 s in a file of phones, and 0 in a file of FedScale's intervals.
     time_scale: divides all times, also `abandon_s` and `notice_s`.
@@ -83,7 +84,7 @@ class Availability(Frozen):
         who is online at the start, and notices cost no bytes.
     offline_work: a trainer that goes offline during its work may `continue` it, `pause` it, or
         `lose` it and begin again when it is back. If no session is long enough for that, it gets no
-        more work. Transfers aren't interrupted, and `dropouts: drop` loses paused work too.
+        more work. `dropouts: drop` loses paused work too.
     """
 
     trace: Literal[
@@ -97,6 +98,7 @@ class Availability(Frozen):
     abandon_s: PositiveFloat | None = None
     offline_work: OfflineWork = "continue"
     notice_s: NonNegativeFloat = 0.0
+    eval_only: Literal["offline", "online"] = "offline"
 
     @model_validator(mode="after")
     def _check_all(self) -> Self:
@@ -289,6 +291,8 @@ class Condition(AcceptsOldSettings):
         Earlier releases `ignored` them. Their runs have `legacy`, and store a state in one piece.
     timing: stored runs have `legacy` where release 0.4 or an earlier one may have modelled a wrong
         time. The changelog lists these cases.
+    participation: runs stored up to release 0.8 have `legacy` where they may have had another
+        utility of Oort, forecast of REFL, dropout or end of a trace file. See the changelog.
     loop: whether free slots are filled when a cycle opens (`sync`), or at once (`async`).
     refill: when a slot of an asynchronous loop is free again: when the cycle of its update closes
         (`at_close`), or as soon as the update has come (`at_arrival`), so that C always train.
@@ -304,7 +308,8 @@ class Condition(AcceptsOldSettings):
         towards a later K.
     dropouts: a trainer that is late because it was away. `wait` for its update, or `drop` it.
         `free` gives its slot to another trainer as soon as the server knows of the absence
-        (`awareness`). Its update may still count when it is back.
+        (`awareness`). Its update may still count when it is back. With `drop`, a trainer that
+        leaves during its upload is a dropout too. Otherwise an upload that has begun arrives.
     selectors: `simplified` makes Oort blind to transfers and to the sizes of unexplored trainers.
         Asking for losses then costs only time, and those chosen download the model again. `legacy`
         is the same, for stored runs.
@@ -384,6 +389,7 @@ class Condition(AcceptsOldSettings):
     replay_steps: DpSafe[bool] = True
     frozen_weights: DpSafe[Literal["loaded", "ignored", "legacy"]] = "loaded"
     timing: DpSafe[Literal["corrected", "legacy"]] = "corrected"
+    participation: DpSafe[Literal["corrected", "legacy"]] = "corrected"
     limits: Limits = Limits()
 
     if not TYPE_CHECKING:  # type checkers and editors see the fields as arguments

@@ -15,7 +15,7 @@ Availability (`availability.path`) in one of these forms:
     {"clients": {"1": {"2st": [[0, 2], [300, 0]], "3st_50": ..., "3st_75": ...}}}
         seconds since the start, and state: 2 can train, 1 can only evaluate, 0 is away. In the file
         of 300 phones each one is forced to be available for its first 300 s, which `skip_s` leaves
-        out. A record ends with its last event.
+        out. A phone keeps its last state until the file's last event, at which all begin again.
     {"1": {"active": [0, 900], "inactive": [600, 1500], "finish_time": 2000, ...}}
         FedScale's intervals: available from active[i] to inactive[i], until `finish_time`.
 
@@ -35,7 +35,7 @@ from flame.data.pickles import read_pickle
 from flame.errors import ConfigError, shown, unknown
 
 TRAINER = re.compile(r"\s*t0*([0-9]+)\s*", re.IGNORECASE)
-DELAYS = "delays.registry"
+DELAYS, TRACES = "delays.registry", "availability.path"
 
 
 def read(path: str, field: str) -> Any:
@@ -126,17 +126,16 @@ def _positive(value: Any, what: str) -> float:
     return number
 
 
-def clients(path: str, nodes: Sequence[str], reuse: bool) -> list[tuple[str, Mapping[str, Any]]]:
-    """Return the names and the entries of a file of availability, as in `deal`."""
-    field = "availability.path"
-    entries = _clients(read(path, field), path, field)
+def clients(held: Any, path: str) -> Mapping[str, Mapping[str, Any]]:
+    """Return the entries of a file of availability by their names, given its content."""
+    entries = _clients(held, path, TRACES)
     for name, entry in entries.items():
         if not isinstance(entry, Mapping):
             raise ConfigError(
-                f"`{field}`: client `{name}` of `{path}` is {shown(entry)}",
+                f"`{TRACES}`: client `{name}` of `{path}` is {shown(entry)}",
                 "give the clients traces in a format of docs/reference/settings.md#device-files",
             )
-    return deal({name: (name, entry) for name, entry in entries.items()}, nodes, reuse, path, field)
+    return entries
 
 
 def _clients(held: Any, path: str, field: str) -> Mapping[str, Any]:

@@ -148,8 +148,8 @@ class AskArrived(Ask):
 
 @dataclass
 class ClientLoss:
-    """The loss of one trainer. loss: mean; utility: Oort's U, as if it had trained on all
-    samples.
+    """The loss of one trainer. loss: mean; utility: Oort's U, for as many samples as its
+    usual assignment trains on.
     """
 
     node: str

@@ -121,6 +121,7 @@ LEGACY = (
     "timing",
     "computes",
     "frozen_weights",
+    "participation",
 )
 """Settings whose default is a correction. Stored runs get the value `legacy`, which does what they
 did and is in no fingerprint (`flame.migrations.corrections`, `flame.migrations.partitions`).

@@ -4,11 +4,13 @@ A stored condition has all settings of its time, so one that lacks a setting is 
 value `legacy` only where the correction can matter.
 """
 
+from functools import partial
 from typing import Any
 
 WITHOUT_MODULE = ("toy", "surrogate")
 CORRECTED_SELECTORS = ("async_oort", "oort", "power_of_choice")
 CORRECT_GRADIENTS = ("ditto", "fedasync", "feddyn", "fednova", "fedprox", "scaffold")
+READ_UTILITY = ("async_oort", "felix", "grad_aware", "oort")
 
 
 def before_corrections(plain: dict[str, Any]) -> dict[str, Any]:
@@ -48,10 +50,7 @@ def with_stored_selectors(plain: dict[str, Any]) -> dict[str, Any]:
 
 def with_stored_timing(plain: dict[str, Any]) -> dict[str, Any]:
     """Return a stored condition with the modelled times that it was run with."""
-
-    def part(name: str) -> dict[str, Any]:
-        return value if isinstance(value := plain.get(name), dict) else {}
-
+    part = partial(_part, plain)
     ends_within_epoch = part("method").get("steps") or part("method").get("seconds")
     if (
         _is_external(_type(plain.get("method")))
@@ -61,6 +60,25 @@ def with_stored_timing(plain: dict[str, Any]) -> dict[str, Any]:
         or (part("eval").get("blocks") and _type(plain.get("method")) == "algorithm")
     ):
         return {"timing": "legacy"} | plain
+    return plain
+
+
+def with_stored_participation(plain: dict[str, Any]) -> dict[str, Any]:
+    """Return a stored condition with the utilities, forecasts and absences that it was run with."""
+    settings = [plain, *(_part(change, "set") for change in plain.get("changes") or ())]
+    selectors, rates = (
+        {_type(each.get(key)) for each in settings for key in (name, f"{name}.type")}
+        for name in ("select", "rate")
+    )
+    reads_utility = any(name in READ_UTILITY or _is_external(name) for name in selectors | rates)
+    trace = _part(plain, "availability").get("trace", "syn_0")
+    if (
+        (reads_utility and "epochs" in _part(plain, "method"))
+        or any(name in ("oracle", "refl") or _is_external(name) for name in selectors)
+        or (trace != "syn_0" and plain.get("dropouts") == "drop")
+        or trace == "file"
+    ):
+        return {"participation": "legacy"} | plain
     return plain
 
 
@@ -83,6 +101,11 @@ def with_stored_tf32(plain: dict[str, Any], device: str) -> dict[str, Any]:
 def _has_default_head(method: Any) -> bool:
     """Whether it is FedRep, or a subclass, without a `head`."""
     return isinstance(method, dict) and "head_epochs" in method and not method.get("head")
+
+
+def _part(plain: Any, name: str) -> dict[str, Any]:
+    value = plain.get(name) if isinstance(plain, dict) else None
+    return value if isinstance(value, dict) else {}
 
 
 def _type(policy: Any) -> str:

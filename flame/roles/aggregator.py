@@ -30,7 +30,7 @@ from flame.config.condition import Condition
 from flame.config.fleet.availability import unfolding_traces
 from flame.config.fleet.devices import Workloads, profiles
 from flame.config.fleet.message_prices import FormCounter
-from flame.config.fleet.offline import offline_rule
+from flame.config.fleet.offline import cuts_uploads, offline_rule
 from flame.config.rounds import frees_slot_at_arrival, frees_trainer_at_arrival, straggler_rule
 from flame.config.uploads import uploads_of
 from flame.core.compute import Asked, Combined, Evaluated
@@ -139,7 +139,14 @@ class Aggregator:
         away = unfolding_traces(condition)
         devices = profiles(condition, facts.samples, facts.work)
         belief = Belief(condition.awareness, away, condition.notice_ns)
-        self.roster = Roster(devices, away, belief, offline_rule(condition), facts.samples)
+        self.roster = Roster(
+            devices,
+            away,
+            belief,
+            offline_rule(condition),
+            facts.samples,
+            cuts_uploads=cuts_uploads(condition),
+        )
         self.accountant = accountant_of(condition, facts)
         self._policies = ActivePolicies(condition, self.accountant)
         self.cycle = Cycle(

@@ -30,7 +30,7 @@ from operator import attrgetter
 from types import MappingProxyType
 from typing import Any
 
-from flame.config.fleet.offline import OfflineWork, ready_to_send, work_ends
+from flame.config.fleet.offline import OfflineWork, ready_to_send, upload_cut_at, work_ends
 from flame.core.order import Order
 from flame.core.plan import Plan
 from flame.core.population import Lazy, Names
@@ -151,6 +151,7 @@ class Roster:
     belief: which trainers the aggregator believes to be available.
     offline: what becomes of work while its trainer is away.
     samples: of each trainer, for selectors that draw by them.
+    cuts_uploads: whether an update is late if its trainer leaves while it is on the way.
 
     `unexplored` counts the present trainers without an accepted update or a miss, `in_flight` the
     slots in use. `missed` has the trainers that were dropped as stragglers. `ledger` is a running
@@ -164,8 +165,10 @@ class Roster:
         belief: Belief | None = None,
         offline: OfflineWork = "continue",
         samples: Mapping[str, int] | None = None,
+        *,
+        cuts_uploads: bool = False,
     ) -> None:
-        self._offline, self._samples = offline, samples
+        self._offline, self._samples, self._cuts_uploads = offline, samples, cuts_uploads
         self.members = Lazy[Member]((), self._first)
         self.unexplored = 0
         self.held_back: set[str] = set()
@@ -339,9 +342,27 @@ class Roster:
         """Return when the update to an assignment sent at `stamp` arrives; None if it never does.
 
         That is the way down, the work, the wait until the trainer is available, and the way up.
+        An upload that is cut would have to begin again.
         """
+        if (cut := self._upload_cut_at(node, stamp, legs)) is not None:
+            return (self._traces[node].next_available(cut) or cut) + legs.up
         ready = self.ready(node, stamp + legs.down, self.members[node].duration + legs.extra)
         return None if ready is None else ready + legs.up
+
+    def _upload_cut_at(self, node: str, stamp: int, legs: Legs) -> int | None:
+        """Return when a trainer leaves during an upload that has begun on time; else None."""
+        if not self._cuts_uploads or node not in self._traces:
+            return None
+        start, work_ns = stamp + legs.down, self.members[node].duration + legs.extra
+        if self.ready(node, start, work_ns) != start + work_ns:
+            return None
+        return upload_cut_at(self._traces[node], start + work_ns, legs.up)
+
+    def sent_ns(self, row: Row, length: int, until: int) -> int:
+        """Return how much of the last `length` ns of a row's way up is done at a stamp."""
+        if (cut := self._upload_cut_at(row.node, row.stamp, row.legs)) is not None:
+            return elapsed(range(self.on_time(row) - length, cut), until)
+        return elapsed(range(row.due - length, row.due), until)
 
     def ready(self, node: str, start: int, work_ns: int) -> int | None:
         """Return when a trainer can send the result of work from `start` on; None if never."""
@@ -375,7 +396,7 @@ class Roster:
         return Activity(
             elapsed(receiving, until),
             sum(self._computing_ns(row.node, attempt, until) for attempt in attempts),
-            elapsed(range(row.due - sending_ns, row.due), until),
+            self.sent_ns(row, sending_ns, until),
         )
 
     def _work_ends(self, row: Row, start: int) -> int:

@@ -6,6 +6,7 @@ still at work are its stragglers. They are dropped, or carried over without a sl
 A dropout is late because it was away. With `dropouts: drop`, the aggregator notices that when the
 update should have come, and drops it. A round that drops or carries stragglers doesn't replace such
 dropouts, as in the code of Oort and REFL: it ends with fewer than K updates once nobody is at work.
+A trainer that leaves during its upload is a dropout too, and is charged for the part that it sent.
 
 If a round ends with fewer updates than `aggregate` needs, at least one, it keeps those, fills its
 slots again, and gets a new deadline. While nobody is free to be asked, it has none, and closes as
@@ -217,7 +218,8 @@ class Stragglers:
         duration, passes = self._roster.work_ns(row), self._costs.passes(device, row.plan)
         up_bytes = self._costs.up_bytes if row.order is None else row.order.reply_bytes
         worked = self._share_worked(row, duration, stamp)
-        uploaded = _share_done(row.due - row.legs.up, row.legs.up, stamp)
+        up_ns = row.legs.up
+        uploaded = self._roster.sent_ns(row, up_ns, stamp) / up_ns if up_ns else stamp >= row.due
         return Straggler(
             self._cycle.progress,
             row.id,

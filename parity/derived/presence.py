@@ -86,6 +86,13 @@ def next_available_at(trace: Trace, stamps: NDArray[np.int64]) -> NDArray[np.int
     )
 
 
+def last_upload_start(trace: Trace, done: int, ready: int | None, up_ns: int) -> int | None:
+    """Return `ready`, unless an upload begins on time and is cut: then its trainer's return."""
+    if ready != done or (gone := trace.next_change(done)) is None or gone >= done + up_ns:
+        return ready
+    return trace.next_available(gone) or gone
+
+
 def watched_traces(run: Run) -> dict[str, Trace]:
     """Return the traces of at most `WATCHED` trainers."""
     known = run.derived(traces_of)

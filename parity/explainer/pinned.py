@@ -12,6 +12,9 @@ from math import isclose
 from statistics import median
 from typing import Any, TypeGuard
 
+from flame.policies.plugins import is_external
+from flame.runtime.compute.utility import possible_readers
+from parity.derived.changes import conditions_of
 from parity.evidence import Pair, Run
 from parity.explainer.difference import Difference, describe_split
 from parity.explainer.earliest import Plain, split_of
@@ -34,6 +37,10 @@ def pin_difference(
     columns: Sequence[str] = COLUMNS,
 ) -> Difference | None:
     """Return where a run first leaves a pin in these columns; None if it doesn't."""
+    readers = possible_readers(run.derived(conditions_of).values())
+    if readers and all(map(is_external, readers)):
+        # Pins up to 0.8 have other utilities. If a user's policy reads them, its decisions tell.
+        columns = [name for name in columns if name != "utilities"]
     pinned, made = ([*_records(lines, columns)] for lines in (pin, lines_of(run)))
     least = _least_gaps(pinned, run, rounding)
 

@@ -4,10 +4,16 @@ from typing import Any
 
 import polars as pl
 
-from flame.config.fleet.offline import OfflineWork, offline_rule, ready_to_send
+from flame.config.fleet.offline import OfflineWork, cuts_uploads, offline_rule, ready_to_send
 from flame.core.time import in_seconds
-from flame.core.trace import Trace
-from parity.derived.presence import NO_TIME, next_available_at, traces_of, without_absences
+from flame.core.trace import NEVER, Trace
+from parity.derived.presence import (
+    NO_TIME,
+    last_upload_start,
+    next_available_at,
+    traces_of,
+    without_absences,
+)
 from parity.evidence import Pair, Run, Window
 from parity.measures.tables import in_order
 from parity.rung import INV, Finding, rung
@@ -30,6 +36,7 @@ def trace_fidelity(pair: Pair, window: Window) -> Finding:
 
     An absence that is counted on another clock looks plausible everywhere. Each assign is checked
     against the trace: *missed* means away and not withheld, *spurious* means withheld and not away.
+    With `dropouts: drop`, a trainer that leaves during its upload is away too.
     """
     return check_each_run(pair.runs, check_traces, "assigns")
 
@@ -49,7 +56,12 @@ def check_traces(run: Run) -> CheckResult:
         rows.clear().with_columns(back="done"),
         *(_assigns(own, known.get(str(node)), rule) for (node,), own in parts.items()),
     ]
-    expected = pl.concat(asked).with_columns(counts=pl.col("back") + pl.col("up_ns")).sort("number")
+    expected = pl.concat(asked)
+    if cuts_uploads(run.condition):
+        uploads = expected.select("trainer", "done", "back", "up_ns").iter_rows()
+        starts = [last_upload_start(known.get(node, NEVER), *times) for node, *times in uploads]
+        expected = expected.with_columns(back=pl.Series(starts, dtype=pl.Int64))
+    expected = expected.with_columns(counts=pl.col("back") + pl.col("up_ns")).sort("number")
     there = pl.col("back").eq_missing(pl.col("done"))
     in_time = pl.col("counts").eq_missing(pl.coalesce("held", "due_ns"))
     wrong = expected.filter(~((pl.col("held").is_null() == there) & in_time))

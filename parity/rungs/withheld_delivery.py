@@ -5,10 +5,10 @@ from typing import Any
 
 import polars as pl
 
-from flame.config.fleet.offline import offline_rule, ready_to_send
+from flame.config.fleet.offline import cuts_uploads, offline_rule, ready_to_send
 from flame.core.trace import Trace
 from parity.derived.ledger import ledger_of
-from parity.derived.presence import known_traces
+from parity.derived.presence import known_traces, last_upload_start
 from parity.evidence import Pair, Run, Window
 from parity.rung import INV, Finding, rung
 from parity.single import CheckResult, check_each_run
@@ -91,6 +91,8 @@ def _counts(run: Run, withheld: Plain, trace: Trace) -> int | None:
     work_ns = withheld["work_ns"] or 0  # older runs lack it, and their work never pauses
     start = withheld["done_ns"] - withheld["up_ns"] - work_ns
     back = ready_to_send(offline_rule(run.condition), trace, start, work_ns)
+    if cuts_uploads(run.condition):
+        back = last_upload_start(trace, start + work_ns, back, withheld["up_ns"])
     return None if back is None else back + withheld["up_ns"]
 
 

@@ -71,20 +71,41 @@ run_sets:
     stop: {runtime_s: 600}
 
   # No client of the synchronous systems needs more than six seconds.
-  comparison-timeout:
+  comparison-timeout: &comparison-timeout
     <<: *comparison-absences
     about: The synchronous systems in `comparison-absences`, with a timeout of six seconds
     availability: {trace: syn_50, time_scale: 10, abandon_s: 60}
     baselines: [fwdllm, fwdllm_plus]
     override: {fwdllm: *comparison-fwdllm, fwdllm_plus: *comparison-plus}
 
-  comparison-freed:
+  comparison-freed: &comparison-freed
     <<: *comparison-absences
     about: FluxTune in `comparison-absences` without the timeout, since it frees an absent client's place at once
     availability: {trace: syn_50, time_scale: 10}
     dropouts: free
     baselines: [fluxtune]
     override: {fluxtune: *comparison-fluxtune}
+
+  # The last two on phones, of which a sixth can train, and another third can only evaluate.
+  comparison-phones:
+    <<: *comparison-timeout
+    about: The experiment `comparison-timeout` on phones that take part only while they can train
+    availability: {trace: phone_3st_50, time_scale: 10, abandon_s: 60}
+
+  comparison-phones-freed:
+    <<: *comparison-freed
+    about: The experiment `comparison-freed` on phones that take part only while they can train
+    availability: {trace: phone_3st_50, time_scale: 10}
+
+  comparison-eval-only:
+    <<: *comparison-timeout
+    about: The experiment `comparison-phones`, also with the phones that can only evaluate
+    availability: {trace: phone_3st_50, time_scale: 10, abandon_s: 60, eval_only: online}
+
+  comparison-eval-only-freed:
+    <<: *comparison-freed
+    about: The experiment `comparison-phones-freed`, also with the phones that can only evaluate
+    availability: {trace: phone_3st_50, time_scale: 10, eval_only: online}
 
   # Copies that choose the rates above, on a tenth of each client's rows. A run ends when it has reached their target.
   # That is 0.75, because FwdLLM and FwdLLM++ hover near 0.8 there, so that luck would decide.

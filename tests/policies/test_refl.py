@@ -67,17 +67,19 @@ def test_if_too_few_are_left_the_longest_rested_are_selected() -> None:
 
 @pytest.mark.parametrize("accuracy", [0.0, 0.9, 1.0])
 def test_forecasts_have_the_given_accuracy(accuracy: float) -> None:
-    """Only A leaves after this round.
-
-    It is selected first if both forecasts are right, or both wrong.
-    """
+    """Only A leaves after this round. If it is overlooked, it has the same chance as B."""
     policy, nodes = Refl(accuracy=accuracy), ["A", "B"]
     first = sum(
         policy.choose(view(seed=seed, nodes=nodes), 1, State(1, 0, 100.0))[0] == ["A"]
         for seed in range(3000)
     )
-    a, b = accuracy**2, accuracy * (1 - accuracy)
-    assert first / 3000 == pytest.approx(a * (1 - b) + (a * b + (1 - a) * (1 - b)) / 2, abs=0.03)
+    assert first / 3000 == pytest.approx(accuracy + (1 - accuracy) / 2, abs=0.015)
+
+
+def test_those_who_stay_never_crowd_out_one_who_leaves() -> None:
+    nodes, state = ["A", *(f"t{number}" for number in range(100))], State(1, 0, 100.0)
+    chosen = [Refl().choose(view(seed=seed, nodes=nodes), 1, state)[0] for seed in range(100)]
+    assert 80 < chosen.count(["A"]) < 100
 
 
 def test_a_trace_says_whether_a_device_stays() -> None:

@@ -79,13 +79,14 @@ class Server:
             pass
 
     def start(self, name):
-        """Let a client train. One that is away when it is done sends nothing, and is missed."""
+        """Let a client train. One that is away at any time of its upload is missed."""
         client = self.clients[name]
-        kind = "update" if client.is_there(self.now + client.transfer + client.work) else "missed"
+        arrives = self.now + client.round_trip
+        kind = "update" if client.stays(arrives - client.transfer, arrives) else "missed"
         letter = (kind, name, self.now, self.version)
         order = ORDER[kind] + list(self.clients).index(name)
         self.take_idle(name)
-        self.busy[name] = self.env.process(self.post(self.now + client.round_trip, order, letter))
+        self.busy[name] = self.env.process(self.post(arrives, order, letter))
 
     def finish(self, name):
         process = self.busy.pop(name)
@@ -231,35 +232,38 @@ class Refl(FedAvg):
     def leaves_soon(self, name):
         window = round(self.window)
         end = self.now + window
-        return self.forecast(name, self.now, end) and not self.forecast(name, end, end + window)
-
-    def forecast(self, name, start, end):
-        is_right = hashed(self.seed, "forecast", name, start, end) < 0.9 * 2**64
-        return self.clients[name].stays(start, end) == is_right
+        stays = self.clients[name].stays
+        is_noticed = hashed(self.seed, "forecast", name, self.now) < 0.9 * 2**64
+        return is_noticed and stays(self.now, end) and not stays(end, end + window)
 
 
 class Oort(FedAvg):
     """Oort with the defaults of its code.
 
-    utilities: what each client reports, by (client, model version).
+    loss: of a sample, given the client, the model version and how many it has trained on before.
     most_samples: steps times batch size.
     """
 
-    def __init__(self, clients, seed, goal, utilities, most_samples):
+    def __init__(self, clients, seed, goal, loss, most_samples):
         super().__init__(clients, seed, goal, 1.3)
-        self.utilities, self.most_samples = utilities, most_samples
+        self.loss, self.most_samples = loss, most_samples
         self.reward, self.heard_in = {}, {}
         self.exploration, self.percentile = 0.9, 10
         self.exploited, self.gains = [], defaultdict(float)
 
     def give_up(self, stragglers, taken):
         super().give_up(stragglers, taken)
-        reported = {name: self.utilities[name, self.version] for name in taken}
+        reported = {name: self.utility(name) for name in taken}
         rewards = reported | dict.fromkeys(stragglers, sum(reported.values()) / len(reported))
         self.reward |= rewards
         self.heard_in |= dict.fromkeys(rewards, self.version + 1)
         gained = [rewards[name] for name in self.exploited if name in rewards]
         self.gains[self.version + 1] = sum(gained) / (len(gained) + 1e-4)
+
+    def utility(self, name):
+        used = min(self.clients[name].samples, self.most_samples)
+        squares = [self.loss(name, self.version, number) ** 2 for number in range(used)]
+        return used * sqrt(sum(squares) / used)
 
     def pace(self, round_):
         if round_ < 40 or round_ % 20:

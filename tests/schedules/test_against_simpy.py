@@ -52,7 +52,7 @@ class Trial:
         file = self.folder / "experiments.yaml"
         file.write_text(json.dumps({"run_sets": {"trial": run_set | settings}}))
         self.condition = load(file).resolve("trial")[0].condition
-        self.run = flame.run(self.condition, runs=self.folder)
+        self.run = flame.run(self.condition, flame.World(pool=0), runs=self.folder)
         assert self.run.verdict == "COMPLETED", self.run.reason
         return [
             (got["trainer"], got["dispatched_ns"], got["stamp_ns"], got["staleness"], commit)
@@ -132,12 +132,19 @@ def test_fedasync(seed, tmp_path):
 
 
 @pytest.mark.parametrize("absences", [False, True], ids=["always there", "coming and going"])
-def test_oort(absences, seed, tmp_path):
+def test_oort(absences, seed, tmp_path, monkeypatch):
+    def loss(name, version, number):
+        return (1 + models.hashed(seed, name, version) / 2**64) * 0.98**number
+
+    def with_these_losses(method, task, given, work=flame.FedAvg.work):
+        answer = work(method, task, given)
+        answer.losses[:] = [loss(given.client, given.version, n) for n in range(len(answer.losses))]
+        return answer
+
+    monkeypatch.setattr(flame.FedAvg, "work", with_these_losses)
     trial = Trial(tmp_path, seed, absences=absences)
     updates = trial.simulate("oort", goal=GOAL, concurrency=GOAL)
-    reported = trial.run.frame("accepted").select("trainer", "version", "utility")
-    utilities = {(name, version): utility for name, version, utility in reported.iter_rows()}
-    model = models.Oort(trial.clients(), seed, GOAL, utilities, STEPS * BATCH)
+    model = models.Oort(trial.clients(), seed, GOAL, loss, STEPS * BATCH)
     assert updates == model.run(UPDATES)
     assert trial.reasons() == ({"surplus", "away"} if absences else {"surplus"})
 

@@ -228,7 +228,7 @@ def _buffered(cycles: Cycles, weigh: Callable[[int, float], float], sized: bool)
             for _ in range(steps_of(update.client)):
                 squares.append(loss_of(x, update.client).item() ** 2)
                 x = train(x, update.client, 1)
-            utility = SIZES[update.client] * sqrt(np.mean(squares))
+            utility = SIZES[update.client] * sqrt(np.mean(squares[: steps_of(update.client, 1)]))
             changes.append(weigh(version - update.version, utility) * (x - start))
         models.append(models[-1] + (by_size(changes, clients) if sized else np.mean(changes, 0)))
     return models[-1]
@@ -268,7 +268,7 @@ def refl(cycles: Cycles) -> Weights:
             for change, age in zip(changes, ages, strict=True)
         ]
         weights = [
-            0.65 / (age + 1) + 0.35 * (1 - exp(-deviation / max(deviations)) / 10) if age else 1.0
+            0.65 / (age + 1) + 0.35 * (1 - exp(-deviation / max(deviations))) if age else 1.0
             for age, deviation in zip(ages, deviations, strict=True)
         ]
         models.append(models[-1] + np.average(changes, 0, weights))

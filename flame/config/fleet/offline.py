@@ -30,3 +30,14 @@ def ready_to_send(rule: OfflineWork, trace: AnyTrace, start: int, work_ns: int) 
     """Return when that work is done and its trainer is online; None if that never happens."""
     done = work_ends(rule, trace, start, work_ns)
     return None if done is None else trace.next_available(done)
+
+
+def cuts_uploads(condition: Any) -> bool:
+    """Whether a trainer that leaves during its upload is a dropout."""
+    return bool(condition.dropouts == "drop" and condition.participation != "legacy")
+
+
+def upload_cut_at(trace: AnyTrace, done: int, up_ns: int) -> int | None:
+    """Return when a trainer leaves during an upload that it begins at `done`; else None."""
+    is_cut = trace.available(done) and not trace.stays(done, done + up_ns)
+    return trace.next_change(done) if is_cut else None

@@ -28,7 +28,7 @@ from flame.vectors import norm
 @declares(Trait.BY_AGE)
 class Refl(Policy, CohortRate):
     """b: weight of the distance for a stale update.
-    exp_divisor: 1 in the paper; 10 in the authors' code, and in the baseline `refl`.
+    exp_divisor: 1 in the paper and in its authors' experiments; 10 is their parser's default.
     """
 
     wants_running: ClassVar[bool] = False

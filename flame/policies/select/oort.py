@@ -34,7 +34,7 @@ Details that the published code leaves open: if all are selected, the cut-off is
 (there it is an IndexError). A negative cut-off isn't widened. epsilon returns when an unexplored
 trainer joins. Draws depend on names, not on the order in which trainers are stored.
 
-Variants: FedScale uses `clip` 0.9 and `cut_off` 0.05.
+The baseline `oort_fedscale` has FedScale's constants.
 A selection scores every free trainer, in columns.
 """
 

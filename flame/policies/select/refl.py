@@ -7,12 +7,13 @@ Trainers that stay for the next w, but not for the w after that, are selected fi
 others, uniformly within each group. A trainer isn't selected again within `rest` rounds, unless too
 few others are free; then those that have rested longest come next.
 
-Availability is a forecast: the answer of the trainer's trace, which is correct with probability
-`accuracy`. A round is a cycle. The baseline `refl` asks 1.3 times as many trainers as it needs, and
-adds late updates to later rounds (`over_select`, `stragglers: carry`).
+As in the authors' code, the forecast finds a trainer that will leave with probability `accuracy`,
+and never takes one that stays for it. A round is a cycle. The baseline `refl` asks 1.3 times as
+many trainers as it needs, and adds late updates to later rounds (`stragglers: carry`).
 """
 
 from collections.abc import Mapping
+from functools import partial
 from typing import Annotated, Literal, NamedTuple
 
 from pydantic import Field, NonNegativeInt
@@ -39,8 +40,8 @@ class State(NamedTuple):
 
 
 class Refl(Policy):
-    """accuracy: fraction of correct forecasts. rest: rounds for which a selected trainer isn't
-    selected again.
+    """accuracy: fraction of the leaving trainers that the forecast finds.
+    rest: rounds for which a selected trainer isn't selected again.
     """
 
     type: Literal["refl"] = "refl"
@@ -53,9 +54,10 @@ class Refl(Policy):
         resting = {node: last for node, last in now.chosen.items() if cycle - last <= self.rest}
         expected = round(now.expected)
         leaving, others, tired = list[str](), list[str](), list[str]()
+        # Until a round has ended, nobody seems to leave.
+        may_leave = expected and (view.has_absences or view._old_forecasts)
         for node in shuffled(view):
-            # Until a round has ended, both forecasts are the same, so nobody seems to leave.
-            if len(leaving if expected else others) >= want:
+            if len(leaving if may_leave else others) >= want:
                 break
             if node in resting:
                 tired.append(node)
@@ -68,12 +70,15 @@ class Refl(Policy):
 
     def _leaves_soon(self, view: SelectView, node: str, expected: int) -> bool:
         """Whether it is forecast to stay for this round, but not for the next one."""
-        middle = view.stamp + expected
-        return self._forecast(view, node, view.stamp, middle) and not self._forecast(
-            view, node, middle, middle + expected
-        )
+        now, middle, end = view.stamp, view.stamp + expected, view.stamp + 2 * expected
+        if view._old_forecasts:
+            stays = partial(self._forecast, view, node)
+            return stays(now, middle) and not stays(middle, end)
+        leaves = not view.stays(node, middle, end) and view.stays(node, now, middle)
+        return leaves and derive(view.seed, "forecast", node, now) < self.accuracy * 2**64
 
     def _forecast(self, view: SelectView, node: str, start: int, end: int) -> bool:
+        """The forecast of `participation: legacy`, which errs both ways."""
         right = derive(view.seed, "forecast", node, start, end) < self.accuracy * 2**64
         return view.stays(node, start, end) == right
 

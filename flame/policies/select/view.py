@@ -173,6 +173,7 @@ class SelectView:
         `round_trip` are None with `selectors: simplified`.
     costs_vary: whether these two may change during the run.
     goal: the condition's, for `CohortRule.cohort`.
+    has_absences: False if no trainer has a trace, so that all stay.
     """
 
     free: Sequence[str]
@@ -190,6 +191,8 @@ class SelectView:
     samples_used: Callable[[str], int] | None = None
     costs_vary: bool = False
     goal: int = 1
+    has_absences: bool = True
+    _old_forecasts: bool = False
 
     def table(self) -> Table:
         """Return `nodes` and `free` as columns, for a selector that looks at every trainer."""

@@ -12,7 +12,7 @@ from contextlib import AbstractContextManager, nullcontext
 from copy import copy
 from dataclasses import replace
 from functools import cached_property, partial
-from math import isfinite, sqrt
+from math import isfinite
 from pathlib import Path
 from time import perf_counter
 from typing import TYPE_CHECKING
@@ -64,6 +64,7 @@ from flame.runtime.compute import evaluating
 from flame.runtime.compute.answers import check_arrays, check_form, check_specs, timed_steps
 from flame.runtime.compute.asking import client_losses
 from flame.runtime.compute.comparing import function_of
+from flame.runtime.compute.utility import possible_readers, trained_utility, utility_of
 from flame.system.heap import Trimmer
 from flame.system.tracebacks import user_line
 from flame.tasks.accuracy import Tally
@@ -149,6 +150,8 @@ class Learner:
             )
         selectors = [phase.select for phase in condition.phases.values()]
         self._wants_accuracy = any(getattr(each, "wants_accuracy", False) for each in selectors)
+        is_corrected = condition.participation != "legacy"
+        self._counts_trained = is_corrected and bool(possible_readers(condition.phases.values()))
         if self._tried is not None:
             self._mode.compute(partial(self._check, self._tried))
 
@@ -262,8 +265,18 @@ class Learner:
             asked = self.task
             if isinstance(request, AskArrived):
                 asked = self._arrived(asked, request.samples)
-            return client_losses(asked, request, self._load(self.task, request.given).pop("theta"))
+            theta = self._load(self.task, request.given).pop("theta")
+            return client_losses(asked, request, theta, self._counted_samples)
         return self._answer_of_task(request) or self._work(request)
+
+    def _counted_samples(self, node: str, samples: int) -> int:
+        """Return how many of a trainer's samples the utility of its usual assignment counts."""
+        method = self._condition.method
+        if not self._counts_trained or not isinstance(method, LocalSgd | OnBins):
+            return samples
+        unit_s = self._workloads.unit_s(node, samples)
+        steps = method.count_steps(samples, unit_s) if isinstance(method, LocalSgd) else 1
+        return min(samples, steps * method.batch_size)
 
     def _answer_of_task(self, work: Work) -> Worked | None:
         """Return the task's own answer as it travels; None if the method is to run."""
@@ -446,7 +459,10 @@ class Learner:
     def _pack_answer(self, answer: Answer, work: Work) -> Worked:
         """Create the reply."""
         losses, samples = answer.losses.astype(np.float64), answer.samples or len(answer.losses)
-        utility = samples * sqrt(mean(losses * losses))
+        if self._counts_trained and isinstance(method := self._condition.method, LocalSgd):
+            utility = trained_utility(answer, method, allowed_steps=self.scope(work)[2])
+        else:
+            utility = utility_of(samples, losses)
         length = norm(answer.sent["delta"]) if answer.norm is None else answer.norm
         sent = self._uploads.add_unsent(answer.sent, work.kept)
         packed = self._uploads.pack(sent)

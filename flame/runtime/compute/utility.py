@@ -1,0 +1,45 @@
+"""Oort's statistical utility, as the code of Oort, FedScale and REFL computes it.
+
+    U = min(samples, steps x batch size) x sqrt(mean of the first epoch's squared losses)
+
+A run whose selector and rate can't read U only records it. It counts all of a trainer's samples and
+all epochs, as its pins and stored runs do.
+"""
+
+from collections.abc import Iterable
+from math import sqrt
+
+import numpy as np
+
+from flame.config.condition import Condition
+from flame.methods.local_sgd import LocalSgd
+from flame.methods.method import Answer
+from flame.policies.plugins import is_external
+from flame.policies.rate import Felix, GradAware
+from flame.policies.select.oort import Scored
+from flame.policies.select.oracle import Oracle
+from flame.vectors import Vector, mean
+
+
+def possible_readers(phases: Iterable[Condition]) -> list[object]:
+    """Return the selectors and rates of a run that may read U. Any of a user's may."""
+    policies: list[object] = [each for phase in phases for each in (phase.select, phase.rate)]
+    policies += [each.base for each in policies if isinstance(each, GradAware)]
+    return [
+        each for each in policies if isinstance(each, Scored | Oracle | Felix) or is_external(each)
+    ]
+
+
+def utility_of(samples: int, losses: Vector) -> float:
+    """Return U for so many samples with these losses (n,)."""
+    wide = losses.astype(np.float64)
+    return samples * sqrt(mean(wide * wide))
+
+
+def trained_utility(answer: Answer, method: LocalSgd, allowed_steps: int) -> float:
+    """Return U of local training."""
+    samples = answer.samples or len(answer.losses)
+    # A user's loop may report one loss for a step or a whole job, which tells no number of samples.
+    has_each_loss = len(answer.losses) > answer.steps
+    trained = len(answer.losses) if has_each_loss else allowed_steps * method.batch_size
+    return utility_of(min(samples, trained), answer.losses[: method._per_epoch(samples)])
