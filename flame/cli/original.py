@@ -4,8 +4,10 @@ They are rewritten before they are parsed, so `--help` shows only flame's own op
 """
 
 import json
-from collections.abc import Callable, Mapping, Sequence
+import re
+from collections.abc import Callable, Container, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import chain
 
 from flame.errors import ConfigError
 
@@ -37,6 +39,11 @@ def _gpus(count: str) -> list[str]:
 
 
 CUTS = Missing("curves end by `--cutoff-mode peak_acc` or `last_improvement`, without a margin")
+BUDGET = Missing("it has no budget for the norm's growth, only the limit `--phi-stop-threshold`")
+COSINES = Missing("it doesn't record the cosines of a commit; remove the option")
+SATURATION = Missing("it has no stop on saturation; `--stall-window-s` is the nearest")
+SCHEDULES = Missing("its schedules of rho are `const`, `exp`, and those of `server_opt.schedule`")
+SIZED_POOL = Missing("it can't size a pool by rho; use `--commit-gate fixed --pool-target N`")
 Rule = str | Missing | Callable[[str], list[str]]
 RULES: Mapping[str, Mapping[str, Rule]] = {
     "run": {
@@ -63,6 +70,68 @@ RULES: Mapping[str, Mapping[str, Rule]] = {
         "--delay-floor": "--set delays.floor={}",
         "--min-initial-frac": Missing("give their number, as `--min-initial-trainers N`"),
         "--stop-on-fail": Missing("all runs are tried, and the exit code is 1 if one ends badly"),
+        "--agg-rate-type uniform": "--agg-rate-type constant",
+        "--dataset": "--set task.data={}",
+        "--model-name": "--set task.model={}",
+        "--peft-method": "--set task.trainable.type={}",
+        "--lora-r": "--set task.trainable.r={}",
+        "--train-batch-size": "--set method.batch_size={}",
+        "--perturbation-count": "--set method.perturb.probes={}",
+        "--perturbation-select jvp": (
+            "--set method.perturb.type=best_of --set method.perturb.coin=true"
+        ),
+        "--perturbation-select cos": "--set method.perturb.type=guided",
+        "--perturbation-select": Missing("it has `jvp`, and `cos`, which guides only odd bins"),
+        "--probe-combine mean": "--set method.perturb.type=mean_of",
+        "--probe-combine select": "",
+        "--probe-combine": Missing("it has `mean` and `select`"),
+        "--commit-gate var": "--set commit.variance.type=variance",
+        "--commit-gate fixed": lambda _: ["--set", "commit=[{type: pool_size}]"],
+        "--pool-target": "--set commit.pool_size.n={}",
+        "--server-step-rule raw_sgd": "--set server_opt.type=sgd",
+        "--server-step-rule": "--set server_opt.type={}",
+        "--learning-rate": "--set server_opt.lr={}",
+        "--server-momentum": "--set server_opt.momentum={}",
+        "--rho0": "--set server_opt.rho={}",
+        "--rho-star": "--set server_opt.rho={}",
+        "--rho-schedule const": "--set server_opt.schedule=constant",
+        "--rho-schedule exp": "--set server_opt.schedule=exponential",
+        "--rho-schedule pool": Missing("it doesn't derive rho; use `const`, with `--rho0`"),
+        "--t-res": "--set server_opt.over={}",
+        "--reselect-cadence data_bin": "--set select.every=commit",
+        "--reselect-cadence iteration": "--set select.every=cycle",
+        "--reselect-cadence": "--set select.every={}",
+        "--send-timeout-s": "--set availability.abandon_s={}",
+        "--eval-every-n-commits": "--set eval.every={}",
+        "--eval-max-samples": "--set eval.rows={}",
+        "--max-commits": "--max-data-id {}",
+        "--target-stop": "--target-acc {}",
+        "--target-stop-window": "--converge-window {}",
+        "--phi-stop-threshold": "--set stop.norm_growth={}",
+        "--phi-stop halt": "",
+        "--phi-stop off": "--set stop.norm_growth=null",
+        "--phi-stop": Missing("it has `halt` and `off`, and records the norms with both"),
+        "--server-update-audit": "--set record_norms=true",
+        "--dynamic-kc off": "--set sizes=static",
+        "--dynamic-kc": Missing("it lacks that controller's defaults; see `sizes: var_tracking`"),
+        **dict.fromkeys(("--budget-stop-frac 0", "--b-max-probe-every 0"), ""),
+        **dict.fromkeys(("--no-cos-ground-truth-audit", "--retention-probe-every 0"), ""),
+        **dict.fromkeys(("--b-max", "--b-max-policy", "--budget-stop-frac"), BUDGET),
+        **dict.fromkeys(("--b-max-probe-every", "--b-max-probe-n", "--b-max-probe-phis"), BUDGET),
+        **dict.fromkeys(("--cos-ground-truth-audit", "--pool-split-half-audit"), COSINES),
+        **dict.fromkeys(("--cos-probe-batch-size", "--cos-probe-every"), COSINES),
+        "--retention-probe-every": COSINES,
+        **dict.fromkeys(("--saturation-stop", "--sat-stall-frac", "--no-sat-decay"), SATURATION),
+        **dict.fromkeys(("--rho-schedule", "--rho-exp"), SCHEDULES),
+        **dict.fromkeys(("--commit-gate", "--gate-safety-s", "--gate-rho-ref"), SIZED_POOL),
+        "--adapter-reduction-factor": Missing("give the width, as `--set task.trainable.width=48`"),
+        "--allow-stale-profile": Missing("it has no such profiles; remove the option"),
+        "--eval-resample": Missing("it can't draw new rows for each evaluation"),
+        "--fd-scale-invariant": Missing("it doesn't rescale h so; set `method.estimator.h`"),
+        "--final-full-eval": Missing("it has no separate last evaluation; all use `eval.rows`"),
+        "--model-type": Missing("it takes the architecture from `--model-name`"),
+        "--server-weight-decay": Missing("its server has no weight decay"),
+        "--trainable-scope": Missing("it can't freeze a part of the head; see `task.trainable`"),
     },
     "parity": {
         "--experiments-dir": "{}",
@@ -81,36 +150,89 @@ RULES: Mapping[str, Mapping[str, Rule]] = {
     },
 }
 """By command: what replaces an option, or an option with a certain value. `{}` is the value."""
+FIRST = (
+    "--peft-method",
+    "--perturbation-select",
+    "--probe-combine",
+    "--commit-gate",
+    "--server-step-rule",
+    "--phi-stop-threshold",
+)
+"""Options that would undo others, so they come first, in this order, wherever they were typed."""
 NOTES = {
-    "mobiperf_": "flame generates the trace `phone_*`, which is fitted to `mobiperf_*`",
-    "_clients=": "flame splits the data among all its trainers, whatever `clients=` says",
+    "--avail-traces? mobiperf_": "flame generates `phone_*`, which is fitted to `mobiperf_*`",
+    "--avail-traces? syn_20$": "the `syn_20` of FluxTune's pull request is flame's `syn_10`",
+    "--partition-method .*_clients=": (
+        "flame splits the data among all its trainers, whatever `clients=` says;"
+        " `partition: {type: stored, name: NAME}` takes the first parts of a stored split"
+    ),
+    "--commit-gate fixed": "the pool's size replaces all other commit rules, also a cap",
+    "--dataset ": "`--dataset` doesn't change the length of texts, which is `task.tokens`",
+    "--probe-combine select": "`--probe-combine select` keeps the baseline's `method.perturb`",
 }
-"""What the user should know of a value that contains the key."""
+"""What the user should know of an option and a value that begin with this pattern."""
+BASELINES: Mapping[str, str | Missing] = {
+    "fedbuff_it_oracular": Missing("use `fedbuff_forward` with `--set awareness=oracular`"),
+    "fedbuff_it_unaware": "fedbuff_forward",
+    "fedbuff_round": "fedbuff_forward_lap",
+    "felix_it": "felix_forward",
+    "felix_round": Missing("its Felix can't keep a cohort; `felix_forward` chooses for each slot"),
+    "fluxtune_v1": "fluxtune",
+    "fluxtune_v2": Missing(
+        "it lacks the gate `n_target` and the schedule `rm`; see `fluxtune_annealed`"
+    ),
+    "fwdllm_it_oracular": "fwdllm_plus",
+    "fwdllm_it_unaware": Missing("use `fwdllm_plus` with `--set awareness=none`"),
+}
+"""The names of `--only`. They are translated later, since a user's own baseline may have one."""
+
+
+def baseline_named(name: str, known: Container[str]) -> str:
+    """Return flame's name for a baseline, unless it is a `known` one. Raises ConfigError."""
+    ours = name if name in known else BASELINES.get(name, name)
+    if isinstance(ours, Missing):
+        raise ConfigError(f"flame has no baseline `{name}`", ours.instead)
+    return ours
 
 
 def translate(command: str, arguments: Sequence[str], say: Callable[[str], object]) -> list[str]:
     """Return the arguments of a command in flame's own options. Raises ConfigError."""
     rules, left, done = RULES.get(command, {}), [*arguments], list[str]()
+    first: dict[str, list[str]] = {flag: [] for flag in FIRST}
+    missing: dict[str, str] = {}
     while left and left[0] != "--":
         word = left.pop(0)
         flag, joined, value = word.partition("=")
         value = value if joined or not left else left[0]
-        key = f"{flag} {value}" if f"{flag} {value}" in rules else flag
+        typed = f"{flag} {value}"
+        key = typed if typed in rules else flag
         rule = rules.get(key)
         if rule is None:
             done.append(word)
             continue
         if isinstance(rule, Missing):
-            raise ConfigError(f"flame has no `{key}`", rule.instead)
+            has_other_values = any(each.startswith(f"{flag} ") for each in rules)
+            missing[f"`{typed if has_other_values else flag}`"] = rule.instead
+            continue
         if key != flag or callable(rule) or "{}" in rule:
             if not value or value.startswith("--"):
                 raise ConfigError(f"`{flag}` has no value", "give one")
             left = left if joined else left[1:]
-            for part, note in NOTES.items():
-                if callable(rule) and part in value:
-                    say(f"note: {note}")
-        try:
-            done += rule(value) if callable(rule) else [each.format(value) for each in rule.split()]
-        except ValueError:
-            raise ConfigError(f"`{flag} {value}` is invalid", "give a number") from None
-    return done + left
+        for pattern, note in NOTES.items():
+            if re.match(pattern, typed):
+                say(f"note: {note}")
+        if flag in first:
+            first[flag] = _rewritten(rule, flag, value)
+        else:
+            done += _rewritten(rule, flag, value)
+    if missing:
+        hints = (f"{option}: {instead}" for option, instead in missing.items())
+        raise ConfigError(f"flame has no {', '.join(missing)}", "\n      ".join(hints))
+    return [*chain(*first.values()), *done, *left]
+
+
+def _rewritten(rule: str | Callable[[str], list[str]], flag: str, value: str) -> list[str]:
+    try:
+        return rule(value) if callable(rule) else [each.format(value) for each in rule.split()]
+    except ValueError:
+        raise ConfigError(f"`{flag} {value}` is invalid", "give a number") from None

@@ -76,7 +76,8 @@ class Availability(Frozen):
     eval_only: whether a device that is fit only for evaluation counts as `offline` or `online`. The
         second suits methods without a backward pass.
     path, key, skip_s, reuse: settings of a file; `skip_s` is the length of the start to leave out.
-        By default that is 300 s in a file of phones, and 0 in a file of FedScale's intervals.
+        By default that is 300 s in a JSON file of phones, and otherwise 0. `key` is `2st` (the
+        default), `3st_50` or `3st_75` for phones, or names one of the original's synthetic traces.
     time_scale: divides all times, also `abandon_s` and `notice_s`.
     abandon_s: seconds after which a slot is given up; None for never. Its update may still be taken
         later.
@@ -91,7 +92,7 @@ class Availability(Frozen):
         "syn_0", "syn_10", "syn_20", "syn_50", "phone_2st", "phone_3st_50", "phone_3st_75", "file"
     ] = "syn_0"
     path: str | None = None
-    key: Literal["2st", "3st_50", "3st_75"] | None = None
+    key: str | None = None
     skip_s: NonNegativeFloat | None = None
     reuse: bool = False
     time_scale: PositiveFloat = 1.0

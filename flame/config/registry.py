@@ -19,7 +19,11 @@ Availability (`availability.path`) in one of these forms:
     {"1": {"active": [0, 900], "inactive": [600, 1500], "finish_time": 2000, ...}}
         FedScale's intervals: available from active[i] to inactive[i], until `finish_time`.
 
-A file is JSON, or a pickle of plain values. If it names any trainer, it must name all.
+The original FluxTune's `trainer_registry.yaml`, `mobiperf_traces.yaml` and `synthetic_traces.yaml`
+load as they are, from second 0 on. For the last, `availability.key` names a trace, such as
+`syn_50`. A trainer without events of its own in that trace has its `pattern`.
+
+Any other file is JSON, or a pickle of plain values. If it names any trainer, it must name all.
 A file with fewer clients than trainers is refused, unless `reuse: true` lets trainers share them in
 turn.
 """
@@ -30,6 +34,8 @@ from itertools import count, islice
 from pathlib import Path
 from typing import Any
 
+from flame.config.files.original_devices import has_section, original_trainers
+from flame.config.files.yaml_files import read_large_yaml
 from flame.data.files import MEASURED_BYTES, decode_text, json_values, read_bytes, read_once
 from flame.data.pickles import read_pickle
 from flame.errors import ConfigError, shown, unknown
@@ -49,10 +55,19 @@ def read(path: str, field: str) -> Any:
         raw = read_bytes(Path(path), MEASURED_BYTES)
         if raw.startswith(b"\x80"):
             return read_pickle(raw, path)
-        values = [value for _, value in json_values(decode_text(raw, path), path)]
+        text = decode_text(raw, path)
+        if _is_yaml(text, path):
+            return read_large_yaml(text, f"`{path}`")
+        values = [value for _, value in json_values(text, path)]
     except ConfigError as error:
         raise ConfigError(f"`{field}`: {error.what}", error.hint) from None
     return values[0] if len(values) == 1 else values
+
+
+def _is_yaml(text: str, path: str) -> bool:
+    """JSON stays JSON under any name."""
+    is_named_so = {".yaml", ".yml"} & {*Path(path.lower()).suffixes}
+    return bool(is_named_so) and not re.match(r'\s*(\[|\{\s*"|[0-9.]+\s)', text)
 
 
 def delays(path: str, nodes: Sequence[str], reuse: bool, batch: int | None = None) -> list[float]:
@@ -68,7 +83,10 @@ def bandwidths(path: str, nodes: Sequence[str], reuse: bool) -> list[float]:
 
 @read_once
 def _devices(path: str, nodes: Sequence[str], reuse: bool) -> list[tuple[str, Any]]:
-    entries = _clients(read(path, DELAYS), path, DELAYS)
+    held = read(path, DELAYS)
+    if has_section(held, "trainers"):
+        held = original_trainers(held, path)
+    entries = _clients(held, path, DELAYS)
     named = {
         name: (name, entry if isinstance(entry, Mapping) else {"delay": entry})
         for name, entry in entries.items()

@@ -11,3 +11,5 @@ MAX_DEPTH = 50
 """Of mappings and lists in each other."""
 MAX_VALUES = 200_000
 """Of a YAML file, with its aliases written out. A text counts once more for each 100 letters."""
+MAX_DEVICE_VALUES = 10_000_000
+"""The same for a file of devices."""

@@ -22,7 +22,7 @@ from flame.data import fednlp
 from flame.data.classes import describe_classes
 from flame.data.corpus import Corpus, save
 from flame.data.files import Say, silent
-from flame.data.sources import IN_WHEEL, KNOWN, PREPARED, Source, find_source
+from flame.data.sources import IN_WHEEL, KNOWN, Source, find_source
 from flame.errors import ConfigError
 from flame.folders import data_folder
 from flame.system.marks import cache_mark
@@ -132,7 +132,7 @@ def prepare(
     A new data set appears whole or not at all; one that is there only gains partitions. Raises
     ConfigError for an unknown name, a failed download, or files that can't be used.
     """
-    if source is not None and name in PREPARED:
+    if source is not None and name in IN_WHEEL:
         raise ConfigError(f"`{name}` is the name of a known data set", "choose another `--name`")
     if not NAME.fullmatch(name):
         raise ConfigError(

@@ -13,7 +13,7 @@ from statistics import median
 from typing import Any, TypeGuard
 
 from flame.policies.plugins import is_external
-from flame.runtime.compute.utility import possible_readers
+from flame.policies.utility_readers import possible_readers
 from parity.derived.changes import conditions_of
 from parity.evidence import Pair, Run
 from parity.explainer.difference import Difference, describe_split

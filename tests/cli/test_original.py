@@ -6,8 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from flame.cli.original import RULES, translate
+from flame.cli.original import BASELINES, RULES, baseline_named, translate
 from flame.cli.screens import study
+from flame.config import Condition
 from flame.config.experiments import load, shipped
 from flame.errors import ConfigError
 
@@ -78,6 +79,41 @@ def test_a_flag_sets_its_field(planned, theirs, field):
     assert planned(theirs) == planned(f"--set '{field}'") != planned("")
 
 
+RECIPE = (
+    "--probe-combine=mean --perturbation-count=10 --server-step-rule=trust_ratio --rho0=0.07"
+    " --commit-gate=fixed --pool-target=50 --rho-schedule=exp --t-res=283 --agg-rate-type=uniform"
+    " --var-stopping-policy=off --budget-stop-frac=0 --phi-stop=halt --phi-stop-threshold=1e9"
+    " --no-cos-ground-truth-audit --max-commits=1000 --eval-every-n-commits=4 --only=fluxtune_v1"
+)
+
+
+@pytest.mark.parametrize("order", [1, -1])
+def test_its_present_launch_line_gives_its_recipe_in_any_order(planned, order):
+    [made] = planned(" ".join(RECIPE.split()[::order]).replace("=", " "))
+    ours = Condition(baseline="fluxtune_annealed", stop={"commits": 1})
+    assert (made.commit, made.rate, made.server_opt) == (ours.commit, ours.rate, ours.server_opt)
+    assert made.method.perturb == ours.method.perturb
+    assert (made.stop.commits, made.stop.norm_growth, made.eval.every) == (1000, 1e9, 4)
+
+
+def test_all_missing_options_are_named_at_once():
+    with pytest.raises(ConfigError, match="no `--eval-resample`, `--commit-gate n_target`"):
+        translate("run", ["--eval-resample", "--commit-gate", "n_target"], print)
+
+
+def test_its_names_of_baselines_yield_to_those_of_a_user():
+    assert {each for each in BASELINES.values() if isinstance(each, str)} <= {*shipped().baselines}
+    assert baseline_named("felix_round", ["felix_round"]) == "felix_round"
+    with pytest.raises(ConfigError, match="keep a cohort"):
+        baseline_named("felix_round", [])
+
+
+def test_its_syn_20_is_explained_and_stays():
+    said, words = [], ["--avail-trace", "syn_20"]
+    assert translate("run", words, said.append) == words
+    assert "`syn_10`" in said[0]
+
+
 def test_asynchronous_baselines_have_their_own_concurrency(planned):
     assert [each.concurrency for each in planned("--c-async 9")] == [3, 9]
     assert [each.concurrency for each in planned("--c-async 9 --c 4")] == [4, 9]
@@ -100,7 +136,7 @@ def test_what_cannot_be_rewritten_is_refused_by_its_own_name(refused, flags):
 def test_the_page_has_every_option_and_paths_stay_whole():
     page = (Path(__file__).parents[2] / "examples" / "fwdllm" / "README.md").read_text()
     assert {key.split()[0] for rules in RULES.values() for key in rules} <= {
-        *re.findall(r"--[a-z-]+", page)
+        *re.findall(r"--[a-z0-9-]+", page)
     }
     assert translate("figs", ["--manifest", "a {b}.yaml"], print) == ["a {b}.yaml"]
 

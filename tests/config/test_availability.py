@@ -209,12 +209,10 @@ def test_generated_phones_resemble_recorded_ones(key: str) -> None:
         pytest.approx(value, rel=0.25) for value in quantiles(gaps, 0.25, 0.75, 0.9)
     ]
     there = shares(recorded)["AVL_TRAIN"]
-    assert there == pytest.approx(0.19, abs=0.02), (
-        "over each one's own record; 0.16 with the time after it"
-    )
+    assert there == pytest.approx(0.16, abs=0.02)
 
 
-def test_a_recorded_phone_loses_its_forced_start_and_repeats_at_its_own_end(
+def test_a_recorded_phone_loses_its_forced_start_and_repeats_at_the_last_event(
     store: Callable[[Any], str],
 ) -> None:
     client = {

@@ -79,8 +79,14 @@ def test_an_export_comes_back_with_every_partition(news):
     shards, mixed = Stored(name="shards_clients=3_per_client=2"), NiidLabel(alpha=0.5)
     assert loaded("back", shards).digest == loaded("news", Shards()).digest
     assert loaded("back", mixed).digest == loaded("news", mixed).digest
-    with pytest.raises(ConfigError, match="has 3 clients with training rows, not 2"):
-        loaded("back", shards, 2)
+    with pytest.raises(ConfigError, match="has 3 clients with training rows, not 4"):
+        loaded("back", shards, 4)
+    first, whole = loaded("back", shards, 2), loaded("back", shards)
+    assert [*map(list, first.parts.values())] == [*map(list, whole.parts.values())][:2]
+    assert "the first 2 parts" in first.doubts[0]
+    assert not whole.doubts
+    data("prepare agnews --h5 out/news_data.h5")
+    assert loaded("agnews", shards).digest == whole.digest
     with pytest.raises(ConfigError, match=f"Known stored partitions: .*{shards.name}"):
         loaded("back", Stored(name="natural"))
 

@@ -115,6 +115,7 @@ VALUES = {
     "Streaming.at_start": [0.3],
     "Population.joins": [{"t1": 0.2}, {"t1": 1.0, "t4": 0.5}],
     "Population.leaves": [{"t2": 0.3}, {"t2": 1.1}, {"t1": 1.2, "t3": 0.5}],
+    "Availability.key": ["2st", "3st_50", "3st_75"],
     "Availability.skip_s": [100.0],
     "Availability.time_scale": [1000.0, 2000.0],
     "Availability.notice_s": [100.0, 900.0],

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from flame.cli import consoles
+from flame.cli.original import baseline_named
 from flame.cli.screens import follow
 from flame.cli.screens.run_sets import list_run_sets
 from flame.config.experiments import load, parse_seeds
@@ -100,9 +101,11 @@ def plan(
 ) -> Plan:
     """Resolve what to run, without starting it. Raises ConfigError."""
     wanted = parse_seeds(seeds) if seeds is not None else None
+    registry = load(experiments)
+    only = only and [baseline_named(name, registry.baselines) for name in only]
     return Plan(
         run_set,
-        load(experiments).resolve(run_set, only=only, seeds=wanted, patches=patches, tuned=tuned),
+        registry.resolve(run_set, only=only, seeds=wanted, patches=patches, tuned=tuned),
         worlds,
         runs,
     )

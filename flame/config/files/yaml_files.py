@@ -6,16 +6,19 @@ A file may have 50 levels, and 200 000 values with its aliases written out.
 """
 
 import re
-from collections.abc import Mapping
+from collections import deque
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from dataclasses import dataclass
 from math import isfinite
 from pathlib import Path
+from sys import intern
 from typing import Any, Literal, get_args, get_origin
 
 import yaml
 from pydantic import BaseModel, JsonValue
 
-from flame.core.limits import MAX_DEPTH, MAX_VALUES
+from flame.core.limits import MAX_DEPTH, MAX_DEVICE_VALUES, MAX_VALUES
 from flame.data.files import WRITTEN_BYTES, decode_text, read_bytes
 from flame.errors import ConfigError, check_mapping
 
@@ -60,9 +63,44 @@ Loader.add_constructor(f"{TAG}denial", lambda loader, node: Denial(node.value))
 
 def read_yaml(text: str, where: str) -> Any:
     """Parse YAML. Raises ConfigError with the position of an error."""
-    try:
-        _check_structure(text, where)
+    with _explaining(text, where):
+        deque(_checked_events(text, where, MAX_VALUES), maxlen=0)
         value = yaml.load(text, Loader)
+    return _plain(value, where)
+
+
+def read_large_yaml(text: str, where: str) -> Any:
+    """Like `read_yaml`, but all scalars stay texts, and no keys are merged.
+
+    PyYAML's loader first builds a tree of nodes, which is too large for millions of values.
+    """
+    documents: list[Any] = []
+    opened: list[tuple[str | None, list[Any]]] = [(None, documents)]
+    anchors: dict[str | None, Any] = {}
+    with _explaining(text, where):
+        for event in _checked_events(text, where, MAX_DEVICE_VALUES):
+            if isinstance(event, yaml.ScalarEvent):
+                opened[-1][1].append(value := intern(event.value))
+                anchors[event.anchor] = value
+            elif isinstance(event, yaml.CollectionStartEvent):
+                opened.append((event.anchor, []))
+            elif isinstance(event, yaml.CollectionEndEvent):
+                anchor, items = opened.pop()
+                anchors[anchor] = items
+                if isinstance(event, yaml.MappingEndEvent):
+                    anchors[anchor] = dict(zip(map(str, items[::2]), items[1::2], strict=True))
+                opened[-1][1].append(anchors[anchor])
+            elif isinstance(event, yaml.AliasEvent):
+                opened[-1][1].append(anchors[event.anchor])
+    if len(documents) != 1:
+        raise ConfigError(f"{where} has {len(documents)} YAML documents", "give a file with one")
+    return documents[0]
+
+
+@contextmanager
+def _explaining(text: str, where: str) -> Iterator[None]:
+    try:
+        yield
     except (yaml.YAMLError, ValueError, KeyError, AttributeError) as error:  # as of 2026-13-01
         said = " ".join(str(error).replace('"<unicode string>", ', "").split())
         if "nesting depth" in said:  # the scanner reads ahead of the events
@@ -70,7 +108,6 @@ def read_yaml(text: str, where: str) -> Any:
         has_tabs = re.search(r"^ *[\t\xa0]", text, re.MULTILINE)
         hint = "indent with plain spaces, not tabs" if has_tabs else "fix the YAML there"
         raise ConfigError(f"{where} can't be read: {said}", hint) from None
-    return _plain(value, where)
 
 
 def read_file(path: Path) -> Any:
@@ -89,7 +126,7 @@ class _Extent:
     keys: set[str] | None = None
 
 
-def _check_structure(text: str, where: str) -> None:
+def _checked_events(text: str, where: str, most: int) -> Iterator[yaml.Event]:
     """Check limits and keys on the parser's events, before anything recurses or is copied."""
     opened, anchors = [_Extent(None)], dict[str | None, _Extent]()
     for event in yaml.parse(text, Loader):
@@ -113,12 +150,13 @@ def _check_structure(text: str, where: str) -> None:
         if len(opened) + opened[-1].depth > MAX_DEPTH + 2:
             what = f"{where} is nested beyond the limit of {MAX_DEPTH} levels in line {line}"
             raise ConfigError(what, "check its brackets, and that no alias is inside its anchor")
-        if opened[-1].values > MAX_VALUES:
+        if opened[-1].values > most:
             raise ConfigError(
-                f"{where} passes the limit of {MAX_VALUES:,} values in line {line}, with its"
+                f"{where} passes the limit of {most:,} values in line {line}, with its"
                 " aliases written out",
                 "use fewer aliases of aliases, or split the file",
             )
+        yield event
 
 
 def _note_key(parent: _Extent, key: str, place: str) -> None:

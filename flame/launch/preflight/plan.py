@@ -7,6 +7,7 @@ from pathlib import Path
 
 from flame.config.condition import Condition
 from flame.config.experiments import Resolved
+from flame.config.fleet.availability import third_state_note
 from flame.config.world import World
 
 
@@ -72,5 +73,7 @@ class Plan:
 
     @property
     def notes(self) -> list[str]:
-        """What the baselines say of themselves, such as deviations from their papers."""
-        return [f"{name}: {first.note}" for name, first in self.baselines.items() if first.note]
+        """What the baselines say of themselves, such as deviations from papers, and of traces."""
+        own = [f"{name}: {first.note}" for name, first in self.baselines.items() if first.note]
+        on_traces = (third_state_note(first.condition) for first in self.baselines.values())
+        return [*own, *dict.fromkeys(filter(None, on_traces))]

@@ -5,14 +5,20 @@ from collections.abc import Iterator, Mapping
 from flame.policies.partition.column import Column
 from flame.policies.partition.labels import Labels
 from flame.policies.partition.rule import PartitionRule
+from flame.policies.partition.stored import Stored
 
 
 def unused_samples(rule: PartitionRule, samples: Mapping[str, int], total: int) -> Iterator[str]:
-    """Yield a warning if whole classes go to no trainer. samples: of each trainer."""
+    """Yield a warning if whole classes or parts go to no trainer. samples: of each trainer."""
     if isinstance(rule, Labels) and (unused := total - sum(samples.values())):
         yield (
             f"`partition: labels` leaves {unused} of {total} samples unused, since none of the"
             f" {len(samples)} trainers has their class; give at least as many `trainers` as classes"
+        )
+    if isinstance(rule, Stored) and (used := sum(samples.values())) < total:
+        yield (
+            f"the trainers get the first {len(samples)} parts of `{rule.name}`, which have {used}"
+            f" of the {total} training samples"
         )
 
 

@@ -10,7 +10,9 @@ from flame.policies.policy import Policy
 
 
 class Stored(Policy):
-    """name: as in the file of partitions. Clients without training rows are left out."""
+    """name: as in the file of partitions. Clients without training rows are left out.
+    N trainers get the first N parts.
+    """
 
     type: Literal["stored"] = "stored"
     name: str

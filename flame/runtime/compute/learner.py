@@ -58,13 +58,14 @@ from flame.methods.uploads import UNSENT
 from flame.policies.aggregate import DpMean
 from flame.policies.payload.wire import travelling
 from flame.policies.plugins import outside
+from flame.policies.utility_readers import possible_readers
 from flame.runtime.books.spent import spent_before
 from flame.runtime.books.trained import read_weights, unloaded_weights
 from flame.runtime.compute import evaluating
 from flame.runtime.compute.answers import check_arrays, check_form, check_specs, timed_steps
 from flame.runtime.compute.asking import client_losses
 from flame.runtime.compute.comparing import function_of
-from flame.runtime.compute.utility import possible_readers, trained_utility, utility_of
+from flame.runtime.compute.utility import trained_utility, utility_of
 from flame.system.heap import Trimmer
 from flame.system.tracebacks import user_line
 from flame.tasks.accuracy import Tally

@@ -6,28 +6,13 @@ A run whose selector and rate can't read U only records it. It counts all of a t
 all epochs, as its pins and stored runs do.
 """
 
-from collections.abc import Iterable
 from math import sqrt
 
 import numpy as np
 
-from flame.config.condition import Condition
 from flame.methods.local_sgd import LocalSgd
 from flame.methods.method import Answer
-from flame.policies.plugins import is_external
-from flame.policies.rate import Felix, GradAware
-from flame.policies.select.oort import Scored
-from flame.policies.select.oracle import Oracle
 from flame.vectors import Vector, mean
-
-
-def possible_readers(phases: Iterable[Condition]) -> list[object]:
-    """Return the selectors and rates of a run that may read U. Any of a user's may."""
-    policies: list[object] = [each for phase in phases for each in (phase.select, phase.rate)]
-    policies += [each.base for each in policies if isinstance(each, GradAware)]
-    return [
-        each for each in policies if isinstance(each, Scored | Oracle | Felix) or is_external(each)
-    ]
 
 
 def utility_of(samples: int, losses: Vector) -> float:

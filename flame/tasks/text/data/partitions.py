@@ -78,7 +78,7 @@ def parts_of(held: Prepared, rule: PartitionRule, clients: int) -> list[Position
         return _deal(held, rule, clients, "train")
     parts = [train for train, _ in read_partition(partition_file(held.path), name, held.index)]
     if isinstance(rule, Stored):
-        parts = [part for part in parts if len(part)]
+        parts = [part for part in parts if len(part)][:clients]
     if len(parts) != clients or not all(map(len, parts)):
         count = sum(len(part) > 0 for part in parts)
         raise ConfigError(
