@@ -213,7 +213,10 @@ class Table:
         return "\n".join(lines) + "\n"
 
     def text(self, width: int) -> str:
-        """Return the table and its notes in lines of at most `width` characters."""
+        """Return the table and its notes in lines of at most `width` characters.
+
+        width: the longest line.
+        """
         labels = sum(name != "seeds" for name in self._names)
         table = fitted([*zip(*self.cells(), strict=True)], labels, width)
         return "\n".join(

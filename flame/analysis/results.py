@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from functools import cached_property
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import TYPE_CHECKING, Any, Literal, Protocol, overload
 from warnings import warn
 
 import polars as pl
@@ -33,7 +33,6 @@ from flame.analysis.paper_table import (
 from flame.analysis.settings import (
     COMMON,
     NAMES,
-    OTHER_NAMES,
     as_text,
     describe,
     differing,
@@ -55,6 +54,7 @@ from flame.config.checks.differences import is_below
 from flame.core.direction import how_to_declare
 from flame.costs import Axis
 from flame.errors import ComparisonWarning, ConfigError, unknown
+from flame.policies.usual_names import stored_path
 from flame.telemetry.curve_file import is_curve_file
 from flame.telemetry.reported import LEFT_OUT
 from flame.telemetry.winners import FOLDER as TUNING
@@ -92,6 +92,7 @@ def open_runs(
     """Open a run, a curve file, a folder of these, or a list. None of their code is imported.
 
     run_set: of folders, only the runs of this run-set.
+    runs: paths, or what `flame.run` has returned.
 
     Raises ConfigError if there is no run, and TelemetryError if a named run can't be read. A run
     in a folder that can't be read is left out with a warning. Runs with one condition but other
@@ -153,6 +154,9 @@ class Results:
         """Return the runs with these settings: `where({"method.lr": 0.1}, baseline="fedavg")`.
 
         `seed` may be a list. The seeds that it names count even if only a sweep has run them.
+
+        settings: the wanted values, by the dotted paths of their settings.
+        more: the same, for names without a dot.
 
         Raises ConfigError for an unknown setting, and if no run is left.
         """
@@ -235,6 +239,12 @@ class Results:
         fixed = (name for name in self.differing if is_below(name, NOT_TUNED))
         return [name for name in fixed if not is_below(name, over)]
 
+    @overload
+    def finals(
+        self, target: float | None = None, *, pandas: Literal[False] = False
+    ) -> pl.DataFrame: ...
+    @overload
+    def finals(self, target: float | None = None, *, pandas: bool) -> Any: ...
     def finals(self, target: float | None = None, *, pandas: bool = False) -> Any:
         """Return a row for each run: its verdict, its last evaluation, and all its settings.
 
@@ -255,6 +265,12 @@ class Results:
             rows.append(row)
         return _convert(self._with_settings(frame_of(rows), range(len(rows)), None), pandas)
 
+    @overload
+    def curves(
+        self, settings: Sequence[str] | None = None, *, pandas: Literal[False] = False
+    ) -> pl.DataFrame: ...
+    @overload
+    def curves(self, settings: Sequence[str] | None = None, *, pandas: bool) -> Any: ...
     def curves(self, settings: Sequence[str] | None = None, *, pandas: bool = False) -> Any:
         """Return a row for each evaluation of each run, with the run's settings.
 
@@ -379,7 +395,7 @@ class Results:
         for name, arm, reference in zip(self.named_arms(), self._arms, references, strict=True):
             settings = reference[0].settings
             tuned = reference[0].winner.point if reference[0].winner else {}
-            shown = dict.fromkeys([*self.differing, *tuned, *RATES])
+            shown = dict.fromkeys([*self.differing, *map(stored_path, tuned), *RATES])
             words = describe(settings, [each for each in shown if each not in named])
             if arm is not reference and words:
                 compared[f"`{settings['baseline']}` with {words}"].append(name)
@@ -406,6 +422,7 @@ class Results:
         labels: what the legend calls arms, by their names in `named_arms()`.
         x_label, y_label: of the axes.
         published: curves to draw beside them, by their labels: `{"paper": "paper.csv"}`.
+        target: a score to mark with a line.
         """
         from flame.figures.drawing import draw_curves
 
@@ -484,11 +501,12 @@ class Results:
 
     def _setting_or_part(self, given: str) -> str:
         """Also accept a name with settings below it, such as `task`."""
-        is_part = any(is_below(name, [given]) for run in self._runs for name in run.settings)
-        return given if is_part else self._setting(given)
+        part = stored_path(given)
+        is_part = any(is_below(name, [part]) for run in self._runs for name in run.settings)
+        return part if is_part else self._setting(given)
 
     def _setting(self, given: str) -> str:
-        name = OTHER_NAMES.get(given, given)
+        name = stored_path(given)
         known = {name for run in self._runs for name in run.settings}
         if name not in known and f"{name}.type" in known:
             return f"{name}.type"

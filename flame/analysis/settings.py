@@ -15,7 +15,6 @@ NAMES = ("run_set", "baseline", "seed", "world")
 """They name a run, so they are shown apart from the settings that differ."""
 COMMON = (*SHARED, "world")
 """What the baselines of a run-set should have in common."""
-OTHER_NAMES = {"stop.rounds": "stop.commits", "clients": "trainers"}
 
 
 def settings_of(run: RunDir) -> dict[str, Any]:

@@ -24,6 +24,7 @@ from flame.errors import ComparisonWarning, ConfigError, nearest, reading_runs
 from flame.migrations.settings import (
     new_path,
 )
+from flame.policies.usual_names import stored_path
 from flame.system.quoting import shell_word
 from flame.telemetry.origin import notes_on_code
 from flame.telemetry.rundir import RunDir
@@ -94,7 +95,7 @@ def cells(table: pl.DataFrame, axes: Sequence[str]) -> pl.DataFrame:
 def field(condition: Condition, path: str) -> Any:
     """Return the value of a field. Raises ConfigError if the condition doesn't have it."""
     value: Any = condition.model_dump(mode="json")
-    for number, key in enumerate(keys := new_path(path).split(".")):
+    for number, key in enumerate(keys := new_path(stored_path(path)).split(".")):
         options = {entry["type"]: entry for entry in value} if isinstance(value, list) else value
         if not isinstance(options, dict) or key not in options:
             known = sorted(options) if isinstance(options, dict) else []

@@ -23,8 +23,10 @@ from flame.config.layers import (
     patched,
     spelled_out,
     stack,
+    stored_patches,
 )
 from flame.errors import ConfigError, plain_values
+from flame.policies.usual_names import as_stored
 
 Arguments = Mapping[str, Any]
 
@@ -42,7 +44,7 @@ def arguments_of(algorithm: Any, shared: Arguments) -> dict[str, Any]:
         own = {"baseline" if isinstance(algorithm, str) else "method": algorithm}
     if "seed" in {*own, *shared}:
         raise ConfigError("an experiment has its own `seed`s", "give `seeds=[1, 2, 3]`")
-    below, above = spelled_out(plain_values(shared)), spelled_out(own)
+    below, above = spelled_out(as_stored(plain_values(shared))), spelled_out(as_stored(own))
     arguments = merge(below, above)
     for name in below.keys() & above.keys():
         lower, upper = below[name], above[name]
@@ -55,16 +57,18 @@ def arguments_of(algorithm: Any, shared: Arguments) -> dict[str, Any]:
 
 def condition_at(arguments: Arguments, point: Point, seed: int) -> Condition:
     """Return the condition at a point of a grid. Raises ConfigError."""
-    for setting, value in point.items():
-        patch = Patch(tuple(setting.split(".")), value, f"{setting} of tune")
+    patches = [
+        Patch(tuple(key.split(".")), value, f"{key} of tune") for key, value in point.items()
+    ]
+    for patch in stored_patches(patches):
         name = patch.path[0]
         if name in ("commit", "changes", "hardware") and len(patch.path) > 1:
             # An entry of a list can be changed only in the whole list, which a baseline may give.
             whole = Condition(**arguments).model_dump(mode="json", include={name})
             arguments = {**arguments, **stack([Layer("the condition", whole)], [patch])}
         else:
-            patch = Patch(patch.path, partial(_over, patch.value), patch.flag)
-            arguments = patched(spelled_out(arguments), patch.path, patch)
+            over = Patch(patch.path, partial(_over, patch.value), patch.flag)
+            arguments = patched(spelled_out(arguments), patch.path, over)
     return Condition(**arguments, seed=seed)
 
 

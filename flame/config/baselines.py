@@ -24,6 +24,7 @@ from flame.errors import ConfigError, check_mapping, nearest
 from flame.folders import SHIPPED_FILES
 from flame.methods import BUILT_IN, Algorithm, LocalSgd
 from flame.policies.plugins import is_external
+from flame.policies.usual_names import renamed
 from flame.system.warning import warn_user
 
 FILE = "experiments.yaml"
@@ -131,7 +132,8 @@ def _baselines_of(path: Path) -> dict[str, Fields]:
     sections = check_mapping(read_file(path) or {}, path.name)
     found: dict[str, Fields] = {}
     for name, block in check_mapping(sections.get("baselines") or {}, "baselines").items():
-        fields = spelled_out(check_mapping(block or {}, f"baselines.{name}"))
+        where = f"baselines.{name}"
+        fields = spelled_out(renamed(check_mapping(block or {}, where), f" in {where}"))
         found[name] = {key: value for key, value in fields.items() if key != NOTE}
     return found
 

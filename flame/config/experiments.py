@@ -34,11 +34,12 @@ from flame.config.files.sweeps import patches as point_patches
 from flame.config.files.tune import SUFFIX, Search, Tune, parse_tune
 from flame.config.files.yaml_files import read_file, refuse_denials
 from flame.config.inheriting import EXTENDS, extended, under
-from flame.config.layers import NOTHING, Layer, Patch, stack, writer
+from flame.config.layers import NOTHING, Layer, Patch, stack, stored_patches, writer
 from flame.config.stops import cut_short
 from flame.core.limits import MAX_RUNS
 from flame.errors import ComparisonWarning, ConfigError, check_mapping, shown, unknown
 from flame.migrations.settings import new_path
+from flame.policies.usual_names import as_stored, concurrency_note, renamed, stored_path
 from flame.system.warning import warn_user
 
 SECTIONS = ("baselines", "defaults", "run_sets", "sweeps")
@@ -70,7 +71,7 @@ class RunSet:
 class Resolved:
     """One condition to run. changed: fields set by an override or a flag, and which.
 
-    note: that of its baseline.
+    note: that of its baseline, and what flame has assumed for it.
     cautions: warnings about what the flags won't achieve.
     """
 
@@ -120,7 +121,7 @@ class Experiments:
         } | _others(below.sweeps if below else {}, swept)
         for name in self.tunings.keys() & {*self.run_sets, *self.sweeps}:
             what = f"`{name}` is the name of the tuning runs of `{self.tunings[name]}`"
-            raise ConfigError(what, "rename that run-set or sweep")
+            raise ConfigError(what, "rename that experiment or sweep")
 
     @property
     def tunings(self) -> dict[str, str]:
@@ -131,7 +132,7 @@ class Experiments:
         """Return a run-set. `demo_all` means `demo-all`. Raises ConfigError for an unknown one."""
         found = self.run_sets.get(name.replace("_", "-"))
         if found is None:
-            raise unknown("run-set", name, list(self.run_sets), self._searched)
+            raise unknown("experiment", name, list(self.run_sets), self._searched)
         return found
 
     def resolve(
@@ -156,13 +157,14 @@ class Experiments:
         for name in only or ():
             if name not in chosen.baselines:
                 raise unknown(
-                    "baseline", name, chosen.baselines, f" in run-set `{run_set}` (--only)"
+                    "baseline", name, chosen.baselines, f" in experiment `{run_set}` (--only)"
                 )
         for patch in patches:
             if patch.path[0] in ("seed", "baseline"):
                 flag = "--seeds 1,2,3" if patch.path[0] == "seed" else "--only NAME"
                 raise ConfigError(
-                    f"`{patch.flag}`: a run-set has its own `{patch.path[0]}`s", f"give `{flag}`"
+                    f"`{patch.flag}`: an experiment has its own `{patch.path[0]}`s",
+                    f"give `{flag}`",
                 )
         wanted = [name for name in chosen.baselines if not only or name in only]
         _limit_runs(f"run_sets.{chosen.name}", len(wanted) * len(seeds or chosen.seeds))
@@ -207,8 +209,9 @@ class Experiments:
             )
             return resolved.condition
 
-        fixed = {name for patch in patches for name, _ in flatten(patch.as_layer())}
-        fixed |= {".".join(patch.path) for patch in patches}
+        flags = stored_patches(patches)
+        fixed = {name for patch in flags for name, _ in flatten(patch.as_layer())}
+        fixed |= {".".join(patch.path) for patch in flags}
         found = (
             chosen.tune.search(chosen.name, name, partial(condition_at, name), fixed)
             for name in chosen.baselines
@@ -290,7 +293,7 @@ class Experiments:
             Layer(own.where, goal),
             Layer(f"run_sets.{run_set.name}.override.{baseline} of {self.file}", override),
         ]
-        patches = for_loop(layers, patches)
+        patches = stored_patches(for_loop(layers, patches))
         plain = stack(layers, patches, _unset) | {"baseline": baseline, "seed": seed}
 
         def where(place: Place) -> str:
@@ -305,7 +308,8 @@ class Experiments:
         }
         condition = condition_of(plain, where)
         cautions = cut_short(condition.stop, _stop_flags(patches))
-        return Resolved(run_set.name, condition, changed, self.notes[baseline], cautions)
+        notes = filter(None, (self.notes[baseline], concurrency_note(plain, condition.loop)))
+        return Resolved(run_set.name, condition, changed, "; ".join(notes), cautions)
 
 
 def _stop_flags(patches: Sequence[Patch]) -> dict[str, str]:
@@ -339,7 +343,7 @@ def load(path: Path | None = None) -> Experiments:
     if not path.is_file():
         raise ConfigError(
             f"there is no `{path}`",
-            "give `--experiments` a file that exists, or leave it out for the run-sets of flame",
+            "give `--experiments` a file that exists, or leave it out for the experiments of flame",
         )
     if is_shipped(path):  # in a checkout
         return shipped()
@@ -364,8 +368,8 @@ def shipped() -> Experiments:
     for file in shipped_files():
         for name, block in check_mapping(read_file(file), str(file)).items():
             if name == "defaults" and file != SHIPPED:
-                what = f"`defaults` in {file} would change all of flame's run-sets"
-                raise ConfigError(what, "move these settings into the file's own run-sets")
+                what = f"`defaults` in {file} would change all of flame's experiments"
+                raise ConfigError(what, "move these settings into the file's own experiments")
             if not name.startswith("x-"):
                 merged = sections.setdefault(name, {})
                 merged |= _others(check_mapping(block or {}, f"{name} of {file}"), merged)
@@ -397,7 +401,7 @@ def parse_seeds(text: str) -> list[int]:
 
 def check_run_set_name(name: str) -> None:
     """Raises ConfigError for one that can't be a run-set's."""
-    _check_name("run-set", name, RUN_SET, "small letters, digits and hyphens, no underscore")
+    _check_name("experiment", name, RUN_SET, "small letters, digits and hyphens, no underscore")
 
 
 def _baseline(name: str, block: Any) -> Mapping[str, Any]:
@@ -463,15 +467,17 @@ def _others(below: Mapping[str, Named], own: Mapping[str, Any]) -> dict[str, Nam
 def _fields(
     section: Mapping[str, Any], name: str, known: Sequence[str], before: str = ""
 ) -> Mapping[str, Any]:
-    """Return a block of fields. It may be left blank."""
+    """Return a block of fields under their stored names. It may be left blank."""
     block = check_mapping(section.get(name) or {}, f"{before}{name}")
-    _refuse_unknown(block, known, f" in {before}{name}")
-    return block
+    _refuse_unknown(block, known, where := f" in {before}{name}")
+    return as_stored(block, where) if "concurrency" in known else renamed(block, where)
 
 
 def _refuse_unknown(given: Mapping[str, Any], known: Sequence[str], where: str) -> None:
     for key in given:
-        if key not in known and ("." in key or new_path(key).partition(".")[0] not in known):
+        if stored_path(key) not in known and (
+            "." in key or new_path(key).partition(".")[0] not in known
+        ):
             raise unknown_key(key, known, where)
 
 
@@ -495,6 +501,6 @@ def _distinct(values: list[Any], where: str) -> list[Any]:
 def _check_name(kind: str, name: str, form: re.Pattern[str], words: str) -> None:
     if not form.fullmatch(name):
         raise ConfigError(
-            f"`{name}` can't be the name of a {kind}: it becomes a part of directory names",
+            f"`{name}` isn't a valid {kind} name: it becomes a part of directory names",
             f"use {words}",
         )

@@ -10,7 +10,7 @@ theirs: commit rules, server optimizer and payload.
 """
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import reduce
 from typing import Any
 
@@ -26,6 +26,7 @@ from flame.migrations.settings import (
     OldSettings,
     has_old_settings,
 )
+from flame.policies.usual_names import PER_ROUND, check_spellings, implied_by, stored_path
 
 NOTHING: Mapping[str, Any] = {}
 BY_NAME = (
@@ -93,6 +94,18 @@ class Patch:
                 "write it like `--set stop.cycles=4`",
             )
         return cls(path, read_yaml(value, f"the value in `--set {text}`"), f"--set {text}")
+
+
+def stored_patches(patches: Sequence[Patch]) -> list[Patch]:
+    """Return flags, or a point of a grid, under the stored names. Raises ConfigError."""
+    given = {".".join(patch.path): patch.value for patch in patches}
+    check_spellings(given)
+    stored = []
+    for patch in patches:
+        stored.append(replace(patch, path=(stored_path(patch.path[0]), *patch.path[1:])))
+        if patch.path == (PER_ROUND,):
+            stored += [Patch((key,), value, patch.flag) for key, value in implied_by(given).items()]
+    return stored
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,10 +9,11 @@ from flame.errors import plain_values
 from flame.migrations.deprecation import old_attribute
 from flame.migrations.settings import MOVED, has_old_settings, modern
 from flame.policies.policy import Frozen
+from flame.policies.usual_names import STORED_NAMES, as_stored
 
 
 class AcceptsOldSettings(Frozen):
-    """Takes old settings as input, and has them as attributes.
+    """Takes old settings and the usual names as input, and has the old ones as attributes.
 
     A validator can't do this: behind one, pydantic's strict mode refuses JSON arrays as tuples.
     """
@@ -33,20 +34,23 @@ class AcceptsOldSettings(Frozen):
         @classmethod
         def model_validate(cls, obj, **options):
             return super().model_validate(
-                modern(plain_values(obj)) if isinstance(obj, Mapping) else obj, **options
+                modern(as_stored(plain_values(obj))) if isinstance(obj, Mapping) else obj, **options
             )
 
         @classmethod
         def model_validate_json(cls, json_data, **options):
             with suppress(ValueError):  # pydantic reports invalid JSON
-                if has_old_settings(plain := json.loads(json_data)):
-                    json_data = json.dumps(modern(plain))
+                plain = json.loads(json_data)
+                has_usual_names = isinstance(plain, dict) and plain.keys() & STORED_NAMES
+                if has_usual_names or has_old_settings(plain):
+                    json_data = json.dumps(modern(as_stored(plain)))
             return super().model_validate_json(json_data, **options)
 
         def model_copy(self, *, update=None, deep=False):
             # pydantic would store an old key without a check, and nothing would read it.
-            old = {name: value for name, value in (update or {}).items() if name in MOVED}
-            new = {name: value for name, value in (update or {}).items() if name not in MOVED}
+            update = as_stored(update or {})
+            old = {name: value for name, value in update.items() if name in MOVED}
+            new = {name: value for name, value in update.items() if name not in MOVED}
             copy = super().model_copy(update=new, deep=deep)
             if not old:
                 return copy

@@ -2,12 +2,14 @@
 
 from collections.abc import Sequence
 
+from flame.policies.usual_names import PER_ROUND
+
 USUAL_WORDS = {
-    "trainers": ("clients", "num_clients", "n_clients", "users", "num_users"),
-    "goal": (
+    "clients": ("clients", "num_clients", "n_clients", "users", "num_users"),
+    "buffer_size": ("buffer_size",),
+    "clients_per_round": (
         "clients_per_round",
         "cohort_size",
-        "buffer_size",
         "fraction",
         "frac",
         "fraction_fit",
@@ -53,5 +55,7 @@ def hint_among(key: str, known: Sequence[str]) -> str | None:
         meant = f"did you mean `{'.'.join([*outer, *parts[start:]])}`?"
         if "optimizer" in parts[:-1]:
             return f"{meant} It is an option of the optimizer: `optimizer: {{{word}: ...}}`"
-        return f"{meant} It is a number of clients, not a fraction" if setting == "goal" else meant
+        return (
+            f"{meant} It is a number of clients, not a fraction" if setting == PER_ROUND else meant
+        )
     return None

@@ -11,6 +11,7 @@ from typing import Any
 from pydantic import BaseModel, ValidationError
 
 from flame.errors import ConfigError, nearest, shown, unknown
+from flame.policies.usual_names import STORED_NAMES
 from flame.policies.usual_words import hint_among
 
 Place = tuple[str, ...]
@@ -27,6 +28,8 @@ def unknown_key(
 
     owner: the class that lacks it. Its `_hint_for_unknown` may know where the key belongs.
     """
+    if {"goal", "loop"} <= {*known}:  # the top level of a condition
+        known = [*known, *(usual for usual, name in STORED_NAMES.items() if name in known)]
     error = unknown("key", key, known, where)
     return ConfigError(error.what, hint_for_unknown(key, known, owner) or error.hint)
 

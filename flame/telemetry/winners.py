@@ -20,6 +20,7 @@ from pydantic import TypeAdapter, ValidationError
 from flame.config.checks.differences import flatten, is_below
 from flame.config.files.tune import SUFFIX
 from flame.errors import ConfigError, TelemetryError
+from flame.policies.usual_names import implied_by, stored_path
 from flame.system.durable import write_durably
 from flame.system.quoting import name_part
 from flame.telemetry.curve_file import run_at
@@ -70,8 +71,8 @@ class Winner:
     @property
     def tuned(self) -> set[str]:
         """The settings that it has chosen, as tables name them."""
-        names = {name for name, _ in flatten(self.point)}
-        return {name.removesuffix(".type").replace("stop.rounds", "stop.commits") for name in names}
+        names = {name for name, _ in flatten(self.point | implied_by(self.point))}
+        return {stored_path(name).removesuffix(".type") for name in names}
 
     def write(self, runs: Path) -> None:
         # Other data may give the same search another winner, and the former one must stay known.

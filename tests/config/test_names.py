@@ -213,7 +213,7 @@ def test_the_page_has_each_difference_between_a_baseline_and_its_method():
         (flame.FedProx, {"weight_decay": 0.1}, "`optimizer.weight_decay`"),
         (flame.Scaffold, {"local_epochs": 2}, "did you mean `epochs`"),
         (Mine, {"momentum": 0.9}, "`optimizer.momentum`"),
-        (flame.FedAvg, {"clients_per_round": 2}, "not of its method: `goal`"),
+        (flame.FedAvg, {"clients_per_round": 2}, "not of its method: `clients_per_round`"),
         (flame.FedAvg, {"lr": -1}, "give a number over 0"),
         (flame.FedAvg, {"lr_schedule": {"type": "cosin"}}, "`cosin` of `lr_schedule`"),
         (flame.FedSgd, {"lr": 0.5}, "`server_opt.lr`"),
@@ -264,8 +264,9 @@ def test_fedavg_is_a_name_of_local_sgd():
     ("fields", "hint"),
     [
         ({"method": "fedbuff"}, 'baseline="fedbuff"'),
-        ({"clients": 20}, "`trainers`"),
-        ({"fraction": 0.1}, "`goal`"),
+        ({"num_clients": 20}, "`clients`"),
+        ({"clients_per_rund": 2}, "`clients_per_round`"),
+        ({"fraction": 0.1}, "`clients_per_round`"),
         ({"rounds": 20}, "`stop.rounds`"),
     ],
 )

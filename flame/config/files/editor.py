@@ -15,6 +15,7 @@ from flame.config.experiments import BASELINE, RUN_SET, SHARED
 from flame.config.files.tune import COST_COLUMNS
 from flame.config.inheriting import EXTENDS
 from flame.config.layers import METHOD_NAMES
+from flame.policies.usual_names import STORED_NAMES
 
 Plain = dict[str, Any]
 
@@ -48,6 +49,8 @@ def schema() -> Plain:
     baseline = {name: fields[name] for name in (*POLICIES, "goal")}
     baseline |= {name: {"type": "string"} for name in (EXTENDS, NOTE)}
     shared = {name: fields[name] for name in SHARED}
+    for block in (baseline, shared):
+        block.update({usual: block[name] for usual, name in STORED_NAMES.items() if name in block})
     names: Plain = {"type": "array", "items": {"type": "string"}, "minItems": 1}
     seeds: Plain = {"type": "array", "items": {"type": "integer", "minimum": 0}, "minItems": 1}
     override = _by_name(BASELINE.pattern, _block(shared))

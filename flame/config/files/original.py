@@ -12,6 +12,7 @@ from typing import Any
 from flame.config.inheriting import extended
 from flame.config.layers import Layer, Patch, merge, stack
 from flame.errors import ConfigError, check_mapping, unknown
+from flame.policies.usual_names import as_stored
 
 FIELDS = {
     "N": "trainers",
@@ -76,7 +77,7 @@ def translated(
     theirs = [name for name, each in sets.items() if isinstance(each, dict) and "condition" in each]
     if not theirs:
         return sections
-    defaults = dict(check_mapping(sections.get("defaults") or {}, "defaults"))
+    defaults = as_stored(check_mapping(sections.get("defaults") or {}, "defaults"), " in defaults")
     if isinstance(defaults.get("stop"), str):  # the original's launcher doesn't read it either
         del defaults["stop"]
     given = {
@@ -129,7 +130,7 @@ def _run_set(
     wide = {"concurrency": slots.get("async", base["concurrency"])}
     own = {
         "about" if key == "description" else key: value
-        for key, value in block.items()
+        for key, value in as_stored(block, f" in {where}").items()
         if key != "condition" and not key.startswith(("scale_", "_"))  # plans for later
     }
     fields |= {"concurrency": slots.get("sync", fields["goal"]), "seeds": [1]}
@@ -137,6 +138,11 @@ def _run_set(
         overrides = merge(rules, dict.fromkeys(asynchronous, wide))
         fields["override"] = {
             name: _without(overrides[name], own) for name in overrides if name in names
+        }
+    if written := check_mapping(own.get("override") or {}, f"{where}.override"):
+        own["override"] = {
+            name: as_stored(check_mapping(each, f"{where}.override.{name}")) if each else each
+            for name, each in written.items()
         }
     return merge(fields, own)
 

@@ -24,6 +24,7 @@ from flame.costs import OPTIONAL, TARGET_COLUMNS
 from flame.data.images.benchmarks import benchmark_of
 from flame.errors import ConfigError, check_mapping, shown, unknown
 from flame.methods import Algorithm
+from flame.policies.usual_names import stored_path
 from flame.tasks.images import Images
 
 KEYS = ("by", "grid", "override", "seeds", "target", "window")
@@ -85,7 +86,11 @@ class Tune:
         condition_at: makes the baseline's condition for a point and a seed.
         fixed: settings that a flag has given, and that are therefore not tuned.
         """
-        grid = {name: values for name, values in self.grids[baseline].items() if name not in fixed}
+        grid = {
+            name: values
+            for name, values in self.grids[baseline].items()
+            if stored_path(name) not in fixed
+        }
         points = points_of(grid_axes(grid, self.where), self.where) if grid else ()
         trials = [(point, condition_at(point, seed)) for point in points for seed in self.seeds]
         check_apart(self.where, trials)
@@ -194,7 +199,9 @@ def parse_tune(section: Any, baselines: Sequence[str], where: str) -> Tune:
     grids = {}
     for name in baselines:
         own = check_mapping(override.get(name) or {}, f"{where}.override.{name}")
-        grid = {key: values for key, values in {**shared, **own}.items() if values is not None}
+        spelled = {stored_path(key): key for key in own}
+        below = {spelled.get(stored_path(key), key): values for key, values in shared.items()}
+        grid = {key: values for key, values in {**below, **own}.items() if values is not None}
         _check_grid(grid, f"{where}.override.{name}")
         grids[name] = grid
     if not any(grids.values()):
