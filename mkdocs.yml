@@ -1,5 +1,5 @@
 site_name: flame
-site_description: Federated learning, simulated and run for real from the same code
+site_description: A discrete-event simulator for federated learning in PyTorch
 docs_dir: docs
 site_dir: build/site
 use_directory_urls: false

@@ -1,4 +1,7 @@
-"""flame: one federated-learning code, run for real and simulated, and proof that the two agree."""
+"""flame is a discrete-event simulator for federated learning in PyTorch.
+
+It tells you the time, traffic and energy that an algorithm needs to reach an accuracy.
+"""
 
 import lazy_loader
 

@@ -8,7 +8,7 @@ import flame
 
 
 class Digits(flame.Task):
-    """hidden: width of the hidden layer. A run-set can set it: `task: {..., hidden: 64}`."""
+    """hidden: width of the hidden layer. An experiment can set it: `task: {..., hidden: 64}`."""
 
     hidden: int = 32
 

@@ -21,7 +21,7 @@ Yes = Annotated[bool, typer.Option("--yes", "-y", help="Don't ask for confirmati
 Force = Annotated[bool, typer.Option("--force", help="Run in spite of warnings.")]
 RerunOutdated = Annotated[
     bool,
-    typer.Option("--rerun-outdated", help="Make the runs again that other code of flame made."),
+    typer.Option("--rerun-outdated", help="Rerun the results of another flame version."),
 ]
 TrustCode = Annotated[
     bool,
@@ -31,7 +31,8 @@ Device = Annotated[
     str | None, typer.Option(metavar="NAME", help="Where torch computes, in place of the run's.")
 ]
 Sets = Annotated[
-    list[str] | None, typer.Option("--set", metavar="A.B=VALUE", help="Change a field. Repeatable.")
+    list[str] | None,
+    typer.Option("--set", metavar="A.B=VALUE", help="Change a setting. Repeatable."),
 ]
 BrokerUser = Annotated[
     str | None,
@@ -97,7 +98,7 @@ def complete_runs(incomplete: str) -> list[str]:
 
 
 def complete_run_sets(incomplete: str) -> list[str]:
-    """Complete names of run-sets, for the shell."""
+    """Complete names of experiments, for the shell."""
     from flame.config.experiments import load
     from flame.errors import ConfigError
 

@@ -53,6 +53,8 @@ def price(condition: Condition) -> pl.DataFrame:
     `fits`, `joules`, and the `down_bytes` and `up_bytes` of a whole model and an update. With
     flame's own methods, a large model isn't computed, and needs next to no memory.
 
+    condition: the settings to estimate the costs of.
+
     Raises ConfigError.
     """
     priced = price_work(condition)

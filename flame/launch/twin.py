@@ -43,10 +43,12 @@ def needs_twin(real: Run) -> bool:
 def twin(
     path: Path | str, world: World | None = None, ui: Ui | None = None, *, device: str | None = None
 ) -> Run:
-    """Simulate the real run at `path` as it went: in its order, with its losses, to its end.
+    """Simulate the real run at `path` as it went, in its order and with its lost clients.
 
     world: how to simulate.
     device: where torch computes. By default that of `world` if it names one, and else the run's.
+    path: the directory of the real run.
+    ui: what shows the progress; None for the usual display.
 
     Raises ConfigError if it isn't a real run, or can't be simulated here.
     """

@@ -243,7 +243,7 @@ def test_a_bare_plot_draws_the_newest_run_set(here):
     condition = RunDir(min(Path("runs").iterdir())).runnable
     flame.run(condition, run_set="later")
     done = typed("plot")
-    assert "run-set `later`; `--run-set` chooses another: mine" in done.stderr
+    assert "experiment `later`; `--run-set` chooses another: mine" in done.stderr
     assert Path("figures/learning/score.pdf").is_file()
 
 

@@ -20,7 +20,7 @@ from flame.cli.options import (
     trust_if_asked,
 )
 
-_making = panel("With a RUN_SET")
+_making = panel("With an EXPERIMENT")
 
 
 def repeat(
@@ -34,7 +34,7 @@ def repeat(
 ) -> int:
     """Simulate RUN again with its own copy of the code, and say whether the bits are the same.
 
-    Of a folder, repeat one run of each arm that other code of flame made, and say which changed.
+    Of a folder, repeat one run of each arm that another flame version made, and say which changed.
     """
     from flame.cli.screens.progress import progress
     from flame.launch import repeating
@@ -101,7 +101,7 @@ def twin(
     trust_code: TrustCode = False,
     device: Device = None,
 ) -> int:
-    """Compute RUN again as it went, in its order and with its losses, and compare the two."""
+    """Compute RUN again as it went, in its order and with its lost clients, and compare both."""
     from flame.cli.screens.batch import compare_with_twin
     from flame.launch.replicate import open_run
 
@@ -136,8 +136,8 @@ def calibrate(
     given: Annotated[
         list[Path],
         typer.Argument(
-            metavar="RUN_SET | RUN...",
-            help="A run-set to make the runs from; free runs on one testbed; or a real run and"
+            metavar="EXPERIMENT | RUN...",
+            help="An experiment to make the runs from; free runs on one testbed; or a real run and"
             " replicates.",
         ),
     ],
@@ -154,7 +154,7 @@ def calibrate(
     ] = None,
     only: Annotated[str | None, _making("NAME", "This baseline instead of the first.")] = None,
     sets: Annotated[
-        list[str] | None, _making("A.B=VALUE", "Any field of all runs. Repeatable.", "--set")
+        list[str] | None, _making("A.B=VALUE", "Any setting of all runs. Repeatable.", "--set")
     ] = None,
     experiments: Annotated[
         Path | None, _making("FILE", "Use this file instead of ./experiments.yaml.")
@@ -162,7 +162,7 @@ def calibrate(
     broker: Annotated[
         str, _making("NAME", "embedded, mosquitto, or HOST:PORT of a running one.")
     ] = "embedded",
-    workers: Annotated[int, _making("W", "Processes on this host that host trainers.")] = 2,
+    workers: Annotated[int, _making("W", "Processes on this host that host clients.")] = 2,
     remote: Annotated[int, _making("W", "Workers on other hosts (`flame worker`).")] = 0,
     broker_user: Annotated[
         str | None, _making("NAME", "User at the broker; password in $FLAME_BROKER_PASSWORD.")

@@ -1,4 +1,4 @@
-"""`flame data`: prepare data sets, and split them among trainers."""
+"""`flame data`: prepare data sets, and split them among clients."""
 
 from pathlib import Path
 from typing import Annotated, Any
@@ -14,7 +14,7 @@ Name = Annotated[str, typer.Argument(metavar="NAME", help="A prepared data set."
 Into = Annotated[
     Path | None, typer.Option(metavar="DIR", help="Folder to use instead of $FLAME_DATA or ./data.")
 ]
-RULE = "A partition as in a run-set: `dirichlet`, or `{type: shards, per_client: 3}`."
+RULE = "A partition as in an experiment: `dirichlet`, or `{type: shards, per_client: 3}`."
 Alpha = Annotated[
     float | None,
     typer.Option(metavar="A", help="Concentration of niid_label or dirichlet.", callback=over_zero),
@@ -126,12 +126,12 @@ def data_prepare(
 def data_partition(
     name: Name,
     type: Annotated[str, typer.Option(metavar="RULE", help=RULE)],
-    clients: Annotated[int, typer.Option(metavar="N", min=1, help="Number of trainers.")],
+    clients: Annotated[int, typer.Option(metavar="N", min=1, help="Number of clients.")],
     alpha: Alpha = None,
     out: Annotated[Path | None, typer.Option(metavar="DIR", help="Also draw it there.")] = None,
     into: Into = None,
 ) -> None:
-    """Show the labels of each trainer under a partition. Runs make their partitions themselves."""
+    """Show the labels of each client under a partition. Runs make their partitions themselves."""
     from flame.cli.screens import partitions
 
     partitions.show(name, partitions.parse_rule(type, alpha), clients, out, into)
@@ -140,12 +140,12 @@ def data_partition(
 @data_app.command("show")
 def data_show(
     run_set: Annotated[
-        str, typer.Argument(metavar="RUN_SET", help="Its task has classes, or is generative.")
+        str, typer.Argument(metavar="EXPERIMENT", help="Its task has classes, or is generative.")
     ],
     changes: Sets = None,
     out: Annotated[Path | None, typer.Option(metavar="DIR", help="Also draw it there.")] = None,
 ) -> None:
-    """Show each trainer's labels in a run-set; of a language model, also what it reads."""
+    """Show each client's labels in an experiment; of a language model, also what it reads."""
     from flame.cli.screens import partitions
 
     partitions.show_run_set(run_set, changes or (), out)
@@ -157,7 +157,7 @@ def data_export(
     out: Annotated[Path, typer.Option(metavar="DIR", help="Folder of the files.")],
     type: Annotated[str, typer.Option(metavar="RULE", help=RULE)] = "uniform",
     clients: Annotated[
-        int | None, typer.Option(metavar="N", min=1, help="Add that partition, for N trainers.")
+        int | None, typer.Option(metavar="N", min=1, help="Add that partition, for N clients.")
     ] = None,
     alpha: Alpha = None,
     into: Into = None,
@@ -166,5 +166,5 @@ def data_export(
     from flame.cli.screens import partitions
 
     if clients is None and (type, alpha) != ("uniform", None):
-        raise ConfigError("a partition needs the number of trainers", "give `--clients N`")
+        raise ConfigError("a partition needs the number of clients", "give `--clients N`")
     partitions.export(name, partitions.parse_rule(type, alpha), clients, out, into)

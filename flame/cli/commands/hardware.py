@@ -19,9 +19,10 @@ MemoryGb = Annotated[
 
 @hardware_app.command()
 def price(
-    name: Annotated[str, typer.Argument(metavar="RUN_SET", help="Its baselines are priced.")],
+    name: Annotated[str, typer.Argument(metavar="EXPERIMENT", help="Its baselines are priced.")],
     hardware: Annotated[
-        str | None, typer.Option(metavar="A,B", help="Names or files, in place of the run-set's.")
+        str | None,
+        typer.Option(metavar="A,B", help="Names or files, in place of the experiment's."),
     ] = None,
     only: Annotated[str | None, typer.Option(metavar="A,B", help="Only these baselines.")] = None,
     sets: Sets = None,

@@ -1,4 +1,4 @@
-"""`flame new NAME`: a folder with a task, a method, a run-set and a test, ready to run.
+"""`flame new NAME`: a folder with a task, a method, an experiment and a test, ready to run.
 
 They are the files of examples/starter, with NAME for `starter`.
 """
@@ -15,7 +15,7 @@ STARTER = SHIPPED_FILES / "examples" / "starter"
 
 
 def new(
-    name: Annotated[str, typer.Argument(metavar="NAME", help="The folder, and its run-set.")],
+    name: Annotated[str, typer.Argument(metavar="NAME", help="The folder, and its experiment.")],
 ) -> None:
     """Start a project: a model, a method and a test of your own, ready to run."""
     _copy(name)

@@ -65,10 +65,10 @@ def parity(
     ] = None,
     rung: Annotated[
         list[str] | None,
-        _rule("NAME", "Print all that it found; MODULE:NAME adds one of your own. Repeatable."),
+        _rule("NAME", "Print all that a check found; MODULE:NAME adds your own. Repeatable."),
     ] = None,
     max_bin: Annotated[int | None, _rule("N", "Compare bins 0 to N.", min=0)] = None,
-    strict: Annotated[bool, _rule(None, "Also enforce DIAG rungs.", "--strict")] = False,
+    strict: Annotated[bool, _rule(None, "Also enforce the diagnostic checks.", "--strict")] = False,
     lenient: Annotated[
         bool, _rule(None, "Forgive `equal, but this machine was too slow`.", "--lenient")
     ] = False,
@@ -80,7 +80,7 @@ def parity(
         float | None, _rule("SHARE", "Gap up to which different hosts agree; 0 demands equal bits.")
     ] = None,
     force: Annotated[bool, _rule(None, "Compare in spite of fingerprints.", "--force")] = False,
-    verbose: Annotated[bool, _report(None, "Print every rung.", "--verbose", "-v")] = False,
+    verbose: Annotated[bool, _report(None, "Print every check.", "--verbose", "-v")] = False,
     json: Annotated[bool, _report(None, "Print JSON instead of the report.", "--json")] = False,
     junit: Annotated[Path | None, _report("FILE", "Also write JUnit XML.")] = None,
     html: Annotated[

@@ -22,7 +22,7 @@ Into = Annotated[
 
 RunSet = Annotated[
     str | None,
-    typer.Option(metavar="NAME", help="Only this run-set; without RUN, by default the newest."),
+    typer.Option(metavar="NAME", help="Only this experiment; without RUN, by default the newest."),
 ]
 Where = Annotated[Path, typer.Option(metavar="DIR", help="Without RUN: the folder of runs.")]
 Filters = Annotated[
@@ -169,7 +169,7 @@ def table(
         list[str] | None,
         typer.Option(
             metavar="BASELINE | A.B=VALUE",
-            help="Show differences from this arm, seed by seed, with intervals. Repeatable.",
+            help="Show differences from this row, seed by seed, with intervals. Repeatable.",
         ),
     ] = None,
     speedup: Annotated[
@@ -232,7 +232,7 @@ def export_trace(
         typer.Option("--out", "-o", metavar="FILE", help="File to write to instead of stdout."),
     ] = None,
 ) -> None:
-    """Export a timeline for Perfetto or chrome://tracing, with a row for each trainer."""
+    """Export a timeline for Perfetto or chrome://tracing, with a row for each client."""
     from flame.launch.results.exporting import export_trace
 
     typer.echo(

@@ -37,7 +37,7 @@ def list_conditions(experiments: Path | None, out: Console) -> int:
     out.print(
         table(
             out,
-            ("run-set", "baseline", "seeds", "condition_fp", "run_fp"),
+            ("experiment", "baseline", "seeds", "condition_fp", "run_fp"),
             rows,
             ("seeds", "condition_fp"),
             folded="baseline",
@@ -108,7 +108,7 @@ def find_condition(name: str, experiments: Path | None) -> Condition:
 
 
 def _load_stored(run: Path) -> Condition:
-    with reading_runs("give another run, or RUN_SET/BASELINE"):
+    with reading_runs("give another run, or EXPERIMENT/BASELINE"):
         return RunDir(run).condition
 
 

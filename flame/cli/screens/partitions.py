@@ -96,7 +96,9 @@ def _labels(task: OpenTask, node: str) -> NDArray[Any]:
 
 
 def _without_classes() -> ConfigError:
-    return ConfigError("the task has no class for each sample", "choose a run-set that classifies")
+    return ConfigError(
+        "the task has no class for each sample", "choose an experiment that classifies"
+    )
 
 
 def _show_counts(

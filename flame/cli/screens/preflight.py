@@ -124,7 +124,7 @@ def shared_rows(plan: Plan) -> list[tuple[str, str]]:
             rows.append((name, _mark(resolved, name)))
     prints = shared_fps(plan.conditions)
     return [
-        ("run-set", f"{plan.run_set}, tier {first.tier}"),
+        ("experiment", f"{plan.run_set}, tier {first.tier}"),
         *rows,
         ("seeds", ", ".join(map(str, plan.seeds))),
         (
@@ -187,7 +187,7 @@ def _print_table(plan: Plan, console: Console) -> None:
     console.print(table)
     legend = [f"{DIFFERS} differs between baselines"] if len(plan.baselines) > 1 else []
     legend += (
-        [f"{OVERRIDDEN} overridden by the run-set or a flag"]
+        [f"{OVERRIDDEN} overridden by the experiment or a flag"]
         if any(resolved.changed for resolved in plan.resolved)
         else []
     )

@@ -83,11 +83,11 @@ def newest_run_set(runs: Path) -> str | None:
     names = [winners.tuned_by(run) or run.name.run_set for run in finished_runs(runs) if run.name]
     if not names:
         raise ConfigError(
-            f"no finished run is in `{runs}`", "`flame run` lists the run-sets that you can run"
+            f"no finished run is in `{runs}`", "`flame run` lists the experiments that you can run"
         )
     others = [name for name in dict.fromkeys(names) if name != names[-1]]
     if others:
-        say(f"run-set `{names[-1]}`; `--run-set` chooses another: {', '.join(others)}")
+        say(f"experiment `{names[-1]}`; `--run-set` chooses another: {', '.join(others)}")
     return names[-1]
 
 

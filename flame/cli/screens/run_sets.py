@@ -41,7 +41,7 @@ def list_run_sets(experiments: Path | None, *, verbose: bool) -> int:
         if abouts:
             rows.append([Text(f"\n{title}" if rows else title, "bold"), ""])
             rows += [[f"  {name}", about] for name, about in abouts.items()]
-    table = consoles.table(err, ("run-set", "about"), rows, (), folded="about")
+    table = consoles.table(err, ("experiment", "about"), rows, (), folded="about")
     table.show_header = False
     err.print(table)
     rest = f"`flame run --verbose` lists {len(others)} more, and flame's sweeps"

@@ -150,7 +150,7 @@ def names(text: str | None) -> list[str] | None:
     return parts
 
 
-def one_name(first: str | None, second: str | None, kind: str = "run-set") -> str:
+def one_name(first: str | None, second: str | None, kind: str = "experiment") -> str:
     """Return the name, which may be given as an argument, as an option, or as both."""
     if first and second and first != second:
         raise ConfigError(f"there are two {kind}s, `{first}` and `{second}`", "use one of them")

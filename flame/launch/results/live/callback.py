@@ -28,4 +28,7 @@ class Callback:
         """
 
     def on_end(self, verdict: str) -> None:
-        """The run has ended, for example as `COMPLETED` or `INTERRUPTED`."""
+        """The run has ended, for example as `COMPLETED` or `INTERRUPTED`.
+
+        verdict: the name of that ending.
+        """
