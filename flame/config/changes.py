@@ -31,6 +31,9 @@ CHANGEABLE = ("select", "staleness", "rate", "commit", "server_opt", "sizes")
 class Change(Frozen):
     """New values for fields of the condition when `cycle` (counted from 0) opens: `{server_opt.lr:
     0.1}`.
+
+    cycle: the cycle from which the values hold.
+    set: the new values, by the dotted paths of their settings.
     """
 
     cycle: PositiveInt

@@ -17,7 +17,9 @@ class Target(Frozen):
     """The run has converged if the metric reached the limit in the last `window` evaluations.
 
     metric: its name, such as `loss` or `mcc`; None for the task's score.
-    at_least, at_most: the limit; set one of them.
+    at_least: the value to reach, if higher is better.
+    at_most: instead, the value to reach if lower is better.
+    window: the evaluations in a row that must reach it.
     """
 
     metric: str | None = None
@@ -54,6 +56,7 @@ class Stall(Frozen):
     on: what counts as progress.
     min_delta: minimum improvement of the score, absolute.
     loss_min_rel_delta: minimum improvement of the loss, relative to the best one.
+    window_s: the simulated seconds without progress that end the run.
     """
 
     window_s: PositiveFloat = 7200.0
@@ -70,15 +73,22 @@ def rounds_as_commits(stop: Any) -> Any:
 
 
 class StopRules(Frozen):
-    """The first rule that matches ends the run.
+    """The first rule that matches ends the run. One of `rounds`, `cycles`, `accepts` and
+    `runtime_s` is required.
 
-    commits: limit on server steps; it may also be written `rounds`.
-    runtime_s: limit on stamp time.
     wall_s: limit on wall time; by default two days.
     cpu_s: limit on the CPU time of the run's processes on this machine. Like `wall_s`, it begins
         anew when a run is resumed.
     norm_growth: limit on the factor by which the norm of the trainable weights has grown. If they
         start at zero, it counts from the first commit that moves them.
+    rounds: limit on the rounds, that is, on the server's steps.
+    commits: another name of `rounds`, under which it is stored.
+    cycles: limit on how often the server collects updates. For FedAvg and its relatives, these are
+        the rounds.
+    accepts: limit on the accepted updates.
+    runtime_s: limit on the simulated time, in seconds.
+    target: end when a score is reached, such as `{at_least: 0.9}`.
+    stall: end when the score and the loss no longer improve.
 
     A run with a target also has a stall guard, unless `stall: null` disables it.
     """
@@ -106,7 +116,7 @@ class StopRules(Frozen):
     def _bounded(self) -> Self:
         if not (self.cycles or self.commits or self.accepts or self.runtime_s):
             raise ValueError(
-                "nothing ends the run; set one of `cycles`, `commits`, `accepts`, `runtime_s`"
+                "nothing ends the run; set one of `rounds`, `cycles`, `accepts`, `runtime_s`"
             )
         return self
 
@@ -137,8 +147,8 @@ def cut_short(rules: StopRules, flags: Mapping[str, str]) -> list[str]:
         # A target alone may never end a run.
         verb, value = ("raise", "N") if asked == ["target"] else ("lift", "null")
         warnings.append(
-            f"the run-set's `stop.{name}: {limit:g}` may end the run before `{flags[asked[0]]}` is"
-            f" reached; {verb} it with `--set stop.{name}={value}`"
+            f"the experiment's `stop.{name}: {limit:g}` may end the run before `{flags[asked[0]]}`"
+            f" is reached; {verb} it with `--set stop.{name}={value}`"
         )
     return warnings
 

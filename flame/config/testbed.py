@@ -48,10 +48,11 @@ class Worker(Frozen):
     """A worker's host. Its trainers take turns on its device and its link.
 
     unit_s: one unit of work.
-    delay_s: of a message, one way.
     down_weight, up_weight: its share of the server's link, against those of the others.
     down_stall_s, up_stall_s: what its connection loses in a run, on average, when slow start first
         overshoots the line and packets are lost. It has no effect without `slow_start`.
+    down_mbit, up_mbit: the bandwidth of its link in Mbit/s; None for no limit.
+    delay_s: the latency of a message, one way.
     """
 
     unit_s: Amount
@@ -84,10 +85,11 @@ class Work(Frozen):
         method's own unit.
     setup: units that each assignment takes on top of its work.
     per_step: passes that each step takes on top of those of its samples.
-    parameters: of the model that was measured.
     growth: time grows with this power of the parameters; None if that is unknown.
     spread: factors on the time, each as likely as the others.
     trainers: factors for trainers that are slower or faster than the others of their worker.
+    tokens: the length of each text in a `pass`.
+    parameters: the size of the model that was measured.
     """
 
     unit: Unit = "step"
@@ -173,9 +175,11 @@ class Testbed(Frozen):
     line; None is no limit. A calibrated file also has `clients`, which `delays.registry` reads.
 
     workers: trainer i is on worker i modulo their number, as in a real run.
-    slow_start: None if messages are never held back.
-    measured: None if it is unknown, as in files of earlier releases.
     warnings: texts that each forecast repeats.
+    server: the server's host and link.
+    work: how the time of an assignment follows from a worker's `unit_s`.
+    slow_start: how TCP holds messages back; None if it never does.
+    measured: what the calibration covered; None if that is unknown.
     """
 
     __test__ = False  # for pytest, which collects classes by their names

@@ -11,6 +11,9 @@ def crop_and_flip(x: "Tensor", padding: int = 4) -> "Tensor":
     edge, and every other one mirrored (He et al., CVPR 2016, section 4.2).
 
     Draws from torch's global generator.
+
+    x: a batch of pictures.
+    padding: the largest shift, in pixels.
     """
     import torch
 

@@ -25,6 +25,7 @@ def load_cifar10(split: Literal["train", "test"], folder: Path | str | None = No
     """The binary version. Raises ConfigError where it is missing.
 
     folder: with its files; None for `cifar-10-batches-bin` in the folder of data.
+    split: which part of the data set to load.
     """
     check_split(split)
     own = data_folder()
@@ -46,6 +47,7 @@ def load_cifar10_excerpt(split: Literal["train", "test"], folder: Path | str | N
 
     folder: with the file; None for `cifar10` in the folder of data, or in `$FLAME_SHARED_DATA`.
     Raises ConfigError where it is missing.
+    split: which part of the data set to load.
     """
     check_split(split)
     homes = filter(None, (str(data_folder()), os.environ.get("FLAME_SHARED_DATA")))
@@ -64,6 +66,9 @@ def read_jpegs(path: Path | str, split: str) -> Data:
 
     It has the JPEG files one after another in `<split>_bytes`, the start of each and the end of the
     last one in `<split>_off`, and labels in `<split>_y`.
+
+    path: the file.
+    split: the part to read, such as `train`.
     """
     with np.load(path) as held:
         content, starts = held[f"{split}_bytes"].tobytes(), held[f"{split}_off"]

@@ -11,7 +11,10 @@ TRAINED = 1500
 
 
 def load_digits(split: Literal["train", "test"]) -> tuple[NDArray[Any], NDArray[Any]]:
-    """Return 1 500 or 297 grey images of 16 x 16 pixels, and their ten classes."""
+    """Return 1 500 or 297 grey images of 16 x 16 pixels, and their ten classes.
+
+    split: which part of the data set to load.
+    """
     from sklearn import datasets
 
     check_split(split)

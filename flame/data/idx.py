@@ -19,7 +19,10 @@ DEBIAN = "usr/share/datasets/fashion-mnist"
 
 
 def read_idx(path: Path | str) -> NDArray[np.uint8]:
-    """The array of one file, compressed (.gz) or not. Raises ConfigError for any other file."""
+    """The array of one file, compressed (.gz) or not. Raises ConfigError for any other file.
+
+    path: a file in the IDX format of MNIST.
+    """
     path = Path(path)
     if not path.is_file():
         raise ConfigError(f"there is no `{path}`", "give the path of an idx file")
@@ -43,6 +46,7 @@ def load_fashion_mnist(
 
     folder: with the four files; None for Debian's package, installed or unpacked into `data`.
     Raises ConfigError where they are missing.
+    split: which part of the data set to load.
     """
     check_split(split)
     part = {"train": "train", "test": "t10k"}[split]

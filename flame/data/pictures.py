@@ -132,6 +132,7 @@ def read_folder(
     classes: names of the classes, in the order of their numbers; None for the folders in sorted
         order. A folder such as `pets/test` gets the numbers of `pets/train`.
     Raises ConfigError where there are no pictures.
+    path: the folder above those of the classes.
     """
     files, names = pictures_in(Path(path))
     y = number_classes(names, classes, Path(path), None, lambda other, _: pictures_in(other)[1])

@@ -28,13 +28,20 @@ SCREEN_PIXELS = 560
 
 @dataclass(frozen=True)
 class Drawing:
-    """A figure as wide as a paper's column, with its caption. It displays in Jupyter."""
+    """A figure as wide as a paper's column, with its caption. It displays in Jupyter.
+
+    figure: matplotlib's figure, which you may change.
+    caption: what the figure shows, in words.
+    """
 
     figure: Figure
     caption: str
 
     def save(self, file: Path | str) -> None:
-        """Write the figure, as PDF, PNG or SVG by the file's suffix."""
+        """Write the figure, as PDF, PNG or SVG by the file's suffix.
+
+        file: the path to write to.
+        """
         Path(file).parent.mkdir(parents=True, exist_ok=True)
         with mpl.rc_context():
             looks.use()

@@ -28,6 +28,7 @@ class Published(Frozen):
 
     x, y: the names of the columns.
     x_scale, y_scale: factors that give flame's units: seconds, bytes, and fractions for percent.
+    file: the path of the CSV file.
     """
 
     file: str

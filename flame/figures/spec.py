@@ -52,6 +52,10 @@ class Arm(Frozen):
     label: what figures call it; by default the name of its look, or its key.
     published_peak, published_peak_s: a paper's highest score for this arm, and the seconds until
         then. Figures that mark peaks show it beside the arm's own.
+    run_set: the experiment whose runs are drawn.
+    baseline: which of its algorithms; by default the arm's key.
+    seeds: only these seeds; None for all.
+    world: whether simulated or real runs are drawn.
     """
 
     run_set: str | None = None
@@ -87,6 +91,10 @@ class Appearance(Frozen):
 
     own: whether it is the paper's own system. That is emphasised, and `--blind` replaces its name.
     blind: the name that `--blind` gives it; by default `Ours`.
+    name: what legends call it.
+    colour: its colour, such as `"#0072B2"`.
+    line: the style of its line, as in matplotlib.
+    marker: its marker, as in matplotlib.
     """
 
     name: str | None = None
@@ -114,7 +122,12 @@ class Appearance(Frozen):
 
 
 class Head(Frozen):
-    """Settings of the whole file. window: evaluations in a row that must reach a target."""
+    """Settings of the whole file. window: evaluations in a row that must reach a target.
+
+    runs: the folder of runs, relative to this file.
+    experiments: the file of experiments, if there is one.
+    target: the score to reach; a figure may have its own.
+    """
 
     runs: str = "runs"
     experiments: str = "experiments.yaml"

@@ -65,9 +65,6 @@ class LocalSgd(Method):
 
     lr: learning rate of the local steps.
     optimizer: optimizer of the local steps. Its state starts afresh each round.
-    steps, seconds, epochs: limits on the local work of a round. The smallest one counts, and at
-        least one step is taken. `seconds` are modelled seconds of the device. Without any, it is
-        one epoch.
     partial_work: draws a part of that work for each trainer and round, such as `{chance: 0.9}`.
     batch_size: samples per step, or `full` for all of a trainer. The last batch of an epoch may be
         smaller.
@@ -76,6 +73,10 @@ class LocalSgd(Method):
     drop_last: leave out the smaller last batch of an epoch, unless it is the only one.
     lr_schedule: how `lr` changes with the model version, such as `{type: cosine, rounds: 100}`.
     max_grad_norm: clip the gradient of each batch, as `torch.nn.utils.clip_grad_norm_` does.
+    epochs: the local epochs of a round. Of `epochs`, `steps` and `seconds` the smallest limit
+        counts, and at least one step is taken.
+    steps: limit on the local steps of a round.
+    seconds: limit on the local work of a round, in simulated seconds of the device.
     """
 
     defaults: ClassVar[Mapping[str, Any]] = {**Method.defaults, "delays": {"values": (0.01,)}}

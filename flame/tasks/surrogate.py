@@ -34,10 +34,12 @@ FEW = 1024
 
 
 class Surrogate(Policy):
-    """An artificial learner. parameters: p; bins: per lap.
+    """An artificial learner.
 
     computes: `all` computes every value of a large model too. So does `legacy`, which runs of
         earlier releases have.
+    parameters: the size of the model, p.
+    bins: the batches in an epoch.
     """
 
     type: Literal["surrogate"] = "surrogate"

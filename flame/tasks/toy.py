@@ -35,7 +35,13 @@ EVAL_ROWS = 1024
 
 
 class Toy(Policy):
-    """Artificial data. samples: per trainer; noise: of the logits that give the labels."""
+    """Artificial data.
+
+    features: the inputs of a sample.
+    classes: the number of classes.
+    samples: the training samples of each trainer.
+    noise: the scale of the noise on the logits that give the labels.
+    """
 
     type: Literal["toy"] = "toy"
     features: PositiveInt = 20

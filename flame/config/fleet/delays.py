@@ -19,8 +19,10 @@ class Lognormal(Frozen):
 
     The defaults are fitted to the modelled delays of the 300 clients of the original FluxTune.
 
-    mean, sd: of the logarithm of the delay.
-    low, high: its bounds in seconds.
+    mean: the mean of the delay's logarithm.
+    sd: the standard deviation of that logarithm.
+    low: the shortest delay, in seconds.
+    high: the longest delay, in seconds.
     """
 
     mean: float = 2.25
@@ -33,6 +35,8 @@ class AiBenchmark(Frozen):
     """Delays from the measured speed of phones.
 
     reference_s: delay of the phone with the median score, in seconds. Twice the score halves it.
+    path: the JSON file of the phones' scores.
+    score: the name of the score to read from it.
     """
 
     path: str
@@ -44,8 +48,9 @@ class PerPass(Frozen):
     """Lets time follow work: a delay is that of one forward pass of a reference batch.
 
     batch_size: samples in that batch.
-    tokens: of each of its samples; None for as many as the task has.
-    backward, jvp: what a backward pass and a forward-mode pass cost, in forward passes.
+    tokens: the length of each of its samples; None for the task's.
+    backward: what a backward pass costs, in forward passes.
+    jvp: what a forward-mode pass costs, in forward passes.
     """
 
     batch_size: PositiveInt = 8
@@ -70,7 +75,6 @@ class Delays(Frozen):
     """Modelled seconds per unit of work, from one source.
 
     values: a list; trainer i gets entry i modulo its length.
-    lognormal: a distribution.
     registry: a JSON file of delays (format: `flame.config.registry`).
     ai_benchmark: a JSON file of scores.
     reuse: whether trainers may share the entries of a registry that is too short.
@@ -80,6 +84,7 @@ class Delays(Frozen):
         then grows with samples and tokens, and every pass goes through the whole network.
     computing_s: seconds that one forward pass takes to compute; a backward or forward-mode pass
         counts twice. Work lasts as long as the longer of its delay and its passes.
+    lognormal: draw the delay of each trainer from this distribution.
     """
 
     values: tuple[PositiveFloat, ...] | None = None

@@ -31,6 +31,8 @@ class Outage(Frozen):
     """A time in which somebody can't be reached, in seconds of stamp time.
 
     who: a trainer, a worker such as `w0`, `broker` or `aggregator`.
+    at_s: when it begins.
+    for_s: how long it lasts.
     """
 
     who: str
@@ -46,13 +48,16 @@ class Outage(Frozen):
 class Faults(Frozen):
     """A plan of faults; by default there are none.
 
-    lost, doubled, late: shares of the assignments and updates to which that happens.
     late_s: a late message takes up to so much longer.
     retry_s: modelled time after which a lost message is sent again.
-    partitions: messages wait until these are over.
-    crashes: the same, and work that was under way starts again, unless only the broker crashed.
     workers: number of workers, if the plan names one. They get the trainers in turn.
     seed: chooses the messages, together with the seed of the run.
+    lost: the share of assignments and updates that are lost.
+    doubled: the share that arrive twice.
+    late: the share that arrive late.
+    partitions: outages of the network. Messages wait until these are over.
+    crashes: outages after which work that was under way starts again, unless only the broker
+        crashed.
     """
 
     lost: Annotated[float, Field(ge=0, le=0.9)] = 0.0

@@ -135,7 +135,10 @@ def missed(
 
 
 class Bars(Family):
-    """The cost of the first evaluation that reached the target."""
+    """The cost of the first evaluation that reached the target.
+
+    cost: the cost to show.
+    """
 
     family: Literal["bars"] = "bars"
     cost: TargetCost = "time"

@@ -38,6 +38,7 @@ class Sweep(Family):
     to show. `energy` is that of the whole run, and `energy_to` that until the target.
     kind: a heat map, or a line for each y; by default lines if y is `baseline`.
     x_label, y_label: labels to use instead of the fields' names.
+    sweep: the name of the sweep.
     """
 
     family: Literal["sweep"] = "sweep"

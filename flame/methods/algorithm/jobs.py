@@ -38,6 +38,10 @@ class MessageCost:
     joules: what the client spends in that time; None unless its `hardware` has watts.
     flops, peak_bytes: of its work, and the memory that this needs; None unless the run counts them.
     fits: whether the client's device has that memory.
+    down_s: the seconds of the download.
+    work_s: the seconds of the work.
+    up_s: the seconds of the upload.
+    total_s: their sum.
     """
 
     down_s: float

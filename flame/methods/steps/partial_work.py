@@ -18,6 +18,7 @@ class PartialWork(Frozen):
 
     least: the amount is drawn uniformly from this number up to the whole. It counts epochs if
         `epochs` is the method's only limit, and otherwise steps.
+    chance: the probability that an assignment's work is drawn in this way.
     """
 
     chance: Annotated[float, Field(gt=0, le=1)] = 1.0

@@ -27,7 +27,11 @@ class LrSchedule(Frozen):
 
 
 class Annealing(LrSchedule):
-    """Falls to `final` times `lr` within so many `rounds`, and stays there."""
+    """Falls to `final` times `lr` within so many `rounds`, and stays there.
+
+    rounds: the rounds within which the rate falls.
+    final: the last rate, as a fraction of `lr`.
+    """
 
     type: Literal["cosine", "linear"]
     rounds: PositiveInt
@@ -40,7 +44,11 @@ class Annealing(LrSchedule):
 
 
 class StepDecay(LrSchedule):
-    """Multiplies the rate by `gamma` after `every` so many rounds."""
+    """Multiplies the rate by `gamma` after `every` so many rounds.
+
+    gamma: the factor on the rate.
+    every: the rounds between two decays.
+    """
 
     type: Literal["step"]
     gamma: Annotated[float, Field(gt=0, le=1)]
@@ -54,6 +62,7 @@ class MultiStep(LrSchedule):
     """Multiplies the rate by `gamma` after each of the `milestones`.
 
     milestones: numbers of rounds, in which those of `warmup` count too.
+    gamma: the factor on the rate.
     """
 
     type: Literal["multistep"]
@@ -65,7 +74,11 @@ class MultiStep(LrSchedule):
 
 
 class InverseDecay(LrSchedule):
-    """After t rounds the rate is `lr` / (1 + t / `every`) ** `power`."""
+    """After t rounds the rate is `lr` / (1 + t / `every`) ** `power`.
+
+    every: the rounds after which the rate has halved, with a `power` of 1.
+    power: the exponent of the decay.
+    """
 
     type: Literal["inverse"]
     every: PositiveInt = 1

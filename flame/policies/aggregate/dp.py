@@ -37,10 +37,10 @@ class DpMean(AggregateRule):
     """Clip, sum and add noise. Shares are ignored; staleness rates apply after clipping.
 
     norm: C, the maximum norm of an upload.
-    noise_multiplier: z.
     delta: the delta for which epsilon is stated; less than 1 / N.
     secret_file: a file of random bytes, from which only the aggregator derives noise and cohorts.
         Without one they follow from the run's seed, and anyone with that can subtract the noise.
+    noise_multiplier: z, the standard deviation of the noise on the sum, as a multiple of `norm`.
     """
 
     type: Literal["dp"] = "dp"

@@ -11,7 +11,10 @@ from flame.policies.traits import Trait, declares
 
 @declares(Trait.COUNTING)
 class Cap(Policy):
-    """Commit, with reason `cap`, when the bin has taken `max` cycles."""
+    """Commit, with reason `cap`, when the bin has taken `max` cycles.
+
+    max: the most cycles of a bin.
+    """
 
     type: Literal["cap"] = "cap"
     max: PositiveInt

@@ -19,6 +19,8 @@ class NEff(Policy):
     """Commit, with reason `n_eff`, when n_eff >= `n`.
 
     V = 0 with non-zero uploads commits as well, as there is no noise left to measure.
+
+    n: the effective number of uploads that a commit needs.
     """
 
     type: Literal["n_eff"] = "n_eff"

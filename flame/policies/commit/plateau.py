@@ -24,6 +24,9 @@ History = tuple[float, ...]
 class Plateau(Policy):
     """Commit, with reason `plateau`, when V fell by less than the fraction `eps` over `patience`
     closes.
+
+    patience: the cycles over which the fall of V is measured.
+    eps: the relative fall below which V counts as flat.
     """
 
     type: Literal["plateau"] = "plateau"

@@ -15,7 +15,10 @@ from flame.policies.traits import Trait, declares
 
 @declares(Trait.COUNTING)
 class PoolSize(Policy):
-    """Commit, with reason `pool_size`, when the bin has `n` uploads or more."""
+    """Commit, with reason `pool_size`, when the bin has `n` uploads or more.
+
+    n: the uploads that a commit needs.
+    """
 
     type: Literal["pool_size"] = "pool_size"
     n: PositiveInt

@@ -22,6 +22,7 @@ class Variance(Policy):
 
     weighted: multiply each upload by its rate first, as the original FluxTune did in its
         experiments. A rate of 0.7 halves V, which the other rules and the records then see too.
+    threshold: the largest V at which the server commits.
     """
 
     type: Literal["variance"] = "variance"

@@ -24,7 +24,10 @@ from flame.policies.policy import Policy
 
 
 class NiidLabel(Policy):
-    """alpha: the smaller, the more skewed."""
+    """alpha: the smaller, the more skewed.
+    remainder: samples that are left over are `spread`, or all go to the `last` trainer. Old runs
+        show that as `legacy`.
+    """
 
     type: Literal["niid_label"] = "niid_label"
     alpha: PositiveFloat = 1.0

@@ -26,7 +26,9 @@ Beta = Annotated[float, Field(ge=0, lt=1)]
 
 
 class Adaptive(Policy):
-    """tau: added to the root, so that coordinates with a short history don't jump."""
+    """tau: added to the root, so that coordinates with a short history don't jump.
+    lr: the server's learning rate.
+    """
 
     reach: ClassVar[str]
     lr: PositiveFloat
@@ -62,7 +64,11 @@ class Adagrad(Adaptive):
 
 
 class Adam(Adaptive):
-    """The state is (t, m, v). form: with bias correction (`torch`), or as in the `paper`."""
+    """The state is (t, m, v). form: with bias correction (`torch`), or as in the `paper`.
+
+    beta_1: the decay of the first moment m.
+    beta_2: the decay of the second moment v.
+    """
 
     reach: ClassVar[str] = "per coordinate"
     type: Literal["adam"] = "adam"
@@ -85,6 +91,9 @@ class Yogi(Adaptive):
     """The state is (m, v).
 
     v changes by at most (1 - b2) G^2, so a single large G is forgotten more slowly than in Adam.
+
+    beta_1: the decay of the first moment m.
+    beta_2: the decay of the second moment v.
     """
 
     reach: ClassVar[str] = "per coordinate in the limit"

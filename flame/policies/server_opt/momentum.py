@@ -22,7 +22,11 @@ from flame.vectors import Vector
 
 
 class Momentum(Policy):
-    """Heavy-ball momentum. The state is b (p,)."""
+    """Heavy-ball momentum. The state is b (p,).
+
+    lr: the server's learning rate.
+    beta: the momentum.
+    """
 
     type: Literal["momentum"] = "momentum"
     lr: PositiveFloat
@@ -65,7 +69,12 @@ class Gathered(NamedTuple):
 
 
 class DelayedNesterov(Policy):
-    """N commits make exactly the step that `nesterov` takes on their mean. period: N."""
+    """N commits make exactly the step that `nesterov` takes on their mean. period: N.
+
+    lr: the server's learning rate.
+    beta: the momentum.
+    period: the commits between two updates of the momentum, N.
+    """
 
     type: Literal["delayed_nesterov"] = "delayed_nesterov"
     lr: PositiveFloat = 0.7

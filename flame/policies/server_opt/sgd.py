@@ -18,6 +18,7 @@ class Sgd(Policy):
 
     rounds: R, the rounds over which the rate falls to 0: lr (R - r) / R in round r. None for a
         constant rate.
+    lr: the server's learning rate.
     """
 
     type: Literal["sgd"] = "sgd"

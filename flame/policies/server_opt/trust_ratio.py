@@ -51,6 +51,7 @@ class TrustRatio(Policy):
     over: length of the schedule in commits.
     cap: limits the fraction to cap sqrt(n w / p); None for no limit.
     momentum: beta of a heavy ball, which acts before the step is scaled.
+    schedule: how `rho` falls with the commits.
     """
 
     type: Literal["trust_ratio"] = "trust_ratio"

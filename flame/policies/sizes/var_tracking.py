@@ -54,6 +54,12 @@ class TrackingState(NamedTuple):
 class VarTracking(Policy):
     """target: cycles that a bin should take. concurrency_min, concurrency_max: bounds of C; None
     for 1, and for N (or the condition's C, if larger).
+    step: by how much K changes at a time.
+    window: the last committed bins whose uploads are averaged.
+    goal_min: the smallest K.
+    goal_max: the largest K.
+    concurrency_min: the smallest C; None for 1.
+    concurrency_max: the largest C; None for N, or for the condition's C if that is larger.
     """
 
     type: Literal["var_tracking"] = "var_tracking"

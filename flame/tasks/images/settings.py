@@ -19,7 +19,8 @@ class ImageSettings(Policy):
         data set on Hugging Face (`OWNER/NAME` or `OWNER/NAME:CONFIG`), or a folder.
     model: `cnn`, `femnist_cnn`, `resnet18`, `resnet20`, or a pretrained classifier: its name on
         Hugging Face, or its directory.
-    norm: of `resnet18` and `resnet20`. `group` has two groups, and no statistics to average.
+    norm: the normalisation of `resnet18` and `resnet20`. `group` has two groups, and no statistics
+        to average.
     trainable: of a pretrained classifier: `all` parameters, the `head`, or LoRA and the head.
     image, label, split: the columns, if several fit. The levels of a folder are the columns
         `folder_1`, `folder_2` and so on, and `folder` is the one that has the file.

@@ -28,7 +28,11 @@ class BitFit(Layers):
 
 
 class Lora(Layers):
-    """Low-rank additions to query and value (Hu et al., ICLR 2022). r, alpha: rank and scale."""
+    """Low-rank additions to query and value (Hu et al., ICLR 2022). r, alpha: rank and scale.
+
+    r: the rank of the added matrices.
+    alpha: their product is scaled by alpha / r.
+    """
 
     type: Literal["lora"] = "lora"
     r: PositiveInt = 8
@@ -41,7 +45,10 @@ class PeftLora(Frozen):
     r, alpha, dropout: rank, scale, and dropout of its inputs.
     target_modules: names, a regular expression, or `all-linear`. None is peft's choice for the
         architecture, or `all-linear` where it has none.
-    base_dtype: of the frozen weights. What trains is always float32.
+    r: the rank of the added matrices.
+    alpha: their product is scaled by alpha / r.
+    dropout: the dropout of their inputs.
+    base_dtype: the precision of the frozen weights. What trains is always float32.
     """
 
     type: Literal["peft_lora"] = "peft_lora"
@@ -56,11 +63,11 @@ class PeftLora(Frozen):
 class Adapter(Layers):
     """A bottleneck after the feed-forward block (Houlsby et al., ICML 2019).
 
-    width: of the bottleneck.
-    activation: inside the bottleneck.
     reads: its input. `feed_forward` is the output of that block. `layer_norm` is the output of the
         whole layer, whose last norm is then applied again with the adapter's addition (Pfeiffer et
         al., EACL 2021; `seq_bn` in the library adapters).
+    width: the width of the bottleneck.
+    activation: the function inside the bottleneck.
     """
 
     type: Literal["adapter"] = "adapter"

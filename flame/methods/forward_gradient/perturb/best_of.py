@@ -38,6 +38,7 @@ class BestOf(PerturbRule):
 
     probes: number of probes to choose from.
     coin: choose one of the two largest at random.
+    distribution: the distribution of a perturbation's entries.
     """
 
     type: Literal["best_of"] = "best_of"

@@ -34,7 +34,11 @@ from flame.vectors import Layout, Vector
 
 
 class Guided(PerturbRule):
-    """One probe, composed of the best of `candidates` for each tensor, by cosine to u."""
+    """One probe, composed of the best of `candidates` for each tensor, by cosine to u.
+
+    candidates: the perturbations that are drawn to choose from.
+    distribution: the distribution of a perturbation's entries.
+    """
 
     type: Literal["guided"] = "guided"
     candidates: PositiveInt = 10

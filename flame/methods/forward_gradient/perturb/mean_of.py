@@ -16,7 +16,10 @@ from flame.vectors import Layout, Vector
 
 
 class Single(PerturbRule):
-    """A single probe; the upload is d v."""
+    """A single probe; the upload is d v.
+
+    distribution: the distribution of a perturbation's entries.
+    """
 
     type: Literal["single"] = "single"
     distribution: Distribution = "gaussian"
@@ -33,7 +36,11 @@ class Single(PerturbRule):
 
 
 class MeanOf(PerturbRule):
-    """The mean of d v over several probes."""
+    """The mean of d v over several probes.
+
+    probes: the number of perturbations, P.
+    distribution: the distribution of a perturbation's entries.
+    """
 
     type: Literal["mean_of"] = "mean_of"
     probes: PositiveInt = 10

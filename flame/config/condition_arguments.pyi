@@ -1,0 +1,71 @@
+"""What `Condition(...)` accepts, for editors and type checkers.
+
+Its fields have the types of validated values, but an argument may also be a name or a dict.
+"""
+
+from collections.abc import Mapping, Sequence
+from typing import Any, Literal, Required, TypeAlias, TypedDict
+
+from pydantic import BaseModel
+
+Options: TypeAlias = Mapping[str, Any] | BaseModel
+Choice: TypeAlias = str | Options | type[BaseModel]
+
+class ConditionArguments(TypedDict, total=False):
+    task: Choice
+    baseline: str
+    method: Choice
+    clients: int
+    clients_per_round: int
+    buffer_size: int
+    concurrency: int
+    partition: Choice
+    hardware: str | Sequence[str | Options] | None
+    network: Options
+    stop: Required[Options]
+    eval: Options
+    seed: int
+    start_from: str | None
+    loop: Literal["sync", "async"]
+    over_select: float
+    deadline_s: float | None
+    stragglers: Literal["drop", "carry", "keep"]
+    dropouts: Literal["wait", "drop", "free"]
+    refill: Literal["at_close", "at_arrival", "at_arrival_distinct"]
+    sizes: Choice
+    select: Choice
+    staleness: Choice
+    staleness_unit: Literal["version", "cycle", "stamp"]
+    rate: Choice
+    commit: Sequence[Choice]
+    aggregate: Choice
+    server_opt: Choice
+    payload: Options
+    changes: Sequence[Options]
+    delays: Options
+    speed_variation: Options | None
+    availability: Options
+    awareness: Literal["none", "oracular", "notified"]
+    population: Options
+    streaming: Options | None
+    faults: Options
+    count_work: bool
+    record_norms: bool
+    threads: int
+    kernels: Literal["plain", "float32", "bfloat16", "int16"]
+    tf32: Literal["off", "on", "legacy"]
+    replay_steps: bool
+    commit_order: Literal["stamp", "arrival"]
+    pacing: Literal["absolute", "relative"]
+    limits: Options
+    trainers: int
+    goal: int
+    wan: Options
+    selectors: Literal["published", "simplified", "legacy"]
+    buffers: Literal["by_method", "mean", "legacy"]
+    local_step: Literal["same", "by_hook", "legacy"]
+    merging: Literal["checked", "unchecked", "legacy"]
+    inference: Literal["verified", "by_shape", "legacy"]
+    last_layer: Literal["applied", "listed", "legacy"]
+    frozen_weights: Literal["loaded", "ignored", "legacy"]
+    timing: Literal["corrected", "legacy"]
