@@ -298,8 +298,7 @@ baselines:
   # The same with the defaults of FedScale's Oort.
   oort_fedscale:
     extends: oort
-    note: explores 4 of 13 clients where FedScale explores 3
-    select: {percentile: 30, epsilon_decay: 0.98, epsilon_min: 0.3, clip: 0.9, cut_off: 0.05}
+    select: {percentile: 30, epsilon_decay: 0.98, epsilon_min: 0.3, clip: 0.9, cut_off: 0.05, rounding: up}
 
   # The same choice in the asynchronous loop of the original FluxTune; late updates count as all others.
   # `dropouts: free` is our choice: the original gives up an absent client's slot after a timeout.

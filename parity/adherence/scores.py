@@ -68,6 +68,8 @@ def _exploration_faults(rule: Any, choice: RecordedChoice, pool: list[str]) -> I
     exact = size * (1.0 - epsilon)
     least = min(int(exact), explored)
     most = ceil(exact) if rule.rounding == "fair" else int(exact)
+    if rule.rounding == "up":
+        least = most = min(size - int(size * epsilon), explored)
     if rule.rounding == "explore_first":
         least = most = min(
             size - min(int(size * epsilon) + 1, len(pool) - explored, size), explored

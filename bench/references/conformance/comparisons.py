@@ -99,6 +99,8 @@ COMPARISONS = [
     Comparison("fedasync", PLAIN, plain.fedasync),
     Comparison("fedbuff", PLAIN, plain.fedbuff),
     Comparison("oort", PLAIN, plain.uniform_fedavg),
+    Comparison("oort_authors", PLAIN, plain.uniform_fedavg),
+    Comparison("oort_fedscale", PLAIN, plain.uniform_fedavg),
     Comparison("power_of_choice", PLAIN, plain.uniform_fedavg),
     Comparison("feddance", PLAIN, plain.fedavg),
     Comparison("refl", PLAIN, plain.refl, {"select": {"rest": 0}}),

@@ -55,7 +55,7 @@ from flame.policies.select.view import Feedback, SelectView, Table, TrainerHisto
 from flame.telemetry.records import Score
 from flame.vectors import Vector
 
-Rounding = Literal["down", "fair", "explore_first"]
+Rounding = Literal["down", "up", "fair", "explore_first"]
 Share = Annotated[float, Field(ge=0, le=1)]
 
 
@@ -127,6 +127,7 @@ class Scored(Policy):
     rounding: of the number of exploited trainers. `down` never exploits if a single slot is
         refilled; `fair` rounds up with the probability of the fraction. `explore_first` gives
         int(slots x epsilon) + 1 slots to free unexplored trainers, and exploits with all others.
+        `up` explores with int(slots x epsilon), as FedScale does.
     blacklist: exclude trainers with more accepted updates than this; None for off.
     """
 
@@ -228,6 +229,8 @@ class Scored(Policy):
         """Return how many slots go to explored trainers, if so many unexplored ones are free."""
         if self.rounding == "explore_first":
             return want - min(int(want * self.share(view)) + 1, unexplored, want)
+        if self.rounding == "up":
+            return want - int(want * self.share(view))
         exact = want * (1.0 - self.share(view))
         extra = (
             derive(view.seed, "select", view.ordinal, "round") / 2**64
