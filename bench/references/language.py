@@ -3,11 +3,15 @@
     python -m bench.references.language logits         after `flame data prepare` of sst2 and rte
     python -m bench.references.language answers DIR    DIR has SQuAD as train.csv and test.csv
     python -m bench.references.language memory         the peak memory of tuning all weights
+    python -m bench.references.language rouge FILE     a CSV file of E2E, against `rouge_score`
+    python -m bench.references.language pairs          the memory and the tokens of long pairs
 
 The tables of SQuAD need the columns `question`, `context` and `answer`.
 """
 
+import os
 from pathlib import Path
+from random import Random
 from tempfile import TemporaryDirectory
 
 import numpy as np
@@ -18,10 +22,12 @@ from torchmetrics.text import ROUGEScore, SQuAD
 from transformers import AutoModelForCausalLM, AutoModelForMaskedLM, AutoTokenizer
 
 import flame
-from flame.data.prepared import find, read_prepared
+from flame.data.prepared import find, prepare, read_prepared
+from flame.data.texts import from_files
 from flame.folders import data_folder
 from flame.policies.partition import Uniform
 from flame.system.allocation import peak_memory
+from flame.tasks.generative.scoring import score_written
 from flame.tasks.task import Setting
 from flame.tasks.text.pretrained import locate
 
@@ -124,6 +130,46 @@ def memory(probes: int = 1) -> None:
     with TemporaryDirectory() as runs:
         print(flame.run(condition, runs=runs).verdict)
     print(f"peak memory: {peak_memory() / 1e9:.2f} GB")
+
+
+@app.command()
+def rouge(e2e: Path, inputs: int = 200) -> None:
+    """Score the first human text of each input against the others."""
+    from rouge_score.rouge_scorer import RougeScorer
+
+    groups = pl.read_csv(e2e).group_by("mr", maintain_order=True).agg("ref")["ref"].to_list()
+    groups = [texts for texts in groups if len(texts) > 1][:inputs]
+    scorer = RougeScorer(["rougeL"])
+    best = np.mean([scorer.score_multi(rest, first)["rougeL"].fmeasure for first, *rest in groups])
+    own = score_written([each[0] for each in groups], [each[1:] for each in groups])["rouge_l"]
+    print(f"{len(groups)} inputs: flame {own:.6f}, rouge_score {best:.6f}, gap {own - best:.1e}")
+
+
+@app.command()
+def pairs(model: str = MASKED[0], words: int = 4400) -> None:
+    """Run a round on 100 long pairs, and compare shorter ones with the tokenizer's own cut."""
+    draw, known = Random(0), Path("README.md").read_text("utf-8").split()
+
+    def texts(least: int, most: int) -> list[str]:
+        return [" ".join(draw.choices(known, k=draw.randint(least, most))) for _ in range(100)]
+
+    with TemporaryDirectory() as folder:
+        os.environ["FLAME_DATA"], file = folder, Path(folder, "pairs.parquet")
+        columns = {"a": texts(words, words), "b": texts(words, words), "y": [0, 1] * 50}
+        pl.DataFrame(columns).write_parquet(file)
+        prepare("pairs", source=lambda say: from_files(file, ["a", "b"], "y"))
+        task = flame.Text(data="pairs", model=model)
+        run = flame.run(
+            flame.Condition(task=task, baseline="fedavg", stop={"rounds": 1}), runs=folder
+        )
+    print(f"{run.verdict}, peak memory: {peak_memory() / 1e9:.2f} GB")
+    for pretrained in map(locate, (*MASKED, *DECODERS)):
+        first, second = texts(1, 200), texts(1, 200)
+        whole = pretrained.tokenizer()(
+            first, second, padding="max_length", truncation=True, max_length=64
+        )
+        equal = (pretrained.tokenize(first, 64, second)[0] == whole.input_ids).all(1).sum()
+        print(f"{pretrained.kind}: {equal} of 100 shorter pairs have the same ids")
 
 
 if __name__ == "__main__":

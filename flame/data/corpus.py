@@ -1,7 +1,7 @@
 """Labelled texts with their split, and the Parquet file in which a prepared data set is kept."""
 
 import json
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 from hashlib import blake2b
@@ -15,6 +15,7 @@ from flame.core.rng import derive
 from flame.data.owners import number_owners
 from flame.errors import ConfigError
 from flame.system.durable import replacing
+from flame.system.warning import ScoreCaveat
 
 Positions = NDArray[np.int64]
 
@@ -28,6 +29,7 @@ class Corpus:
     train, test: positions.
     owners: the client of each sample, under the name of its column.
     fields: the columns of texts by their names, where those are known. `texts` has them joined.
+    caveats: what each run should say of its splits.
     """
 
     texts: list[str]
@@ -38,6 +40,7 @@ class Corpus:
     test: Positions
     owners: Mapping[str, list[Any]] = field(default_factory=dict)
     fields: Mapping[str, list[str]] = field(default_factory=dict)
+    caveats: Sequence[str] = ()
 
     @property
     def has_several(self) -> bool:
@@ -59,14 +62,24 @@ class Corpus:
         return hasher.hexdigest()
 
     def doubts(self, tested: Positions | None = None) -> Iterator[str]:
-        """Yield a line about test texts that are trained on, and about doubtful owners.
+        """Yield a line about doubtful splits, labels and owners.
 
         tested: the test rows that are evaluated; None for all.
         """
+        yield from map(ScoreCaveat, self.caveats)
+        if "-1" in self.vocab and len(self.vocab) > 2:
+            counts = np.bincount(self.labels)
+            count = counts[self.vocab.index("-1")]
+            is_scale = {*self.vocab} == {"-1", "0", "1"} or "-2" in self.vocab
+            if not is_scale or count < counts.mean() / 2:
+                yield ScoreCaveat(
+                    f"`-1` is a class, with {count} of {len(self.labels)} rows; if it stands for"
+                    " no label, take these rows out"
+                )
         tested = self.test if tested is None else tested
         trained = {self.texts[row] for row in self.train}
         if both := sum(self.texts[row] in trained for row in tested):
-            yield (
+            yield ScoreCaveat(
                 f"{both} of {len(tested)} test texts are also in the training rows, so scores may"
                 " be too high"
             )
@@ -80,7 +93,7 @@ class Corpus:
         about = {"vocab": self.vocab, "train": self.train.tolist(), "test": self.test.tolist()}
         owners = {f"owner:{name}": values for name, values in self.owners.items()}
         rows = {"text": self.texts, "label": self.labels, "index": self.index, **owners}
-        about["fields"] = list(self.fields)
+        about |= {"fields": list(self.fields), "caveats": list(self.caveats)}
         if self.has_several:
             rows |= {f"field:{name}": texts for name, texts in self.fields.items()}
         with replacing(path) as temporary:
@@ -108,6 +121,7 @@ class Corpus:
             np.array(about["test"], np.int64),
             {name.removeprefix("owner:"): owners for name, owners in others.items()},
             fields,
+            about.get("caveats", ()),
         )
 
 

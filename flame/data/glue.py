@@ -30,7 +30,7 @@ GLUE = {
 
 def read_glue(name: str, folder: Path | None, say: Say) -> Corpus:
     """Read a task from a folder with its splits, or else from the hub. Raises ConfigError."""
-    from flame.data.tables import files_of_split, read_files
+    from flame.data.tables import files_of_split, read_files, scored_on_validation
     from flame.data.texts import from_tables
 
     columns, classes = GLUE[name]
@@ -51,4 +51,5 @@ def read_glue(name: str, folder: Path | None, say: Say) -> Corpus:
             f"`{folder}` has the labels {', '.join(corpus.vocab)}",
             f"`{name}` has 0 and 1, or {' and '.join(classes)}; use `--file` for another set",
         )
-    return replace(corpus, vocab=classes)
+    caveat = scored_on_validation(f"`{name}`", "GLUE's test set")
+    return replace(corpus, vocab=classes, caveats=[caveat])

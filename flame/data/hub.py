@@ -7,7 +7,7 @@ from typing import Any
 import polars as pl
 
 from flame.data.files import Say, silent
-from flame.data.tables import Table, Wanted, match_columns
+from flame.data.tables import Table, Wanted, from_frame
 from flame.errors import ConfigError
 
 
@@ -40,7 +40,7 @@ def as_tables(name: str, splits: Mapping[str, Any], columns: Wanted) -> dict[str
                 if hasattr(feature, "names")
             )
         )
-        tables[split] = Table(frame.rename(match_columns(frame.columns, columns, where)), where)
+        tables[split] = from_frame(frame, columns, where)
     return tables
 
 

@@ -46,12 +46,34 @@ def records_of(
             raise ConfigError(what, 'write each row as `{"column": value, ...}`')
         respelled = {names[plain(key)]: cell for key, cell in value.items() if plain(key) in names}
         record = respelled | value
+        for name in wanted:
+            if name not in record and (inner := nested_value(value, name)) is not None:
+                record[name] = inner
         try:
             orjson.dumps([record.get(name) for name in wanted] or record)
         except orjson.JSONEncodeError as error:  # such as half an emoji
             raise ConfigError(f"{where} can't be read in {place}: {error}", "correct it") from None
         records.append(record)
     return records, [place for place, _ in placed]
+
+
+def nested_value(value: Any, name: str) -> Any:
+    """Return what a name such as `answers.text` reaches; None if nothing is there.
+
+    In a list, a number takes one item, counted from 0, and a key takes its value in each item.
+    """
+    for step in name.split("."):
+        if isinstance(value, list) and step.isdecimal():
+            value = value[int(step)] if int(step) < len(value) else None
+        elif isinstance(value, list):
+            items = (nested_value(each, step) for each in value)
+            value = [each for each in items if each is not None] or None
+        elif isinstance(value, dict):
+            alike = (cell for key, cell in value.items() if plain_name(key) == plain_name(step))
+            value = value[step] if step in value else next(alike, None)
+        else:
+            return None
+    return value
 
 
 def column_of(name: str, values: Sequence[Any], converts: bool = False) -> pl.Series:

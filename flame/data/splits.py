@@ -118,6 +118,12 @@ def _title(path: Path) -> set[str]:
     return _words(path).difference(*WORDS.values(), ("", "of"))
 
 
+def one_file_of_each_set(files: Sequence[Path]) -> list[Path]:
+    """Shards are one set, but `dev_matched.tsv` and `dev_mismatched.tsv` are two."""
+    places = (file if split_named(file) else file.parent for file in files)
+    return [*{re.sub(r"-[\da-f]{8,}|\d+", "", each.name): each for each in places}.values()]
+
+
 def listed(files: Sequence[Path]) -> str:
     """Name some files in a message."""
     more = f" and {len(files) - 1} more" if len(files) > 1 else ""

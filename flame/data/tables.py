@@ -8,7 +8,7 @@ A column whose title is empty or taken gets its place added: `column_3`, or `nam
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from functools import cached_property
+from functools import cached_property, partial
 from math import isfinite
 from pathlib import Path
 from typing import Any
@@ -27,9 +27,18 @@ from flame.data.files import (
     read_bytes,
     silent,
 )
-from flame.data.records import Record, column_of, records_of
-from flame.data.splits import by_split, files_of, files_to_test_on, listed, split_named, splits_of
+from flame.data.records import Record, column_of, nested_value, records_of
+from flame.data.splits import (
+    by_split,
+    files_of,
+    files_to_test_on,
+    listed,
+    one_file_of_each_set,
+    split_named,
+    splits_of,
+)
 from flame.errors import ConfigError, nearest, shown
+from flame.system.warning import ScoreCaveat
 
 ZSTANDARD = b"\x28\xb5\x2f\xfd"
 
@@ -131,7 +140,8 @@ def read_columns(
     """Read a table.
 
     path: a file, a folder of files, or a pattern such as `news/train-*.parquet`.
-    columns: those that it must have. Letter case, spaces, `_` and `-` needn't match.
+    columns: those that it must have. Letter case, spaces, `_` and `-` needn't match. A name such
+        as `answers.text` reaches into nested records.
     say: takes a line about anything that is left out, such as a title; by default a warning.
     encoding: of text that isn't Unicode, such as `cp1252`.
     split: of a folder with splits: `train`, `validation`, `test`, or `all`.
@@ -172,18 +182,30 @@ def files_of_split(path: Path, split: str | None) -> list[Path]:
 
 
 def train_and_test_files(
-    path: Path, test_path: Path | None, say: Say
+    path: Path,
+    test_path: Path | None,
+    say: Say,
+    wanted: Wanted,
+    label: str | None,
+    encoding: str | None = None,
 ) -> tuple[list[Path], list[Path]]:
     """Return the files to train on, and those to test on, if there are any. Raises ConfigError.
 
     Of a folder with splits the test files are `test`, or else `validation`. say: takes a line
-    about files that are left out, or whose role is in doubt.
+    about files that are left out, or whose role is in doubt. label: the wanted column without
+    which `test` gives way to `validation`, as in GLUE.
     """
     splits = splits_of(path)
     if splits and "train" not in splits:
         what = f"`{path}` has no split `train`, only {' and '.join(splits)}"
         raise ConfigError(what, "give the file to train on")
     train = splits["train"] if splits else files_of(path)
+    if label and test_path is None and splits.keys() >= {"test", "validation"}:
+        has_labels = partial(_has_labels, wanted=wanted, label=label, encoding=encoding)
+        is_hidden = not any(map(has_labels, splits["test"]))
+        if is_hidden and (labelled := [*filter(has_labels, splits["validation"])]):
+            say(scored_on_validation(listed(labelled), listed(splits["test"])))
+            splits = {"train": train, "validation": labelled}
     test = splits.get("test") or splits.get("validation", [])
     if test_path is not None:
         test = files_to_test_on(test_path)
@@ -196,8 +218,27 @@ def train_and_test_files(
         say(f"{listed(unused)} is left out; the test rows are those of {listed(test)}")
     if mixed := by_split(train):
         held_out = mixed.get("test") or mixed["validation"]
-        say(f"`{path}` also trains on {listed(held_out)}; give the folder to keep splits apart")
+        leak = f"`{path}` also trains on {listed(held_out)}; give the folder to keep splits apart"
+        say(ScoreCaveat(leak))
+    if len(sets := one_file_of_each_set(test)) > 1:
+        both = f"`{sets[0]}` and `{sets[1]}` are scored as one test set"
+        say(ScoreCaveat(f"{both}; `--test-file` or `task.test_data` chooses one"))
     return train, test
+
+
+def scored_on_validation(validation: str, test: str) -> ScoreCaveat:
+    """Return the warning for a data set that keeps the labels of its test rows secret."""
+    return ScoreCaveat(f"scores are of the validation rows in {validation}: {test} has no labels")
+
+
+def _has_labels(file: Path, wanted: Wanted, label: str, encoding: str | None) -> bool:
+    try:
+        values = read_files([file], file, {label: "", **wanted}, silent, encoding).values(label)
+    except ConfigError as error:
+        # Numbered columns move up without the label. Whoever reads the file reports other faults.
+        lacking = "has no column" if label.isdecimal() else f"has no column `{label}`"
+        return lacking not in error.what
+    return any(each not in (None, "", [], -1, "-1", "-1.0") for each in values)
 
 
 def read_files(
@@ -266,6 +307,15 @@ def _read(path: Path, wanted: Wanted, say: Say, encoding: str | None, has_header
         if endings & {".json", ".jsonl", ".ndjson"} or text.startswith(('{"', "[{")):
             return _from_json(list(json_values(text, path)), wanted, where)
         return _from_csv(text, wanted, where, say, has_header)
+    return from_frame(frame, wanted, where)
+
+
+def from_frame(frame: pl.DataFrame, wanted: Wanted, where: str) -> Table:
+    """Return a table with the wanted columns, also those within records. Raises ConfigError."""
+    for name in (each for each in wanted if "." in each and each not in frame.columns):
+        values = [nested_value(row, name) for row in frame.iter_rows(named=True)]
+        if any(each is not None for each in values):
+            frame = frame.with_columns(column_of(name, values))
     return Table(frame.rename(match_columns(frame.columns, wanted, where)), where)
 
 

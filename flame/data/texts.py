@@ -22,8 +22,16 @@ from flame.data.corpus import Corpus, nine_to_one
 from flame.data.files import Say, silent
 from flame.data.hub import as_tables, load_splits
 from flame.data.names import MISSING
-from flame.data.tables import Table, Wanted, read_columns, read_files, train_and_test_files
+from flame.data.tables import (
+    Table,
+    Wanted,
+    read_columns,
+    read_files,
+    scored_on_validation,
+    train_and_test_files,
+)
 from flame.errors import ConfigError
+from flame.system.warning import ScoreCaveat
 
 Samples = list[tuple[str, str]]
 """(label, text) of each row."""
@@ -97,11 +105,18 @@ def from_files(
 
     text, label, client: names of columns. Test rows need no client.
     """
-    train_files, test_files = train_and_test_files(path, test, say)
+    caveats: list[str] = []
+
+    def say_or_keep(line: str) -> None:
+        (caveats.append if isinstance(line, ScoreCaveat) else say)(line)
+
+    train_files, test_files = train_and_test_files(
+        path, test, say_or_keep, _wanted(text, label), label, encoding
+    )
     tables = [read_files(train_files, path, _wanted(text, label, client), say, encoding)]
     if test_files:
         tables.append(read_files(test_files, test or path, _wanted(text, label), say, encoding))
-    return from_tables(tables, text, label, client, say)
+    return replace(from_tables(tables, text, label, client, say), caveats=caveats)
 
 
 def from_hub(
@@ -128,7 +143,8 @@ def from_splits(
     Rows without a label are left out and counted, since a published set can't be edited.
     """
     used: list[Table] = []
-    for table in as_tables(name, splits, _wanted(text, label, client)).values():
+    caveats: list[str] = []
+    for split, table in as_tables(name, splits, _wanted(text, label, client)).items():
         labels, where = _labels(table.frame[label], table.where), table.where
         kept = table.frame.filter(labels.is_not_null() & (labels != HIDDEN).any())
         if left := len(labels) - len(kept):
@@ -137,10 +153,12 @@ def from_splits(
                 " and are left out"
             )
         if len(kept):
+            if split == "validation" and "test" in splits and len(used) == 1:
+                caveats.append(scored_on_validation(f"`{name}`", "its split `test`"))
             used.append(Table(kept, where))
         elif not used:
             raise ConfigError(f"{where} has no labels", "choose a data set that has them")
-    return from_tables(used[:2], text, label, client, say)
+    return replace(from_tables(used[:2], text, label, client, say), caveats=caveats)
 
 
 def read_rows(path: Path, text: str, label: str, say: Say = silent) -> Samples:

@@ -116,7 +116,7 @@ class Run:
 
     @keep_generators()
     def score_answers(self) -> dict[str, float]:
-        """Return `exact_match`, `f1` and `rouge_l` of what the last model writes for the evaluated
-        rows. They are kept with the run, so tables show them from then on.
+        """Return SQuAD's `exact_match` and `f1`, `strict_match` and `rouge_l` of what the last
+        model writes for the evaluated rows. They are kept with the run, so tables show them.
         """
         return score_answers(self.path, lambda text: warn_user(text, TaskWarning))

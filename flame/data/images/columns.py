@@ -5,7 +5,7 @@ from pathlib import Path
 import polars as pl
 
 from flame.data.files import Say, plain_name
-from flame.data.splits import split_named
+from flame.data.splits import WORDS, split_named
 from flame.errors import ConfigError
 
 LABELS = ("label", "labels", "class", "target", "y")
@@ -47,7 +47,8 @@ def splits_in(name: str, table: pl.DataFrame, given: str | None, say: Say) -> pl
         for column in (each for each in called_split if table[each].n_unique() > 1):
             say(
                 f"the column `{column}` of `{name}` isn't used, as it has other values than"
-                f" `train`, `validation` and `test`: {first_values(table[column])}"
+                f" `train`, `validation` and `test`: {first_values(table[column])};"
+                f" `task.split: {column}` would use it"
             )
         return None
     first = min(roles, key=lambda each: (each not in called_split, table[each].n_unique()))
@@ -63,6 +64,19 @@ def rows_by_split(name: str, splits: pl.Series, say: Say) -> dict[str, list[int]
     if used < len(splits):
         say(f"{len(splits) - used} images of `{name}` are in no split, and are left out")
     return rows
+
+
+def held_out_values(column: pl.Series) -> list[str]:
+    """Return the values that name a test or validation split, if another one names `train`.
+
+    Among classes, `freight train` and `test tube` don't count.
+    """
+    roles = {each: split_named(Path(each)) for each in _names_in(column)}
+    named = [each for each in roles if roles[each]]
+    if 2 * len(named) < len(roles):
+        named = [each for each in named if each.lower() in WORDS[str(roles[each])]]
+    held_out = [each for each in named if roles[each] != "train"]
+    return held_out if len(held_out) < len(named) < column.count() else []
 
 
 def first_values(column: pl.Series) -> str:

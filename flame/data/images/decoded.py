@@ -18,11 +18,13 @@ from zipfile import BadZipFile
 
 import numpy as np
 import polars as pl
+import polars.selectors as cs
 from numpy.typing import NDArray
 from PIL.Image import Image
 
 from flame.data.corpus import nine_to_one, save
 from flame.data.files import Say
+from flame.data.images.columns import held_out_values
 from flame.data.images.sources import ImageSource, ImageSplit, find_source, is_folder
 from flame.data.names import spelling
 from flame.data.owners import number_owners
@@ -37,6 +39,8 @@ from flame.system.quoting import name_part
 
 MANY_CLASSES = 20
 """More classes than these, with fewer than two images each, point to a wrong column."""
+TOO_HIGH = "so scores may be too high"
+"""By these words, a doubt from the cache is known to be about the scores."""
 USUAL_COPIES = 0.01
 """The share of test images that may also be training images without a warning."""
 
@@ -182,18 +186,22 @@ def _decode(
         splits["train"], splits["test"] = (trained[part] for part in nine_to_one(len(trained)))
     pixels = _pixels(used, is_labelled, size, fit, source.doubts.append)
     columns = pl.concat([split.columns for split in used])
+    columns = columns.filter(is_labelled) if columns.width else columns
     hasher = blake2b(repr(pixels.shape).encode(), digest_size=16)
     for array in (pixels, labels, *splits.values()):
         hasher.update(np.asarray(array).data)
     doubts = [*source.doubts, *_doubts(source.origin, classes, labels, splits)]
     doubts += _leaks(source.origin, pixels, splits)
+    # Beside a split that is used, other columns of metadata are mostly further folds.
+    suspects = cs.string() & (cs.matches(r"^folder_\d+$") if tested else ~cs.matches("(?i)^split$"))
+    doubts += _ignored_splits(source.origin, columns.select(suspects), splits["train"])
     if missing := is_labelled.count(False):
         doubts.append(f"{missing} images of {source.origin} have no label, and are left out")
     return DecodedImages(
         pixels,
         labels,
         splits,
-        columns.filter(is_labelled) if columns.width else columns,
+        columns,
         classes,
         *_mean_and_std(pixels, splits["train"]),
         f"{source.origin}, tested on {tested or 'a random tenth'}",
@@ -267,13 +275,24 @@ def _doubts(
         )
 
 
+def _ignored_splits(origin: str, columns: pl.DataFrame, trained: NDArray[np.int64]) -> list[str]:
+    for column in columns:
+        held_out = held_out_values(column)
+        if count := column.gather(trained).is_in(held_out).sum():
+            return [
+                f"{count} images of {origin} in `{'`, `'.join(held_out[:3])}` are trained on,"
+                f" {TOO_HIGH}; `task.split: {column.name}` keeps the published splits"
+            ]
+    return []
+
+
 def _leaks(origin: str, pixels: NDArray[np.uint8], splits: dict[str, Any]) -> Iterator[str]:
     trained = {hash(pixels[row].tobytes()) for row in splits["train"]}
     both = sum(hash(pixels[row].tobytes()) in trained for row in splits["test"])
     if both > USUAL_COPIES * len(splits["test"]):
         yield (
             f"{both} of the {len(splits['test'])} test images of {origin} are also training images,"
-            " so scores may be too high"
+            f" {TOO_HIGH}"
         )
 
 

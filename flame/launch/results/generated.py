@@ -29,10 +29,16 @@ def score_answers(path: Path, warn: Callable[[str], None]) -> dict[str, float]:
     if isinstance(run.condition.task, Generative) and run.condition.task.text:
         raise ConfigError("plain `text` has no answers to score", "give `prompt` and `answer`")
     task, models = open_models(path, _usual_device(path))
+    doubts: list[str] = []
+
+    def doubt(text: str) -> None:
+        doubts.append(text)
+        warn(text)
+
     if caveat := server_model_caveat(path):
-        warn(caveat)
-    scores = task.score_answers(models["after"], warn)
-    write_answer_scores(run, scores)
+        doubt(caveat)
+    scores = task.score_answers(models["after"], doubt)
+    write_answer_scores(run, scores, doubts)
     return scores
 
 

@@ -22,6 +22,7 @@ class Generative(GenerativeSettings):
     data: a table (file, folder or pattern), or a data set on Hugging Face.
     test_data: a table with the same columns; None for the data set's own, or a tenth of the rows.
     prompt, answer: columns of a question and its answer. Several prompt columns are joined.
+        An answer may be a list of accepted ones, of which the first is learned.
     messages: instead, the column of a conversation. An answer that opens it, or has `"weight": 0`,
         is only context. The `arguments` of its `tool_calls` are an object or JSON text.
     text: instead, the column of plain text. All of it is learned. It gets the tokenizer's start and
@@ -35,7 +36,8 @@ class Generative(GenerativeSettings):
     tokens: length that samples are cut to.
     shown: number of test prompts whose answers are shown after a run.
     score_answers: after a run, let the last model answer each evaluated row greedily, and score
-        that against the row's first answer: `exact_match`, `f1` and `rouge_l`, from 0 to 1.
+        that against the best accepted answer, or a conversation's first: SQuAD's `exact_match` and
+        `f1`, `strict_match` and `rouge_l`, from 0 to 1.
     new_tokens: the most tokens of an answer that the model writes.
     reading: `legacy` ignores `weight`, splits in a folder and columns of system prompts and tools,
         gives JSON columns one type, and learns answers of which nothing is left. Runs that were

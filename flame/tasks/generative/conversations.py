@@ -17,10 +17,13 @@ REASONING = ("reasoning_content", "reasoning", "thinking")
 
 
 class Conversation(NamedTuple):
-    """tools: descriptions of the functions that answers may call."""
+    """tools: descriptions of the functions that answers may call.
+    also_accepted: other right answers than that in `messages`. They are only scored against.
+    """
 
     messages: list[Message]
     tools: Sequence[dict[str, Any]] = ()
+    also_accepted: Sequence[str] = ()
 
 
 Content = str | Conversation
@@ -32,6 +35,28 @@ def text_of(value: Any) -> str:
     if isinstance(value, list | dict | bytes):
         raise ValueError(f"{shown(value)} isn't text")
     return "" if value is None else str(value)
+
+
+def lines_of(value: Any) -> str:
+    """Return a cell of a prompt as text; a list of texts has a line for each. Raises ValueError."""
+    are_lines = isinstance(value, list) and all(isinstance(each, str) for each in value)
+    return "\n".join(value) if are_lines else text_of(value)
+
+
+def answers_of(value: Any) -> list[str]:
+    """Return the accepted answers in a cell: one, a list, or SQuAD's records with a `text`.
+
+    Raises ValueError.
+    """
+
+    def unwrapped(cell: Any) -> Any:
+        return cell.get("text", cell) if isinstance(cell, dict) else cell
+
+    value = unwrapped(value)
+    if not isinstance(value, list):
+        return [text_of(value)]
+    texts = (text_of(unwrapped(each)) for each in value)
+    return [*dict.fromkeys(filter(str.strip, texts))] or [""]
 
 
 def messages_of(value: Any, is_padded: bool) -> Iterator[Message]:

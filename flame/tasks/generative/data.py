@@ -18,6 +18,7 @@ from flame.errors import ConfigError
 from flame.policies.partition import Column, deal
 from flame.policies.partition.doubts import merged_owners, unused_samples
 from flame.system.long_loops import track
+from flame.system.warning import ScoreCaveat
 from flame.tasks.generative.conversations import Content
 from flame.tasks.generative.encoding import Causal, Encoding, Ids, Sample, Seq2Seq
 from flame.tasks.generative.faults import REMEDIES, Fault
@@ -121,7 +122,7 @@ class Encoded(Data):
             content, (found, faults) = self._encode_row(contents, row)
             kept = [sample for sample in found if (sample.labels != IGNORED).any()]
             if kept:
-                hashes[row] = hash(repr(content))
+                hashes[row] = hash(repr(content if isinstance(content, str) else content[:2]))
             else:
                 faults.discard(Fault.EMPTY_ANSWER)
             if kept or Fault.NOTHING_LEFT not in faults:
@@ -133,7 +134,10 @@ class Encoded(Data):
                 rows_with[fault].append(row)
             self.all += kept
             origins += [row] * len(kept)
-        self._report(rows_with, contents.table, f"{len(rows)} {split} rows", bool(origins))
+        notes = self._report(rows_with, contents.table, f"{len(rows)} {split} rows", bool(origins))
+        for fault, note in notes.items():
+            is_unscored = split == "test" and fault in (Fault.EMPTY, Fault.TOO_LONG, Fault.CUT)
+            self._notes.append(ScoreCaveat(note) if is_unscored else note)
         return origins, hashes
 
     def _encode_row(self, contents: Contents, row: int) -> tuple[Content, Encoding]:
@@ -144,13 +148,14 @@ class Encoded(Data):
             raise ConfigError(
                 f"{contents.table.place(row)} of {contents.table.where} can't be used: {error}",
                 "correct it. `prompt`, `answer` and `text` are columns of text, `messages` one of"
-                ' lists such as [{"role": "user", "content": "Hello"}, ...]',
+                ' lists such as [{"role": "user", "content": "Hello"}, ...]. A name such as'
+                " `answer.value` reaches into a record",
             ) from None
 
     def _report(
         self, rows_with: dict[Fault, list[int]], table: Table, rows: str, has_samples: bool
-    ) -> None:
-        """Note each fault with its count. Raises ConfigError if no sample is left."""
+    ) -> dict[Fault, str]:
+        """Describe each fault with its count. Raises ConfigError if no sample is left."""
         limit = f"`task.tokens` ({self._task.tokens})"
         notes = {
             fault: f"{len(some)} of {rows} {fault.value.format(limit=limit)}; the first is"
@@ -159,9 +164,10 @@ class Encoded(Data):
             if (some := rows_with.get(fault))
         }
         if has_samples:
-            for fault, note in notes.items():
-                self._notes.append(f"{note}. {REMEDIES[fault]}" if fault in REMEDIES else note)
-            return
+            return {
+                fault: f"{note}. {REMEDIES[fault]}" if fault in REMEDIES else note
+                for fault, note in notes.items()
+            }
         hint = "check the columns, or give more rows"
         if Fault.TOO_LONG in notes:
             hint = "raise `task.tokens`"
@@ -174,8 +180,11 @@ class Encoded(Data):
         if both := [row for row, content in tested.items() if content in trained]:
             table = self._test_contents.table
             self._notes.append(
-                f"{len(both)} of {len(tested)} test rows are also in the training rows, so scores"
-                f" may be too high; the first is {table.place(min(both))} of {table.where}"
+                ScoreCaveat(
+                    f"{len(both)} of {len(tested)} test rows are also in the training rows, so"
+                    f" scores may be too high; the first is {table.place(min(both))} of"
+                    f" {table.where}"
+                )
             )
 
     def _deal(self, column: str | None, setting: Setting) -> list[Rows]:

@@ -1,12 +1,31 @@
 """Scores of whole answers: those that a model would write, and those that it has written."""
 
+import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from statistics import fmean
+from unicodedata import category, normalize
 
 import numpy as np
 from torch import Tensor
 
 from flame.tasks.pytorch.evaluation.criteria import IGNORED, Classes, Metrics, Sums
+
+Accepted = str | Sequence[str]
+"""The right answer of a row, or all its right answers."""
+UNSPACED = re.compile(
+    "[\u0e00-\u0eff\u1000-\u109f\u1780-\u17ff"  # Thai and Lao, Burmese, Khmer
+    "\u3005-\u3007\u3040-\u312f\u3400-\u9fff\uf900-\ufaff\uff66-\uff9f\U00020000-\U0003ffff]"
+)
+"""Scripts without spaces, such as Chinese and Japanese. Each character counts as a word."""
+NOT_IN_ENGLISH = re.compile("[^\x00-\xff\u2000-\u206f]")
+NEEDS_SIGNS = re.compile(
+    r"""(?<!\w)[-.]\d | \d\s?[-/]\s?\d | \d[.:]\d | \d,(?!\d{3}\b)\d  # -5, 3/4, 1.5
+    | [+*<=>^|~\\] | \w[-\#]$ | ^-\w                                 # C++, x<y, B-, -x
+    | \bA\W*$ | ^\W*(?i:a|an|the)?\W*$                               # the choice A, only signs
+    """,
+    re.VERBOSE,
+)
 
 
 @dataclass(frozen=True)
@@ -27,29 +46,59 @@ class AnswerTokens(Classes):
         return {"accuracy": right / tokens, "whole_answers": whole / samples}
 
 
-def score_written(written: Sequence[str], references: Sequence[str]) -> dict[str, float]:
-    """Return SQuAD's exact match and F1, and Rouge-L's F-measure without stemming, from 0 to 1."""
-    from torchmetrics.functional.text import rouge_score, squad
+def score_written(written: Sequence[str], references: Sequence[Accepted]) -> dict[str, float]:
+    """Return the means of the rows' scores, from 0 to 1, each against the row's best reference.
 
-    percent = squad(
-        [{"id": str(row), "prediction_text": text} for row, text in enumerate(written)],
-        [{"id": str(row), "answers": {"text": [text]}} for row, text in enumerate(references)],
-    )
-    rouge = rouge_score(written, [[text] for text in references], rouge_keys="rougeL")
+    Exact match and F1 are SQuAD's, and Rouge-L is the F-measure without stemming.
+    """
+    from torchmetrics.functional.text import rouge_score
+
+    texts = [normalize("NFC", text.strip()) for text in written]
+    accepted = [[normalize("NFC", text.strip()) for text in row] for row in _as_rows(references)]
+    spaced = [*map(_spaced, texts)], [[*map(_spaced, row)] for row in accepted]
+    rouge = rouge_score(*spaced, normalizer=_only_words, rouge_keys="rougeL")
     return {
-        "exact_match": float(percent["exact_match"]) / 100,
-        "f1": float(percent["f1"]) / 100,
+        "exact_match": _of_squad("exact_match", texts, accepted),
+        "strict_match": fmean(text in row for text, row in zip(texts, accepted, strict=True)),
+        "f1": _of_squad("f1", *spaced),
         "rouge_l": float(rouge["rougeL_fmeasure"]),
     }
 
 
+def _as_rows(references: Sequence[Accepted]) -> list[Sequence[str]]:
+    return [[row] if isinstance(row, str) else row for row in references]
+
+
+def _of_squad(score: str, written: list[str], accepted: list[list[str]]) -> float:
+    from torchmetrics.functional.text import squad
+
+    percent = squad(
+        [{"id": str(row), "prediction_text": text} for row, text in enumerate(written)],
+        [{"id": str(row), "answers": {"text": texts}} for row, texts in enumerate(accepted)],
+    )
+    return float(percent[score]) / 100
+
+
+def _spaced(text: str) -> str:
+    """Let spaces part the words of any script. English stays as it is."""
+    text = NOT_IN_ENGLISH.sub(lambda sign: " " if category(sign[0])[0] == "P" else sign[0], text)
+    return UNSPACED.sub(r" \g<0> ", text)
+
+
+def _only_words(text: str) -> str:
+    """Keep the letters, their marks and the digits of any script."""
+    return "".join(each if category(each)[0] in "LMN" else " " for each in text.lower())
+
+
 def doubts_on_references(
-    references: Sequence[str], lengths: Sequence[int], limit: int
+    references: Sequence[Accepted], lengths: Sequence[int], limit: int
 ) -> Iterator[str]:
-    """Yield why right answers may get low scores. lengths, limit: in tokens."""
+    """Yield why the scores may mislead. lengths, limit: in tokens."""
     of_all = f"of {len(references)} reference answers"
     if long := sum(length > limit for length in lengths):
         yield f"{long} {of_all} are longer than the model may write: `task.new_tokens` ({limit})"
-    letters = ([each.isascii() for each in text if each.isalnum()] for text in references)
-    if foreign := sum(2 * sum(are_ascii) < len(are_ascii) for are_ascii in letters):
-        yield f"{foreign} {of_all} are mostly of other letters than a to z, which Rouge-L ignores"
+    if blurred := sum(any(map(NEEDS_SIGNS.search, row)) for row in _as_rows(references)):
+        yield (
+            f"{blurred} {of_all} depend on signs or articles, which SQuAD's `exact_match` and `f1`"
+            " drop, so that 5 matches -5; `strict_match` keeps them"
+        )

@@ -12,6 +12,8 @@ from flame.errors import ConfigError
 from flame.tasks.generative.conversations import (
     Content,
     Conversation,
+    answers_of,
+    lines_of,
     messages_of,
     text_of,
     tools_of,
@@ -54,31 +56,30 @@ class Contents:
         cells = {name: values[row] for name, values in self._columns.items()}
         if task.text:
             return text_of(cells[task.text])
+        others: list[str] = []
         if task.messages:
             messages = list(
                 messages_of(cells[task.messages], self._is_padded(cells[task.messages]))
             )
         else:
             prompt = "\n\n".join(
-                filter(None, (text_of(cells[name]) for name in task.prompt_columns))
+                filter(None, (lines_of(cells[name]) for name in task.prompt_columns))
             )
+            answer, *others = answers_of(cells[str(task.answer)])
             messages = [
                 {"role": "user", "content": prompt},
-                {"role": "assistant", "content": text_of(cells[str(task.answer)])},
+                {"role": "assistant", "content": answer},
             ]
             if not prompt.strip():
                 return Conversation([])
-        system = text_of(cells[self.system]) if self.system else task.system
+        system = lines_of(cells[self.system]) if self.system else task.system
         if system and messages:
             if messages[0]["role"] != "system":
                 messages.insert(0, {"role": "system", "content": system})
             elif self.system and system != messages[0]["content"]:
                 messages[0]["content"] = f"{system}\n\n{messages[0]['content']}"
-        if not self.tools:
-            return Conversation(messages)
-        return Conversation(
-            messages, tools_of(cells[self.tools], self._is_padded(cells[self.tools]))
-        )
+        tools = cells[self.tools] if self.tools else None
+        return Conversation(messages, tools_of(tools, self._is_padded(tools)), others)
 
     def _is_padded(self, cell: Any) -> bool:
         return self._is_legacy or (self.table.records is None and not isinstance(cell, str))
@@ -105,7 +106,9 @@ def read_tables(
         if task.reading == "legacy":
             train_files = files_of(path)
         else:
-            train_files, test_files = train_and_test_files(path, test_path, say)
+            train_files, test_files = train_and_test_files(
+                path, test_path, say, wanted, task.answer
+            )
         splits = {"train": read_files(train_files, path, {**further, **wanted}, say)}
     if test_files:
         splits["test"] = read_files(test_files, test_path or path, wanted, say)

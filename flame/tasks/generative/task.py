@@ -40,7 +40,7 @@ class OpenGenerative(TunedTask):
         tuned.check_fits(data.largest_id, longest := int(data.lengths.max()))
         if data.pad_id >= len(tuned.module.get_input_embeddings().weight):
             data.pad_id = 0  # only the tokenizer has that token, and no result depends on it
-        base = tuned.module.get_base_model() if lora else tuned.module
+        self._base = base = tuned.module.get_base_model() if lora else tuned.module
         if self._is_causal:
             data.skips_logits = "logits_to_keep" in signature(base.forward).parameters
         rows = max(1, min(EVAL_ROWS, EVAL_LOGITS // (longest * len(tokenizer))))
@@ -84,10 +84,19 @@ class OpenGenerative(TunedTask):
         self, weights: Mapping[str, Tensor], warn: Callable[[str], None]
     ) -> dict[str, float]:
         """Return the scores of a model's greedy answers to the evaluated rows."""
-        rows = [*map(self.data.encoder.prompt, self.data.test_contents())]
-        prompts = [tuple(ids) for ids, _, _ in rows]
-        references = [reference for _, _, reference in rows]
-        lengths = [len(self.tuned.tokenizer.tokenize(text)) for text in references]
+        prompts, references = list[tuple[int, ...]](), list[tuple[str, ...]]()
+        for content in self.data.test_contents():
+            assert not isinstance(content, str)
+            ids, _, reference = self.data.encoder.prompt(content)
+            prompts.append(tuple(ids))
+            references.append((reference, *content.also_accepted))
+        if repeated := len({*zip(prompts, references, strict=True)}) - len({*prompts}):
+            warn(
+                f"{repeated} of {len(prompts)} test rows repeat a prompt with another answer, and"
+                " each is scored by itself; for the best one to count, list them in one row"
+            )
+        tokenize = self.tuned.tokenizer.tokenize
+        lengths = [min(len(tokenize(text)) for text in row) for row in references]
         for doubt in doubts_on_references(references, lengths, self._new_tokens):
             warn(doubt)
         self.model.set_mode(False)
@@ -97,21 +106,25 @@ class OpenGenerative(TunedTask):
         return score_written([written[ids] for ids in prompts], references)
 
     def _generate(self, ids: tuple[int, ...]) -> str:
-        tokenizer, module = self.tuned.tokenizer, self.tuned.module
+        tokenizer, module = self.tuned.tokenizer, self._base
         start = len(ids) if self._is_causal else 1
         room = (self.tuned.positions or start + self._new_tokens) - start
-        ends = module.generation_config.eos_token_id
+        shipped = module.generation_config
+        ends = shipped.eos_token_id
         ends = {*(ends if isinstance(ends, list) else [ends]), tokenizer.eos_token_id} - {None}
         x = self.model.place(torch.tensor([ids]))
-        written = module.generate(
-            input_ids=x,
-            attention_mask=torch.ones_like(x),
-            do_sample=False,
-            num_beams=1,
+        # `generate` takes whatever it isn't given from here, such as a penalty or a least length.
+        module.generation_config = type(shipped)(
+            bos_token_id=shipped.bos_token_id,
+            decoder_start_token_id=shipped.decoder_start_token_id,
             max_new_tokens=max(1, min(self._new_tokens, room)),
             eos_token_id=sorted(ends),
             pad_token_id=self.data.pad_id,
         )
+        try:
+            written = module.generate(input_ids=x, attention_mask=torch.ones_like(x))
+        finally:
+            module.generation_config = shipped
         return str(tokenizer.decode(written[0, start:], skip_special_tokens=True)).strip()
 
     @torch.enable_grad()

@@ -15,6 +15,7 @@ from numpy.typing import NDArray
 
 from flame.data.prepared import Prepared
 from flame.errors import ConfigError
+from flame.tasks.text.blocks import tokenize_in_blocks
 from flame.tasks.text.data.token_ids import MARK
 from flame.tasks.text.label_words import LabelWords
 from flame.tasks.text.pretrained import Pretrained
@@ -99,8 +100,8 @@ class TextInputs:
         if self._is_tokenized:  # such rows are refused if they are too long
             return np.empty(0, np.int32)
         tokenizer = self._pretrained.tokenizer()
-        rows = tokenizer(*self._segments(), truncation=True, max_length=self._tokens + 1).input_ids
-        return np.flatnonzero([len(ids) > self._tokens for ids in rows]).astype(np.int32)
+        longer = tokenize_in_blocks(tokenizer, *self._segments(), self._tokens + 1)
+        return np.flatnonzero(longer["attention_mask"][:, -1]).astype(np.int32)
 
     def _segments(self) -> tuple[list[str], list[str] | None]:
         """Return the uncut texts, and their partners: all columns after the first, joined."""

@@ -24,6 +24,7 @@ from numpy.typing import NDArray
 from flame.data.downloads import FILES, NAME, VOCABULARY, cached_model, download_model
 from flame.errors import ConfigError
 from flame.folders import in_order
+from flame.tasks.text.blocks import tokenize_in_blocks
 from flame.tasks.text.data.token_ids import stored_ids
 
 if TYPE_CHECKING:
@@ -61,8 +62,9 @@ class Pretrained:
 
     @property
     def hidden(self) -> int:
-        """Width of the activations."""
-        return int(self.config.get("hidden_size") or self._sizes.hidden_size)
+        """Width of the last activations. An OPT may project them to that of its embeddings."""
+        projected = self.config.get("word_embed_proj_dim")
+        return int(projected or self.config.get("hidden_size") or self._sizes.hidden_size)
 
     @property
     def layers(self) -> int:
@@ -208,18 +210,11 @@ class Pretrained:
         if (ids := stored_ids(texts, tokens, self.path, self.digest)) is not None:
             return ids
         tokenizer = self.tokenizer()
-        encoded = tokenizer(
-            texts,
-            partners,
-            padding="max_length",
-            truncation=True,
-            max_length=tokens,
-            return_tensors="np",
-        )
+        encoded = tokenize_in_blocks(tokenizer, texts, partners, tokens)
         ids, mask = encoded["input_ids"], encoded["attention_mask"]
         mask[:, 0] = 1  # of a text without any token, too: its mean would be NaN
         self.check_known(ids[mask > 0], tokenizer)  # GPT-2 pads with its unknown token
-        has_types = partners and np.any(encoded.get("token_type_ids"))
+        has_types = partners and np.any(encoded.get("token_type_ids", 0))
         is_read = has_types and self.config.get("type_vocab_size", 0) > 1
         types = [encoded["token_type_ids"]] if is_read else []
         return np.stack([ids, mask, *types]).astype(np.int32)

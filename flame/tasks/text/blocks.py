@@ -1,0 +1,43 @@
+"""Tokenizes texts and pairs with memory in proportion to their size.
+
+The library `tokenizers` keeps all pieces that it cuts off, and pairs each piece of one text with
+each of the other. So it gets a few rows at a time, and the shorter text of a pair is cut before.
+That text stays the shorter one and stays too long, so the library keeps the same tokens.
+"""
+
+from collections import defaultdict
+from typing import Any
+
+import numpy as np
+from numpy.typing import NDArray
+
+ROWS = 16
+SPARE_TOKENS = 16
+"""The last tokens before a cut may differ from those of the whole text."""
+
+
+def tokenize_in_blocks(
+    tokenizer: Any, texts: list[str], partners: list[str] | None, tokens: int
+) -> dict[str, NDArray[np.int32]]:
+    """Return the tokenizer's arrays (n, tokens) by name, cut and padded to that length."""
+    blocks = defaultdict(list)
+    for start in range(0, len(texts), ROWS):
+        rows: list[Any] = texts[start : start + ROWS]
+        if partners:
+            pairs = zip(rows, partners[start : start + ROWS], strict=True)
+            rows = [_shortened(tokenizer, pair, tokens + SPARE_TOKENS) for pair in pairs]
+        encoded = tokenizer(rows, padding="max_length", truncation=True, max_length=tokens)
+        for name, values in encoded.items():
+            blocks[name].append(np.array(values, np.int32))
+    return {name: np.concatenate(parts) for name, parts in blocks.items()}
+
+
+def _shortened(tokenizer: Any, pair: tuple[str, str], kept: int) -> tuple[str, ...]:
+    if not tokenizer.is_fast or min(map(len, pair)) <= 2 * kept:
+        return pair
+    texts = [*pair]
+    encodings = tokenizer(texts, add_special_tokens=False, verbose=False).encodings
+    shorter = int(len(encodings[1]) < len(encodings[0]))
+    if len(encodings[shorter]) > 2 * kept:
+        texts[shorter] = texts[shorter][: encodings[shorter].offsets[kept][0]]
+    return tuple(texts)
