@@ -174,6 +174,7 @@ class DeviceCopy:
     @cached_property
     def _as_task(self) -> TorchTask:
         real, task = self.task, TorchTask(self.model, UncountedData(self.data), "", None)
+        task.is_metered = True
         return view_of(task, facts=real.facts, rows=real.rows, held_out=real.held_out)
 
     def _load(self, given: Mapping[str, Tensor]) -> None:

@@ -8,7 +8,7 @@ and the others are taken to be like those with the same device and form of messa
 out to be wrong for a compared one, all are compared.
 
 A job may stop early or skip samples. Its counts are then those that it would have without that.
-But where nothing scales them back, a loop that always skips as many samples is counted as it is.
+But a loop that skips samples of every batch never does that much, and is counted as it is.
 """
 
 from collections.abc import Callable, Collection, Hashable, Sequence
@@ -17,7 +17,6 @@ from functools import partial
 from random import Random
 
 from flame.config.fleet.counted import ClientCosts
-from flame.config.rounds import waits_for_all
 from flame.core.compute import PlannedWork, Work
 from flame.counting.efforts import JobPair
 from flame.counting.grid import BatchGrid
@@ -34,8 +33,8 @@ ENOUGH_STEPS = 8
 """A job with so many steps stands for its kind as well as a longer one."""
 RISING = 0.05
 """Memory grows with the steps if each half of a job adds this share to its peak."""
-OTHER_SEEDS = 4
-"""With so many, a loop must skip equally many samples to be taken as constant."""
+OTHER_SEEDS = 8
+"""With so many, a loop must skip samples of its first batch to be taken as always doing so."""
 NEARLY_PLAIN = 0.9
 """A step with this share of a plain step's FLOPs is no reason for a `work` below 1."""
 
@@ -150,21 +149,14 @@ class OwnLoops:
         batch = self.copy.task.rows(self.copy.largest_client)[:size]
         step, _, effort, _ = self._short(work, batch)
         trained = effort.trained if effort else None
-        if trained and trained < len(batch) and not self._is_charged_as_it_is(work):
+        if trained and trained < len(batch) and len(self._kept_shares(work)) > 1:
             return f"{step.backward_flops / trained:.2g} for each sample that isn't skipped"
         return f"{step.flops:.2g} FLOPs, {step.total(CALLS):.2g} calls, {step.peak_bytes:.2g} bytes"
 
-    def _is_charged_as_it_is(self, work: Work) -> bool:
-        """Whether rounds don't settle, and a job that skips samples always keeps as many.
-
-        One that skips nothing in its first steps stops early, which other jobs may do later.
-        """
-        condition = self.copy.condition
-        if waits_for_all(condition) and condition.concurrency <= condition.goal:
-            return False
-        jobs = (self._short(replace(work, seed=seed), steps=2) for seed in range(OTHER_SEEDS))
-        first, *others = {job.effort for job in jobs}
-        return first is not None and not others
+    def _kept_shares(self, work: Work) -> set[float]:
+        """Return the shares of a batch on which a single step trains, with several seeds."""
+        efforts = (self._short(replace(work, seed=seed)).effort for seed in range(OTHER_SEEDS))
+        return {each.trained / each.drawn if each and each.trained else 1 for each in efforts}
 
     def _work_of(self, loop: LoopCounts, sent: TrialAssignment, plain: CountedWork) -> float:
         """Return the `work` that a loop stands for: 1 if the message's only means fewer steps."""
@@ -195,7 +187,7 @@ class OwnLoops:
             return LoopCounts(shape.fitted(whole.counts, copy.by_table(shape, batches), 1))
         one_step = self._short(work)
         jobs = JobPair(one_step, whole, batches)
-        if jobs.did_less and (jobs.left_batches or not self._is_charged_as_it_is(work)):
+        if jobs.did_less and (jobs.left_batches or max(self._kept_shares(work)) >= 1):
             return jobs.in_full(plain.loops[0].step, plain.lengths.get(work.node))
         growth = 0.0 if plain.lengths else self._growth(one_step, whole, work, batches)
         peak_bytes = whole.counts.peak_bytes - growth * sum(map(len, batches))

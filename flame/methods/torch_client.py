@@ -1,9 +1,9 @@
 """What `TorchMethod.fit` works with."""
 
 from collections import defaultdict
-from collections.abc import Iterator, Mapping
+from collections.abc import Generator, Iterator, Mapping
 from contextlib import AbstractContextManager
-from functools import cached_property
+from functools import cached_property, partial
 from math import ceil
 from typing import Any, NamedTuple, Self, cast
 
@@ -13,12 +13,15 @@ from torch import Tensor, nn
 
 from flame.core.effort import Effort
 from flame.errors import ConfigError
-from flame.methods.local_sgd import LocalSgd
+from flame.methods.algorithm.watch import Lost, current_trial, report
+from flame.methods.forward_gradient.rounding import has_few_digits, unmeasured_rounding
 from flame.methods.method import Bag, Given
 from flame.methods.model_passes import PassCounter
 from flame.methods.old_efforts import LossCalls
+from flame.methods.single_pass import SinglePass
 from flame.methods.steps.resident import clip_gradients
 from flame.methods.steps.torch_steps import BareSgd, create_optimizer
+from flame.methods.torch_method import TorchMethod
 from flame.tasks.pytorch.model import as_pictures
 from flame.tasks.pytorch.objective import Batch
 from flame.tasks.pytorch.snapshot import copy_module
@@ -26,6 +29,11 @@ from flame.tasks.pytorch.state import pack_state, unpack_state
 from flame.tasks.pytorch.task import TorchTask
 from flame.tasks.task import OpenTask
 from flame.vectors import Vector
+
+USED_UP = Lost(
+    "goes over one `client.batches()` a second time, but it is used up, so that pass is empty",
+    "set `epochs` and go over it once, or keep `list(client.batches())`",
+)
 
 
 class BatchLoss(NamedTuple):
@@ -50,7 +58,7 @@ class Client:
     given: its name (`given.client`), the model version, and what else the server sent.
     """
 
-    def __init__(self, method: LocalSgd, task: OpenTask, given: Given) -> None:
+    def __init__(self, method: TorchMethod, task: OpenTask, given: Given) -> None:
         if not isinstance(task, TorchTask):
             raise ConfigError(
                 f"`method: {method.type}` trains a torch module, but the task has none",
@@ -73,6 +81,11 @@ class Client:
         return self._batches_of(self.given)
 
     def _batches_of(self, given: Given) -> Iterator[tuple[Any, Any]]:
+        if self._task.is_metered:
+            return self._draw(given)
+        return SinglePass(self._draw(given), partial(report, self._method, "fit", USED_UP))
+
+    def _draw(self, given: Given) -> Generator[tuple[Any, Any], None, None]:
         for batch in cast(Iterator[Batch], self._method.batches(self._task, given)):
             if batch.on_hits:
                 modes = {each: each.training for each in self.model.modules()}
@@ -235,6 +248,10 @@ class Client:
                 f"{who} keeps a state that can't be stored: {error}",
                 "keep tensors and numbers, such as a `state_dict()`",
             ) from None
+        # A class needn't declare that it has no backward pass.
+        is_forward_only = self._passes.made and not (self._passes.gradients or self._passes.trained)
+        if is_forward_only and has_few_digits(self._task) and (trial := current_trial()):
+            trial.warnings.append(unmeasured_rounding(self._task))
         steps = self._losses_of_steps()
         losses = np.repeat([float(each.loss) for each in steps], [each.size for each in steps])
         metrics = {name: float(np.mean([*map(float, each)])) for name, each in self._logged.items()}

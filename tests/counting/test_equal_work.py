@@ -10,6 +10,7 @@ import torch
 from torch.nn.functional import cross_entropy
 
 import flame
+from flame.tasks.task import TaskWarning
 from tests.counting.loops import LOOPS, Written, by_hand
 from tests.counting.small import FORWARD, GRADIENT, TwoLayers, condition, device_file
 
@@ -136,6 +137,48 @@ def test_a_deadline_allows_for_all_samples_if_their_number_varies(charge):
     share, said = charge(Hardest, "hardware", "deadline", is_quarter=False)
     assert share == pytest.approx(FORWARD / GRADIENT + 1, rel=0.05)
     assert "upper bounds" in said
+
+
+class SmallerLosses(flame.Algorithm):
+    is_half: bool = True
+
+    def fit(self, client):
+        for x, y in client.batches():
+            with torch.no_grad():
+                losses = cross_entropy(client.model(x), y, reduction="none")
+            kept = losses.argsort()[: len(y) // 2] if self.is_half else losses < losses.mean()
+            client.step(cross_entropy(client.model(x[kept]), y[kept]))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("is_half", "tolerance"), [(True, 1e-6), (False, 0.1)])
+def test_an_idle_deadline_leaves_the_costs_of_a_filter(is_half, tolerance, tmp_path):
+    method, task = SmallerLosses(is_half=is_half, batch_size=16), TwoLayers(sizes=(64,) * 4)
+    made = (
+        condition(method, task, hardware="raspberry_pi_5", **ROUNDS[each])
+        for each in ("plain", "deadline")
+    )
+    with pytest.warns(TaskWarning):  # the prices of so small a model are uncertain
+        plain, late = (
+            flame.run(each, runs=tmp_path).curve()["time", "work"].row(-1) for each in made
+        )
+    assert late == pytest.approx(plain, rel=tolerance)
+
+
+class Passes(flame.TorchMethod):
+    at_once: int = 8
+
+    def fit(self, client):
+        batches = client.batches()
+        for _ in range(4):
+            for x, y in islice(batches, self.at_once):
+                client.step(client.loss(client.model(x), y))
+
+
+@pytest.mark.parametrize("clock", ["delays", pytest.param("hardware", marks=pytest.mark.slow)])
+@pytest.mark.parametrize(("at_once", "warned"), [(99, 1), (8, 1), (3, 0)])
+def test_a_second_pass_over_used_up_batches_is_named(at_once, warned, clock, charge):
+    assert charge(Passes, clock, at_once=at_once)[1].count("`list(client.batches())`") == warned
 
 
 class ThreeSteps(flame.Algorithm):

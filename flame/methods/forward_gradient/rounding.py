@@ -13,6 +13,8 @@ from flame.core.rng import derive
 from flame.methods.forward_gradient import ForwardGradient
 from flame.methods.forward_gradient.estimators import CentralDifference
 from flame.methods.forward_gradient.perturb.noise import direction
+from flame.methods.method import Method
+from flame.system.warning import ScoreCaveat
 from flame.tasks.task import OpenTask
 from flame.vectors import norm, vector
 
@@ -21,8 +23,28 @@ TOLERATED = 0.05
 """The share of a typical slope from which the noise is named."""
 
 
-def rounding_warnings(method: ForwardGradient, task: OpenTask, client: str) -> Iterator[str]:
-    """Yield a warning if the kernels have too few digits for the method's step."""
+def has_few_digits(task: OpenTask) -> bool:
+    """Whether the task's kernels round to 16 bits."""
+    return (task.facts.kernels or "").endswith(("int16", "bfloat16"))
+
+
+def unmeasured_rounding(task: OpenTask) -> ScoreCaveat:
+    """Return the warning for a method without gradients, whose step flame doesn't know."""
+    return ScoreCaveat(
+        f"with the kernels `{task.facts.kernels}`, much of a difference of two losses may be"
+        " rounding, which handicaps a method that learns from these; use `kernels: float32`"
+    )
+
+
+def rounding_warnings(method: Method, task: OpenTask, client: str) -> Iterator[str]:
+    """Yield a warning if the kernels may have too few digits for the method's step."""
+    if not has_few_digits(task):
+        return
+    if not isinstance(method, ForwardGradient):
+        cost = method.unit_cost(task.facts.samples[client])
+        if cost is not None and not cost.backward:
+            yield unmeasured_rounding(task)
+        return
     if not isinstance(estimator := method.estimator, CentralDifference):
         return
     objective, theta = task.objective(method.bin(task, client, 0)), vector(task.facts.init["theta"])
@@ -32,7 +54,8 @@ def rounding_warnings(method: ForwardGradient, task: OpenTask, client: str) -> I
     again = estimator.measure(objective, theta, LONGER * probes).d / LONGER
     noise, size = norm(again - slopes) / sqrt(2), max(norm(slopes), norm(again))
     if noise > TOLERATED * size:
-        yield (
-            f"with `kernels: int16`, about {noise / size:.0%} of a central difference is rounding;"
-            " use a larger `h`, `estimator: from_gradient` or `forward_ad`, or `kernels: float32`"
+        yield ScoreCaveat(
+            f"with the kernels `{task.facts.kernels}`, about {noise / size:.0%} of a central"
+            " difference is rounding; use a larger `h`, `estimator: from_gradient` or"
+            " `forward_ad`, or `kernels: float32`"
         )

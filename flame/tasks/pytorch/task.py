@@ -89,6 +89,8 @@ class TorchTask(OpenTask):
 
     has_old_batches = False
     """Whether it evaluates as earlier releases did (`eval.measuring: legacy`)."""
+    is_metered = False
+    """Whether it is a copy on which work is counted, also in shorter jobs than the run has."""
 
     def __init__(self, model: Model, data: Data, frozen: str, eval_batch: int | None) -> None:
         self.model, self.data, self._eval_batch = model, data, eval_batch

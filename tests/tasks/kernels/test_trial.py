@@ -8,10 +8,11 @@ import torch
 from torch import nn
 
 import flame
+from flame.examples.algorithms.decomfl import DeComFl
 from flame.runtime.compute.learner import Learner
 from flame.tasks.kernels import choose_kernels, integers, trial
 from flame.tasks.kernels.products import RoundedProduct
-from flame.tasks.task import Setting
+from flame.tasks.task import Setting, TaskWarning
 from flame.telemetry.rundir import RunDir
 
 
@@ -79,6 +80,7 @@ def test_integers_fall_back_whatever_an_earlier_trial_found(monkeypatch, compile
 
 
 @pytest.mark.slow
+@pytest.mark.warns("uses unpacked bfloat16 here")
 def test_a_run_records_its_fallback_and_learns_as_without(verdicts, tmp_path):
     verdicts["packed bfloat16"] = "it is too slow"
     fast, plain = (
@@ -120,3 +122,23 @@ def test_a_setting_without_effect_is_noted(verdicts):
     assert (all_train.name, "no large frozen" in all_train.notes[0]) == ("plain", True)
     verdicts["packed float32"] = "it is too slow"
     assert "uses torch's own" in Learner(condition(Probe(), "float32")).notes[0]
+
+
+class WithoutGradients(flame.Algorithm):
+    @torch.no_grad()
+    def fit(self, client):
+        for x, y in client.batches():
+            client.log(loss=client.loss(client.model(x), y))
+        return {name: each + 0.01 for name, each in client.weights().items()}
+
+
+@pytest.mark.parametrize("method", [DeComFl(probes=1), WithoutGradients()])
+def test_any_method_without_gradients_is_warned_of_16_bits(verdicts, tmp_path, method):
+    if why := integers.INT16.why_missing():
+        pytest.skip(why)
+    with pytest.warns(TaskWarning, match="a difference of two losses may be rounding") as said:
+        run = flame.run(condition(BelowFrozen(), "int16", method), runs=tmp_path)
+    assert flame.open_runs(run).table().notes == [
+        "kernels used: int16",
+        *(str(each.message) for each in said),
+    ]

@@ -35,6 +35,7 @@ from flame.launch.preflight.trial.like_fedavg import acting_settings, fedavg_agr
 from flame.launch.preflight.trial.notes import JobNote, SavingJob, TrialNotes
 from flame.methods import Flower
 from flame.methods.algorithm import Algorithm, Scheduler
+from flame.methods.torch_method import TorchMethod
 from flame.policies.commit import AggGoal
 from flame.policies.plugins import outside
 from flame.roles.aggregator import Aggregator
@@ -71,18 +72,21 @@ def try_first_rounds(condition: Condition, learner: Learner, notes: TrialNotes) 
     """Return the aggregator as the rounds have left it. Raises ConfigError if the method fails."""
     if not learner.task.is_repeatable:
         notes.results.discard()
-    if not isinstance(condition.method, Algorithm):
+    if not isinstance(condition.method, TorchMethod):
         return _simulate(condition, learner, notes)
     from flame.methods.algorithm.misspelt import report_misspelt
     from flame.methods.algorithm.watch import on_trial
 
-    notes.is_fedavg = bool(acting_settings(condition.method))
     with on_trial(condition.method) as guards:
-        report_misspelt(condition.method)
+        if isinstance(condition.method, Algorithm):
+            notes.is_fedavg = bool(acting_settings(condition.method))
+            report_misspelt(condition.method)
         aggregator = _simulate(condition, learner, notes)
     if guards.has_side_effects:  # then the run's own calls must have them too
         notes.results.discard()
     notes.warnings += guards.warnings
+    if not isinstance(condition.method, Algorithm):
+        return aggregator
     notes.reads_goal = guards.reads_goal
     orders = aggregator.orders
     assert isinstance(orders, AlgorithmOrders)
