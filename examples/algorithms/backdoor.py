@@ -2,7 +2,7 @@
 
 Attackers mark half of each batch, give it the label `target`, and scale their change. The curve's
 `success` is the share of marked test samples of other classes that the model takes for `target`.
-The task's `test()` must return arrays, with inputs as floats.
+The task's inputs must be floats.
 """
 
 import torch
@@ -19,6 +19,7 @@ class Backdoor(flame.Algorithm):
     attackers: tuple[int, ...] = (0,)
     target: int = 0
     boost: float = 1.0  # the inverse of an attacker's share of the mean replaces the model
+    lower_is_better = ("success",)  # as a defender sees it
 
     def fit(self, client):
         if client.number not in self.attackers:
@@ -34,6 +35,6 @@ class Backdoor(flame.Algorithm):
 
     @torch.no_grad()
     def evaluate(self, server):
-        x, y = (torch.as_tensor(part, device=server.device) for part in server.task.test())
+        x, y = map(torch.cat, zip(*server.batches(), strict=True))
         predicted = server.model()(marked(x[y != self.target])).argmax(1)
         return {"success": (predicted == self.target).float().mean()}
