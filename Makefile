@@ -8,6 +8,8 @@ READY := $(VENV)/.ready
 RUNS := $(if $(wildcard $(READY))$(filter-out demo demo-all data,$(MAKECMDGOALS)),$(READY),$(VENV)/.runs)
 PIP := $(BIN)/pip install --quiet --disable-pip-version-check --constraint constraints.txt
 R8 := data/r8/.ready
+# Only the command line may set it: WSL has the host's name in this variable.
+NAME :=
 CHECKED := flame parity
 DOCS := docs/reference
 PYTEST := $(BIN)/python -m pytest --dist worksteal
@@ -19,7 +21,7 @@ IS_RECENT := import sys; sys.version_info >= (3, 11) or sys.exit("error: flame n
 # Else each of the many processes that a test run starts would compile all of flame again.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: demo demo-all test test-slow test-all test-core test-older check setup data docs outputs site bench installs clean
+.PHONY: demo demo-all test test-slow test-all test-core test-platforms test-older check setup data docs outputs site bench installs clean
 
 setup: $(READY)
 
@@ -65,6 +67,10 @@ test-all: $(READY) $(R8)
 test-core:
 	$(PYTHON) -m pytest -m 'not text' $(CORE)
 
+# Windows under Wine, newer Pythons, SLURM and an ARM worker. NAME=... runs one check.
+test-platforms: $(READY) $(R8)
+	$(BIN)/python -m bench.platforms $(NAME)
+
 # All tests, with the routines that torch, NumPy and their libraries have for older processors.
 test-older: $(READY) $(R8)
 	$(BIN)/python -m tests.older_processor --numprocesses 3 --dist worksteal
@@ -73,6 +79,8 @@ check: $(READY)
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
 	$(BIN)/mypy --strict $(CHECKED)
+	$(BIN)/mypy --strict --platform win32 --cache-dir .mypy_cache/win32 $(CHECKED)
+	$(BIN)/mypy --strict --platform darwin --cache-dir .mypy_cache/darwin $(CHECKED)
 	$(BIN)/lint-imports
 	made=$$(mktemp -d) && $(MAKE) --silent docs DOCS=$$made && for page in $$made/*; do diff $(DOCS)/$${page##*/} $$page || exit 1; done
 	$(MAKE) --silent site

@@ -8,8 +8,10 @@ import json
 import re
 from collections.abc import Sequence
 from pathlib import Path
+from textwrap import shorten
 
 from flame.errors import ConfigError
+from flame.system.quoting import shell_line
 
 NAME = re.compile(r"(\w[\w.-]*/)?\w[\w.-]*(@\w[\w./-]*)?")
 """`owner/model@revision`; owner and revision may be left out."""
@@ -100,12 +102,12 @@ def _download(kind: str, name: str, revision: str, files: Sequence[str]) -> Path
             ignore_patterns="*/*" if kind == "model" else None,
         )
     except Exception as error:  # of the network, the hub or the disk
-        why, hint = _explain(error, name, revision)
+        why, hint = _explain(error, kind, name, revision)
         raise ConfigError(f"the {kind} `{name}` can't be downloaded: {why}", hint) from error
     return Path(folder)
 
 
-def _explain(error: Exception, name: str, revision: str) -> tuple[str, str]:
+def _explain(error: Exception, kind: str, name: str, revision: str) -> tuple[str, str]:
     from huggingface_hub import errors
 
     login = "log in with `hf auth login`, or set HF_TOKEN"
@@ -118,8 +120,17 @@ def _explain(error: Exception, name: str, revision: str) -> tuple[str, str]:
             "there is no such folder here, and Hugging Face shows nothing of that name",
             f"check the name; if it is private, {login}",
         )
+    if isinstance(error, errors.LocalEntryNotFoundError | errors.OfflineModeIsEnabled):
+        words = ["hf", "download", name]
+        words += ["--revision", revision] if revision else []
+        words += ["--repo-type", kind] if kind != "model" else []
+        return (
+            "it isn't in the cache, and the network is down or HF_HUB_OFFLINE is set",
+            f"fetch it beforehand with `{shell_line(words)}` on a host that is online and has the"
+            " same HF_HOME, such as a login node; or copy it here and give its directory",
+        )
     return (
-        " ".join(str(error).split())[:200],
+        shorten(str(error), 200, placeholder=" ..."),
         "check the name and the network, or copy it here and give its directory",
     )
 

@@ -126,7 +126,7 @@ def _run_simulation(
             books.journal,
             books.sink,
             watcher=watcher,
-            keep=keeper(path, books, world, condition.stop.commits),
+            keep=keeper(path, books, world, condition.stop.commits, lambda: watcher.is_stopping),
             latency=latency_of(world),
             wire_roundtrip=world.wire == "roundtrip",
             spill=Spill(path),
@@ -201,7 +201,7 @@ class _Watcher:
     def __init__(self, ui: Ui, ceilings: Ceilings, asked: StopRequest, earlier_cycles: int) -> None:
         self.ui, self._asked, self._earlier_cycles = ui, asked, earlier_cycles
         self._ceilings: Ceilings | None = ceilings
-        self._sampled = 0.0
+        self._sampled, self.is_stopping = 0.0, False
         self.meter, self.at = Meter(), Progress()
         self.cpu: CpuLog
 
@@ -222,7 +222,8 @@ class _Watcher:
 
     def stop_asked(self) -> StopAsked | None:
         if self._ceilings is not None and (reached := self._ceilings.reached()):
-            self._ceilings = None
+            self._ceilings, self.is_stopping = None, True
             return StopAsked(reached, "WALL_CEILING")
         why = self._asked.why
+        self.is_stopping = why is not None
         return None if why is None else StopAsked(why, "INTERRUPTED")

@@ -63,7 +63,7 @@ def mapped_files() -> list[range]:
 
 def user_id() -> int | None:
     """Return the number by which files name this user; None on Windows, where they don't."""
-    return os.geteuid() if hasattr(os, "geteuid") else None
+    return os.getuid() if hasattr(os, "getuid") else None
 
 
 def changed_ns(status: os.stat_result) -> int:

@@ -15,7 +15,7 @@ from parity.evidence import Pair
 from parity.explainer.causes import Case, first_replay_difference, judge
 from parity.explainer.difference import describe_split
 from parity.explainer.earliest import first_split
-from parity.explainer.inputs import other_inputs
+from parity.explainer.inputs import other_first_weights, other_inputs
 from parity.explainer.parting import Parting, parting
 from parity.explainer.story import Cause, Cohort, Member, Place, Story
 from parity.rungs.cohort_sequence import close_of, parted_cycles
@@ -55,8 +55,11 @@ def story_of(case: Case) -> Story | None:
     evidence += [sequence.note for sequence in case.sequences if sequence.note]
     # Other inputs are the cause, unless a replay or an event explains the difference.
     inputs = other_inputs(pair, case.names)
-    if inputs and replayed is None and cause in ("LOGIC", "UNKNOWN"):
-        cause, evidence = "INPUTS", []
+    if replayed is None and cause in ("LOGIC", "UNKNOWN"):
+        if inputs:
+            cause, evidence = "INPUTS", []
+        elif rounded := other_first_weights(pair):
+            return _make_story(case, cycle, "INPUTS", rounded)
     story = _make_story(case, cycle, cause, (*evidence, *inputs))
     if not pair.exact or cause not in ("LOGIC", "INPUTS", "UNKNOWN"):  # chance has parted them
         return story

@@ -6,11 +6,24 @@ about the determinism of either.
 
 from flame.config.checks.differences import differences
 from flame.telemetry.flame_code import code_edits
-from flame.telemetry.origin import compare, draws_of, origin_of
+from flame.telemetry.origin import compare, draws_of, host_differences, origin_of
 from parity.evidence import Pair
 from parity.explainer.story import Names
 
 MOST_SETTINGS = 5
+
+
+def other_first_weights(pair: Pair) -> tuple[str, ...]:
+    """Say so if the runs began with other weights, and their hosts can explain that."""
+    one, two = (origin_of(run.dir) for run in pair.runs)
+    hosts = "; ".join(host_differences(one.hosts, two.hosts))
+    if not (hosts and one.init and two.init and one.init != two.init):
+        return ()
+    return (
+        "the runs have other first weights, as when two hosts round the same draws otherwise",
+        f"their hosts differ: {hosts}",
+        "hint: make both runs on one kind of host, or load the first weights from a file",
+    )
 
 
 def other_inputs(pair: Pair, names: Names) -> list[str]:

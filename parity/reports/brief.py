@@ -85,6 +85,9 @@ def _passing(report: Report) -> list[Text]:
 
 
 def _failing(report: Report) -> Iterator[Text]:
+    if crashes := [*_early_crashes(report)]:  # whatever else differs follows from that
+        yield from (_verdict(report), *crashes)
+        return
     yield from map(_warning, report.caveats[:NOTES])
     yield _verdict(report)
     failed = [each for each in report.results if each.verdict in ("FAIL", "ERROR")]
@@ -99,6 +102,18 @@ def _failing(report: Report) -> Iterator[Text]:
     yield _stages(report, failed)
     yield Text(f"{describe(report.pair.condition)} ({verbose.tier_of(report)})", "dim")
     yield from (Text(f"  {run.side:4} {run.dir.label}", "dim") for run in report.pair.runs)
+
+
+def _early_crashes(report: Report) -> Iterator[Text]:
+    for run in report.pair.runs:
+        ending = run.dir.verdict
+        if (
+            ending is not None
+            and ending.verdict == "CRASH"
+            and not (ending.cycles or ending.accepts)
+        ):
+            what = f"`{run.dir.label}` crashed before it had finished a round"
+            yield _marked("FAIL", f"{what}: {ending.reason}")
 
 
 def _causes(report: Report, failed: list[Result]) -> list[Result]:

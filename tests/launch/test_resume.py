@@ -3,7 +3,6 @@
 Its telemetry and journal are the same, except for measured values.
 """
 
-import signal
 import subprocess
 import sys
 from pathlib import Path
@@ -119,14 +118,14 @@ def command(*args: str, runs: Path) -> "subprocess.CompletedProcess[str]":
 
 
 SIGNALLED_RUN = """
-import os, sys
+import psutil, signal, sys
 import flame
 from flame.launch.ui import Ui
 
 class Signalling(Ui):
     def closed(self, now_ns, wall_s, at, in_flight):
         if at.cycle == 37:
-            os.kill(os.getpid(), int(sys.argv[2]))
+            exec(sys.argv[2])
 
 condition = flame.Condition.model_validate_json(sys.argv[1])
 flame.run(condition, flame.World(checkpoint=5), runs="cut", ui=Signalling())
@@ -135,12 +134,13 @@ flame.run(condition, flame.World(checkpoint=5), runs="cut", ui=Signalling())
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("sent", "ending"), [(signal.SIGINT, "INTERRUPTED"), (signal.SIGKILL, None)]
+    ("sent", "ending"),
+    [("signal.raise_signal(signal.SIGINT)", "INTERRUPTED"), ("psutil.Process().kill()", None)],
 )
 def test_the_command_resumes_after_ctrl_c_and_after_a_kill(sent, ending, tmp_path):
     condition = Condition.model_validate(PLAIN)
     whole = flame.run(condition, World(checkpoint=5), runs=tmp_path)
-    signalled = [sys.executable, "-c", SIGNALLED_RUN, condition.model_dump_json(), str(sent.value)]
+    signalled = [sys.executable, "-c", SIGNALLED_RUN, condition.model_dump_json(), sent]
     subprocess.run(signalled, cwd=tmp_path, timeout=COMMAND_S, check=False)
     (path,) = (tmp_path / "cut").iterdir()
     verdict = RunDir(path).verdict

@@ -45,7 +45,7 @@ import flame
 class Late(flame.FedAvg):
     def work(self, task, given):
         if given.version == 2 and os.environ.pop("INTERRUPT", None):
-            os.kill(os.getpid(), signal.SIGTERM)
+            signal.raise_signal(signal.SIGTERM)
         if given.version >= 3:
             from parts.rates import RATE
             self = self.model_copy(update={"lr": RATE})

@@ -65,7 +65,7 @@ class Noting(flame.FedAvg):
     def work(self, task, given):
         SEEN.append(given.version)
         if given.version == 3 and os.environ.pop("INTERRUPT", None):
-            os.kill(os.getpid(), signal.SIGTERM)
+            signal.raise_signal(signal.SIGTERM)
         return super().work(task, given)
 
 class Share(flame.Policy):

@@ -19,6 +19,7 @@ from flame.tasks.pytorch.data import samples
 from flame.telemetry.rundir import RunDir
 from flame.user_code import arrays, code
 from flame.user_code.cell_digests import CellDigest
+from tests.platforms import needs_links
 from tests.refusals import assert_refused
 from tests.user_code.conftest import SETTINGS, edit, model_of
 
@@ -229,6 +230,7 @@ def test_a_package_reads_its_data_files(project, reading):
         }
 
 
+@needs_links
 def test_libraries_are_known_behind_links_and_in_a_target_folder(tmp_path):
     (tmp_path / "opt").symlink_to(Path(os.__file__).parent)
     (tmp_path / "big-1.dist-info").mkdir()

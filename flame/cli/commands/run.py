@@ -167,7 +167,7 @@ def run(
     ] = "auto",
     client_models_gb: Annotated[float, _how("GB", "Disk for the personal models of a run.")] = 2.0,
     checkpoint: Annotated[
-        int | None, _how("M", "Commits between checkpoints; 0 for none (sim 25 or more, real 1).")
+        int | None, _how("M", "Commits between checkpoints; 0 for none (sim by time, real 1).")
     ] = None,
     after: Annotated[
         str | None, _control("A,B", "What to do afterwards: parity (for pairs), sanity, plot.")

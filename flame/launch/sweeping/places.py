@@ -1,29 +1,56 @@
-"""The `Place` of this host: each run has a process of its own, with its cores and its GPU."""
+"""The `Place` of this host: each run has a process of its own, with its cores and its GPU.
+
+Without fork, a new process takes seconds to import torch. There, one whose run has left nothing
+behind (`leftovers`) waits for the next job. If it can't load that, a new process gets the job.
+"""
 
 import os
 import pickle
-from collections import deque
+from collections import defaultdict, deque
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import replace
+from enum import Enum, auto
+from functools import partial
+from importlib import import_module
 from itertools import count, cycle, islice
-from multiprocessing.connection import Connection
-from threading import Lock
+from multiprocessing.process import BaseProcess
+from multiprocessing.util import Finalize
+from queue import Empty, SimpleQueue
+from threading import RLock, Thread
+from typing import NamedTuple
 from warnings import simplefilter
 
 from flame.config.plug_in_code import pickle_with_code
 from flame.launch.sweeping.crew import KILLED, End, Job, NotBegun, describe_failure
+from flame.launch.sweeping.leftovers import Leftovers
 from flame.launch.sweeping.relay import Relay, Report
 from flame.launch.ui import Ui
-from flame.runtime.compute.executors import enter_process, fork_server, without_main
+from flame.runtime.compute.executors import (
+    enter_process,
+    fork_server,
+    preloaded_modules,
+    without_main,
+)
 from flame.runtime.compute.learner import device_for
 from flame.runtime.compute.pool_process import END_S
 from flame.system.allocation import CORES, usable_cores
-from flame.system.processes import block_ctrl_c
+from flame.system.processes import PipeEnd, block_ctrl_c, signal_self
 from flame.user_code.values import ValuesWarning
 
 MakeUi = Callable[[Callable[[Report], None]], Ui]
 """Makes the `Ui` of a run, given what sends a report to the launcher."""
+IDLE_S = 30.0
+"""How long a process waits for another job."""
+_STARTING = RLock()
+
+
+class _Notice(Enum):
+    """What goes through a pipe besides jobs, reports and ends."""
+
+    STOP = auto()
+    LOADED = auto()
+    STAYS = auto()
 
 
 class ValuesRefused(str):
@@ -48,70 +75,141 @@ class Processes:
     def __init__(
         self, at_once: int, relay: MakeUi = Relay, gpus: Sequence[str] = (), runs: int = 0
     ) -> None:
-        self.at_once, self._relay, self._starting = at_once, relay, Lock()
+        self.at_once, self._relay = at_once, relay
         self._free_gpus = deque(islice(cycle(gpus), at_once))
         self._cores = shares_of_cores(usable_cores(), at_once, runs)
+        self._idle = defaultdict[str, list[_Child]](list)  # by device, whose memory they hold
 
     def start(self, job: Job) -> "_Process":
-        with self._starting, without_main(), ExitStack() as taken:
+        with _STARTING, ExitStack() as taken:
             cores = next(self._cores)
             if self._free_gpus and device_for(job.condition, job.world.device) != "cpu":
                 gpu = self._free_gpus.popleft()
                 taken.callback(self._free_gpus.append, gpu)
                 # A pool would take the memory that is meant for the other runs.
                 job = replace(job, world=job.world.model_copy(update={"device": gpu, "pool": 0}))
-            process = _Process(job, self._relay, {**os.environ, CORES: str(cores)})
+            # Loading a job executes the user's modules, which need the environment, and may fail.
+            order = _Order(pickle_with_code(job), {**os.environ, CORES: str(cores)})
+            process = _Process(order, self._relay, self._idle[job.world.device])
             process.taken = taken.pop_all()
         return process
+
+
+class _Order(NamedTuple):
+    job: bytes
+    environment: dict[str, str]
+
+
+class _Child:
+    """A process and the pipe to it. It is killed when it is dropped, or when Python exits."""
+
+    def __init__(self, first: _Order, relay: MakeUi) -> None:
+        with _STARTING, without_main():
+            context = fork_server()
+            self.pipe, theirs = context.Pipe()
+            libraries = preloaded_modules() if context.get_start_method() == "spawn" else None
+            self.process = context.Process(target=_main, args=(first, relay, theirs, libraries))
+            with theirs:
+                self.process.start()
+        self.kill = Finalize(self, _kill, (self.process, self.pipe), exitpriority=0)
+
+
+def _kill(process: BaseProcess, pipe: PipeEnd) -> None:
+    process.kill()
+    process.join(END_S)
+    pipe.close()
+
+
+def _send(pipe: PipeEnd, message: object) -> None:
+    with suppress(OSError):  # the other process has ended, which the next read shows
+        pipe.send(message)
 
 
 class _Process:
     """taken: gives its GPU back."""
 
-    def __init__(self, job: Job, relay: MakeUi, environment: dict[str, str]) -> None:
-        self.taken = ExitStack()
-        context, self._is_stopped = fork_server(), False
-        self._pipe, theirs = context.Pipe(duplex=False)
-        # Loading a job executes the user's modules, which need the environment, and may fail.
-        arguments = pickle_with_code(job), relay, environment, theirs
-        self._process = context.Process(target=_main, args=arguments)
-        with theirs:
-            self._process.start()
+    def __init__(self, order: _Order, relay: MakeUi, idle: list[_Child]) -> None:
+        self.taken, self._idle = ExitStack(), idle
+        self._new_child = partial(_Child, order, relay)
+        self._is_stopped, self._may_retry = False, bool(idle)
+        self._stays = self._has_ended = False
+        self._child = idle.pop() if self._may_retry else self._new_child()
+        if self._may_retry:
+            _send(self._child.pipe, order)
 
     def receive(self, seconds: float) -> Report | End | None:
+        pipe = self._child.pipe
         try:
-            message: Report | End | None = self._pipe.recv() if self._pipe.poll(seconds) else None
+            message: Report | End | _Notice | None = pipe.recv() if pipe.poll(seconds) else None
         except (EOFError, OSError):
             if self._is_stopped:  # a run that has begun ends in order
                 raise NotBegun from None
-            return f"{KILLED}; if memory ran out, use `--pool 0`, or fewer `--jobs` in a sweep"
-        if isinstance(message, End):
-            self._process.join(END_S)
+            message = f"{KILLED}; if memory ran out, use `--pool 0`, or fewer `--jobs` in a sweep"
+        if isinstance(message, _Notice):
+            self._may_retry, self._stays = False, message is _Notice.STAYS
+            return None
+        if isinstance(message, End) and self._may_retry and not self._is_stopped:
+            self._child, self._may_retry = self._new_child(), False
+            return None
+        self._has_ended = isinstance(message, End)
+        if self._has_ended and not self._stays:
+            self._child.process.join(END_S)
         return message
 
     def stop(self) -> None:
         self._is_stopped = True
-        self._process.terminate()
+        _send(self._child.pipe, _Notice.STOP)
 
     def close(self) -> None:
-        self._process.kill()
-        self._process.join(END_S)
-        self._pipe.close()
+        if self._stays and self._has_ended and not self._is_stopped:
+            self._idle.append(self._child)
+        else:
+            self._child.kill()
         self.taken.close()
 
 
-def _main(job: bytes, relay: MakeUi, environment: dict[str, str], pipe: Connection) -> None:
-    def send(message: Report | End) -> None:
-        with suppress(OSError):  # the launcher has ended, and this run is about to
-            pipe.send(message)
+# ---- in the process of a run
 
-    # The launcher passes Ctrl-C on. A real run that also got it itself would count it twice.
-    block_ctrl_c()
-    enter_process(environment)
+
+def _main(order: _Order, relay: MakeUi, pipe: PipeEnd, libraries: list[str] | None) -> None:
+    """libraries: those that a fork would have found loaded; None in a fork, which makes one run."""
+    block_ctrl_c()  # the launcher passes it on, so a real run would count it twice
+    enter_process(order.environment)
+    orders, send = SimpleQueue[_Order](), partial(_send, pipe)
+    Thread(target=_listen, args=(pipe, orders), daemon=True).start()
+    for name in libraries or ():
+        import_module(name)
+    with suppress(Empty):
+        while _carry_out(order.job, relay, send, None if libraries is None else Leftovers()):
+            order = orders.get(timeout=IDLE_S)
+            os.environ.clear()
+            os.environ.update(order.environment)
+
+
+def _listen(pipe: PipeEnd, orders: SimpleQueue[_Order]) -> None:
+    with suppress(EOFError, OSError):
+        while (message := pipe.recv()) is not _Notice.STOP:
+            orders.put(message)
+        signal_self()
+
+
+def _carry_out(
+    pickled: bytes, relay: MakeUi, send: Callable[[object], None], leftovers: Leftovers | None
+) -> bool:
+    """Make a run, and send its end. Returns whether this process can make another."""
     simplefilter("error", ValuesWarning)
     try:
-        send(pickle.loads(job).run(relay(send)))
+        job = pickle.loads(pickled)
+        if leftovers:
+            leftovers.watch_imports()
+        send(_Notice.LOADED)
+        end = job.run(relay(send))
+        if stays := bool(leftovers and end.verdict != "CRASH" and leftovers.clear()):
+            send(_Notice.STAYS)
+        send(end)
+        return stays
     except ValuesWarning as warning:
         send(ValuesRefused(warning))
     except Exception as error:  # the other runs go on
         send(describe_failure(error))
+    return False

@@ -51,8 +51,10 @@ _HEAD = struct.Struct("<4sQ")
 
 EVERY = {"sim": 25, "real": 1}
 """Default number of commits between two checkpoints."""
-SPACING = 40
-"""By default, a simulation also goes on for this many times as long as its last checkpoint took."""
+EVERY_S = 5.0
+"""By default, a simulation also writes one at the first commit after so many seconds."""
+SHARE = 1 / 40
+"""By default, a simulation skips one that would raise their share of its time above this."""
 
 
 class NoCheckpoint(Exception):
@@ -171,12 +173,13 @@ def _check_format(file: BinaryIO) -> None:
 
 
 class Checkpoints:
-    """Writes a checkpoint when a run begins, and after every `every` commits.
+    """Writes a checkpoint when a run begins, after every `every` commits, and when it is stopped.
 
     commits: the run's limit. An extension goes on from the checkpoint before the last round, unless
         it finds all results in the run's files.
-    spacing: the least time between two checkpoints, in durations of the first. A state grows with
-        the clients that have worked, so a fixed number of commits would make a run quadratic.
+    is_timed: whether `EVERY_S` and `SHARE` apply. A state grows with the clients that have worked,
+        so a fixed number of commits would make a run quadratic.
+    is_stopping: tells whether the next step ends the run, as was asked.
     has_trainers: whether the state includes the trainers, as that of a simulation does.
     """
 
@@ -186,21 +189,23 @@ class Checkpoints:
         books: Books,
         every: int,
         commits: int | None = None,
-        spacing: float = 0,
         *,
+        is_timed: bool = False,
+        is_stopping: Callable[[], bool] = lambda: False,
         has_trainers: bool = False,
     ) -> None:
         self._run, self._books, self._every = run, books, every
-        self._spacing, self._not_before = spacing, 0.0
+        self._is_timed, self._is_stopping = is_timed, is_stopping
+        self._begun = self._written = self._not_before = perf_counter()
+        self._spent_s, self._seen = 0.0, -1
         self._last: int | None = None
         self._has_trainers = has_trainers
         self._before_the_end = commits - 1 if commits else None
 
     def keep(self, version: int, state: Callable[[], Any]) -> bool:
         """Write a checkpoint if one is due for this model version. Returns whether it was."""
-        is_due = self._last is None or (
-            version - self._last >= self._every and perf_counter() >= self._not_before
-        )
+        is_due = self._is_stopping() or (version != self._seen and self._is_due(version))
+        self._seen = version
         if version == self._before_the_end:
             self._before_the_end = None
             is_due = is_due or self._helps_an_extension()
@@ -212,9 +217,20 @@ class Checkpoints:
         self._last, begun = version, perf_counter()
         snapshot.aggregator.model.shelf.drop_old_weights()  # as its next step would
         Checkpoint(code_digest(), self._books.place(), snapshot).write(self._run)
-        ended = perf_counter()
-        self._not_before = ended + self._spacing * (ended - begun)
+        self._written = perf_counter()
+        took_s = self._written - begun
+        self._spent_s += took_s
+        # The share must also have room for the next one, and for the one before the end.
+        self._not_before = self._begun + (self._spent_s + 2 * took_s) / SHARE
         return True
+
+    def _is_due(self, version: int) -> bool:
+        if self._last is None:
+            return True
+        has_enough, now = version - self._last >= self._every, perf_counter()
+        if not self._is_timed:
+            return has_enough
+        return now >= self._not_before and (has_enough or now >= self._written + EVERY_S)
 
     def _helps_an_extension(self) -> bool:
         """One with spilled memory would be deleted when the run ends (`free_disk`)."""
@@ -223,11 +239,23 @@ class Checkpoints:
 
 
 def keeper(
-    run: Path, books: Books, world: World, commits: int | None = None
+    run: Path,
+    books: Books,
+    world: World,
+    commits: int | None = None,
+    is_stopping: Callable[[], bool] = lambda: False,
 ) -> Callable[[int, Callable[[], Any]], bool] | None:
     """Return the function that writes checkpoints; None if they are off."""
     every = EVERY[world.kind] if world.checkpoint is None else world.checkpoint
     is_simulated = world.kind == "sim"
-    spacing = SPACING if is_simulated and world.checkpoint is None else 0
-    checkpoints = Checkpoints(run, books, every, commits, spacing, has_trainers=is_simulated)
+    is_timed = is_simulated and world.checkpoint is None
+    checkpoints = Checkpoints(
+        run,
+        books,
+        every,
+        commits,
+        is_timed=is_timed,
+        is_stopping=is_stopping,
+        has_trainers=is_simulated,
+    )
     return checkpoints.keep if every else None

@@ -134,8 +134,9 @@ def identity(learner: Learner) -> str:
 
 def _serve(sent: Learner | bytes, link: socket.socket, environment: dict[str, str]) -> None:
     gc.freeze()  # a collection would copy the pages of a fork, and finalize its parent's objects
-    enter_process(environment)
-    signal.signal(signal.SIGTERM, signal.SIG_DFL)
+    enter_process(environment, end=lambda: os._exit(1))
+    # A batch system sends TERM to every process, and the run needs a result to reach a checkpoint.
+    signal.signal(signal.SIGTERM, lambda number, frame: None)
     sys.stdout, sys.stderr = sys.__stdout__, sys.__stderr__  # not those of a progress display
     source: Learner | Make = sent if isinstance(sent, Learner) else pickle.loads(sent)
     keep_freed_memory()  # each assignment allocates the same gradients and optimizer state

@@ -16,17 +16,21 @@ import psutil
 import pytest
 
 from flame.launch.folder.clean import clean, trace, traces
+from flame.system.processes import apart_from_terminal
 
-STRANGER = [sys.executable, "-c", "import time; print('up', flush=True); time.sleep(3600)"]
+PYTHON = sys._base_executable if sys.platform == "win32" else sys.executable
+"""On Windows, the Python of a venv is a launcher with another pid."""
+LEADER = (
+    "import os, time; os.environ['FLAME_PROCESS_GROUP'] = str(os.getpid());"  # for Windows
+    " print('up', flush=True); time.sleep(3600)"
+)
+STRANGER = [PYTHON, "-c", LEADER]
 SLEEP = [*STRANGER, "from multiprocessing.forkserver import main"]
 """Like the processes of a run, which come from a fork server."""
 STUBBORN = [
-    sys.executable,
+    PYTHON,
     "-c",
-    (
-        "import signal, time; signal.signal(signal.SIGTERM, signal.SIG_IGN); print('up',"
-        " flush=True); time.sleep(3600)"
-    ),
+    f"import signal; signal.signal(signal.SIGTERM, signal.SIG_IGN); {LEADER}",
     "multiprocessing.forkserver",
 ]
 
@@ -47,7 +51,7 @@ def started() -> Iterator[Started]:
 
 def start_process(started: Started, command: list[str] = SLEEP) -> subprocess.Popen[bytes]:
     """Start a process in its own group, and wait until it runs."""
-    process = subprocess.Popen(command, stdout=subprocess.PIPE, process_group=0)
+    process = subprocess.Popen(command, stdout=subprocess.PIPE, **apart_from_terminal(0))
     started.append(process)
     assert process.stdout is not None
     process.stdout.readline()

@@ -1,5 +1,6 @@
 """No run of a sweep sees what another has left in its process."""
 
+import sys
 from itertools import islice
 
 import pytest
@@ -10,28 +11,52 @@ from flame.launch.sweeping.places import Processes, shares_of_cores
 from flame.launch.ui import Ui
 
 SELECTOR = """
-import mimetypes
+import functools, mimetypes, os, torch
 from flame.policies.select import Random
+
+kept = functools.cache(dict)
+{at_import}
 
 class Leaving(Random):
     type: str = "leaving:Leaving"
 
     def choose(self, view, want, state):
-        assert mimetypes.suffix_map.setdefault(".seed", view.seed) == view.seed
+        assert {store}.setdefault(".seed", str(view.seed)) == str(view.seed)
         return super().choose(view, want, state)
 """
+ONLY_ONCE = "assert not hasattr(functools, '_registered'); functools._registered = True"
 
 
 @pytest.mark.slow
-def test_state_in_a_library_does_not_reach_the_next_run(tmp_path, monkeypatch):
-    (tmp_path / "leaving.py").write_text(SELECTOR)
+@pytest.mark.parametrize(
+    ("may_fork", "store", "at_import", "processes"),
+    [
+        (True, "mimetypes.suffix_map", "", 2),
+        (False, "mimetypes.suffix_map", "", 2),
+        (False, "kept()", "", 1),
+        (False, "os.environ", "", 1),
+        (False, "(torch.set_default_dtype(torch.float64) or {})", "", 2),
+        (False, "{}", ONLY_ONCE, 2),
+    ],
+    ids=["fork", "library", "own module", "environment", "switch", "second import fails"],
+)
+def test_state_does_not_reach_the_next_run(
+    may_fork, store, at_import, processes, tmp_path, monkeypatch
+):
+    monkeypatch.chdir(tmp_path)
     monkeypatch.syspath_prepend(tmp_path)
+    if not may_fork:
+        monkeypatch.setattr("flame.system.processes.CAN_FORK", False)
+    (tmp_path / "leaving.py").write_text(SELECTOR.format(store=store, at_import=at_import))
     settings = {"baseline": "fedavg", "select": "leaving:Leaving", "stop": {"rounds": 1}}
     conditions = [flame.Condition(**settings, seed=seed) for seed in (1, 2)]
     jobs = [Job(each, flame.World(), "two", tmp_path / "runs") for each in conditions]
     crew = Crew(Processes(1), print)
     ends = [end for _, end in crew.carry_out(jobs, lambda job: crew.run(job, Ui()))]
+    del sys.modules["leaving"]
     assert [getattr(end, "verdict", end) for end in ends] == ["COMPLETED"] * 2
+    launchers = {(end.path / "launcher.json").read_text() for end in ends}
+    assert len(launchers) == processes
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,47 @@
+# actionlint accepts this workflow, but it hasn't run yet.
+name: platforms
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+
+permissions:
+  contents: read
+
+jobs:
+  test:
+    strategy:
+      fail-fast: false
+      matrix:
+        system: [ubuntu-latest, windows-latest, macos-latest]
+        python: ["3.11", "3.12", "3.13", "3.14"]
+    runs-on: ${{ matrix.system }}
+    timeout-minutes: 60
+    defaults:
+      run:
+        shell: bash
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-python@v5
+        with:
+          python-version: ${{ matrix.python }}
+      - name: Install
+        run: |
+          python -m pip install uv
+          uv pip install --system --torch-backend cpu -c constraints.txt -e . -r bench/platforms/for_tests.txt
+          flame data prepare r8
+      - name: A new project with its gate, and a language model in both worlds
+        working-directory: ${{ runner.temp }}
+        env:
+          FLAME_DATA: ${{ github.workspace }}/data
+        run: |
+          flame new mine
+          cd mine
+          flame run mine --yes
+          python -m pytest
+          flame run quick-pairs --only fluxtune --mode both --no-wait --workers 1 --yes
+      - name: Tests
+        run: |
+          python -m pytest -rs -m 'not slow' tests/launch tests/telemetry tests/data tests/user_code tests/system
+          make test-core PYTHON=python

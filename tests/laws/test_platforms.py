@@ -1,0 +1,68 @@
+"""Only flame/system asks for the platform, or uses what not every system has.
+
+mypy finds a name that Windows or macOS lacks. This law finds the questions that would hide one from
+mypy, and what exists everywhere but fails or acts otherwise on one system.
+"""
+
+import ast
+import re
+
+import pytest
+
+from .test_laws import faults, whats
+
+NAMES = re.compile(
+    r"(fcntl|resource|termios|pty|pwd|grp|msvcrt|winreg|_winapi|multiprocessing\.forkserver)"
+    r"|sys\.(platform|getwindowsversion)|platform\.(system|platform|uname|mac_ver|win32_ver)"
+    r"|psutil\.(LINUX|WINDOWS|MACOS|POSIX)|signal\.(SIG(KILL|USR.|HUP|ALRM)|alarm|pthread_\w+)"
+    r"|os\.(name|uname|fork|kill(pg)?|getppid|[gs]et(pgid|sid|e?uid)|sched_\w+|pread|pwrite)"
+    r"|time\.(process_time|monotonic_ns)"
+)
+TEXTS = re.compile(r"/(proc|sys|dev|tmp)(/.*)?|forkserver")
+ARGUMENTS = {"pass_fds", "preexec_fn", "process_group", "start_new_session", "creationflags"}
+
+
+def one_system(tree):
+    for node in ast.walk(tree):
+        match node:
+            case ast.Import(names):
+                found = filter(NAMES.fullmatch, (each.name for each in names))
+            case ast.ImportFrom(str(module), names):
+                imported = (module, *(f"{module}.{each.name}" for each in names))
+                found = filter(NAMES.fullmatch, imported)
+            case ast.Attribute(ast.Name(owner), name):
+                found = filter(NAMES.fullmatch, [f"{owner}.{name}"])
+            case ast.Constant(str(text)) if TEXTS.fullmatch(text):
+                found = [text]
+            case ast.keyword(name) if name in ARGUMENTS:
+                found = [name]
+            case ast.Call(ast.Name("hasattr" | "getattr"), [ast.Name("os" | "signal"), *_]):
+                found = [ast.unparse(node)]
+            case ast.Call(ast.Name("get_context"), [ast.Constant("fork")]):
+                found = ["fork"]
+            case _:
+                continue
+        yield from ((node.lineno, what) for what in found)
+
+
+def test_only_one_package_knows_the_platform():
+    found = faults(one_system, ["flame/", "parity/"])
+    assert [each for each in found if not each[0].startswith("flame/system/")] == []
+
+
+@pytest.mark.parametrize(
+    "snippet",
+    [
+        "if sys.platform == 'linux': pass",
+        "from sys import platform",
+        "import fcntl",
+        "from resource import getrusage",
+        "os.kill(pid, 0)",
+        "hasattr(os, 'fork')",
+        "Path('/proc/cpuinfo')",
+        "Popen(command, pass_fds=[3])",
+        "get_context('fork')",
+    ],
+)
+def test_code_for_one_system_is_found(snippet):
+    assert whats(one_system, snippet)
