@@ -34,7 +34,7 @@ from flame.config.fleet.offline import cuts_uploads, offline_rule
 from flame.config.rounds import frees_slot_at_arrival, frees_trainer_at_arrival, straggler_rule
 from flame.config.uploads import uploads_of
 from flame.core.compute import Asked, Combined, Evaluated
-from flame.core.direction import sign_of
+from flame.core.direction import declared_directions, sign_of
 from flame.core.effects import CancelTimer, Compute, Effect, Emit, SetTimer, Stop
 from flame.core.events import (
     ComputeDone,
@@ -633,7 +633,8 @@ class Aggregator:
         if key[1:] == FIRST_EVALUATION:
             return
         rules = self.condition.stop
-        sign = sign_of(self.condition.lower_is_better)
+        owners = self.condition.task, self.condition.method
+        sign = sign_of(declared_directions(*owners, score=self._history.score_name).get("score"))
         self._history = self._history.after(key[0], result, rules, sign)
         end = self._history.converged(rules.target)
         if end is None and self.phase == RUNNING:

@@ -24,8 +24,9 @@ TOLERATED = 0.05
 
 
 def has_few_digits(task: OpenTask) -> bool:
-    """Whether the task's kernels round to 16 bits."""
-    return (task.facts.kernels or "").endswith(("int16", "bfloat16"))
+    """Whether its steps use kernels of 16 bits. Cached layers round all passes alike."""
+    kernels = getattr(getattr(task, "model", None), "kernels", None)
+    return bool(getattr(kernels, "is_half", False))
 
 
 def unmeasured_rounding(task: OpenTask) -> ScoreCaveat:

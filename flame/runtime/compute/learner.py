@@ -167,8 +167,7 @@ class Learner:
             if ([*outside(condition)] or self.facts.device != "cpu") and not is_tried_later:
                 self._try_task(client)
             condition.method.check(self.task, client)
-            if self.facts.kernels == "int16" and isinstance(condition.method, ForwardGradient):
-                self.trial_warnings += rounding_warnings(condition.method, self.task, client)
+            self.trial_warnings += rounding_warnings(condition.method, self.task, client)
             if condition.streaming is not None and isinstance(condition.method, LocalSgd):
                 at_first = partial(condition.streaming.arrived, stamp=0, fewest=1)
                 self.trial_warnings += condition.method.streaming_risks(self.task, client, at_first)

@@ -87,6 +87,8 @@ def run_cycle(condition: Condition) -> tuple[Worked, Evaluated]:
         ("modernbert", "all"),
         ("bloom", "head"),
         ("bloom", "all"),
+        ("opt", "head"),
+        ("opt", "all"),
     ],
 )
 def test_a_family_works_for_one_cycle(text_condition, model, kind, trainable):
@@ -121,12 +123,6 @@ def test_a_family_works_for_one_cycle(text_condition, model, kind, trainable):
             r"`task.tokens` is 16, and .* has 9 positions, .*\nhint: lower `task.tokens`",
         ),
         ("gpt2", {"n_positions": 9}, "head", r"`task.tokens` is 16, and .*\nhint: lower"),
-        (
-            "opt",
-            {},
-            "head",
-            r"can't encode texts here: its activations are 4 wide, not 8\nhint: use",
-        ),
         ("vit", {}, "head", r"a `vit` such as .* can't encode texts here: .*\nhint: use another"),
     ],
 )
