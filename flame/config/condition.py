@@ -7,8 +7,9 @@ How the run is carried out (broker, workers, cache, telemetry level) is in
 import json
 from collections.abc import Callable, Mapping, Sequence
 from functools import cached_property, partial
+from inspect import Parameter, Signature
 from itertools import pairwise
-from typing import TYPE_CHECKING, Annotated, Any, Literal, Self
+from typing import TYPE_CHECKING, Annotated, Any, Literal, Self, Unpack
 
 from pydantic import (
     Field,
@@ -22,7 +23,7 @@ from pydantic import (
 )
 
 from flame.config import rounds
-from flame.config.baselines import UNNAMED, method_by_name, with_baseline
+from flame.config.baselines import UNNAMED, AlgorithmWarning, method_by_name, with_baseline
 from flame.config.changes import Change, conditions_by_cycle
 from flame.config.checks.privacy import leak
 from flame.config.checks.ranges import ANY_NUMBERS, range_misfit
@@ -63,10 +64,15 @@ from flame.policies.server_opt import ServerOpt, Sgd
 from flame.policies.sizes import DynamicSizes, Sizes, Static
 from flame.policies.staleness import Accept, Staleness, Unit
 from flame.policies.traits import DpSafe
+from flame.policies.usual_names import STORED_NAMES, as_stored, concurrency_note
+from flame.system.warning import warn_user
 from flame.tasks import TaskChoice
 from flame.tasks.surrogate import Surrogate
 from flame.tasks.toy import Toy
 from flame.vectors import Layout
+
+if TYPE_CHECKING:
+    from flame.config.condition_arguments import ConditionArguments
 
 
 class Availability(Frozen):
@@ -75,9 +81,6 @@ class Availability(Frozen):
     trace: a generator, or `file`.
     eval_only: whether a device that is fit only for evaluation counts as `offline` or `online`. The
         second suits methods without a backward pass.
-    path, key, skip_s, reuse: settings of a file; `skip_s` is the length of the start to leave out.
-        By default that is 300 s in a JSON file of phones, and otherwise 0. `key` is `2st` (the
-        default), `3st_50` or `3st_75` for phones, or names one of the original's synthetic traces.
     time_scale: divides all times, also `abandon_s` and `notice_s`.
     abandon_s: seconds after which a slot is given up; None for never. Its update may still be taken
         later.
@@ -86,6 +89,12 @@ class Availability(Frozen):
     offline_work: a trainer that goes offline during its work may `continue` it, `pause` it, or
         `lose` it and begin again when it is back. If no session is long enough for that, it gets no
         more work. `dropouts: drop` loses paused work too.
+    path: the file of traces, for `trace: file`.
+    reuse: whether clients may share the traces of a file that has too few.
+    key: the trace to read from a file: `2st` (the default), `3st_50` or `3st_75` for phones, or the
+        name of one of the original's synthetic traces.
+    skip_s: the seconds to leave out at the start of a file. By default that is 300 in a JSON file
+        of phones, and otherwise 0.
     """
 
     trace: Literal[
@@ -122,9 +131,6 @@ class Availability(Frozen):
 class Evaluation(Frozen):
     """How the model is evaluated.
 
-    rows: size of the fixed subset; None for all.
-    every: number of commits between evaluations; 0 for never.
-    seconds: modelled duration.
     blocks: whether new assignments wait for the evaluation.
     held_out: fraction of its samples that each trainer keeps aside, to score the model that it
         uses. A personal model is scored after each assignment of its trainer.
@@ -143,6 +149,9 @@ class Evaluation(Frozen):
     measuring: stored runs have `legacy`. It evaluates in larger batches and client by client,
         ignores the task's `validation`, and counts each `client.log(loss=...)` as a step. It
         scores FedBN with the shared weights as sent, and drops the metrics of Flower clients.
+    rows: the size of a fixed subset of the test set; None for all of it.
+    every: the rounds (commits) between two evaluations; 0 for never.
+    seconds: the simulated duration of an evaluation.
     """
 
     rows: DpSafe[PositiveInt | None] = None
@@ -171,6 +180,9 @@ class Evaluation(Frozen):
 class Population(Frozen):
     """When trainers join and leave, in seconds of stamp time, by name. The others are there all the
     time.
+
+    joins: the second at which a client joins, by its name, such as `{t3: 60}`.
+    leaves: the second at which a client leaves for good, by its name.
     """
 
     joins: dict[str, PositiveFloat] = {}
@@ -189,8 +201,8 @@ class Limits(Frozen):
     respawns: how often a worker, the broker or the aggregator is started again.
     session_expiry_s: how long a run's own broker keeps messages for a client that is away.
     max_rejects: updates without a close after which the run is STARVED; None for 10 C.
-    compute_s: for the work of one trainer.
     chunk_bytes: largest part in which a message is sent. MQTT packets have at most 256 MiB.
+    compute_s: longest wall time for the work of one trainer.
     """
 
     ready_wait_s: DpSafe[PositiveFloat] = 120.0
@@ -255,9 +267,8 @@ class Condition(AcceptsOldSettings):
             task=MyTask(),  # your model and data: a `flame.Task`
             baseline="fedavg",  # a built-in algorithm; or `method=` your `flame.Algorithm`
             method={"lr": 0.1, "epochs": 1},  # the clients' training
-            trainers=100,  # N, the number of clients
-            concurrency=10,  # C, the clients that train at once
-            goal=10,  # K, the updates in a round
+            clients=100,
+            clients_per_round=10,
             partition={"type": "dirichlet", "alpha": 0.5},  # how the data are split
             hardware="phones",  # the clients' devices
             stop={"rounds": 50},
@@ -266,13 +277,27 @@ class Condition(AcceptsOldSettings):
 
     Most runs need no other setting.
 
-    baseline: the name of the run. In Python, that of a [baseline](../algorithms.md) also gives its
-        fields, below the other arguments. Without it, the run is named after its method.
+    task: the model and the data: your `flame.Task`, or a built-in task.
+    baseline: a built-in [algorithm](../algorithms.md), such as `fedavg`. It gives its settings
+        unless you set them. Any other name only labels the run; without one, the run is named after
+        its method.
+    method: what a client computes: a method's name, your `flame.Algorithm`, or options for the
+        baseline's method, such as `{"lr": 0.1, "epochs": 2}`.
+    clients: the number of clients, N.
+    clients_per_round: the clients that train in a round. It sets both `buffer_size` and
+        `concurrency`, but a `concurrency` beside it wins. In a baseline, a column or a filter it
+        means `buffer_size` alone.
+    buffer_size: the updates that the server collects for a round, K. Give it together with
+        `concurrency` to an asynchronous algorithm such as FedBuff.
+    concurrency: the clients that train at the same time, C.
+    partition: how the training data are split among the clients; by default IID.
+    network: the latency and bandwidth of the clients' links. By default, transfers take no time.
+    stop: when the run ends, such as `{"rounds": 50}`.
+    eval: how often the model is evaluated, and on which samples.
+    seed: the source of all randomness: initial weights, partition, selection and training.
     start_from: file with the initial weights: safetensors (`flame export model`), or a `state_dict`
         from `torch.save`. None for the task's own.
-    goal, concurrency: K and C of the first cycle; `sizes` says whether they change.
     changes: policies that change during the run.
-    threads: of torch in each process, for one large model. Their number changes the last bits.
     kernels: faster products with frozen weights on the CPU, where a trial finds them right and
         faster. `float32` changes the last digits, `int16` the fourth, and `bfloat16` the third.
     local_step: all methods train a torch module with the `same` step. `by_hook` repeats earlier
@@ -290,10 +315,8 @@ class Condition(AcceptsOldSettings):
         which is faster. With `false`, the model's own code runs in every step.
     frozen_weights: those in an algorithm's message or `server.state` are `loaded` into the model.
         Earlier releases `ignored` them. Their runs have `legacy`, and store a state in one piece.
-    timing: stored runs have `legacy` where release 0.4 or an earlier one may have modelled a wrong
-        time. The changelog lists these cases.
     participation: runs stored up to release 0.8 have `legacy` where they may have had another
-        utility of Oort, forecast of REFL, dropout or end of a trace file. See the changelog.
+        utility of Oort, forecast of REFL, dropout or end of a trace file.
     loop: whether free slots are filled when a cycle opens (`sync`), or at once (`async`).
     refill: when a slot of an asynchronous loop is free again: when the cycle of its update closes
         (`at_close`), or as soon as the update has come (`at_arrival`), so that C always train.
@@ -314,7 +337,6 @@ class Condition(AcceptsOldSettings):
     selectors: `simplified` makes Oort blind to transfers and to the sizes of unexplored trainers.
         Asking for losses then costs only time, and those chosen download the model again. `legacy`
         is the same, for stored runs.
-    select: by default `all` if every trainer has a slot, else `random`.
     buffers: the uploaded buffers of the model are merged `by_method`, or by their `mean`, as in
         earlier releases, whose runs have `legacy`. These differ for `fedasync`.
     hardware: the clients' devices (docs/devices.md): names or files, which they get in turn or by
@@ -324,11 +346,33 @@ class Condition(AcceptsOldSettings):
         always do, and so do those with `stop.norm_growth`.
     awareness: whether the selector knows who is available: at once (`oracular`), or after
         `availability.notice_s` (`notified`).
-    commit_order, pacing: `arrival` with `relative` is the fidelity tier.
-    delays, rate, commit, server_opt: their defaults depend on the method. `commit` is a list: by
-        default `agg_goal`, and for forward gradients `variance` with a threshold of 0.1.
-
-    docs/reference/settings.md explains the other fields.
+    select: how clients are selected.
+    sizes: whether K and C adapt during the run.
+    staleness: which updates are too old to be accepted.
+    staleness_unit: what staleness counts: the new models since the client got its own (`version`),
+        the closed cycles (`cycle`), or simulated seconds (`stamp`).
+    rate: the weight of an update, such as a discount for its staleness. It is no learning rate.
+    commit: the rules by which the server makes a new model; the first that matches counts.
+    aggregate: how the updates are combined: by their mean, a robust rule, or with differential
+        privacy.
+    server_opt: the server's optimizer, with its learning rate.
+    payload: what is sent to the clients, and how their updates are compressed.
+    delays: the seconds that each client needs for a unit of work, if there is no `hardware`.
+    speed_variation: lets the speed of each client vary from round to round.
+    availability: when clients are online; by default always.
+    population: the clients that join or leave during the run.
+    streaming: lets the samples of each client arrive over time.
+    faults: lost, doubled or late messages, and crashes.
+    threads: the threads of torch in each process, for one large model. Their number changes the
+        last bits.
+    commit_order: whether updates count in the order of their simulated times (`stamp`), so that a
+        real run equals its simulation, or in that of their `arrival`.
+    pacing: `absolute` goes with `commit_order: stamp`, and `relative` with `arrival`.
+    limits: timeouts and retries, mostly of real runs.
+    trainers: another name of `clients`, under which it is stored.
+    goal: another name of `buffer_size`, under which it is stored.
+    wan: another name of `network`, under which it is stored.
+    timing: stored runs have `legacy` if their release may have modelled a wrong time.
     """
 
     baseline: DpSafe[str] = UNNAMED
@@ -393,13 +437,19 @@ class Condition(AcceptsOldSettings):
     participation: DpSafe[Literal["corrected", "legacy"]] = "corrected"
     limits: Limits = Limits()
 
-    if not TYPE_CHECKING:  # type checkers and editors see the fields as arguments
+    if TYPE_CHECKING:
+
+        def __init__(self, **fields: Unpack[ConditionArguments]) -> None: ...
+
+    else:
 
         def __init__(self, **fields: Any) -> None:
             """Raises ConfigError for what can't be a condition."""
-            fields = with_baseline(modern(plain_values(fields)))
+            fields = with_baseline(modern(as_stored(plain_values(fields))))
             with explaining(type(self), fields):
                 super().__init__(**fields)
+            if note := concurrency_note(fields, self.loop):
+                warn_user(note, AlgorithmWarning)
 
         __init__.__pydantic_base_init__ = (
             True  # `model_validate` doesn't call this, and raises ValidationError
@@ -445,15 +495,15 @@ class Condition(AcceptsOldSettings):
             raise ValueError(misfit)
         if k > c and not rounds.goal_may_exceed_slots(self):
             raise ValueError(
-                f"`goal` K = {k} is larger than `concurrency` C = {c}: a cycle could never close;"
-                f" lower K (`goal: {c}`, `--agg-goal {c}`) or raise C (`concurrency: {k}`,"
-                f" `--concurrency {k}`)"
+                f"a round needs {k} updates (`clients_per_round`, `buffer_size` or `goal`), but"
+                f" `concurrency` is {c}, so it could never close; lower the first to {c}"
+                f" (`--agg-goal {c}`), or raise the second to {k} (`--concurrency {k}`)"
             )
         if k > n:
             raise ValueError(
-                f"`goal` K = {k} is larger than `trainers` N = {n}: a cycle could never close;"
-                f" lower K (`goal: {n}`, `--agg-goal {n}`) or raise N (`trainers: {k}`, `--trainers"
-                f" {k}`)"
+                f"a round needs {k} updates (`clients_per_round`, `buffer_size` or `goal`), but"
+                f" `clients` (or `trainers`) is {n}, so it could never close; lower the first to"
+                f" {n} (`--agg-goal {n}`), or raise the second to {k} (`--trainers {k}`)"
             )
         if not k <= (least := self.limits.min_trainers or n) <= n:
             raise ValueError(
@@ -579,6 +629,22 @@ class Condition(AcceptsOldSettings):
                 f"`task: surrogate` sends only `delta`, but `method: {self.method.type}`"
                 " sends or remembers more; use `task: toy`"
             )
+
+    @property
+    def clients(self) -> int:
+        return self.trainers
+
+    @property
+    def clients_per_round(self) -> int:
+        return self.goal
+
+    @property
+    def buffer_size(self) -> int:
+        return self.goal
+
+    @property
+    def network(self) -> Wan:
+        return self.wan
 
     @property
     def name(self) -> str:
@@ -772,3 +838,16 @@ class Condition(AcceptsOldSettings):
         slots: C, or the number of assignments out, if that is larger.
         """
         return self.limits.max_rejects or 10 * slots
+
+
+def _signature() -> Signature:
+    """Name each setting for `help()` and notebooks. Defaults that aren't plain show as `...`."""
+    parameters = [Parameter("self", Parameter.POSITIONAL_ONLY)]
+    for name in (*STORED_NAMES, *Condition.model_fields):
+        default = Condition.model_fields[STORED_NAMES.get(name, name)].default
+        shown = default if isinstance(default, str | int | float | None) else ...
+        parameters.append(Parameter(name, Parameter.KEYWORD_ONLY, default=shown))
+    return Signature([*parameters, Parameter("fields", Parameter.VAR_KEYWORD)])
+
+
+Condition.__init__.__signature__ = _signature()  # type: ignore[attr-defined]

@@ -69,3 +69,4 @@ class ConditionArguments(TypedDict, total=False):
     last_layer: Literal["applied", "listed", "legacy"]
     frozen_weights: Literal["loaded", "ignored", "legacy"]
     timing: Literal["corrected", "legacy"]
+    participation: Literal["corrected", "legacy"]

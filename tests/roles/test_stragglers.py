@@ -77,7 +77,7 @@ def test_a_buffer_may_be_larger_than_the_number_of_slots(simulate):
     slots = {"loop": "async", "goal": 3, "concurrency": 2, "trainers": 3}
     run = simulate(**slots, refill="at_arrival", delays={"values": [0.1] * 3})
     assert [(at, len(cohort)) for at, cohort in rounds(run)] == [(2, 3), (3, 3)]
-    with pytest.raises(ConfigError, match="a cycle could never close"):
+    with pytest.raises(ConfigError, match="it could never close"):
         simulate(**slots, refill="at_close")
 
 
