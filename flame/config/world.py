@@ -109,7 +109,6 @@ class World(Frozen):
     latency: file of `flame calibrate`, from which a simulation draws latencies; None for none.
     draw: number of the sequence of these draws.
     wire: `roundtrip` also encodes and decodes every message in simulations.
-    level: telemetry level.
     blobs: disk space for the tensors of journals. A replay computes again what didn't fit. `all`
         keeps every one; `none` keeps none, and turns replays off. `auto` is 64MiB for a simulation
         on this host's CPU, and else 1GiB.
@@ -118,6 +117,10 @@ class World(Frozen):
         fortieth of the time. Unless it is 0, a simulation also writes one when it is stopped.
     client_models_gb: disk space for the personal models of clients, up to a quarter of the free
         space. Those that train first get it, and each counts as at least 0.1 MB.
+    kind: simulate (`sim`), or run in separate processes over MQTT (`real`).
+    prefix_cache: cache the activations below the first trainable parameter of a text model.
+    journal: record each step of the run, which a replay needs.
+    level: how much telemetry is written.
     """
 
     kind: Literal["sim", "real"] = "sim"

@@ -3,8 +3,10 @@
 from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any, cast
 from warnings import warn
+
+import polars as pl
 
 from flame.analysis.curve import with_plain_names
 from flame.analysis.learned import LearningRun
@@ -23,18 +25,24 @@ from flame.telemetry.columns import KINDS
 from flame.telemetry.reader import Telemetry
 from flame.telemetry.rundir import RunDir
 
+if TYPE_CHECKING:
+    from torch import nn
+
 
 @dataclass(frozen=True)
 class Run:
     """A finished run: its directory, and how it ended.
 
     path: its directory.
-    verdict, reason: the ending, such as `"COMPLETED"` or `"CRASH"`, and its cause in words.
-    cycles, commits: how often the server collected updates, and how often it changed the model.
-        For FedAvg and its relatives, both are the number of rounds.
     accepts: the number of accepted updates; None if the aggregator died.
-    wall_s, virtual_s: the seconds that it took on your machine, and on the modelled devices.
     sim_rate: the virtual seconds that it simulated in a second of wall time.
+    verdict: how it ended, such as `"COMPLETED"` or `"CRASH"`.
+    reason: the cause of that, in words.
+    cycles: how often the server collected updates. For FedAvg and its relatives, these are the
+        rounds.
+    commits: how often it changed the model: the number of rounds.
+    wall_s: the seconds that it took on your machine.
+    virtual_s: the simulated seconds that it took on the modelled devices.
     """
 
     path: Path
@@ -48,14 +56,16 @@ class Run:
     sim_rate: float | None
 
     @cached_property
-    def _telemetry(self) -> Any:
+    def _telemetry(self) -> Telemetry:
         return Telemetry(self.path / "telemetry")
 
     def _repr_html_(self) -> str:
         return run_as_html(self.path)
 
-    def frame(self, kind: str) -> Any:
+    def frame(self, kind: str) -> pl.DataFrame:
         """Return the telemetry records of one kind, such as `agg_round`, as a polars frame.
+
+        kind: one of those in docs/reference/telemetry.md.
 
         Raises KeyError for an unknown kind.
         """
@@ -65,7 +75,7 @@ class Run:
         is_old = existed_in_first_release(condition.task.type, condition.method.type)
         return with_old_columns(frame) if is_old else frame
 
-    def curve(self) -> Any:
+    def curve(self) -> pl.DataFrame:
         """Return the learning curve as a polars frame, with a row per evaluation.
 
         Columns: commits, time_s, score, loss, other metrics, and the costs so far. These also
@@ -79,16 +89,18 @@ class Run:
         aside.
         """
         curve = self.curve()
-        return curve["held_out"].last() if "held_out" in curve.columns else None
+        return (
+            cast("float | None", curve["held_out"].last()) if "held_out" in curve.columns else None
+        )
 
-    def client_scores(self) -> Any:
+    def client_scores(self) -> pl.DataFrame:
         """Return the score of each client on its own test set, as a polars frame with the columns
         commits, trainer and score. A shared model needs `eval.per_client`.
         """
         return LearningRun(RunDir(self.path)).client_scores()
 
     @keep_generators()
-    def model(self, client: int | str | None = None) -> Any:
+    def model(self, client: int | str | None = None) -> "nn.Module":
         """Return the trained model, a `torch.nn.Module`. Raises ConfigError if the run has none.
 
         client: the number or name of a client, for its personal model instead of the server's.
@@ -96,7 +108,7 @@ class Run:
         learner, weights = open_trained(self.path, client=client)
         if client is None and (caveat := server_model_caveat(self.path)):
             warn(caveat, AlgorithmWarning, stacklevel=3)
-        return learner.task.module(weights)
+        return cast("nn.Module", learner.task.module(weights))
 
     def server_state(self) -> dict[str, Any]:
         """Return the last `server.state` of a `flame.Algorithm`: torch tensors by name."""
@@ -109,6 +121,8 @@ class Run:
     def answers(self, count: int = 3) -> list[dict[str, str]]:
         """Return what a generative model writes: `prompt`, `reference`, `before` and `after` of
         some test rows.
+
+        count: the number of rows.
         """
         if caveat := server_model_caveat(self.path):
             warn(caveat, AlgorithmWarning, stacklevel=3)

@@ -129,7 +129,7 @@ class Client:
 
     def effort(self) -> Effort | None:
         """Return what `fit` has done; None if that is one pass over each of its batches, or if
-        flame can't tell.
+        flame can't tell. It is called by flame.
         """
         steps, drawn = self._losses_of_steps(), self._drawn_samples
         effort = self._effort_by_passes(steps) or self._effort_by_steps(steps)
@@ -225,7 +225,10 @@ class Client:
         return copy
 
     def results(self) -> tuple[Vector, Vector, int, Bag, dict[str, float]]:
-        """Return weights (p,), the loss of each sample, steps, memory, and the logged means."""
+        """Return weights (p,), the loss of each sample, steps, memory, and the logged means.
+
+        It is called by flame.
+        """
         who = f"`fit` of `method: {self._method.type}`"
         if not self._losses:
             raise ConfigError(

@@ -28,8 +28,8 @@ _control = panel("Files and control", show_default=False)
 RunSet = Annotated[
     str | None,
     typer.Argument(
-        metavar="RUN_SET",
-        help="The run-set. Without it, all are listed.",
+        metavar="EXPERIMENT",
+        help="The experiment. Without it, all are listed.",
         autocompletion=complete_run_sets,
     ),
 ]
@@ -46,9 +46,11 @@ def run(
         bool,
         _real(None, "Run for real without modelled delays, in the order of arrival.", "--free"),
     ] = False,
-    named: Annotated[str | None, _control("NAME", "The same as RUN_SET.", "--run-set")] = None,
-    only: Annotated[str | None, _usual("A,B", "Only these baselines of the run-set.")] = None,
-    seeds: Annotated[str | None, _usual("1,2,3", "Seeds to use instead of the run-set's.")] = None,
+    named: Annotated[str | None, _control("NAME", "The same as EXPERIMENT.", "--run-set")] = None,
+    only: Annotated[str | None, _usual("A,B", "Only these baselines of the experiment.")] = None,
+    seeds: Annotated[
+        str | None, _usual("1,2,3", "Seeds to use instead of the experiment's.")
+    ] = None,
     experiments: Annotated[
         Path | None, _control("FILE", "Use this file instead of ./experiments.yaml.")
     ] = None,
@@ -56,8 +58,10 @@ def run(
         list[str] | None,
         _usual("A.B=VALUE", "Any setting, such as stop.rounds=40. Repeatable.", "--set"),
     ] = None,
-    trainers: Annotated[int | None, _field("N", "trainers: number of clients")] = None,
-    agg_goal: Annotated[int | None, _field("K", "goal: updates per round")] = None,
+    trainers: Annotated[
+        int | None, _field("N", "clients: their number", "--clients", "--trainers")
+    ] = None,
+    agg_goal: Annotated[int | None, _field("K", "buffer_size: updates per round")] = None,
     concurrency: Annotated[
         int | None, _field("C", "concurrency: clients that train at a time")
     ] = None,
@@ -68,7 +72,7 @@ def run(
         float | None, _field("F", "delays.factor: divides the modelled delays")
     ] = None,
     max_runtime: Annotated[
-        float | None, _field("S", "stop.runtime_s: limit on virtual time in seconds")
+        float | None, _field("S", "stop.runtime_s: limit on simulated time in seconds")
     ] = None,
     max_data_id: Annotated[
         int | None, _forward("B", "stop.commits: number of commits; each ends a bin")
@@ -93,7 +97,7 @@ def run(
         int | None, _field("W", "stop.target.window: for so many evaluations")
     ] = None,
     stall_window_s: Annotated[
-        float | None, _field("S", "stop.stall.window_s: virtual time without progress")
+        float | None, _field("S", "stop.stall.window_s: simulated time without progress")
     ] = None,
     stall_window_h: Annotated[float | None, _field("H", "stop.stall.window_s, in hours")] = None,
     stall_on: Annotated[str | None, _field("WHAT", "stop.stall.on: score, loss, either")] = None,
@@ -192,7 +196,7 @@ def run(
     ] = False,
     rerun_outdated: Annotated[
         bool,
-        _usual(None, "Resume, but make runs of other code of flame again.", "--rerun-outdated"),
+        _usual(None, "Resume, but rerun results of another flame version.", "--rerun-outdated"),
     ] = False,
     dry_run: Annotated[
         bool, _usual(None, "Check everything, but run nothing.", "--dry-run")
@@ -205,7 +209,7 @@ def run(
     ] = False,
     log: LogTo = None,
 ) -> int:
-    """Run all baselines of a run-set with all seeds, simulated or for real."""
+    """Run all baselines of an experiment with all seeds, simulated or for real."""
     given = dict(locals())
     from flame.cli.screens import run as command
     from flame.cli.screens.portal import beside

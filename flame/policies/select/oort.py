@@ -129,6 +129,14 @@ class Scored(Policy):
         int(slots x epsilon) + 1 slots to free unexplored trainers, and exploits with all others.
         `up` explores with int(slots x epsilon), as FedScale does.
     blacklist: exclude trainers with more accepted updates than this; None for off.
+    clip: the quantile at which utilities are clipped.
+    cut_off: a trainer can be exploited if its score reaches this fraction of the cut-off score.
+    percentile: the first percentile of the durations that gives the preferred duration T.
+    epsilon: the first share of slots that explore.
+    epsilon_decay: the factor on epsilon in each cycle.
+    epsilon_min: the smallest epsilon.
+    window: exploration draws among the best so many times as many trainers as it needs.
+    blacklist_share: the largest share of trainers that `blacklist` excludes.
     """
 
     clip: Share = 0.98

@@ -21,8 +21,6 @@ class Generative(GenerativeSettings):
     model: a name on Hugging Face, or the directory of a model.
     data: a table (file, folder or pattern), or a data set on Hugging Face.
     test_data: a table with the same columns; None for the data set's own, or a tenth of the rows.
-    prompt, answer: columns of a question and its answer. Several prompt columns are joined.
-        An answer may be a list of accepted ones, of which the first is learned.
     messages: instead, the column of a conversation. An answer that opens it, or has `"weight": 0`,
         is only context. The `arguments` of its `tool_calls` are an object or JSON text.
     text: instead, the column of plain text. All of it is learned. It gets the tokenizer's start and
@@ -42,6 +40,8 @@ class Generative(GenerativeSettings):
     reading: `legacy` ignores `weight`, splits in a folder and columns of system prompts and tools,
         gives JSON columns one type, and learns answers of which nothing is left. Runs that were
         stored without this setting have it.
+    prompt: the column of the question. Several columns are joined.
+    answer: the column of its answer.
     """
 
     @property
