@@ -386,6 +386,9 @@ class Accepted:
     due_ns: int
     loss: float
     utility: float
+    """Oort's utility. If the selector or the rate may read it, it counts only the samples that were
+    trained on, with the first epoch's losses; otherwise all samples and epochs.
+    """
     parts: dict[str, float] | None = None
     """Factors of the weight: staleness, utility, base, cos, align, inverse_variance; None if there
     are none, or if rejected.
