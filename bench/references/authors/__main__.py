@@ -4,6 +4,7 @@ python -m bench.references.authors [--seeds 1,2,3]
 """
 
 import argparse
+import warnings
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from statistics import fmean
@@ -45,6 +46,8 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--seeds", type=parse_seeds, default=[1, 2, 3])
     seeds = parser.parse_args().seeds
+    # FedScale charges two passes for any backward pass.
+    warnings.filterwarnings("ignore", "`delays.per_pass` charges")
     print("| code, and flame's baseline | figure | recorded | flame | flame over recorded |")
     print("|---|---|---:|---:|---:|")
     for name, record in RECORDED["records"].items():
