@@ -17,6 +17,7 @@ from flame.config.experiments import (
 from flame.config.files.yaml_files import read_file
 from flame.config.fingerprint import condition_fp
 from flame.config.layers import Patch, read_yaml
+from flame.errors import ComparisonWarning
 from tests.refusals import assert_refused
 
 SHARED: dict[str, Any] = {
@@ -544,7 +545,7 @@ def test_every_baseline_is_run_and_every_run_set_resolves() -> None:
         *known.run_sets["collapse-step"].baselines,
     } == known.baselines.keys()
     for name, run_set in known.run_sets.items():
-        assert len(known.resolve(name)) == len(run_set.baselines) * len(run_set.seeds)
+        assert len(known.resolve(name, tuned={})) == len(run_set.baselines) * len(run_set.seeds)
 
 
 def test_smoke_keeps_as_many_slots_as_its_loops_can_use() -> None:
@@ -584,3 +585,9 @@ def test_the_quick_pairs_are_those_of_all_three_systems() -> None:
 def test_a_limit_of_the_run_set_that_may_come_first_is_named(run_set, flags, remedy):
     (found,) = shipped().resolve(run_set, only=["fwdllm"], patches=[*map(Patch.parse, flags)])
     assert [each.rpartition(" with ")[2] for each in found.cautions] == ([remedy] if remedy else [])
+
+
+def test_resolve_says_that_it_gives_untuned_settings():
+    with pytest.warns(ComparisonWarning, match="the untuned settings of `comparison-tuned`"):
+        untuned = shipped().resolve("comparison-tuned")
+    assert untuned == shipped().resolve("comparison-tuned", tuned={})

@@ -363,7 +363,7 @@ def test_of_the_shipped_run_sets_only_two_change_an_algorithm():
     warned = {
         name
         for name in registry.run_sets
-        for resolved in registry.resolve(name, seeds=[1])
+        for resolved in registry.resolve(name, seeds=[1], tuned={})
         if collapses(resolved.condition, UNEQUAL, has_norms=True)
     }
     assert warned == {"original-short", "collapse-first-epoch"}  # synchronous on purpose

@@ -42,7 +42,7 @@ def test_a_result_needs_30_lines_and_no_class_but_the_task(paper, monkeypatch):
     written = yaml.safe_load(SETTINGS)
     registry = Experiments(FOLDER / "experiments.yaml", written, shipped())
     for name in (name for name in written["run_sets"] if name.startswith(paper)):
-        conditions = [each.condition for each in registry.resolve(name)]
+        conditions = [each.condition for each in registry.resolve(name, tuned={})]
         assert len({each.seed for each in conditions}) == 5
         assert all(each.external == [each.task.type] for each in conditions)
 

@@ -135,7 +135,7 @@ def schedule_of_0_7(condition):
 def test_its_run_sets_mean_what_they_meant(stored, release):
     registry = load(stored / "theirs.yaml")
     for name, recorded in json.loads((stored / "conditions.json").read_text()).items():
-        for now, then in zip(registry.resolve(name, seeds=[1]), recorded, strict=True):
+        for now, then in zip(registry.resolve(name, seeds=[1], tuned={}), recorded, strict=True):
             if now.condition.external:  # their fingerprint has the source of an example
                 continue
             (stored / "condition.json").write_text(json.dumps(then))
