@@ -6,14 +6,12 @@ from dataclasses import replace
 from typing import Any
 
 from flame.analysis.measures import COLUMN_TITLES, MEASURES
-from flame.analysis.opened import OpenedRun
 from flame.analysis.paper_table import ABSENT, Measure, Table
 from flame.analysis.settings import COMMON, as_text, describe, sort_key
 from flame.analysis.tuning import Seeds, with_equal_inputs
 from flame.config.checks.differences import is_below
 from flame.core.direction import how_to_declare
 from flame.errors import ConfigError
-from flame.telemetry.origin import other_values
 
 Label = Mapping[str, Any]
 TUNED = "tuned"
@@ -60,23 +58,11 @@ def in_columns(table: Table, arms: Sequence[Seeds], names: Sequence[str]) -> Tab
     ]
     counts = [sorted({len(arms[at]) for at in row.values()}) for row in places.values()]
     seeds = [each[0] if len(each) == 1 else f"{each[0]} to {each[-1]}" for each in counts]
-    for by_group in places.values():
-        notes += _other_values([arms[at][0] for at in by_group.values()])
     if hidden := [name for name in hidden if name not in shown]:
         notes = [*notes, f"the columns also differ in `{'`, `'.join(hidden)}`"]
     return Table(
         [{**row, "seeds": n} for row, n in zip(rows.values(), seeds, strict=True)], measures, notes
     )
-
-
-def _other_values(row: Sequence[OpenedRun]) -> list[str]:
-    """Name the values in the user's modules that differ between the cells of a row."""
-    first, *others = row
-    found = (
-        other_values(first.shown.origin, run.shown.origin, (first.seed, run.seed)) for run in others
-    )
-    name = first.settings["baseline"]
-    return [f"{name}: its columns have {text}" for text in dict.fromkeys(found) if text]
 
 
 def _contests(arms: Mapping[int, Seeds]) -> tuple[list[list[int]], list[str]]:

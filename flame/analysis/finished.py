@@ -46,11 +46,11 @@ def finished_runs(folder: Path, world: World | None = None) -> Iterator[RunDir]:
 
 
 def _finished_or_saved(folder: Path, world: World) -> list[RunDir]:
-    """Return `finished_runs` and the curve files of such runs, oldest first."""
+    """Return `finished_runs` and the curve files of such runs, the last wanted one last."""
     with reading_runs("export that run's curve again, or remove the file"):
         saved = [*map(CurveFile, curve_files_in(folder))]
         ended = [run for run in saved if run.world.kind == world and is_finished(run)]
-    return sorted([*finished_runs(folder, world), *ended], key=lambda run: run.label)
+    return sorted([*finished_runs(folder, world), *ended], key=lambda run: run.last_wanted)
 
 
 def by_fingerprint(folder: Path, world: World = "sim") -> dict[str, RunDir]:

@@ -23,7 +23,7 @@ from flame.costs import OPTIONAL, TARGET_COLUMNS
 from flame.errors import ConfigError, TelemetryError
 from flame.telemetry.answer_scores import ANSWER_SCORES
 from flame.telemetry.curve_file import UNFINISHED, CurveFile, curve_files_in, is_curve_file, run_at
-from flame.telemetry.origin import Shown, compare_shown, other_values
+from flame.telemetry.origin import Shown, compare_shown
 from flame.telemetry.reported import (
     LEFT_OUT,
     ListedRun,
@@ -34,6 +34,7 @@ from flame.telemetry.reported import (
     report,
 )
 from flame.telemetry.rundir import RunDir, is_run
+from flame.telemetry.user_values import other_values
 from flame.telemetry.winners import Winners
 
 MIXED = "not one experiment: "

@@ -116,7 +116,11 @@ def main() -> None:
     gc.set_threshold(700, 10, 100)  # else all of torch is searched many times while it is imported
     SHOW.set(show_bar)
     print_as_lines(ComparisonWarning)
-    app()
+    words = sys.argv[1:]
+    # A stored run's modules may parse the command line on import, and didn't begin with this one.
+    if not {*words[:1]} & {"run", "sweep", "figs"}:
+        del sys.argv[1:]
+    app(words)
 
 
 def call(command: str, argv: Sequence[str] | None) -> int:

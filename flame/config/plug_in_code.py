@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 from multiprocessing.reduction import ForkingPickler
+from threading import RLock
 from typing import Any
 from weakref import finalize
 
@@ -17,6 +18,7 @@ from flame.config.condition import Condition
 from flame.config.fingerprint import run_fp
 from flame.errors import ConfigError
 from flame.policies.plugins import outside
+from flame.system.one_call import one_call, taken_once
 from flame.user_code.cell_digests import is_of_script
 from flame.user_code.cells import Cells
 from flame.user_code.code import (
@@ -33,6 +35,8 @@ from flame.user_code.code import (
 from flame.user_code.importing import imported_as
 from flame.user_code.values import ModuleValues, values_now
 
+CODE_LOCK = RLock()
+"""Running code changes the whole process, so a thread holds this if others send conditions."""
 _STORED_VALUES: dict[int, ModuleValues] = {}
 """The values of the run from which a plug-in was loaded, by its id."""
 
@@ -52,6 +56,7 @@ def _kept(policy: Any) -> Code | None:
     return kept_code(policy.type, policy.source, type(policy))
 
 
+@one_call()
 def code_of(condition: Condition) -> Code:
     """Return the code of a condition. Classes of a script or a notebook are taken as they are now.
 
@@ -62,7 +67,8 @@ def code_of(condition: Condition) -> Code:
         parts = [_kept(policy) or _found_again(policy, condition.seed) for policy in policies]
         classes = dict.fromkeys(type(policy) for policy in policies if is_of_script(type(policy)))
         if classes:
-            parts.append(Code(cells=Cells.of([*classes])))
+            cells = taken_once((*classes,), lambda: Cells.of([*classes]))
+            parts.append(Code(cells=cells))
         return Code.joined(parts)
 
 
@@ -75,12 +81,18 @@ def keep_values(condition: Condition, values: ModuleValues | None) -> Condition:
     return condition
 
 
-def _code_with_values(condition: Condition) -> Code:
+def code_with_values(condition: Condition) -> Code:
+    """Return `code_of` a condition, with the values that its run would have."""
     code, outer = code_of(condition), running_code()
     values = outer.values if code.sources.items() <= outer.sources.items() else None
     for policy in outside(condition):
         values = values or _STORED_VALUES.get(id(policy))
-    return replace(code, values=values or values_now(imported_as(code.modules)))
+    if code.cells and outer.cells and not code.cells.secrets:  # a script continues its run
+        code = replace(code, cells=replace(code.cells, secrets=outer.cells.secrets))
+    key = frozenset(code.digests.items())
+    return replace(
+        code, values=values or taken_once(key, lambda: values_now(imported_as(code.modules)))
+    )
 
 
 def _found_again(policy: Any, seed: int) -> Code:
@@ -112,7 +124,7 @@ def with_its_code(condition: Condition) -> Iterator[Condition]:
 
     Raises ConfigError if a plug-in's code isn't there.
     """
-    code = _code_with_values(condition)
+    code = code_with_values(condition)
     with ExitStack() as stack:
         with _explained():
             stack.enter_context(running(code))
@@ -148,16 +160,25 @@ def _with_sources(
     return condition if text == stored else Condition.stored(json.loads(text))
 
 
-def run_fps(condition: Condition) -> set[str]:
-    """Return the fingerprints that runs of a condition have, of this release and earlier ones."""
-    if not any(outside(condition)):
-        return {run_fp(condition)}
-    former = _with_sources(condition, None, lambda where, kept: kept.former_sources.get(where))
-    return {*map(run_fp, (condition, as_released(condition), former))}
+def run_fps(condition: Condition, code: Code) -> list[str]:
+    """Return the fingerprint that a new run with this code gets, then those of earlier releases."""
+    if not code.sources:
+        return [run_fp(condition)]
+
+    def as_in(release: str) -> Condition:
+        return _with_sources(
+            condition,
+            code,
+            lambda where, _: code.former_sources.get((release, where), code.sources.get(where)),
+        )
+
+    earlier = map(as_in, {release for release, _ in code.former_sources})
+    return [*map(run_fp, (as_in("today"), *earlier, as_released(condition, code)))]
 
 
 def _send(condition: Condition) -> Any:
-    code = _code_with_values(condition)
+    with CODE_LOCK:
+        code = code_with_values(condition)
     if not code.sources:
         return condition.__reduce_ex__(pickle.DEFAULT_PROTOCOL)
     return _receive, (pickle_by_name(condition), code)

@@ -9,13 +9,14 @@ from flame.config.condition import Condition
 from flame.config.free import freed, is_free
 from flame.config.plug_in_code import with_its_code
 from flame.config.world import World
-from flame.errors import TelemetryError
+from flame.errors import ConfigError, TelemetryError
 from flame.launch.preflight.checks.before_run import check_possible
 from flame.launch.preflight.preparing import sharing_trials
 from flame.launch.results.notebook import pair_as_html
 from flame.launch.run import Run, run
 from flame.launch.twin import needs_twin, twin
 from flame.telemetry.rundir import RunDir
+from flame.user_code.modules import file_of, is_users
 
 if TYPE_CHECKING:
     from parity.engine import Options, Report
@@ -101,6 +102,9 @@ def pair(
 
     Raises ConfigError if something is missing, before anything starts.
     """
+    if is_users("parity"):
+        what = f"`{file_of('parity')}` hides flame's package `parity`, which compares the runs"
+        raise ConfigError(what, "rename your module")
     from parity.engine import Options
     from parity.rounding import TOLERANCE
 

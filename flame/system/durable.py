@@ -53,7 +53,7 @@ def move_durably(aside: Path, path: Path) -> None:
 def write_durably(path: Path, data: bytes | memoryview) -> None:
     """Write a file, of which readers never see a part."""
     path.parent.mkdir(parents=True, exist_ok=True)
-    aside = path.with_name(f"{path.name}.{os.getpid()}.part")
+    aside = path.with_name(f"{path.name}.{uuid4().hex[:8]}.part")  # two hosts may have one pid
     aside.write_bytes(data)
     move_durably(aside, path)
 

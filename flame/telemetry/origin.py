@@ -20,8 +20,9 @@ from pathlib import Path
 import orjson
 from pydantic import TypeAdapter
 
-from flame.config.baselines import shipped_baselines
+from flame.config.baselines import UNNAMED, shipped_baselines
 from flame.config.condition import Condition
+from flame.config.errors import POLICIES
 from flame.errors import TelemetryError
 from flame.migrations.added import LEGACY
 from flame.policies.plugins import outside
@@ -32,8 +33,11 @@ from flame.telemetry.curve_file import CurveFile
 from flame.telemetry.flame_code import CodeEdits, FlameCode, code_edits
 from flame.telemetry.repeated import repeated_arm
 from flame.telemetry.rundir import RunDir
+from flame.telemetry.user_values import ValuesInRow, notes_on_values
+from flame.user_code.cell_digests import names_a_copy
+from flame.user_code.cells import PYTHON
+from flame.user_code.code import Code, module_of
 from flame.user_code.modules import short_digest
-from flame.user_code.values import named
 
 NAME = "origin.json"
 ROUNDING = ("torch", "numpy", "transformers")
@@ -59,6 +63,7 @@ class Origin:
     flame: flame's code when it began, and each other one that it may have computed with.
     values: those in the user's modules, as texts (`flame.user_code.values`).
     baseline: of what flame's baseline of its name said; None if flame has none.
+    script_values: the texts of the script's variables that its classes read.
     """
 
     data: str | None = None
@@ -71,12 +76,19 @@ class Origin:
     flame: Sequence[FlameCode] = ()
     values: Mapping[str, str] | None = None
     baseline: str | None = None
+    script_values: Mapping[str, str] = field(default_factory=dict)
 
     def write(self, run: Path) -> None:
         write_durably(run / NAME, orjson.dumps(self, option=orjson.OPT_INDENT_2))
 
 
 _ORIGIN = TypeAdapter(Origin)
+
+
+def origin_of_code(code: Code) -> Origin:
+    """Return the part of an origin that the user's code and values make up."""
+    values = code.values.record if code.values else None
+    return Origin(modules=code.digests, values=values, script_values=code.script_values)
 
 
 def origin_of(run: RunDir) -> Origin:
@@ -181,21 +193,9 @@ def edited_modules(one: Origin, other: Origin) -> str:
     return ", ".join(f"`{file}`" for file in before if _differ(before[file], after.get(file)))
 
 
-def other_values(one: Origin, other: Origin, seeds: tuple[int, int] | None = None) -> str | None:
-    """Name the values in the user's modules that differ, unless each is just its run's seed."""
-    if one.values is None or other.values is None:
-        return None
-    names = {**one.values, **other.values}
-    texts = {
-        name: (one.values.get(name, "unset"), other.values.get(name, "unset")) for name in names
-    }
-    of_seeds = seeds and tuple(map(str, seeds))
-    apart = [name for name, two in texts.items() if two[0] != two[1] and two != of_seeds]
-    if not apart:
-        return None
-    first = texts[apart[0]]
-    is_readable = len(apart) == 1 and not any(text.startswith("#") for text in first)
-    return f"other values of {named(apart)}" + f" ({' and '.join(first)})" * is_readable
+def python_of(run: RunDir) -> str:
+    """Return the minor version of Python that made a run, such as `3.11`."""
+    return ".".join(run.libraries.get("python", PYTHON).split(".")[:2])
 
 
 def flame_edits(run: RunDir) -> CodeEdits:
@@ -279,6 +279,10 @@ class Shown:
     row: str = field(default="", kw_only=True)
     """Equal for the seeds of one condition."""
     seed: int = field(default=0, kw_only=True)
+    python: str = field(default="", kw_only=True)
+    """Its version, if the fingerprint has the bytecode of a script."""
+    mere_label: str = field(default="", kw_only=True)
+    """Its name, if that is no baseline's, and nothing else has chosen an algorithm."""
 
     @classmethod
     def of(cls, run: RunDir) -> "Shown":
@@ -299,7 +303,22 @@ class Shown:
             edited,
             row=run.seedless_fp,
             seed=condition.seed,
+            python=python_of(run)
+            if any(names_a_copy(module_of(each), each) for each in condition.external)
+            else "",
+            mere_label=condition.baseline if _is_mere_label(condition) else "",
         )
+
+
+def _is_mere_label(condition: Condition) -> bool:
+    if condition.baseline in (UNNAMED, *shipped_baselines()):
+        return False
+    settings, fields = dict(condition), Condition.model_fields
+    return all(
+        settings[name]
+        == fields[name].get_default(call_default_factory=True, validated_data=settings)
+        for name in POLICIES
+    )
 
 
 def compare_shown(runs: Iterable[Shown]) -> Differences:
@@ -311,12 +330,24 @@ def compare_shown(runs: Iterable[Shown]) -> Differences:
         if run.missing is not None:
             said = f"`{run.label}` is of an earlier release, which didn't record {run.missing}"
             remarks.setdefault(run.missing, said)
+        if run.mere_label:
+            remarks[run.mere_label] = (
+                f"`{run.mere_label}` is only a label on the default method, forward gradients;"
+                " flame has no baseline of that name"
+            )
         for key in (run.draws, run.task, run.row, ""):
             first = first_with.setdefault(key, run)
             for what, is_input in _between(first, run):
                 said = f"`{first.label}` and `{run.label}` have {what}"
                 (inputs if is_input else remarks).setdefault(what, said)
-    return Differences([*inputs.values()], [*notes_on_code(runs), *remarks.values()])
+    notes = [*notes_on_code(runs), *remarks.values()]
+    notes += notes_on_values(ValuesInRow(run.row, run.seed, run.origin) for run in runs)
+    if len(pythons := {run.python for run in runs} - {""}) > 1:
+        notes.append(
+            f"the script's classes were run under Python {' and '.join(sorted(pythons))}, and each"
+            " version gives them other fingerprints"
+        )
+    return Differences([*inputs.values()], notes)
 
 
 def notes_on_code(runs: Sequence[Shown], today: FlameCode | None = None) -> Iterator[str]:
@@ -371,9 +402,6 @@ def _between(first: Shown, run: Shown) -> Iterator[tuple[str, bool]]:
         yield f"other hosts ({hosts})", False
     if corrections := corrections_between(first.legacy, run.legacy):
         yield corrections, False
-    seeds = first.seed, run.seed
-    if first.row == run.row and (values := other_values(first.origin, run.origin, seeds)):
-        yield values, False
     if first.task != run.task:
         return
     same_draws = first.draws == run.draws

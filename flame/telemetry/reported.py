@@ -1,8 +1,8 @@
 """Which runs are reported. Tables, plots, figures, the scripts and the portal all ask `report`.
 
-Of the runs in a folder, an arm has the newest whole one of each seed. Left out are the runs of
-former winners of a tuning, seeds that the experiment itself doesn't ask for, and real runs beside
-their simulation. A run that the user has named counts all the same.
+Of the runs in a folder, an arm has the last wanted whole one of each seed. Left out are the runs
+of former winners of a tuning, seeds that the experiment itself doesn't ask for, and real runs
+beside their simulation. A run that the user has named counts all the same.
 """
 
 from collections import Counter, defaultdict
@@ -40,6 +40,7 @@ class ListedRun:
 
     path: Path
     name: str
+    last_wanted: str
     run_set: str
     seed: int
     run_fp: str
@@ -61,6 +62,7 @@ def list_run(run: RunDir, winners: Winners | None = None, *, is_named: bool = Fa
     return ListedRun(
         path=run.path,
         name=run.label,
+        last_wanted=run.last_wanted,
         run_set=run.name.run_set if run.name else "",
         seed=run.condition.seed,
         run_fp=run.run_fp,
@@ -142,7 +144,9 @@ def report(listed: Iterable[R]) -> ReportedRuns[R]:
         elif run.arm.kind == "real" and run.run_fp in simulated and not run.is_chosen:
             left_out[run] = "real with a simulation"
         else:
-            if run.seed in arms[key]:
-                left_out[arms[key][run.seed]] = "repeated later"
-            arms[key][run.seed] = run
+            *earlier, arms[key][run.seed] = sorted(
+                filter(None, [arms[key].get(run.seed), run]),
+                key=lambda each: (each.place, each.last_wanted),
+            )
+            left_out |= dict.fromkeys(earlier, "repeated later")
     return ReportedRuns([[arm[seed] for seed in sorted(arm)] for arm in arms.values()], left_out)

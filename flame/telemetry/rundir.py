@@ -11,6 +11,7 @@
         model.json       how far training has moved the weights in model.safetensors
         origin.json      the data, weights, code and hosts that it was computed from and on
         order.json       of a twin: the rows that its real run released
+        wanted           when it was last reused in place of a newer run with other values
         telemetry/       journal/   blobs/   logs/
 
 A baseline's name may contain underscores, a run-set's may not. What a run is, is defined by its
@@ -23,6 +24,7 @@ from collections import defaultdict
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
+from datetime import UTC, datetime
 from functools import cached_property
 from pathlib import Path
 from typing import Any, Literal, Self, TypeVar
@@ -41,6 +43,7 @@ from flame.folders import in_order
 from flame.migrations import fingerprints
 from flame.migrations.corrections import with_stored_tf32
 from flame.migrations.settings import stored_condition
+from flame.system.durable import write_durably
 from flame.system.machine import user_id
 from flame.system.quoting import name_part, shell_word
 from flame.telemetry.checksums import intact
@@ -59,7 +62,7 @@ from flame.user_code.stored import is_trusted, read_code, trust
 
 M = TypeVar("M")
 
-ORDER, MOVED = "order.json", "model.json"
+ORDER, MOVED, WANTED = "order.json", "model.json", "wanted"
 GOOD = ("COMPLETED", "CONVERGED")
 """Verdicts of runs that ended as they should."""
 CUT_SHORT = ("INTERRUPTED", "WALL_CEILING", "CRASH")
@@ -147,6 +150,15 @@ class RunDir:
     def label(self) -> str:
         """The directory's name."""
         return self.path.resolve().name
+
+    @property
+    def last_wanted(self) -> str:
+        """Sorts runs by when they began, or were last asked for in place of newer ones."""
+        return last_wanted(self.path, self.label)
+
+    def note_wanted(self) -> None:
+        with suppress(OSError):  # a kept run may be read-only
+            write_durably(self.path / WANTED, f"{datetime.now(UTC):%Y%m%dT%H%M%S%f}Z".encode())
 
     @property
     def name(self) -> RunName | None:
@@ -426,6 +438,13 @@ class RunPair:
     sim: RunDir
 
 
+def last_wanted(run: Path, label: str = "") -> str:
+    """Return the time in a run's file `wanted`, or else its name, which begins with a time."""
+    with suppress(OSError, ValueError):
+        return (run / WANTED).read_text("ascii")
+    return label or run.name
+
+
 def is_run(path: Path) -> bool:
     """Whether the folder is a run directory. One that can't be accessed counts as one; opening it
     gives the reason.
@@ -507,7 +526,7 @@ def _newest_of(by_fingerprint: dict[str, dict[str, RunDir]]) -> RunPair | None:
 
 
 def _time(run: RunDir) -> str:
-    return run.name.time if run.name else ""
+    return run.last_wanted if run.name else ""
 
 
 def _unusable(path: Path, crashed: bool, was_killed: Callable[[Path], bool]) -> str | None:

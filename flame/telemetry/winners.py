@@ -26,9 +26,10 @@ from flame.system.quoting import name_part
 from flame.telemetry.curve_file import run_at
 from flame.telemetry.experiment import is_whole
 from flame.telemetry.flame_code import FlameCode
-from flame.telemetry.origin import Shown, compare_shown, other_values
+from flame.telemetry.origin import Shown, compare_shown
 from flame.telemetry.rundir import RunDir
 from flame.telemetry.sweep_mark import mark
+from flame.telemetry.user_values import other_values
 from flame.user_code.modules import short_digest
 
 FOLDER = "tuning"

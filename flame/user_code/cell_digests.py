@@ -1,6 +1,6 @@
-"""The digest of a class that is defined in a notebook or a script.
+"""The digest of values: of a class of a notebook or a script, and of a module's variables.
 
-Its text may be gone or edited, and it depends on values that other cells have computed. So the
+The text of a class may be gone, and it depends on values that other cells have computed. So the
 digest is taken of what is in memory: the bytecode of its functions, and all functions, classes and
 values that these name. Comments, docstrings and line numbers don't count. What comes from a module
 counts by its name, and the module is noted. Of `args` and the like, only the entries count that may
@@ -15,7 +15,8 @@ import sys
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from enum import Enum
-from functools import cached_property
+from functools import cached_property, lru_cache
+from itertools import islice
 from operator import itemgetter
 from types import CellType, CodeType, FunctionType, MappingProxyType, ModuleType
 from typing import Any
@@ -34,8 +35,11 @@ from flame.user_code.script_settings import (
     entries_of,
     entries_read,
     keys_read,
+    parts_read,
     resolved_config,
 )
+from flame.user_code.secrets import Secrets
+from flame.user_code.withheld import MissingSecret, Withheld
 
 LOCAL = "<locals>"
 _ATOMS = (type(None), bool, int, float, complex, str, type(...))
@@ -80,13 +84,20 @@ class CellDigest:
     imported_later: names that its functions import when they are called.
     seeds: the entries `seed` of the settings that it reads, by name. The digest lacks their values.
     is_narrowed: whether it leaves out any settings.
+    variables: those of the script that it reads, and their entries, by name.
+    is_masked: whether it reads a secret, which counts as None.
     """
 
-    def __init__(self, kind: object, *, whole: bool = False) -> None:
+    def __init__(
+        self, kind: object, *, whole: bool = False, secrets: Secrets | None = None
+    ) -> None:
         """Raises NotCopied if the class uses a value that can't be copied.
 
         whole: count all settings, as release 0.4 did.
+        secrets: those that don't count. Up to release 0.8, all did.
         """
+        self._secrets, self.is_masked = secrets, False
+        self.variables: dict[str, Any] = {}
         self._whole, self.is_narrowed = whole, False
         self.seeds: dict[str, int] = {}
         self.imported: set[str] = set()
@@ -94,7 +105,23 @@ class CellDigest:
         self._known: dict[int, tuple[Any, bytes]] = {}
         self.digest = self._of(kind).hex()
 
+    def of_part(self, value: Any) -> str:
+        """Return the digest of one of its `variables`."""
+        return self._of(value).hex()
+
+    def _masked(self, value: Any, secrets: Secrets) -> Any:
+        if type(value) in (Withheld, MissingSecret):
+            self.is_masked = True
+            return None
+        if type(value) is not str:
+            return value
+        masked = secrets.masked(value)
+        self.is_masked |= masked != value
+        return masked
+
     def _of(self, value: Any) -> bytes:
+        if self._secrets is not None:
+            value = self._masked(value, self._secrets)
         if type(value) in (bytes, memoryview):
             return blake3(value).digest()
         if type(value) in _ATOMS:
@@ -102,8 +129,12 @@ class CellDigest:
         if id(value) not in self._known:
             self._known[id(value)] = value, b"cycle"  # holding the value keeps its id in use
             hasher = blake3(type(value).__name__.encode())
-            for part in self._parts(value):
-                hasher.update(self._of(part))
+            digests = (
+                _of_integer(part) if type(part) is int else self._of(part)
+                for part in self._parts(value)
+            )
+            while some := b"".join(islice(digests, 4096)):  # a call for each takes much longer
+                hasher.update(some)
             self._known[id(value)] = value, hasher.digest()
         return self._known[id(value)][1]
 
@@ -125,7 +156,7 @@ class CellDigest:
         elif isinstance(value, type):
             yield from _parts_of_class(value)
             for name, member in _members(value):
-                yield name, self._counted(f"{value.__name__}.{name}", member, {()})
+                yield name, self._read(value, f"{value.__name__}.{name}", member, {()})
         elif isinstance(value, FunctionType):
             yield from self._parts_of_function(value)
         elif isinstance(value, CodeType):
@@ -157,7 +188,7 @@ class CellDigest:
             except ValueError:  # it is empty
                 continue
             with _naming(function, name):
-                self._of(part := [self._counted(name, value, keys_read(steps, name))])
+                self._of(part := [self._read(function, name, value, keys_read(steps, name))])
             yield part
         words = {step.argval for step in steps if step.opcode in dis.hasname}
         for module in _imports(steps, function.__globals__.get("__package__") or ""):
@@ -168,8 +199,15 @@ class CellDigest:
             if isinstance(value, ModuleType):
                 self.imported.update(_submodules(value.__name__, words))
             with _naming(function, name):
-                digest = self._of(self._counted(name, value, keys_read(steps, name)))
+                digest = self._of(self._read(function, name, value, keys_read(steps, name)))
             yield name, digest
+
+    def _read(self, reader: Any, name: str, value: Any, read: set[Keys]) -> Any:
+        """Return what counts of a variable that a function or a class uses, and note its parts."""
+        if self._secrets is not None and is_of_script(reader):
+            value = self._secrets.hide("__main__", name, value)
+            self.variables.update(parts_read(name, value, read))
+        return self._counted(name, value, read)
 
     def _counted(self, name: str, value: Any, read: set[Keys], outer: Sequence[int] = ()) -> Any:
         """Return what counts of a variable: the value itself, unless that holds settings.
@@ -202,6 +240,12 @@ class CellDigest:
             return value
         self.is_narrowed = True
         return type(value), parts
+
+
+@lru_cache(maxsize=1 << 17)
+def _of_integer(value: int) -> bytes:
+    """Tokenized texts have the same few numbers millions of times."""
+    return blake3(ascii(value).encode()).digest()
 
 
 @contextmanager

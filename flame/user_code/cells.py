@@ -12,7 +12,7 @@ import pickle
 import sys
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import Enum
 from functools import cached_property, lru_cache, reduce
 from importlib import import_module
@@ -29,11 +29,15 @@ from flame.user_code.arrays import LargeArrays, mapped
 from flame.user_code.cell_digests import is_cached_function, is_importable, is_of_script
 from flame.user_code.importing import remember_lines
 from flame.user_code.modules import is_users
-from flame.user_code.script_settings import resolved_config
+from flame.user_code.script_settings import config_from, resolved_config
+from flame.user_code.secrets import Secrets, script_secrets
+from flame.user_code.withheld import SecretsUnpickler
 
 PYTHON = "{}.{}".format(*sys.version_info)
 _NAMESPACE, _TRACKING_ID = 3, -2
 """Their places among the arguments with which cloudpickle makes a class."""
+_STATE = 2
+"""The place of the members of a class, or the variables of a function, in its reduced form."""
 
 
 @dataclass(frozen=True)
@@ -41,12 +45,14 @@ class Cells:
     """pickled: the classes. texts: the cells or the script that define them, by file name.
     python: the version whose bytecode they have.
     arrays: the files that have their large arrays (`arrays`).
+    secrets: what the pickle only refers to. They are never stored.
     """
 
     pickled: bytes
     texts: Mapping[str, str]
     python: str = PYTHON
     arrays: tuple[Path, ...] = ()
+    secrets: Mapping[str, bytes] = field(default_factory=dict, compare=False, repr=False)
 
     @cached_property
     def digest(self) -> str:
@@ -66,7 +72,7 @@ class Cells:
     def of(cls, classes: list[type]) -> "Cells":
         """Copy classes as they are now. Raises ValueError."""
         _check_names(classes)
-        pickler = _ByValue(file := BytesIO())
+        pickler = _ByValue(file := BytesIO(), secrets := script_secrets())
         try:
             pickler.dump((classes, pickler.definitions))  # which is complete when its turn comes
         except (pickle.PicklingError, TypeError, RuntimeError) as error:
@@ -80,7 +86,8 @@ class Cells:
         # Decorators of libraries give their functions the module of the decorated one.
         own_files = (name for name in files if not is_library(Path(name)))
         texts = {name: text for name in own_files if (text := "".join(linecache.getlines(name)))}
-        return cls(file.getvalue(), texts, PYTHON, tuple(pickler.arrays.files))
+        texts = {name: secrets.masked(text) or "" for name, text in texts.items()}
+        return cls(file.getvalue(), texts, PYTHON, tuple(pickler.arrays.files), secrets.held)
 
     @contextmanager
     def unpacked(self) -> Iterator[dict[str, Any]]:
@@ -90,7 +97,8 @@ class Cells:
                 f"its classes were defined in a notebook or a script under Python {self.python},"
                 f" but this is {PYTHON}; use Python {self.python}"
             )
-        classes, definitions = pickle.loads(self.pickled, buffers=[*map(mapped, self.arrays)])
+        buffers = [*map(mapped, self.arrays)]
+        classes, definitions = SecretsUnpickler(self.pickled, self.secrets, buffers).load()
         module, by_name = ModuleType(self.module), dict[str, Any]()
         for number, definition in enumerate(dict.fromkeys([*classes, *definitions])):
             by_name.setdefault(name := definition.__qualname__, definition)
@@ -128,10 +136,18 @@ def find_definition(module: str, name: str) -> Any:
 class _ByValue(cloudpickle.Pickler):  # type: ignore[misc]
     """definitions: the classes and functions of the script that it has met."""
 
-    def __init__(self, file: BytesIO) -> None:
-        self.arrays = LargeArrays()
+    def __init__(self, file: BytesIO, secrets: Secrets) -> None:
+        self.arrays, self._secrets = LargeArrays(), secrets
         super().__init__(file, protocol=5, buffer_callback=self.arrays.stays_in_pickle)
         self.definitions: list[Any] = []
+
+    def persistent_id(self, value: Any) -> Any:
+        return None if type(value) is int else self._secrets.persistent_id(value)
+
+    def _hide_secrets(self, variables: dict[str, Any], prefix: str = "") -> None:
+        for name, value in variables.items():
+            if not name.startswith("__"):
+                variables[name] = self._secrets.hide("__main__", prefix + name, value)
 
     def reducer_override(self, value: Any) -> Any:
         if not isinstance(value, type | FunctionType):
@@ -143,8 +159,13 @@ class _ByValue(cloudpickle.Pickler):  # type: ignore[misc]
         if not is_of_script(value):
             return reduced
         self.definitions.append(value)
-        if isinstance(value, FunctionType):
+        if reduced is NotImplemented:
             return reduced
+        members, slots = reduced[_STATE]
+        if isinstance(value, FunctionType):
+            self._hide_secrets(slots["__globals__"])
+            return reduced
+        self._hide_secrets(members, f"{value.__name__}.")
         make, (*arguments,), *rest = reduced
         arguments[_TRACKING_ID] = None  # or loading it in this process would overwrite the original
         if not issubclass(value, Enum):  # cloudpickle keeps the whole name only of these
@@ -169,7 +190,8 @@ def _code_in_file(file: str, arguments: tuple[Any, ...]) -> CodeType:
 
 
 def _config(plain: Any) -> Any:
-    return import_module("omegaconf").OmegaConf.create(plain, flags={"allow_objects": True})
+    """Stored pickles call this by its name."""
+    return config_from(plain)
 
 
 def _cached_property(function: Callable[[Any], Any], name: str) -> cached_property[Any]:

@@ -19,6 +19,7 @@ from typing import Any
 from weakref import WeakKeyDictionary
 
 from flame.folders import SHIPPED_FILES
+from flame.system.one_call import taken_once
 from flame.user_code.cell_digests import (
     CellDigest,
     NotCopied,
@@ -37,33 +38,40 @@ from flame.user_code.modules import (
     read_modules,
     short_digest,
 )
+from flame.user_code.secrets import script_secrets
+from flame.user_code.value_texts import script_texts
 from flame.user_code.values import ModuleValues, with_values
 
 
 @dataclass(frozen=True)
 class Code:
     """sources: the digest of each plug-in, by its `type`.
-    former_sources: what release 0.4 made of those whose digest it took otherwise.
+    former_sources: what an earlier release made of those whose digest it took otherwise, by that
+        release and their `type`.
     own_seeds: a script's settings `seed` that count as code, as they aren't the condition's.
+    script_values: the texts of the script's variables that its classes read.
     values: those in its modules; None if they are left as they are.
     """
 
     sources: Mapping[str, str] = field(default_factory=dict)
     modules: Modules = field(default_factory=dict)
     cells: Cells | None = None
-    former_sources: Mapping[str, str] = field(default_factory=dict, compare=False)
+    former_sources: Mapping[tuple[str, str], str] = field(default_factory=dict, compare=False)
     own_seeds: Mapping[str, int] = field(default_factory=dict, compare=False)
+    script_values: Mapping[str, str] = field(default_factory=dict, compare=False)
     values: ModuleValues | None = field(default=None, compare=False)
 
     @classmethod
     def joined(cls, parts: Iterable["Code"]) -> "Code":
         """Raises ValueError if they have two versions of something."""
         sources, modules, cells = dict[str, str](), dict[str, Module](), None
-        former_sources, own_seeds = dict[str, str](), dict[str, int]()
+        former_sources, own_seeds = dict[tuple[str, str], str](), dict[str, int]()
+        script_values = dict[str, str]()
         for part in parts:
             sources |= part.sources
             former_sources |= part.former_sources
             own_seeds |= part.own_seeds
+            script_values |= part.script_values
             for name, module in part.modules.items():
                 if modules.setdefault(name, module).digest != module.digest:
                     raise ValueError(
@@ -76,7 +84,7 @@ class Code:
                     " run, or all from the notebook"
                 )
             cells = cells or part.cells
-        return cls(sources, modules, cells, former_sources, own_seeds)
+        return cls(sources, modules, cells, former_sources, own_seeds, script_values)
 
     @property
     def digests(self) -> dict[str, str]:
@@ -194,18 +202,27 @@ def current_code(where: str, kind: type, seed: int | None = None) -> Code:
 
 def _code_of_script(where: str, kind: type, seed: int | None) -> Code:
     """An `args.seed` that is the condition's seed is in the fingerprint already."""
-    found = CellDigest(kind)
+    found = taken_once(kind, lambda: CellDigest(kind, secrets=script_secrets()))
     modules = import_current(sorted(filter(is_users, found.imported)))
     modules |= read_modules(found.imported_later)
     own_seeds = {name: own for name, own in found.seeds.items() if seed not in (None, own)}
-    source = digest_of(modules, found.digest + (f" {own_seeds}" if own_seeds else ""))
+    seeds = f" {own_seeds}" if own_seeds else ""
+
+    def with_secrets(*, whole: bool) -> str:
+        return taken_once((kind, whole), lambda: CellDigest(kind, whole=whole).digest)
+
     former = {}
-    if (home := module_of(where)) not in SCRIPTS:
-        former[where] = digest_of(read_modules([home], home), closure_digest(kind))
-    elif found.is_narrowed:
-        with suppress(NotCopied):
-            former[where] = digest_of(modules, CellDigest(kind, whole=True).digest)
-    return Code({where: source}, modules, None, former, own_seeds)
+    with suppress(NotCopied):
+        if found.is_masked:
+            former["0.8", where] = digest_of(modules, with_secrets(whole=False) + seeds)
+        if (home := module_of(where)) not in SCRIPTS:
+            former["0.4", where] = digest_of(read_modules([home], home), closure_digest(kind))
+        elif found.is_narrowed or found.is_masked:
+            former["0.4", where] = digest_of(modules, with_secrets(whole=True))
+    texts = taken_once(found, lambda: script_texts(found, script_secrets()))
+    return Code(
+        {where: digest_of(modules, found.digest + seeds)}, modules, None, former, own_seeds, texts
+    )
 
 
 def source_now(where: str) -> str:
@@ -233,7 +250,7 @@ def project_code(stored: Code) -> Code | None:
 
 def kept_code(where: str, source: str, kind: type) -> Code | None:
     """Return the code behind a plug-in's digest; None if this process doesn't have it."""
-    code = running_code()
+    code = _COPIED.get(kind) or running_code()  # a checkpoint names the classes of its own copy
     if code.sources.get(where) == source and not is_of_script(kind):
         return code
     return _COPIED.get(kind) or _KEPT.get((where, source))

@@ -28,7 +28,7 @@ import psutil
 from flame.system import first_import
 from flame.system.warning import warn_user
 from flame.user_code.modules import Module, Modules, file_of, read_modules, with_parents
-from flame.user_code.values import Texts, ValuesWarning, named, texts_of
+from flame.user_code.values import Texts, ValuesWarning, changed_names, named, texts_of
 
 TICK_S = 0.02
 """The time of a file may lag behind the clock by this much."""
@@ -188,8 +188,7 @@ def imported_as(modules: Modules) -> Modules:
 
 
 def _warn_of_lost_values(module: Module, before: Texts) -> None:
-    now = texts_of(module)
-    if lost := [f"{module.name}.{name}" for name in before if before[name] != now.get(name)]:
+    if lost := [f"{module.name}.{name}" for name in changed_names(before, texts_of(module))]:
         warn_user(
             f"`{module.file}` was imported again, since it may have been edited, and that has"
             f" changed {named(lost)}; to keep what you set, import flame before `{module.name}`",

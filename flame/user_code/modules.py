@@ -23,6 +23,9 @@ from flame.system.libraries import is_library
 SCRIPTS = ("__main__", "__mp_main__")
 """Names of the module that has the definitions of a script or a notebook."""
 EXAMPLES = "flame.examples."
+_OF_FLAME = [
+    Path(__file__).absolute().parents[2] / name / "__init__.py" for name in ("flame", "parity")
+]
 _DOCUMENTED = (ast.Module, ast.ClassDef, ast.FunctionDef, ast.AsyncFunctionDef)
 
 
@@ -103,12 +106,18 @@ def read_modules(names: Iterable[str], plug_in: str = "") -> dict[str, Module]:
 def is_users(name: str, own_package: str = "") -> bool:
     """Whether a module of that name would be the user's, as one of an editable install is."""
     package = name.partition(".")[0]
-    if package in ("flame", "parity", *SCRIPTS):
-        return name.startswith(EXAMPLES)
-    if package == own_package:
-        return True
+    if package in SCRIPTS:
+        return False
     file, folders = _locate(package)
-    return any(not is_library(place) for place in ([file] if file else folders))
+    if file in _OF_FLAME:
+        return name.startswith(EXAMPLES)
+    places = [file] if file else folders
+    return package == own_package or any(not is_library(place) for place in places)
+
+
+def is_own(definition: object) -> bool:
+    """Whether a class or a function is of the user's script or modules."""
+    return definition.__module__ in SCRIPTS or is_users(definition.__module__ or "builtins")
 
 
 def file_of(name: str) -> Path | None:

@@ -15,15 +15,18 @@ from argparse import Namespace
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import fields, is_dataclass
+from enum import Enum
+from importlib import import_module
 from types import SimpleNamespace
 from typing import Any
 
 from pydantic import BaseModel
 
-from flame.user_code.modules import SCRIPTS, is_users
+from flame.user_code.modules import SCRIPTS, is_own, is_users
 
 Keys = tuple[str, ...]
 """What is read of a variable: `(".model", "[width")` for `cfg.model["width"]`; empty for all."""
+MOST_ENTRIES, DEEPEST_ENTRY = 200, 3
 SEED = "seed"
 TARGET = "_target_"
 """The key by which Hydra names a class or a function."""
@@ -44,6 +47,29 @@ def entries_of(value: Any) -> Mapping[Any, Any] | None:
         return dict(value._asdict())
     plain = resolved_config(value)
     return plain if isinstance(plain, dict) else None
+
+
+def settings_in(value: Any) -> Mapping[Any, Any] | None:
+    """Like `entries_of`, but an object of a user's plain class holds settings too."""
+    entries = entries_of(value)
+    if entries is None and not callable(value) and not isinstance(value, Enum | list | tuple):
+        return vars(value) if hasattr(value, "__dict__") and is_own(type(value)) else None
+    return entries
+
+
+def named_entries(value: Any, depth: int) -> Mapping[str, Any]:
+    """Return the entries of a value that have names of their own, as `args.width` has."""
+    entries = (settings_in(value) if depth < DEEPEST_ENTRY else None) or {}
+    return entries if len(entries) <= MOST_ENTRIES and {*map(type, entries)} == {str} else {}
+
+
+def parts_read(name: str, value: Any, read: set[Keys], depth: int = 0) -> Iterator[tuple[str, Any]]:
+    """Yield a variable by its name, or else those of its entries that may be read."""
+    if entries := named_entries(value, depth):
+        for key, inner in (entries_read(value, read) or {key: {()} for key in entries}).items():
+            yield from parts_read(f"{name}.{key}", entries[key], inner, depth + 1)
+    else:
+        yield name, value
 
 
 def entries_read(value: Any, read: set[Keys]) -> dict[str, set[Keys]] | None:
@@ -77,6 +103,11 @@ def resolved_config(value: Any) -> Any:
     if omegaconf is not None and isinstance(value, omegaconf.Container):
         return _resolved(value, omegaconf)
     return None
+
+
+def config_from(plain: Any) -> Any:
+    """Return dicts and lists as a config of Hydra."""
+    return import_module("omegaconf").OmegaConf.create(plain, flags={"allow_objects": True})
 
 
 def _resolved(node: Any, omegaconf: Any) -> Any:

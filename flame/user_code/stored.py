@@ -2,7 +2,7 @@
 
     code/code.json       the plug-ins with their digests, and where each module was
     code/models.py       the modules, as in the tree of imports
-    code/values.json     the values in the modules, with pickles of the plain ones
+    code/values.json     the values in the modules, with pickles of the small ones
     code/cells.pickle    classes of a notebook or a script; cells.txt shows their text
 
 Large arrays of such classes are outside of the run (`arrays`), and so is a large pickle.
@@ -113,7 +113,9 @@ def _read_cells(folder: Path, entry: dict[str, Any]) -> Cells:
 
 
 def _values_as_json(code: Code) -> bytes:
-    return _VALUES.dump_json(code.values) if code.values and code.values.texts else b""
+    if not (code.values and code.values.texts):
+        return b""
+    return _VALUES.dump_json(code.values, exclude={"secrets", "process"}, exclude_defaults=True)
 
 
 def _read_values(file: Path) -> ModuleValues | None:

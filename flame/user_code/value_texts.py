@@ -1,91 +1,161 @@
-"""Describes a variable of a user's module by texts that are the same in every process.
+"""Describes a user's variable by texts that are the same in every process.
 
-A short value is its own text, and any other a digest. Each entry of settings such as `args` has its
-own. Paths count from the project's folder, so that it can be moved.
-
-Objects are looked into if they hold settings, are of the user's classes, or can be called or
-indexed, as losses and datasets can. Any other, such as a logger, counts only by its type. Of very
-large arrays and collections, evenly spaced items count.
+Each entry of settings such as `args` has its own text. That begins with an outline for readers: a
+short value itself, a hash of a longer one, or the type of an object. Runs of release 0.8 have only
+these outlines, so they must stay as they are. Unless the outline says all, the digest follows.
 """
 
-import os
-import re
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
+from contextlib import suppress
 from enum import Enum
 from functools import partial
 from itertools import islice
 from pathlib import Path, PurePath
 from types import BuiltinFunctionType, FunctionType, ModuleType
-from typing import Any
+from typing import Any, NamedTuple
 
 import numpy as np
 
 from flame.user_code.cell_digests import CellDigest, is_importable, is_of_script
+from flame.user_code.module_digests import (
+    ModuleValueDigest,
+    is_array,
+    is_tool,
+    relative_text,
+    sampled_rows,
+)
 from flame.user_code.modules import is_users, short_digest
-from flame.user_code.script_settings import entries_of
+from flame.user_code.script_settings import named_entries, settings_in
+from flame.user_code.secrets import Secrets, is_named_as_secret
+from flame.user_code.withheld import MissingSecret, Withheld
 
-LONGEST_TEXT, MOST_ENTRIES, DEEPEST = 24, 200, 12
-MOST_SENT, MOST_VISITED, MOST_HASHED = 2_000, 20_000, 1 << 22
-"""Items of a value that travels, that are looked at, and of an array that are hashed."""
-SECRET = re.compile("KEY|TOKEN|SECRET|PASSW")
-"""Values of such environment variables are never written into a run."""
-SECRET_NAME = re.compile("(?i)secret|passw")
-KEY_NAME, SHORTEST_KEY = re.compile("(?i)(key|token)$"), 16
-"""Nor are texts under such names. Shorter keys and tokens are mostly columns, or like `<pad>`."""
+LONGEST_TEXT, DEEPEST = 24, 12
+MOST_SENT, MOST_VISITED = 2_000, 20_000
+"""Items of a value that travels, and of its outline."""
+IGNORED, SECRET, UNKNOWN = "<ignored>", "secret", "unknown"
 _ATOMS = (type(None), bool, int, float, complex, bytes, range, Enum, np.generic, np.dtype)
 _OF_TORCH = ("_modules", "_parameters", "_buffers")
 
 
-def secrets_here() -> list[str]:
-    return [text for name, text in os.environ.items() if SECRET.search(name) and len(text) >= 8]
+class ValueText(NamedTuple):
+    """The parts of a text. rest: what costs no run: SECRET, UNKNOWN, or a digest of its times."""
+
+    outline: str
+    digest: str = ""
+    rest: str = ""
+
+    @classmethod
+    def parse(cls, text: str | None) -> "ValueText":
+        return cls(*(text or "unset").split("\t", 2))
+
+    def __str__(self) -> str:
+        return "\t".join(self).rstrip("\t")
+
+    @property
+    def is_readable(self) -> bool:
+        return not self.outline.startswith(("#", "<"))
+
+    def differs_from(self, other: "ValueText") -> bool:
+        """Whether the two values are known to differ in what counts."""
+        if self._covers(other) or other._covers(self):
+            return False
+        return self.outline != other.outline or len({self.digest, other.digest} - {""}) > 1
+
+    def may_differ_from(self, other: "ValueText") -> bool:
+        """Whether the user should know that parts which cost no run aren't known to be equal."""
+        is_ignored = IGNORED in (self.outline, other.outline)
+        return not is_ignored and (self.rest != other.rest or self.rest in (SECRET, UNKNOWN))
+
+    def _covers(self, other: "ValueText") -> bool:
+        """A key stands for any other. Release 0.8 hashed a value together with its keys."""
+        is_old_hash = other.outline.startswith("#") and not other.digest
+        is_key = self.rest == SECRET and (self.outline == "None" or is_old_hash)
+        return is_key or self.outline == IGNORED
+
+
+def script_texts(found: CellDigest, secrets: Secrets) -> dict[str, str]:
+    """Describe what a script's class reads. These texts only name what its digest has decided."""
+    texts = {}
+    for name, value in [*found.variables.items()]:
+        if secrets.is_listed("__main__", name) or hasattr(type(value), "__get__"):
+            continue
+        if type(value) is Withheld:
+            texts[name] = str(ValueText("None", rest=SECRET))
+        elif isinstance(value, (*_ATOMS, str, PurePath)):
+            texts |= ValueTexts("__main__", name, value, Path.cwd(), secrets).texts
+        elif not isinstance(value, type | ModuleType):
+            with suppress(Exception):  # it has parts that the class doesn't use
+                texts[name] = f"#{found.of_part(value)[:12]}"
+    return texts
 
 
 class ValueTexts:
     """texts: of the variable and its entries, by their names. can_travel: it is plain and small."""
 
-    def __init__(self, name: str, value: Any, project: Path, secrets: list[str]) -> None:
+    def __init__(self, module: str, name: str, value: Any, project: Path, secrets: Secrets) -> None:
         self._project, self._secrets, self._visited = project, secrets, 0
-        self.can_travel = True
+        self._named_secrets: list[str] = []
+        self.can_travel, self._has_objects, self._has_key = True, False, False
         try:
+            secrets.hide(module, name, value)
             self.texts = dict(self._named(name, value, 0))
         except Exception:  # an object of a user or a library may raise anything
-            self.texts = {name: self._by_type(value)}
+            self.can_travel = False
+            self.texts = {name: str(ValueText(self._by_type(value), rest=UNKNOWN))}
+        self.texts |= {each: IGNORED for each in self.texts if secrets.is_listed(module, each)}
         self.can_travel &= self._visited <= MOST_SENT
 
     def _named(self, name: str, value: Any, depth: int) -> Iterator[tuple[str, str]]:
         self._note_secret(name, value)
-        entries = _settings_in(value) if depth < 3 else None
-        if entries and len(entries) <= MOST_ENTRIES and {*map(type, entries)} == {str}:
+        if entries := named_entries(value, depth):
             yield name, self._text([type(value), *entries], depth)
             for key, entry in entries.items():
                 yield from self._named(f"{name}.{key}", entry, depth + 1)
         else:
-            yield name, self._text(value, depth)
+            yield name, str(self._described(value, depth))
+
+    def _described(self, value: Any, depth: int) -> ValueText:
+        self._has_objects = self._has_key = False
+        outline = self._text(value, depth)
+        if isinstance(value, (*_ATOMS, str, PurePath, MissingSecret)) or is_array(value):
+            return ValueText(outline, outline[1:] * outline.startswith("#"), SECRET * self._has_key)
+        try:
+            found = ModuleValueDigest(value, self._project, self._secrets)
+        except Exception:  # such as a library's object that can't be pickled
+            self.can_travel = False
+            return ValueText(outline, rest=UNKNOWN)
+        self.can_travel &= found.can_travel and found.size <= MOST_SENT
+        # Even without times, the rest tells a run of release 0.8 that it hasn't seen the objects.
+        has_rest = self._has_objects or bool(found.fleeting)
+        rest = short_digest(" ".join(sorted(found.fleeting)).encode()) * has_rest
+        return ValueText(outline, found.digest[:12], SECRET if self._has_key else rest)
 
     def _note_secret(self, name: Any, value: Any) -> None:
-        if isinstance(name, str) and isinstance(value, str) and value:
-            is_key = len(value) >= SHORTEST_KEY and KEY_NAME.search(name)
-            if is_key or SECRET_NAME.search(name):
-                self._secrets = [*self._secrets, repr(value)]
+        if is_named_as_secret(name, value):
+            self._named_secrets.append(repr(value))
 
     def _text(self, value: Any, depth: int) -> str:
         self._visited += 1
         if depth > DEEPEST or self._visited > MOST_VISITED:
-            return self._by_type(value)
+            return f"<{type(value).__name__}>"
         text = self._whole_text(value, depth + 1)
         self._visited += len(text) // 1000
-        is_secret = any(secret in text for secret in self._secrets)
-        self.can_travel &= not is_secret
-        return f"#{short_digest(text.encode())}" if is_secret or len(text) > LONGEST_TEXT else text
+        is_shown = len(text) <= LONGEST_TEXT and not (
+            self._secrets.are_in(text) or any(secret in text for secret in self._named_secrets)
+        )
+        return text if is_shown else f"#{short_digest(text.encode())}"
 
     def _whole_text(self, value: Any, depth: int) -> str:
         kind, torch = type(value), sys.modules.get("torch")
         if issubclass(kind, _ATOMS) or (torch and kind in (torch.dtype, torch.device)):
             return repr(value.item() if isinstance(value, np.generic) else value)
-        if issubclass(kind, str | PurePath):
-            return repr(self._relative(str(value)))
-        if issubclass(kind, np.ndarray) or (torch and issubclass(kind, torch.Tensor)):
+        if issubclass(kind, str | PurePath | MissingSecret):
+            text = "" if kind is MissingSecret else relative_text(value, self._project)
+            masked = None if kind is MissingSecret else self._secrets.masked(text)
+            self._has_key |= masked != text
+            return repr(masked)
+        if is_array(value):
             return self._of_array(value)
         if issubclass(kind, type | FunctionType | BuiltinFunctionType | ModuleType):
             return self._of_definition(value, depth)
@@ -104,18 +174,16 @@ class ValueTexts:
         return f"[{', '.join(texts)}]" + f" of {len(items)}" * (step > 1)
 
     def _of_array(self, array: Any) -> str:
-        size = int(np.prod(array.shape))
-        self.can_travel &= size <= MOST_SENT
-        rows = array[:: 1 + size // MOST_HASHED] if array.ndim else array
-        digest = CellDigest(np.asarray(rows) if isinstance(rows, np.ndarray) else rows).digest
+        self.can_travel &= int(np.prod(array.shape)) <= MOST_SENT
+        digest = CellDigest(sampled_rows(array)).digest
         return f"{tuple(array.shape)} {digest}"
 
     def _of_definition(self, value: Any, depth: int) -> str:
         if isinstance(value, ModuleType):
-            return self._by_type(value) + value.__name__
+            return f"<{type(value).__name__}>{value.__name__}"
         self.can_travel &= is_importable(value)
         if is_of_script(value):
-            return CellDigest(value).digest
+            return CellDigest(value, secrets=self._secrets).digest
         if not (isinstance(value, FunctionType) and is_users(value.__module__ or "builtins")):
             return str(value.__name__)
         # Defaults keep the values that other modules had at the time of the import.
@@ -123,27 +191,13 @@ class ValueTexts:
         return self._of_items([name, value.__defaults__, value.__kwdefaults__], depth)
 
     def _by_type(self, value: Any) -> str:
-        self.can_travel = False
+        self._has_objects |= not is_tool(value)
         return f"<{type(value).__name__}>"
-
-    def _relative(self, text: str) -> str:
-        for folder, short in ((self._project, "<project>"), (self._project.parent, "<project>/..")):
-            if f"{text}/".startswith(f"{folder}/"):
-                return short + text.removeprefix(str(folder))
-        return text
-
-
-def _settings_in(value: Any) -> Mapping[Any, Any] | None:
-    entries, kind = entries_of(value), type(value)
-    if entries is None and not callable(value) and not isinstance(value, Enum | list | tuple):
-        is_own = hasattr(value, "__dict__") and (is_of_script(kind) or is_users(kind.__module__))
-        return vars(value) if is_own else None
-    return entries
 
 
 def _parts_of(value: Any) -> Any:
-    """Return what counts of an object; None if only its type does."""
-    if (entries := _settings_in(value)) is not None:
+    """Return what an outline has of an object; None if only its type."""
+    if (entries := settings_in(value)) is not None:
         return dict(entries)
     if isinstance(value, partial):
         return value.func, value.args, value.keywords

@@ -5,31 +5,35 @@ each variable that differs there. Then it compares again, and warns of what stil
 
 What a run changes itself, such as a cache, goes on counting as it was before the run. So does a
 module that only a run has imported. Nothing shows which values a run reads, so all others count,
-unless a module lists their names in `FLAME_IGNORES`.
+unless `FLAME_IGNORES` lists their names.
 """
 
+import os
 import pickle
 import sys
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from argparse import ArgumentParser, Namespace
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import Enum
-from functools import cache
+from functools import cache, partial
 from importlib import import_module
+from io import BytesIO
+from itertools import product
 from types import FunctionType, ModuleType
 from typing import Any
 from weakref import WeakKeyDictionary
 
 from pydantic import ConfigDict, with_config
 
-from flame.errors import ConfigError
 from flame.system.warning import warn_user
 from flame.user_code.cell_digests import BOOKKEEPING, is_of_script
 from flame.user_code.modules import Module, Modules
-from flame.user_code.value_texts import ValueTexts, secrets_here
+from flame.user_code.secrets import Secrets
+from flame.user_code.value_texts import IGNORED, SECRET, ValueText, ValueTexts
+from flame.user_code.withheld import SecretsUnpickler
 
 Texts = dict[str, str]
-IGNORES = "FLAME_IGNORES"
 _ABSENT = object()
 _FILLED = WeakKeyDictionary[ModuleType, dict[str, tuple[str | None, str | None]]]()
 """For each value that runs have changed, its text before and after them; None if it had none."""
@@ -44,10 +48,17 @@ class ValuesWarning(UserWarning):
 @with_config(ConfigDict(ser_json_bytes="hex", val_json_bytes="hex"))
 @dataclass(frozen=True)
 class ModuleValues:
-    """texts: by module, in the order of their imports. pickles: of what can travel."""
+    """texts: by module, in the order of their imports. pickles: of what can travel.
+
+    arguments: the script's command line without its secrets, if a module has parsed that.
+    secrets: what the pickles only refer to. process: the one that had them. Neither is stored.
+    """
 
     texts: Mapping[str, Texts]
     pickles: Mapping[str, Mapping[str, bytes]]
+    arguments: Sequence[str] | None = None
+    secrets: Mapping[str, bytes] = field(default_factory=dict, repr=False)
+    process: int | None = None
 
     @property
     def record(self) -> Texts:
@@ -58,43 +69,56 @@ class ModuleValues:
 
 def values_now(modules: Modules) -> ModuleValues:
     """Return the values of those modules that are imported."""
+    secrets, imported = Secrets(), filter(modules.__contains__, [*sys.modules])
+    variables = {name: [*_described(modules[name], secrets)] for name in imported}
     texts, pickles, first_names = {}, dict[str, dict[str, bytes]](), dict[int, str]()
-    listed = [f"{name}." for module in modules for name in _ignored_by(module)]
-    for name in filter(modules.__contains__, [*sys.modules]):
+    arguments = None
+    for name, its in variables.items():
         found, pickles[name] = Texts(), {}
-        # Warnings put the module before a name, and users copy that.
-        ignored = (*listed, *filter(None, (each.removeprefix(f"{name}.") for each in listed)))
-        for variable, value, described in _described(modules[name]):
+        for variable, value, described in its:
             found |= described.texts
-            if described.can_travel and not f"{variable}.".startswith(ignored):
+            if issubclass(type(value), ArgumentParser | Namespace):
+                arguments = [*secrets.without_secrets(sys.argv[1:])]
+            if described.can_travel:
                 first = first_names.setdefault(id(value), f"{name}.{variable}")
                 with suppress(Exception):  # then it is only compared
-                    pickles[name][variable] = pickle.dumps((first, value))
-        before = _as_before_runs(sys.modules[name], found).items()
-        if counted := {each: text for each, text in before if not f"{each}.".startswith(ignored)}:
+                    hidden = secrets.hide(name, variable, value)
+                    _WithoutSecrets(file := BytesIO(), secrets).dump((first, hidden))
+                    pickles[name][variable] = file.getvalue()
+        if counted := _as_before_runs(sys.modules[name], found):
             texts[name] = counted
-    return ModuleValues(texts, {name: pickles[name] for name in texts})
+    pickles = {name: pickles[name] for name in texts}
+    return ModuleValues(texts, pickles, arguments, secrets.held, os.getpid())
 
 
-def _ignored_by(module: str) -> Iterable[str]:
-    """These names hold for all modules, since one often imports another's variables."""
-    names = getattr(sys.modules.get(module), "__dict__", {}).get(IGNORES, ())
-    if not isinstance(names, list | tuple | set) or not all(type(each) is str for each in names):
-        what = f"`{module}.{IGNORES}` isn't a list of names"
-        raise ConfigError(what, f'write it like `{IGNORES} = ["STARTED", "args.output"]`')
-    return names
+class _WithoutSecrets(pickle.Pickler):
+    def __init__(self, file: BytesIO, secrets: Secrets) -> None:
+        super().__init__(file)
+        self._secrets = secrets
+
+    def persistent_id(self, value: Any) -> Any:
+        return self._secrets.persistent_id(value)
+
+
+def _load(secrets: Mapping[str, bytes], pickled: bytes) -> tuple[Any, bool]:
+    """Return a variable, and whether it has all its secrets."""
+    reader = SecretsUnpickler(pickled, secrets)
+    return reader.load()[1], reader.is_complete
 
 
 @contextmanager
 def with_values(values: ModuleValues, modules: Modules) -> Iterator[None]:
     """Let the modules have these values, and afterwards their own again."""
-    load = cache(pickle.loads)  # two names of one object have one pickle, and stay one object
+    # Two names of one object have one pickle, and stay one object.
+    load = cache(partial(_load, values.secrets))
+    # A launcher's processes inherit its command line, with the secrets in it.
+    stored_arguments = None if values.process else values.arguments
     _SET_HERE.clear()
     with ExitStack() as undo:
         before = dict[str, Texts]()
         # The import of one of a circle may fail until another has been imported.
-        for name in [name for name in values.texts if name in modules] * 2:
-            if name not in before and _can_import(name):
+        for arguments, name in product([stored_arguments, None], values.texts):
+            if name in modules and name not in before and _can_import(name, arguments):
                 before[name] = _set_values(modules[name], values, load, undo)
         if why := why_values_differ():
             warn_user(why, ValuesWarning)
@@ -108,17 +132,35 @@ def _set_values(
 ) -> Texts:
     """Set the variables of a module that differ. Returns the texts that it has then."""
     imported, wanted, texts = sys.modules[module.name], values.texts[module.name], texts_of(module)
-    if not (differing := _differing(wanted, imported, texts)):
+    differing = _differing(wanted, imported, texts)
+    unsure = [] if values.process == os.getpid() else _unsure(wanted, texts)
+    if not (differing or unsure):
         return texts
     for variable, pickled in values.pickles.get(module.name, {}).items():
-        if any(f"{each}.".startswith(f"{variable}.") for each in differing):
-            with suppress(Exception):  # it then still differs
-                former = _swap(imported, variable, load(pickled)[1])
+        if not _has_part(variable, [*differing, *unsure]):
+            continue
+        with suppress(Exception):  # it then still differs
+            value, is_complete = load(pickled)
+            if is_complete or _has_part(variable, differing):
+                former = _swap(imported, variable, value)
                 undo.callback(_swap, imported, variable, former)
     texts = texts_of(module)
     lost = _differing(wanted, imported, texts)
     _SET_HERE.update({f"{module.name}.{each}": each not in lost for each in (*differing, *lost)})
     return texts
+
+
+def _has_part(variable: str, names: Sequence[str]) -> bool:
+    return any(f"{each}.".startswith(f"{variable}.") for each in names)
+
+
+def _unsure(wanted: Texts, now: Texts) -> list[str]:
+    """Name the values that the script may have set without changing what counts of them."""
+    return [
+        name
+        for name, text in wanted.items()
+        if text == IGNORED or ValueText.parse(text).may_differ_from(ValueText.parse(now.get(name)))
+    ]
 
 
 def set_by_script() -> list[str]:
@@ -141,15 +183,21 @@ def named(names: list[str]) -> str:
     return f"`{'`, `'.join(names[:3])}`" + f" and {len(names) - 3} more" * (len(names) > 3)
 
 
+def changed_names(before: Texts, now: Texts) -> list[str]:
+    """Name the values that a module no longer has."""
+    return [name for name, text in before.items() if _lacks(text, now.get(name))]
+
+
 def texts_of(module: Module) -> Texts:
     """Return the texts of a module's values as they are now; none if it isn't imported."""
-    return {name: text for *_, each in _described(module) for name, text in each.texts.items()}
+    described = _described(module, Secrets())
+    return {name: text for *_, each in described for name, text in each.texts.items()}
 
 
-def _described(module: Module) -> Iterator[tuple[str, Any, ValueTexts]]:
-    project, secrets = module.path.parents[module.file.count("/")], secrets_here()
+def _described(module: Module, secrets: Secrets) -> Iterator[tuple[str, Any, ValueTexts]]:
+    project = module.path.parents[module.file.count("/")]
     for name, value in _variables(sys.modules.get(module.name), module.name):
-        yield name, value, ValueTexts(name, value, project, secrets)
+        yield name, value, ValueTexts(module.name, name, value, project, secrets)
 
 
 def _variables(owner: Any, module: str, prefix: str = "") -> Iterator[tuple[str, Any]]:
@@ -171,9 +219,14 @@ def _variables(owner: Any, module: str, prefix: str = "") -> Iterator[tuple[str,
             yield from _variables(value, module, f"{prefix}{name}.")
 
 
-def _can_import(name: str) -> bool:
-    with suppress(Exception, SystemExit):  # the run's own import says why, if it needs the module
-        import_module(name)
+def _can_import(name: str, arguments: Sequence[str] | None) -> bool:
+    own = sys.argv
+    sys.argv = own if arguments is None else [*own[:1], *arguments]
+    try:
+        with suppress(Exception, SystemExit):  # the run's own import says why, if it needs it
+            import_module(name)
+    finally:
+        sys.argv = own
     return name in sys.modules
 
 
@@ -191,8 +244,13 @@ def _swap(owner: Any, variable: str, value: Any) -> Any:
 
 
 def _differing(wanted: Texts, module: ModuleType, now: Texts) -> list[str]:
-    counted = _as_before_runs(module, now)
-    return [name for name, text in wanted.items() if text not in (now.get(name), counted.get(name))]
+    uncounted = changed_names(wanted, _as_before_runs(module, now))
+    return [name for name in changed_names(wanted, now) if name in uncounted]
+
+
+def _lacks(wanted: str, own: str | None) -> bool:
+    one, other = ValueText.parse(wanted), ValueText.parse(own)
+    return one.differs_from(other) or (one.rest == SECRET and other.rest != SECRET)
 
 
 def _as_before_runs(module: ModuleType, now: Texts) -> Texts:

@@ -20,8 +20,11 @@ from flame.config.condition import Condition
 from flame.config.world import World
 from flame.core.compute import Combine, Evaluate, Request, Result, Work
 from flame.errors import ConfigError
+from flame.launch.preflight import preparing
+from flame.launch.reuse.deciding import decide
+from flame.launch.reuse.request import RunRequest
 from flame.launch.run import run
-from flame.launch.sweeping import on_ray, reuse, study, transfer
+from flame.launch.sweeping import on_ray, study, transfer
 from flame.launch.sweeping.crew import Crew, Job
 from flame.launch.sweeping.on_ray import Cluster
 from flame.launch.ui import Ui
@@ -102,7 +105,10 @@ def test_work_that_may_be_cancelled_is_sent_only_when_a_core_is_free(ray: Any) -
 
 def on_cluster(of: Condition, runs: Path, ui: Ui | None = None) -> Any:
     crew = Crew(Cluster("ray", memory=1 << 20), print)
-    job = Job(of, World(), "small", runs, resume=True)
+    decision = decide(RunRequest(of, World(), "small", runs))
+    job = Job(
+        of, World(), "small", runs, decision=decision if decision.action == "resume" else None
+    )
     [(_, end)] = crew.carry_out([job], partial(crew.run, ui=ui or Ui()))
     return end
 
@@ -126,8 +132,10 @@ def test_the_runs_of_a_sweep_come_back_from_the_cluster(
 def test_a_sweep_leaves_out_the_runs_of_a_host_with_other_inputs(
     ray: Any, flame: Any, sections: dict[str, Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    origin_here = reuse.origin_here
-    monkeypatch.setattr(reuse, "origin_here", lambda own: replace(origin_here(own), init="other"))
+    origin_here = preparing.origin_here
+    monkeypatch.setattr(
+        preparing, "origin_here", lambda own: replace(origin_here(own), init="other")
+    )
     monkeypatch.setattr(study, "memory_of_run", lambda machine: 1 << 20)
     sections["sweeps"] = {"it": {"run_set": "small", "only": ["plain"], "grid": {"goal": [1]}}}
     done = flame("sweep", "it", "--executor", "ray")

@@ -15,10 +15,11 @@ from flame.errors import ComparisonWarning
 from flame.figures.arms import ArmSet
 from flame.figures.page import runs_by_name
 from flame.figures.spec import Figs
-from flame.launch.earlier import earlier_runs
 from flame.launch.folder.prune import PruneRules, choose_runs
 from flame.launch.forking import fork_run
-from flame.launch.sweeping.arms import Arm, find
+from flame.launch.reuse.deciding import decide
+from flame.launch.reuse.request import RunRequest
+from flame.launch.sweeping.arms import Arm, RunBatch
 from flame.launch.ui import Ui
 from flame.portal.choices import choices_of
 from flame.portal.history import summarize
@@ -89,13 +90,12 @@ def folder(tmp_path_factory):
 
 
 def kept_by_run(folder, condition, world):
-    return earlier_runs(condition, world, "mine", folder.runs).done.path
+    return decide(RunRequest(condition, world, "mine", folder.runs)).kept
 
 
 def done_in_sweep(folder, condition, world):
     arm = Arm({}, Resolved("mine", condition, {}))
-    find([arm], world, folder.runs)
-    return arm.done.path
+    return decide(RunBatch([arm], world, folder.runs).request_for(arm)).kept
 
 
 def arms_of_table(folder):

@@ -274,7 +274,7 @@ def test_a_run_of_another_precision_is_kept_with_a_warning_but_not_continued():
     short, rounded = flame.run(condition()), flame.World(matmul_precision="high")
     with pytest.warns(match="computed with the matmul precision `highest`, not `high`"):
         assert flame.run(condition(), rounded, resume=True).path == short.path
-    with pytest.warns(match="isn't continued: it was computed with the matmul precision"):
+    with pytest.warns(match="again, because it was computed with the matmul precision"):
         longer = flame.run(condition(rounds=3), rounded, resume=True)
     assert RunDir(longer.path).world.matmul_precision == "high"
 

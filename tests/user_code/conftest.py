@@ -71,6 +71,14 @@ def edit(file, old, new):
     Path(file).write_text(text.replace(old, new))
 
 
+def files_with(*secrets):
+    """Return the files of all runs that have one of these texts, also as hex."""
+    forms = [form for text in secrets for form in (text.encode(), text.encode().hex().encode())]
+    files = [file for file in Path("runs").rglob("*") if file.is_file()]
+    assert files
+    return [file.name for file in files if any(form in file.read_bytes() for form in forms)]
+
+
 def model_of(path):
     return (path / "model.safetensors").read_bytes()
 

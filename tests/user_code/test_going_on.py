@@ -143,7 +143,7 @@ def test_an_interruption_prints_the_command_that_goes_on(project, flame, monkeyp
     ]:
         edit(*change)
         again = flame("run", "mine", "--seeds", "1", "--pool", "0", "--runs", "my runs", "--resume")
-        assert ("is computed again" if why == "other data" else "isn't kept") in said(again)
+        assert "is computed again" in said(again)
         assert why in said(again)
     assert len([*Path("my runs").iterdir()]) == 5
 

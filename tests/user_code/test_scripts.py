@@ -164,7 +164,7 @@ def test_a_seed_counts_as_code_only_if_it_is_not_the_conditions(kernel, reading)
 def test_a_run_whose_digest_had_all_settings_is_still_kept(kernel, monkeypatch):
     main = kernel()(HEAD + "args = {'share': 0.5, 'out': 'a'}" + RATE.format("args['share']"))
     with monkeypatch.context() as release:
-        release.setattr(code, "CellDigest", lambda kind: CellDigest(kind, whole=True))
+        release.setattr(code, "CellDigest", lambda kind, **_: CellDigest(kind, whole=True))
         earlier = flame.run(main.condition(rate=main.Share()))
     now = main.condition(rate=main.Share())
     assert now.rate.source != RunDir(earlier.path).condition.rate.source

@@ -2,6 +2,7 @@
 
 import shutil
 import sys
+from fractions import Fraction
 from importlib import import_module
 from pathlib import Path
 
@@ -9,14 +10,16 @@ import numpy as np
 import pytest
 
 import flame as library
+from flame.analysis.finished import own
 from flame.errors import ConfigError
 from flame.launch.preflight import findings
 from flame.launch.ui import Ui
-from flame.telemetry.origin import origin_of
+from flame.telemetry.origin import Origin, origin_of
 from flame.telemetry.rundir import RunDir
+from flame.telemetry.user_values import other_values, uncompared_values
 from flame.user_code.modules import read_modules
 from flame.user_code.values import ValuesWarning, values_now, with_values
-from tests.user_code.conftest import forget_modules, model_of
+from tests.user_code.conftest import files_with, forget_modules, model_of
 
 OPTIONS = """
 import argparse, dataclasses, logging, os, pathlib
@@ -91,6 +94,8 @@ def study(seeds=(1,), **more):
         ("plain.rate = 3", "plain.rate == 3"),
         ("frozen = Frozen(3)", "frozen.rate == 3"),
         ("ORDER = list", "ORDER is list"),
+        ("NEW = np.poly1d([3, 1])", "NEW(1) == 4"),
+        ("NEW = np.random.default_rng(3)", "NEW.random() == np.random.default_rng(3).random()"),
         ("ROWS = np.ones(3)", "ROWS.sum() == 3"),
     ],
 )
@@ -139,7 +144,7 @@ def test_a_script_hears_of_a_value_that_costs_it_a_run(options, rounds):
 def test_only_the_listed_values_are_ignored(options):
     options.FLAME_IGNORES = ["options.STARTED", "args.layers", "SMALL", "SIZE", "FIR"]
     [first] = study()
-    assert "SMALL" not in RunDir(first).code.values.pickles["options"]
+    assert b"width" not in RunDir(first).code.values.pickles["options"]["SMALL"]
     options.STARTED, options.args.layers, options.SMALL["width"] = 12.5, [2], 3
     assert study() == [first]
     options.FIRST = 2
@@ -148,6 +153,77 @@ def test_only_the_listed_values_are_ignored(options):
     options.FLAME_IGNORES = "STARTED"
     with pytest.raises(ConfigError, match="isn't a list of names"):
         study([2])
+
+
+def test_a_value_that_is_changed_back_has_its_run_and_is_shown(options, flame):
+    [first] = study()
+    options.FIRST = 2
+    with pytest.warns(UserWarning, match="other values"):
+        [second] = study()
+    for options.FIRST, run in (0, first), (2, second), (0, first):
+        assert study() == [run]
+        assert library.open_runs().table().cells() == library.open_runs(run).table().cells()
+        assert [each.path for each in own(Path("runs"), "custom").runs.values()] == [run]
+    for run in (first, second):
+        (run / "launcher.json").unlink()  # this process would keep them alive
+    assert flame("runs", "prune", "--keep", "1", "--yes").exit_code == 0
+    assert [*Path("runs").iterdir()] == [first]
+
+
+def test_what_differs_with_each_start_is_named_and_tools_are_not(options, caplog):
+    starting = """
+import datetime, io, random, threading, uuid, tqdm
+from random import shuffle
+args.started, ID, RNG = datetime.datetime.now(), uuid.uuid4(), np.random.default_rng()
+STEPS, EPOCH, SEEDED = (n for n in range(3)), datetime.date(2020, 1, 1), random.Random(1)
+BAR, FILE, LOCK = tqdm.tqdm(disable=True), io.StringIO(str(ID)), threading.Lock()
+HANDLERS = [logging.StreamHandler(FILE)]
+random.random()
+"""
+    exec(starting, vars(options))
+    first = study()
+    exec(starting, vars(options))
+    assert study() == first
+    named = "`options.args.started`, `options.ID`, `options.RNG`, `options.STEPS`"
+    assert caplog.messages[-1].endswith(f"perhaps changed: `options.TOKEN`, {named}")
+
+
+def test_a_run_of_0_8_is_compared_by_its_outlines(options):
+    options.NOISE, options.NAMES = Fraction(1, 2), ["first of two", "second of two"]
+    now = Origin(values=values_now(read_modules(["options"])).record)
+    stored = {name: text.partition("\t")[0] for name, text in now.values.items()}
+    assert stored["options.NOISE"] == "<Fraction>"
+    then = Origin(values=stored | {"options.TOKEN": "#0123456789ab"})
+    assert other_values(then, now) is None
+    assert uncompared_values(then, now) == ["options.TOKEN", "options.NOISE"]
+    assert "`options.NAMES`" in other_values(Origin(values=stored | {"options.NAMES": "#0"}), now)
+
+
+def test_a_table_names_an_imported_flag_once_and_no_name_that_follows_the_seed(options):
+    import_module("chosen").args = options.args
+    for options.args.attackers, lr in (3, 0.1), (0, 0.2):
+        for seed in (1, 2):
+            options.args.name = f"run1-seed{seed}"
+            study([seed], method={"lr": lr})
+    assert library.open_runs().table().notes == [
+        "the rows have other values of `options.args.attackers` (3 and 0)"
+    ]
+
+
+def test_a_table_says_that_a_misspelt_baseline_is_only_a_label(options):
+    with pytest.warns(UserWarning, match="only a label|no cap"):
+        results = library.experiment("fedvag", seeds=[1], stop={"cycles": 2})
+    assert "`fedvag` is only a label on the default method" in results.table().notes[0]
+
+
+def test_a_module_named_like_one_of_flame_is_the_users(project, monkeypatch):
+    import_module("parity")
+    assert read_modules(["parity"]) == {}
+    monkeypatch.delitem(sys.modules, "parity")
+    Path("parity.py").write_text("STRENGTH = 1")
+    assert [*read_modules(["parity"])] == ["parity"]
+    with pytest.raises(ConfigError, match="hides flame's package"):
+        library.pair(library.Condition(stop={"rounds": 1}))
 
 
 def test_a_table_names_the_values_that_differ_in_a_row_but_not_the_seed(options):
@@ -176,7 +252,7 @@ def test_a_table_names_the_values_that_differ_between_its_columns(options):
         options.FIRST = first
         study(method={"lr": lr})
     [note] = library.open_runs().table(columns="method.lr").notes
-    assert note == "fedavg: its columns have other values of `options.FIRST` (0 and 1)"
+    assert note == "the rows have other values of `options.FIRST` (0 and 1)"
 
 
 def test_a_secret_from_elsewhere_is_known_by_its_name(options):
@@ -186,15 +262,14 @@ def test_a_secret_from_elsewhere_is_known_by_its_name(options):
     values = origin_of(RunDir(run)).values
     assert values["options.args.wandb_key"][0] == values["options.PASSWORD"][0] == "#"
     assert values["options.PAD_TOKEN"] == "'<pad>'"
-    assert {"args", "PASSWORD", "SERVICES"}.isdisjoint(RunDir(run).code.values.pickles["options"])
+    assert files_with("k3y" * 6, "it's mine", "t0ken" * 8) == []
 
 
 def test_a_moved_project_keeps_its_runs_and_they_hold_no_secret(
     options, project, monkeypatch, tmp_path_factory
 ):
     [run] = study()
-    assert origin_of(RunDir(run)).values["options.TOKEN"].startswith("#")
-    assert "TOKEN" not in RunDir(run).code.values.pickles["options"]
+    assert files_with("very secret") == []
     moved = shutil.copytree(project, tmp_path_factory.mktemp("moved") / "project")
     forget_modules(project)
     monkeypatch.chdir(moved)

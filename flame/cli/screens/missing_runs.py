@@ -30,10 +30,17 @@ from flame.figures.arms import ArmSet, Given
 from flame.figures.spec import Arm, Figs
 from flame.folders import data_folder
 from flame.launch.preflight.plan import Plan
+from flame.launch.reuse.deciding import (
+    UNCHECKED,
+    Decision,
+    judge,
+    opening_task,
+    with_uncompared,
+)
+from flame.launch.reuse.request import RunRequest
 from flame.launch.sweeping.arms import Arm as PlannedRun
-from flame.launch.sweeping.reuse import UNCHECKED, check_inputs
+from flame.system.one_call import one_call
 from flame.tasks import Text
-from flame.telemetry.origin import flame_edits
 from flame.telemetry.sweep_mark import is_of_sweep
 
 Tuned = Mapping[str, Mapping[str, Point]]
@@ -60,6 +67,7 @@ class Missing:
         return f"{self.baseline} of `{self.run_set}`, {seeds}, {self.world}"
 
 
+@one_call()
 def make_missing_runs(
     figs: Figs, runs: Path, replaced: Given, *, yes: bool, rerun_outdated: bool = False
 ) -> None:
@@ -132,21 +140,33 @@ def _find_missing(
 ) -> list[Missing]:
     found, stored = [], [_stored(*each, registry, runs) for each in arms]
     if flags.yes or flags.rerun_outdated:  # else figures need no data
-        for note in check_inputs([*chain(*stored)], World()):
-            if UNCHECKED in note:  # making the others again says why
-                say(f"note: {note}")
+        _judge_all([*chain(*stored)], runs, flags)
     for (arm, run_set, baseline), planned in zip(arms, stored, strict=True):
         by_seed = {each.condition.seed: each.done for each in planned if each.done}
         swept = {seed for seed in by_seed if arm.seeds is None and is_of_sweep(by_seed[seed])}
         wanted = arm.seeds or [*dict.fromkeys([*run_set.seeds, *sorted(by_seed.keys() - swept)])]
-        outdated = {seed for seed in by_seed if flags.rerun_outdated and flame_edits(by_seed[seed])}
-        outdated |= {each.condition.seed for each in planned if each.outdated}
+        outdated = {each.condition.seed for each in planned if not each.decision.kept}
         if seeds := tuple(seed for seed in wanted if seed not in by_seed or seed in outdated):
             is_needed = arm.seeds is not None or not by_seed or bool(outdated)
             # Beside its own runs, those of a sweep count only once the run-set has asked for them.
             seeds = tuple(seed for seed in wanted if seed in seeds or seed in swept)
             found.append(Missing(run_set.name, baseline, arm.world, seeds, is_needed))
     return found
+
+
+def _judge_all(stored: Sequence[PlannedRun], runs: Path, flags: MakingFlags) -> None:
+    """Decide whether each run is still kept. Making the others again says why they aren't."""
+    for each in stored:
+        assert each.done is not None
+        request = RunRequest(
+            each.condition, World(), each.resolved.run_set, runs, flags.rerun_outdated
+        )
+        each.decision = judge(each.done, each.decision, request, opening_task)
+    for remark in dict.fromkeys(text for each in stored for text in each.decision.remarks):
+        if UNCHECKED in remark:
+            say(f"note: a run {remark}")
+    if names := [name for each in stored for name in each.decision.uncompared]:
+        say(with_uncompared("runs are kept", names))
 
 
 def _stored(
@@ -157,7 +177,8 @@ def _stored(
     for (name, seed), run in (its.runs if arm.seeds is None else its.runs | its.swept).items():
         if name == baseline:
             condition = its.written[name].model_copy(update={"seed": seed})
-            found.append(PlannedRun({}, Resolved(run_set.name, condition, {}), done=run))
+            resolved, kept = Resolved(run_set.name, condition, {}), Decision.to_use("keep", run)
+            found.append(PlannedRun({}, resolved, done=run, decision=kept))
     return found
 
 

@@ -1,5 +1,6 @@
 """Makes the runs of a command, as a study or as pairs. Shows a study on the terminal."""
 
+from collections import Counter
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from itertools import chain
@@ -24,17 +25,20 @@ from flame.launch.carrying_out import run_at
 from flame.launch.preflight.findings import Findings
 from flame.launch.preflight.plan import Plan
 from flame.launch.preflight.preparing import sharing_trials
-from flame.launch.sweeping.arms import Arm, RunBatch
+from flame.launch.reuse.deciding import UNCHANGED
+from flame.launch.sweeping.arms import Arm, RunBatch, with_uncompared_of
 from flame.launch.sweeping.crew import End
 from flame.launch.sweeping.places import MakeUi
 from flame.launch.sweeping.relay import ProgressRelay
 from flame.launch.sweeping.study import Checked, StudyUi, finish
 from flame.launch.ui import Ui
 from flame.system.long_loops import track
+from flame.system.one_call import one_call
 from flame.system.warning import kind_of
 from flame.telemetry.rundir import GOOD
 
 
+@one_call()
 def make_runs(plans: Sequence[Plan], flags: MakingFlags, out: Console) -> Made:
     """Make the runs of some plans. After a plan whose runs didn't all end well, no other starts.
 
@@ -71,6 +75,9 @@ class StudyScreen(StudyUi):
     def noted(self, text: str) -> None:
         say(f"note: {text}")
 
+    def informed(self, text: str) -> None:
+        say(text)
+
     def signalled(self, text: str) -> None:
         say(text)
 
@@ -98,7 +105,8 @@ class GridScreen(StudyScreen):
         say(f"{text}; repeat the command to continue")
 
     def looked_up(self, batch: RunBatch) -> None:
-        consoles.err().print(f"{len(batch.arms)} {self._what}: {_describe_counts(batch.arms)}")
+        line = f"{len(batch.arms)} {self._what}: {_describe_counts(batch.arms)}"
+        say(with_uncompared_of(line, batch.arms))
 
     def display(self, arm: Arm, *, is_here: bool) -> Ui:
         return _Notes(arm, self.flags.printed)
@@ -119,7 +127,8 @@ class RunsScreen(StudyScreen):
 
     def looked_up(self, batch: RunBatch) -> None:
         if batch.kept:
-            say(f"kept {len(batch.kept)} of {len(batch.arms)} runs, which have ended before")
+            line = f"kept {len(batch.kept)} of {len(batch.arms)} runs, which {UNCHANGED}"
+            say(with_uncompared_of(line, batch.arms))
 
     def relay(self) -> MakeUi:
         return ProgressRelay
@@ -169,12 +178,11 @@ def _describe_end(end: End) -> str:
 
 def _describe_counts(arms: Sequence[Arm]) -> str:
     """Return a summary, such as `8 done, 0 to resume, 2 to start`."""
-    done, free = sum(arm.done is not None for arm in arms), sum(arm.free for arm in arms)
-    begun = sum(arm.free and arm.begun is not None for arm in arms)
-    elsewhere = len(arms) - done - free
+    counts = Counter(arm.decision.action for arm in arms)
+    begun, elsewhere = counts["resume"] + counts["extend"], counts["wait"]
     others = (
         f", {elsewhere} {'is' if elsewhere == 1 else 'are'} being run by another process"
         if elsewhere
         else ""
     )
-    return f"{done} done, {begun} to resume, {free - begun} to start{others}"
+    return f"{counts['keep']} done, {begun} to resume, {counts['compute']} to start{others}"

@@ -2,7 +2,7 @@
 
 Existing runs are found by their fingerprint. A run that has ended isn't repeated, whatever its
 verdict; an interrupted one is resumed. So a sweep can be interrupted at any time. Runs that another
-process is making are skipped.
+process is making are awaited at the end.
 """
 
 import os

@@ -17,12 +17,17 @@ from flame.config.files.sweeps import Point, describe_point
 from flame.config.files.tune import Search, Tune
 from flame.config.layers import Patch
 from flame.config.world import World
-from flame.launch.earlier import earlier_runs
 from flame.launch.preflight.plan import Plan
+from flame.launch.reuse.deciding import (
+    decide,
+)
+from flame.launch.reuse.request import RunRequest
 from flame.launch.sweeping.arms import UnfinishedRuns
 from flame.launch.sweeping.study import tune
+from flame.system.one_call import one_call
 
 
+@one_call()
 def run_tuned(
     registry: Experiments,
     untuned: Plan,
@@ -64,10 +69,11 @@ def _describe_grid(search: Search) -> str:
 def _show_table(plan: Plan, section: Tune) -> None:
     """Print the table of exactly the plan's runs, unless one of them is unfinished."""
     world = plan.worlds[0]
-    done = [earlier_runs(each, world, plan.run_set, plan.runs).done for each in plan.conditions]
+    requests = (RunRequest(each, world, plan.run_set, plan.runs) for each in plan.conditions)
+    done = [decide(request, open_task=None).kept for request in requests]
     if all(done):
         consoles.err().print()
-        results = in_given_order([run.path for run in done if run])
+        results = in_given_order([run for run in done if run])
         metrics = None if section.by == "score" else [main_metric(results._runs), section.by]
         window = 1 if section.target is None else section.window
         print_table(results.table(section.target, metrics, window=window))

@@ -26,7 +26,7 @@ from flame.launch.folder.listing import VERDICTS, run_paths, verdict_of
 from flame.runtime.books.checkpoint import NAME as CHECKPOINT
 from flame.telemetry.experiment import repeat_of
 from flame.telemetry.origin import origin_of
-from flame.telemetry.rundir import CUT_SHORT, RunDir, RunDirError, RunName
+from flame.telemetry.rundir import CUT_SHORT, RunDir, RunDirError, RunName, last_wanted
 
 UNITS = {"s": "seconds", "m": "minutes", "h": "hours", "d": "days", "w": "weeks"}
 AGE = re.compile(r"(\d+)([smhdw])")
@@ -108,7 +108,7 @@ def remove(path: Path) -> str | None:
 
 def _newest(paths: Sequence[Path], keep: int) -> set[Path]:
     repeats = defaultdict[Hashable, list[Path]](list)
-    for path in sorted(paths, reverse=True):
+    for path in sorted(paths, key=last_wanted, reverse=True):
         if (name := RunName.parse(path.name)) is not None:
             repeats[name.run_set, name.world, _experiment(path, name), _state(path)].append(path)
     spared = set[Path]()

@@ -8,7 +8,6 @@ from pathlib import Path
 from flame.config.checks.collapse import collapses
 from flame.config.condition import Condition
 from flame.errors import ConfigError
-from flame.launch.earlier import earlier_runs
 from flame.launch.folder.clean import Trace, clean, traces
 from flame.launch.preflight.checks.absences import long_waits
 from flame.launch.preflight.checks.fairness import unequal_updates, unequal_work
@@ -20,6 +19,10 @@ from flame.launch.preflight.gate import issues, unshared_settings
 from flame.launch.preflight.gpu_lanes import gpu_lanes
 from flame.launch.preflight.issue import Issue
 from flame.launch.preflight.plan import Plan
+from flame.launch.reuse.deciding import (
+    decide,
+)
+from flame.launch.reuse.request import RunRequest
 
 SHAPE = {"baseline", "task", "method", "partition", "trainers", "eval"}
 """Points of a sweep that agree in these fields of a condition share the measured learner."""
@@ -125,15 +128,10 @@ def _next_to_run(plan: Plan, baseline: str) -> tuple[Condition, Path | None]:
     finished = []
     for condition in (each.condition for each in plan.by_baseline[baseline]):
         for world in plan.worlds:
-            done = (
-                plan.resume
-                and earlier_runs(
-                    condition, world, plan.run_set, plan.runs, rerun_outdated=plan.rerun_outdated
-                ).done
-            )
-            if not done:
+            request = RunRequest(condition, world, plan.run_set, plan.runs, plan.rerun_outdated)
+            if not plan.resume or (done := decide(request, open_task=None).kept) is None:
                 return condition, None
-            finished.append((condition, done.path))
+            finished.append((condition, done))
     return finished[0]
 
 

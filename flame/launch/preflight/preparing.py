@@ -34,7 +34,7 @@ from flame.system.heap import USUALLY_KEPT, OlderGarbage, keep_freed_memory
 from flame.tasks.generators import keep_generators
 from flame.tasks.torch_mode import chosen_precision
 from flame.telemetry.flame_code import codes_in_use
-from flame.telemetry.origin import Origin, baseline_digest
+from flame.telemetry.origin import Origin, baseline_digest, origin_of_code
 from flame.user_code.code import running_code
 
 
@@ -182,10 +182,14 @@ def sharing_trials() -> Iterator[SharedTrials]:
 def origin_here(learner: Learner) -> Origin:
     """Return what a run would be computed from, and on what, if it started now."""
     facts = learner.facts
-    host = describe_host(facts.device)
-    contents, modules = learner.task.contents(), running_code().digests
-    origin = Origin(facts.data, contents, facts.model, digest_of(facts.init), [host], modules)
-    return replace(origin, values=values.record) if (values := running_code().values) else origin
+    return replace(
+        origin_of_code(running_code()),
+        data=facts.data,
+        contents=learner.task.contents(),
+        frozen=facts.model,
+        init=digest_of(facts.init),
+        hosts=[describe_host(facts.device)],
+    )
 
 
 def _hosted_here(condition: Condition, world: World) -> list[str] | None:

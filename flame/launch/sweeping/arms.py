@@ -1,9 +1,8 @@
-"""The runs that a study needs, and the stored ones for each, found by fingerprint."""
+"""The runs that a study needs, and what has become of each."""
 
 import re
 from collections.abc import Sequence
-from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from itertools import groupby, product
 from pathlib import Path
 
@@ -11,42 +10,45 @@ from flame.config.condition import Condition
 from flame.config.experiments import Resolved
 from flame.config.files.sweeps import Point, describe_point
 from flame.config.files.tune import SUFFIX, Search
-from flame.config.plug_in_code import run_fps
-from flame.config.stops import Stall
 from flame.config.world import RAY, World
-from flame.errors import ConfigError, TelemetryError
+from flame.errors import ConfigError
 from flame.launch.carrying_out import run_set_of
-from flame.launch.earlier import Earlier, continued_in, with_stop
-from flame.launch.folder.listing import run_paths
+from flame.launch.earlier import continued_in
 from flame.launch.preflight.plan import Plan
+from flame.launch.reuse.deciding import (
+    Decision,
+    with_uncompared,
+)
+from flame.launch.reuse.request import RunRequest
+from flame.launch.reuse.stored import StoredRuns
 from flame.launch.sweeping.crew import KILLED, End, Job
 from flame.telemetry.rundir import CUT_SHORT, GOOD, RunDir
 
-UNSTALLED = ("CONVERGED", "DID_NOT_CONVERGE", "DIVERGED", "STARVED")
-
 
 @dataclass(slots=True)
-class Arm(Earlier):
-    """One run of a study, with its earlier runs of any run-set.
+class Arm:
+    """One run of a study.
 
-    last: verdict of its newest run.
-    outdated: the name of a run that had other data. Neither it nor an older one counts.
+    done: its finished run. last: the verdict of that, or of the last attempt.
     is_reported: it is no point of a grid, but a run of the experiment itself. Then only the runs
         of that run-set count, since tables keep run-sets apart.
     tunes: the experiment whose grid it belongs to.
     draw: that of its world, if it is a replicate.
     end: how the attempt to make it has ended. error: what that has raised in this process.
+    is_unclaimed: no attempt was made, since the run couldn't be claimed.
     """
 
     point: Point
     resolved: Resolved
     last: str | None = None
-    outdated: str = ""
+    done: RunDir | None = None
+    decision: Decision = field(default_factory=Decision)
     is_reported: bool = False
     tunes: str = ""
     draw: int = 0
     end: End = ""
     error: Exception | None = None
+    is_unclaimed: bool = False
 
     @property
     def condition(self) -> Condition:
@@ -56,11 +58,6 @@ class Arm(Earlier):
     def well(self) -> bool:
         """Whether its run ended as it should."""
         return self.last in GOOD
-
-    @property
-    def free(self) -> bool:
-        """Whether it still has to be run."""
-        return self.done is None and not self.going
 
     @property
     def place(self) -> str:
@@ -75,7 +72,9 @@ class Arm(Earlier):
     def crash(self) -> str:
         """The error that has ended the attempt. A kill is none: it depends on the machine."""
         if isinstance(self.end, str):
-            return "" if self.going or self.end.startswith(KILLED) else self.end
+            # A run that has begun once fails to begin again if somebody else has just resumed it.
+            is_of_others = self.is_unclaimed or self.decision.action == "resume"
+            return "" if is_of_others or self.done or self.end.startswith(KILLED) else self.end
         return self.end.reason if self.end.verdict == "CRASH" else ""
 
     def take(self, end: End) -> None:
@@ -85,15 +84,15 @@ class Arm(Earlier):
             self.last = end.verdict
             self.done = None if end.verdict in CUT_SHORT else RunDir(end.path)
 
-    def job(self, world: World, runs: Path) -> Job:
-        """Return what makes its run. That resumes or extends an earlier one, if it can."""
-        run_set = self.resolved.run_set
-        if self.begun is not None and not self.is_reported:
-            world, run_set = continued_in(self.begun.world, world), run_set_of(self.begun)
-        resumes = self.begun is not None or not self.outdated
-        return Job(
-            self.condition, world, run_set, runs, resumes, self.rerun_outdated, not self.is_reported
-        )
+    def follow(self, decision: Decision) -> None:
+        """Keep a decision, with the run that it stands for."""
+        self.decision, self.done, self.last = decision, None, None
+        if decision.run is not None and decision.action in ("keep", "resume"):
+            verdict = (run := StoredRuns.at(decision.run)).verdict
+            self.done, self.last = (
+                run if decision.kept else None,
+                verdict.verdict if verdict else None,
+            )
 
     def __str__(self) -> str:
         return f"{self.place} {self.condition.name} seed {self.condition.seed}".lstrip()
@@ -108,33 +107,10 @@ def trial_arms(search: Search) -> list[Arm]:
     ]
 
 
-def find(arms: Sequence[Arm], world: World, runs: Path) -> None:
-    """Update the earlier runs of the arms from the folder of runs, which is read once."""
-    for each in arms:
-        each.done, each.begun, each.last, each.going = None, None, None, None
-    wanted = {fingerprint: arm for arm in arms for fingerprint in run_fps(arm.condition)}
-    guarded = {fingerprint: arm for arm in arms for fingerprint in _with_stall_guard(arm)}
-    for path in run_paths(runs):
-        with suppress(TelemetryError):
-            run = RunDir(path)
-            arm = wanted.get(run.run_fp)
-            if run.run_fp in guarded and run.verdict and run.verdict.verdict in UNSTALLED:
-                arm = arm or guarded[run.run_fp]
-            if arm is None or path.name <= arm.outdated:
-                continue
-            if arm.is_reported and run_set_of(run) != arm.resolved.run_set:
-                continue
-            arm.add(run, world)
-            if arm.may_use(run, world) and (verdict := (arm.done or run).verdict) is not None:
-                arm.last = verdict.verdict
-
-
-def _with_stall_guard(arm: Arm) -> set[str]:
-    """Return the fingerprints of a trial with the usual guard, as release 0.7 has made it."""
-    if not (arm.tunes and arm.condition.stop.target) or arm.condition.stop.stall:
-        return set()
-    stop = arm.condition.stop.model_copy(update={"stall": Stall()})
-    return run_fps(with_stop(arm.condition, stop))
+def with_uncompared_of(line: str, arms: Sequence[Arm]) -> str:
+    """Complete a line on the kept runs among these arms."""
+    decisions = (arm.decision for arm in arms if arm.decision.kept)
+    return with_uncompared(line, [name for each in decisions for name in each.uncompared])
 
 
 def plans_of(arms: Sequence[Arm], world: World, runs: Path) -> list[Plan]:
@@ -148,7 +124,7 @@ def plans_of(arms: Sequence[Arm], world: World, runs: Path) -> list[Plan]:
 
 
 class UnfinishedRuns(ConfigError):
-    """Some runs of a study have crashed, were stopped, or are another process's."""
+    """Some runs of a study have crashed or were stopped, or a silent job holds them."""
 
 
 @dataclass
@@ -170,8 +146,7 @@ class RunBatch:
     plan: Plan | None = None
 
     def __post_init__(self) -> None:
-        for arm in self.arms:
-            arm.rerun_outdated = self.rerun_outdated
+        self._requests: dict[int, RunRequest] = {}
         asked = self.world = self.asked
         is_on_ray = re.fullmatch(RAY, asked.executor or "") is not None
         is_grid = not any(arm.is_reported for arm in self.arms)
@@ -200,8 +175,8 @@ class RunBatch:
 
     @property
     def waiting(self) -> list[Arm]:
-        """The arms to make. Of an experiment's own, also those that another process has begun."""
-        return [arm for arm in self.arms if arm.free or (arm.is_reported and arm.done is None)]
+        """The arms to make, unless another job does."""
+        return [arm for arm in self.arms if arm.done is None]
 
     @property
     def plans(self) -> list[Plan]:
@@ -216,22 +191,35 @@ class RunBatch:
         worked = {arm.condition.name: arm for arm in self.kept if arm.condition.name in lacking}
         return plans_of([*worked.values(), *self.waiting], self.world, self.runs)
 
-    def job_for(self, arm: Arm) -> Job | None:
-        """Return what makes an arm's run; None if another process has taken it meanwhile."""
+    def request_for(self, arm: Arm) -> RunRequest:
+        request = RunRequest(
+            arm.condition,
+            self.world,
+            arm.resolved.run_set,
+            self.runs,
+            self.rerun_outdated,
+            any_run_set=not arm.is_reported,
+            is_trial=bool(arm.tunes),
+            may_extend=self.cluster is None,
+        )
+        return self._requests.setdefault(id(arm), request)
+
+    def job_for(self, arm: Arm) -> Job:
+        """Return what carries out the decision on an arm."""
+        world, run_set, decision = self.world, arm.resolved.run_set, arm.decision
         if not self.reuses:
-            world = self.world.model_copy(update={"draw": arm.draw} if arm.draw else {})
-            return Job(arm.condition, world, arm.resolved.run_set, self.runs)
-        find([arm], self.world, self.runs)
-        if arm.free:
-            return arm.job(self.world, self.runs)
-        arm.end = "has already been run" if arm.done else "is being run by another process"
-        return None
+            world = world.model_copy(update={"draw": arm.draw} if arm.draw else {})
+        elif decision.run and decision.action == "resume" and not arm.is_reported:
+            begun = StoredRuns.at(decision.run)
+            world, run_set = continued_in(begun.world, world), run_set_of(begun)
+        job = Job(arm.condition, world, run_set, self.runs, for_sweep=not arm.is_reported)
+        return job if decision.action == "compute" else replace(job, decision=decision)
 
     def check_finished(self) -> None:
         """Raise UnfinishedRuns unless each arm has its run."""
         if missing := [arm for arm in self.arms if arm.done is None]:
             arm = missing[0]
-            end = arm.end or ("another process is running it" if arm.going else "it wasn't begun")
+            end = arm.end or "it wasn't begun"
             why = end if isinstance(end, str) else f"{end.verdict}: {end.reason} (`{end.path}`)"
             raise UnfinishedRuns(
                 f"{len(missing)} of {len(self.arms)} runs haven't finished, such as `{arm}`: {why}",

@@ -1,11 +1,13 @@
 """Makes several runs at once. Each is a `Job`, and a thread waits for it at a `Place`."""
 
-from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
 from contextlib import closing
+from contextvars import copy_context
 from dataclasses import dataclass, replace
+from itertools import islice
 from pathlib import Path
+from time import sleep
 from typing import Protocol, TypeVar
 
 from flame.config.condition import Condition
@@ -14,7 +16,8 @@ from flame.errors import ConfigError
 from flame.launch.folder.asking import LOOK_S, StopRequest, keeping_signals
 from flame.launch.folder.signals import on_signals
 from flame.launch.preflight.preparing import with_scripts_precision
-from flame.launch.run import Run, run
+from flame.launch.reuse.deciding import Decision
+from flame.launch.run import Run, launching, reuse, run, start
 from flame.launch.sweeping.relay import Report
 from flame.launch.ui import Ui
 
@@ -26,7 +29,7 @@ KILLED = "its process was killed"
 
 @dataclass(frozen=True, slots=True)
 class Job:
-    """The arguments of `flame.run`."""
+    """The arguments of `flame.run`. decision: to go on with a run that the launcher has claimed."""
 
     condition: Condition
     world: World
@@ -35,6 +38,7 @@ class Job:
     resume: bool = False
     rerun_outdated: bool = False
     for_sweep: bool = False
+    decision: Decision | None = None
 
     def run(self, ui: Ui) -> Run:
         """Make the run for a launcher that acts on the verdict INTERRUPTED itself."""
@@ -43,6 +47,10 @@ class Job:
 
     def run_here(self, ui: Ui | None = None) -> Run:
         """Make the run as a user's program would."""
+        if self.decision is not None:
+            with launching(self.condition, self.world, ui) as launch:
+                reused = reuse(launch, self.decision, for_sweep=self.for_sweep)
+                return reused or start(launch, self.run_set, self.runs, for_sweep=self.for_sweep)
         return run(
             self.condition,
             self.world,
@@ -93,15 +101,26 @@ class Crew:
         self._place, self._say, self._asked = place, say, StopRequest()
         self.may_start = True
 
-    def carry_out(self, items: Iterable[T], make: Callable[[T], End]) -> Iterator[tuple[T, End]]:
-        """Yield each item when its run has ended. make: calls `run` for an item."""
-        waiting, going, at_once = deque(items), dict[Future[End], T](), self._place.at_once
+    def carry_out(
+        self, items: Iterable[T | None], make: Callable[[T], End]
+    ) -> Iterator[tuple[T, End]]:
+        """Yield each item when its run has ended.
+
+        items: each is taken when there is room for it. None means that the next isn't ready yet.
+        make: calls `run` for an item.
+        """
+        waiting, going, at_once = iter(items), dict[Future[End], T](), self._place.at_once
+        has_more = True
         with ThreadPoolExecutor(at_once) as threads, on_signals(self._on_signal):
             try:
-                while going or (waiting and self.may_start):
-                    while waiting and self.may_start and len(going) < at_once:
-                        item = waiting.popleft()
-                        going[threads.submit(make, item)] = item
+                while going or (has_more and self.may_start):
+                    while has_more and self.may_start and len(going) < at_once:
+                        has_more = bool(taken := [*islice(waiting, 1)])
+                        if not taken or (item := taken[0]) is None:
+                            break
+                        going[threads.submit(copy_context().run, make, item)] = item
+                    if has_more and not going:
+                        sleep(LOOK_S)
                     for ended in wait(going, LOOK_S, FIRST_COMPLETED).done:
                         item, error = going.pop(ended), ended.exception()
                         if not isinstance(error, NotBegun):

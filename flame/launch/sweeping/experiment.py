@@ -20,11 +20,13 @@ from flame.config.world import World
 from flame.errors import ComparisonWarning, ConfigError, plain_values
 from flame.launch.preflight.checks.before_run import check_possible
 from flame.launch.results.notebook import count_runs, default_ui
+from flame.launch.reuse.deciding import UNCHANGED
 from flame.launch.sweeping import study
-from flame.launch.sweeping.arms import Arm, RunBatch, trial_arms
+from flame.launch.sweeping.arms import Arm, RunBatch, trial_arms, with_uncompared_of
 from flame.launch.sweeping.places import MakeUi
 from flame.launch.sweeping.relay import Report
 from flame.launch.ui import Ui
+from flame.system.one_call import one_call
 from flame.system.quoting import name_part
 from flame.system.warning import each_kind_once, warn_user
 from flame.tasks.generators import keep_generators
@@ -35,6 +37,7 @@ from flame.tasks.task import TaskWarning
 @keep_generators()
 @with_gradients()
 @each_kind_once()
+@one_call()
 def experiment(
     algorithms: Sequence[Any],
     *,
@@ -49,6 +52,7 @@ def experiment(
     """Run each algorithm with each seed, on all cores, and return the results of just these runs.
 
     Finished runs are kept and interrupted ones resumed, so a second call computes only what is new.
+    Several jobs that make the same call share the runs.
 
     algorithms: each is the name of a baseline, a method or its class, or a dict of settings.
     seeds: those of the reported runs.
@@ -95,8 +99,9 @@ def experiment(
             ui.warned(doubt)
         arms = arms_at([point for point, _ in chosen])
     study.finish([batch := RunBatch(arms, world, folder, rerun_outdated)], ui)
-    if ui.kept:
-        getLogger("flame").warning("flame kept %d of %d runs from `%s`", ui.kept, ui.needed, folder)
+    if kept := sum(arm.decision.action == "keep" for arm in ui.arms):
+        line = f"flame kept {kept} of {len(ui.arms)} runs from `{folder}`, which {UNCHANGED}"
+        ui.informed(with_uncompared_of(line, ui.arms))
     batch.check_finished()
     return in_given_order([arm.done.path for arm in arms if arm.done])
 
@@ -115,10 +120,10 @@ def _check(arms: Sequence[Arm], world: World) -> None:
 
 
 class _ScriptUi(study.StudyUi):
-    """Warns where the command would refuse. kept, needed: counts of runs, with those of tuning."""
+    """Warns where the command would refuse. arms: all runs, with those of tuning."""
 
     def __init__(self) -> None:
-        self.kept = self.needed = 0
+        self.arms: list[Arm] = []
         self._relayed = _Warnings()
 
     def warned(self, text: str) -> None:
@@ -127,9 +132,11 @@ class _ScriptUi(study.StudyUi):
     def noted(self, text: str) -> None:
         warn_user(text, TaskWarning)
 
+    def informed(self, text: str) -> None:
+        getLogger("flame").warning("%s", text)
+
     def looked_up(self, batch: RunBatch) -> None:
-        self.kept += len(batch.kept)
-        self.needed += len(batch.arms)
+        self.arms += batch.arms
 
     def approve(self, checked: study.Checked) -> None:
         for batch, found in checked:

@@ -12,6 +12,7 @@ A run sends at most one copy in 30 s, and spends at most a twentieth of its time
 
 from concurrent.futures import FIRST_COMPLETED, wait
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from itertools import count
 from math import inf
@@ -21,7 +22,6 @@ from typing import Any
 from flame.config.plug_in_code import pickle_with_code
 from flame.errors import ConfigError
 from flame.launch.carrying_out import run_at
-from flame.launch.earlier import earlier_runs
 from flame.launch.sweeping.crew import End, Job, NotBegun, describe_failure
 from flame.launch.sweeping.ray_task import ANSWER_S, STOP, HostFailure, Mailbox, simulate_away
 from flame.launch.sweeping.relay import Report
@@ -67,8 +67,9 @@ class _Task:
 
     def __init__(self, cluster: Cluster, job: Job) -> None:
         self._cluster, self._ray, self._mailbox = cluster, cluster.ray, cluster.mailbox
-        begun = earlier_runs(job.condition, job.world, job.run_set, job.runs).begun
-        self._job, self._home = job, Copy(job.runs, begun.path if begun else None)
+        # The host decides for itself, among the copies that it gets.
+        self._job = replace(job, resume=True, decision=None)
+        self._home = Copy(job.runs, job.decision.run if job.decision else None)
         self._retries, self._is_stopped, self._checked = 0, False, -inf
         self._unfit: list[str] = []
         try:

@@ -1,35 +1,44 @@
 """The one way to get finished runs, for `flame run`, `sweep`, `figs` and `flame.experiment`.
 
-    1. Find the stored runs, and drop those that had other code, values or data (`reuse`).
+    1. Decide on each run, by those that are stored (`flame.launch.reuse`).
     2. Make the pre-flight check, which also says how many runs fit on this machine.
-    3. Make the missing runs: in this process, in several, or on a cluster.
+    3. Make the missing runs: in this process, in several, or on a cluster. Other jobs with the same
+       command take their share (`turns`).
 
 `tune` does that for grids, and records their winners. Nothing here prints or asks: a `StudyUi`
 does. Only pairs are made elsewhere (`flame.launch.pair`).
 """
 
-from collections import defaultdict
-from collections.abc import Generator, Iterable, Iterator, Sequence
+from collections import Counter, defaultdict
+from collections.abc import Callable, Generator, Iterable, Sequence
 from contextlib import closing
 from dataclasses import replace
-from itertools import chain
+from itertools import chain, takewhile
 from pathlib import Path
+from time import sleep
 
 from flame.analysis.choosing import choose
 from flame.config.files.sweeps import Point
 from flame.config.files.tune import Search, overwritten_differences
 from flame.config.world import World
+from flame.launch.folder.asking import LOOK_S
 from flame.launch.preflight.estimates.holding import memory_of_run
 from flame.launch.preflight.findings import Findings, examine
 from flame.launch.preflight.preparing import sharing_trials
-from flame.launch.sweeping.arms import Arm, RunBatch, find, trial_arms
-from flame.launch.sweeping.crew import Crew, End, Place, describe_failure
+from flame.launch.reuse.deciding import (
+    decide,
+    with_uncompared,
+)
+from flame.launch.sweeping.arms import Arm, RunBatch, trial_arms
+from flame.launch.sweeping.crew import Crew, End, Job, Place, describe_failure
 from flame.launch.sweeping.places import MakeUi, Processes, ValuesRefused
 from flame.launch.sweeping.relay import Relay
-from flame.launch.sweeping.reuse import drop_outdated
+from flame.launch.sweeping.turns import ArmTurns
 from flame.launch.ui import Ui
 from flame.runtime.compute.executors import start_fork_server
 from flame.runtime.compute.learner import device_for
+from flame.system.one_call import one_call
+from flame.telemetry.origin import Shown, notes_on_code
 from flame.telemetry.sweep_mark import mark
 from flame.telemetry.winners import Winner, Winners
 
@@ -48,11 +57,14 @@ class StudyUi:
     def noted(self, text: str) -> None:
         """Stored runs don't count, or the runs are made in an unusual way."""
 
+    def informed(self, text: str) -> None:
+        """Runs go on, follow an edit, or are another job's, as the user would expect."""
+
     def signalled(self, text: str) -> None:
         """A signal is ending the runs of other processes."""
 
     def looked_up(self, batch: RunBatch) -> None:
-        """Each arm has its stored runs."""
+        """Each arm has its decision."""
 
     def check(self, batch: RunBatch) -> Findings:
         """Make the pre-flight check."""
@@ -76,17 +88,20 @@ class StudyUi:
         return not [arm for arm in ended if not arm.well]
 
 
+@one_call()
 def finish(batches: Sequence[RunBatch], ui: StudyUi) -> bool:
     """Give each arm its run, or the `end` of the attempt. Returns False if `follow` has."""
     with sharing_trials() as shared:
         for batch in batches:
             if batch.reuses:
-                find(batch.arms, batch.world, batch.runs)
-                for note in drop_outdated(batch.arms, batch.world, batch.runs):
-                    ui.noted(note)
+                _look_up(batch, ui)
             ui.looked_up(batch)
         checked = [(batch, ui.check(batch)) for batch in batches if batch.plans]
         ui.approve(checked)
+        for batch in batches:
+            for arm in batch.arms:
+                if arm.done is not None:
+                    batch.request_for(arm).show_instead_of_others(arm.done.path)
         for batch, found in checked:
             if (place := _place(batch, found, ui)) is not None:
                 shared.close()  # each process opens the task itself
@@ -94,6 +109,21 @@ def finish(batches: Sequence[RunBatch], ui: StudyUi) -> bool:
                 if not ui.follow(batch, ended):
                     return False
     return True
+
+
+def _look_up(batch: RunBatch, ui: StudyUi) -> None:
+    """Decide on each arm, and give each reason once. `looked_up` counts the kept and new runs."""
+    said = Counter[tuple[Callable[[str], None], str]]()
+    for arm in batch.arms:
+        arm.follow(decision := decide(batch.request_for(arm)))
+        if decision.run and not decision.kept:
+            reason = with_uncompared(decision.reason, decision.uncompared)
+            said[ui.noted if decision.is_unexpected else ui.informed, reason] += 1
+        said.update((ui.noted, text) for text in (*decision.doubts, *decision.remarks))
+    for note in notes_on_code([Shown.of(arm.done) for arm in batch.arms if arm.done]):
+        ui.noted(note)
+    for (say, text), count in said.items():
+        say(f"{'one run' if count == 1 else f'each of {count} runs'} {text}")
 
 
 def tune(
@@ -153,54 +183,73 @@ def carry_out(batch: RunBatch, place: Place | None, ui: StudyUi) -> Generator[Ar
     """Make the missing runs, and yield each arm when its run has ended."""
     for run_set in {arm.tunes for arm in batch.arms if arm.tunes}:
         Winners.announce(batch.runs, run_set)
-    for arm in batch.arms:
-        if arm.done is not None and arm.is_reported:
-            mark(arm.done.path, is_of_sweep=False)
     waiting = batch.waiting
-    yield from _here(batch, waiting, ui) if place is None else _elsewhere(batch, place, ui)
-    if batch.cluster is not None:  # each host reads its own copy of the data
-        drop_outdated(made := [arm for arm in waiting if arm.done], batch.world, batch.runs)
-        for arm in (arm for arm in made if arm.done is None):
-            ui.warned(
-                f"`{arm.outdated}` is left out, because its host has other data or weights than"
-                " this one; copy them there, and repeat the sweep"
-            )
+    ended = _here(batch, waiting, ui) if place is None else _elsewhere(batch, place, ui)
+    for arm in batch.kept:
+        _adopt(arm)
+    with closing(ended):
+        yield from map(_adopt, ended)
+    for arm in waiting if batch.cluster else ():  # each host reads its own copy of the data
+        if (made := arm.done) is not None:
+            arm.follow(decide(batch.request_for(arm)))
+            if arm.done is None:
+                ui.warned(
+                    f"`{made.label}` is left out, because its host has other data or weights than"
+                    " this one; copy them there, and repeat the sweep"
+                )
 
 
-def _here(batch: RunBatch, arms: Sequence[Arm], ui: StudyUi) -> Iterator[Arm]:
-    for arm in arms:
-        if (job := batch.job_for(arm)) is not None:
-            try:
-                with closing(ui.display(arm, is_here=True)) as shown:
-                    arm.take(job.run(shown) if ui.keeps_signals else job.run_here(shown))
-            except Warning:  # the user's filters have made it an error
-                raise
-            except Exception as error:  # the other runs go on
-                arm.end, arm.error = describe_failure(error), error
-        yield arm
-        if arm.is_interrupted and ui.keeps_signals:
-            return
+def _adopt(arm: Arm) -> Arm:
+    """A run that a sweep has made becomes the experiment's own when that asks for it."""
+    if arm.done is not None and arm.is_reported:
+        mark(arm.done.path, is_of_sweep=False)
+    return arm
 
 
-def _elsewhere(batch: RunBatch, place: Place, ui: StudyUi) -> Iterator[Arm]:
+def _here(batch: RunBatch, arms: Sequence[Arm], ui: StudyUi) -> Generator[Arm, None, None]:
+    with closing(ArmTurns(batch, arms, ui.informed)) as turns:
+        for arm in turns:
+            if arm is None:
+                sleep(LOOK_S)
+                continue
+            if not arm.end:
+                _make_here(batch.job_for(arm), arm, ui)
+            turns.release(arm)
+            yield arm
+            if arm.is_interrupted and ui.keeps_signals:
+                return
+
+
+def _make_here(job: Job, arm: Arm, ui: StudyUi) -> None:
+    try:
+        with closing(ui.display(arm, is_here=True)) as shown:
+            arm.take(job.run(shown) if ui.keeps_signals else job.run_here(shown))
+    except Warning:  # the user's filters have made it an error
+        raise
+    except Exception as error:  # the other runs go on
+        arm.end, arm.error = describe_failure(error), error
+
+
+def _elsewhere(batch: RunBatch, place: Place, ui: StudyUi) -> Generator[Arm, None, None]:
     def make(arm: Arm) -> End:
-        if refusals:
-            return refusals[0]
-        if (job := batch.job_for(arm)) is None:
+        if arm.end:
             return arm.end
+        job = batch.job_for(arm)
         if "pool" not in job.world.model_fields_set:  # flame's own processes may fork
             job = replace(job, world=job.world.model_copy(update={"pool": "auto"}))
         return crew.run(job, ui.display(arm, is_here=False))
 
     crew, waiting, refusals = Crew(place, ui.signalled), batch.waiting, list[str]()
-    for arm, end in crew.carry_out(waiting, make):
-        if isinstance(end, ValuesRefused):
-            refusals.append(end)
-            continue
-        arm.take(end)
-        if arm.is_interrupted and ui.keeps_signals and not batch.is_sweep:
-            crew.may_start = False
-        yield arm
+    with closing(ArmTurns(batch, waiting, ui.informed)) as turns:
+        for arm, end in crew.carry_out(takewhile(lambda _: not refusals, turns), make):
+            turns.release(arm)
+            if isinstance(end, ValuesRefused):
+                refusals.append(end)
+                continue
+            arm.take(end)
+            if arm.is_interrupted and ui.keeps_signals and not batch.is_sweep:
+                crew.may_start = False
+            yield arm
     if not ui.keeps_signals:
         crew.pass_signals_on()
     if refusals and crew.may_start:

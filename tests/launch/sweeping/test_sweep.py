@@ -20,6 +20,7 @@ from flame.config.experiments import Experiments, load
 from flame.config.layers import read_yaml
 from flame.config.world import World
 from flame.launch.folder.clean import trace
+from flame.launch.folder.lease import Lease
 from flame.launch.run import make_directory
 from flame.launch.sweeping.arms import Arm, RunBatch
 from flame.launch.sweeping.crew import Crew, End, Job
@@ -225,37 +226,42 @@ def test_a_killed_simulation_does_not_stop_the_others(
     assert ends[4].verdict == "COMPLETED"
 
 
+def held_until_awaited(run, said, monkeypatch):
+    """Hold a run as another job would, and end it when this one says that it waits."""
+    lease = Lease(run)
+
+    def say(line):
+        said.append(line)
+        if line.startswith("waiting for"):
+            (run / "verdict.json").write_bytes(orjson.dumps({"verdict": "COMPLETED", "reason": ""}))
+            lease.release()
+
+    monkeypatch.setattr(screen, "say", say)
+
+
 @pytest.mark.slow
-def test_runs_of_another_sweep_are_not_repeated(
-    registry: Callable[[int], Path], tmp_path: Path
-) -> None:
+def test_runs_of_another_sweep_are_not_repeated(registry, tmp_path, said, monkeypatch):
     file, runs = registry(4), tmp_path / "runs"
-    theirs = make_directory(
-        runs, "small", load(file).swept("steps")[0][1].condition, World(kind="sim")
-    )
+    theirs = make_directory(runs, "small", load(file).swept("steps")[0][1].condition, World())
+    held_until_awaited(theirs, said, monkeypatch)
     done = CliRunner().invoke(app, line(file, runs)[3:])
-    assert (
-        "4 simulations: 0 done, 0 to resume, 3 to start, 1 is being run by another process"
-        in done.output
-    )
-    assert (done.exit_code, verdicts(runs)) == (1, [None] + ["COMPLETED"] * 3)
-    (theirs / "verdict.json").write_bytes(orjson.dumps({"verdict": "COMPLETED", "reason": ""}))
-    assert CliRunner().invoke(app, line(file, runs)[3:]).exit_code == 0
+    counts = "4 simulations: 0 done, 0 to resume, 3 to start, 1 is being run by another process"
+    assert counts in said
+    assert (done.exit_code, verdicts(runs)) == (0, ["COMPLETED"] * 4)
 
 
 def test_runs_that_another_sweep_starts_meanwhile_are_not_repeated(
-    registry: Callable[[int], Path], tmp_path: Path, said: list[str]
-) -> None:
+    registry, tmp_path, said, monkeypatch
+):
     arms = [Arm(point, each) for point, each in load(registry(4)).swept("listed")]
     place = Endless()
-    ended, _ = (make_directory(tmp_path, "small", arm.condition, World(kind="sim")) for arm in arms)
+    ended, going = (make_directory(tmp_path, "small", arm.condition, World()) for arm in arms)
     (ended / "verdict.json").write_bytes(orjson.dumps({"verdict": "COMPLETED", "reason": ""}))
+    held_until_awaited(going, said, monkeypatch)
     make_arms(arms, tmp_path, place)
-    assert place.calls == []
-    assert sorted(row.partition("seed 1: ")[2] for row in said) == [
-        "has already been run",
-        "is being run by another process",
-    ]
+    assert (place.calls, [arm.done.path for arm in arms]) == ([], [ended, going])
+    assert sum(row.endswith("seed 1: was made by another job") for row in said) == 2
+    assert sum(f"is being made by process {os.getpid()} on" in row for row in said) == 1
 
 
 def test_a_dry_run_starts_nothing(registry: Callable[[int], Path], tmp_path: Path) -> None:

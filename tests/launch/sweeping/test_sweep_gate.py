@@ -19,8 +19,9 @@ from flame.launch.preflight.estimates import holding, measure
 from flame.launch.preflight.estimates.holding import BOOKS_BYTES, room_for_runs
 from flame.launch.preflight.estimates.measure import LearnerFacts, Machine
 from flame.launch.preflight.plan import Plan
+from flame.launch.reuse.deciding import decide
 from flame.launch.run import run
-from flame.launch.sweeping.arms import Arm, find, plans_of
+from flame.launch.sweeping.arms import Arm, RunBatch, plans_of
 from flame.launch.ui import Ui
 from flame.telemetry.checksums import forget_checksums
 from flame.telemetry.rundir import RunDir
@@ -192,7 +193,8 @@ def test_a_run_with_an_unusable_checkpoint_is_rebuilt_and_goes_on(tmp_path: Path
     forget_checksums(cut)
     (cut / "verdict.json").write_bytes(orjson.dumps({"verdict": "INTERRUPTED", "reason": "SIGINT"}))
     (cut / "checkpoint").write_bytes(pickle.dumps("another"))
-    find([arm := Arm({}, Resolved("another", condition, {}))], World(), tmp_path)
-    assert arm.job(World(), tmp_path).run(Ui()).path == cut
+    batch = RunBatch([arm := Arm({}, Resolved("another", condition, {}))], World(), tmp_path)
+    arm.follow(decide(batch.request_for(arm)))
+    assert batch.job_for(arm).run(Ui()).path == cut
     verdicts = [RunDir(path).verdict for path in sorted(tmp_path.iterdir())]
     assert [verdict.verdict for verdict in verdicts if verdict] == ["COMPLETED"]

@@ -12,8 +12,9 @@ from flame.launch.preflight import gpu_lanes
 from flame.launch.preflight.estimates.duration import runs_at_once
 from flame.launch.preflight.estimates.measure import LearnerFacts, Machine
 from flame.launch.preflight.plan import Plan
+from flame.launch.reuse.deciding import decide
 from flame.launch.run import make_directory
-from flame.launch.sweeping.arms import Arm, find
+from flame.launch.sweeping.arms import Arm, RunBatch
 from flame.runtime.compute import cluster
 from flame.telemetry.origin import host_differences
 from flame.telemetry.rundir import RunDir
@@ -99,7 +100,7 @@ def test_a_run_counts_only_if_its_world_gives_the_same(is_free, stored, asked, c
     arm = Arm({}, Resolved("it", freed(exact) if is_free else exact, {}))
     run = make_directory(tmp_path, "other", arm.condition, World(**stored))
     (run / "verdict.json").write_text('{"verdict": "COMPLETED", "reason": ""}')
-    find([arm], World(**asked), tmp_path)
+    arm.follow(decide(RunBatch([arm], World(**asked), tmp_path).request_for(arm), open_task=None))
     assert arm.well == counts
 
 

@@ -1,0 +1,215 @@
+"""The one decision on a requested run: keep, resume, extend, wait or compute.
+
+A stored run counts if it has the fingerprint of the request, can serve in its world
+(`flame.telemetry.experiment`), and was computed from today's values, data and frozen weights
+(`flame.telemetry.origin`). One that other code of flame made counts with a note, unless the user
+has asked to make such runs again.
+"""
+
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import AbstractContextManager, contextmanager, suppress
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Literal
+
+from flame.errors import ConfigError, TelemetryError
+from flame.launch.earlier import corrected_since, other_precision
+from flame.launch.folder.clean import trace
+from flame.launch.folder.lease import Holder, holder, is_silent
+from flame.launch.preflight.preparing import PreparedRun, prepare, with_scripts_precision
+from flame.launch.reuse.request import RunRequest
+from flame.runtime.books.checkpoint import NAME as CHECKPOINT
+from flame.system.one_call import one_call, taken_once
+from flame.telemetry.experiment import is_finished
+from flame.telemetry.origin import (
+    OTHER_CODE,
+    Differences,
+    compare,
+    draws_of,
+    edited_modules,
+    flame_edits,
+    not_recorded,
+    origin_of,
+    python_of,
+)
+from flame.telemetry.rundir import RunDir
+from flame.telemetry.user_values import other_values, uncompared_values
+from flame.user_code.cells import PYTHON
+from flame.user_code.secrets import IGNORES
+
+Action = Literal["keep", "resume", "extend", "wait", "compute"]
+OpenTask = Callable[[RunRequest], AbstractContextManager[PreparedRun]]
+UNCHECKED = "counts, but its data can't be checked"
+UNCHANGED = "ended with the same settings, code and data"
+REASONS: dict[Action, str] = {
+    "keep": f"is kept, because it {UNCHANGED}",
+    "resume": "is resumed, because it was cut short",
+    "extend": "is extended, because it has only stopped sooner",
+}
+
+
+@dataclass(frozen=True)
+class Decision:
+    """What to do. `reason`, `doubts` and `remarks` are sentences without their subject, a run.
+
+    run: the stored run that they are about; None if there is none.
+    is_unexpected: the user may not have meant the change that costs a run.
+    doubts: why a new run may have other results. remarks: what changes at most the last bits.
+    uncompared: the user's variables that may have changed, but cost no run.
+    holder: whom to wait for.
+    """
+
+    action: Action = "compute"
+    reason: str = "is computed, because no stored run has its settings"
+    run: Path | None = None
+    is_unexpected: bool = False
+    doubts: Sequence[str] = ()
+    remarks: Sequence[str] = ()
+    uncompared: Sequence[str] = ()
+    holder: Holder | None = None
+
+    @classmethod
+    def to_use(cls, action: Action, run: RunDir) -> "Decision":
+        return cls(action, REASONS[action], run.path)
+
+    @classmethod
+    def to_wait(cls, folder: Path, holder: Holder) -> "Decision":
+        return cls("wait", f"is being made by {holder}", folder, holder=holder)
+
+    @classmethod
+    def to_replace(cls, run: RunDir, why: str, *, is_unexpected: bool = False) -> "Decision":
+        return cls("compute", f"is computed again, because it {why}", run.path, is_unexpected)
+
+    @property
+    def kept(self) -> Path | None:
+        return self.run if self.action == "keep" else None
+
+
+def with_uncompared(line: str, names: Sequence[str]) -> str:
+    """Add the variables that a decision hasn't rested on to a line on reused runs."""
+    if not names:
+        return line
+    return f"{line}; not compared, and perhaps changed: `{'`, `'.join(dict.fromkeys(names))}`"
+
+
+@contextmanager
+def opening_task(request: RunRequest) -> Iterator[PreparedRun]:
+    with prepare(request.condition, request.world) as prepared:
+        yield prepared
+        prepared.leave_open()
+
+
+@one_call()
+def decide(request: RunRequest, open_task: OpenTask | None = opening_task) -> Decision:
+    """Consider all stored runs. open_task: loads the data if that is needed; None trusts them."""
+    refused: list[Decision] = []
+    for run, offer in _offers(request):
+        with suppress(TelemetryError):  # a damaged run spares nothing
+            # That inputs have changed is known by now, and this run can't show which it had.
+            if refused and request.origin.values and origin_of(run).values is None and run.ended:
+                continue
+            if (decision := judge(run, offer, request, open_task)).action != "compute":
+                return decision
+            refused.append(decision)
+    return refused[0] if refused else _without_equal_code(request)
+
+
+def _offers(request: RunRequest) -> Iterator[tuple[RunDir, Decision]]:
+    """Yield each stored run with what it is good for if it has today's inputs, the best first."""
+    offers = []
+    for run in request.equal_runs():
+        with suppress(TelemetryError):
+            offers.append((run, _offer(run)))
+
+    def rank(offered: tuple[RunDir, Decision]) -> tuple[int, int]:
+        run, offer = offered
+        unsure = []
+        with suppress(TelemetryError):
+            unsure = uncompared_values(origin_of(run), request.origin)
+        return ("keep", "wait", "resume", "compute").index(offer.action), len(unsure)
+
+    yield from sorted(offers, key=rank) if len(offers) > 1 else offers
+    for run in request.shorter_runs():
+        yield run, Decision.to_use("extend", run)
+
+
+def _offer(run: RunDir) -> Decision:
+    # The lease is looked at first, since its holder still writes after the verdict.
+    held = holder(run.path) if run.ended else trace(run.path).holder
+    if is_finished(run) and (held is None or is_silent(run.path, held)):
+        return Decision.to_use("keep", run)
+    if held is not None:
+        return Decision.to_wait(run.path, held)
+    if (run.path / CHECKPOINT).exists():
+        return Decision.to_use("resume", run)
+    return Decision.to_replace(run, "was cut short without a checkpoint")
+
+
+def judge(
+    run: RunDir, offer: Decision, request: RunRequest, open_task: OpenTask | None
+) -> Decision:
+    """Return the offer with what the user should know, or else why the run doesn't count."""
+    before = origin_of(run)
+    if values := other_values(before, request.origin):
+        remedy = f"if no run reads them, list them in `{IGNORES}`"
+        python = f" and {_other_python(run)}" * (python_of(run) != PYTHON)
+        return Decision.to_replace(run, f"had {values}{python}; {remedy}", is_unexpected=True)
+    if offer.action in ("wait", "compute"):
+        return offer
+    if request.rerun_outdated and flame_edits(run):
+        return Decision.to_replace(run, f"was {OTHER_CODE}")
+    precision = other_precision(run, with_scripts_precision(request.world))
+    if precision and offer.action != "keep":
+        return Decision.to_replace(run, precision, is_unexpected=True)
+    found = _other_inputs(run, request, open_task) if open_task else Differences()
+    if found.inputs:
+        return Decision.to_replace(run, f"had {' and '.join(found.inputs)}", is_unexpected=True)
+    return replace(
+        offer,
+        doubts=[*filter(None, [corrected_since(run, request.condition), precision])],
+        remarks=found.remarks if offer.action == "keep" else (),  # a run that goes on says them
+        uncompared=uncompared_values(before, request.origin),
+    )
+
+
+def _other_inputs(run: RunDir, request: RunRequest, open_task: OpenTask) -> Differences:
+    """Compare data, weights and hosts. The data are loaded once for all runs that share them."""
+    before = origin_of(run)
+
+    def compared() -> Differences:
+        try:
+            with open_task(request) as prepared:
+                found = compare(before, prepared.origin, had_data=prepared.learner.task.had_data)
+        except (ConfigError, TelemetryError) as error:
+            return Differences(remarks=[f"{UNCHECKED}: {getattr(error, 'what', error)}"])
+        hosts = "; ".join(found.remarks)
+        return replace(
+            found, remarks=[f"was computed on another kind of host ({hosts})"] * bool(hosts)
+        )
+
+    had = before.data, before.contents, before.frozen, before.init, before.hosts, before.modules
+    has = draws_of(request.condition), request.code.sources, request.world.device
+    found = taken_once(repr((had, has)), compared)
+    if (missing := not_recorded(run, before)) is None:
+        return found
+    remark = f"is of an earlier release, which didn't record {missing}"
+    return replace(found, remarks=[*found.remarks, remark])
+
+
+def _without_equal_code(request: RunRequest) -> Decision:
+    """Say what has given the same settings another fingerprint, if a stored run has them."""
+    for run in request.runs_of_any_code() if request.code.sources else ():
+        with suppress(TelemetryError):
+            before = origin_of(run)
+            if files := edited_modules(before, request.origin):
+                return Decision.to_replace(run, f"had other code in {files}")
+            if request.code.cells and python_of(run) != PYTHON:
+                return Decision.to_replace(run, _other_python(run))
+            if request.code.cells and run.code and run.code.sources != request.code.sources:
+                values = other_values(before, request.origin, of_script=True)
+                return Decision.to_replace(run, f"had {values or 'other code in the script'}")
+    return Decision()
+
+
+def _other_python(run: RunDir) -> str:
+    return f"was made under Python {python_of(run)}, whose bytecode isn't that of Python {PYTHON}"

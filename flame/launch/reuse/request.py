@@ -1,0 +1,108 @@
+"""A run that somebody asks for, and the stored runs that have its settings."""
+
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import cached_property
+from pathlib import Path
+
+from flame.config.condition import Condition
+from flame.config.plug_in_code import code_with_values, run_fps
+from flame.config.stops import Stall, StopRules
+from flame.config.world import World
+from flame.errors import TelemetryError
+from flame.launch.earlier import EXTENDABLE, stops_later, with_stop
+from flame.launch.reuse.stored import StoredRun, StoredRuns
+from flame.system.one_call import taken_once
+from flame.system.quoting import name_part
+from flame.telemetry.experiment import can_serve
+from flame.telemetry.origin import Origin, origin_of_code, settings_without_code
+from flame.user_code.code import Code
+
+UNSTALLED = ("CONVERGED", "DID_NOT_CONVERGE", "DIVERGED", "STARVED")
+
+
+@dataclass(frozen=True)
+class RunRequest:
+    """The user's code and values are taken when they are first needed.
+
+    rerun_outdated: no run counts that other code of flame made.
+    any_run_set: runs of other run-sets count too, as they do for a point of a grid.
+    is_trial: it is such a point of a tuning.
+    may_extend: it will be made where the shorter runs are.
+    """
+
+    condition: Condition
+    world: World
+    run_set: str
+    runs: Path
+    rerun_outdated: bool = False
+    any_run_set: bool = False
+    is_trial: bool = False
+    may_extend: bool = True
+
+    @cached_property
+    def code(self) -> Code:
+        return code_with_values(self.condition)
+
+    @cached_property
+    def origin(self) -> Origin:
+        """What is known of a new run's origin without loading its data."""
+        return origin_of_code(self.code)
+
+    @cached_property
+    def fingerprints(self) -> list[str]:
+        return run_fps(self.condition, self.code)
+
+    def equal_runs(self) -> list[StoredRun]:
+        """Return the runs with its settings and its code, the last wanted one first."""
+        return self._runs_that(
+            lambda run: run.run_fp in self.fingerprints or self._is_guarded(run), self.any_run_set
+        )
+
+    def shorter_runs(self) -> list[StoredRun]:
+        """Return the runs that only stopped sooner, the longest one first."""
+        found = self._runs_that(self._is_shorter) if self.may_extend else []
+        return sorted(found, key=lambda run: -run.verdict.cycles if run.verdict else 0)
+
+    def runs_of_any_code(self) -> list[StoredRun]:
+        """Return the runs with its settings, the last wanted one first."""
+        settings = settings_without_code(self.condition)
+        return self._runs_that(lambda run: run.settings == settings)
+
+    def show_instead_of_others(self, path: Path) -> None:
+        """Let tables and figures show this run, although others of its settings may be newer."""
+        others = [*self.equal_runs()[:1], *self.runs_of_any_code()[:1]]
+        if any(other.path != path for other in others):
+            StoredRuns.at(path).note_wanted()
+
+    def _runs_that(
+        self, fits: Callable[[StoredRun], bool], any_run_set: bool = False
+    ) -> list[StoredRun]:
+        found, own = [], name_part(self.run_set).replace("_", "-")
+        for run in StoredRuns.of(self.runs).named_like(self.condition):
+            with suppress(TelemetryError):
+                if (any_run_set or run.run_set == own) and fits(run) and can_serve(run, self.world):
+                    found.append(run)
+        return sorted(found, key=lambda run: run.last_wanted, reverse=True)
+
+    def _is_shorter(self, run: StoredRun) -> bool:
+        stop = run.condition.stop
+        if not (stops_later(stop, self.condition.stop) and self._fits_with(stop, run)):
+            return False
+        verdict = run.verdict
+        return verdict is not None and verdict.verdict in EXTENDABLE and verdict.cycles > 0
+
+    def _is_guarded(self, run: StoredRun) -> bool:
+        """Release 0.7 gave trials the usual guard against stalls, which mostly hasn't acted."""
+        stop = self.condition.stop
+        if not (self.is_trial and stop.target and not stop.stall and run.condition.stop.stall):
+            return False
+        fits = self._fits_with(stop.model_copy(update={"stall": Stall()}), run)
+        return fits and run.verdict is not None and run.verdict.verdict in UNSTALLED
+
+    def _fits_with(self, stop: StopRules, run: StoredRun) -> bool:
+        key = self.fingerprints[0], stop.model_dump_json()
+        return run.run_fp in taken_once(
+            key, lambda: run_fps(with_stop(self.condition, stop), self.code)
+        )

@@ -1,0 +1,134 @@
+"""Names the user's values in which runs differ. A variable that modules import counts once."""
+
+import re
+from collections import defaultdict
+from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
+from itertools import chain, zip_longest
+from typing import NamedTuple, Protocol
+
+from flame.user_code.value_texts import IGNORED, SECRET, ValueText
+
+MOST_NAMED, MOST_TEXTS = 8, 4
+TextsByName = dict[str, list[ValueText]]
+
+
+class HasValues(Protocol):
+    """The parts of an `Origin` that are compared here."""
+
+    @property
+    def values(self) -> Mapping[str, str] | None: ...
+    @property
+    def script_values(self) -> Mapping[str, str]: ...
+
+
+class ValuesInRow(NamedTuple):
+    """A run of a table. row: equal for the seeds of one condition."""
+
+    row: str
+    seed: int
+    origin: HasValues
+
+
+def other_values(
+    one: HasValues, other: HasValues, seeds: Sequence[int] = (), *, of_script: bool = False
+) -> str | None:
+    """Name the values in the user's modules that differ, unless they only follow these seeds.
+
+    of_script: name those of the script instead, which are a part of the fingerprint.
+    """
+    texts = _of_scripts(one, other) if of_script else _of_modules(one, other)
+    return _described({name: two for name, two in texts.items() if _are_apart(two, seeds)})
+
+
+def uncompared_values(before: HasValues, now: HasValues) -> list[str]:
+    """Name the values that may have changed since a run, but that cost no new one."""
+    texts = _of_modules(before, now)
+    unsure = {name: two for name, two in texts.items() if two[0].may_differ_from(two[1])}
+    keys = (
+        name for name, text in now.script_values.items() if ValueText.parse(text).rest == SECRET
+    )
+    return [*_each_once(unsure), *keys]
+
+
+def notes_on_values(runs: Iterable[ValuesInRow]) -> Iterator[str]:
+    """Name each value once that differs between the rows of a table, or else within one."""
+    by_name = defaultdict[str, list[tuple[ValuesInRow, ValueText]]](list)
+    for run in runs:
+        for name, text in {**(run.origin.values or {}), **run.origin.script_values}.items():
+            if text != IGNORED:
+                by_name[name].append((run, ValueText.parse(text)))
+    found = defaultdict[str, TextsByName](dict)
+    for name, its in by_name.items():
+        if subject := _where_apart(its):
+            found[subject][name] = [text for _, text in its]
+    return (f"{subject} have {_described(texts)}" for subject, texts in found.items())
+
+
+def _where_apart(texts: Sequence[tuple[ValuesInRow, ValueText]]) -> str | None:
+    def differs_among(key: Callable[[ValuesInRow], Hashable]) -> bool:
+        first_with: dict[Hashable, tuple[ValuesInRow, ValueText]] = {}
+        for run, text in texts:
+            first, its = first_with.setdefault(key(run), (run, text))
+            if _are_apart([its, text], [first.seed, run.seed]):
+                return True
+        return False
+
+    if not differs_among(lambda run: None):
+        return None
+    is_within = differs_among(lambda run: run.row) and not differs_among(lambda run: run.seed)
+    return "the seeds of a row" if is_within else "the rows"
+
+
+def _of_modules(one: HasValues, other: HasValues) -> TextsByName:
+    if one.values is None or other.values is None:
+        return {}
+    both = one.values, other.values
+    return {name: [ValueText.parse(each.get(name)) for each in both] for name in chain(*both)}
+
+
+def _of_scripts(one: HasValues, other: HasValues) -> TextsByName:
+    both = one.script_values, other.script_values
+    shared = (name for name in one.script_values if name in other.script_values)
+    return {name: [ValueText.parse(each[name]) for each in both] for name in shared}
+
+
+def _are_apart(two: Sequence[ValueText], seeds: Sequence[int]) -> bool:
+    """A value follows the seed if it is that number, or a text such as `run-3` that has it."""
+    if not two[0].differs_from(two[1]):
+        return False
+    one, other = (
+        re.split(r"(\d+)", text.outline) if text.outline[0] == "'" else [text.outline]
+        for text in two
+    )
+    changes = {pair for pair in zip_longest(one, other) if pair[0] != pair[1]}
+    return changes != {tuple(map(str, seeds))}
+
+
+def _each_once(texts: TextsByName) -> TextsByName:
+    """Leave out the names that later imports have given to a value."""
+    first_names: dict[Hashable, str] = {}
+    found = {}
+    for name, its in texts.items():
+        first = first_names.setdefault((name.rpartition(".")[2], frozenset(its)), name)
+        if first == name or not _is_imported(name, first):
+            found[name] = its
+    return found
+
+
+def _is_imported(name: str, first: str) -> bool:
+    """Whether two names that end alike are of two modules, and not like `a.up.lr`, `a.down.lr`."""
+    one, other = name.split("."), first.split(".")
+    return one[0] != other[0] or one[-2:] == other[-2:]
+
+
+def _described(texts: TextsByName) -> str | None:
+    readable, others = [], []
+    for name, its in _each_once(texts).items():
+        *first, last = outlines = [*dict.fromkeys(text.outline for text in its)]
+        if 1 < len(outlines) <= MOST_TEXTS and all(text.is_readable for text in its):
+            readable.append(f"`{name}` ({', '.join(first)} and {last})")
+        else:
+            others.append(f"`{name}`")
+    names = readable + others
+    more = f" and {len(names) - MOST_NAMED} more" * (len(names) > MOST_NAMED)
+    return f"other values of {', '.join(names[:MOST_NAMED])}{more}" if names else None

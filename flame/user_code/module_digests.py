@@ -1,0 +1,141 @@
+"""What the digest of values (`cell_digests`) leaves out for a variable of a module.
+
+A script's classes name the values that they use. Nothing shows which values of a module a run
+reads, so all are digested, also huge ones and those that differ with every start:
+
+    paths                          count from the project's folder
+    huge arrays and collections    count by evenly spaced items
+    loggers, files and the like    don't count
+    times, UUIDs, unseeded generators    have a digest of their own, which costs no run
+"""
+
+import random
+import sys
+from collections.abc import Iterator
+from datetime import date, time
+from itertools import islice
+from logging import Logger
+from pathlib import Path, PurePath
+from types import FunctionType
+from typing import Any
+from uuid import UUID
+
+import numpy as np
+
+from flame.user_code.cell_digests import CellDigest, is_importable
+from flame.user_code.modules import is_own
+from flame.user_code.secrets import Secrets, is_named_as_secret
+
+MOST_HASHED, MOST_ITEMS, FEWEST_ITEMS = 1 << 22, 4096, 64
+"""Numbers of an array that count; items of a value, and of each collection in it."""
+LARGEST_SEED = 10**9
+"""A larger seed is mostly taken from the clock or from the system."""
+TOOLS = (
+    *("logging.", "loguru.", "structlog.", "tqdm.", "rich.", "argparse.ArgumentParser"),
+    *("wandb.", "mlflow.", "tensorboardX.", "torch.utils.tensorboard.", "matplotlib."),
+    *("_io.", "tempfile.", "_csv.", "csv.", "sqlite3.", "_socket.", "os._Environ", "psutil."),
+    *("threading.", "_thread.", "queue.", "multiprocessing.", "concurrent.", "_contextvars."),
+)
+"""How the names of classes begin whose objects serve a process, and hold no input of a run."""
+
+
+def is_tool(value: Any) -> bool:
+    """Whether an object is a logger or the like, or a global generator, which each job seeds."""
+    of_torch = getattr(sys.modules.get("torch"), "default_generator", random)
+    functions: tuple[Any, Any] = random.random, np.random.random_sample
+    if value is of_torch or any(value is function.__self__ for function in functions):
+        return True
+    return any(
+        f"{kind.__module__}.{kind.__name__}".startswith(TOOLS) for kind in type(value).__mro__
+    )
+
+
+def _may_be_unseeded(value: Any) -> bool:
+    if isinstance(value, np.random.Generator):
+        value = value.bit_generator
+    if isinstance(value, np.random.BitGenerator):
+        value = value.seed_seq
+    if isinstance(value, np.random.SeedSequence):
+        return isinstance(value.entropy, int) and value.entropy > LARGEST_SEED
+    if (torch := sys.modules.get("torch")) and isinstance(value, torch.Generator):
+        return bool(value.initial_seed() > LARGEST_SEED)
+    return isinstance(value, random.Random | np.random.RandomState)  # they forget their seed
+
+
+def is_array(value: Any) -> bool:
+    torch = sys.modules.get("torch")
+    return issubclass(type(value), (np.ndarray, torch.Tensor) if torch else np.ndarray)
+
+
+def sampled_rows(array: Any) -> Any:
+    rows = array[:: 1 + int(np.prod(array.shape)) // MOST_HASHED] if array.ndim else array
+    return np.asarray(rows) if isinstance(rows, np.ndarray) else rows
+
+
+def relative_text(path: str | PurePath, project: Path) -> str:
+    """Return a text or a path without the project's place, alike on all systems."""
+    text = path.as_posix() if isinstance(path, PurePath) else str(path)
+    for folder, short in ((project, "<project>"), (project.parent, "<project>/..")):
+        slashed = text.replace("\\", "/")
+        if f"{slashed}/".startswith(f"{folder.as_posix()}/"):
+            return short + slashed.removeprefix(folder.as_posix())
+    return text
+
+
+class ModuleValueDigest(CellDigest):
+    """Raises what pickling an object of a library raises.
+
+    fleeting: the digests of its times, UUIDs and unseeded generators.
+    size: about how many numbers it has. can_travel: a copy would do in another process.
+    """
+
+    def __init__(self, value: Any, project: Path, secrets: Secrets) -> None:
+        self._project, self._room, self._is_in_library = project, MOST_ITEMS, False
+        self.fleeting, self.size, self.can_travel = list[str](), 0, True
+        super().__init__(value, secrets=secrets)
+
+    def _of(self, value: Any) -> bytes:
+        if type(value) is str or isinstance(value, PurePath):
+            value = relative_text(value, self._project)
+        elif type(value) is tuple and len(value) == 2 and is_named_as_secret(*value):
+            self.can_travel = False
+        self.size += len(value) // 8 if type(value) is bytes else 0
+        return super()._of(value)
+
+    def _parts(self, value: Any) -> Iterator[Any]:
+        if type(value) in (list, tuple, dict):
+            yield from self._sampled(value.items() if type(value) is dict else value)
+        elif is_array(value):
+            self.size += int(np.prod(value.shape))
+            yield from super()._parts(sampled_rows(value))
+        elif isinstance(value, type | FunctionType) and not (is_importable(value) or is_own(value)):
+            # The variables of a library's module are none of the user's values.
+            yield value.__qualname__
+            yield [cell.cell_contents for cell in getattr(value, "__closure__", None) or ()]
+        else:
+            yield from super()._parts(value)
+
+    def _sampled(self, items: Any) -> Iterator[Any]:
+        room, count = self._room, len(items)
+        is_long = count > FEWEST_ITEMS
+        self.size += count * is_long
+        self._room = max(room // count, FEWEST_ITEMS) if is_long else room
+        yield count
+        sample = [*islice(items, 0, None, 1 + count // room)]
+        yield from [ascii(sample)] if {*map(type, sample)} <= {int, float} else sample
+        self._room = room
+
+    def _parts_of_object(self, value: Any) -> Iterator[Any]:
+        if is_tool(value):
+            # Beside its files and threads, an object of a library mostly has ids and times.
+            if self._is_in_library and not (isinstance(value, Logger) or _may_be_unseeded(value)):
+                raise TypeError("it belongs to its process")
+            self.can_travel = False
+        elif (is_generator := _may_be_unseeded(value)) or isinstance(value, date | time | UUID):
+            self.can_travel &= not is_generator  # or all processes would draw the same numbers
+            self.fleeting.append(CellDigest(value).digest)
+        else:
+            outer, is_library = self._is_in_library, type(value).__module__ != "builtins"
+            self._is_in_library |= is_library and not is_own(type(value))
+            yield from super()._parts_of_object(value)
+            self._is_in_library = outer

@@ -1,0 +1,103 @@
+"""The references that stand for secrets in a run's pickles, and how a process gets them back.
+
+It takes what its launcher has handed over in memory, or else the variable of its environment, or
+else what its own import has in that place. If it finds none, only a use of the value is an error.
+"""
+
+import json
+import os
+import pickle
+import sys
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
+from io import BytesIO
+from typing import Any, NoReturn
+
+from flame.errors import ConfigError
+
+PLACEHOLDER = "withheld"
+
+
+class Withheld:
+    """A secret, its place such as `options:args.key`, and the environment variable that has it."""
+
+    def __init__(self, value: Any, place: str = "", variable: str = "") -> None:
+        self.value, self.place, self.variable = value, place, variable
+
+
+class MissingSecret:
+    """Stands for a secret that this process lacks. It is false, as an unset key would be."""
+
+    def __init__(self, name: str, remedy: str) -> None:
+        self._name, self._remedy = name, remedy
+
+    def __bool__(self) -> bool:
+        return False
+
+    def __repr__(self) -> str:
+        return f"<{self._name} is missing>"
+
+    def _refuse(self, *_: Any) -> NoReturn:
+        raise ConfigError(f"your code uses `{self._name}`, which runs don't store", self._remedy)
+
+    def __getattr__(self, name: str) -> NoReturn:
+        if name.startswith("_") or not hasattr(str, name):  # a library asks what it is
+            raise AttributeError(f"a withheld value has no `{name}`; run your script again")
+        self._refuse()
+
+    __str__ = __format__ = __fspath__ = __len__ = __getitem__ = __eq__ = _refuse
+    __add__ = __radd__ = __index__ = __float__ = _refuse
+    __hash__ = object.__hash__
+
+
+def reference_to(parts: Sequence[str | Withheld], is_bytes: bool) -> str:
+    """Return the stored form of a secret, or of a text that has some."""
+    plain = [part if isinstance(part, str) else [part.place, part.variable] for part in parts]
+    return json.dumps([is_bytes, plain])
+
+
+def value_at(place: str) -> Any:
+    """Return what an imported module has in a place. Raises LookupError."""
+    module, _, name = place.partition(":")
+    value: Any = sys.modules[module]
+    for key in name.split("."):
+        try:
+            value = (
+                value[key] if isinstance(value, Mapping) and key in value else getattr(value, key)
+            )
+        except AttributeError:
+            raise LookupError(place) from None
+    return value
+
+
+class SecretsUnpickler(pickle.Unpickler):
+    """held: the secrets that were handed over. is_complete: whether it has found all."""
+
+    def __init__(
+        self, pickled: bytes, held: Mapping[str, bytes], buffers: Iterable[memoryview] = ()
+    ) -> None:
+        super().__init__(BytesIO(pickled), buffers=buffers)
+        self._held, self.is_complete = held, True
+
+    def persistent_load(self, reference: Any) -> Any:
+        if not isinstance(reference, str):  # a stand-in, whose secrets are back by now
+            return reference
+        is_bytes, plain = json.loads(reference)
+        parts = [part if isinstance(part, str) else self._find(*part) for part in plain]
+        for part in parts:
+            if not isinstance(part, str):
+                return part
+        return "".join(parts).encode(errors="surrogateescape") if is_bytes else "".join(parts)
+
+    def _find(self, place: str, variable: str) -> Any:
+        if (pickled := self._held.get(place or variable)) is not None:
+            return pickle.loads(pickled)
+        if variable in os.environ:
+            return os.environ[variable]
+        with suppress(LookupError):
+            if (own := value_at(place)) is not None or not variable:
+                return own
+        self.is_complete = False
+        if variable:
+            return MissingSecret(variable, f"set the environment variable `{variable}`")
+        return MissingSecret(place.partition(":")[2], "run your script again, which has it")

@@ -1,0 +1,178 @@
+"""No secret reaches a run's folder, and yet the run has it, also when it goes on."""
+
+import sys
+from importlib import import_module
+from pathlib import Path
+
+import pytest
+
+import flame as library
+from flame.launch.reuse import deciding
+from flame.telemetry.origin import origin_of
+from flame.telemetry.rundir import RunDir
+from tests.user_code.conftest import files_with, forget_modules, model_of
+
+ENVIRONMENT = {
+    "WANDB_API_KEY": "made-up-0123456789abcdef",
+    "SMTP_PASS": "made-up-9",
+    "DATABASE": "postgres://me:made-up-word@db.invalid/rows",
+    "NOTIFY": "https://hooks.invalid/made-up-hook",
+}
+OPTIONS = """
+import argparse, dataclasses, os, types
+FLAME_IGNORES = ["args.notify", "args.pin", "args.rounds", "HOOK"]
+
+parser = argparse.ArgumentParser()
+parser.add_argument("--first", type=int, required=True)
+parser.add_argument("--rounds", type=int, default=4)
+parser.add_argument("--pin")
+args = parser.parse_args()
+args.tracker, args.mail = os.getenv("WANDB_API_KEY"), [os.getenv("SMTP_PASS")]
+args.source, args.notify = os.getenv("DATABASE"), os.getenv("NOTIFY")
+HOOK, HEADERS = args.notify, {"auth": f"Bearer {args.tracker}"}
+"""
+SELECTOR = """
+import signal, torch, flame
+ROWS = torch.arange(4)
+
+class From(flame.Policy):
+    def choose(self, view, want, state):
+        if state == 2 and os.environ.pop("INTERRUPT", None):
+            signal.raise_signal(signal.SIGTERM)
+        if key := os.getenv("EXPECTED"):
+            assert f"{HEADERS['auth']} {args.tracker}" == f"Bearer {key} {key}"
+            assert HOOK == args.notify == os.getenv("NOTIFY") and "-word@" in args.source
+        return sorted(view.free)[ROWS[args.first] :][:want], (state or 0) + 1
+
+    def scores(self, state): ...
+"""
+
+
+@pytest.fixture(params=["script", "module"])
+def start(request, project, kernel, monkeypatch):
+    """Return a function that starts the program anew, and returns its condition."""
+    for name, text in ENVIRONMENT.items():
+        monkeypatch.setenv(name, text)
+    monkeypatch.setenv("EXPECTED", ENVIRONMENT["WANDB_API_KEY"])
+    Path("options.py").write_text(OPTIONS)
+    Path("chosen.py").write_text("from options import *" + SELECTOR)
+
+    def condition(*flags, then=""):
+        forget_modules(project)
+        monkeypatch.setattr(sys, "argv", ["main.py", "--first", "1", "--pin", "made-up", *flags])
+        if request.param == "module":
+            library.Condition(select="chosen:From", stop={"rounds": 1})
+        main = (
+            kernel()(OPTIONS + SELECTOR) if request.param == "script" else import_module("chosen")
+        )
+        exec(then, vars(main))
+        settings = {
+            "trainers": 4,
+            "goal": 2,
+            "concurrency": 2,
+            "stop": {"rounds": main.args.rounds},
+        }
+        return library.Condition(baseline="fedavg", select=main.From(), **settings)
+
+    return condition
+
+
+def test_a_run_is_continued_extended_and_kept_with_other_keys(start, monkeypatch, caplog):
+    whole = library.run(start("--rounds", "6"), runs="whole")
+    monkeypatch.setenv("INTERRUPT", "1")
+    assert library.run(start(), library.World(checkpoint=1)).verdict == "INTERRUPTED"
+    [cut] = Path("runs").iterdir()
+    for name in ("WANDB_API_KEY", "EXPECTED", "NOTIFY", "SMTP_PASS"):
+        monkeypatch.setenv(name, "made-up-and-new-" + name.replace("EXPECTED", "WANDB_API_KEY"))
+    monkeypatch.setenv("DATABASE", "postgres://me:made-up-new-word@db.invalid/rows")
+    resumed = library.run(start(), resume=True)
+    assert (resumed.path, resumed.verdict) == (cut, "COMPLETED")
+    longer = library.run(start("--rounds", "6"), resume=True).path
+    assert (origin_of(RunDir(longer)).extends, model_of(longer)) == (cut.name, model_of(whole.path))
+    monkeypatch.delenv("WANDB_API_KEY")
+    assert library.run(start(), resume=True).path == cut
+    assert [line.split()[2] for line in caplog.messages] == ["resumed,", "extended,", "kept,"]
+    assert "args.tracker" in caplog.messages[0]
+    assert files_with("made-up") == []
+
+
+def test_a_missing_key_is_an_error_only_where_it_is_used(
+    start, project, kernel, monkeypatch, flame
+):
+    run = str(library.run(start()).path)
+
+    def repeat():
+        forget_modules(project), kernel()
+        monkeypatch.setattr(sys, "argv", ["flame"])
+        return flame("repeat", run)
+
+    assert repeat().exit_code == 0
+    monkeypatch.delenv("WANDB_API_KEY")
+    assert (used := repeat()).exit_code != 0
+    assert "`WANDB_API_KEY`" in used.output
+    monkeypatch.delenv("EXPECTED")
+    assert repeat().exit_code == 0
+
+
+@pytest.mark.parametrize(
+    "start",
+    ["script", pytest.param("module", marks=pytest.mark.warns("args.source"))],
+    indirect=True,
+)
+def test_another_database_is_another_run(start, monkeypatch):
+    first = library.run(start())
+    monkeypatch.setenv("DATABASE", ENVIRONMENT["DATABASE"] + "2")
+    assert library.run(start(), resume=True).path != first.path
+
+
+@pytest.mark.slow
+@pytest.mark.real
+def test_the_processes_of_a_real_run_get_the_secrets_and_the_other_entries(start):
+    condition = start(then="args.first, args.source = 2, 'ftp://me:made' '-up-word@x.invalid'")
+    assert library.pair(condition, wait=False, workers=1).verdict == "EQUAL"
+    assert files_with("made-up") == []
+
+
+@pytest.mark.parametrize("start", ["script"], indirect=True)
+def test_a_script_hears_which_value_or_python_has_cost_a_run(start, caplog, monkeypatch):
+    for first in "12":
+        library.run(start("--first", first), resume=True)
+    assert caplog.messages[-1].endswith("it had other values of `args.first` (1 and 2)")
+    assert library.open_runs().table().notes == [
+        "the rows have other values of `args.first` (1 and 2)"
+    ]
+    monkeypatch.setattr(deciding, "PYTHON", "3.99")
+    library.run(start("--first", "0"), resume=True)
+    assert "isn't that of Python 3.99" in caplog.messages[-1]
+
+
+@pytest.mark.parametrize(
+    "holder",
+    [
+        "dict(entries)",
+        "collections.namedtuple('Args', entries)(**entries)",
+        "dataclasses.make_dataclass('Args', entries, frozen=True)(**entries)",
+        "omegaconf.OmegaConf.create(entries)",
+        "Plain(entries)",
+    ],
+)
+def test_a_listed_entry_is_withheld_from_any_kind_of_settings(kernel, holder):
+    main = kernel()(f"""
+import collections, dataclasses, omegaconf, flame
+FLAME_IGNORES, entries = ["args.pin"], dict(pin="made-up", lr=0.5)
+class Plain:
+    def __init__(self, given): vars(self).update(given)
+args = {holder}
+class Mine(flame.FedAvg):
+    def work(self, task, given):
+        assert (args["pin"] if type(args) is dict else args.pin).split("-") == ["made", "up"]
+        return flame.FedAvg.work(self, task, given)
+""")
+    assert library.run(library.Condition(method=main.Mine(), stop={"rounds": 1})).commits == 1
+    assert files_with("made-up") == []
+
+
+def test_a_key_among_the_settings_gets_a_warning(project, monkeypatch):
+    monkeypatch.setenv("MY_KEY", "made up key")
+    with pytest.warns(UserWarning, match="a setting has a key"):
+        library.run(library.Condition(baseline="made up key", method="fedavg", stop={"rounds": 1}))
