@@ -31,7 +31,7 @@ main()
 """
 STUDY = """
 run_sets:
-  long: {task: toy, stop: {rounds: 600}, baselines: [fedavg], seeds: [1]}
+  long: {task: toy, stop: {rounds: 300}, baselines: [fedavg], seeds: [1]}
 sweeps:
   rates: {run_set: long, grid: {method.lr: [0.1, 0.2, 0.3]}}
 """
@@ -78,9 +78,19 @@ def _on_windows(trial: PlatformTrial) -> Iterator[tuple[Path, Path]]:
     for name in ("FLAME_DATA", "HF_HOME", "XDG_STATE_HOME"):
         trial.environment[name] = f"Z:{trial.environment[name]}"
     try:
-        trial.call(wine, windows / "py/python.exe", "-m", "venv", "--system-site-packages", ".venv")
+        trial.call(
+            wine,
+            windows / "py/python.exe",
+            "-m",
+            "venv",
+            "--system-site-packages",
+            "--without-pip",
+            ".venv",
+        )
         offline = ("--no-deps", "--no-index", "--no-compile")
-        trial.call(wine, programs / "pip.exe", "install", *offline, f"Z:{trial.wheel}")
+        trial.call(
+            wine, programs / "python.exe", "-m", "pip", "install", *offline, f"Z:{trial.wheel}"
+        )
         yield wine, programs
     finally:
         for process in _left(trial):

@@ -4,6 +4,7 @@
 # ends all programs of this folder.
 set -euo pipefail
 mkdir -p "$1/bin"; top=$(realpath "$1"); checkout=$(realpath "$2"); cd "$top"
+[ ! -e ready ] || exit 0
 
 apt-get -o DPkg::Lock::Timeout=150 install -qq -y --no-install-recommends \
     wine wine64 binutils-mingw-w64-x86-64
@@ -12,7 +13,7 @@ apt-get -o DPkg::Lock::Timeout=150 install -qq -y --no-install-recommends \
 rm -rf mamba py/lib  # `lib` beside `Lib` would hide the standard library
 uv pip install -q --python-platform x86_64-pc-windows-msvc --python-version 3.11 \
     --target py/Lib/site-packages -c "$checkout/constraints.txt" \
-    -r "$checkout/pyproject.toml" -r "$checkout/bench/platforms/for_tests.txt"
+    -r "$checkout/pyproject.toml" -r "$checkout/bench/platforms/for_tests.txt" pip
 
 cat > wine.sh <<END
 export WINEPREFIX="$top/prefix" WINEPATH="Z:$top/py;Z:$top/py/Library/bin" WINEDEBUG=-all LC_ALL=C.UTF-8
@@ -34,3 +35,4 @@ bin/run winecfg -v win10
 printf 'LIBRARY bcryptprimitives\nEXPORTS\nProcessPrng = advapi32.SystemFunction036\n' > random.def
 x86_64-w64-mingw32-as /dev/null -o empty.o
 x86_64-w64-mingw32-ld --shared -e 0 empty.o random.def -o prefix/drive_c/windows/system32/bcryptprimitives.dll
+touch ready

@@ -8,11 +8,12 @@ import zlib
 from collections.abc import Callable
 from hashlib import sha256
 from pathlib import Path
+from unittest.mock import Mock
 
 import orjson
 import pytest
 
-from flame.figures.book import Choice, make
+from flame.figures.book import Choice, _point, make
 from flame.figures.scene import Style
 from tests.figures.conftest import FIGURES
 from tests.figures.reading import drawn, words
@@ -109,6 +110,19 @@ def test_latest_points_to_the_newest_folder_and_old_ones_stay(
     assert first != second
     assert (tmp_path / "out" / "latest").resolve() == second.resolve()
     assert digests(first) == digests(second)
+
+
+def test_without_links_latest_is_a_copy(tmp_path, monkeypatch):
+    for name, has_links in zip("abcd", (True, False, False, True), strict=True):
+        (folder := tmp_path / name).mkdir()
+        for file in ("sources.json", f"{name}.pdf"):
+            (folder / file).touch()
+        with monkeypatch.context() as patch:
+            if not has_links:
+                patch.setattr(Path, "symlink_to", Mock(side_effect=PermissionError))
+            _point(tmp_path / "latest", folder)
+        assert [file.stem for file in tmp_path.glob("latest/*.pdf")] == [name]
+    assert len([*tmp_path.glob("?/*.pdf")]) == 4
 
 
 @pytest.mark.parametrize("name", sorted(FIGURES))

@@ -155,7 +155,9 @@ class TestErrors:
         assert downloaded(MINILM) == locate("minilm")
         monkeypatch.setattr("huggingface_hub.constants.HF_HUB_CACHE", str(tmp_path))
         with pytest.raises(
-            ConfigError, match=r"`sentence-transformers/all-MiniLM-L6-v2` can't be downloaded"
+            ConfigError,
+            match=r"`sentence-transformers/all-MiniLM-L6-v2` can't be downloaded.*\n"
+            "hint: fetch it beforehand with `hf download sentence-transformers/all-MiniLM-L6-v2",
         ):
             locate("minilm")
 
