@@ -42,13 +42,6 @@ def start_context(*, from_server: bool) -> SpawnContext:
     return cast(SpawnContext, get_context(method if CAN_FORK else "spawn"))
 
 
-def run_fork_server() -> None:
-    if sys.platform == "linux":
-        from multiprocessing.forkserver import ensure_running
-
-        ensure_running()
-
-
 def collect_only_in_forks() -> None:
     """Switch the garbage collector off. A fork has it on, but only for its own objects."""
     if sys.platform == "linux":

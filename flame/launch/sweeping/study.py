@@ -35,7 +35,6 @@ from flame.launch.sweeping.places import MakeUi, Processes, ValuesRefused
 from flame.launch.sweeping.relay import Relay
 from flame.launch.sweeping.turns import ArmTurns
 from flame.launch.ui import Ui
-from flame.runtime.compute.executors import start_fork_server
 from flame.runtime.compute.learner import device_for
 from flame.system.one_call import one_call
 from flame.telemetry.origin import Shown, notes_on_code
@@ -68,8 +67,6 @@ class StudyUi:
 
     def check(self, batch: RunBatch) -> Findings:
         """Make the pre-flight check."""
-        if batch.jobs != 1 and len(batch.waiting) > 1:
-            start_fork_server()  # it imports torch while this process makes the trials
         return examine(*batch.plans)
 
     def approve(self, checked: Checked) -> None:
