@@ -90,9 +90,9 @@ docs: $(READY)
 	$(BIN)/python -m parity.reports.docs --schema > $(DOCS)/parity.schema.json
 	$(BIN)/python -m flame.telemetry.docs > $(DOCS)/telemetry.md
 	$(BIN)/python -m flame.telemetry.docs --schema > $(DOCS)/telemetry.schema.json
-	$(BIN)/python docs/site/settings.py > $(DOCS)/settings.md
-	$(BIN)/python docs/site/reference.py api > $(DOCS)/api.md
-	$(BIN)/python docs/site/reference.py interfaces > $(DOCS)/interfaces.md
+	$(BIN)/python -m docs.site.settings > $(DOCS)/settings.md
+	$(BIN)/python -m docs.site.reference api > $(DOCS)/api.md
+	$(BIN)/python -m docs.site.reference interfaces > $(DOCS)/interfaces.md
 	$(BIN)/typer flame.cli.entry utils docs --name flame --title Commands > $(DOCS)/commands.md
 
 outputs: $(READY) $(R8)

@@ -92,5 +92,6 @@ nav:
       - reference/interfaces.md
       - reference/rungs.md
       - reference/telemetry.md
+      - reference/glossary.md
       - CHANGELOG.md
       - CONTRIBUTING.md
