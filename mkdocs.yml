@@ -42,7 +42,7 @@ markdown_extensions:
   - admonition
   - attr_list
   - tables
-  - toc: {permalink: true, toc_depth: 3}
+  - toc: {permalink: true, toc_depth: 4}
   - pymdownx.highlight: {anchor_linenums: false}
   - pymdownx.inlinehilite
   - pymdownx.superfences

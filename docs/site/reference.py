@@ -228,7 +228,7 @@ def attribute_rows(
     members: dict[str, griffe.Object], meanings: dict[str, str]
 ) -> Iterator[list[str]]:
     """Yield the fields of a class, and the other attributes that it describes."""
-    for name in {**meanings, **members}:
+    for name in {**members, **meanings}:
         member, meaning = members.get(name), meanings.get(name, "")
         if member is None:
             yield [f"`{name}`", "", "", meaning]

@@ -7,11 +7,15 @@ policy's file, which is shown too.
 import inspect
 from collections.abc import Iterable, Iterator
 from itertools import groupby
+from math import inf
 from typing import NamedTuple
+
+import yaml
 
 from docs.site.docstrings import anchor, parse, table
 from docs.site.setting_rows import OTHER_NAMES, Model, SettingRow, choices, leaves, rows_of
 from flame.config import Condition, World, registry
+from flame.config.baselines import shipped_baselines
 from flame.config.checks import ranges
 from flame.config.fleet import link_traces
 from flame.config.testbed import Testbed
@@ -26,7 +30,7 @@ A setting has the same name in Python, in `experiments.yaml` and on the command 
 written by its name, `select: oort`, or with options, `select: {type: oort, clip: 0.9}`. On the
 command line that is `--set select.clip=0.9`. None is `null` in YAML.
 
-**A baseline replaces some of these defaults.** [Built-in algorithms](../algorithms.md) lists them,
+**A baseline replaces some of these defaults.** [Baselines](#baselines) lists what each sets,
 and `flame run NAME --dry-run --verbose` shows what an experiment ends up with. The
 [glossary](glossary.md) explains words and symbols."""
 SUBJECTS = {
@@ -142,6 +146,14 @@ def table_of_ranges() -> str:
     return "\n".join(lines)
 
 
+def table_of_baselines() -> str:
+    def written(fields: object) -> str:
+        return yaml.safe_dump(fields, default_flow_style=True, sort_keys=False, width=inf).strip()
+
+    rows = [(f"`{name}`", f"`{written(each)}`") for name, each in shipped_baselines().items()]
+    return table(("baseline", "its settings"), sorted(rows))
+
+
 def page() -> Iterator[str]:
     yield from (HEAD, "## Condition", *paragraphs(Condition))
     rows = rows_of(Condition, LINKS)
@@ -149,6 +161,7 @@ def page() -> Iterator[str]:
         yield from (f"### {subject}", settings_table("", map(rows.get, names.split())))
     for section in SECTIONS[1:]:
         yield from describe(section)
+    yield from ("## Baselines", table_of_baselines())
     yield from ("## Device files", *paragraphs(registry))
     yield from ("## Traces of links", *paragraphs(link_traces))
     yield from ("## Ranges", *paragraphs(ranges), table_of_ranges())

@@ -44,6 +44,10 @@ GROUP_OF = {name: group for group, names in GROUPS.items() for name in names}
 class GroupedCommands(TyperGroup):
     """Lists the commands in the order of `GROUPS`, and ends each with its exit code."""
 
+    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
+        _hide_types_of_switches(self, ctx)
+        return super().parse_args(ctx, args)
+
     def invoke(self, ctx: Any) -> None:
         try:
             with keeping_signals():
@@ -68,6 +72,15 @@ class GroupedCommands(TyperGroup):
         if command is not None:
             command.rich_help_panel = GROUP_OF[cmd_name]
         return command
+
+
+def _hide_types_of_switches(command: Any, ctx: Any) -> None:
+    """A `<bool>` in the help would suggest that a switch takes a value."""
+    for parameter in command.get_params(ctx):
+        if getattr(parameter, "is_flag", False):
+            parameter.metavar = ""
+    for inner in getattr(command, "commands", {}).values():
+        _hide_types_of_switches(inner, ctx)
 
 
 app = typer.Typer(

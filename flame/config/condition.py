@@ -261,7 +261,9 @@ def _default_select(data: dict[str, Any]) -> Any:
 
 
 class Condition(AcceptsOldSettings):
-    """All settings that decide the result of a run. This one is FedAvg on your own task:
+    """All settings that decide the result of a run.
+
+    This one is FedAvg on your own task:
 
         flame.Condition(
             task=MyTask(),  # your model and data: a `flame.Task`

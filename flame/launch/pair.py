@@ -25,7 +25,12 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class Pair:
-    """A simulated and a real run, and their comparison."""
+    """A simulated and a real run, and their comparison.
+
+    sim: the simulated run.
+    real: the real run.
+    report: the result of each check.
+    """
 
     sim: Run
     real: Run
@@ -99,6 +104,8 @@ def pair(
     rounding: the gap up to which hosts that round differently agree; 0 demands equal bits.
     require: mechanisms that must act for the pair to pass, such as `["plateau"]`, or `"all"`.
     real: fields of the real `World`, such as `workers=4` or `wait=False`.
+    condition: the settings of both runs.
+    runs: the folder for run directories.
 
     Raises ConfigError if something is missing, before anything starts.
     """

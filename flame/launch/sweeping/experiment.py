@@ -59,10 +59,10 @@ def experiment(
     tune: what a run-set's [section](../experiments.md#tuning) of this name has. Each algorithm
         then runs at the best point of its grid. In `override`, it has the name of its table row.
     world: `"sim"`, `"real"`, or a `World`. Real runs go one after another, and tuning is simulated.
-    run_set: part of the directories' names.
     runs: the folder for run directories.
-    rerun_outdated: use no earlier run that other code of flame made.
     settings: the arguments of a `Condition` that all algorithms share. Their own ones win.
+    run_set: the name of the experiment, which becomes part of the directories' names.
+    rerun_outdated: use no earlier run that another version of flame made.
 
     Raises ConfigError for an invalid setting, and if a run has crashed or was stopped; the others
     are finished first. Ctrl-C and TERM act as in `flame.run`.
