@@ -5,11 +5,11 @@
 FOLDER has runs or curve files of the experiments `recorded-*`; by default, those that come with
 flame. The recorded points are from the digests p1_fwdllm, p1_fluxtune and a10, which `records`
 credits. They include the first evaluation at the target. flame evaluates at other commits, so its
-values are interpolated.
+values are interpolated. `midway.csv` has all evaluations of two records from commit 100 to 180.
 """
 
 from argparse import ArgumentParser
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from math import isnan, nan
 from pathlib import Path
 from statistics import fmean
@@ -24,6 +24,9 @@ SYSTEMS = {"FwdLLM": "fwdllm", "FluxTune": "fluxtune", "synchronous FluxTune": "
 """Each system's name in its record's file and in its experiments."""
 
 TARGET = 0.8
+RIVALS = ("FwdLLM", "FluxTune")
+MIDWAY = pl.col("commits").is_between(100, 180)
+LOSS_COMMITS = range(100, 181, 20)
 COMPARED = {
     "accuracy": ("score", ".3f"),
     "seconds": ("time_s", ".0f"),
@@ -72,16 +75,61 @@ def points(system: str, seeds: Seeds) -> Iterator[list[str]]:
 
 def times(curves: pl.DataFrame) -> Iterator[list[str]]:
     """Yield the titles, and a row for the record and for each padding."""
-    yield [f"minutes to an accuracy of {TARGET}", *SYSTEMS, "FluxTune's lead over FwdLLM"]
+    yield [f"minutes to an accuracy of {TARGET}", *RIVALS, "FluxTune's lead over FwdLLM"]
     rows = {
-        "recorded": [[record_of(system)] for system in SYSTEMS],
-        "flame": [seeds_of(curves, system) for system in SYSTEMS],
-        "flame with masked padding": [seeds_of(curves, system, "-masked") for system in SYSTEMS],
+        "recorded": [[record_of(system)] for system in RIVALS],
+        "flame": [seeds_of(curves, system) for system in RIVALS],
+        "flame with masked padding": [seeds_of(curves, system, "-masked") for system in RIVALS],
     }
     for name, systems in rows.items():
         minutes = [[*map(minutes_to_target, seeds)] or [nan] for seeds in systems]
-        fwdllm, fluxtune, _ = map(fmean, minutes)
+        fwdllm, fluxtune = map(fmean, minutes)
         yield [name, *(cell(each, ".0f") for each in minutes), cell([fwdllm / fluxtune], ".1f")]
+
+
+def ratios(system: str, seeds: Seeds, column: str) -> str:
+    """Return the range of flame's values over the recorded ones, at all points that both have."""
+    recorded = record_of(system).select("commits", column).rows()
+    found = [at_commit(seed, column, at) / value for seed in seeds for at, value in recorded]
+    return f"{np.nanmin(found):.2f} to {np.nanmax(found):.2f}"
+
+
+def clocks(systems: Mapping[str, Seeds]) -> Iterator[list[str]]:
+    yield ["flame over the record", "seeds", "time of a commit", "uploads until then"]
+    for name, seeds in systems.items():
+        yield [
+            name,
+            str(len(seeds)),
+            *(ratios(name, seeds, each) for each in ("time_s", "uploads")),
+        ]
+
+
+def jitter(curve: pl.DataFrame) -> float:
+    """Return the standard deviation of the accuracy around its straight line."""
+    line = np.polyval(np.polyfit(curve["commits"], curve["score"], 1), curve["commits"])
+    return float(np.std(curve["score"].to_numpy() - line, ddof=2))
+
+
+def accuracies(systems: Mapping[str, Seeds]) -> Iterator[list[str]]:
+    """Yield the titles, and the mean accuracy midway for each form of FluxTune."""
+    yield ["accuracy, commits 100 to 180", "mean there", "mean here", "jitter there", "jitter here"]
+    records = pl.read_csv(RECORDED / "midway.csv")
+    for name, seeds in systems.items():
+        theirs = records.filter(record=SYSTEMS[name])
+        ours = [part for seed in seeds if (part := seed.filter(MIDWAY)).height > 2]
+        if theirs.height and ours:
+            means = (
+                cell((fmean(each["score"]) for each in side), ".2f") for side in ([theirs], ours)
+            )
+            yield [name, *means, *(cell(map(jitter, side), ".2f") for side in ([theirs], ours))]
+
+
+def losses(systems: Mapping[str, Seeds]) -> Iterator[list[str]]:
+    yield ["loss at commit", *map(str, LOSS_COMMITS)]
+    for name, seeds in systems.items():
+        for seed in seeds:
+            values = (cell([at_commit(seed, "loss", at)], ".2f") for at in LOSS_COMMITS)
+            yield [f"{name}, seed {seed['seed'][0]}", *values]
 
 
 def as_markdown(rows: Iterable[list[str]]) -> str:
@@ -92,8 +140,9 @@ def as_markdown(rows: Iterable[list[str]]) -> str:
 
 def tables(folder: Path) -> list[str]:
     curves = flame.open_runs(folder).curves()
-    compared = (points(name, seeds) for name in SYSTEMS if (seeds := seeds_of(curves, name)))
-    return [*map(as_markdown, (times(curves), *compared))]
+    systems = {name: seeds for name in SYSTEMS if (seeds := seeds_of(curves, name))}
+    summaries = times(curves), clocks(systems), accuracies(systems), losses(systems)
+    return [*map(as_markdown, (*summaries, *(points(*each) for each in systems.items())))]
 
 
 if __name__ == "__main__":

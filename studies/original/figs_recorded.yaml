@@ -25,15 +25,19 @@ looks:
 figures:
   recorded-time: &curves
     family: learning
-    arms: [fwdllm-attended, fwdllm-masked, fluxtune-attended, fluxtune-masked]
+    arms: [fwdllm-attended, fluxtune-attended]
     mixed: true
     log_x: true
     laps: false
     marks: false
     published:
-      FwdLLM as recorded: {file: recorded/fwdllm.csv, y: score}
-      FluxTune as recorded: {file: recorded/fluxtune.csv, y: score}
-  recorded-commits: {<<: *curves, x: commits, log_x: false}
+      FwdLLM, original (n=1): {file: recorded/fwdllm.csv, y: score}
+      FluxTune, original (n=1): {file: recorded/fluxtune.csv, y: score}
+  recorded-commits:
+    <<: *curves
+    arms: [fwdllm-attended, fwdllm-masked, fluxtune-attended, fluxtune-masked]
+    x: commits
+    log_x: false
   recorded-sync:
     <<: *curves
     arms: [sync-seed-2, sync-seed-3]

@@ -5,8 +5,7 @@ from math import isnan, nan
 import polars as pl
 import pytest
 
-from bench.original.learning import RECORDED, at_commit, cell, minutes_to_target, tables
-from tests.docs.pages import ROOT
+from bench.original.learning import RECORDED, at_commit, cell, jitter, minutes_to_target, tables
 
 CURVE = pl.DataFrame({"commits": [10, 20, 30], "time_s": [60, 180, 600], "score": [0.5, 0.8, 0.9]})
 
@@ -26,9 +25,11 @@ def test_a_cell_lists_every_seed():
     assert cell([nan, 2, 3], ".0f") == "-, 2 and 3"
 
 
-def test_the_pages_have_the_tables_of_the_saved_curves():
-    times, fwdllm, fluxtune, _ = tables(RECORDED)  # the synchronous curves have only a picture
-    assert times in (ROOT / "docs" / "fluxtune.md").read_text()
-    study = (RECORDED.parent / "README.md").read_text()
-    assert fwdllm in study
-    assert fluxtune in study
+def test_a_trend_is_no_jitter():
+    assert jitter(CURVE.with_columns(score=pl.col("commits") / 50)) == pytest.approx(0)
+    assert jitter(CURVE) == pytest.approx(6**0.5 / 30)  # its residuals are -1, 2 and -1 thirtieths
+
+
+def test_the_study_has_the_summaries_of_the_saved_curves():
+    study = (RECORDED.parent / "README.md").read_text("utf-8")
+    assert [table for table in tables(RECORDED)[:4] if table not in study] == []

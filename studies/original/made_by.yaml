@@ -1,0 +1,18 @@
+# What made the saved curves. Each curve file also has its settings, its code and its host.
+# `flame figs` warns that these differ.
+
+recorded:
+  # All their settings say `int16`. That gains nothing on the Xeon, so flame used `plain` there.
+  FwdLLM, seed 1: {release: 0.8.0, kernels: int16 on an AMD EPYC}
+  FwdLLM, seeds 2 and 3, and both masked curves:
+    commit: 82edabbb
+    kernels: int16 on the EPYC
+    repeated: Release 0.8.0 gives FwdLLM's seed 2 the same loss and norm at commit 10.
+  FluxTune: {release: 0.8.0, kernels: "plain on a Xeon until commit 106, then int16 on the EPYC", cpu_hours: 9.5}
+  synchronous FluxTune: {release: 0.8.0, kernels: plain on the Xeon}
+
+curves:
+  FluxTune: {commit: 2110aa2a, kernels: int16}
+  FwdLLM and FwdLLM++:
+    release: between 0.4 and 0.5
+    kernels: bfloat16 on the EPYC
