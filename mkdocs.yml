@@ -93,5 +93,6 @@ nav:
       - reference/rungs.md
       - reference/telemetry.md
       - reference/glossary.md
+      - upgrading.md
       - CHANGELOG.md
       - CONTRIBUTING.md

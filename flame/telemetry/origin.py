@@ -249,7 +249,7 @@ def corrections_between(one: frozenset[str], other: frozenset[str]) -> str | Non
     if one == other:
         return None
     names = ", ".join(f"`{name}: legacy`" for name in sorted(one ^ other))
-    return f"other behaviour, so results may differ (only one has {names}; see the changelog)"
+    return f"other behaviour, so results may differ (only one has {names}; see docs/upgrading.md)"
 
 
 def not_recorded(run: RunDir, origin: Origin) -> str | None:

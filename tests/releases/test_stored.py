@@ -110,7 +110,7 @@ RETUNED = {
     **{f"optimizations{name}": ["goal", "commit", "stop"] for name in ("", "-apart", "-easy")},
     **{f"original-ablation{name}": ["commit"] for name in ("", "-cpu", "-small")},
 }
-"""The settings of shipped experiments that were chosen again, as the changelog says."""
+"""The settings of shipped experiments that were chosen again, as docs/upgrading.md says."""
 OORT_OF_0_7 = {
     "percentile": 30.0,
     "percentile_of": "all",
@@ -121,7 +121,7 @@ OORT_OF_0_7 = {
 
 
 def schedule_of_0_7(condition):
-    """Return what the changelog says to set in a baseline whose schedule was corrected."""
+    """Return what docs/upgrading.md says to set in a baseline whose schedule was corrected."""
     if condition.name == "fedbuff_forward":
         return {"refill": "at_close"}
     if not condition.name.startswith(("fluxtune", "felix", "async_oort")):
