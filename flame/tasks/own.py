@@ -117,6 +117,9 @@ class Task(Policy):
         """Return the loss (b,) of each sample, or that of the batch. Without labels, y is x.
 
         Default: the model's own; else cross-entropy, or the squared error for a regression.
+
+        outputs: what the model has returned.
+        y: the labels.
         """
         from flame.tasks.pytorch.evaluation.defaults import default_loss
 
@@ -128,6 +131,9 @@ class Task(Policy):
 
         Default: accuracy, Matthews' coefficient and recall per class; for a regression r2, rmse and
             mae.
+
+        outputs: what the model has returned.
+        y: the labels.
         """
         from flame.tasks.pytorch.evaluation.defaults import default_metrics
 

@@ -16,3 +16,9 @@ curves:
   FwdLLM and FwdLLM++:
     release: between 0.4 and 0.5
     kernels: bfloat16 on the EPYC
+    repeated: >-
+      With `plain` on the Xeon, release 0.8.0 gives FwdLLM the same uploads, time, bytes and accuracy at
+      commit 10, and a loss of 1.3868882 for 1.3868876. FwdLLM++ wasn't checked.
+    command: >-
+      flame run original-cpu --only fwdllm --set stop.commits=10 --set eval.initial=false
+      --set method.estimator.compare_every=0

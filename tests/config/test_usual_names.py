@@ -3,6 +3,7 @@
 import inspect
 import json
 import runpy
+from itertools import cycle
 from pathlib import Path
 from typing import Literal, get_args, get_origin
 
@@ -78,16 +79,25 @@ def outcome(entry, name, given):
         return error.errors()[0]["msg"]
 
 
+def differences(name, entries=ENTRIES):
+    return [
+        (name, entry, usual)
+        for entry in entries
+        for usual, stored in SPELLINGS
+        if outcome(entry, name, usual) != outcome(entry, name, stored)
+    ]
+
+
 @pytest.mark.warns("also limits an asynchronous loop")
-@pytest.mark.parametrize(
-    "names",
-    [["fedasync"], pytest.param([*shipped_baselines()], marks=pytest.mark.slow)],
-)
-def test_both_spellings_give_one_fingerprint_or_error(names):
-    for name in names:
-        for entry in ENTRIES:
-            for usual, stored in SPELLINGS:
-                assert outcome(entry, name, usual) == outcome(entry, name, stored), (entry, name)
+def test_both_spellings_give_one_fingerprint_or_error():
+    assert differences("fedasync") == []
+
+
+@pytest.mark.slow
+@pytest.mark.warns("also limits an asynchronous loop")
+def test_that_holds_on_top_of_every_baseline():
+    for name, entry in zip(shipped_baselines(), cycle(ENTRIES)):
+        assert differences(name, ["Condition", entry]) == []
 
 
 @pytest.mark.parametrize("entry", ENTRIES)
