@@ -120,6 +120,21 @@ OORT_OF_0_7 = {
 }
 
 
+UP_TO_0_8 = UP_TO_0_7 | {"df67ec3"}
+CONSTANTS_OF_0_8 = {
+    "felix": ("select", {"percentile": 10.0, "epsilon_decay": 0.95}),
+    "refl": ("rate", {"exp_divisor": 10.0}),
+}
+
+
+def constants_of_0_8(condition):
+    """Return the policy of a baseline with the constants that were corrected since."""
+    if condition.name not in CONSTANTS_OF_0_8:
+        return {}
+    field, constants = CONSTANTS_OF_0_8[condition.name]
+    return {field: getattr(condition, field).model_copy(update=constants)}
+
+
 def schedule_of_0_7(condition):
     """Return what docs/upgrading.md says to set in a baseline whose schedule was corrected."""
     if condition.name == "fedbuff_forward":
@@ -140,9 +155,9 @@ def test_its_run_sets_mean_what_they_meant(stored, release):
                 continue
             (stored / "condition.json").write_text(json.dumps(then))
             run = RunDir(stored)
-            as_then = {}
+            as_then = constants_of_0_8(now.condition) if release in UP_TO_0_8 else {}
             if release in UP_TO_0_7:
-                as_then = {key: getattr(run.condition, key) for key in RETUNED.get(name, ())}
+                as_then |= {key: getattr(run.condition, key) for key in RETUNED.get(name, ())}
                 as_then |= schedule_of_0_7(now.condition)
             if "dropouts" in registry.run_set(name).shared:
                 as_then.pop("dropouts", None)

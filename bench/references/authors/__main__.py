@@ -1,4 +1,4 @@
-"""Prints flame beside the figures of recorded.yaml, in about two CPU minutes.
+"""Prints flame beside the figures of recorded.yaml, in about three CPU minutes.
 
 python -m bench.references.authors [--seeds 1,2,3]
 """
