@@ -66,6 +66,7 @@ nav:
       - fluxtune.md
       - parity.md
       - hosts.md
+      - platforms.md
       - validation.md
       - architecture.md
   - Examples:

@@ -4,14 +4,16 @@ import sys
 from itertools import islice
 
 import pytest
+import torch
 
 import flame
 from flame.launch.sweeping.crew import Crew, Job
+from flame.launch.sweeping.leftovers import Leftovers
 from flame.launch.sweeping.places import Processes, shares_of_cores
 from flame.launch.ui import Ui
 
 SELECTOR = """
-import functools, mimetypes, os, torch
+import functools, mimetypes, os
 from flame.policies.select import Random
 
 kept = functools.cache(dict)
@@ -21,6 +23,7 @@ class Leaving(Random):
     type: str = "leaving:Leaving"
 
     def choose(self, view, want, state):
+        assert kept().setdefault("seed", view.seed) == view.seed
         assert {store}.setdefault(".seed", str(view.seed)) == str(view.seed)
         return super().choose(view, want, state)
 """
@@ -33,12 +36,10 @@ ONLY_ONCE = "assert not hasattr(functools, '_registered'); functools._registered
     [
         (True, "mimetypes.suffix_map", "", 2),
         (False, "mimetypes.suffix_map", "", 2),
-        (False, "kept()", "", 1),
         (False, "os.environ", "", 1),
-        (False, "(torch.set_default_dtype(torch.float64) or {})", "", 2),
         (False, "{}", ONLY_ONCE, 2),
     ],
-    ids=["fork", "library", "own module", "environment", "switch", "second import fails"],
+    ids=["fork", "library", "environment", "second import fails"],
 )
 def test_state_does_not_reach_the_next_run(
     may_fork, store, at_import, processes, tmp_path, monkeypatch
@@ -47,6 +48,7 @@ def test_state_does_not_reach_the_next_run(
     monkeypatch.syspath_prepend(tmp_path)
     if not may_fork:
         monkeypatch.setattr("flame.system.processes.CAN_FORK", False)
+        monkeypatch.setattr("flame.launch.sweeping.places.preloaded_modules", list)
     (tmp_path / "leaving.py").write_text(SELECTOR.format(store=store, at_import=at_import))
     settings = {"baseline": "fedavg", "select": "leaving:Leaving", "stop": {"rounds": 1}}
     conditions = [flame.Condition(**settings, seed=seed) for seed in (1, 2)]
@@ -57,6 +59,16 @@ def test_state_does_not_reach_the_next_run(
     assert [getattr(end, "verdict", end) for end in ends] == ["COMPLETED"] * 2
     launchers = {(end.path / "launcher.json").read_text() for end in ends}
     assert len(launchers) == processes
+
+
+def test_a_switch_or_a_patch_of_torch_spoils_a_process(monkeypatch):
+    monkeypatch.setattr("gc.collect", int)  # it takes long beside the other tests' modules
+    leftovers = Leftovers()
+    assert leftovers.clear()
+    with torch.no_grad():
+        assert not leftovers.clear()
+    monkeypatch.setattr(torch.nn.Linear, "forward", lambda self, x: x)
+    assert not leftovers.clear()
 
 
 @pytest.mark.parametrize(
