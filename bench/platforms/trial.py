@@ -29,7 +29,7 @@ class PlatformTrial:
             "XDG_STATE_HOME": str(self.folder / "state"),
             "PYTHONUNBUFFERED": "1",
         }
-        self.call("git", "clone", "--quiet", ROOT, self.clone)
+        self.call("git", "-c", "advice.detachedHead=false", "clone", "--quiet", ROOT, self.clone)
 
     def start(self, *words: str | Path, cwd: Path | None = None) -> subprocess.Popen[bytes]:
         with self.log.open("ab") as log:

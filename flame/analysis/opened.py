@@ -21,6 +21,7 @@ from flame.config.wording.words import is_in_rounds
 from flame.core.direction import MERITS, SERVER_VALIDATION, is_error, sign_of
 from flame.costs import OPTIONAL, TARGET_COLUMNS
 from flame.errors import ConfigError, TelemetryError
+from flame.folders import in_order
 from flame.telemetry.answer_scores import ANSWER_SCORES
 from flame.telemetry.curve_file import UNFINISHED, CurveFile, curve_files_in, is_curve_file, run_at
 from flame.telemetry.origin import Shown, compare_shown
@@ -177,7 +178,7 @@ def runs_in(folder: Path) -> list[Path]:
         # A finished run that has lost its condition counts too, so that reading it says so.
         found = [
             path
-            for path in sorted(folder.iterdir())
+            for path in in_order(folder.iterdir())
             if is_run(path) or (path / "verdict.json").is_file()
         ] + curve_files_in(folder)
     except OSError as error:

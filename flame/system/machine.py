@@ -66,6 +66,15 @@ def user_id() -> int | None:
     return os.getuid() if hasattr(os, "getuid") else None
 
 
+def is_anothers(file: Path) -> bool:
+    """Whether another user owns a file. On Windows, any outside this user's profile counts so."""
+    if not os.path.isfile(file):
+        return False
+    if (own := user_id()) is None:
+        return not file.resolve().is_relative_to(Path.home().resolve())
+    return file.stat().st_uid != own
+
+
 def changed_ns(status: os.stat_result) -> int:
     """Return when a file last changed. On Windows, `st_ctime` is when it was created."""
     return status.st_mtime_ns if sys.platform == "win32" else status.st_ctime_ns

@@ -18,7 +18,6 @@ A baseline's name may contain underscores, a run-set's may not. What a run is, i
 condition.json; the name must agree with it.
 """
 
-import os
 import re
 from collections import defaultdict
 from collections.abc import Callable
@@ -44,7 +43,7 @@ from flame.migrations import fingerprints
 from flame.migrations.corrections import with_stored_tf32
 from flame.migrations.settings import stored_condition
 from flame.system.durable import write_durably
-from flame.system.machine import user_id
+from flame.system.machine import is_anothers
 from flame.system.quoting import name_part, shell_word
 from flame.telemetry.checksums import intact
 from flame.telemetry.reader import Telemetry
@@ -229,7 +228,7 @@ class RunDir:
         """Raise RunDirError if only the run's copy has its code. Looking must not execute that."""
         if self.code is None:  # it has no plug-ins, or is of version 0.3 or before
             for where in self.condition.external:
-                if not is_in_project(where) and _is_anothers(named_file(where)):
+                if not is_in_project(where) and is_anothers(named_file(where)):
                     raise RunDirError(
                         f"`{where}` is another user's code;"
                         f" `flame replay {shell_word(self.path)}` executes it"
@@ -503,10 +502,6 @@ def pair_up(runs: list[RunDir]) -> list[RunPair]:
             worlds["sim"] = twin
     pairs = [_newest_of(worlds) for _, worlds in sorted(newest.items())]
     return [pair for pair in pairs if pair is not None]
-
-
-def _is_anothers(file: Path) -> bool:
-    return os.path.isfile(file) and user_id() not in (None, file.stat().st_uid)
 
 
 def _twins_beside(runs: list[RunDir]) -> dict[str | None, RunDir]:

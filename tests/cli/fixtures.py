@@ -111,7 +111,8 @@ def started_processes(monkeypatch: pytest.MonkeyPatch) -> list[str]:
 
         return start
 
-    for way in ("subprocess._fork_exec", "_posixsubprocess.fork_exec", "os.fork", "os.posix_spawn"):
+    of_posix = ("subprocess._fork_exec", "_posixsubprocess.fork_exec", "os.fork", "os.posix_spawn")
+    for way in ["_winapi.CreateProcess"] if os.name == "nt" else of_posix:
         monkeypatch.setattr(way, instead(way))
     return ways
 

@@ -71,8 +71,8 @@ def test_a_file_in_another_project_is_executed_only_on_request(by_path, flame):
 def test_looking_at_an_old_run_does_not_execute_another_users_file(by_path, monkeypatch):
     as_released(by_path)
     RunDir(by_path).check_code_at_hand()
-    another = os.getuid() + 1
-    monkeypatch.setattr(os, "getuid", lambda: another)
+    another = by_path.stat().st_uid + 1
+    monkeypatch.setattr(os, "getuid", lambda: another, raising=False)
     with pytest.raises(RunDirError, match="another user's code"):
         RunDir(by_path).check_code_at_hand()
 

@@ -92,6 +92,7 @@ class Processes:
             order = _Order(pickle_with_code(job), {**os.environ, CORES: str(cores)})
             process = _Process(order, self._relay, self._idle[job.world.device])
             process.taken = taken.pop_all()
+        process.send_order()  # this may wait for the process's imports, so others start meanwhile
         return process
 
 
@@ -103,12 +104,12 @@ class _Order(NamedTuple):
 class _Child:
     """A process and the pipe to it. It is killed when it is dropped, or when Python exits."""
 
-    def __init__(self, first: _Order, relay: MakeUi) -> None:
+    def __init__(self, relay: MakeUi) -> None:
         with _STARTING, without_main():
             context = fork_server()
             self.pipe, theirs = context.Pipe()
             libraries = preloaded_modules() if context.get_start_method() == "spawn" else None
-            self.process = context.Process(target=_main, args=(first, relay, theirs, libraries))
+            self.process = context.Process(target=_main, args=(relay, theirs, libraries))
             with theirs:
                 self.process.start()
         self.kill = Finalize(self, _kill, (self.process, self.pipe), exitpriority=0)
@@ -129,13 +130,14 @@ class _Process:
     """taken: gives its GPU back."""
 
     def __init__(self, order: _Order, relay: MakeUi, idle: list[_Child]) -> None:
-        self.taken, self._idle = ExitStack(), idle
-        self._new_child = partial(_Child, order, relay)
+        self.taken = ExitStack()
+        self._order, self._relay, self._idle = order, relay, idle
         self._is_stopped, self._may_retry = False, bool(idle)
         self._stays = self._has_ended = False
-        self._child = idle.pop() if self._may_retry else self._new_child()
-        if self._may_retry:
-            _send(self._child.pipe, order)
+        self._child = idle.pop() if self._may_retry else _Child(relay)
+
+    def send_order(self) -> None:
+        _send(self._child.pipe, self._order)
 
     def receive(self, seconds: float) -> Report | End | None:
         pipe = self._child.pipe
@@ -149,7 +151,8 @@ class _Process:
             self._may_retry, self._stays = False, message is _Notice.STAYS
             return None
         if isinstance(message, End) and self._may_retry and not self._is_stopped:
-            self._child, self._may_retry = self._new_child(), False
+            self._child, self._may_retry = _Child(self._relay), False
+            self.send_order()
             return None
         self._has_ended = isinstance(message, End)
         if self._has_ended and not self._stays:
@@ -171,9 +174,10 @@ class _Process:
 # ---- in the process of a run
 
 
-def _main(order: _Order, relay: MakeUi, pipe: PipeEnd, libraries: list[str] | None) -> None:
+def _main(relay: MakeUi, pipe: PipeEnd, libraries: list[str] | None) -> None:
     """libraries: those that a fork would have found loaded; None in a fork, which makes one run."""
     block_ctrl_c()  # the launcher passes it on, so a real run would count it twice
+    order: _Order = pipe.recv()
     enter_process(order.environment)
     orders, send = SimpleQueue[_Order](), partial(_send, pipe)
     Thread(target=_listen, args=(pipe, orders), daemon=True).start()
