@@ -82,8 +82,9 @@ def test_checkpoints_are_written_at_the_requested_interval(tmp_path: Path) -> No
     ("asked", "kept"), [([], 0), (["--checkpoint", "2"], 4), (["--checkpoint", "0"], None)]
 )
 def test_the_flag_sets_the_interval(
-    asked: list[str], kept: int | None, flame: Any, tmp_path: Path
+    asked: list[str], kept: int | None, flame: Any, tmp_path: Path, monkeypatch
 ) -> None:
+    monkeypatch.setattr("flame.runtime.books.checkpoint.EVERY_S", COMMAND_S)
     assert flame("run", "small", "--only", "plain", *asked).exit_code == 0
     (path,) = (tmp_path / "runs").iterdir()
     assert (path / "checkpoint").exists() == (kept is not None)

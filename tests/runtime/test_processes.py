@@ -111,7 +111,7 @@ def test_frozen_weights_are_mapped_only_where_they_are_equal(tmp_path, monkeypat
         before = module.weight.clone()
         sharing.share_frozen(module, tmp_path)
         assert torch.equal(module.weight, before)
-        is_mapped.append(any(module.weight.data_ptr() in at for at in sharing._mapped_files()))
+        is_mapped.append(any(module.weight.data_ptr() in at for at in sharing.mapped_files()))
         module.weight.zero_()  # reaches no other process
     assert is_mapped == [True, True, False]
 

@@ -17,7 +17,7 @@ from flame.real.processes.mains import aggregator_main, worker_main
 from flame.real.transport.seal import write_key
 from flame.real.transport.session import incarnation_of
 from flame.runtime.compute.executors import fork_server, without_main
-from flame.system.processes import PipeEnd, end_group, is_group_alive
+from flame.system.processes import CAN_FORK, PipeEnd, end_group, is_group_alive
 
 GRACE_S = 3.0
 FOUND_WAIT_S = 60.0
@@ -59,10 +59,10 @@ class Child:
             return
 
 
-def _has_group(pipe: PipeEnd) -> bool:
+def _has_group(pipe: PipeEnd, wait_s: float) -> bool:
     """Whether the first process has created the process group, which the others join."""
     try:
-        return pipe.poll(FOUND_WAIT_S) and isinstance(pipe.recv(), Founded)
+        return pipe.poll(wait_s) and isinstance(pipe.recv(), Founded)
     except (EOFError, OSError):
         return False
 
@@ -73,6 +73,8 @@ class Fleet:
     def __init__(self, spec: Spec) -> None:
         self._context = fork_server()
         self._spec = spec
+        # Without fork, the process does all its imports before it can report.
+        self._wait_s = FOUND_WAIT_S + (0 if CAN_FORK else spec.condition.limits.ready_wait_s)
         self.children: dict[str, Child] = {}
 
     def start(self) -> None:
@@ -84,7 +86,7 @@ class Fleet:
         if not self._spec.group:
             self.kill(AGGREGATOR)
             raise StartError(
-                f"the aggregator's process didn't start within {FOUND_WAIT_S:.0f} s, or ended at"
+                f"the aggregator's process didn't start within {self._wait_s:.0f} s, or ended at"
                 " once\nhint: see logs/aggregator.log; this machine may be too busy for a"
                 " real run; try again later"
             )
@@ -119,7 +121,7 @@ class Fleet:
             ) from error
         theirs.close()
         self.children[name] = Child(name, nodes, process, mine)
-        if self._spec.group == 0 and process.pid is not None and _has_group(mine):
+        if self._spec.group == 0 and process.pid is not None and _has_group(mine, self._wait_s):
             self._spec = replace(self._spec, group=process.pid)
 
     def remote(self) -> dict[str, list[str]]:
