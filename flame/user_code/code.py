@@ -250,10 +250,12 @@ def project_code(stored: Code) -> Code | None:
 
 def kept_code(where: str, source: str, kind: type) -> Code | None:
     """Return the code behind a plug-in's digest; None if this process doesn't have it."""
-    code = _COPIED.get(kind) or running_code()  # a checkpoint names the classes of its own copy
+    if kind in _COPIED:  # a run that goes on needs its own copy, which its checkpoint names
+        return _COPIED[kind]
+    code = running_code()
     if code.sources.get(where) == source and not is_of_script(kind):
-        return code
-    return _COPIED.get(kind) or _KEPT.get((where, source))
+        return _part_of(code, where) if code.cells else code
+    return _KEPT.get((where, source))
 
 
 # ---- running a copy

@@ -35,6 +35,7 @@ TOOLS = (
     *("wandb.", "mlflow.", "tensorboardX.", "torch.utils.tensorboard.", "matplotlib."),
     *("_io.", "tempfile.", "_csv.", "csv.", "sqlite3.", "_socket.", "os._Environ", "psutil."),
     *("threading.", "_thread.", "queue.", "multiprocessing.", "concurrent.", "_contextvars."),
+    *("typing.", "__future__."),
 )
 """How the names of classes begin whose objects serve a process, and hold no input of a run."""
 

@@ -54,6 +54,7 @@ def start(request, project, kernel, monkeypatch):
     for name, text in ENVIRONMENT.items():
         monkeypatch.setenv(name, text)
     monkeypatch.setenv("EXPECTED", ENVIRONMENT["WANDB_API_KEY"])
+    Path("plain.py").write_text("import flame\nclass Steps(flame.FedAvg): ...")
     Path("options.py").write_text(OPTIONS)
     Path("chosen.py").write_text("from options import *" + SELECTOR)
 
@@ -72,7 +73,7 @@ def start(request, project, kernel, monkeypatch):
             "concurrency": 2,
             "stop": {"rounds": main.args.rounds},
         }
-        return library.Condition(baseline="fedavg", select=main.From(), **settings)
+        return library.Condition(method="plain:Steps", select=main.From(), **settings)
 
     return condition
 
