@@ -30,7 +30,7 @@ A setting has the same name in Python, in `experiments.yaml` and on the command 
 written by its name, `select: oort`, or with options, `select: {type: oort, clip: 0.9}`. On the
 command line that is `--set select.clip=0.9`. None is `null` in YAML.
 
-**A baseline replaces some of these defaults.** [Baselines](#baselines) lists what each sets,
+**A baseline replaces some of these defaults.** [Baselines](settings.md#baselines) lists them,
 and `flame run NAME --dry-run --verbose` shows what an experiment ends up with. The
 [glossary](glossary.md) explains words and symbols."""
 SUBJECTS = {
