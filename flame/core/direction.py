@@ -41,7 +41,12 @@ def declared_directions(*owners: object, score: str = "score") -> dict[str, bool
             case bool():
                 own = {"score": declared}
             case Mapping():
-                own = {str(name): bool(is_lower) for name, is_lower in declared.items()}
+                # A word such as "max" would count as true, so it declares nothing.
+                own = {
+                    str(name): bool(is_lower)
+                    for name, is_lower in declared.items()
+                    if is_lower in (True, False)
+                }
             case str():
                 own = {declared: True}
             case list() | tuple() | set() | frozenset():

@@ -103,8 +103,11 @@ class Tune:
         known = ["score", *COST_COLUMNS, *declared_directions(condition.task, condition.method)]
         if self.by not in known and not is_error(self.by):
             error = unknown("measure", self.by, known, f" in {self.where}.by")
-            own = f"If it is a metric of `{condition.name}`, {how_to_declare(self.by)}"
-            raise ConfigError(error.what, f"{error.hint}. {own}")
+            raise ConfigError(
+                f"{error.what}, or a metric whose direction `{condition.name}` doesn't declare",
+                f"give one of {', '.join(dict.fromkeys(known))}; the task's first metric is"
+                f" `score`. For another, {how_to_declare(self.by)}",
+            )
         if not condition.eval.every:
             what = f"`{self.where}` needs scores, but `{condition.name}` has `eval.every: 0`"
             raise ConfigError(what, "remove that")
@@ -229,12 +232,15 @@ def _seeds(seeds: Any, where: str) -> list[int]:
 
 
 def _goal(block: Mapping[str, Any], where: str) -> tuple[str, float | None]:
-    by, target = str(block.get("by", "score")), block.get("target")
+    by, target = str(block.get("by", "score")).removeprefix("validation_"), block.get("target")
     if by not in COST_COLUMNS and target is None:  # only a condition knows the user's metrics
         return by, None
     if by not in (known := ["score", *COST_COLUMNS]):
         error = unknown("measure", by, known, f" in {where}.by")
-        raise ConfigError(error.what, f"{error.hint}. To tune by a metric, remove `target`")
+        raise ConfigError(
+            f"{error.what}: a `target` needs a cost",
+            f"{error.hint}. To tune by a metric, remove `target`",
+        )
     if target is None:
         what = f"`{where}.by` is `{by}`, which needs a score to reach"
         raise ConfigError(what, "add one, such as `target: 0.8`")

@@ -94,7 +94,7 @@ def doubts_on_references(
     references: Sequence[Accepted], lengths: Sequence[int], limit: int
 ) -> Iterator[str]:
     """Yield why the scores may mislead. lengths, limit: in tokens."""
-    of_all = f"of {len(references)} reference answers"
+    of_all = f"of {len(references)} test rows have answers that"
     if long := sum(length > limit for length in lengths):
         yield f"{long} {of_all} are longer than the model may write: `task.new_tokens` ({limit})"
     if blurred := sum(any(map(NEEDS_SIGNS.search, row)) for row in _as_rows(references)):

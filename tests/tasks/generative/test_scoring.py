@@ -31,8 +31,8 @@ def test_scores_are_those_counted_by_hand():
 
 def test_references_that_no_answer_can_match_are_counted():
     long, signs = doubts_on_references(["café", "да", "?"], [5, 4, 1], 4)
-    assert long.startswith("1 of 3 reference answers are longer")
-    assert signs.startswith("1 of 3 reference answers depend on signs")
+    assert long.startswith("1 of 3 test rows have answers that are longer")
+    assert signs.startswith("1 of 3 test rows have answers that depend on signs")
 
 
 def test_only_the_strict_match_tells_signs_apart():
