@@ -21,7 +21,7 @@ IS_RECENT := import sys; sys.version_info >= (3, 11) or sys.exit("error: flame n
 # Else each of the many processes that a test run starts would compile all of flame again.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: demo demo-all test test-slow test-all test-core test-platforms test-older check setup data docs outputs site bench installs clean
+.PHONY: demo demo-all test test-slow test-all test-core test-platforms test-older check check-platforms setup data docs outputs site bench installs clean
 
 setup: $(READY)
 
@@ -79,11 +79,15 @@ check: $(READY)
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
 	$(BIN)/mypy --strict $(CHECKED)
-	$(BIN)/mypy --strict --platform win32 --cache-dir .mypy_cache/win32 $(CHECKED)
-	$(BIN)/mypy --strict --platform darwin --cache-dir .mypy_cache/darwin $(CHECKED)
+	$(MAKE) --silent check-platforms CHECKED='--follow-imports skip flame/system'
 	$(BIN)/lint-imports
 	made=$$(mktemp -d) && $(MAKE) --silent docs DOCS=$$made && for page in $$made/*; do diff $(DOCS)/$${page##*/} $$page || exit 1; done
 	$(MAKE) --silent site
+
+# All of flame takes minutes for each system, so `make check` takes the package in which they differ.
+check-platforms: $(READY)
+	$(BIN)/mypy --strict --platform win32 --cache-dir .mypy_cache/win32 $(CHECKED)
+	$(BIN)/mypy --strict --platform darwin --cache-dir .mypy_cache/darwin $(CHECKED)
 
 docs: $(READY)
 	$(BIN)/python -m parity.reports.docs > $(DOCS)/rungs.md

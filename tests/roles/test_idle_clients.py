@@ -122,11 +122,13 @@ def test_the_command_line_models_only_a_sample_of_the_devices(tmp_path, monkeypa
     assert 0 < len(made) < 20_000
 
 
-@pytest.mark.parametrize(("every", "versions"), [(None, [0, 40, 80]), (25, [0, 25, 50, 75])])
+@pytest.mark.parametrize(
+    ("every", "versions"), [(None, [0, 30, 40, 50, 59, 69, 79, 89]), (25, [0, 25, 50, 75])]
+)
 def test_checkpoints_are_spaced_by_their_cost_unless_asked_for(
     every, versions, tmp_path, monkeypatch
 ):
-    """On this clock a commit takes a second, and so does a checkpoint."""
+    """On this clock a commit takes a second, and a checkpoint a quarter."""
     written, version = [], 0
 
     def keep(self, now, state, inner=checkpoint.Checkpoints.keep):
@@ -136,7 +138,7 @@ def test_checkpoints_are_spaced_by_their_cost_unless_asked_for(
 
     monkeypatch.setattr(checkpoint.Checkpoints, "keep", keep)
     monkeypatch.setattr(checkpoint.Checkpoint, "write", lambda *_: written.append(version))
-    monkeypatch.setattr(checkpoint, "perf_counter", lambda: version + len(written))
+    monkeypatch.setattr(checkpoint, "perf_counter", lambda: version + len(written) / 4)
     flame.run(crowd(10, 360), flame.World(checkpoint=every), runs=tmp_path)
     assert written == versions
 
