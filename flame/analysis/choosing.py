@@ -2,8 +2,8 @@
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
+from copy import copy
 from datetime import UTC, datetime
-from pathlib import Path
 
 from pydantic_core import to_jsonable_python
 
@@ -37,7 +37,7 @@ TIED = " ties with another point, and has won as the earlier one in the grid"
 UNREPORTED = " is tuned by its personal models, but tables show these only with `eval.held_out`"
 
 
-def choose(search: Search, ends: Sequence[Path | str]) -> tuple[Point, Winner]:
+def choose(search: Search, ends: Sequence[RunDir | str]) -> tuple[Point, Winner]:
     """Return the best point, and its record. Raises ConfigError if no point has ended well.
 
     ends: the finished run of each of the search's trials, or else the error with which it crashed.
@@ -45,7 +45,7 @@ def choose(search: Search, ends: Sequence[Path | str]) -> tuple[Point, Winner]:
     tune = search.tune
     point, by, doubts = _best_point(search, ends) if search.grid else ({}, "", [])
     chosen = next((each for at, each in search.written if at is point), search.untuned)
-    codes = (code for end in ends if isinstance(end, Path) for code in origin_of(RunDir(end)).flame)
+    codes = (code for end in ends if isinstance(end, RunDir) for code in origin_of(end).flame)
     return point, Winner(
         run_set=search.run_set,
         baseline=search.baseline,
@@ -64,7 +64,7 @@ def choose(search: Search, ends: Sequence[Path | str]) -> tuple[Point, Winner]:
     )
 
 
-def _best_point(search: Search, ends: Sequence[Path | str]) -> tuple[Point, str, list[str]]:
+def _best_point(search: Search, ends: Sequence[RunDir | str]) -> tuple[Point, str, list[str]]:
     """Also returns by what it was chosen, and the doubts."""
     tune, name, points = search.tune, search.baseline, [point for point, _ in search.written]
     tried = [*zip(points, ends, strict=True)]
@@ -76,8 +76,9 @@ def _best_point(search: Search, ends: Sequence[Path | str]) -> tuple[Point, str,
     arms = defaultdict[int, list[OpenedRun]](list)
     with reading_runs("delete that run, and run the experiment again"):
         for point, end in tried:
-            if describe_point(point) not in crashes:
-                arms[id(point)].append(open_run(RunDir(Path(end))))
+            if isinstance(end, RunDir) and describe_point(point) not in crashes:
+                # A copy is read, or the study would keep the records of all runs in memory.
+                arms[id(point)].append(open_run(copy(end)))
     runs = [run for arm in arms.values() for run in arm]
 
     metric = tuning_metric(runs, tune.metric)

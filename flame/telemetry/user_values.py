@@ -76,7 +76,7 @@ def _where_apart(texts: Sequence[tuple[ValuesInRow, ValueText]]) -> str | None:
     if not differs_among(lambda run: None):
         return None
     is_within = differs_among(lambda run: run.row) and not differs_among(lambda run: run.seed)
-    return "the seeds of a row" if is_within else "the rows"
+    return "a row averages seeds that" if is_within else "the rows"
 
 
 def _of_modules(one: HasValues, other: HasValues) -> TextsByName:

@@ -85,7 +85,7 @@ class CellDigest:
     seeds: the entries `seed` of the settings that it reads, by name. The digest lacks their values.
     is_narrowed: whether it leaves out any settings.
     variables: those of the script that it reads, and their entries, by name.
-    is_masked: whether it reads a secret, which counts as None.
+    is_masked: whether it reads a secret or an address in memory, which count as None.
     """
 
     def __init__(
@@ -110,7 +110,7 @@ class CellDigest:
         return self._of(value).hex()
 
     def _masked(self, value: Any, secrets: Secrets) -> Any:
-        if type(value) in (Withheld, MissingSecret):
+        if type(value) in (Withheld, MissingSecret) or _is_address(value):
             self.is_masked = True
             return None
         if type(value) is not str:
@@ -240,6 +240,13 @@ class CellDigest:
             return value
         self.is_narrowed = True
         return type(value), parts
+
+
+def _is_address(item: Any) -> bool:
+    """Whether an item is a private attribute with an `id()`, as scikit-learn's vectorizers have."""
+    if type(item) is not tuple or [*map(type, item[:3])] != [str, int]:
+        return False
+    return bool(item[0].startswith("_") and item[0].endswith("_id") and item[1] >= 1 << 32)
 
 
 @lru_cache(maxsize=1 << 17)

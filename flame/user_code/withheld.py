@@ -1,7 +1,8 @@
 """The references that stand for secrets in a run's pickles, and how a process gets them back.
 
-It takes what its launcher has handed over in memory, or else the variable of its environment, or
-else what its own import has in that place. If it finds none, only a use of the value is an error.
+It takes what its launcher has handed over in memory. Else it reads the variable of the environment
+that the secret came from, or without one what its own import has in that place. If it finds none,
+only a use of the value is an error.
 """
 
 import json
@@ -94,9 +95,9 @@ class SecretsUnpickler(pickle.Unpickler):
             return pickle.loads(pickled)
         if variable in os.environ:
             return os.environ[variable]
-        with suppress(LookupError):
-            if (own := value_at(place)) is not None or not variable:
-                return own
+        if not variable:
+            with suppress(LookupError):
+                return value_at(place)
         self.is_complete = False
         if variable:
             return MissingSecret(variable, f"set the environment variable `{variable}`")

@@ -33,6 +33,7 @@ KINDS = {
     "pd.DataFrame({'a': [n], 'b': ['text']})": "VALUE.a[0]",
     "pl.DataFrame({'a': [n]})": "VALUE['a'][0]",
     "StandardScaler().fit([[n], [n]])": "VALUE.mean_[0]",
+    "TfidfVectorizer(max_features=n).fit(['aa bb cc dd ee'])": "len(VALUE.vocabulary_)",
     "sparse.csr_matrix([[n]])": "VALUE.data[0]",
     "re.compile('a' * n)": "len(VALUE.pattern)",
     "datetime.date(2020, 1, n)": "VALUE.day",
@@ -42,6 +43,7 @@ PROGRAM = """
 import argparse, collections, dataclasses, datetime, functools, re
 import flame, numpy as np, pandas as pd, polars as pl, torch
 from scipy import sparse
+from sklearn.feature_extraction.text import TfidfVectorizer
 from sklearn.preprocessing import StandardScaler
 
 @dataclasses.dataclass(frozen=True)

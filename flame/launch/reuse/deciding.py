@@ -151,7 +151,7 @@ def judge(
     """Return the offer with what the user should know, or else why the run doesn't count."""
     before = origin_of(run)
     if values := other_values(before, request.origin):
-        remedy = f"if no run reads them, list them in `{IGNORES}`"
+        remedy = f"if they change no result, list them in `{IGNORES}`"
         python = f" and {_other_python(run)}" * (python_of(run) != PYTHON)
         return Decision.to_replace(run, f"had {values}{python}; {remedy}", is_unexpected=True)
     if offer.action in ("wait", "compute"):

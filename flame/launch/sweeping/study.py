@@ -153,7 +153,7 @@ def tune(
 
     chosen = []
     for search, grid in zip(searches, grids, strict=True):
-        point, winner = choose(search, [arm.done.path if arm.done else arm.crash for arm in grid])
+        point, winner = choose(search, [arm.done or arm.crash for arm in grid])
         if not dry_run:
             Winners(runs).elect(winner, next((arm.done for arm in grid if arm.done), None))
         chosen.append((point, winner))
