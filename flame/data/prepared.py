@@ -154,7 +154,8 @@ def prepare(
     for line in describe_classes(corpus):
         say(line)
     for line in corpus.doubts():
-        say(f"warning: {line}")
+        if line not in corpus.caveats:  # the reader has spoken of its splits
+            say(f"warning: {line}")
     try:
         if partitions:
             for added in fednlp.copy_partitions(partitions, partition_file(path), corpus.index):

@@ -105,14 +105,13 @@ def from_files(
 
     text, label, client: names of columns. Test rows need no client.
     """
-    caveats: list[str] = []
-
-    def say_or_keep(line: str) -> None:
-        (caveats.append if isinstance(line, ScoreCaveat) else say)(line)
-
+    said: list[str] = []
     train_files, test_files = train_and_test_files(
-        path, test, say_or_keep, _wanted(text, label), label, encoding
+        path, test, said.append, _wanted(text, label), label, encoding
     )
+    caveats = [line for line in said if isinstance(line, ScoreCaveat)]
+    for line in said:
+        say(f"warning: {line}" if line in caveats else line)
     tables = [read_files(train_files, path, _wanted(text, label, client), say, encoding)]
     if test_files:
         tables.append(read_files(test_files, test or path, _wanted(text, label), say, encoding))

@@ -120,7 +120,7 @@ def test_rows_that_are_cut_or_left_out_are_reported(condition):
         ({"task": {"trainable": "bitfit"}}, "`peft_lora` or `all`"),
         ({"task": {"trainable": {"target_modules": ["q_proj", "vproj"]}}}, "no module `vproj`"),
         ({"task": {"trainable": {"target_modules": "query"}}}, "some of down_proj"),
-        ({"rows": [{"q": ["x"], "a": "y"}]}, "line 1 .* isn't text"),
+        ({"rows": [{"q": {"x": 1}, "a": "y"}]}, "line 1 .* isn't text"),
         ({"rows": [{"m": "hello"}], "task": {"messages": "m"}}, "isn't a list of messages"),
         ({"rows": [{"m": [{"role": "x", "content": ""}]}], "task": {"messages": "m"}}, "role `x`"),
         ({"kind": "t5", "rows": [{"t": "x"}], "task": {"text": "t"}}, "encoder-decoder"),
