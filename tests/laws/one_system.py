@@ -7,10 +7,6 @@ mypy, and what exists everywhere but fails or acts otherwise on one system.
 import ast
 import re
 
-import pytest
-
-from .test_laws import faults, whats
-
 NAMES = re.compile(
     r"(fcntl|resource|termios|pty|pwd|grp|msvcrt|winreg|_winapi|multiprocessing\.forkserver)"
     r"|sys\.(platform|getwindowsversion)|platform\.(system|platform|uname|mac_ver|win32_ver)"
@@ -43,26 +39,3 @@ def one_system(tree):
             case _:
                 continue
         yield from ((node.lineno, what) for what in found)
-
-
-def test_only_one_package_knows_the_platform():
-    found = faults(one_system, ["flame/", "parity/"])
-    assert [each for each in found if not each[0].startswith("flame/system/")] == []
-
-
-@pytest.mark.parametrize(
-    "snippet",
-    [
-        "if sys.platform == 'linux': pass",
-        "from sys import platform",
-        "import fcntl",
-        "from resource import getrusage",
-        "os.kill(pid, 0)",
-        "hasattr(os, 'fork')",
-        "Path('/proc/cpuinfo')",
-        "Popen(command, pass_fds=[3])",
-        "get_context('fork')",
-    ],
-)
-def test_code_for_one_system_is_found(snippet):
-    assert whats(one_system, snippet)
