@@ -157,7 +157,8 @@ def script_secrets() -> Secrets:
 def _listed_names() -> Iterator[tuple[str, str]]:
     """Yield each name with the module that lists it. It holds for all, which often import it."""
     for module, imported in [*sys.modules.items()]:
-        names = getattr(imported, "__dict__", {}).get(IGNORES, ())
+        if (names := getattr(imported, "__dict__", {}).get(IGNORES)) is None:
+            continue
         if not isinstance(names, list | tuple | set) or {*map(type, names)} - {str}:
             what = f"`{module}.{IGNORES}` isn't a list of names"
             raise ConfigError(what, f'write it like `{IGNORES} = ["STARTED", "args.output"]`')
