@@ -104,7 +104,7 @@ RULES: Mapping[str, Mapping[str, Rule]] = {
         "--send-timeout-s": "--set availability.abandon_s={}",
         "--eval-every-n-commits": "--set eval.every={}",
         "--eval-max-samples": "--set eval.rows={}",
-        "--max-commits": "--max-data-id {}",
+        "--max-commits": "--set stop.commits={}",
         "--target-stop": "--target-acc {}",
         "--target-stop-window": "--converge-window {}",
         "--phi-stop-threshold": "--set stop.norm_growth={}",

@@ -16,6 +16,7 @@ Availability (`availability.path`) in one of these forms:
         seconds since the start, and state: 2 can train, 1 can only evaluate, 0 is away. In the file
         of 300 phones each one is forced to be available for its first 300 s, which `skip_s` leaves
         out. A phone keeps its last state until the file's last event, at which all begin again.
+        It can train before its first event, or if it has none. Events may come in any order.
     {"1": {"active": [0, 900], "inactive": [600, 1500], "finish_time": 2000, ...}}
         FedScale's intervals: available from active[i] to inactive[i], until `finish_time`.
 
@@ -157,6 +158,11 @@ def clients(held: Any, path: str) -> Mapping[str, Mapping[str, Any]]:
 
 
 def _clients(held: Any, path: str, field: str) -> Mapping[str, Any]:
+    for section, right in (("trainers", DELAYS), ("traces", TRACES)):
+        if has_section(held, section):
+            raise ConfigError(
+                f"`{field}`: `{path}` is a file of {section}", f"give it as `{right}`"
+            )
     entries = held.get("clients", held) if isinstance(held, Mapping) else held
     if not isinstance(entries, Mapping | list) or not entries:
         raise ConfigError(

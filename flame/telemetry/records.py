@@ -364,7 +364,8 @@ class TrainerRound:
 class Accepted:
     """One released update, accepted or rejected.
 
-    reason: `accepted`, or why it was rejected; `rate` is then None.
+    reason: `accepted`, or why it was rejected; `rate` is then None. With `rate: refl` it is only
+        the term for age, and the cohort of `agg_round` has the final weight.
     interval_ns: stamps of the dispatch and of the update.
     """
 

@@ -14,6 +14,7 @@ run_sets:
     delays: {lognormal: {}, factor: 4}
     stop: {runtime_s: 900}
     baselines: [fedavg, oort, fedbuff, fedasync]
+    override: {oort: {method: {lr: 1.0}}}
     seeds: [1, 2, 3, 4, 5]
 
 sweeps:

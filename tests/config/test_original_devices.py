@@ -8,6 +8,7 @@ from flame.config.fleet.availability import third_state_note, traces, unfolding_
 from flame.config.registry import delays
 from flame.core.time import SECOND
 from flame.errors import ConfigError
+from flame.methods import LocalSgd
 
 LEAVES = [[0, "AVL_TRAIN"], [100, "AVL_EVAL"], [200, "UN_AVL"]]
 COMES = [[0, "UN_AVL"], [150, "AVL_TRAIN"], [900, "UN_AVL"]]
@@ -77,6 +78,11 @@ def test_malformed_events_are_named(write, events):
         online(write(traces={"syn_10": trace}), key="syn_10")
 
 
+def test_a_file_of_the_other_kind_is_recognised(write):
+    with pytest.raises(ConfigError, match=r"give it as `availability\.path`"):
+        delays(write(traces=PHONES), ["t0"], False)
+
+
 def test_a_missing_phone_shifts_no_other(write):
     with pytest.raises(ConfigError, match="`device_002` in place of number 1"):
         online(write(traces={"device_002": PHONES["device_002"]}), trainers=1)
@@ -91,3 +97,4 @@ def test_generated_phones_that_can_only_evaluate_may_count_as_online():
         assert [*map(trace.available, stamps)] == [state != "UN_AVL" for state in states]
     assert "alike" in third_state_note(usual)
     assert third_state_note(wider) is None
+    assert "backward" in third_state_note(wider.model_copy(update={"method": LocalSgd()}))

@@ -155,7 +155,8 @@ def test_its_run_sets_mean_what_they_meant(stored, release):
                 continue
             (stored / "condition.json").write_text(json.dumps(then))
             run = RunDir(stored)
-            as_then = constants_of_0_8(now.condition) if release in UP_TO_0_8 else {}
+            is_shipped = "theirs.yaml" not in registry.baselines[now.condition.baseline].where
+            as_then = constants_of_0_8(now.condition) if is_shipped and release in UP_TO_0_8 else {}
             if release in UP_TO_0_7:
                 as_then |= {key: getattr(run.condition, key) for key in RETUNED.get(name, ())}
                 as_then |= schedule_of_0_7(now.condition)

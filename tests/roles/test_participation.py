@@ -62,13 +62,13 @@ def leaving(folder, gone, back, **settings):
     always = {"active": [0], "inactive": [999], "finish_time": 999}
     (folder / "trace.json").write_text(json.dumps([always | each for each in sessions]))
     return condition(
-        "refl",
-        select="all",
+        "fedavg",
+        stragglers="carry",
         method={"steps": 1},
         delays={"values": [1, 2, 3, 4]},
         wan={"up_mbit": 504 * 8 / 10 / 1e6},
         availability={"trace": "file", "path": str(folder / "trace.json")},
-        **settings,
+        **{"dropouts": "drop"} | settings,
     )
 
 

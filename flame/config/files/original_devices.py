@@ -13,7 +13,7 @@ from contextlib import suppress
 from math import inf
 from typing import Any
 
-from flame.errors import ConfigError, check_mapping, shown, unknown
+from flame.errors import ConfigError, check_mapping, shown
 
 STATE_NUMBERS = {"UN_AVL": 0, "AVL_EVAL": 1, "AVL_TRAIN": 2}
 NUMBERED = re.compile(r"(?:trainer|device)_([0-9]{1,9})")
@@ -21,7 +21,11 @@ NUMBERED = re.compile(r"(?:trainer|device)_([0-9]{1,9})")
 
 def has_section(held: Any, name: str) -> bool:
     """Whether the content of a file is the original's `trainers` or `traces`."""
-    return isinstance(held, Mapping) and name in held and "clients" not in held
+    return (
+        isinstance(held, Mapping)
+        and isinstance(held.get(name), Mapping | list)
+        and "clients" not in held
+    )
 
 
 def original_trainers(held: Mapping[str, Any], path: str) -> Mapping[str, Any]:
@@ -48,8 +52,8 @@ def original_traces(
             for name, device in _without_gaps(traces, f"{path}: traces").items()
         }
     if key not in traces:
-        error = unknown("trace", key, [*traces], f" in `{path}`")
-        raise ConfigError(error.what, f"choose one as `availability.key`; {error.hint}")
+        what = f"`availability.key` names none of the traces in `{path}`"
+        raise ConfigError(what, f"give one as `availability.key`: {', '.join(traces)}")
     where = f"{path}: {key}"
     trace = check_mapping(traces[key], where)
     groups = check_mapping(trace.get("per_trainer") or {"n300": {}}, f"{where}.per_trainer")

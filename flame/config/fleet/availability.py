@@ -74,7 +74,7 @@ def unfolding_traces(condition: Condition) -> Mapping[str, AnyTrace]:
 
 
 def third_state_note(condition: Condition) -> str | None:
-    """Say if the state in which a device can only evaluate, or its setting, has no effect."""
+    """Say if the state in which a device can only evaluate has no effect, or a doubtful one."""
     given = condition.availability
     name = given.key or given.trace
     if "3st" in name and given.eval_only == "offline":
@@ -85,6 +85,8 @@ def third_state_note(condition: Condition) -> str | None:
         )
     if "3st" not in name and given.eval_only == "online" and given.path is None:
         return f"`availability.eval_only` has no effect with `{name}`; try `phone_3st_50`"
+    if given.eval_only == "online" and (cost := condition.method.unit_cost(1)) and cost.backward:
+        return "with `eval_only: online`, phones that can only evaluate make backward passes here"
     return None
 
 

@@ -75,7 +75,7 @@ class Delays(Frozen):
     """Modelled seconds per unit of work, from one source.
 
     values: a list; trainer i gets entry i modulo its length.
-    registry: a JSON file of delays (format: `flame.config.registry`).
+    registry: a file of delays (formats: `flame.config.registry`).
     ai_benchmark: a JSON file of scores.
     reuse: whether trainers may share the entries of a registry that is too short.
     floor: shorter delays are raised to this, before `factor` divides them.
