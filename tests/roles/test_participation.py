@@ -64,6 +64,7 @@ def leaving(folder, gone, back, **settings):
     return condition(
         "fedavg",
         stragglers="carry",
+        awareness="oracular",
         method={"steps": 1},
         delays={"values": [1, 2, 3, 4]},
         wan={"up_mbit": 504 * 8 / 10 / 1e6},
