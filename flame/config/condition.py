@@ -634,18 +634,22 @@ class Condition(AcceptsOldSettings):
 
     @property
     def clients(self) -> int:
+        """The setting that is stored as `trainers`."""
         return self.trainers
 
     @property
     def clients_per_round(self) -> int:
+        """The setting that is stored as `goal`."""
         return self.goal
 
     @property
     def buffer_size(self) -> int:
+        """The setting that is stored as `goal`."""
         return self.goal
 
     @property
     def network(self) -> Wan:
+        """The setting that is stored as `wan`."""
         return self.wan
 
     @property
