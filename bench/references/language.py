@@ -10,6 +10,7 @@ The tables of SQuAD need the columns `question`, `context` and `answer`.
 """
 
 import os
+import re
 from pathlib import Path
 from random import Random
 from tempfile import TemporaryDirectory
@@ -146,9 +147,9 @@ def rouge(e2e: Path, inputs: int = 200) -> None:
 
 
 @app.command()
-def pairs(model: str = MASKED[0], words: int = 4400) -> None:
+def pairs(words: int = 4400) -> None:
     """Run a round on 100 long pairs, and compare shorter ones with the tokenizer's own cut."""
-    draw, known = Random(0), Path("README.md").read_text("utf-8").split()
+    draw, known = Random(0), re.findall(r"[A-Za-z']+[.,]?", Path("README.md").read_text("utf-8"))
 
     def texts(least: int, most: int) -> list[str]:
         return [" ".join(draw.choices(known, k=draw.randint(least, most))) for _ in range(100)]
@@ -158,12 +159,12 @@ def pairs(model: str = MASKED[0], words: int = 4400) -> None:
         columns = {"a": texts(words, words), "b": texts(words, words), "y": [0, 1] * 50}
         pl.DataFrame(columns).write_parquet(file)
         prepare("pairs", source=lambda say: from_files(file, ["a", "b"], "y"))
-        task = flame.Text(data="pairs", model=model)
+        task = flame.Text(data="pairs")
         run = flame.run(
             flame.Condition(task=task, baseline="fedavg", stop={"rounds": 1}), runs=folder
         )
     print(f"{run.verdict}, peak memory: {peak_memory() / 1e9:.2f} GB")
-    for pretrained in map(locate, (*MASKED, *DECODERS)):
+    for pretrained in map(locate, (task.model, DECODERS[0])):
         first, second = texts(1, 200), texts(1, 200)
         whole = pretrained.tokenizer()(
             first, second, padding="max_length", truncation=True, max_length=64
