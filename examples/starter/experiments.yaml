@@ -1,7 +1,7 @@
 # What `flame run` can run here, beside what comes with flame.
 baselines:
   clipped:
-    method: {type: "my_method:Clipped", lr: 0.5, epochs: 2, batch_size: 64, max_norm: 1.0}
+    method: {type: "my_method:Clipped", lr: 0.5, epochs: 2, batch_size: 64, longest: 1.0}
     select: random
 
 run_sets:

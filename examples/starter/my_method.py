@@ -7,12 +7,12 @@ import flame
 
 
 class Clipped(flame.Algorithm):
-    """max_norm: the norm that a gradient is cut down to.
+    """longest: the norm that a gradient is cut down to.
 
     Override `send` to choose what each client gets, and `combine` for the server's step.
     """
 
-    max_norm: PositiveFloat = 1.0
+    longest: PositiveFloat = 1.0
 
     def fit(self, client):
         """Train on one client's samples, and return its reply."""
@@ -20,7 +20,7 @@ class Clipped(flame.Algorithm):
             loss = client.loss(client.model(x), y)
             client.optimizer.zero_grad()
             loss.backward()
-            norm = clip_grad_norm_(client.model.parameters(), self.max_norm)
+            norm = clip_grad_norm_(client.model.parameters(), self.longest)
             client.optimizer.step()
             client.log(loss=loss, gradient_norm=norm)
         return client.weights()
