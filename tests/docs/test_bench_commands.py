@@ -31,6 +31,7 @@ LEFT_OUT = {
     "manual.tutorial": "`write` changes the checkout; tests/results/test_notebook.py has its parts",
     "original.records": "one seed takes a minute, and tests/schedules simulates its records",
     "peers.study": "its smallest size is a whole study, which takes minutes",
+    "references.authors": "one seed takes most of a minute, and its records have a fixed size",
     "references.hardware.shipped": "it needs timm and torchvision, and rewrites the devices",
 }
 
