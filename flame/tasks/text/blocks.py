@@ -1,8 +1,8 @@
 """Tokenizes texts and pairs with memory in proportion to their size.
 
 The library `tokenizers` keeps all pieces that it cuts off, and pairs each piece of one text with
-each of the other. So it gets a few rows at a time, and the shorter text of a pair is cut before.
-That text stays the shorter one and stays too long, so the library keeps the same tokens.
+each of the other. So it gets a few rows at a time, and the long texts of a pair are cut before.
+They stay too long, and the longer one stays longer, so the library keeps the same tokens.
 """
 
 from collections import defaultdict
@@ -33,11 +33,12 @@ def tokenize_in_blocks(
 
 
 def _shortened(tokenizer: Any, pair: tuple[str, str], kept: int) -> tuple[str, ...]:
-    if not tokenizer.is_fast or min(map(len, pair)) <= 2 * kept:
+    if not tokenizer.is_fast or max(map(len, pair)) <= 4 * kept:
         return pair
     texts = [*pair]
     encodings = tokenizer(texts, add_special_tokens=False, verbose=False).encodings
     shorter = int(len(encodings[1]) < len(encodings[0]))
-    if len(encodings[shorter]) > 2 * kept:
-        texts[shorter] = texts[shorter][: encodings[shorter].offsets[kept][0]]
+    for place, length in ((shorter, kept), (1 - shorter, 3 * kept)):
+        if len(encodings[place]) > length + kept:
+            texts[place] = texts[place][: encodings[place].offsets[length][0]]
     return tuple(texts)

@@ -22,5 +22,5 @@ def test_tokens_are_those_of_the_whole_texts(tokens):
     assert {name: each.tolist() for name, each in found.items()} == dict(whole)
 
 
-def test_only_one_text_of_a_pair_stays_long():
-    assert _shortened(byte_tokenizer(), ("a" * 900, "b" * 800), 32) == ("a" * 900, "b" * 32)
+def test_the_longer_text_of_a_pair_stays_longer():
+    assert _shortened(byte_tokenizer(), ("a" * 900, "b" * 800), 32) == ("a" * 96, "b" * 32)
