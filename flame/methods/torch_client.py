@@ -15,13 +15,13 @@ from flame.core.effort import Effort
 from flame.errors import ConfigError
 from flame.methods.algorithm.watch import Lost, current_trial, report
 from flame.methods.forward_gradient.rounding import has_few_digits, unmeasured_rounding
+from flame.methods.local_sgd import LocalSgd
 from flame.methods.method import Bag, Given
 from flame.methods.model_passes import PassCounter
 from flame.methods.old_efforts import LossCalls
 from flame.methods.single_pass import SinglePass
 from flame.methods.steps.resident import clip_gradients
 from flame.methods.steps.torch_steps import BareSgd, create_optimizer
-from flame.methods.torch_method import TorchMethod
 from flame.tasks.pytorch.model import as_pictures
 from flame.tasks.pytorch.objective import Batch
 from flame.tasks.pytorch.snapshot import copy_module
@@ -58,7 +58,7 @@ class Client:
     given: its name (`given.client`), the model version, and what else the server sent.
     """
 
-    def __init__(self, method: TorchMethod, task: OpenTask, given: Given) -> None:
+    def __init__(self, method: LocalSgd, task: OpenTask, given: Given) -> None:
         if not isinstance(task, TorchTask):
             raise ConfigError(
                 f"`method: {method.type}` trains a torch module, but the task has none",

@@ -17,7 +17,7 @@ import numpy as np
 from torch import Tensor, nn
 from torch.optim import Optimizer
 
-from flame.methods.torch_method import TorchMethod
+from flame.methods.local_sgd import LocalSgd
 from flame.policies.plugins import is_built_in
 from flame.user_code.modules import SCRIPTS, is_users
 
@@ -35,7 +35,7 @@ class Reach:
 
     def __init__(self, kind: type) -> None:
         self._classes = [
-            base for base in kind.__mro__ if not (is_built_in(base) or base in TorchMethod.__mro__)
+            base for base in kind.__mro__ if not (is_built_in(base) or base in LocalSgd.__mro__)
         ]
         self.methods: dict[str, FunctionType] = {}
         self.names: set[str] = set()
