@@ -56,7 +56,7 @@ run_sets:
     seeds: [1]
 
   selectors:
-    about: Compares seven ways to select clients, such as Oort and REFL, on phones that go offline
+    about: Compares ways to select clients, such as Oort and REFL, on phones that go offline
     task: toy
     partition: {type: niid_label, alpha: 0.3}
     trainers: 60
@@ -66,7 +66,7 @@ run_sets:
     availability: {trace: phone_2st, time_scale: 20000, abandon_s: 12000}
     eval: {rows: 256}
     stop: {cycles: 16}
-    baselines: [felix, oort, async_oort, refl, feddance, power_of_choice, oracle]
+    baselines: [felix, oort, oort_authors, oort_fedscale, async_oort, refl, feddance, power_of_choice, oracle]
     override:
       # Their rounds ask five and take four, as Oort's do.
       feddance: {stragglers: drop}
