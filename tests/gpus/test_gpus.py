@@ -246,12 +246,12 @@ def test_an_automatic_pool_heeds_the_memory_of_the_gpu(room, started, monkeypatc
 
 
 @pytest.mark.parametrize("has_gpu", [False, True])
-def test_the_fork_server_imports_nothing_that_asks_for_a_gpu(has_gpu, monkeypatch):
-    [bert] = executors.ASKING_FOR_GPUS
-    monkeypatch.setitem(sys.modules, bert, sys.modules.get(bert, ModuleType(bert)))
+@pytest.mark.parametrize("name", executors.ASKING_FOR_GPUS)
+def test_the_fork_server_imports_nothing_that_asks_for_a_gpu(name, has_gpu, monkeypatch):
+    monkeypatch.setitem(sys.modules, name, sys.modules.get(name, ModuleType(name)))
     monkeypatch.setattr(executors, "has_gpu", lambda: has_gpu)
     assert "torch" in executors.preloaded_modules()
-    assert (bert in executors.preloaded_modules()) != has_gpu
+    assert (name in executors.preloaded_modules()) != has_gpu
 
 
 def test_a_mac_forks_nothing(monkeypatch):

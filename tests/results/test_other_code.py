@@ -67,13 +67,13 @@ def test_a_kept_run_is_named_and_made_again_only_when_asked():
     assert not any("other code" in note for note in flame.open_runs("runs").table().notes)
 
 
-def test_after_an_edit_is_undone_the_flag_makes_the_run_that_tables_show():
+def test_after_an_edit_is_undone_the_flag_brings_back_the_run_from_before():
     typed(command := "run day --seeds 1 --yes --rerun-outdated")
     with edited_flame():
         typed(command)
     for _ in range(2):
         typed(command)
-        assert (len(stored()), notes()) == (3, "runs left out: 2 repeated later")
+        assert (len(stored()), notes()) == (2, "runs left out: 1 repeated later")
 
 
 def test_a_former_winner_is_not_repeated():
