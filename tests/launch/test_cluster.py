@@ -230,7 +230,9 @@ def test_a_lost_simulation_resumes_from_its_copy(
     (tmp_path / "die").touch()
     ui = Harm(tmp_path, 0, print)
     assert on_cluster(own, tmp_path / "away", ui).verdict == "COMPLETED"
-    assert ui.notes == ["moved from a lost process"]
+    moved, resumed = ui.notes
+    assert moved == "moved from a lost process"
+    assert resumed.endswith("is resumed, because it was cut short")
     [away] = (tmp_path / "away").iterdir()
     began = datetime.strptime(away.name.partition("_")[0], "%Y%m%dT%H%M%S%f%z")
     assert began.timestamp() < float((tmp_path / "died").read_text())
