@@ -55,8 +55,8 @@ run_sets:
       centralized: {goal: 1, concurrency: 1}
     seeds: [1]
 
-  selectors:
-    about: Compares ways to select clients, such as Oort and REFL, on phones that go offline
+  selectors: &selectors
+    about: Compares seven ways to select clients, such as Oort and REFL, on phones that go offline
     task: toy
     partition: {type: niid_label, alpha: 0.3}
     trainers: 60
@@ -66,12 +66,18 @@ run_sets:
     availability: {trace: phone_2st, time_scale: 20000, abandon_s: 12000}
     eval: {rows: 256}
     stop: {cycles: 16}
-    baselines: [felix, oort, oort_authors, oort_fedscale, async_oort, refl, feddance, power_of_choice, oracle]
+    baselines: [felix, oort, async_oort, refl, feddance, power_of_choice, oracle]
     override:
       # Their rounds ask five and take four, as Oort's do.
       feddance: {stragglers: drop}
       power_of_choice: {stragglers: drop}
     seeds: [1]
+
+  oort-variants:
+    <<: *selectors
+    about: Compares Oort as its paper, its authors' code and FedScale have it, on the phones of `selectors`
+    baselines: [oort, oort_authors, oort_fedscale]
+    override: {}
 
   full:
     about: Tests FluxTune while clients go offline and its goal and concurrency adapt

@@ -540,6 +540,7 @@ def test_every_baseline_is_run_and_every_run_set_resolves() -> None:
         *known.run_sets["local"].baselines,
         *known.run_sets["references"].baselines,
         *known.run_sets["selectors"].baselines,
+        *known.run_sets["oort-variants"].baselines,
         *known.run_sets["zeroth-order"].baselines,
         *known.run_sets["adapters"].baselines,
         *known.run_sets["collapse-step"].baselines,
