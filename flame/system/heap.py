@@ -10,6 +10,7 @@ keep growing. glibc's own limit applies only to the top of the heap, and `Trimme
 
 import ctypes
 import gc
+import os
 import sys
 from math import inf
 from time import monotonic
@@ -17,10 +18,14 @@ from time import monotonic
 import psutil
 
 _LIBC = ctypes.CDLL(None) if sys.platform == "linux" else None
-M_TRIM_THRESHOLD, M_MMAP_THRESHOLD = -1, -3
+M_TRIM_THRESHOLD, M_MMAP_THRESHOLD, M_MMAP_MAX = -1, -3, -4
 """Parameters of glibc's `mallopt` (malloc.h)."""
+SWITCHES = ("trim_threshold", "mmap_threshold", "mmap_max")
+"""Their names in the environment. A user who sets one decides on all, since they act together."""
 LARGEST = 32 << 20
-"""Largest block, in bytes, that comes from the heap; glibc allows no more."""
+"""The highest threshold that glibc allows. It maps larger blocks, unless it may map none."""
+USUALLY_MAPPED = 1 << 16
+"""How many blocks glibc maps by default."""
 KEPT = 1 << 30
 """Bytes of free heap that aren't returned to the system."""
 USUALLY_KEPT = 2 * LARGEST
@@ -29,12 +34,36 @@ LOOK_EVERY_S = 5.0
 """Getting pages back from the system takes time, so large passes mustn't be trimmed one by one."""
 
 
-def keep_freed_memory(kept: int = KEPT) -> None:
-    """Keep so many bytes from now on. Nothing happens where the C library has no `mallopt`."""
+def keep_freed_memory(*, of_any_size: bool = False) -> None:
+    """Keep freed blocks from now on. of_any_size: also those above `LARGEST`, during a run."""
+    _set(M_MMAP_THRESHOLD, LARGEST)
+    _set(M_TRIM_THRESHOLD, KEPT)
+    if of_any_size:
+        _set(M_MMAP_MAX, 0)
+
+
+def return_freed_memory() -> None:
+    """End `keep_freed_memory`, and give the free pages back, for a program that goes on."""
+    _set(M_MMAP_MAX, USUALLY_MAPPED)
+    _set(M_TRIM_THRESHOLD, USUALLY_KEPT)
+    _trim()
+
+
+def _set(parameter: int, value: int) -> None:
+    """Nothing happens where the C library has no `mallopt`."""
     mallopt = getattr(_LIBC, "mallopt", None)
-    if mallopt is not None:
-        mallopt(M_MMAP_THRESHOLD, LARGEST)
-        mallopt(M_TRIM_THRESHOLD, kept)
+    if mallopt is not None and not any(map(_is_set_by_user, SWITCHES)):
+        mallopt(parameter, value)
+
+
+def _is_set_by_user(switch: str) -> bool:
+    tunables = os.environ.get("GLIBC_TUNABLES", "")
+    return f"MALLOC_{switch.upper()}_" in os.environ or f"glibc.malloc.{switch}=" in tunables
+
+
+def _trim() -> None:
+    if malloc_trim := getattr(_LIBC, "malloc_trim", None):
+        malloc_trim(ctypes.c_size_t(0))
 
 
 class Trimmer:
@@ -53,8 +82,7 @@ class Trimmer:
             return
         self._next_look = monotonic() + LOOK_EVERY_S
         if _resident_bytes() > self._limit:
-            if malloc_trim := getattr(_LIBC, "malloc_trim", None):
-                malloc_trim(ctypes.c_size_t(0))
+            _trim()
             self._limit = _resident_bytes() + KEPT
 
 

@@ -212,3 +212,29 @@ def test_only_the_flag_writes_a_pin_and_only_of_a_sound_result(tmp_path):
     assert not pytest_says(2, "--parity-pin")
     assert not pytest_says(3, "--parity-pin")
     assert len(read_pin(pin)) == 4
+
+
+class FirstFree(flame.Policy):
+    def choose(self, view, want, state):
+        return sorted(view.free)[:want], None
+
+    def scores(self, state):
+        return None
+
+
+@pytest.mark.parametrize(
+    ("select", "are_compared"), [("random", True), ("oort", True), (FirstFree(), False)]
+)
+def test_utilities_are_compared_unless_only_a_users_policy_may_read_them(
+    tmp_path, select, are_compared
+):
+    settings = {"task": "toy", "clients": 4, "clients_per_round": 2, "stop": {"rounds": 2}}
+    made = flame.run(flame.Condition(baseline="fedavg", select=select, **settings), runs=tmp_path)
+    run = Run("sim", RunDir(made.path))
+
+    def with_doubled(column):
+        *rounds, end = lines_of(run)
+        return [*(line | {column: [2 * each for each in line[column]]} for line in rounds), end]
+
+    assert (pin_difference(with_doubled("utilities"), run) is not None) == are_compared
+    assert pin_difference(with_doubled("weights"), run) is not None

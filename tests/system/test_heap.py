@@ -1,5 +1,6 @@
 """The memory allocator keeps freed blocks, so that large tensors need no new pages."""
 
+import os
 import subprocess
 import sys
 
@@ -57,3 +58,41 @@ def test_gaps_are_returned_once_they_exceed_the_limit():
     below_limit_mib, trimmed_mib = map(int, done.stdout.split())
     assert below_limit_mib > 120
     assert trimmed_mib < 40
+
+
+LARGE_BLOCKS = """
+import numpy as np, psutil
+from flame.system import heap
+def grown_mib():
+    return (psutil.Process().memory_info().rss - before) >> 20
+before = psutil.Process().memory_info().rss
+heap.keep_freed_memory(of_any_size=True)
+block, above = np.ones(100 << 20, "uint8"), np.ones(1 << 20, "uint8")
+del block
+print(grown_mib())
+heap.return_freed_memory()
+print(grown_mib())
+np.ones(200 << 20, "uint8")
+print(grown_mib())
+"""
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="glibc's allocator is Linux's")
+@pytest.mark.parametrize(
+    ("users", "is_kept"),
+    [
+        ({}, True),
+        ({"MALLOC_ARENA_MAX": "2"}, True),
+        ({"MALLOC_MMAP_THRESHOLD_": "65536"}, False),
+        ({"GLIBC_TUNABLES": "glibc.malloc.arena_max=2:glibc.malloc.mmap_max=9"}, False),
+    ],
+)
+def test_a_large_block_is_kept_until_the_run_ends_unless_the_user_has_decided(users, is_kept):
+    others = {
+        name: text for name, text in os.environ.items() if "MALLOC" not in f"{name}{text}".upper()
+    }
+    command = [sys.executable, "-c", LARGE_BLOCKS]
+    printed = subprocess.check_output(command, env=others | users, text=True)
+    during_mib, *after_mib = map(int, printed.split())
+    assert (during_mib > 90) == is_kept
+    assert max(after_mib) < 20

@@ -30,7 +30,7 @@ from flame.launch.preflight.trial.running import make_trial
 from flame.launch.preflight.trial.timing import note_times
 from flame.runtime.books.process_books import describe_host
 from flame.runtime.compute.learner import Learner
-from flame.system.heap import USUALLY_KEPT, OlderGarbage, keep_freed_memory
+from flame.system.heap import OlderGarbage, keep_freed_memory, return_freed_memory
 from flame.tasks.generators import keep_generators
 from flame.tasks.torch_mode import chosen_precision
 from flame.telemetry.flame_code import codes_in_use
@@ -76,7 +76,7 @@ class PreparedRun:
     def learner(self) -> Learner:
         condition, world = self.condition, self.world
         gc.freeze()  # then `close` looks only at this run's objects, and not at all of torch's
-        keep_freed_memory()
+        keep_freed_memory(of_any_size=True)
         with _explained(condition):
             here = _hosted_here(condition, world)
             return Learner(
@@ -137,8 +137,8 @@ class PreparedRun:
         if vars(self).pop("learner", None) is not None:
             gc.collect()  # models and tasks have cycles
         gc.unfreeze()
-        keep_freed_memory(USUALLY_KEPT)
         _older_garbage.collect_if_grown()
+        return_freed_memory()
 
 
 @dataclass

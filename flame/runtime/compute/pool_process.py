@@ -139,7 +139,7 @@ def _serve(sent: Learner | bytes, link: socket.socket, environment: dict[str, st
     signal.signal(signal.SIGTERM, lambda number, frame: None)
     sys.stdout, sys.stderr = sys.__stdout__, sys.__stderr__  # not those of a progress display
     source: Learner | Make = sent if isinstance(sent, Learner) else pickle.loads(sent)
-    keep_freed_memory()  # each assignment allocates the same gradients and optimizer state
+    keep_freed_memory(of_any_size=True)  # each assignment allocates the same gradients
     shared = peak_memory()
     with suppress(EOFError, ConnectionError):
         try:
