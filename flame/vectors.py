@@ -10,7 +10,7 @@ Converting it back is exact.
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from functools import cache
+from functools import cache, partial
 from math import prod, sqrt
 from typing import Self
 
@@ -213,7 +213,7 @@ def mean(values: Vector) -> float:
 
 def norm(values: Vector) -> float:
     """Return the Euclidean norm, summed in float64."""
-    return sqrt(sum_of_squares(_widened, values))
+    return sqrt(_sum_in_halves(partial(np.square, dtype=np.float64), values))
 
 
 def distance(one: Vector, other: Vector) -> float:
@@ -226,16 +226,22 @@ def _widened(values: Vector) -> Vector:
 
 
 def sum_of_squares(function: Callable[..., Vector], *vectors: Vector) -> float:
-    """Return ||function(*vectors)||^2. The function is elementwise, and returns new float64.
+    """Return ||function(*vectors)||^2. The function is elementwise, and returns new float64."""
 
-    Long vectors are halved where NumPy's pairwise sum does: the same bits, without a wide copy.
-    """
+    def squares(*parts: Vector) -> Vector:
+        wide = function(*parts)
+        return np.square(wide, out=wide)
+
+    return _sum_in_halves(squares, *vectors)
+
+
+def _sum_in_halves(function: Callable[..., Vector], *vectors: Vector) -> float:
+    """Halve long vectors where NumPy's pairwise sum does: the same bits, without a wide copy."""
     if len(vectors[0]) > BLOCK:  # before NumPy 2.3, the bits depend on this limit
         half = len(vectors[0]) // 16 * 8
-        first = sum_of_squares(function, *(each[:half] for each in vectors))
-        return first + sum_of_squares(function, *(each[half:] for each in vectors))
-    wide = function(*vectors)
-    return float(np.add.reduce(np.square(wide, out=wide)))
+        first = _sum_in_halves(function, *(each[:half] for each in vectors))
+        return first + _sum_in_halves(function, *(each[half:] for each in vectors))
+    return float(np.add.reduce(function(*vectors)))
 
 
 def clip_norm(values: Vector, most: float) -> Vector:
