@@ -25,6 +25,8 @@ END
 cat > bin/run <<END
 #!/bin/bash
 . "$top/wine.sh"; set -o pipefail
+# Wine's services would keep the pipe open, so another program starts them.
+wineserver -p10 < /dev/null &> /dev/null; /usr/lib/wine/wine64 cmd /c exit < /dev/null &> /dev/null
 : | /usr/lib/wine/wine64 "\$@" 2>&1 | cat  # Python under Wine needs pipes as its streams
 END
 printf '#!/bin/bash\n. "%s/wine.sh"; exec wineserver -k\n' "$top" > bin/stop

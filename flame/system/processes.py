@@ -111,11 +111,14 @@ def process_groups() -> dict[int, list[int]]:
     found: dict[int, list[int]] = {}
     for pid in psutil.pids():
         with suppress(OSError, psutil.Error, KeyError, ValueError):
-            if sys.platform != "win32":
-                found.setdefault(os.getpgid(pid), []).append(pid)
-            elif (process := psutil.Process(pid)).name().lower().startswith("python"):
-                found.setdefault(int(process.environ()[GROUP]), []).append(pid)
+            found.setdefault(_group_of(pid), []).append(pid)
     return found
+
+
+def _group_of(pid: int) -> int:
+    if sys.platform == "win32":
+        return int(psutil.Process(pid).environ()[GROUP])
+    return os.getpgid(pid)
 
 
 def is_group_alive(group: int) -> bool:
