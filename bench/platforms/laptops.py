@@ -115,7 +115,8 @@ def use_on_windows(trial: PlatformTrial) -> Iterator[str]:
         mine = trial.project / "mine"
         trial.call(*flame, "run", "mine", "--yes", "--log", "tensorboard", cwd=mine)
         assert any(mine.rglob("*tfevents*")), "the tracker has logged nothing"
-        for words in ("table", "plot runs", "portal save runs"):
+        run = max(mine.glob("runs/2*")).name
+        for words in ("table", "plot runs", f"portal save runs/{run}"):
             trial.call(*flame, *words.split(), cwd=mine)
         trial.call("flame", "table", cwd=mine)
         yield "a new project runs, with a tracker, a table, figures and the portal; Linux reads it"
@@ -147,7 +148,10 @@ def _stopped_study(trial: PlatformTrial, python: tuple[Path, ...], flame: tuple[
 def tests_on_windows(trial: PlatformTrial) -> Iterator[str]:
     with _on_windows(trial) as (wine, programs):
         trial.environment |= {"PYTHONPATH": f"Z:{trial.clone}", "PYTEST_ADDOPTS": "-rfEs"}
-        python, quick = (wine, programs / "python.exe"), [f"tests/{each}" for each in QUICK]
-        printed = trial.call(*python, "-m", "pytest", "-m", "not slow", *quick, cwd=trial.clone)
-        yield f"quick tests of {', '.join(QUICK)}: {_outcome(printed)}"
+        python = wine, programs / "python.exe"
+        # Each new process repeats its parent's slow imports, so the folders don't share a parent.
+        for folder in QUICK:
+            quick = "-m", "pytest", "-m", "not slow", f"tests/{folder}"
+            printed = trial.call(*python, *quick, cwd=trial.clone)
+            yield f"quick tests of {folder}: {_outcome(printed)}"
         yield _core_tests(trial, *python)

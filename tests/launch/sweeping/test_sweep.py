@@ -10,6 +10,7 @@ from threading import Barrier
 from time import sleep
 
 import orjson
+import psutil
 import pytest
 from typer.testing import CliRunner
 
@@ -27,6 +28,7 @@ from flame.launch.sweeping.crew import Crew, End, Job
 from flame.launch.sweeping.places import Processes
 from flame.launch.sweeping.study import carry_out
 from flame.launch.ui import Ui
+from flame.system.processes import signal_self
 from flame.telemetry.rundir import RunDir
 from tests.refusals import assert_refused
 from tests.waiting import COMMAND_S, EVENT_S, wait_until
@@ -153,7 +155,7 @@ class Endless:
 
     def __init__(self) -> None:
         self.calls: list[str] = []
-        self._both = Barrier(2, lambda: os.kill(os.getpid(), signal.SIGINT), timeout=EVENT_S)
+        self._both = Barrier(2, lambda: signal_self(signal.SIGINT), timeout=EVENT_S)
 
     def start(self, job: Job) -> "Endless":
         self.calls.append("start")
@@ -213,7 +215,7 @@ def test_a_killed_simulation_does_not_stop_the_others(
     class Killer(Ui):
         def started(self, name: str, world: str) -> None:
             launcher = orjson.loads((tmp_path / name / "launcher.json").read_bytes())
-            os.kill(launcher["pid"], signal.SIGKILL)
+            psutil.Process(launcher["pid"]).kill()
 
     def make(cycles: int) -> End:
         job = Job(conditions[cycles], World(), "small", tmp_path)
