@@ -6,6 +6,7 @@ import sys
 from signal import SIGINT, raise_signal
 from types import ModuleType
 
+import psutil
 import pytest
 
 import flame
@@ -169,3 +170,20 @@ def test_a_checkpoint_is_never_loaded_into_a_changed_class(old, new, loads, tmp_
     else:
         with pytest.raises(NoCheckpoint, match="another version of `Counter`"):
             Checkpoint.read(tmp_path)
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="Windows itself refuses to replace open files")
+def test_no_file_is_open_when_it_is_replaced(tmp_path, monkeypatch):
+    was_open = {}
+
+    def move(file, target):
+        opened = {each.path for each in psutil.Process().open_files()}
+        was_open[target.name] = str(target.resolve()) in opened
+        os.replace(file, target)
+
+    condition = Condition.model_validate(PLAIN | SHORT)
+    cut = foreign(cut_short(condition, World(), tmp_path, 70))
+    monkeypatch.setattr("flame.runtime.replay.rebuild.move", move)
+    assert resume(cut, condition, World()).verdict == "COMPLETED"
+    assert {"sim-1.jsonl", "sim-1.blocks"} <= was_open.keys()
+    assert not any(was_open.values()), was_open
