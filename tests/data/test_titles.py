@@ -1,6 +1,7 @@
 """Tables whose titles are repeated, empty or missing, and files that are far too large."""
 
 import gzip
+import sys
 from pathlib import Path
 
 import pytest
@@ -111,6 +112,7 @@ def test_numbers_in_the_first_line_are_titles_and_those_in_a_later_one_are_not()
     assert read("7,0,good\n2,3,bad\n", "2", "3")[0]["3"] == ["good", "bad"]
 
 
+@pytest.mark.skipif(sys.platform == "win32", reason="Windows would write the terabyte of zeros")
 def test_a_file_far_too_large_for_its_purpose_is_not_read():
     with Path("large").open("wb") as file:  # sparse, so it takes no disk
         file.truncate(1 << 40)
