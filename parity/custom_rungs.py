@@ -44,7 +44,7 @@ def with_custom_rungs(ladder: Ladder, named: Sequence[str]) -> Ladder:
 
 
 def _import_rung(where: str) -> Rung:
-    if not all(where.partition(":")):
+    if not all(where.rpartition(":")):
         raise CustomRungError(
             f"--rung: `{where}` is incomplete\nhint: write it as MODULE:NAME, such as"
             " `my_rungs:fairness`"

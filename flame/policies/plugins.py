@@ -188,7 +188,7 @@ def import_from(where: str) -> tuple[Any, str]:
 
     Modules in the current folder are found too. Raises ValueError.
     """
-    file, module, name = add_to_path(where), module_of(where), where.partition(":")[2]
+    file, module, name = add_to_path(where), module_of(where), where.rpartition(":")[2]
     with _importing(where):
         if module not in SCRIPTS:
             import_current([module], module)
@@ -222,7 +222,7 @@ def _importing(where: str) -> Iterator[None]:
 def _find(kind: str, where: str) -> type:
     if where in running_code().sources:
         with _importing(where):
-            return cast(type, find_running(module_of(where), where.partition(":")[2]))
+            return cast(type, find_running(module_of(where), where.rpartition(":")[2]))
     module, name = import_from(where)
     found = reduce(
         lambda outer, part: getattr(outer, part, None), name.split("."), cast(Any, module)

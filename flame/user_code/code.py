@@ -110,9 +110,14 @@ class Code:
         return edited
 
 
+def place_of(where: str) -> str:
+    """Return the module or the file of a plug-in. A file may begin with a drive, such as `C:`."""
+    return where.rsplit(":", 1)[0]
+
+
 def module_of(where: str) -> str:
     """Return the module of `module:Name` or `folder/file.py:Name`."""
-    place = where.partition(":")[0]
+    place = place_of(where)
     return PurePath(place).stem if place.endswith(".py") else place
 
 
@@ -127,7 +132,7 @@ def find_file(place: str) -> Path:
 
 def add_to_path(where: str) -> Path | None:
     """Let the module of a plug-in be found. Returns its file, if `where` names one."""
-    place = where.partition(":")[0]
+    place = place_of(where)
     file = find_file(place) if place.endswith(".py") else None
     if (folder := str(file.parent if file else Path.cwd())) not in sys.path:
         sys.path.append(folder)
@@ -136,7 +141,7 @@ def add_to_path(where: str) -> Path | None:
 
 def named_file(where: str) -> Path:
     """Return the file that the name of a plug-in stands for, if it isn't installed."""
-    place = where.partition(":")[0]
+    place = place_of(where)
     file = find_file(place) if place.endswith(".py") else f"./{place.replace('.', '/')}.py"
     return Path(os.path.abspath(file))
 

@@ -180,3 +180,11 @@ def test_a_fork_names_other_data_and_stays_a_fork_when_extended(project, flame):
     assert flame("resume", str(max(Path("runs").iterdir())), "--set=stop.rounds=7").exit_code == 0
     longer = RunDir(max(Path("runs").iterdir()))
     assert (longer.verdict.commits, longer.parent.run) == (7, parent.name)
+
+
+def test_the_path_of_a_plug_in_may_have_the_colon_of_a_drive(project):
+    folder = project if project.drive else project / "C:"
+    folder.mkdir(exist_ok=True)
+    (folder / "loud.py").write_text(LOUD)
+    run = RunDir(simulate(method=f"{folder}/loud.py:Loud"))
+    assert type(run.runnable.method).__name__ == "Loud"

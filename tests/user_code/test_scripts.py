@@ -261,20 +261,30 @@ def with_data(kernel, monkeypatch):
 
 
 @pytest.mark.slow
-def test_large_values_are_stored_once_for_all_runs(with_data, project, monkeypatch):
+def test_large_values_are_stored_once_for_all_runs(with_data, project):
     runs = [flame.run(with_data.condition(rate=with_data.Share(), seed=seed)) for seed in (1, 2)]
     assert [*map(rates, runs)] == [{0.25}, {0.25}]
     assert (with_data.GRID[0, 1], with_data.X[100, 0]) == (1, 20_000)
     assert sum(file.stat().st_size for file in Path("runs").glob("*/code/*")) < 10_000
     assert len([*Path("data/arrays").iterdir()]) == 3
 
+
+changes_mapped_files = pytest.mark.skipif(
+    sys.platform == "win32", reason="Windows can't move or change a file that a process has mapped"
+)
+
+
+@changes_mapped_files
+def test_moved_arrays_are_missed_until_their_folder_is_named(with_data, monkeypatch):
+    run = flame.run(with_data.condition(rate=with_data.Share()))
     Path("data").rename("moved")
     with pytest.raises(TelemetryError, match=r"data/arrays/\w+` has data of the run's script"):
-        RunDir(runs[0].path).runnable  # noqa: B018
+        RunDir(run.path).runnable  # noqa: B018
     monkeypatch.setenv("FLAME_DATA", "moved")
-    assert rates(flame.run(RunDir(runs[0].path).runnable)) == {0.25}
+    assert rates(flame.run(RunDir(run.path).runnable)) == {0.25}
 
 
+@changes_mapped_files
 def test_a_changed_array_is_refused_and_mended_by_the_script(with_data):
     condition = with_data.condition(rate=with_data.Share())
     run = flame.run(condition)

@@ -14,7 +14,7 @@ from pydantic import TypeAdapter
 from flame.config.baselines import shipped_baselines
 from flame.errors import ConfigError
 from flame.system.quoting import shell_word
-from flame.user_code.code import Code, add_to_path, module_of
+from flame.user_code.code import Code, add_to_path, module_of, place_of
 from flame.user_code.modules import Module, read_modules
 
 _PACKED = TypeAdapter(tuple[dict[str, str], dict[str, tuple[str, str]]])
@@ -58,9 +58,7 @@ def _shipped_methods() -> list[str]:
 
 
 def _check_allowed(run: str, classes: Sequence[str], allowed: Collection[str]) -> None:
-    missing = [
-        name for name in classes if name not in allowed and name.partition(":")[0] not in allowed
-    ]
+    missing = [name for name in classes if name not in allowed and place_of(name) not in allowed]
     if missing:
         flags = " ".join(f"--allow {shell_word(name)}" for name in missing)
         raise ConfigError(
