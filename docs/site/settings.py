@@ -17,6 +17,7 @@ from docs.site.setting_rows import OTHER_NAMES, Model, SettingRow, choices, leav
 from flame.config import Condition, World, registry
 from flame.config.baselines import shipped_baselines
 from flame.config.checks import ranges
+from flame.config.files import tune
 from flame.config.fleet import link_traces
 from flame.config.testbed import Testbed
 from flame.figures import spec
@@ -154,6 +155,11 @@ def table_of_baselines() -> str:
     return table(("baseline", "its settings"), sorted(rows))
 
 
+def table_of_tune() -> str:
+    meanings = parse(tune.__doc__).meanings
+    return table(("key", "meaning"), [(f"`{key}`", meanings[key]) for key in tune.KEYS])
+
+
 def page() -> Iterator[str]:
     yield from (HEAD, "## Condition", *paragraphs(Condition))
     rows = rows_of(Condition, LINKS)
@@ -161,6 +167,7 @@ def page() -> Iterator[str]:
         yield from (f"### {subject}", settings_table("", map(rows.get, names.split())))
     for section in SECTIONS[1:]:
         yield from describe(section)
+    yield from ("## tune", *paragraphs(tune), table_of_tune())
     yield from ("## Baselines", table_of_baselines())
     yield from ("## Device files", *paragraphs(registry))
     yield from ("## Traces of links", *paragraphs(link_traces))

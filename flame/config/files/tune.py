@@ -1,12 +1,16 @@
 """The section `tune` of an experiment: the grid of each baseline, and how its winner is chosen.
 
-tune:
-  grid: {method.lr: [0.01, 0.1]}
-  override: {fedprox: {method.mu: [0.01, 0.1]}}   # more of the grid; `null` removes a setting
-  seeds: [0]                                      # the default
-  by: time                                        # or a metric; default: score
-  target: 0.8
-  window: 3                                       # evaluations in a row at the target; default 1
+grid: a list of values to try for each setting, such as `{method.lr: [0.01, 0.1]}`. A setting that a
+    flag gives isn't tuned.
+override: more of the grid for single baselines, such as `{fedprox: {method.mu: [0.01, 0.1]}}`. A
+    list replaces the grid's, and `null` removes it.
+seeds: the seeds of the tuning runs, by default `[0]`. They must differ from the reported seeds.
+by: `score`, the default, or a metric with a direction (docs/results.md#your-own-metrics), for the
+    best mean at the end; or `rounds`, `time`, `traffic`, `energy`, `work` or `memory` for the
+    lowest mean until `target`. The score decides between equal costs, and the loss between equal
+    scores.
+target: the score until which a cost counts.
+window: the evaluations in a row that must reach the target, by default 1.
 """
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
