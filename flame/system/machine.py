@@ -30,6 +30,8 @@ def processor_name() -> str:
         with suppress(OSError, subprocess.SubprocessError):
             command = ["/usr/sbin/sysctl", "-n", "machdep.cpu.brand_string"]
             return subprocess.check_output(command, text=True, timeout=ASK_S).strip()
+    if sys.platform == "win32":  # its libraries round otherwise, so notes on hosts must name it
+        return f"{platform.processor()} under Windows"
     first = _first_core()
     of_arm = (f"{key} {first[key]}" for key in ("CPU implementer", "CPU part") if key in first)
     return first.get("model name") or ", ".join(of_arm) or platform.processor()

@@ -173,8 +173,10 @@ def compare(
         else:
             found.remarks.append("other frozen weights, as when they are drawn from the seed")
     if same_draws and _differ(one.init, other.init) and not found.inputs:
-        # Another host may draw the same random weights with other last bits.
-        (found.remarks if found.remarks else found.inputs).append("other first weights")
+        if found.remarks:
+            found.remarks.append("other first weights, as when hosts round their draws otherwise")
+        else:
+            found.inputs.append("other first weights")
     return found
 
 

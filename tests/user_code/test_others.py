@@ -43,7 +43,7 @@ def by_path(project, flame, monkeypatch):
     """Return a run that names its plug-in by a whole path, as seen from another user's project."""
     Path("alice").mkdir()
     Path("alice/loud.py").write_text(LOUD)
-    run = simulate(method=f"{project}/alice/loud.py:Loud")
+    run = simulate(method=f"{project.as_posix()}/alice/loud.py:Loud")
     forget_modules(project)
     sys.path.remove(str(project / "alice"))
     (project / "bob").mkdir()
@@ -82,7 +82,9 @@ def test_a_file_that_came_with_a_run_is_not_the_projects(by_path, project):
     copy = Path(shutil.copytree(by_path, Path("runs", by_path.name)))
     (copy / "loud.py").write_text(LOUD)
     text = (copy / "condition.json").read_text()
-    (copy / "condition.json").write_text(text.replace(f"{project}/alice", str(copy)))
+    (copy / "condition.json").write_text(
+        text.replace(f"{project.as_posix()}/alice", copy.as_posix())
+    )
     with pytest.raises(RunDirError, match="in the folder of a run"):
         _ = RunDir(copy).runnable
     assert not Path("ran").exists()

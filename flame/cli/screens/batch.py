@@ -118,7 +118,8 @@ def show_ending(pairs: list[Pair], planned: int, flags: MakingFlags, out: Consol
     left = planned - sum(min(len(pair.ends), 2) for pair in pairs)
     has_failed_pair = any(pair.why for pair in pairs)  # which may lack its second run
     if left and (not has_failed_pair or any(end.verdict == "INTERRUPTED" for end in ends)):
-        err.print(Text(f"  interrupted: {left} runs were not started", "yellow"))
+        runs_were = "one run was" if left == 1 else f"{left} runs were"
+        err.print(Text(f"  interrupted: {runs_were} not started", "yellow"))
     if going_on and (left or any(end.verdict in ("INTERRUPTED", "WALL_CEILING") for end in ends)):
         err.out(f"to go on: {going_on}", highlight=False)  # on one line, so that it can be pasted
     paths = [end.run.path for end in ends if end.run and not end.is_twin]
