@@ -209,7 +209,7 @@ class LearningRun:
     @cached_property
     def answer_scores(self) -> dict[str, float]:
         """The scores of what its last model has written; empty if that wasn't scored."""
-        return read_answer_scores(self.run)
+        return read_answer_scores(self.run).scores
 
     @cached_property
     def audit(self) -> str | None:

@@ -8,7 +8,7 @@ import orjson
 
 from flame.system.warning import kind_of
 from flame.tasks.task import PLAIN
-from flame.telemetry.answer_scores import ANSWER_SCORES, read_scored
+from flame.telemetry.answer_scores import ANSWER_SCORES, read_answer_scores
 from flame.telemetry.caveats import read_caveats
 from flame.telemetry.rundir import RunDir
 
@@ -34,7 +34,7 @@ def meaning_of(run: RunDir) -> ScoreMeaning:
         orjson.loads(next(iter(processes["directions"].drop_nulls()), "{}")),
         None if run.condition.kernels == PLAIN else " and ".join(sorted(used)),
         read_caveats(run.path),
-        read_scored(run).doubts,
+        read_answer_scores(run).doubts,
     )
 
 

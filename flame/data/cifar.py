@@ -46,8 +46,9 @@ def load_cifar10_excerpt(split: Literal["train", "test"], folder: Path | str | N
     accuracies.
 
     folder: with the file; None for `cifar10` in the folder of data, or in `$FLAME_SHARED_DATA`.
-    Raises ConfigError where it is missing.
     split: which part of the data set to load.
+
+    Raises ConfigError where it is missing.
     """
     check_split(split)
     homes = filter(None, (str(data_folder()), os.environ.get("FLAME_SHARED_DATA")))

@@ -45,8 +45,9 @@ def load_fashion_mnist(
     """60 000 or 10 000 articles of clothing, 28 x 28 in grey, ten classes (Xiao et al., 2017).
 
     folder: with the four files; None for Debian's package, installed or unpacked into `data`.
-    Raises ConfigError where they are missing.
     split: which part of the data set to load.
+
+    Raises ConfigError where they are missing.
     """
     check_split(split)
     part = {"train": "train", "test": "t10k"}[split]

@@ -131,8 +131,9 @@ def read_folder(
     size: (h, w) that the pictures are scaled to; None where all have the same.
     classes: names of the classes, in the order of their numbers; None for the folders in sorted
         order. A folder such as `pets/test` gets the numbers of `pets/train`.
-    Raises ConfigError where there are no pictures.
     path: the folder above those of the classes.
+
+    Raises ConfigError where there are no pictures.
     """
     files, names = pictures_in(Path(path))
     y = number_classes(names, classes, Path(path), None, lambda other, _: pictures_in(other)[1])

@@ -3,10 +3,7 @@
 from flame.config.condition import Condition
 from flame.config.stops import StopRules
 from flame.config.world import World
-from flame.telemetry.origin import (
-    corrections_between,
-    legacy_settings,
-)
+from flame.telemetry.origin import corrections_between, legacy_settings
 from flame.telemetry.rundir import RunDir
 
 LIMITS = ("cycles", "commits", "accepts", "runtime_s")

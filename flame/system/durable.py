@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from filecmp import cmp
 from pathlib import Path
+from shutil import rmtree
 from time import monotonic, sleep
 from uuid import uuid4
 
@@ -50,21 +51,37 @@ def move_durably(aside: Path, path: Path) -> None:
         sync(path.parent)
 
 
+def _new_name_beside(path: Path) -> Path:
+    path.parent.mkdir(parents=True, exist_ok=True)
+    return path.with_name(f"{path.name}.{uuid4().hex[:8]}.part")  # two hosts may have one pid
+
+
 def write_durably(path: Path, data: bytes | memoryview) -> None:
     """Write a file, of which readers never see a part."""
-    path.parent.mkdir(parents=True, exist_ok=True)
-    aside = path.with_name(f"{path.name}.{uuid4().hex[:8]}.part")  # two hosts may have one pid
+    aside = _new_name_beside(path)
     aside.write_bytes(data)
     move_durably(aside, path)
 
 
 @contextmanager
 def replacing(path: Path) -> Iterator[Path]:
-    """Yield a file to write, which then replaces `path`. Other processes may do so meanwhile."""
-    path.parent.mkdir(parents=True, exist_ok=True)
-    temporary = path.with_name(f"{path.name}.{uuid4().hex}.tmp")
+    """Yield a file or a folder to make, which then becomes `path`. Others may do so meanwhile."""
+    temporary = _new_name_beside(path)
     try:
         yield temporary
         move(temporary, path)
     finally:
-        temporary.unlink(missing_ok=True)
+        if temporary.is_dir():
+            rmtree(temporary, ignore_errors=True)
+        else:
+            temporary.unlink(missing_ok=True)
+
+
+@contextmanager
+def replacing_durably(path: Path) -> Iterator[Path]:
+    """Yield a file to write, which then replaces `path` on the disk. No other process may do so.
+
+    It always has the same name, so what a kill leaves of a large file is overwritten.
+    """
+    yield (aside := path.with_name(f"{path.name}.part"))
+    move_durably(aside, path)

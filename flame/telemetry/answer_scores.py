@@ -29,13 +29,8 @@ def write_answer_scores(run: RunDir, scores: dict[str, float], doubts: Sequence[
         temporary.write_bytes(TypeAdapter(StoredAnswerScores).dump_json(stored))
 
 
-def read_answer_scores(run: RunDir) -> dict[str, float]:
-    """Return the scores; none if the last model wasn't scored. Raises RunDirError."""
-    return read_scored(run).scores
-
-
-def read_scored(run: RunDir) -> StoredAnswerScores:
-    """Return what `read_answer_scores` does, with the warnings."""
+def read_answer_scores(run: RunDir) -> StoredAnswerScores:
+    """Return scores and warnings; none if the last model wasn't scored. Raises RunDirError."""
     file, unscored = run.path / NAME, StoredAnswerScores(0, {})
     if not file.exists() or run.verdict is None:
         return unscored

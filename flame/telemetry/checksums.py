@@ -13,7 +13,7 @@ from zlib import crc32
 import orjson
 
 from flame.errors import TelemetryError
-from flame.system.durable import move
+from flame.system.durable import replacing
 
 NAME = "checksums.json"
 FILES = (
@@ -114,10 +114,9 @@ def _measure(run: Path, files: list[Path]) -> dict[str, tuple[int, int]]:
 
 def _write(run: Path, name: str, files: list[Path]) -> None:
     stored = _measure(run, files)
-    aside = run / f"{name}.part"
     own = crc32(orjson.dumps(stored))
-    aside.write_bytes(orjson.dumps({"crc32": own, "files": stored}, option=orjson.OPT_INDENT_2))
-    move(aside, run / name)
+    with replacing(run / name) as aside:
+        aside.write_bytes(orjson.dumps({"crc32": own, "files": stored}, option=orjson.OPT_INDENT_2))
 
 
 @lru_cache(4096)

@@ -14,7 +14,7 @@ from pathlib import Path
 from time import monotonic, sleep
 
 from flame.launch.folder.signals import on_signals
-from flame.system.durable import move
+from flame.system.durable import replacing
 
 FILE = "stop"
 LOOK_S = 0.25
@@ -106,9 +106,8 @@ def keeping_signals() -> Iterator[None]:
 
 def request_stop(run: Path, why: str) -> None:
     """Ask a run to end. Its launcher notices within LOOK_S."""
-    aside = run / f"{FILE}.part"
-    aside.write_text(why, encoding="utf-8")
-    move(aside, run / FILE)
+    with replacing(run / FILE) as aside:
+        aside.write_text(why, encoding="utf-8")
 
 
 def read_request(run: Path) -> str | None:

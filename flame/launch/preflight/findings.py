@@ -19,9 +19,7 @@ from flame.launch.preflight.gate import issues, unshared_settings
 from flame.launch.preflight.gpu_lanes import gpu_lanes
 from flame.launch.preflight.issue import Issue
 from flame.launch.preflight.plan import Plan
-from flame.launch.reuse.deciding import (
-    decide,
-)
+from flame.launch.reuse.deciding import decide
 from flame.launch.reuse.request import RunRequest
 
 SHAPE = {"baseline", "task", "method", "partition", "trainers", "eval"}

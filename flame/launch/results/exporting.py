@@ -8,7 +8,7 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from shutil import copyfile, rmtree
+from shutil import copyfile
 from typing import TYPE_CHECKING, Literal, cast
 
 import orjson
@@ -213,17 +213,12 @@ def _new_folder(folder: Path) -> Iterator[Path]:
 
     Raises ConfigError if it exists, or can't be created.
     """
-    aside = folder.with_name(f"{folder.name}.part")
     with _writable(folder, "use a folder that can be created: `--out DIR`"):
         if folder.exists():
             raise ConfigError(f"`{folder}` already exists", "remove it, or use another `--out`")
-        rmtree(aside, ignore_errors=True)
-        aside.mkdir(parents=True)
-        try:
+        with replacing(folder) as aside:
+            aside.mkdir()
             yield aside
-            aside.rename(folder)
-        finally:
-            rmtree(aside, ignore_errors=True)
 
 
 @contextmanager

@@ -15,10 +15,7 @@ from flame.errors import ConfigError
 from flame.launch.carrying_out import run_set_of
 from flame.launch.earlier import continued_in
 from flame.launch.preflight.plan import Plan
-from flame.launch.reuse.deciding import (
-    Decision,
-    with_uncompared,
-)
+from flame.launch.reuse.deciding import Decision, with_uncompared
 from flame.launch.reuse.request import RunRequest
 from flame.launch.reuse.stored import StoredRuns
 from flame.launch.sweeping.crew import KILLED, End, Job

@@ -25,10 +25,7 @@ from flame.launch.folder.asking import LOOK_S
 from flame.launch.preflight.estimates.holding import memory_of_run
 from flame.launch.preflight.findings import Findings, examine
 from flame.launch.preflight.preparing import sharing_trials
-from flame.launch.reuse.deciding import (
-    decide,
-    with_uncompared,
-)
+from flame.launch.reuse.deciding import decide, with_uncompared
 from flame.launch.sweeping.arms import Arm, RunBatch, trial_arms
 from flame.launch.sweeping.crew import Crew, End, Job, Place, describe_failure
 from flame.launch.sweeping.places import MakeUi, Processes, ValuesRefused

@@ -15,7 +15,7 @@ from flame.policies.rate.view import RateView, Weight
 
 
 class Felix(Policy):
-    """c: weight of the staleness term. a, b: exponents of staleness and utility.
+    """c: weight of the staleness term.
     a: the exponent of the staleness.
     b: the exponent of the utility.
     """

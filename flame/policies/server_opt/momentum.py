@@ -69,7 +69,7 @@ class Gathered(NamedTuple):
 
 
 class DelayedNesterov(Policy):
-    """N commits make exactly the step that `nesterov` takes on their mean. period: N.
+    """N commits make exactly the step that `nesterov` takes on their mean.
 
     lr: the server's learning rate.
     beta: the momentum.

@@ -52,8 +52,7 @@ class TrackingState(NamedTuple):
 
 
 class VarTracking(Policy):
-    """target: cycles that a bin should take. concurrency_min, concurrency_max: bounds of C; None
-    for 1, and for N (or the condition's C, if larger).
+    """target: cycles that a bin should take.
     step: by how much K changes at a time.
     window: the last committed bins whose uploads are averaged.
     goal_min: the smallest K.

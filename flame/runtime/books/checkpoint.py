@@ -41,7 +41,7 @@ from flame.runtime.books.spill import (
     saved_files,
     saved_tensor,
 )
-from flame.system.durable import move_durably
+from flame.system.durable import replacing_durably
 from flame.system.source import code_digest
 
 NAME = "checkpoint"
@@ -102,8 +102,7 @@ class Checkpoint:
 
     def write(self, run: Path) -> None:
         """Replace the last checkpoint."""
-        aside = run / f"{NAME}.part"
-        with aside.open("w+b") as file:
+        with replacing_durably(run / NAME) as aside, aside.open("w+b") as file:
             file.write(bytes(SIGNATURE_BYTES + _HEAD.size))
             pickler = _Pickler(file, run)
             pickler.dump((self.code, self.place, self.state))
@@ -114,7 +113,6 @@ class Checkpoint:
             file.seek(SIGNATURE_BYTES)
             file.write(head)
             sign(file)
-        move_durably(aside, run / NAME)
         for path in saved_files(run):
             if path.stem not in pickler.saved:
                 path.unlink()

@@ -21,7 +21,7 @@ import numpy as np
 from flame.core.compute import Result, Worked
 from flame.core.tensor import ITEM_BYTES, Tensor
 from flame.system.allocation import available_memory
-from flame.system.durable import move_durably
+from flame.system.durable import replacing_durably
 from flame.telemetry.replays import CorruptFile
 from flame.tensors.results import hashed_like
 from flame.vectors import vector
@@ -73,12 +73,11 @@ class SpilledTensor(Tensor):
         path, target = self.path, _saved(run, self.digest)
         if path != target:
             target.parent.mkdir(exist_ok=True)
-            aside = target.with_suffix(".part")
-            try:
-                aside.hardlink_to(path)
-            except OSError:  # not every file system has links
-                copyfile(path, aside)
-            move_durably(aside, target)
+            with replacing_durably(target) as aside:
+                try:
+                    aside.hardlink_to(path)
+                except OSError:  # not every file system has links
+                    copyfile(path, aside)
             self.path = target
             path.unlink()
 

@@ -13,7 +13,7 @@ from flame.methods.algorithm.state import whole
 from flame.methods.algorithm.wire import frozen_among
 from flame.roles.accountant import Accountant
 from flame.runtime.books.spent import spent_metadata
-from flame.system.durable import move, move_durably
+from flame.system.durable import replacing_durably
 from flame.tasks.task import FROZEN, Facts
 from flame.telemetry.rundir import MOVED
 from flame.tensors import bags
@@ -36,14 +36,13 @@ def write_model(
     """
     state = whole(state or {})
     if state:
-        bags.write(run / f"{SERVER_STATE}.part", state)
-        move(run / f"{SERVER_STATE}.part", run / SERVER_STATE)
+        with replacing_durably(run / SERVER_STATE) as aside:
+            bags.write(aside, state)
     moved = norm(vector(weights["theta"]) - vector(facts.init["theta"]))
     (run / MOVED).write_bytes(orjson.dumps({"moved": moved}))
-    aside = run / f"{NAME}.part"
     named = tensors_by_name(facts, weights, frozen_among(state, facts.frozen))
-    bags.write(aside, named, spent_metadata(facts, accountant))
-    move_durably(aside, run / NAME)
+    with replacing_durably(run / NAME) as aside:
+        bags.write(aside, named, spent_metadata(facts, accountant))
 
 
 def read_weights(path: Path, facts: Facts) -> dict[str, Tensor]:

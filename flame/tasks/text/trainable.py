@@ -28,7 +28,7 @@ class BitFit(Layers):
 
 
 class Lora(Layers):
-    """Low-rank additions to query and value (Hu et al., ICLR 2022). r, alpha: rank and scale.
+    """Low-rank additions to query and value (Hu et al., ICLR 2022).
 
     r: the rank of the added matrices.
     alpha: their product is scaled by alpha / r.

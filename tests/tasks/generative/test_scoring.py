@@ -115,7 +115,7 @@ def test_written_answers_are_columns_of_the_table(condition, tmp_path, is_set):
 
     file = run.path / NAME
     file.write_text(file.read_text().replace('"commits":1', '"commits":0'))
-    assert read_answer_scores(RunDir(run.path)) == {}, "those of an earlier model don't count"
+    assert read_answer_scores(RunDir(run.path)).scores == {}, "an earlier model's don't count"
     file.write_text("{")
     with pytest.raises(TelemetryError, match="is damaged"):
         read_answer_scores(RunDir(run.path))

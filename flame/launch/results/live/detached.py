@@ -143,9 +143,8 @@ def _serve(name: str, file: BinaryIO, parent: int) -> None:
 if __name__ == "__main__":
     try:
         with _removing(sys.argv[2]), open(sys.argv[2], "rb", buffering=0) as calls:
-            with suppress(
-                OSError
-            ):  # where an open file can lose its name, no kill leaves it behind
+            # Where an open file can lose its name, no kill leaves it behind.
+            with suppress(OSError):
                 os.unlink(calls.name)
             _serve(sys.argv[1], calls, int(sys.argv[3]))
     except Exception as error:
