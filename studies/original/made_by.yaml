@@ -18,7 +18,8 @@ curves:
     kernels: bfloat16 on the EPYC
     repeated: >-
       With `plain` on the Xeon, release 0.8.0 gives FwdLLM the same uploads, time, bytes and accuracy at
-      commit 10, and a loss of 1.3868882 for 1.3868876. FwdLLM++ wasn't checked.
+      commit 10, and a loss of 1.3868882 for 1.3868876. With `float32` on the Xeon, commit 3e7fd028 gives
+      FwdLLM++ the same uploads, time and bytes, an accuracy of 0.392 for 0.391, and a loss of 1.36258 for 1.36264.
     command: >-
-      flame run original-cpu --only fwdllm --set stop.commits=10 --set eval.initial=false
+      flame run original-cpu --only fwdllm,fwdllm_plus --set stop.commits=10 --set eval.initial=false
       --set method.estimator.compare_every=0
