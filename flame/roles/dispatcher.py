@@ -131,7 +131,7 @@ class Dispatcher:
             round_trip if self._as_published else None,
             samples_used if self._as_published else None,
             self._orders.vary or self._timetable.varies or self._costs.has_settled_times,
-            has_absences=self._condition.availability.trace != "syn_0",
+            _has_absences=self._condition.availability.trace != "syn_0",
             _old_forecasts=self._condition.participation == "legacy",
         )
 

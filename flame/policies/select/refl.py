@@ -55,7 +55,7 @@ class Refl(Policy):
         expected = round(now.expected)
         leaving, others, tired = list[str](), list[str](), list[str]()
         # Until a round has ended, nobody seems to leave.
-        may_leave = expected and (view.has_absences or view._old_forecasts)
+        may_leave = expected and (view._has_absences or view._old_forecasts)
         for node in shuffled(view):
             if len(leaving if may_leave else others) >= want:
                 break

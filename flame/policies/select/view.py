@@ -173,7 +173,6 @@ class SelectView:
         `round_trip` are None with `selectors: simplified`.
     costs_vary: whether these two may change during the run.
     goal: the condition's, for `CohortRule.cohort`.
-    has_absences: False if no trainer has a trace, so that all stay.
     """
 
     free: Sequence[str]
@@ -191,7 +190,8 @@ class SelectView:
     samples_used: Callable[[str], int] | None = None
     costs_vary: bool = False
     goal: int = 1
-    has_absences: bool = True
+    _has_absences: bool = True
+    """False if no trainer has a trace, so that all stay."""
     _old_forecasts: bool = False
 
     def table(self) -> Table:
