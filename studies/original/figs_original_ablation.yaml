@@ -1,14 +1,13 @@
-# The original's R1 to R4: `flame figs studies/original/figs_original_ablation.yaml`.
-# It offers to make the runs, which take several CPU hours.
+# The original's R1 to R4, from saved curves: `flame figs studies/original/figs_original_ablation.yaml`.
+# studies/optimizations/README.md has the result, and made_by.yaml the command that made the curves.
 
-runs: ../../runs
-target: 0.75
+target: 0.7
 
 arms:
-  fluxtune_r1: {run_set: original-ablation-small}
-  fluxtune_r2: {run_set: original-ablation-small}
-  fluxtune_r3: {run_set: original-ablation-small}
-  fluxtune: {run_set: original-ablation-small}
+  fluxtune_r1: {dirs: ["ablation/*_original-ablation-small_fluxtune_r1_n15_*"]}
+  fluxtune_r2: {dirs: ["ablation/*_original-ablation-small_fluxtune_r2_n15_*"]}
+  fluxtune_r3: {dirs: ["ablation/*_original-ablation-small_fluxtune_r3_n15_*"]}
+  fluxtune: {dirs: ["ablation/*_original-ablation-small_fluxtune_n15_*"]}
 
 looks:
   fluxtune: {name: R4, own: true}

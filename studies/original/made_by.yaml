@@ -23,3 +23,10 @@ curves:
     command: >-
       flame run original-cpu --only fwdllm,fwdllm_plus --set stop.commits=10 --set eval.initial=false
       --set method.estimator.compare_every=0
+
+ablation:
+  commit: 3e7fd028
+  kernels: float32 on the Xeon
+  cpu_hours: 1.6
+  command: >-
+    flame run original-ablation-small --set stop.runtime_s=5600 --set stop.cpu_s=null --set eval.initial=false
