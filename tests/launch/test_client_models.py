@@ -11,6 +11,11 @@ from tests.methods.algorithm.small import PARTS, Small, X, Y, condition
 from tests.refusals import assert_refused
 
 
+@pytest.fixture(autouse=True)
+def _in_empty_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
 class OwnTests(Small):
     """Any other weights change its score, which accuracy would hide."""
 

@@ -21,6 +21,11 @@ from tests.refusals import assert_refused
 STEP_S = 0.01
 
 
+@pytest.fixture(autouse=True)
+def _in_empty_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
 def descended(rows, steps, start=None, lr=0.1):
     """Return the weights after steps of gradient descent in plain torch."""
     model, rows = Small().model(), list(rows)
