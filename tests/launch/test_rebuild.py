@@ -56,13 +56,15 @@ def foreign(run):
         (CHOOSING, World(checkpoint=0), "from the journal"),
     ],
 )
-def test_a_rebuilt_simulation_ends_like_a_whole_one(shape, world, how, tmp_path):
+def test_a_rebuilt_simulation_ends_like_a_whole_one(shape, world, how, tmp_path, monkeypatch):
+    monkeypatch.setattr("flame.system.long_loops.LINE_EVERY_S", 0)
     condition, notes = Condition.model_validate(shape | SHORT), Notes()
     whole = flame.run(condition, world, runs=tmp_path)
     cut = foreign(cut_short(condition, world, tmp_path, 70))
     assert resume(cut, condition, world, notes).verdict == "COMPLETED"
     assert books(cut) == books(whole.path)
     assert how in notes.text
+    assert "rebuilding cycles: 1 of " in notes.text
 
 
 @pytest.mark.slow
