@@ -155,7 +155,9 @@ def _with_sources(
     text = stored = condition.model_dump_json()
     for policy in outside(condition):
         kept = code or _kept(policy)
-        if kept is not None and (other := source_of(policy.type, kept)):
+        if kept is not None:
+            # The condition's own digest lacks what a script has changed since, and its seeds.
+            other = source_of(policy.type, kept) or kept.sources.get(policy.type, policy.source)
             text = text.replace(f'"source":"{policy.source}"', f'"source":"{other}"')
     return condition if text == stored else Condition.stored(json.loads(text))
 
@@ -167,9 +169,7 @@ def run_fps(condition: Condition, code: Code) -> list[str]:
 
     def as_in(release: str) -> Condition:
         return _with_sources(
-            condition,
-            code,
-            lambda where, _: code.former_sources.get((release, where), code.sources.get(where)),
+            condition, code, lambda where, _: code.former_sources.get((release, where))
         )
 
     earlier = map(as_in, {release for release, _ in code.former_sources})

@@ -10,6 +10,7 @@ import pickle
 import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
+from contextvars import ContextVar
 from dataclasses import dataclass, field
 from io import BytesIO
 from operator import getitem
@@ -48,7 +49,7 @@ class Code:
     """sources: the digest of each plug-in, by its `type`.
     former_sources: what an earlier release made of those whose digest it took otherwise, by that
         release and their `type`.
-    own_seeds: a script's settings `seed` that count as code, as they aren't the condition's.
+    own_seeds: a script's settings `seed` that could be the condition's, but aren't.
     script_values: the texts of the script's variables that its classes read.
     values: those in its modules; None if they are left as they are.
     """
@@ -182,6 +183,19 @@ _KEPT: dict[tuple[str, str], Code] = {}
 """The modules behind each `type` and `source` that this process has seen."""
 _COPIED = WeakKeyDictionary[type, Code]()
 """The code from which each copy of a script's class was made."""
+_SEEDS_VARY = ContextVar("seeds_vary", default=False)
+
+
+@contextmanager
+def among_seeds(count: int) -> Iterator[None]:
+    """Within this, a script asks for `count` seeds at once. Its one `args.seed` can't stand for
+    several, so it is then a value like any other, also in the run whose seed equals it.
+    """
+    token = _SEEDS_VARY.set(count > 1)
+    try:
+        yield
+    finally:
+        _SEEDS_VARY.reset(token)
 
 
 def current_code(where: str, kind: type, seed: int | None = None) -> Code:
@@ -211,7 +225,10 @@ def _code_of_script(where: str, kind: type, seed: int | None) -> Code:
     modules = import_current(sorted(filter(is_users, found.imported)))
     modules |= read_modules(found.imported_later)
     own_seeds = {name: own for name, own in found.seeds.items() if seed not in (None, own)}
-    seeds = f" {own_seeds}" if own_seeds else ""
+    counted = own_seeds
+    if seed is not None and _SEEDS_VARY.get():
+        counted, own_seeds = found.seeds, {}
+    seeds = f" {counted}" if counted else ""
 
     def with_secrets(*, whole: bool) -> str:
         return taken_once((kind, whole), lambda: CellDigest(kind, whole=whole).digest)

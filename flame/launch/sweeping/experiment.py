@@ -32,6 +32,7 @@ from flame.system.warning import each_kind_once, warn_user
 from flame.tasks.generators import keep_generators
 from flame.tasks.grad_mode import with_gradients
 from flame.tasks.task import TaskWarning
+from flame.user_code.code import among_seeds
 
 
 @keep_generators()
@@ -83,22 +84,23 @@ def experiment(
             for seed in seeds
         ]
 
-    arms = arms_at([{}] * len(every))
-    _check(arms, world)
-    if tune is not None:
-        names = [arm.condition.name for arm in arms[:: len(seeds)]]
-        section = parse_tune(as_lists(plain_values(tune)), names, "tune")
-        section = section.reporting(seeds, is_one_job=len(seeds) == 1)
-        searches = [
-            section.search(name, baseline, partial(condition_at, arguments))
-            for baseline, arguments in zip(names, every, strict=True)
-        ]
-        _check([arm for search in searches for arm in trial_arms(search)], World())
-        chosen = study.tune(searches, world, folder, ui, rerun_outdated=rerun_outdated)
-        for doubt in joined_doubts(winner for _, winner in chosen):
-            ui.warned(doubt)
-        arms = arms_at([point for point, _ in chosen])
-    study.finish([batch := RunBatch(arms, world, folder, rerun_outdated)], ui)
+    with among_seeds(len(seeds)):
+        arms = arms_at([{}] * len(every))
+        _check(arms, world)
+        if tune is not None:
+            names = [arm.condition.name for arm in arms[:: len(seeds)]]
+            section = parse_tune(as_lists(plain_values(tune)), names, "tune")
+            section = section.reporting(seeds, is_one_job=len(seeds) == 1)
+            searches = [
+                section.search(name, baseline, partial(condition_at, arguments))
+                for baseline, arguments in zip(names, every, strict=True)
+            ]
+            _check([arm for search in searches for arm in trial_arms(search)], World())
+            chosen = study.tune(searches, world, folder, ui, rerun_outdated=rerun_outdated)
+            for doubt in joined_doubts(winner for _, winner in chosen):
+                ui.warned(doubt)
+            arms = arms_at([point for point, _ in chosen])
+        study.finish([batch := RunBatch(arms, world, folder, rerun_outdated)], ui)
     if kept := sum(arm.decision.action == "keep" for arm in ui.arms):
         line = f"flame kept {kept} of {len(ui.arms)} runs from `{folder}`, which {UNCHANGED}"
         ui.informed(with_uncompared_of(line, ui.arms))
