@@ -256,6 +256,8 @@ def _admit(pair: Pair, options: Options) -> list[str]:
             )
         if (disagreement := run.dir.disagreement()) is not None:
             _refuse_or_note(disagreement, options, notes)
+        if changed := run.dir.changed_files():
+            notes.append(f"{run.side}: {changed}, so checks and counts that read it may be wrong")
         if not run.dir.ended:
             notes.append(
                 f"{run.side} has no verdict: it is still running, or it crashed; only what it has"
@@ -267,7 +269,8 @@ def _admit(pair: Pair, options: Options) -> list[str]:
 def _differing(pair: Pair) -> str:
     found = differing_fields(pair.real.condition, pair.sim.condition)
     wrong = [f"`{place}` real {real} sim {sim}" for place, real, sim in found]
-    return ", ".join(wrong[:5]) or "this version reads both conditions as equal"
+    changed = filter(None, (run.dir.changed_files() for run in pair.runs))
+    return ", ".join(wrong[:5]) or next(changed, "this version reads both conditions as equal")
 
 
 def _refuse_or_note(what: str, options: Options, notes: list[str]) -> None:

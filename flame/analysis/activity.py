@@ -79,7 +79,7 @@ def time_shares(run: RunDir, end: int, engaged: pl.DataFrame) -> pl.DataFrame:
         tied[trainer].append((begin, stop))
     may_pause = run.condition.availability.offline_work != "continue"
     rows = []
-    for node, there in available(run.condition, end).items() if end else ():
+    for node, there in available(run, end).items() if end else ():
         jobs = work.get(node, [])
         computing = [part for job in jobs for part in clip(there, *job)] if may_pause else jobs
         rows.append((node, len(jobs), *_shares([*clip(computing, 0, end)], tied[node], there, end)))

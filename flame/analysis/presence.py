@@ -9,16 +9,25 @@ from flame.config.condition import Condition
 from flame.config.fleet.availability import traces
 from flame.core.time import seconds
 from flame.core.trace import Trace
+from flame.errors import ComparisonWarning
+from flame.system.warning import warn_user
+from flame.telemetry.rundir import RunDir
 
 Stretch = tuple[int, int]
 
 
-def available(condition: Condition, end: int) -> dict[str, list[Stretch]]:
+def available(run: RunDir, end: int) -> dict[str, list[Stretch]]:
     """Return when each trainer was available, in [0, end).
 
     Raises ConfigError if the file of traces is missing.
     """
+    condition = run.condition
     held = traces(condition)
+    if condition.availability.path is not None and (changed := run.changed_files()):
+        warn_user(
+            f"a run's times away may be wrong, because {changed}; restore the file",
+            ComparisonWarning,
+        )
     return {
         node: list(clip(_of(held[node], end), *_there(condition, node, end)))
         for node in condition.nodes

@@ -17,7 +17,7 @@ def sessions(learned: LearningRun) -> pl.DataFrame:
     accepted uploads.
     """
     end = learned.end
-    rows = list(each(available(learned.run.condition, end)))
+    rows = list(each(available(learned.run, end)))
     held = (
         pl.DataFrame(rows, schema=SCHEMA, orient="row")
         .sort("begin_ns", "trainer")

@@ -18,7 +18,7 @@ a run-set has no underscore, and no part of a baseline's name may look like one 
 """
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cache, partial
 from pathlib import Path
@@ -307,7 +307,7 @@ class Experiments:
             new_path(patch.path[0]).partition(".")[0]: patch.flag for patch in patches
         }
         condition = condition_of(plain, where)
-        cautions = cut_short(condition.stop, _stop_flags(patches))
+        cautions = [*cut_short(condition.stop, _stop_flags(patches)), *_surprises(layers, patches)]
         notes = filter(None, (self.notes[baseline], concurrency_note(plain, condition.loop)))
         return Resolved(run_set.name, condition, changed, "; ".join(notes), cautions)
 
@@ -319,6 +319,22 @@ def _stop_flags(patches: Sequence[Patch]) -> dict[str, str]:
         for patch in reversed(patches)
         for rule in patch.as_layer().get("stop") or ()
     }
+
+
+def _surprises(layers: Sequence[Layer], patches: Sequence[Patch]) -> Iterator[str]:
+    """Yield what flags of the original do here, if that isn't what they did there."""
+    flags = {".".join(patch.path): patch.flag for patch in patches}
+    trace = flags.get("availability.trace", "")
+    if trace.startswith("--avail-trace") and trace != "--avail-trace file":
+        written = dict(entry for layer in layers for entry in flatten(layer.values))
+        if file := written.get("availability.path"):
+            yield (
+                f"`{trace}` replaces `{file}` with flame's generator; to choose a trace in that"
+                " file, give `--set availability.key=NAME` instead"
+            )
+    is_scaled = "delays.floor" in flags or "delays.factor" in flags
+    if is_scaled and flags.get("delays.values") == "--delays off":
+        yield "`--delays off` gives each job 1 s, to which your floor and factor still apply"
 
 
 def _limit_runs(where: str, runs: int) -> None:

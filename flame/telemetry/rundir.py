@@ -33,7 +33,7 @@ from pydantic import TypeAdapter, ValidationError
 
 from flame.config import Condition, World
 from flame.config.checks.ranges import ANY_NUMBERS
-from flame.config.fingerprint import condition_fp, run_fp, seedless_fp
+from flame.config.fingerprint import condition_fp, named_files, run_fp, seedless_fp
 from flame.config.fleet.devices import profiles
 from flame.config.plug_in_code import as_released, keep_values
 from flame.core.messages import AGGREGATOR
@@ -309,6 +309,14 @@ class RunDir:
             if self.code is not None:
                 return {self.run_fp, run_fp(as_released(self.condition, self.code))}
         return {self.run_fp}
+
+    def changed_files(self) -> str | None:
+        """Say if a file of devices, availability or first weights isn't the one that it had."""
+        files = named_files(self.condition).values()
+        if not files or condition_fp(self.condition) == self.condition_fp:
+            return None
+        names = " or ".join(f"`{file}`" for file in files)
+        return f"{names} is missing, or has changed since it started"
 
     def count_as(self, condition: Condition) -> None:
         """Take a run of version 0.3 for one of this condition, whose plug-ins have its files."""

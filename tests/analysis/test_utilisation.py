@@ -81,9 +81,7 @@ def test_sessions_follow_the_traces_and_contain_every_assignment(away: LearningR
         assert not is_there(away, row["trainer"], round(row["end_s"] * 1e9)) or row[
             "end_s"
         ] == pytest.approx(away.end / 1e9)
-    spent = {
-        node: length(there) / 1e9 for node, there in available(away.run.condition, away.end).items()
-    }
+    spent = {node: length(there) / 1e9 for node, there in available(away.run, away.end).items()}
     totals = {node: table.filter(table["trainer"] == node)["length_s"].sum() for node in spent}
     assert totals == pytest.approx(spent)
     assigns = [each for each in records(away.run.path, "dispatch") if each["stamp_ns"] < away.end]

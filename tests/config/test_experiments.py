@@ -18,6 +18,7 @@ from flame.config.files.yaml_files import read_file
 from flame.config.fingerprint import condition_fp
 from flame.config.layers import Patch, read_yaml
 from flame.errors import ComparisonWarning
+from flame.launch.preflight.flags import patches as patches_of_flags
 from tests.refusals import assert_refused
 
 SHARED: dict[str, Any] = {
@@ -147,6 +148,21 @@ def test_another_trace_drops_the_file_of_the_former_one() -> None:
         0
     ].condition.availability
     assert found.model_dump(exclude_defaults=True) == {"trace": "syn_20", "time_scale": 9}
+
+
+@pytest.mark.parametrize(
+    ("fields", "sets", "caution"),
+    [
+        ({"avail_trace": "syn_50"}, [], "replaces `a.json` with flame's generator"),
+        ({"avail_trace": "file"}, [], None),
+        ({"delays": "off"}, ["delays.floor=4"], "floor and factor still apply"),
+        ({"delays": "off"}, [], None),
+    ],
+)
+def test_a_flag_that_does_something_else_in_the_original_is_named(fields, sets, caution):
+    recorded = with_set(availability={"trace": "file", "path": "a.json"})
+    found = recorded.resolve("small", patches=patches_of_flags(fields, sets))[0].cautions
+    assert [caution in each for each in found] == ([True] if caution else [])
 
 
 def test_delays_of_a_higher_layer_replace_those_below() -> None:

@@ -79,3 +79,9 @@ def test_a_usual_run_gets_no_note(tmp_path, level):
     run = flame.run(condition, flame.World(level=level), runs=tmp_path)
     assert basis_of(RunDir(run.path)) == Basis(4, 40, 4, None)
     assert flame.open_runs(run).table().notes == []
+
+
+def test_a_run_without_any_round_says_so(tmp_path):
+    condition = flame.Condition(baseline="fedavg", delays={"values": [9]}, stop={"runtime_s": 1})
+    flame.run(condition, runs=tmp_path, ui=(ui := Ending()))
+    assert ui.reason.endswith("no round has ended, so nothing was trained")

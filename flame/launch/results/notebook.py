@@ -91,7 +91,7 @@ class NotebookProgress(Stateful):
             *columns(self.state, self._rules, self.applies),
             *([self._verdict] if self._verdict else []),
         ]
-        line = " · ".join(parts)
+        line = " · ".join(parts) if self.state.world else f"{self._label}: loading its run"
         bar = f'<progress value="{share:.3f}"></progress> {escape(line)}'
         rows = filter(None, [bar, self._summary, *self._output.notes])
         shown = {"text/html": "".join(f"<div>{row}</div>" for row in rows), "text/plain": line}

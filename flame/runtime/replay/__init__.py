@@ -58,6 +58,8 @@ def replay(run: Path, purity: Purity | None = None, device: str | None = None) -
                 why_skipped = "the run has no blobs (`blobs: none`), so it can't be replayed"
             for node in nodes:
                 node.skipped = node.skipped or why_skipped
+    if any(node.difference for node in report.values()) and (changed := stored.changed_files()):
+        return [NodeReplay(name, skipped=changed) for name in report]
     return list(report.values()) or [NodeReplay("-", skipped="the run has no journal")]
 
 
