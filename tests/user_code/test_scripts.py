@@ -161,20 +161,14 @@ def test_a_seed_counts_as_code_only_if_it_is_not_the_conditions(kernel, reading)
         flame.run(main.condition(rate=main.Share()))
 
 
-def test_a_run_isnt_kept_for_another_seed_of_the_script(kernel):
+def test_an_experiment_keeps_no_run_of_another_seed_of_the_script(kernel):
     main = kernel()(f"{HEAD}args = argparse.Namespace(seed=1){RATE.format('1 / args.seed')}")
-    flame.run(main.condition(rate=main.Share(), seed=1))
+    flame.experiment([main.condition(rate=main.Share())], seeds=[1])
     main.args.seed = 2
     with pytest.warns(UserWarning, match="which is 2"):
-        run = flame.run(main.condition(rate=main.Share(), seed=1), resume=True)
-    assert rates(run) == {0.5}
-
-
-def test_a_condition_that_is_older_than_a_value_doesnt_keep_the_run_without_it(kernel):
-    main = kernel()(f"{HEAD}share = 0.5{RATE.format('share')}")
-    flame.run(condition := main.condition(rate=main.Share()))
-    main.share = 0.25
-    assert rates(flame.run(condition, resume=True)) == {0.25}
+        flame.experiment([main.condition(rate=main.Share())], seeds=[1])
+    runs = sorted(Path("runs").glob("2*"))
+    assert [rates(RunDir(run).telemetry) for run in runs] == [{1.0}, {0.5}]
 
 
 @pytest.mark.parametrize("pool", [0, pytest.param(None, marks=pytest.mark.slow)])
