@@ -27,15 +27,16 @@ FILLED_BY = {
 }
 """For each cache on disk, the files and folders whose code decides what it holds."""
 NAME_DIGITS, CODE_DIGITS = 8, 6
+# No group is possessive: before 3.11.5, Python matches those wrongly.
 _COMMENT_OR_STRING = re.compile(
     rb"""
     (?=[\n\#"'])  # this first test makes the search several times as fast
     (?: \#[^\n]*+
       # A docstring has its lines to itself, and is no argument of a call.
-      | \n[ ]*+ r?"{3} (?:[^"\\]++|\\.|"(?!""))*+ "{3} (?=[ \r]*+[\n\#]) (?!\s*+[)\]}])
+      | \n[ ]*+ r?"{3} (?:[^"\\]++|\\.|"(?!""))* "{3} (?=[ \r]*+[\n\#]) (?!\s*+[)\]}])
       # Strings are found only so that a `#` in them stays.
-      | (?P<string> "{3} (?:[^"\\]++|\\.|"(?!""))*+ "{3} | '{3} (?:[^'\\]++|\\.|'(?!''))*+ '{3}
-          | " (?:[^"\\\n]++|\\.)*+ " | ' (?:[^'\\\n]++|\\.)*+ ' )
+      | (?P<string> "{3} (?:[^"\\]++|\\.|"(?!""))* "{3} | '{3} (?:[^'\\]++|\\.|'(?!''))* '{3}
+          | " (?:[^"\\\n]++|\\.)* " | ' (?:[^'\\\n]++|\\.)* ' )
     )""",
     re.VERBOSE | re.DOTALL,
 )

@@ -11,7 +11,7 @@ Data in memory are compared whole, a lazy dataset by 32 rows, and those with `cl
 first client's. Frozen weights that differ between seeds get only a note.
 """
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
@@ -342,7 +342,7 @@ def compare_shown(runs: Iterable[Shown]) -> Differences:
             for what, is_input in _between(first, run):
                 said = f"`{first.label}` and `{run.label}` have {what}"
                 (inputs if is_input else remarks).setdefault(what, said)
-    notes = [*notes_on_code(runs), *remarks.values()]
+    notes = [*notes_on_code(runs), *_note_on_hosts(runs), *remarks.values()]
     notes += notes_on_values(ValuesInRow(run.row, run.seed, run.origin) for run in runs)
     if len(pythons := {run.python for run in runs} - {""}) > 1:
         notes.append(
@@ -350,6 +350,26 @@ def compare_shown(runs: Iterable[Shown]) -> Differences:
             " version gives them other fingerprints"
         )
     return Differences([*inputs.values()], notes)
+
+
+def _note_on_hosts(runs: Sequence[Shown]) -> Iterator[str]:
+    """Say how many runs each kind of host has computed, if there are several kinds."""
+    hosts = [(run.label, host) for run in runs for host in run.origin.hosts]
+    values = {(name, _kind(name, host[name])) for _, host in hosts for name in host}
+    differing = sorted(
+        name for name, count in Counter(name for name, _ in values).items() if count > 1
+    )
+    labels = defaultdict[str, set[str]](set)
+    for label, host in hosts:
+        if kind := " and ".join(
+            f"{name} {_kind(name, host[name])}" for name in differing if name in host
+        ):
+            labels[kind].add(label)
+    if labels and len(runs) > 1:
+        kinds = "; ".join(
+            f"{len(its)} with {kind}, such as `{min(its)}`" for kind, its in labels.items()
+        )
+        yield f"the runs have other hosts, which may round otherwise: {kinds}"
 
 
 def notes_on_code(runs: Sequence[Shown], today: FlameCode | None = None) -> Iterator[str]:
@@ -400,8 +420,6 @@ def _between(first: Shown, run: Shown) -> Iterator[tuple[str, bool]]:
     """Yield each difference, and whether it forbids to show the two as one experiment."""
     if edited := edited_modules(first.origin, run.origin):  # their fingerprints tell them apart
         yield f"other code in {edited}", False
-    if hosts := "; ".join(host_differences(first.origin.hosts, run.origin.hosts)):
-        yield f"other hosts ({hosts})", False
     if corrections := corrections_between(first.legacy, run.legacy):
         yield corrections, False
     if first.task != run.task:

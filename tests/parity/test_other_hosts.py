@@ -1,6 +1,7 @@
 """What reports say when another host rounds otherwise, or refuses a run."""
 
 import os
+import re
 
 import pytest
 import torch
@@ -37,6 +38,14 @@ def test_other_first_weights_are_named(tmp_path, capsys, monkeypatch):
     assert "other first weights" in said
     assert SWITCH in said
     assert "policies/payload" not in said
+
+
+def test_a_table_has_one_note_on_all_hosts(tmp_path, monkeypatch):
+    for seed, switch in enumerate("001"):
+        monkeypatch.setenv(SWITCH, switch)
+        flame.run(flame.Condition(baseline="fedavg", seed=seed, stop={"rounds": 1}), runs=tmp_path)
+    [note] = [each for each in flame.open_runs(tmp_path).table().notes if "other hosts" in each]
+    assert re.search(rf": 2 with .*{SWITCH}.*0.*_s0_sim`; 1 with .*{SWITCH}.*1.*_s2_sim`$", note)
 
 
 @pytest.mark.real

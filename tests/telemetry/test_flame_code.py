@@ -8,7 +8,7 @@ import tokenize
 import pytest
 
 import flame
-from flame.system.marks import without_comments
+from flame.system.marks import _COMMENT_OR_STRING, without_comments
 from flame.system.source import running_source
 from flame.tasks import Toy
 from flame.telemetry.flame_code import (
@@ -64,6 +64,10 @@ def test_only_code_counts(old, new, counts):
     assert old in CODE
     before, after = (without_comments(text.encode()) for text in (CODE, CODE.replace(old, new)))
     assert (before != after) == counts
+
+
+def test_no_group_is_possessive_since_debian_12s_python_matches_those_wrongly():
+    assert not re.search(rb"\)[*+?]\+", _COMMENT_OR_STRING.pattern)
 
 
 @pytest.mark.slow

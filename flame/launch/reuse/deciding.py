@@ -74,7 +74,8 @@ class Decision:
 
     @classmethod
     def to_wait(cls, folder: Path, holder: Holder) -> "Decision":
-        return cls("wait", f"is being made by {holder}", folder, holder=holder)
+        doubt = "" if holder.is_certain else ", or was within the last minute"
+        return cls("wait", f"is being made by {holder}{doubt}", folder, holder=holder)
 
     @classmethod
     def to_replace(cls, run: RunDir, why: str, *, is_unexpected: bool = False) -> "Decision":
