@@ -126,6 +126,12 @@ def in_given_order(paths: Sequence[Path]) -> "Results":
     return Results([replace(run, place=place) for place, run in enumerate(opened)])
 
 
+def _setting_of(arm: Sequence[OpenedRun], name: str) -> Any:
+    """The seeds of an arm may be from before and after a correction."""
+    is_legacy = {run.settings.get(name) == "legacy" for run in arm}
+    return "mixed" if len(is_legacy) > 1 else arm[0].settings[name]
+
+
 class Results:
     """Some runs, as `flame.open_runs` returns them.
 
@@ -487,7 +493,8 @@ class Results:
         of_former -= {*differing(present)}
         names += [name for name in self.differing if name not in of_former]
         labels = [
-            {name: run.settings[name] for name in names if name in run.settings} for run in firsts
+            {name: _setting_of(arm, name) for name in names if name in arm[0].settings}
+            for arm in self._arms
         ]
         alike = Counter(map(as_text, labels))
         for label, run in zip(labels, firsts, strict=True):

@@ -24,6 +24,7 @@ from flame.telemetry.experiment import is_finished
 from flame.telemetry.origin import (
     OTHER_CODE,
     Differences,
+    baseline_digest,
     compare,
     draws_of,
     edited_modules,
@@ -209,6 +210,17 @@ def _without_equal_code(request: RunRequest) -> Decision:
             if request.code.cells and run.code and run.code.sources != request.code.sources:
                 values = other_values(before, request.origin, of_script=True)
                 return Decision.to_replace(run, f"had {values or 'other code in the script'}")
+    return _after_upgrade(request)
+
+
+def _after_upgrade(request: RunRequest) -> Decision:
+    """Say if a baseline of flame had other settings in the release that made its last run."""
+    for run in request.namesakes()[:1]:
+        with suppress(TelemetryError):
+            had, has = origin_of(run).baseline, baseline_digest(request.condition)
+            if had not in (None, has) and flame_edits(run).releases:
+                name = request.condition.baseline
+                return Decision.to_replace(run, f"had an earlier `{name}`; see docs/upgrading.md")
     return Decision()
 
 

@@ -70,6 +70,10 @@ class RunRequest:
         settings = settings_without_code(self.condition)
         return self._runs_that(lambda run: run.settings == settings)
 
+    def namesakes(self) -> list[StoredRun]:
+        """Return the runs with its baseline and seed, the last wanted one first."""
+        return self._runs_that(lambda run: True)
+
     def show_instead_of_others(self, path: Path) -> None:
         """Let tables and figures show this run, although others of its settings may be newer."""
         others = [*self.equal_runs()[:1], *self.runs_of_any_code()[:1]]
