@@ -5,7 +5,15 @@ import pytest
 
 HERE = Path(__file__).parent
 RELEASES = sorted(file.stem for file in HERE.glob("*.txt"))
-BETWEEN_FIRST_AND_LAST = {"87a93e2", "6fb9403", "5e97f08", "0db2cb7", "bf12b04", "cec1976"}
+BETWEEN_FIRST_AND_LAST = {
+    "87a93e2",
+    "6fb9403",
+    "5e97f08",
+    "0db2cb7",
+    "bf12b04",
+    "cec1976",
+    "df67ec3",
+}
 
 
 @pytest.fixture(
