@@ -113,7 +113,8 @@ def test_the_scripts_precision_reaches_all_processes_and_is_recorded(simulated, 
     assert torch.get_float32_matmul_precision() == "highest"
     other = simulate(condition(Pictures(dropout=0.3), seed=2), tmp_path)
     unwrapped = " ".join(str(flame.open_runs([here, other]).table()).split())
-    assert "matmul precision high against highest" in unwrapped
+    for precision, run in (("high", here), ("highest", other)):
+        assert f"1 with matmul precision {precision}, such as `{run.path.name}`" in unwrapped
     if os.environ["FLAME_TEST_DEVICE"] == "pretended":  # an older GPU has no TF32
         assert models(here.path) != models(simulated.path)
 
