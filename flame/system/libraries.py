@@ -15,6 +15,7 @@ def is_library(path: Path) -> bool:
     return any(map(_is_installed, {path, Path(os.path.realpath(path))}))
 
 
+@lru_cache(maxsize=1024)
 def _is_installed(path: Path) -> bool:
     if not {"site-packages", "dist-packages"}.isdisjoint(path.parts):
         return True

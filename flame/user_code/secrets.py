@@ -30,6 +30,7 @@ SHORTEST_SECRET, SHORTEST_KEY = 8, 16
 """Shorter values of the environment are mostly numbers, and shorter keys columns or `<pad>`."""
 LOGIN = re.compile(r"(://[^\s:/@]*:)[^\s/]+@")
 LONGEST_BYTES = 4096
+ListedNames = Sequence[tuple[str, str]]
 
 
 def is_named_as_secret(name: Any, value: Any) -> bool:
@@ -42,10 +43,11 @@ def is_named_as_secret(name: Any, value: Any) -> bool:
 class Secrets:
     """The secrets that this process has now. Raises ConfigError for an invalid `FLAME_IGNORES`.
 
+    listed: what `listed_names` has returned, if the caller has it already.
     held: pickles of those that `persistent_id` has met, for the other processes of a run.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, listed: ListedNames | None = None) -> None:
         self.held: dict[str, bytes] = {}
         self._variables = {
             text: name for name, text in sorted(os.environ.items()) if len(text) >= SHORTEST_SECRET
@@ -58,7 +60,7 @@ class Secrets:
         self._keys = [text for text in self._by_text if not LOGIN.search(text)]
         self._stand_ins: dict[int, tuple[Any, Any]] = {}
         self._words: set[str] = set()
-        listed = [*_listed_names()]
+        listed = listed_names() if listed is None else listed
         self._listed = tuple(f"{name}." for _, name in listed)
         for module, name in listed:
             with suppress(LookupError):
@@ -154,15 +156,20 @@ def script_secrets() -> Secrets:
     return taken_once(Secrets, Secrets)
 
 
-def _listed_names() -> Iterator[tuple[str, str]]:
-    """Yield each name with the module that lists it. It holds for all, which often import it."""
+def listed_names() -> ListedNames:
+    """Return each name with the module that lists it. It holds for all, which often import it.
+
+    This looks through the thousands of imported modules, so don't call it for each of the user's.
+    """
+    listed = list[tuple[str, str]]()
     for module, imported in [*sys.modules.items()]:
         if (names := getattr(imported, "__dict__", {}).get(IGNORES)) is None:
             continue
         if not isinstance(names, list | tuple | set) or {*map(type, names)} - {str}:
             what = f"`{module}.{IGNORES}` isn't a list of names"
             raise ConfigError(what, f'write it like `{IGNORES} = ["STARTED", "args.output"]`')
-        yield from ((module, name) for name in names)
+        listed += ((module, name) for name in names)
+    return listed
 
 
 def _with_entries(settings: Any, entries: Mapping[str, Any]) -> Any:

@@ -29,7 +29,7 @@ from pydantic import ConfigDict, with_config
 from flame.system.warning import warn_user
 from flame.user_code.cell_digests import BOOKKEEPING, is_of_script
 from flame.user_code.modules import Module, Modules
-from flame.user_code.secrets import Secrets
+from flame.user_code.secrets import ListedNames, Secrets, listed_names
 from flame.user_code.value_texts import IGNORED, SECRET, ValueText, ValueTexts
 from flame.user_code.withheld import SecretsUnpickler
 
@@ -113,25 +113,34 @@ def with_values(values: ModuleValues, modules: Modules) -> Iterator[None]:
     load = cache(partial(_load, values.secrets))
     # A launcher's processes inherit its command line, with the secrets in it.
     stored_arguments = None if values.process else values.arguments
+    # Only an import, or a value that is set here, can change the lists.
+    listed_after = cache(lambda _imports, _changes: listed_names())
     _SET_HERE.clear()
     with ExitStack() as undo:
         before = dict[str, Texts]()
         # The import of one of a circle may fail until another has been imported.
         for arguments, name in product([stored_arguments, None], values.texts):
             if name in modules and name not in before and _can_import(name, arguments):
-                before[name] = _set_values(modules[name], values, load, undo)
+                listed = listed_after(len(sys.modules), len(_SET_HERE))
+                before[name] = _set_values(modules[name], values, listed, load, undo)
         if why := why_values_differ():
             warn_user(why, ValuesWarning)
-        before |= {name: texts_of(each) for name, each in modules.items() if name not in before}
+        listed = listed_after(len(sys.modules), len(_SET_HERE))
+        before |= {name: texts_of(modules[name], listed) for name in modules if name not in before}
         undo.callback(_note_filled, modules, before)
         yield
 
 
 def _set_values(
-    module: Module, values: ModuleValues, load: Callable[[bytes], Any], undo: ExitStack
+    module: Module,
+    values: ModuleValues,
+    listed: ListedNames,
+    load: Callable[[bytes], Any],
+    undo: ExitStack,
 ) -> Texts:
     """Set the variables of a module that differ. Returns the texts that it has then."""
-    imported, wanted, texts = sys.modules[module.name], values.texts[module.name], texts_of(module)
+    imported, wanted = sys.modules[module.name], values.texts[module.name]
+    texts = texts_of(module, listed)
     differing = _differing(wanted, imported, texts)
     unsure = [] if values.process == os.getpid() else _unsure(wanted, texts)
     if not (differing or unsure):
@@ -188,9 +197,9 @@ def changed_names(before: Texts, now: Texts) -> list[str]:
     return [name for name, text in before.items() if _lacks(text, now.get(name))]
 
 
-def texts_of(module: Module) -> Texts:
+def texts_of(module: Module, listed: ListedNames | None = None) -> Texts:
     """Return the texts of a module's values as they are now; none if it isn't imported."""
-    described = _described(module, Secrets())
+    described = _described(module, Secrets(listed))
     return {name: text for *_, each in described for name, text in each.texts.items()}
 
 
@@ -260,9 +269,10 @@ def _as_before_runs(module: ModuleType, now: Texts) -> Texts:
 
 
 def _note_filled(modules: Modules, texts: Mapping[str, Texts]) -> None:
+    listed = listed_names()
     for name, before in texts.items():
         if (module := sys.modules.get(name)) is not None:
-            counted, now = _as_before_runs(module, before), texts_of(modules[name])
+            counted, now = _as_before_runs(module, before), texts_of(modules[name], listed)
             changed = (each for each in before | now if before.get(each) != now.get(each))
             filled = _FILLED.setdefault(module, {})
             filled |= {each: (counted.get(each), now.get(each)) for each in changed}

@@ -2,9 +2,11 @@
 
 import shutil
 import sys
+from dataclasses import replace
 from fractions import Fraction
-from importlib import import_module
+from importlib import import_module, invalidate_caches
 from pathlib import Path
+from unittest.mock import patch
 
 import numpy as np
 import pytest
@@ -109,6 +111,43 @@ def test_a_new_import_gets_the_values_and_then_its_own_again(options, project, c
     with with_values(values, modules):
         assert eval(holds, vars(sys.modules["options"]))
     assert values_now(modules).record == untouched
+
+
+def test_the_imported_modules_are_not_searched_for_each_of_the_users(project):
+    class Searched:
+        times = 0
+
+        @property
+        def __dict__(self):
+            Searched.times += 1
+            return {}
+
+    def searches(names):
+        for name in names:
+            Path(f"{name}.py").write_text("RATE = 0.1")
+        invalidate_caches()
+        for name in names:
+            import_module(name)
+        values = values_now(modules := read_modules(names))
+        Searched.times = 0
+        with patch.dict(sys.modules, searched=Searched()), with_values(values, modules):
+            pass
+        return Searched.times
+
+    assert searches([f"part{number}" for number in range(20)]) == searches(["whole"]) > 0
+
+
+def test_a_value_that_another_module_lists_still_reaches_a_new_process(project):
+    Path("inner.py").write_text("STARTED = 0")
+    Path("outer.py").write_text("import inner")
+    invalidate_caches()
+    import_module("outer").FLAME_IGNORES = ["STARTED"]
+    sys.modules["inner"].STARTED = 5
+    values = replace(values_now(modules := read_modules(["outer"])), process=None)
+    forget_modules(project)
+    with with_values(values, modules):
+        assert sys.modules["inner"].STARTED == 5
+        assert values_now(modules).record == values.record
 
 
 def test_a_large_array_is_only_compared(options, project):
