@@ -150,6 +150,7 @@ def test_values_that_cannot_be_read_back_are_refused(tmp_path: Path) -> None:
     assert str(refused.value.__cause__) == "a journal can't contain a object"
     with pytest.raises(TypeError):
         dump({1, 2})
+    journal.close()
 
 
 def test_a_write_error_is_raised(tmp_path: Path) -> None:
