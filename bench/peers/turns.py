@@ -89,7 +89,8 @@ class Simulator:
 
     def _go_on(self) -> None:
         self._for_all(psutil.Process.resume)
-        self._link.send(None)
+        with suppress(ConnectionError):  # it has ended, which `_receive` reports with its log
+            self._link.send(None)
 
     def _receive(self) -> Any:
         """Return the next message. Raises Failed."""

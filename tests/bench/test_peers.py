@@ -1,13 +1,16 @@
 """The benchmark notices a simulator that has done other work, and its intervals mean something."""
 
+import sys
+from contextlib import closing
 from dataclasses import replace
 
 import numpy as np
 import pytest
 import torch
 
+from bench.peers.launch import Failed
 from bench.peers.tables import PAGE, faults, judge, ratio, with_table
-from bench.peers.turns import Measured
+from bench.peers.turns import Measured, Simulator
 from bench.peers.work import PERCEPTRON, trainable
 
 WORK = replace(PERCEPTRON, clients=2)
@@ -27,6 +30,15 @@ def test_a_model_is_held_against_what_training_changed(progress, fault):
         measured = {"torch": Measured(weights=end), "pfl": Measured(weights=other)}
         found = "".join(faults(WORK, judge(WORK, measured)[1]))
     assert fault in found if fault else not found
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="the benchmark needs Linux")
+def test_a_simulator_that_has_ended_before_its_turn_is_named_with_its_log(tmp_path):
+    with closing(Simulator("cnn", "torch", 1, tmp_path, "missing")) as simulator:
+        with pytest.raises(Failed):
+            simulator.wait_for_start()
+        with pytest.raises(Failed, match=r"(?s)`torch` has ended.*No module named 'missing'"):
+            simulator.take_turn()
 
 
 @pytest.mark.slow
