@@ -70,10 +70,10 @@ class Simulator:
         self._go_on()
         self._receive()
         self.measured.cpu_s.append(self._suspend())
+        self.measured.peak_mb = _peak_bytes(self._started) / 1e6
 
     def finish(self) -> None:
         """Let it end its run, and take the trained model."""
-        self.measured.peak_mb = _peak_bytes(self._started) / 1e6
         self._go_on()
         self.measured.version, self.measured.weights = self._receive()
         self._for_all(self._note_cpu_time)

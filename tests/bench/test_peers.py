@@ -33,12 +33,13 @@ def test_a_model_is_held_against_what_training_changed(progress, fault):
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="the benchmark needs Linux")
-def test_a_simulator_that_has_ended_before_its_turn_is_named_with_its_log(tmp_path):
+@pytest.mark.parametrize("step", [Simulator.take_turn, Simulator.finish])
+def test_a_simulator_that_has_ended_early_is_named_with_its_log(step, tmp_path):
     with closing(Simulator("cnn", "torch", 1, tmp_path, "missing")) as simulator:
         with pytest.raises(Failed):
             simulator.wait_for_start()
         with pytest.raises(Failed, match=r"(?s)`torch` has ended.*No module named 'missing'"):
-            simulator.take_turn()
+            step(simulator)
 
 
 @pytest.mark.slow
