@@ -124,10 +124,9 @@ def with_its_code(condition: Condition) -> Iterator[Condition]:
 
     Raises ConfigError if a plug-in's code isn't there.
     """
-    code = code_with_values(condition)
     with ExitStack() as stack:
-        with _explained():
-            stack.enter_context(running(code))
+        with one_call(), _explained():
+            stack.enter_context(running(code := code_with_values(condition)))
         if all(is_running(type(policy)) for policy in outside(condition)):
             yield condition
         else:

@@ -20,8 +20,8 @@ condition.json; the name must agree with it.
 
 import re
 from collections import defaultdict
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import cached_property
@@ -181,15 +181,20 @@ class RunDir:
 
         Raises RunDirError if that isn't trusted, or is missing or changed.
         """
+        with self.running() as condition:
+            return condition
+
+    @contextmanager
+    def running(self) -> Iterator[Condition]:
+        """Yield `runnable`, while imports and modules have the run's code and values."""
         code = self._code_to_run()
 
         def load() -> Condition:
-            with running(code):
-                return Condition.model_validate(
-                    stored_condition(self._settings()), context=ANY_NUMBERS
-                )
+            stack.enter_context(running(code))
+            return Condition.model_validate(stored_condition(self._settings()), context=ANY_NUMBERS)
 
-        return keep_values(_valid(self._settings_file, load), code.values)
+        with ExitStack() as stack:
+            yield keep_values(_valid(self._settings_file, load), code.values)
 
     @cached_property
     def code(self) -> Code | None:

@@ -8,6 +8,7 @@ module that only a run has imported. Nothing shows which values a run reads, so 
 unless `FLAME_IGNORES` lists their names.
 """
 
+from flame.system.one_call import taken_once
 import os
 import pickle
 import sys
@@ -85,10 +86,16 @@ def values_now(modules: Modules) -> ModuleValues:
                     hidden = secrets.hide(name, variable, value)
                     _WithoutSecrets(file := BytesIO(), secrets).dump((first, hidden))
                     pickles[name][variable] = file.getvalue()
+        _just_described()[sys.modules[name]] = found
         if counted := _as_before_runs(sys.modules[name], found):
             texts[name] = counted
     pickles = {name: pickles[name] for name in texts}
     return ModuleValues(texts, pickles, arguments, secrets.held, os.getpid())
+
+
+def _just_described() -> dict[ModuleType, Texts]:
+    """The texts that `values_now` has taken in this call, until a run begins with them."""
+    return taken_once(values_now, dict)
 
 
 class _WithoutSecrets(pickle.Pickler):
@@ -140,7 +147,7 @@ def _set_values(
 ) -> Texts:
     """Set the variables of a module that differ. Returns the texts that it has then."""
     imported, wanted = sys.modules[module.name], values.texts[module.name]
-    texts = texts_of(module, listed)
+    texts = _just_described().pop(imported, None) or texts_of(module, listed)
     differing = _differing(wanted, imported, texts)
     unsure = [] if values.process == os.getpid() else _unsure(wanted, texts)
     if not (differing or unsure):

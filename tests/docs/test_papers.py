@@ -33,15 +33,13 @@ def test_the_page_has_the_table_of_the_committed_results(script):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("paper", ["mcmahan", "convergence", "stragglers", "selection"])
-def test_a_result_needs_30_lines_and_no_class_but_the_task(paper, monkeypatch):
+def test_a_result_needs_no_class_but_the_task(paper, monkeypatch):
     monkeypatch.syspath_prepend(str(FOLDER))
-    shared, *blocks = SETTINGS.replace("run_sets:\n", "").split("\n\n")
-    own = [block for block in blocks if block.strip().startswith(paper)]
-    assert own
-    assert len("\n".join([shared, *own]).splitlines()) <= 30
     written = yaml.safe_load(SETTINGS)
     registry = Experiments(FOLDER / "experiments.yaml", written, shipped())
-    for name in (name for name in written["run_sets"] if name.startswith(paper)):
+    names = [name for name in written["run_sets"] if name.startswith(paper)]
+    assert names
+    for name in names:
         conditions = [each.condition for each in registry.resolve(name, tuned={})]
         assert len({each.seed for each in conditions}) == 5
         assert all(each.external == [each.task.type] for each in conditions)

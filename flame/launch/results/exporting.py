@@ -137,7 +137,7 @@ def open_trained(
 
     Raises ConfigError.
     """
-    with with_its_code(RunDir(path).runnable) as condition:
+    with RunDir(path).running() as stored, with_its_code(stored) as condition:
         learner = Learner(condition, device=device, hosted=())
     if client is not None:
         return learner, read_client_model(path, _personal_client(condition, client))

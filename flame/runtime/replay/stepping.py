@@ -90,10 +90,10 @@ def feed(
 
     An event that was illegal must be illegal again, and must be the last one.
     """
-    illegal: Divergence | None = None
+    illegal: tuple[str, int, int, str] | None = None  # a kept error would keep the journal open
     for step in recorded:
         if illegal is not None:
-            raise illegal
+            raise Divergence(*illegal)
         seq, node, now = step["seq"], step["node"], step["now"]
         if node not in machines:
             raise CorruptJournal(f"the journal has steps of `{node}`, which isn't in its header")
@@ -102,9 +102,9 @@ def feed(
         try:
             effects = machine.step(now, event)
         except IllegalEvent as error:
-            illegal = Divergence(node, seq, now, str(error))
+            illegal = node, seq, now, str(error)
             if step["effects"] is not None:
-                raise illegal from None
+                raise Divergence(*illegal) from None
         difference = illegal is None and _difference(step, effects or [], machine.released)
         if difference:
             raise Divergence(node, seq, now, difference)
