@@ -19,6 +19,12 @@ def data_folder() -> Path:
     return Path(os.environ.get("FLAME_DATA", "data"))
 
 
+LASTING_STATE = (
+    "if your home folder doesn't last, as in Colab or a container, set XDG_STATE_HOME to a private"
+    " folder that does"
+)
+
+
 def state_folder() -> Path:
     """Return where flame keeps what is this user's alone. Raises RuntimeError without a home."""
     return Path(os.environ.get("XDG_STATE_HOME") or Path.home() / ".local" / "state") / "flame"

@@ -23,7 +23,8 @@ from flame.config.checks.differences import differences as differing_fields
 from flame.errors import ConfigError, TelemetryError
 from flame.system.long_loops import track
 from flame.system.quoting import shell_word
-from flame.telemetry.origin import corrections_between, edited_modules, legacy_settings, origin_of
+from flame.telemetry.identity import edited_modules
+from flame.telemetry.origin import corrections_between, legacy_settings, origin_of
 from flame.telemetry.rundir import RunDir, RunPair
 from parity.derived.code import changed_code
 from parity.derived.replayed import allow_training

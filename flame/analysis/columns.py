@@ -14,7 +14,7 @@ from flame.core.direction import how_to_declare
 from flame.errors import ConfigError
 
 Label = Mapping[str, Any]
-TUNED = "tuned"
+TUNED, CODE_COLUMN = "tuned", "code"
 OF_AN_ALGORITHM = ("goal", "task.trainable", "eval.every", "eval.initial", "world")
 """Common settings in which rows may differ and still compete for bold."""
 
@@ -28,7 +28,7 @@ def in_columns(table: Table, arms: Sequence[Seeds], names: Sequence[str]) -> Tab
     groups = [tuple(_title(name, each.get(name)) for name in names) for each in settings]
     labels = [_label(label, arm, names) for label, arm in zip(table._labels, arms, strict=True)]
     cells = [(group, label.get("baseline")) for group, label in zip(groups, labels, strict=True)]
-    shown = {"baseline", *_varying(labels, cells)}
+    shown = {"baseline", CODE_COLUMN, *_varying(labels, cells)}
     shown |= {name for name in _varying(labels, groups) if is_below(name, COMMON)}
     hidden = [*_varying(labels, [label.get("baseline") for label in labels])]
 
@@ -67,6 +67,7 @@ def in_columns(table: Table, arms: Sequence[Seeds], names: Sequence[str]) -> Tab
 
 def _contests(arms: Mapping[int, Seeds]) -> tuple[list[list[int]], list[str]]:
     """Group the rows of a column by data, devices and stop rules. Also returns what parts them."""
+    arms = {row: arm for row, arm in arms.items() if not arm[0].has_earlier_code}
     runs = [arm[0] for arm in arms.values()]
     free = [*OF_AN_ALGORITHM, *(name for run in runs if run.winner for name in run.winner.tuned)]
     varying = _varying([run.settings for run in runs], [None] * len(runs))

@@ -23,8 +23,10 @@ from flame.config.fingerprint import SHARED, condition_fp
 from flame.errors import ConfigError, shown
 from flame.migrations.partitions import SPLIT_CHANGED, may_split_apart
 from flame.telemetry.experiment import arm_of, warn_of_other_worlds
-from flame.telemetry.origin import Shown, compare_shown, edited_modules, origin_of
+from flame.telemetry.identity import edited_modules
+from flame.telemetry.origin import origin_of
 from flame.telemetry.rundir import RunDir
+from flame.telemetry.shown import Shown, compare_shown
 
 ARM = tuple(name for name in Condition.model_fields if name not in ("seed", "limits"))
 """Fields that all seeds of an arm share."""

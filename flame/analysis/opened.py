@@ -24,7 +24,7 @@ from flame.errors import ConfigError, TelemetryError
 from flame.folders import in_order
 from flame.telemetry.answer_scores import ANSWER_SCORES
 from flame.telemetry.curve_file import UNFINISHED, CurveFile, curve_files_in, is_curve_file, run_at
-from flame.telemetry.origin import Shown, compare_shown
+from flame.telemetry.identity import compare
 from flame.telemetry.reported import (
     LEFT_OUT,
     ListedRun,
@@ -35,7 +35,7 @@ from flame.telemetry.reported import (
     report,
 )
 from flame.telemetry.rundir import RunDir, is_run
-from flame.telemetry.user_values import other_values
+from flame.telemetry.shown import Shown, compare_shown, of_earlier_code
 from flame.telemetry.winners import Winners
 
 MIXED = "not one experiment: "
@@ -56,6 +56,7 @@ class OpenedRun(ListedRun):
     baseline: as its condition has it; in `settings` it is the condition's `name`.
     is_personal: its clients have models of their own.
     audit, task_score, sign, basis, meaning: those of `LearningRun`.
+    has_earlier_code: another of the opened runs has today's version of its code.
     """
 
     settings: Settings
@@ -74,6 +75,7 @@ class OpenedRun(ListedRun):
     sign: int = 1
     basis: Basis | None = None
     meaning: ScoreMeaning = field(default_factory=ScoreMeaning)
+    has_earlier_code: bool = False
 
     @property
     def unscored_rounds(self) -> int:
@@ -169,7 +171,8 @@ def read_runs(paths: Iterable[Path], run_set: str | None) -> tuple[list[OpenedRu
                     runs.setdefault(inner.resolve(), open_run(run, winners, is_named=False))
             except TelemetryError as error:
                 unreadable.append(f"left out: {error}")
-    return list(runs.values()), unreadable
+    earlier = of_earlier_code([run.shown for run in runs.values() if run.is_whole])
+    return [replace(run, has_earlier_code=run.name in earlier) for run in runs.values()], unreadable
 
 
 def runs_in(folder: Path) -> list[Path]:
@@ -235,7 +238,7 @@ def into_arms(runs: Sequence[OpenedRun]) -> tuple[list[list[OpenedRun]], list[st
     """Return the arms that are reported, and what a reader must know of them and of the rest."""
     reported = report(runs)
     differences = compare_shown(run.shown for arm in reported.arms for run in arm)
-    notes = [*reported.notes(), *_hidden_values(reported)]
+    notes = [*reported.notes(), *_hidden_inputs(reported)]
     notes += old_tunings(run for arm in reported.arms for run in arm)
     notes += [MIXED + what for what in differences.inputs] + differences.remarks
     for arm in reported.arms:
@@ -244,11 +247,11 @@ def into_arms(runs: Sequence[OpenedRun]) -> tuple[list[list[OpenedRun]], list[st
     return reported.arms, notes
 
 
-def _hidden_values(reported: ReportedRuns[OpenedRun]) -> Iterator[str]:
-    """Say if a run has replaced one with other values, which the user may have meant to compare."""
-    shown = {(run.run_set, run.arm, run.seed): run for arm in reported.arms for run in arm}
+def _hidden_inputs(reported: ReportedRuns[OpenedRun]) -> Iterator[str]:
+    """Say if a run has replaced one with other inputs, which the user may have meant to compare."""
+    last = {(run.run_set, run.arm, run.seed): run for arm in reported.arms for run in arm}
     for earlier in reversed(reported.left_out):
-        later = shown.get((earlier.run_set, earlier.arm, earlier.seed))
-        if later and (values := other_values(earlier.shown.origin, later.shown.origin)):
-            yield f"{LEFT_OUT}some had {values}; to compare values, make them fields of your class"
+        later = last.get((earlier.run_set, earlier.arm, earlier.seed), earlier)
+        if (found := compare(earlier.shown.origin, later.shown.origin)).inputs:
+            yield f"{LEFT_OUT}some had {found}; to compare inputs, make them fields of your class"
             return

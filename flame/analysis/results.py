@@ -11,7 +11,7 @@ from warnings import warn
 
 import polars as pl
 
-from flame.analysis.columns import in_columns
+from flame.analysis.columns import CODE_COLUMN, in_columns
 from flame.analysis.curve import with_plain_names
 from flame.analysis.learned import main_metric
 from flame.analysis.opened import (
@@ -57,6 +57,7 @@ from flame.errors import ComparisonWarning, ConfigError, unknown
 from flame.policies.usual_names import stored_path
 from flame.telemetry.curve_file import is_curve_file
 from flame.telemetry.reported import LEFT_OUT
+from flame.telemetry.shown import EARLIER_CODE
 from flame.telemetry.winners import FOLDER as TUNING
 from flame.telemetry.winners import is_revision
 
@@ -219,7 +220,9 @@ class Results:
         # The winners alone wouldn't show that other arms had other data.
         notes = [*self._notes, *(note for note in self._grouped[1] if LEFT_OUT not in note)]
         for (_, baseline), arms in by_name.items():
-            groups = into_rivals(arms, over)
+            todays = [arm for arm in arms if not arm[0].has_earlier_code] or arms
+            notes += [f"left out: `{baseline}` with {EARLIER_CODE}"] * (todays != arms)
+            groups = into_rivals(todays, over)
             is_parted |= len(groups) > 1
             for rivals in groups:
                 runs = [run for arm in rivals for run in arm]
@@ -436,7 +439,12 @@ class Results:
             if not note.startswith((LEFT_OUT, MIXED)):  # `open_runs` has warned of mixed runs
                 warn(note, ComparisonWarning, stacklevel=2)
         options = {"x_label": x_label, "y_label": y_label, "published": dict(published or {})}
-        return draw_curves(self.named_arms(), x, y, target, labels, **options)
+        named = self.named_arms()
+        earlier = (
+            name for name, arm in zip(named, self._arms, strict=True) if arm[0].has_earlier_code
+        )
+        labels = {**{name: f"{name} ({EARLIER_CODE})" for name in earlier}, **(labels or {})}
+        return draw_curves(named, x, y, target, labels, **options)
 
     def named_arms(self) -> dict[str, list[Path]]:
         """Return the runs of each arm, by a name that is as short as a legend needs it."""
@@ -501,6 +509,8 @@ class Results:
             is_plain_curve = is_curve_file(run.path) and alike[as_text(label)] == 1
             if run.is_fork or not (run.is_whole or is_plain_curve):
                 label["run"] = run.name
+            if run.has_earlier_code:
+                label[CODE_COLUMN] = EARLIER_CODE
         if len({as_text(label) for label in labels}) < len(labels):  # files with other contents
             for label, run in zip(labels, firsts, strict=True):
                 label["run_fp"] = run.run_fp

@@ -26,8 +26,8 @@ from flame.migrations.settings import (
 )
 from flame.policies.usual_names import stored_path
 from flame.system.quoting import shell_word
-from flame.telemetry.origin import notes_on_code
 from flame.telemetry.rundir import RunDir
+from flame.telemetry.shown import notes_on_code
 
 
 def swept(

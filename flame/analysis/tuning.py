@@ -18,7 +18,7 @@ from flame.config.checks.differences import is_below
 from flame.config.files.sweeps import Point, describe_point
 from flame.config.files.tune import COST_COLUMNS, Tune
 from flame.core.direction import SERVER_SCORE, SERVER_VALIDATION
-from flame.telemetry.origin import compare_shown
+from flame.telemetry.shown import compare_shown
 from flame.telemetry.winners import Winner
 
 Seeds = Sequence[OpenedRun]

@@ -33,7 +33,7 @@ from flame.user_code.code import (
     running_code,
 )
 from flame.user_code.importing import imported_as
-from flame.user_code.values import ModuleValues, values_now
+from flame.user_code.values import ModuleValues, needing_all_values, values_now
 
 CODE_LOCK = RLock()
 """Running code changes the whole process, so a thread holds this if others send conditions."""
@@ -88,7 +88,8 @@ def code_with_values(condition: Condition) -> Code:
     for policy in outside(condition):
         values = values or _STORED_VALUES.get(id(policy))
     if code.cells and outer.cells and not code.cells.secrets:  # a script continues its run
-        code = replace(code, cells=replace(code.cells, secrets=outer.cells.secrets))
+        cells = replace(code.cells, secrets=outer.cells.secrets, folder=outer.cells.folder)
+        code = replace(code, cells=cells)
     key = frozenset(code.digests.items())
     return replace(
         code, values=values or taken_once(key, lambda: values_now(imported_as(code.modules)))
@@ -194,3 +195,9 @@ ForkingPickler.register(Condition, _send)
 def pickle_with_code(value: Any) -> bytes:
     """Pickle a value for another process, with the code of the conditions in it."""
     return bytes(ForkingPickler.dumps(value))
+
+
+def load_with_code(pickled: bytes) -> Any:
+    """Load what `pickle_with_code` has made, and run its code from now on. Raises LostValues."""
+    with needing_all_values():
+        return pickle.loads(pickled)

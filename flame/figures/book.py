@@ -28,8 +28,8 @@ from flame.figures.spec import Figs
 from flame.folders import make_dated_folder
 from flame.system.durable import move
 from flame.system.quoting import markdown_cell
-from flame.telemetry.origin import Shown, compare_shown
 from flame.telemetry.reported import list_runs, old_tunings
+from flame.telemetry.shown import Shown, compare_shown
 
 LATEST = "latest"
 

@@ -29,9 +29,9 @@ from flame.figures.looks import REGISTRY, SPARE, assign_looks
 from flame.figures.scene import Scene, StyledArm
 from flame.migrations.deprecation import old_names
 from flame.telemetry.curve_file import run_at
-from flame.telemetry.origin import Shown, notes_on_code
 from flame.telemetry.reported import list_runs, old_tunings
 from flame.telemetry.rundir import RunDir, is_run
+from flame.telemetry.shown import Shown, notes_on_code
 
 EXPERIMENTS: Mapping[str, Family] = {
     "e1-score": Learning(),

@@ -23,7 +23,7 @@ from flame.launch.run import Run, run
 from flame.launch.twin import unplanned
 from flame.launch.ui import Ui
 from flame.runtime.run_device import device_of
-from flame.telemetry.origin import compare, origin_of
+from flame.telemetry.identity import Differences, compare_runs
 from flame.telemetry.replays import same_in_equal_cycles
 from flame.telemetry.rundir import GOOD, Parent, RunDir
 from flame.user_code.code import running_code
@@ -131,7 +131,11 @@ def _compare_with_parent(
     closed: list[tuple[object, ...]], done: Run, parent: RunDir, cycle: int
 ) -> str:
     """Say up to which cycle the fork is equal to its parent."""
-    name = parent.label
+    name, differences = parent.label, compare_runs(parent, RunDir(done.path))
+    if differences.inputs:
+        return (
+            f"fork of `{name}`: it doesn't show the change alone, as its parent had {differences}"
+        )
     if done.cycles <= cycle:
         return (
             f"fork of `{name}`: it ended after {done.cycles} cycles, before the change at {cycle}:"
@@ -152,16 +156,13 @@ def _compare_with_parent(
         )
     if same >= cycle:
         return f"fork of `{name}`: the same bits up to cycle {same}, the change is at {cycle}"
-    cause = _why_it_differs(parent, RunDir(done.path))
+    cause = _why_it_differs(parent, differences)
     return (
         f"fork of `{name}`: it differs from cycle {same} on, before the change at {cycle}: {cause}"
     )
 
 
-def _why_it_differs(parent: RunDir, fork: RunDir) -> str:
-    differences = compare(origin_of(parent), origin_of(fork))
-    if differences.inputs:
-        return f"its parent had {' and '.join(differences.inputs)}"
+def _why_it_differs(parent: RunDir, differences: Differences) -> str:
     if parent.world.kind == "real" and parent.condition.tier != "exact":
         return "a run in arrival order can't be simulated again"
     return "; ".join(differences.remarks) or "look for a changed file of devices or availability"

@@ -16,7 +16,8 @@ from flame.launch.ui import Ui
 from flame.runtime.run_device import device_of
 from flame.tasks.generators import keep_generators
 from flame.tasks.grad_mode import with_gradients
-from flame.telemetry.origin import compare, flame_edits, origin_of
+from flame.telemetry.identity import compare_runs
+from flame.telemetry.origin import flame_edits
 from flame.telemetry.rundir import RunDir
 from flame.telemetry.sweep_mark import is_of_sweep
 
@@ -56,10 +57,10 @@ def simulate_again(run: RunDir, world: World, runs: Path, ui: Ui) -> Run:
                 "restore its files of devices, availability and `start_from`",
             )
         launch = Launch(prepared, ui, [])
-        differences = compare(origin_of(run), launch.origin, had_data=launch.learner.task.had_data)
+        differences = prepared.differences_from(run)
         if differences.inputs:
             raise ConfigError(
-                f"`{run.label}` can't be repeated: it had {' and '.join(differences.inputs)}"
+                f"`{run.label}` can't be repeated: it had {differences}"
                 + corrected_data(run, differences.inputs),
                 "give this project the run's data and pretrained model",
             )
@@ -68,14 +69,17 @@ def simulate_again(run: RunDir, world: World, runs: Path, ui: Ui) -> Run:
 
 def judge(run: RunDir, again: RunDir) -> tuple[bool, str]:
     """Return whether the new run has the results of the old one, and a sentence on that."""
-    other_host = compare(origin_of(run), origin_of(again)).remarks
+    other_host = compare_runs(run, again).remarks
     then, now = (each.telemetry.frame("agg_round")["model"].to_list() for each in (run, again))
     edits = flame_edits(run)
     other_code = [f"it was made with other code than today's ({edits})"] if edits else []
     causes = "; ".join([*other_code, *corrected_costs(run), *other_host])
     if then != now[: len(then)]:
         same = next((n for n, model in enumerate(now) if then[n : n + 1] != [model]), len(now))
-        cause = causes or "look for code that reads a clock or global state"
+        cause = (
+            causes
+            or "look for code that reads a changed file, the environment, a clock or global state"
+        )
         return False, f"other models than `{run.label}` from cycle {same} on: {cause}"
     equal = f"the same models as `{run.label}`, bit for bit, in {len(then)} cycles"
     if not edits:

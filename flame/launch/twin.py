@@ -7,7 +7,6 @@ The twin of a crashed run shows how far that run was right, but the pair doesn't
 """
 
 from pathlib import Path
-from warnings import warn
 
 from flame.config.world import World
 from flame.core.events import PeerChange, StopAsked
@@ -21,9 +20,11 @@ from flame.runtime.books.journal import read
 from flame.runtime.compute.learner import device_for
 from flame.runtime.run_device import device_of, kind_of_device
 from flame.runtime.twin import RecordedOrder
+from flame.system.warning import warn_user
 from flame.tasks.device import choose_device
 from flame.tasks.task import TaskWarning
 from flame.telemetry.checksums import intact
+from flame.telemetry.identity import compare_runs
 from flame.telemetry.rundir import CUT_SHORT, TWINS, RunDir, Verdict
 
 
@@ -66,7 +67,7 @@ def twin(
     _warn_of_other_device(real, world.device, ui)
     repeated = {"twin_of": real.run, "unplanned": unplanned(real), "latency": None, "draw": 0}
     repeated["matmul_precision"] = real.world.matmul_precision
-    return run(
+    done = run(
         condition,
         world.model_copy(update=repeated),
         run_set=run_set_of(real),
@@ -74,6 +75,9 @@ def twin(
         ui=ui,
         order=_recorded_order(real),
     )
+    if (found := compare_runs(real, RunDir(done.path))).inputs:
+        _warn(f"`{real.label}` had {found} than its twin", ui)
+    return done
 
 
 def _device_here(real: RunDir) -> str:
@@ -94,8 +98,12 @@ def _warn_of_other_device(real: RunDir, device: str, ui: Ui | None) -> None:
         f"`{real.label}` computed on {then}, but its twin computes on {now}, which rounds"
         " differently and draws other numbers for dropout"
     )
+    _warn(text, ui)
+
+
+def _warn(text: str, ui: Ui | None) -> None:
     if ui is None:
-        warn(text, TaskWarning, stacklevel=3)
+        warn_user(text, TaskWarning)
     else:
         ui.noted(f"warning: {text}")
 

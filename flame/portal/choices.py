@@ -14,6 +14,13 @@ from flame.errors import ConfigError, TelemetryError
 from flame.portal.records import Record
 from flame.telemetry.reported import REPLACED, SWEPT, ListedRun, list_run, old_tunings, report
 from flame.telemetry.rundir import RunDir
+from flame.telemetry.shown import (
+    Shown,
+    edits_of_user,
+    of_earlier_code,
+    other_inputs,
+    other_values_in,
+)
 from flame.telemetry.winners import Winner, Winners
 
 
@@ -24,24 +31,48 @@ def choices_of(summaries: Mapping[Path, Record]) -> list[Record]:
     """
     winners_in, found = cache(Winners), {path: dict[str, Any]() for path in summaries}
     by_world = defaultdict[str, list[ListedRun]](list)
+    shown = dict[Path, Shown]()
     for path in summaries:
         with suppress(TelemetryError):  # the list says that it can't be read
             run, winners = _opened(path, summaries[path].get("run_fp")), None
             with suppress(ConfigError):  # it is then listed like any other run
                 winners = winners_in(path.parent)
                 found[path] |= {"is_tuning": True} if winners.tuned_by(run) else {}
-            by_world[run.world.kind].append(list_run(run, winners))
+            by_world[run.world.kind].append(listed := list_run(run, winners))
+            if listed.is_whole:
+                shown[path] = _shown(run, run.last_wanted, tuple(edits_of_user(run)))
+    earlier = of_earlier_code([*shown.values()])
     for reported in map(report, by_world.values()):
         arms = reported.arms
         for listed, why in reported.left_out.items():
             found[listed.path] |= {"is_of_sweep": why == SWEPT, "is_replaced": why == REPLACED}
         order = ranks([[_standing(summaries[run.path]) for run in arm] for arm in arms])
         rank_of = {place: rank for rank, place in enumerate(order)}
+        mixed = _mixed_inputs([run for arm in arms for run in arm if run.path in shown], shown)
         for place, arm in enumerate(arms):
             for listed in arm:
                 found[listed.path] |= {"is_reported": True, "rank": rank_of.get(place)}
+                found[listed.path] |= {"mixed": mixed.get(listed.run_set, [])}
                 found[listed.path] |= _of_winner(listed.winner, arm) if listed.winner else {}
+    for path in (path for path in shown if shown[path].label in earlier):
+        found[path] |= {"has_earlier_code": True, "rank": None}
     return [*found.values()]
+
+
+def _mixed_inputs(runs: list[ListedRun], shown: Mapping[Path, Shown]) -> dict[str, list[str]]:
+    """Return for each run-set in which data, weights and values its runs differ."""
+    run_sets = defaultdict[str, list[Shown]](list)
+    for run in runs:
+        run_sets[run.run_set].append(shown[run.path])
+    return {
+        name: [*other_inputs(its).inputs, *other_values_in(its)] for name, its in run_sets.items()
+    }
+
+
+@lru_cache(maxsize=4096)
+def _shown(run: RunDir, last_wanted: str, edited: tuple[str, ...]) -> Shown:
+    """Nothing else of a finished run changes."""
+    return Shown.of(run)
 
 
 @lru_cache(maxsize=4096)

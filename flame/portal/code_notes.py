@@ -12,8 +12,8 @@ from pathlib import Path
 from flame.errors import TelemetryError
 from flame.system.source import read_source
 from flame.telemetry.flame_code import code_of_source
-from flame.telemetry.origin import Shown, edits_of_user, notes_on_code
 from flame.telemetry.rundir import RunDir
+from flame.telemetry.shown import Shown, edits_of_user, notes_on_code
 
 
 class CodeNotes:

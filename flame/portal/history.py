@@ -32,8 +32,6 @@ from flame.portal.tail import RewoundError, Tail
 from flame.telemetry.counted_work import read_work
 from flame.telemetry.experiment import arm_of, is_whole, world_settings
 from flame.telemetry.metrics import KEYS, PER_CLASS, Metrics, key_of
-from flame.telemetry.origin import NAME as ORIGIN
-from flame.telemetry.origin import Shown
 from flame.telemetry.reader import COMPACTED
 from flame.telemetry.rundir import RunDir
 from flame.telemetry.slots import Slot
@@ -319,7 +317,6 @@ class History:
             "group": sha1(" ".join(arm_of(self.run)).encode()).hexdigest()[:12],
             "is_fork": self.run.parent is not None,
             "is_whole": is_whole(self.run),
-            "inputs": _inputs_of(self.run),
             "keys": declared,
             "condition": {place: _shortened(value) for place, value in flatten(stored)} | of_world,
             "libraries": self.run.libraries,
@@ -380,22 +377,6 @@ def ranking(run: RunDir) -> Record:
         "tuned": {"value": value, "sign": sign, "loss": loss, "by": by},
         **costs,
     }
-
-
-def _inputs_of(run: RunDir) -> list[list[str]]:
-    """Return what a run was computed from: a name, a key of the runs that should have the same, and
-    its digest. This is the rule of `flame.telemetry.origin.compare`.
-    """
-    if not (run.path / ORIGIN).is_file():  # earlier releases computed digests in other ways
-        return []
-    shown = Shown.of(run)
-    task, draws = (sha1(key.encode()).hexdigest()[:12] for key in (shown.task, shown.draws))
-    inputs = [
-        ("data", task, shown.origin.contents),
-        ("data", draws, shown.origin.data),
-        ("frozen weights", draws, shown.origin.frozen),
-    ]
-    return [[name, key, digest[:12]] for name, key, digest in inputs if digest]
 
 
 def _declaration(name: str, score: str) -> Record:

@@ -236,6 +236,13 @@ class OpenTask(ABC):
         """Return a digest of the data that no seed or split changes; None if there is none."""
         return None
 
+    def site_digests(self) -> dict[str, str]:
+        """Return digests of the clients' own data that `contents` lacks, by the user's function.
+
+        The digest is empty for data that weren't read.
+        """
+        return {}
+
     def had_data(self, digest: str) -> bool:
         """Whether a run with this `Facts.data`, also of an earlier version, had the same data."""
         return digest == self.facts.data

@@ -5,7 +5,7 @@
     can_serve     a run spares a new one if it has the same bits and at least as much telemetry
     repeat_of     a newer run makes an older one needless only if it can replace it in all of these
 
-Whether the data and the code of a run are still today's is the matter of `flame.telemetry.origin`,
+Whether the data and the code of a run are still today's is the matter of `identity`,
 and which runs are shown that of `flame.telemetry.reported`.
 
 `--latency`, `--faults` and `--no-wait` make another arm, and in arrival order so do `--workers`,
@@ -93,10 +93,10 @@ def can_serve(run: RunDir, asked: World) -> bool:
 
 
 def repeat_of(run: RunDir) -> Hashable:
-    """Return what is equal for runs that only repeat each other. Raises TelemetryError."""
+    """Return what repeats share besides their identity. Raises TelemetryError."""
     world = run.world
     bits = orjson.dumps(_of_the_bits(world, run.condition.tier))
-    return run.run_fp, bits, world.level, world.device, world.twin_of, run.parent
+    return bits, world.level, world.device, world.twin_of, run.parent
 
 
 def warn_of_other_worlds(runs: Iterable[RunDir]) -> None:

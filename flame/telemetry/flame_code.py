@@ -29,6 +29,7 @@ SHOWS_RUNS = (
     "flame/pytest_parity.py",
     "flame/telemetry/chrome.py",
     "flame/telemetry/docs.py",
+    "flame/telemetry/shown.py",
 )
 UNUSED_BY = {
     "real": (*SHOWS_RUNS, "flame/runtime/sim.py", "flame/launch/simulating.py", "flame/testbed/"),

@@ -22,7 +22,7 @@ import re
 from collections import defaultdict
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from functools import cached_property
 from pathlib import Path
@@ -58,6 +58,7 @@ from flame.user_code.code import (
 )
 from flame.user_code.stored import FOLDER as CODE
 from flame.user_code.stored import is_trusted, read_code, trust
+from flame.user_code.values import LostValues, named, needing_all_values
 
 M = TypeVar("M")
 
@@ -74,6 +75,10 @@ _NAME = re.compile(r"(\d{8}T\d{6}(?:\d{0,6})Z)_([^_]+)_(.+)_n(\d+)_s(\d+)_(real|
 
 class RunDirError(TelemetryError):
     """A directory that isn't a run, or that contradicts itself. str() names it and says why."""
+
+
+class UntrustedCode(RunDirError):
+    """A run needs its own copy of code or values, which this user hasn't allowed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -221,12 +226,17 @@ class RunDir:
             return Code()
         if is_trusted(self.code):
             return self.code
+        lacking = "code that you haven't run before, and that your project doesn't have"
         if all(map(is_in_project, kept)) and (own := project_code(self.code)) is not None:
-            return own
-        raise RunDirError(
-            f"`{self.label}` has code that you haven't run before, and that your project doesn't"
-            f" have; read it in `{self.path / CODE}`, and if you trust it, add `--trust-code` to"
-            " `flame repeat`, `resume`, `replay` or `twin`"
+            values = self.code.values.only_compared() if self.code.values else None
+            try:
+                with needing_all_values(), running(replace(own, values=values)):
+                    return own
+            except LostValues as lost:
+                lacking = f"code with other values of {named(lost.names)} than your project gives"
+        raise UntrustedCode(
+            f"`{self.label}` has {lacking}; read it in `{self.path / CODE}`, and if you trust it,"
+            " add `--trust-code` to `flame repeat`, `resume`, `replay` or `twin`"
         )
 
     def check_code_at_hand(self) -> None:

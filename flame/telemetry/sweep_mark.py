@@ -19,7 +19,8 @@ OF_SWEEP = "of_sweep"
 def mark(run: Path, *, is_of_sweep: bool) -> None:
     """Record who has last asked for a run."""
     if is_of_sweep:
-        (run / OF_SWEEP).touch()
+        if not (run / OF_SWEEP).exists():
+            (run / OF_SWEEP).touch()
         return
     with suppress(OSError):  # most runs have none, and a kept one may be read-only
         (run / OF_SWEEP).unlink()

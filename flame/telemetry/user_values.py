@@ -44,9 +44,8 @@ def uncompared_values(before: HasValues, now: HasValues) -> list[str]:
     """Name the values that may have changed since a run, but that cost no new one."""
     texts = _of_modules(before, now)
     unsure = {name: two for name, two in texts.items() if two[0].may_differ_from(two[1])}
-    keys = (
-        name for name, text in now.script_values.items() if ValueText.parse(text).rest == SECRET
-    )
+    of_scripts = chain(now.script_values.items(), before.script_values.items())
+    keys = dict.fromkeys(name for name, text in of_scripts if ValueText.parse(text).rest == SECRET)
     return [*_each_once(unsure), *keys]
 
 

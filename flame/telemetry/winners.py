@@ -26,10 +26,9 @@ from flame.system.quoting import name_part
 from flame.telemetry.curve_file import run_at
 from flame.telemetry.experiment import is_whole
 from flame.telemetry.flame_code import FlameCode
-from flame.telemetry.origin import Shown, compare_shown
+from flame.telemetry.identity import compare_runs
 from flame.telemetry.rundir import RunDir
 from flame.telemetry.sweep_mark import mark
-from flame.telemetry.user_values import other_values
 from flame.user_code.modules import short_digest
 
 FOLDER = "tuning"
@@ -97,7 +96,8 @@ class Winners:
     @staticmethod
     def announce(runs: Path, run_set: str) -> None:
         """Let the tuning runs of an experiment be known as such before it has a winner."""
-        write_durably(runs / FOLDER / f"{run_set}{BEGUN}", b"")
+        with suppress(OSError):  # a finished tuning may be read-only, and a new run says so itself
+            write_durably(runs / FOLDER / f"{run_set}{BEGUN}", b"")
 
     def elect(self, winner: Winner, trial: RunDir | None) -> None:
         """Record a winner, and mark the other seeds of its settings that no longer belong to it.
@@ -112,11 +112,23 @@ class Winners:
         for run in self._stored(winner.run_set):
             if run.path.is_dir() and run.seedless_fp == winner.chosen:
                 is_taken_out = run.condition.seed in {*last.seeds} - {*winner.seeds}
+                seeds = (
+                    run.condition.seed,
+                    *asked[:1],
+                )  # a value of today's script may be the latter
                 if run.condition.seed in asked:
                     mark(run.path, is_of_sweep=False)
-                elif is_taken_out or (trial and _had_other_inputs(run, trial, asked[0])):
+                elif is_taken_out or (trial and compare_runs(run, trial, seeds).inputs):
                     mark(run.path, is_of_sweep=True)
-        winner.write(self._runs)
+        try:
+            winner.write(self._runs)
+        except OSError as error:
+            known = ((each.key, each.chosen, each.shared) for each in self.all)
+            if (winner.key, winner.chosen, winner.shared) not in known:
+                raise ConfigError(
+                    f"the result of the tuning can't be stored in `{self._runs}`: {error.strerror}",
+                    "make room, or copy the folder to where you can write; finished runs are kept",
+                ) from None
 
     def point_of(self, key: str) -> dict[str, Any] | None:
         """Return the last best point of a search; None if that hasn't been made."""
@@ -186,13 +198,6 @@ class Winners:
                 run = run_at(path)
                 if is_whole(run):
                     yield run
-
-
-def _had_other_inputs(run: RunDir, trial: RunDir, seed: int) -> bool:
-    """seed: the one that today's script may have among its values."""
-    one, other = Shown.of(run), Shown.of(trial)
-    values = other_values(one.origin, other.origin, (one.seed, seed))
-    return bool(values or compare_shown([one, other]).inputs)
 
 
 def is_revision(setting: str) -> bool:

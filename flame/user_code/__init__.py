@@ -5,7 +5,7 @@ importing  imports modules from a copy, and again when their file was edited
 cells      digests and copies what is defined in a notebook or a script
 arrays     keeps their large arrays, once for all runs
 values     takes the values that a script has set in modules to other processes
-secrets    keeps keys and passwords out of all that is stored
+secrets    withholds keys and passwords from what is stored
 uncopied   names the modules that a run uses without a copy
 code       all code of a condition, and running it
 stored     its copy in a run's folder, and whether the user trusts it

@@ -18,6 +18,7 @@ from enum import Enum
 from functools import cached_property, lru_cache
 from itertools import islice
 from operator import itemgetter
+from pathlib import Path
 from types import CellType, CodeType, FunctionType, MappingProxyType, ModuleType
 from typing import Any
 
@@ -28,6 +29,7 @@ from pydantic import BaseModel
 from flame.migrations.added import added_since_0_4
 from flame.migrations.modules import first_name
 from flame.user_code.modules import SCRIPTS, absolute_name, is_users
+from flame.user_code.project_paths import is_project_path, relative_text
 from flame.user_code.script_settings import (
     SEED,
     TARGET,
@@ -86,16 +88,24 @@ class CellDigest:
     is_narrowed: whether it leaves out any settings.
     variables: those of the script that it reads, and their entries, by name.
     is_masked: whether it reads a secret or an address in memory, which count as None.
+    differs_from_0_9: whether it reads a path in its folder, or what that release took for a key.
     """
 
     def __init__(
-        self, kind: object, *, whole: bool = False, secrets: Secrets | None = None
+        self,
+        kind: object,
+        *,
+        whole: bool = False,
+        secrets: Secrets | None = None,
+        folder: Path | None = None,
     ) -> None:
         """Raises NotCopied if the class uses a value that can't be copied.
 
         whole: count all settings, as release 0.4 did.
         secrets: those that don't count. Up to release 0.8, all did.
+        folder: the script's, from which paths count.
         """
+        self._folder, self.differs_from_0_9 = folder, False
         self._secrets, self.is_masked = secrets, False
         self.variables: dict[str, Any] = {}
         self._whole, self.is_narrowed = whole, False
@@ -110,6 +120,10 @@ class CellDigest:
         return self._of(value).hex()
 
     def _masked(self, value: Any, secrets: Secrets) -> Any:
+        if type(value) is Withheld and value.is_compared:
+            value = value.value
+        if self._folder and is_project_path(value, self._folder):
+            value, self.differs_from_0_9 = relative_text(value, self._folder), True
         if type(value) in (Withheld, MissingSecret) or _is_address(value):
             self.is_masked = True
             return None
@@ -117,6 +131,7 @@ class CellDigest:
             return value
         masked = secrets.masked(value)
         self.is_masked |= masked != value
+        self.differs_from_0_9 |= any(map(value.__contains__, secrets.former_keys))
         return masked
 
     def _of(self, value: Any) -> bytes:

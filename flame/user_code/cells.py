@@ -8,6 +8,7 @@ The copies get a module of their own, so that a checkpoint can name them as it n
 """
 
 import linecache
+import os
 import pickle
 import sys
 from collections.abc import Callable, Iterator, Mapping
@@ -25,10 +26,11 @@ import cloudpickle
 from blake3 import blake3
 
 from flame.system.libraries import is_library
-from flame.user_code.arrays import LargeArrays, mapped
+from flame.user_code.arrays import LargeArrays, locate, mapped
 from flame.user_code.cell_digests import is_cached_function, is_importable, is_of_script
 from flame.user_code.importing import remember_lines
 from flame.user_code.modules import is_users
+from flame.user_code.project_paths import is_project_path, moved_path, script_folder
 from flame.user_code.script_settings import config_from, resolved_config
 from flame.user_code.secrets import Secrets, script_secrets
 from flame.user_code.withheld import SecretsUnpickler
@@ -46,6 +48,7 @@ class Cells:
     python: the version whose bytecode they have.
     arrays: the files that have their large arrays (`arrays`).
     secrets: what the pickle only refers to. They are never stored.
+    folder: where their script is now, to which their paths then lead; None if that isn't known.
     """
 
     pickled: bytes
@@ -53,6 +56,7 @@ class Cells:
     python: str = PYTHON
     arrays: tuple[Path, ...] = ()
     secrets: Mapping[str, bytes] = field(default_factory=dict, compare=False, repr=False)
+    folder: Path | None = field(default=None, compare=False)
 
     @cached_property
     def digest(self) -> str:
@@ -87,7 +91,14 @@ class Cells:
         own_files = (name for name in files if not is_library(Path(name)))
         texts = {name: text for name in own_files if (text := "".join(linecache.getlines(name)))}
         texts = {name: secrets.masked(text) or "" for name, text in texts.items()}
-        return cls(file.getvalue(), texts, PYTHON, tuple(pickler.arrays.files), secrets.held)
+        return cls(
+            file.getvalue(),
+            texts,
+            PYTHON,
+            tuple(pickler.arrays.files),
+            secrets.held,
+            pickler.folder,
+        )
 
     @contextmanager
     def unpacked(self) -> Iterator[dict[str, Any]]:
@@ -97,8 +108,7 @@ class Cells:
                 f"its classes were defined in a notebook or a script under Python {self.python},"
                 f" but this is {PYTHON}; use Python {self.python}"
             )
-        buffers = [*map(mapped, self.arrays)]
-        classes, definitions = SecretsUnpickler(self.pickled, self.secrets, buffers).load()
+        classes, definitions = _CellsUnpickler(self).load()
         module, by_name = ModuleType(self.module), dict[str, Any]()
         for number, definition in enumerate(dict.fromkeys([*classes, *definitions])):
             by_name.setdefault(name := definition.__qualname__, definition)
@@ -133,16 +143,33 @@ def find_definition(module: str, name: str) -> Any:
     return reduce(getattr, name.split("."), import_module(module))
 
 
+class _CellsUnpickler(SecretsUnpickler):
+    def __init__(self, cells: Cells) -> None:
+        buffers = [mapped(locate(str(file))) for file in cells.arrays]
+        super().__init__(cells.pickled, cells.secrets, buffers)
+        self._folder = cells.folder
+
+    def persistent_load(self, reference: Any) -> Any:
+        if type(reference) is not list:
+            return super().persistent_load(reference)
+        kind, path, folder = reference
+        return kind(moved_path(os.fsdecode(path), Path(os.fsdecode(folder)), self._folder))
+
+
 class _ByValue(cloudpickle.Pickler):  # type: ignore[misc]
     """definitions: the classes and functions of the script that it has met."""
 
     def __init__(self, file: BytesIO, secrets: Secrets) -> None:
-        self.arrays, self._secrets = LargeArrays(), secrets
+        self.arrays, self._secrets, self.folder = LargeArrays(), secrets, script_folder()
         super().__init__(file, protocol=5, buffer_callback=self.arrays.stays_in_pickle)
         self.definitions: list[Any] = []
 
     def persistent_id(self, value: Any) -> Any:
-        return None if type(value) is int else self._secrets.persistent_id(value)
+        if type(value) is int:
+            return None
+        if is_project_path(value, self.folder):  # as bytes, or they would come here again
+            return [type(value), os.fsencode(value), os.fsencode(self.folder)]
+        return self._secrets.persistent_id(value)
 
     def _hide_secrets(self, variables: dict[str, Any], prefix: str = "") -> None:
         for name, value in variables.items():

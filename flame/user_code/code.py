@@ -39,7 +39,8 @@ from flame.user_code.modules import (
     read_modules,
     short_digest,
 )
-from flame.user_code.secrets import script_secrets
+from flame.user_code.project_paths import script_folder
+from flame.user_code.secrets import Secrets, script_secrets
 from flame.user_code.value_texts import script_texts
 from flame.user_code.values import ModuleValues, with_values
 
@@ -221,7 +222,9 @@ def current_code(where: str, kind: type, seed: int | None = None) -> Code:
 
 def _code_of_script(where: str, kind: type, seed: int | None) -> Code:
     """An `args.seed` that is the condition's seed is in the fingerprint already."""
-    found = taken_once(kind, lambda: CellDigest(kind, secrets=script_secrets()))
+    found = taken_once(
+        kind, lambda: CellDigest(kind, secrets=script_secrets(), folder=script_folder())
+    )
     modules = import_current(sorted(filter(is_users, found.imported)))
     modules |= read_modules(found.imported_later)
     own_seeds = {name: own for name, own in found.seeds.items() if seed not in (None, own)}
@@ -235,6 +238,11 @@ def _code_of_script(where: str, kind: type, seed: int | None) -> Code:
 
     former = {}
     with suppress(NotCopied):
+        if found.differs_from_0_9:
+            old = taken_once(
+                (kind, "0.9"), lambda: CellDigest(kind, secrets=Secrets(as_in_0_9=True))
+            )
+            former["0.9", where] = digest_of(modules, old.digest + seeds)
         if found.is_masked:
             former["0.8", where] = digest_of(modules, with_secrets(whole=False) + seeds)
         if (home := module_of(where)) not in SCRIPTS:

@@ -24,6 +24,7 @@ import numpy as np
 
 from flame.user_code.cell_digests import CellDigest, is_importable
 from flame.user_code.modules import is_own
+from flame.user_code.project_paths import relative_text
 from flame.user_code.secrets import Secrets, is_named_as_secret
 
 MOST_HASHED, MOST_ITEMS, FEWEST_ITEMS = 1 << 22, 4096, 64
@@ -71,16 +72,6 @@ def is_array(value: Any) -> bool:
 def sampled_rows(array: Any) -> Any:
     rows = array[:: 1 + int(np.prod(array.shape)) // MOST_HASHED] if array.ndim else array
     return np.asarray(rows) if isinstance(rows, np.ndarray) else rows
-
-
-def relative_text(path: str | PurePath, project: Path) -> str:
-    """Return a text or a path without the project's place, alike on all systems."""
-    text = path.as_posix() if isinstance(path, PurePath) else str(path)
-    for folder, short in ((project, "<project>"), (project.parent, "<project>/..")):
-        slashed = text.replace("\\", "/")
-        if f"{slashed}/".startswith(f"{folder.as_posix()}/"):
-            return short + slashed.removeprefix(folder.as_posix())
-    return text
 
 
 class ModuleValueDigest(CellDigest):

@@ -1,16 +1,21 @@
-"""Finds the secrets among a user's values, and keeps them out of all that a run stores.
+"""Finds the secrets among a user's values, and keeps them out of a run's pickles.
 
-Some are known by their text, wherever that stands: a value of the environment whose name marks it,
-and an address with a password. Others are known by their place: what `FLAME_IGNORES` lists, and a
-text whose own name marks it. A pickle has only references to them (`withheld`).
+One rule, `is_named_as_secret`, holds for scripts, modules and the environment. Besides, a run
+withholds addresses with a password, unless they are data, and what `FLAME_IGNORES` lists, unless
+that is a number or a path. A pickle has only references to all these (`withheld`).
+
+A withheld text is still compared, by its digest. The exceptions are what is listed, what comes from
+the environment, the password of an address, and a script's variable with a clear name.
 """
 
 import os
 import re
 import sys
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from copy import copy
+from itertools import islice
+from numbers import Real
 from pathlib import PurePath
 from typing import Any
 
@@ -22,42 +27,63 @@ from flame.user_code.script_settings import config_from, named_entries, resolved
 from flame.user_code.withheld import PLACEHOLDER, Withheld, reference_to, value_at
 
 IGNORES = "FLAME_IGNORES"
-MARKED_VARIABLE = re.compile("KEY|TOKEN(?!IZ)|SECRET|PASS")
-SECRET_NAME, KEY_NAME = re.compile("(?i)secret|passw"), re.compile("(?i)(key|token)$")
-CREDENTIAL_NAME = re.compile("(?i)(password|(api|access|auth|secret|wandb|hf)_?(key|token))$")
-"""No import gives a script's value back, so there a name such as `eos_token` isn't enough."""
+CLEAR_NAME = re.compile("(?i)(password|(api|access|auth|secret|wandb|hf)[-_]?(key|token))$")
+VAGUE_NAME = re.compile("((?i:(?<![a-z])(key|token|secret))|Key|Token|Secret)$")
 SHORTEST_SECRET, SHORTEST_KEY = 8, 16
-"""Shorter values of the environment are mostly numbers, and shorter keys columns or `<pad>`."""
+"""A shorter value of the environment would be found in any text, by chance."""
+KEY_SHAPE = re.compile(f"[A-Za-z0-9]{{{SHORTEST_KEY}}}")
+UNCOMPARED_IN_0_9 = re.compile("KEY|TOKEN(?!IZ)|SECRET|PASS")
+"""Variables of the environment whose values are in no fingerprint of that release."""
+MOST_SETTINGS = 16
+"""A longer list is data."""
 LOGIN = re.compile(r"(://[^\s:/@]*:)[^\s/]+@")
 LONGEST_BYTES = 4096
 ListedNames = Sequence[tuple[str, str]]
 
 
 def is_named_as_secret(name: Any, value: Any) -> bool:
-    """Whether a value is a text under a name such as `password` or `wandb_key`."""
+    """Whether a value is a text with a name like `api_key`, or a key with one like `token`."""
     if not (isinstance(name, str) and isinstance(value, str) and value):
         return False
-    return bool(SECRET_NAME.search(name) or (len(value) >= SHORTEST_KEY and KEY_NAME.search(name)))
+    return bool(CLEAR_NAME.search(name) or (VAGUE_NAME.search(name) and KEY_SHAPE.search(value)))
+
+
+def _is_address(value: Any) -> bool:
+    """Whether a value is an address with a password. A sentence that quotes one is none."""
+    return type(value) is str and bool(LOGIN.search(value)) and len(value.split()) == 1
+
+
+def _is_number_or_path(value: Any) -> bool:
+    if type(value) in (list, tuple):
+        return all(map(_is_number_or_path, value))
+    if type(value) is str:
+        return os.path.exists(value) or os.path.isdir(os.path.dirname(value).rstrip("/"))
+    return value is None or isinstance(value, Real | PurePath)
 
 
 class Secrets:
     """The secrets that this process has now. Raises ConfigError for an invalid `FLAME_IGNORES`.
 
     listed: what `listed_names` has returned, if the caller has it already.
+    as_in_0_9: mask what that release did, to find its fingerprints.
+    former_keys: the texts that only it masked.
     held: pickles of those that `persistent_id` has met, for the other processes of a run.
     """
 
-    def __init__(self, listed: ListedNames | None = None) -> None:
+    def __init__(self, listed: ListedNames | None = None, *, as_in_0_9: bool = False) -> None:
         self.held: dict[str, bytes] = {}
-        self._variables = {
-            text: name for name, text in sorted(os.environ.items()) if len(text) >= SHORTEST_SECRET
-        }
+        variables = sorted(item for item in os.environ.items() if len(item[1]) >= SHORTEST_SECRET)
+        self._variables = {text: name for name, text in variables}
         self._by_text = {
             text: Withheld(text, variable=name)
-            for name, text in sorted(os.environ.items())
-            if text in self._variables and (MARKED_VARIABLE.search(name) or LOGIN.search(text))
+            for name, text in variables
+            if is_named_as_secret(name, text) or LOGIN.search(text)
         }
-        self._keys = [text for text in self._by_text if not LOGIN.search(text)]
+        marked = (text for name, text in variables if UNCOMPARED_IN_0_9.search(name))
+        keys = [text for text in marked if not LOGIN.search(text)]
+        self._keys = [text for text in keys if as_in_0_9 or text in self._by_text]
+        self.former_keys = [text for text in keys if text not in self._keys]
+        self._data: set[str] = set()
         self._stand_ins: dict[int, tuple[Any, Any]] = {}
         self._words: set[str] = set()
         listed = listed_names() if listed is None else listed
@@ -84,10 +110,14 @@ class Secrets:
     def hide(self, module: str, name: str, value: Any, depth: int = 0) -> Any:
         """Return a variable, or a stand-in in which the secrets known by place are `Withheld`."""
         place = f"{module}:{name}"
-        is_credential = module != "__main__" or CREDENTIAL_NAME.search(name)
-        if self.is_listed(module, name) or (is_credential and is_named_as_secret(name, value)):
+        if self.is_listed(module, name):
             return self._withhold(place, value)
-        if type(value) is str and LOGIN.search(value):
+        if is_named_as_secret(name, value):
+            is_long = len(value) >= SHORTEST_KEY or re.search("(?i)secret|passw", name)
+            return self._withhold(
+                place, value, is_compared=not (CLEAR_NAME.search(name) and is_long)
+            )
+        if _is_address(value):
             self._by_text.setdefault(value, Withheld(value, place))
         entries = named_entries(self.stand_in(value), depth)
         if any(listed.startswith((f"{name}.", f"{module}.{name}.")) for listed in self._listed):
@@ -105,15 +135,17 @@ class Secrets:
         """Return what `hide` has made of an object, whichever name or object refers to it."""
         return self._stand_ins[id(value)][1] if id(value) in self._stand_ins else value
 
-    def _withhold(self, place: str, value: Any) -> Withheld:
+    def _withhold(self, place: str, value: Any, *, is_compared: bool = False) -> Withheld:
         if type(value) is Withheld:
             return value
         text = value if type(value) is str else ""
-        withheld = Withheld(value, place, self._variables.get(text, ""))
+        withheld = Withheld(value, place, self._variables.get(text, ""), is_compared)
+        if _is_number_or_path(value) and not is_named_as_secret(place, str(value)):
+            withheld.is_stored = True
+            return withheld
         items = value if type(value) in (list, tuple) else [value]
         self._words.update(str(item) for item in items if isinstance(item, str | PurePath))
-        # Other values may be made of it. But those made of a folder's name are no secrets.
-        if len(text) >= SHORTEST_KEY and not os.path.exists(text):
+        if len(text) >= SHORTEST_KEY and not os.path.exists(text):  # others may be made of it
             self._by_text.setdefault(text, withheld)
         return withheld
 
@@ -129,10 +161,13 @@ class Secrets:
         """Return what a pickler writes in place of a value; None if it writes the value."""
         kind = type(value)
         if kind is Withheld:
-            return self._refer([value])
+            return (self._refer([value]), value.value) if value.is_stored else self._refer([value])
+        if kind in (list, tuple, set) and len(value) > MOST_SETTINGS:
+            self._data.update(_addresses_in(value))
         if kind is str or (kind is bytes and len(value) <= LONGEST_BYTES):
             text = value if kind is str else value.decode(errors="surrogateescape")
-            return self._refer(self._split(text), kind is bytes) if self.are_in(text) else None
+            parts = self._split(text) if self.are_in(text) else [text]
+            return None if parts == [text] else self._refer(parts, kind is bytes)
         return self._stand_ins[id(value)][1] if id(value) in self._stand_ins else None
 
     def _split(self, text: str) -> list[str | Withheld]:
@@ -140,7 +175,9 @@ class Secrets:
             before, secret, after = text.partition(max(found, key=len))
             return [*self._split(before), self._by_text[secret], *self._split(after)]
         if LOGIN.search(text):
-            return [Withheld(text, f":{self.masked(text)}")]
+            self._refer([address := Withheld(text, f":{self.masked(text)}")])  # for runs of 0.9
+            if _is_address(text) and text not in self._data:
+                return [address]
         return [text] if text else []
 
     def _refer(self, parts: Sequence[str | Withheld], is_bytes: bool = False) -> str:
@@ -149,6 +186,13 @@ class Secrets:
             each.place or each.variable: cloudpickle.dumps(each.value) for each in secrets
         }
         return reference_to(parts, is_bytes)
+
+
+def _addresses_in(rows: Collection[Any]) -> Iterator[str]:
+    """Yield those among the items of a data set, and among the fields of its records."""
+    for row in rows if {*map(type, rows)} & {str, list, tuple, dict} else ():
+        fields = row.values() if type(row) is dict else row if type(row) in (list, tuple) else [row]
+        yield from filter(_is_address, islice(fields, MOST_SETTINGS))
 
 
 def script_secrets() -> Secrets:

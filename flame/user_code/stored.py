@@ -16,6 +16,7 @@ same code, and otherwise skip the replay. In Python, `RunDir(path).trust_code()`
 If the run was moved, paths that are relative to a module's `__file__` start in the current folder.
 """
 
+import os
 from contextlib import suppress
 from hashlib import blake2b
 from pathlib import Path
@@ -58,6 +59,8 @@ def write_code(run: Path, code: Code) -> None:
     if (cells := code.cells) is not None:
         write_durably(folder / "cells.txt", "\n\n".join(cells.texts.values()).encode())
         index["cells"] = {"digest": cells.digest, "python": cells.python, "texts": cells.texts}
+        if cells.folder is not None:
+            index["cells"]["folder"] = cells.folder.as_posix()
         if cells.arrays:
             index["cells"]["arrays"] = [*map(Path.as_posix, cells.arrays)]
         if (outside := store_if_large(memoryview(cells.pickled))) is not None:
@@ -70,6 +73,13 @@ def write_code(run: Path, code: Code) -> None:
     trust(code)
 
 
+def adopt(code: Code) -> None:
+    """Keep what `write_code` leaves outside of a run, for one that another host will write."""
+    if code.cells is not None:
+        store_if_large(memoryview(code.cells.pickled))
+    trust(code)
+
+
 def read_code(run: Path) -> Code | None:
     """Return the code of a run; None if it has kept none. Raises ValueError if it was changed."""
     folder = run / FOLDER
@@ -78,7 +88,7 @@ def read_code(run: Path) -> Code | None:
     try:
         index = orjson.loads((folder / INDEX).read_bytes())
         modules = {name: _read_module(run, name, index) for name in index["modules"]}
-        cells = _read_cells(folder, index["cells"]) if "cells" in index else None
+        cells = _read_cells(folder, index["cells"], index["project"]) if "cells" in index else None
         return Code(dict(index["sources"]), modules, cells, values=_read_values(folder / VALUES))
     except OSError as error:
         what = f"`{error.filename}` can't be read: {error.strerror}"
@@ -101,12 +111,15 @@ def _read_module(run: Path, name: str, index: dict[str, Any]) -> Module:
     return module
 
 
-def _read_cells(folder: Path, entry: dict[str, Any]) -> Cells:
+def _read_cells(folder: Path, entry: dict[str, Any], project: str) -> Cells:
     pickled = (
         mapped(locate(entry["pickle"])) if "pickle" in entry else (folder / CELLS).read_bytes()
     )
     arrays = tuple(map(locate, entry.get("arrays", ())))
-    cells = Cells(bytes(pickled), dict(entry["texts"]), entry["python"], arrays)
+    home = Path(entry["folder"]) if "folder" in entry else None
+    if home and not os.path.exists(home) and home.is_relative_to(project):
+        home = Path.cwd() / home.relative_to(project)  # the project was renamed
+    cells = Cells(bytes(pickled), dict(entry["texts"]), entry["python"], arrays, folder=home)
     if cells.digest != entry["digest"]:
         raise ValueError(f"`{folder / CELLS}` was changed; use a good copy of the run")
     return cells

@@ -22,10 +22,10 @@ from flame.user_code.module_digests import (
     ModuleValueDigest,
     is_array,
     is_tool,
-    relative_text,
     sampled_rows,
 )
 from flame.user_code.modules import is_users, short_digest
+from flame.user_code.project_paths import relative_text
 from flame.user_code.script_settings import named_entries, settings_in
 from flame.user_code.secrets import Secrets, is_named_as_secret
 from flame.user_code.withheld import MissingSecret, Withheld
@@ -80,7 +80,9 @@ def script_texts(found: CellDigest, secrets: Secrets) -> dict[str, str]:
     for name, value in [*found.variables.items()]:
         if secrets.is_listed("__main__", name) or hasattr(type(value), "__get__"):
             continue
-        if type(value) is Withheld:
+        if type(value) is Withheld and value.is_compared and secrets.masked(value.value):
+            texts[name] = f"#{found.of_part(value)[:12]}"
+        elif type(value) is Withheld:
             texts[name] = str(ValueText("None", rest=SECRET))
         elif isinstance(value, (*_ATOMS, str, PurePath)):
             texts |= ValueTexts("__main__", name, value, Path.cwd(), secrets).texts

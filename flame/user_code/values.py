@@ -8,13 +8,13 @@ module that only a run has imported. Nothing shows which values a run reads, so 
 unless `FLAME_IGNORES` lists their names.
 """
 
-from flame.system.one_call import taken_once
 import os
 import pickle
 import sys
 from argparse import ArgumentParser, Namespace
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
+from contextvars import ContextVar
 from dataclasses import dataclass, field
 from enum import Enum
 from functools import cache, partial
@@ -27,6 +27,7 @@ from weakref import WeakKeyDictionary
 
 from pydantic import ConfigDict, with_config
 
+from flame.system.one_call import taken_once
 from flame.system.warning import warn_user
 from flame.user_code.cell_digests import BOOKKEEPING, is_of_script
 from flame.user_code.modules import Module, Modules
@@ -40,10 +41,35 @@ _FILLED = WeakKeyDictionary[ModuleType, dict[str, tuple[str | None, str | None]]
 """For each value that runs have changed, its text before and after them; None if it had none."""
 _SET_HERE: dict[str, bool] = {}
 """The last run's values that this process didn't have by itself, and whether it has got each."""
+_NEEDS_ALL = ContextVar("needs_all_values", default=False)
 
 
 class ValuesWarning(UserWarning):
     """A value in a user's module isn't what the script has set."""
+
+
+class LostValues(Exception):
+    """This process lacks some values of a run, inside `needing_all_values`."""
+
+    def __init__(self, names: list[str]) -> None:
+        super().__init__(names)
+        self.names = names
+
+    def __str__(self) -> str:
+        return (
+            f"{named(self.names)} can't be given to another process, whose import makes another"
+            " value; use a number or a text for it, or make it inside your class"
+        )
+
+
+@contextmanager
+def needing_all_values() -> Iterator[None]:
+    """Let code that is loaded inside raise LostValues, where it would else warn."""
+    token = _NEEDS_ALL.set(True)
+    try:
+        yield
+    finally:
+        _NEEDS_ALL.reset(token)
 
 
 @with_config(ConfigDict(ser_json_bytes="hex", val_json_bytes="hex"))
@@ -66,6 +92,14 @@ class ModuleValues:
         """The texts by their whole names, as a run records them."""
         modules = self.texts.items()
         return {f"{module}.{name}": text for module, its in modules for name, text in its.items()}
+
+    def only_compared(self) -> "ModuleValues":
+        """Return values that set nothing, so that they needn't be trusted."""
+        texts = {
+            module: {name: text for name, text in its.items() if not _is_secret(text)}
+            for module, its in self.texts.items()
+        }
+        return ModuleValues(texts, {})
 
 
 def values_now(modules: Modules) -> ModuleValues:
@@ -124,14 +158,17 @@ def with_values(values: ModuleValues, modules: Modules) -> Iterator[None]:
     listed_after = cache(lambda _imports, _changes: listed_names())
     _SET_HERE.clear()
     with ExitStack() as undo:
+        undo.callback(_SET_HERE.clear)
         before = dict[str, Texts]()
         # The import of one of a circle may fail until another has been imported.
         for arguments, name in product([stored_arguments, None], values.texts):
             if name in modules and name not in before and _can_import(name, arguments):
                 listed = listed_after(len(sys.modules), len(_SET_HERE))
                 before[name] = _set_values(modules[name], values, listed, load, undo)
-        if why := why_values_differ():
-            warn_user(why, ValuesWarning)
+        if lost := lost_values():
+            if _NEEDS_ALL.get():
+                raise lost
+            warn_user(str(lost), ValuesWarning)
         listed = listed_after(len(sys.modules), len(_SET_HERE))
         before |= {name: texts_of(modules[name], listed) for name in modules if name not in before}
         undo.callback(_note_filled, modules, before)
@@ -152,6 +189,7 @@ def _set_values(
     unsure = [] if values.process == os.getpid() else _unsure(wanted, texts)
     if not (differing or unsure):
         return texts
+    restored = set[str]()
     for variable, pickled in values.pickles.get(module.name, {}).items():
         if not _has_part(variable, [*differing, *unsure]):
             continue
@@ -160,10 +198,17 @@ def _set_values(
             if is_complete or _has_part(variable, differing):
                 former = _swap(imported, variable, value)
                 undo.callback(_swap, imported, variable, former)
+                restored.update(name for name in differing if _has_part(variable, [name]))
     texts = texts_of(module)
-    lost = _differing(wanted, imported, texts)
+    # Release 0.9 took more texts for keys, and these no longer look like one when they are back.
+    keys = {name for name in restored if _is_secret(wanted[name])}
+    lost = [name for name in _differing(wanted, imported, texts) if name not in keys]
     _SET_HERE.update({f"{module.name}.{each}": each not in lost for each in (*differing, *lost)})
     return texts
+
+
+def _is_secret(text: str) -> bool:
+    return ValueText.parse(text).rest == SECRET
 
 
 def _has_part(variable: str, names: Sequence[str]) -> bool:
@@ -184,14 +229,10 @@ def set_by_script() -> list[str]:
     return [*_SET_HERE]
 
 
-def why_values_differ() -> str | None:
+def lost_values() -> LostValues | None:
     """Say which of a run's values this process lacks; None if it has all."""
-    if not (lost := [name for name, is_set in _SET_HERE.items() if not is_set]):
-        return None
-    return (
-        f"{named(lost)} can't be given to another process, whose import makes another value;"
-        " use a number or a text for it, or make it inside your class"
-    )
+    lost = [name for name, is_set in _SET_HERE.items() if not is_set]
+    return LostValues(lost) if lost else None
 
 
 def named(names: list[str]) -> str:

@@ -3,6 +3,9 @@
 It takes what its launcher has handed over in memory. Else it reads the variable of the environment
 that the secret came from, or without one what its own import has in that place. If it finds none,
 only a use of the value is an error.
+
+An ignored number or path has a reference too, so that a script goes on with today's. But the pickle
+also has its value, for a process without that script.
 """
 
 import json
@@ -12,6 +15,7 @@ import sys
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from io import BytesIO
+from pathlib import PurePath
 from typing import Any, NoReturn
 
 from flame.errors import ConfigError
@@ -20,10 +24,16 @@ PLACEHOLDER = "withheld"
 
 
 class Withheld:
-    """A secret, its place such as `options:args.key`, and the environment variable that has it."""
+    """A secret, its place such as `options:args.key`, and the environment variable that has it.
 
-    def __init__(self, value: Any, place: str = "", variable: str = "") -> None:
+    is_compared: a script's digest has it. is_stored: it is only an ignored number or path.
+    """
+
+    def __init__(
+        self, value: Any, place: str = "", variable: str = "", is_compared: bool = False
+    ) -> None:
         self.value, self.place, self.variable = value, place, variable
+        self.is_compared, self.is_stored = is_compared, False
 
 
 class MissingSecret:
@@ -81,6 +91,8 @@ class SecretsUnpickler(pickle.Unpickler):
         self._held, self.is_complete = held, True
 
     def persistent_load(self, reference: Any) -> Any:
+        if type(reference) is tuple:
+            return self._ignored(*reference)
         if not isinstance(reference, str):  # a stand-in, whose secrets are back by now
             return reference
         is_bytes, plain = json.loads(reference)
@@ -89,6 +101,16 @@ class SecretsUnpickler(pickle.Unpickler):
             if not isinstance(part, str):
                 return part
         return "".join(parts).encode(errors="surrogateescape") if is_bytes else "".join(parts)
+
+    def _ignored(self, reference: str, stored: Any) -> Any:
+        """Prefer the launcher's value, and to a path that is gone also this process's own."""
+        _, [(place, variable)] = json.loads(reference)
+        if place in self._held:
+            return pickle.loads(self._held[place])
+        if isinstance(stored, str | PurePath) and not os.path.exists(stored):
+            with suppress(LookupError):
+                return os.environ[variable] if variable else value_at(place)
+        return stored
 
     def _find(self, place: str, variable: str) -> Any:
         if (pickled := self._held.get(place or variable)) is not None:

@@ -3,7 +3,8 @@
 from dataclasses import dataclass
 
 from flame.telemetry.flame_code import CodeEdits
-from flame.telemetry.origin import baseline_digest, edits_of_user, flame_edits, origin_of
+from flame.telemetry.origin import baseline_digest, flame_edits, origin_of
+from flame.telemetry.shown import edits_of_user
 from parity.evidence import Pair, Run
 
 

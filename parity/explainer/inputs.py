@@ -6,7 +6,8 @@ about the determinism of either.
 
 from flame.config.checks.differences import differences
 from flame.telemetry.flame_code import code_edits
-from flame.telemetry.origin import compare, draws_of, host_differences, origin_of
+from flame.telemetry.identity import compare_runs
+from flame.telemetry.origin import host_differences, origin_of
 from parity.evidence import Pair
 from parity.explainer.story import Names
 
@@ -29,9 +30,8 @@ def other_first_weights(pair: Pair) -> tuple[str, ...]:
 def other_inputs(pair: Pair, names: Names) -> list[str]:
     """Return a line for each difference; none for two runs of one experiment."""
     one, two = (run.dir for run in pair.runs)
-    same_draws = draws_of(one.condition) == draws_of(two.condition)
     origins = origin_of(one), origin_of(two)
-    recorded = compare(*origins, same_draws=same_draws)
+    recorded = compare_runs(one, two)
     lines = [f"the runs have {difference}" for difference in recorded.inputs]
     # Both ways, so that the releases of both runs are named.
     if edits := code_edits(origins[0].flame, origins[1].flame[-1]) | code_edits(

@@ -31,6 +31,7 @@ from flame.launch.ui import Ui
 from flame.runtime.books import signature
 from flame.runtime.books.checkpoint import Checkpoint, NoCheckpoint
 from flame.runtime.books.process_books import describe_host
+from flame.runtime.compute import cluster
 from flame.runtime.compute.cluster import Ray, check_fit, connect
 from flame.runtime.compute.executors import Inline
 from flame.runtime.compute.external import executor_class
@@ -44,6 +45,7 @@ from tests.methods.algorithm.small import digests
 from tests.pairs.support import Harm
 from tests.refusals import assert_refused
 from tests.stage import condition, numbers
+from tests.user_code.conftest import kernel, project  # noqa: F401
 
 pytestmark = pytest.mark.slow
 
@@ -320,3 +322,38 @@ def test_a_client_connects_again_if_its_process_there_has_died(
         with nullcontext() if calls > bad else pytest.raises(ConfigError, match="doesn't answer"):
             connect("ray://head")
         assert ray.calls == calls
+
+
+PARSES = """
+import argparse, numpy as np
+parser = argparse.ArgumentParser()
+parser.add_argument("--decay", type=float, required=True)
+args, MASK = parser.parse_args(), np.ones(4096)
+"""
+DECAYS = """
+import flame, numpy as np, parses
+PRIOR = np.arange(640_000.0)
+class Mine(flame.LocalSgd):
+    def correct_gradient(self, gradient, x, given):
+        return gradient * parses.MASK[0] + parses.args.decay * PRIOR[1] * x
+"""
+
+
+def test_a_script_reaches_the_cluster_or_its_lost_value_is_named(ray, kernel, monkeypatch):  # noqa: F811
+    Path("parses.py").write_text(PARSES)
+    monkeypatch.setattr(sys, "argv", ["main.py", "--decay", "0.5"])
+    main = kernel()(DECAYS)
+    of = Condition(method=main.Mine(), trainers=2, goal=2, stop={"rounds": 1})
+    here = run(of)
+    sending = cluster.caller
+
+    def without_shared_folder(*arguments):
+        sent = sending(*arguments)
+        [file] = sent.arrays
+        Path(file).unlink()
+        return sent
+
+    monkeypatch.setattr(cluster, "caller", without_shared_folder)
+    assert digests(run(of, World(executor="ray"))) == digests(here)
+    main.parses.MASK[0] = 0
+    assert "`parses.MASK` can't be given" in run(of, World(executor="ray")).reason

@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import Any
 
 import orjson
+import psutil
 import pytest
 
 import flame
@@ -136,6 +137,7 @@ def test_an_event_that_became_illegal_is_a_difference(
     folder = run(tmp_path)
     rewrite(journal(folder), start_twice)
     assert "got Started" in differences(folder)["aggregator"]
+    assert journal(folder) not in [Path(file.path) for file in psutil.Process().open_files()]
 
 
 def test_after_a_difference_the_rest_of_the_file_is_ignored(tmp_path: Path) -> None:

@@ -14,7 +14,7 @@ from tests.user_code.conftest import files_with, forget_modules, model_of
 
 ENVIRONMENT = {
     "WANDB_API_KEY": "made-up-0123456789abcdef",
-    "SMTP_PASS": "made-up-9",
+    "SMTP_PASSWORD": "made-up-9",
     "DATABASE": "postgres://me:made-up-word@db.invalid/rows",
     "NOTIFY": "https://hooks.invalid/made-up-hook",
 }
@@ -27,7 +27,7 @@ parser.add_argument("--first", type=int, required=True)
 parser.add_argument("--rounds", type=int, default=4)
 parser.add_argument("--pin")
 args = parser.parse_args()
-args.tracker, args.mail = os.getenv("WANDB_API_KEY"), [os.getenv("SMTP_PASS")]
+args.tracker, args.mail = os.getenv("WANDB_API_KEY"), [os.getenv("SMTP_PASSWORD")]
 args.source, args.notify = os.getenv("DATABASE"), os.getenv("NOTIFY")
 HOOK, HEADERS = args.notify, {"auth": f"Bearer {args.tracker}"}
 """
@@ -83,7 +83,7 @@ def test_a_run_is_continued_extended_and_kept_with_other_keys(start, monkeypatch
     monkeypatch.setenv("INTERRUPT", "1")
     assert library.run(start(), library.World(checkpoint=1)).verdict == "INTERRUPTED"
     [cut] = Path("runs").iterdir()
-    for name in ("WANDB_API_KEY", "EXPECTED", "NOTIFY", "SMTP_PASS"):
+    for name in ("WANDB_API_KEY", "EXPECTED", "NOTIFY", "SMTP_PASSWORD"):
         monkeypatch.setenv(name, "made-up-and-new-" + name.replace("EXPECTED", "WANDB_API_KEY"))
     monkeypatch.setenv("DATABASE", "postgres://me:made-up-new-word@db.invalid/rows")
     resumed = library.run(start(), resume=True)
@@ -174,6 +174,64 @@ class Mine(flame.FedAvg):
 
 
 def test_a_key_among_the_settings_gets_a_warning(project, monkeypatch):
-    monkeypatch.setenv("MY_KEY", "made up key")
+    monkeypatch.setenv("MY_API_KEY", "made up key")
     with pytest.warns(UserWarning, match="a setting has a key"):
         library.run(library.Condition(baseline="made up key", method="fedavg", stop={"rounds": 1}))
+
+
+KEY = "MadeUp0123456789ab"
+READS = """
+import flame, os, pathlib
+{definition}
+class Mine(flame.FedAvg):
+    def correct_gradient(self, gradient, x, given):
+        return gradient * len(str({name})) / 1000
+"""
+
+
+@pytest.mark.parametrize("place", ["script", "module", "environment"])
+@pytest.mark.parametrize(
+    ("name", "text", "is_withheld"),
+    [
+        ("second_pass", "label_flip", False),
+        ("BANDPASS", "butterworth", False),
+        ("tokens_file", f"{KEY}.txt", False),
+        ("model_key", "distilbert-base-uncased", False),
+        ("monkey", KEY, False),
+        ("hub_token", f"hf_{KEY}", True),
+    ],
+)
+def test_one_rule_withholds_and_a_changed_text_is_noticed(
+    project, kernel, monkeypatch, caplog, recwarn, place, name, text, is_withheld
+):
+    variable = name.upper() if place == "environment" else "GIVEN"
+    source = READS.format(definition=f"{name} = os.environ['{variable}']", name=name)
+    Path("reads.py").write_text(source)
+
+    def run_with(value):
+        monkeypatch.setenv(variable, value)
+        forget_modules(project)
+        method = kernel()(source).Mine() if place == "script" else "reads:Mine"
+        return library.run(library.Condition(method=method, stop={"rounds": 1}), resume=True).path
+
+    is_kept = run_with(text) == run_with(text + "2")
+    assert is_kept == (is_withheld and place == "environment")
+    assert name in " ".join([*caplog.messages, *(str(each.message) for each in recwarn)])
+    assert bool(files_with(text)) != is_withheld
+
+
+@pytest.mark.parametrize(
+    "definition",
+    [
+        "VALUE = ['why does ftp://me:word@host fail']",
+        "VALUE = [('ftp://me:word@host', label) for label in range(20)]",
+        "VALUE, FLAME_IGNORES = 'parts', ['VALUE']",
+        "VALUE, FLAME_IGNORES = pathlib.Path('not yet'), ['VALUE']",
+        "VALUE, FLAME_IGNORES = [0, 1.5], ['VALUE']",
+    ],
+)
+def test_data_and_ignored_paths_and_numbers_are_stored(kernel, flame, definition):
+    main = kernel()(READS.format(definition=definition, name="VALUE"))
+    run = library.run(library.Condition(method=main.Mine(), stop={"rounds": 1}))
+    kernel()
+    assert flame("repeat", str(run.path)).exit_code == 0

@@ -28,7 +28,7 @@ import argparse, dataclasses, logging, os, pathlib
 import numpy as np
 
 HERE = pathlib.Path(__file__).parent
-TOKEN = os.environ.get("MY_TOKEN")
+TOKEN = os.environ.get("MY_API_TOKEN")
 LOG = logging.getLogger(__name__)
 FIRST, CACHE, NAMES, ORDER = 0, {}, {"a", "b"}, sorted
 SMALL, LARGE = {"width": 1}, {"width": 2}
@@ -71,7 +71,7 @@ SHARED = {
 @pytest.fixture
 def options(project, monkeypatch):
     monkeypatch.setenv("FLAME_CORES", "1")
-    monkeypatch.setenv("MY_TOKEN", "very secret")
+    monkeypatch.setenv("MY_API_TOKEN", "very secret")
     Path("options.py").write_text(OPTIONS)
     Path("chosen.py").write_text(SELECTOR)
     library.Condition(baseline="fedavg", **SHARED)
@@ -206,7 +206,7 @@ def test_a_value_that_is_changed_back_has_its_run_and_is_shown(options, flame):
     for run in (first, second):
         (run / "launcher.json").unlink()  # this process would keep them alive
     assert flame("runs", "prune", "--keep", "1", "--yes").exit_code == 0
-    assert [*Path("runs").iterdir()] == [first]
+    assert sorted(Path("runs").iterdir()) == [first, second]
 
 
 def test_what_differs_with_each_start_is_named_and_tools_are_not(options, caplog):

@@ -22,6 +22,7 @@ from flame.cli.screens.tuning import show_tuning
 from flame.config.experiments import Experiments, Resolved, RunSet
 from flame.config.files.sweeps import Point
 from flame.config.files.tune import SUFFIX
+from flame.config.plug_in_code import code_with_values
 from flame.config.world import World
 from flame.data.prepared import prepare, present
 from flame.data.sources import IN_WHEEL
@@ -35,6 +36,8 @@ from flame.launch.reuse.request import RunRequest
 from flame.launch.sweeping.arms import Arm as PlannedRun
 from flame.system.one_call import one_call
 from flame.tasks import Text
+from flame.telemetry.identity import compare
+from flame.telemetry.origin import origin_of, origin_of_code
 from flame.telemetry.sweep_mark import is_of_sweep
 
 Tuned = Mapping[str, Mapping[str, Point]]
@@ -135,6 +138,8 @@ def _find_missing(
     found, stored = [], [_stored(*each, registry, runs) for each in arms]
     if flags.yes or flags.rerun_outdated:  # else figures need no data
         _judge_all([*chain(*stored)], runs, flags)
+    else:
+        _name_other_values([*chain(*stored)])
     for (arm, run_set, baseline), planned in zip(arms, stored, strict=True):
         by_seed = {each.condition.seed: each.done for each in planned if each.done}
         swept = {seed for seed in by_seed if arm.seeds is None and is_of_sweep(by_seed[seed])}
@@ -146,6 +151,17 @@ def _find_missing(
             seeds = tuple(seed for seed in wanted if seed in seeds or seed in swept)
             found.append(Missing(run_set.name, baseline, arm.world, seeds, is_needed))
     return found
+
+
+def _name_other_values(stored: Sequence[PlannedRun]) -> None:
+    """Without `--yes`, the figures show the stored runs all the same."""
+    found = (
+        compare(origin_of(each.done), origin_of_code(code_with_values(each.condition)))
+        for each in stored
+        if each.done and each.condition.external
+    )
+    for other in dict.fromkeys(str(each) for each in found if each.inputs):
+        say(f"warning: the figures show runs that had {other}; --yes makes them again")
 
 
 def _judge_all(stored: Sequence[PlannedRun], runs: Path, flags: MakingFlags) -> None:

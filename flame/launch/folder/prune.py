@@ -3,7 +3,7 @@
 A run is removed if all given conditions apply. Runs are never removed while they may be going on,
 on any host, have processes left, or can't be read.
 
-`--keep` counts only runs that repeat each other (`flame.telemetry.experiment`), and that are in the
+`--keep` counts only runs that repeat each other (`flame.telemetry.identity`), and that are in the
 same state. So it never removes a run for a newer one that has crashed, is damaged, or can't be
 resumed.
 """
@@ -25,8 +25,9 @@ from flame.launch.folder.lease import Lease
 from flame.launch.folder.listing import VERDICTS, run_paths, verdict_of
 from flame.runtime.books.checkpoint import NAME as CHECKPOINT
 from flame.telemetry.experiment import repeat_of
+from flame.telemetry.identity import proof_of
 from flame.telemetry.origin import origin_of
-from flame.telemetry.rundir import CUT_SHORT, RunDir, RunDirError, RunName, last_wanted
+from flame.telemetry.rundir import CUT_SHORT, RunDir, RunName, last_wanted
 
 UNITS = {"s": "seconds", "m": "minutes", "h": "hours", "d": "days", "w": "weeks"}
 AGE = re.compile(r"(\d+)([smhdw])")
@@ -110,7 +111,7 @@ def _newest(paths: Sequence[Path], keep: int) -> set[Path]:
     repeats = defaultdict[Hashable, list[Path]](list)
     for path in sorted(paths, key=last_wanted, reverse=True):
         if (name := RunName.parse(path.name)) is not None:
-            repeats[name.run_set, name.world, _experiment(path, name), _state(path)].append(path)
+            repeats[name.run_set, name.world, _experiment(path), _state(path)].append(path)
     spared = set[Path]()
     for newest_first in repeats.values():
         spared.update(newest_first[:keep])
@@ -119,13 +120,11 @@ def _newest(paths: Sequence[Path], keep: int) -> set[Path]:
     return spared
 
 
-def _experiment(path: Path, name: RunName) -> Hashable:
-    """Return what the run shares with its repeats, as far as that can be read."""
-    with suppress(RunDirError):
-        return repeat_of(RunDir(path))
-    with suppress(RunDirError):
-        return RunDir(path).run_fp
-    return name.baseline, name.trainers, name.seed
+def _experiment(path: Path) -> Hashable:
+    """Return what the run shares with its repeats. One that can't be read has none."""
+    with suppress(TelemetryError, OSError):
+        return proof_of(run := RunDir(path)), repeat_of(run)
+    return path
 
 
 def _state(path: Path) -> tuple[str, bool]:

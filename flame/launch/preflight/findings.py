@@ -3,7 +3,6 @@
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
-from pathlib import Path
 
 from flame.config.checks.collapse import collapses
 from flame.config.condition import Condition
@@ -19,7 +18,7 @@ from flame.launch.preflight.gate import issues, unshared_settings
 from flame.launch.preflight.gpu_lanes import gpu_lanes
 from flame.launch.preflight.issue import Issue
 from flame.launch.preflight.plan import Plan
-from flame.launch.reuse.deciding import decide
+from flame.launch.reuse.deciding import Decision, decide
 from flame.launch.reuse.request import RunRequest
 
 SHAPE = {"baseline", "task", "method", "partition", "trainers", "eval"}
@@ -115,21 +114,25 @@ def _measure(plan: Plan, known: dict[str, LearnerFacts]) -> dict[str, LearnerFac
             settings["method"].pop("lr", None)
         shape = repr(settings)
         if shape not in known or (plan.may_crash and known[shape].fault):
-            condition, done = _next_to_run(plan, name)
-            known[shape] = measure(condition, *plan.worlds, done=done)
+            condition, decision = _next_to_run(plan, name)
+            known[shape] = measure(
+                condition, *plan.worlds, done=decision.kept, begun=decision.begun
+            )
         measured[name] = known[shape]
     return measured
 
 
-def _next_to_run(plan: Plan, baseline: str) -> tuple[Condition, Path | None]:
-    """Return its first condition that needs a run; if none does, the first one with its run."""
+def _next_to_run(plan: Plan, baseline: str) -> tuple[Condition, Decision]:
+    """Return its first condition that needs work; if none does, the first one with its run."""
     finished = []
     for condition in (each.condition for each in plan.by_baseline[baseline]):
         for world in plan.worlds:
             request = RunRequest(condition, world, plan.run_set, plan.runs, plan.rerun_outdated)
-            if not plan.resume or (done := decide(request, open_task=None).kept) is None:
-                return condition, None
-            finished.append((condition, done))
+            reuses = plan.resume or plan.point is not None
+            decision = decide(request, open_task=None) if reuses else Decision()
+            if not (plan.resume and decision.kept):
+                return condition, Decision() if decision.kept or plan.real else decision
+            finished.append((condition, decision))
     return finished[0]
 
 

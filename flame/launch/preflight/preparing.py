@@ -25,6 +25,7 @@ from flame.errors import ConfigError
 from flame.launch.preflight.checks.doubts import judge
 from flame.launch.preflight.checks.hooks import hidden_functions
 from flame.launch.preflight.checks.message_size import oversized_message
+from flame.launch.preflight.trial.beginning import can_repeat, repeat_beginning
 from flame.launch.preflight.trial.notes import TrialNotes
 from flame.launch.preflight.trial.running import make_trial
 from flame.launch.preflight.trial.timing import note_times
@@ -34,7 +35,9 @@ from flame.system.heap import OlderGarbage, keep_freed_memory, return_freed_memo
 from flame.tasks.generators import keep_generators
 from flame.tasks.torch_mode import chosen_precision
 from flame.telemetry.flame_code import codes_in_use
-from flame.telemetry.origin import Origin, baseline_digest, origin_of_code
+from flame.telemetry.identity import Differences, compare
+from flame.telemetry.origin import Origin, baseline_digest, origin_of, origin_of_code
+from flame.telemetry.rundir import RunDir
 from flame.user_code.code import running_code
 
 
@@ -71,6 +74,7 @@ class PreparedRun:
         self.condition, self.world, self._known = condition, world, known
         self.notes: TrialNotes | None = None
         self.warnings: list[str] = []
+        self._checked: str | None = None
 
     @cached_property
     def learner(self) -> Learner:
@@ -95,23 +99,39 @@ class PreparedRun:
             baseline=baseline_digest(self.condition),
         )
 
-    def try_out(self, *, timed_for: Literal["sim", "real"] | None = None) -> TrialNotes:
+    def differences_from(self, run: RunDir) -> Differences:
+        """Compare the inputs of a stored run with these. Raises TelemetryError."""
+        return compare(origin_of(run), self.origin, had_data=self.learner.task.had_data)
+
+    def try_out(
+        self, *, timed_for: Literal["sim", "real"] | None = None, begun: RunDir | None = None
+    ) -> TrialNotes:
         """Make the trial unless it has been made, and give the learner its counted work.
 
         timed_for: the kind of run for which a command needs estimates.
+        begun: the run that will go on. If possible, its beginning is checked instead.
         """
         condition, learner = self.condition, self.learner
         read_secret(condition)
         if self.world.kind == "real" and (fault := oversized_message(condition, learner.facts)):
             raise fault
-        if self.notes is None:
-            self.notes = self._notes_of_trial()
+        if begun and not can_repeat(begun, learner, self.differences_from(begun)):
+            begun = None
+        checked = begun.label if begun else None
+        if self.notes is None or self._checked != checked:
+            self.notes = self._notes_of_check(begun) if begun else self._notes_of_trial()
+            self._checked = checked
             self.warnings = judge(condition, learner.facts, self.notes)
         if self.notes.work is not None:
             learner.use_work(self.notes.work)
         if timed_for is not None:
             note_times(condition, learner, self.notes, precise=timed_for == "real")
         return self.notes
+
+    def _notes_of_check(self, begun: RunDir) -> TrialNotes:
+        if begun.label not in self._known:
+            self._known[begun.label] = repeat_beginning(begun, self.condition, self.learner)
+        return self._known[begun.label]
 
     def _notes_of_trial(self) -> TrialNotes:
         condition, learner = self.condition, self.learner
@@ -186,6 +206,7 @@ def origin_here(learner: Learner) -> Origin:
         origin_of_code(running_code()),
         data=facts.data,
         contents=learner.task.contents(),
+        sites=learner.task.site_digests(),
         frozen=facts.model,
         init=digest_of(facts.init),
         hosts=[describe_host(facts.device)],

@@ -27,10 +27,13 @@ from flame.runtime.books.trained import SERVER_STATE, read_frozen, read_weights,
 from flame.runtime.compute.learner import Learner
 from flame.system.durable import replacing
 from flame.system.quoting import shell_word
-from flame.tasks.task import FROZEN
+from flame.system.warning import warn_user
+from flame.tasks.task import FROZEN, TaskWarning
 from flame.telemetry.checksums import intact
 from flame.telemetry.chrome import trace
 from flame.telemetry.curve_file import SUFFIX, is_curve_file
+from flame.telemetry.identity import compare
+from flame.telemetry.origin import Origin, origin_of
 from flame.telemetry.rundir import MOVED, RunDir, is_run
 from flame.telemetry.winners import Winners
 from flame.tensors import bags
@@ -137,8 +140,13 @@ def open_trained(
 
     Raises ConfigError.
     """
-    with RunDir(path).running() as stored, with_its_code(stored) as condition:
+    with (run := RunDir(path)).running() as stored, with_its_code(stored) as condition:
         learner = Learner(condition, device=device, hosted=())
+    with suppress(TelemetryError):  # the model doesn't need the other files
+        if (found := compare(origin_of(run), Origin(frozen=learner.facts.model))).inputs:
+            warn_user(
+                f"`{run.label}` had {found} than your task has now; restore them", TaskWarning
+            )
     if client is not None:
         return learner, read_client_model(path, _personal_client(condition, client))
     intact(path, MODEL)

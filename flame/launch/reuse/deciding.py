@@ -2,7 +2,7 @@
 
 A stored run counts if it has the fingerprint of the request, can serve in its world
 (`flame.telemetry.experiment`), and was computed from today's values, data and frozen weights
-(`flame.telemetry.origin`). One that other code of flame made counts with a note, unless the user
+(`flame.telemetry.identity`). One that other code of flame made counts with a note, unless the user
 has asked to make such runs again.
 """
 
@@ -18,23 +18,15 @@ from flame.launch.folder.clean import trace
 from flame.launch.folder.lease import Holder, holder, is_silent
 from flame.launch.preflight.preparing import PreparedRun, prepare, with_scripts_precision
 from flame.launch.reuse.request import RunRequest
+from flame.launch.reuse.stored import StoredRuns
 from flame.runtime.books.checkpoint import NAME as CHECKPOINT
 from flame.system.one_call import one_call, taken_once
 from flame.telemetry.experiment import is_finished
-from flame.telemetry.origin import (
-    OTHER_CODE,
-    Differences,
-    baseline_digest,
-    compare,
-    draws_of,
-    edited_modules,
-    flame_edits,
-    not_recorded,
-    origin_of,
-    python_of,
-)
+from flame.telemetry.identity import Differences, compare, draws_of, edited_modules
+from flame.telemetry.origin import baseline_digest, flame_edits, not_recorded, origin_of, python_of
 from flame.telemetry.rundir import RunDir
-from flame.telemetry.user_values import other_values, uncompared_values
+from flame.telemetry.shown import OTHER_CODE
+from flame.telemetry.user_values import other_values
 from flame.user_code.cells import PYTHON
 from flame.user_code.secrets import IGNORES
 
@@ -86,6 +78,10 @@ class Decision:
     def kept(self) -> Path | None:
         return self.run if self.action == "keep" else None
 
+    @property
+    def begun(self) -> RunDir | None:
+        return StoredRuns.at(self.run) if self.run and self.action in ("resume", "extend") else None
+
 
 def with_uncompared(line: str, names: Sequence[str]) -> str:
     """Add the variables that a decision hasn't rested on to a line on reused runs."""
@@ -104,12 +100,15 @@ def opening_task(request: RunRequest) -> Iterator[PreparedRun]:
 @one_call()
 def decide(request: RunRequest, open_task: OpenTask | None = opening_task) -> Decision:
     """Consider all stored runs. open_task: loads the data if that is needed; None trusts them."""
-    refused: list[Decision] = []
+    refused, has_sites = list[Decision](), False
     for run, offer in _offers(request):
         with suppress(TelemetryError):  # a damaged run spares nothing
             # That inputs have changed is known by now, and this run can't show which it had.
-            if refused and request.origin.values and origin_of(run).values is None and run.ended:
+            had = origin_of(run)
+            lacks_values = request.origin.values and had.values is None
+            if refused and run.ended and (lacks_values or (has_sites and not had.sites)):
                 continue
+            has_sites |= bool(had.sites) and offer.action != "compute"
             if (decision := judge(run, offer, request, open_task)).action != "compute":
                 return decision
             refused.append(decision)
@@ -127,7 +126,7 @@ def _offers(request: RunRequest) -> Iterator[tuple[RunDir, Decision]]:
         run, offer = offered
         unsure = []
         with suppress(TelemetryError):
-            unsure = uncompared_values(origin_of(run), request.origin)
+            unsure = compare(origin_of(run), request.origin).uncompared
         return ("keep", "wait", "resume", "compute").index(offer.action), len(unsure)
 
     yield from sorted(offers, key=rank) if len(offers) > 1 else offers
@@ -151,8 +150,8 @@ def judge(
     run: RunDir, offer: Decision, request: RunRequest, open_task: OpenTask | None
 ) -> Decision:
     """Return the offer with what the user should know, or else why the run doesn't count."""
-    before = origin_of(run)
-    if values := other_values(before, request.origin):
+    values = compare(replace(origin_of(run), modules=None), request.origin)
+    if values.inputs:
         remedy = f"if they change no result, list them in `{IGNORES}`"
         python = f" and {_other_python(run)}" * (python_of(run) != PYTHON)
         return Decision.to_replace(run, f"had {values}{python}; {remedy}", is_unexpected=True)
@@ -165,18 +164,20 @@ def judge(
         return Decision.to_replace(run, precision, is_unexpected=True)
     found = _other_inputs(run, request, open_task) if open_task else Differences()
     if found.inputs:
-        return Decision.to_replace(run, f"had {' and '.join(found.inputs)}", is_unexpected=True)
+        return Decision.to_replace(run, f"had {found}", is_unexpected=True)
     return replace(
         offer,
         doubts=[*filter(None, [corrected_since(run, request.condition), precision])],
         remarks=found.remarks if offer.action == "keep" else (),  # a run that goes on says them
-        uncompared=uncompared_values(before, request.origin),
+        uncompared=[*values.uncompared, *found.uncompared],
     )
 
 
 def _other_inputs(run: RunDir, request: RunRequest, open_task: OpenTask) -> Differences:
     """Compare data, weights and hosts. The data are loaded once for all runs that share them."""
-    before = origin_of(run)
+    before = replace(
+        origin_of(run), values=None, script_values={}, flame=(), extends=None, baseline=None
+    )
 
     def compared() -> Differences:
         try:
@@ -189,9 +190,8 @@ def _other_inputs(run: RunDir, request: RunRequest, open_task: OpenTask) -> Diff
             found, remarks=[f"was computed on another kind of host ({hosts})"] * bool(hosts)
         )
 
-    had = before.data, before.contents, before.frozen, before.init, before.hosts, before.modules
     has = draws_of(request.condition), request.code.sources, request.world.device
-    found = taken_once(repr((had, has)), compared)
+    found = taken_once(repr((before, has)), compared)
     if (missing := not_recorded(run, before)) is None:
         return found
     remark = f"is of an earlier release, which didn't record {missing}"

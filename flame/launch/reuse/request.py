@@ -16,7 +16,8 @@ from flame.launch.reuse.stored import StoredRun, StoredRuns
 from flame.system.one_call import taken_once
 from flame.system.quoting import name_part
 from flame.telemetry.experiment import can_serve
-from flame.telemetry.origin import Origin, origin_of_code, settings_without_code
+from flame.telemetry.identity import settings_without_code
+from flame.telemetry.origin import Origin, origin_of_code
 from flame.user_code.code import Code
 
 UNSTALLED = ("CONVERGED", "DID_NOT_CONVERGE", "DIVERGED", "STARVED")

@@ -10,7 +10,7 @@ from flame.config.condition import Condition
 from flame.errors import ConfigError, TelemetryError
 from flame.system.one_call import taken_once
 from flame.system.quoting import name_part
-from flame.telemetry.origin import settings_without_code
+from flame.telemetry.identity import settings_without_code
 from flame.telemetry.rundir import RunDir, RunName
 
 

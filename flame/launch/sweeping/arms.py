@@ -3,7 +3,9 @@
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
+from errno import EDQUOT, ENOSPC
 from itertools import groupby, product
+from os import strerror
 from pathlib import Path
 
 from flame.config.condition import Condition
@@ -20,6 +22,8 @@ from flame.launch.reuse.request import RunRequest
 from flame.launch.reuse.stored import StoredRuns
 from flame.launch.sweeping.crew import KILLED, End, Job
 from flame.telemetry.rundir import CUT_SHORT, GOOD, RunDir
+
+NO_ROOM = strerror(ENOSPC), strerror(EDQUOT)
 
 
 @dataclass(slots=True)
@@ -67,7 +71,9 @@ class Arm:
 
     @property
     def crash(self) -> str:
-        """The error that has ended the attempt. A kill is none: it depends on the machine."""
+        """The error that has ended the attempt. A kill or a full disk is the machine's fault."""
+        if any(text in getattr(self.end, "reason", str(self.end)) for text in NO_ROOM):
+            return ""
         if isinstance(self.end, str):
             # A run that has begun once fails to begin again if somebody else has just resumed it.
             is_of_others = self.is_unclaimed or self.decision.action == "resume"

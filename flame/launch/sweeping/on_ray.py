@@ -19,7 +19,7 @@ from math import inf
 from time import monotonic
 from typing import Any
 
-from flame.config.plug_in_code import pickle_with_code
+from flame.config.plug_in_code import CODE_LOCK, code_with_values, pickle_with_code
 from flame.errors import ConfigError
 from flame.launch.carrying_out import run_at
 from flame.launch.sweeping.crew import End, Job, NotBegun, describe_failure
@@ -28,6 +28,7 @@ from flame.launch.sweeping.relay import Report
 from flame.launch.sweeping.transfer import Copy, parts_of
 from flame.runtime.compute.cluster import RECHECK_S, SPREAD, caller, check_fit, connect
 from flame.telemetry.rundir import RunDir
+from flame.user_code.stored import adopt
 
 RETRIES = 3
 BACKUP_S = 30.0
@@ -53,7 +54,7 @@ class Cluster:
         self.check_fit()
         self.at_once = at_once or int(self.ray.cluster_resources()["CPU"]) + QUEUED
         self.mailbox = self.ray.remote(**MAILBOX)(Mailbox).remote()
-        self.origin, self.numbers = self.ray.put(caller()), count()
+        self.numbers, self.arrays = count(), dict[str, Any]()
         self.simulate = self.ray.remote(
             memory=memory, num_gpus=gpus, scheduling_strategy=SPREAD, max_retries=0
         )(simulate_away)
@@ -67,6 +68,10 @@ class _Task:
 
     def __init__(self, cluster: Cluster, job: Job) -> None:
         self._cluster, self._ray, self._mailbox = cluster, cluster.ray, cluster.mailbox
+        with CODE_LOCK:
+            code = code_with_values(job.condition)
+            self._caller = caller(cluster.ray, code, cluster.arrays)
+        adopt(code)
         # The host decides for itself, among the copies that it gets.
         self._job = replace(job, resume=True, decision=None)
         self._home = Copy(job.runs, job.decision.run if job.decision else None)
@@ -87,7 +92,7 @@ class _Task:
         if self._unfit:
             options["label_selector"] = {"ray.io/node-id": f"!in({','.join(self._unfit)})"}
         self._task = cluster.simulate.options(**options).remote(
-            cluster.origin, pickle_with_code(job), begun, self._mailbox, self._number, BACKUP_S
+            self._caller, pickle_with_code(job), begun, self._mailbox, self._number, BACKUP_S
         )
         self._ended = self._task.future()
         self._next = self._mailbox.take.remote(self._number).future()

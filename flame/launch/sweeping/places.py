@@ -5,7 +5,6 @@ behind (`leftovers`) waits for the next job. If it can't load that, a new proces
 """
 
 import os
-import pickle
 from collections import defaultdict, deque
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, suppress
@@ -19,9 +18,8 @@ from multiprocessing.util import Finalize
 from queue import Empty, SimpleQueue
 from threading import RLock, Thread
 from typing import NamedTuple
-from warnings import simplefilter
 
-from flame.config.plug_in_code import pickle_with_code
+from flame.config.plug_in_code import load_with_code, pickle_with_code
 from flame.launch.sweeping.crew import KILLED, End, Job, NotBegun, describe_failure
 from flame.launch.sweeping.leftovers import Leftovers
 from flame.launch.sweeping.relay import Relay, Report
@@ -36,7 +34,7 @@ from flame.runtime.compute.learner import device_for
 from flame.runtime.compute.pool_process import END_S
 from flame.system.allocation import CORES, usable_cores
 from flame.system.processes import PipeEnd, block_ctrl_c, signal_self
-from flame.user_code.values import ValuesWarning
+from flame.user_code.values import LostValues
 
 MakeUi = Callable[[Callable[[Report], None]], Ui]
 """Makes the `Ui` of a run, given what sends a report to the launcher."""
@@ -201,9 +199,8 @@ def _carry_out(
     pickled: bytes, relay: MakeUi, send: Callable[[object], None], leftovers: Leftovers | None
 ) -> bool:
     """Make a run, and send its end. Returns whether this process can make another."""
-    simplefilter("error", ValuesWarning)
     try:
-        job = pickle.loads(pickled)
+        job = load_with_code(pickled)
         if leftovers:
             leftovers.watch_imports()
         send(_Notice.LOADED)
@@ -212,8 +209,8 @@ def _carry_out(
             send(_Notice.STAYS)
         send(end)
         return stays
-    except ValuesWarning as warning:
-        send(ValuesRefused(warning))
+    except LostValues as lost:
+        send(ValuesRefused(lost))
     except Exception as error:  # the other runs go on
         send(describe_failure(error))
     return False

@@ -23,10 +23,11 @@ from flame.launch.sweeping.places import Processes
 from flame.launch.ui import Ui
 from flame.telemetry.experiment import arm_of, is_finished, is_whole
 from flame.telemetry.flame_code import task_kinds, todays_code
-from flame.telemetry.origin import RERUN, flame_edits, legacy_settings, origin_of
+from flame.telemetry.origin import flame_edits, legacy_settings, origin_of
 from flame.telemetry.repeated import RepeatedArm, repeated_arm
 from flame.telemetry.reported import list_run, report
 from flame.telemetry.rundir import RunDir
+from flame.telemetry.shown import RERUN
 from flame.telemetry.winners import Winners
 
 

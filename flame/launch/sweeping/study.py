@@ -34,7 +34,7 @@ from flame.launch.sweeping.turns import ArmTurns
 from flame.launch.ui import Ui
 from flame.runtime.compute.learner import device_for
 from flame.system.one_call import one_call
-from flame.telemetry.origin import Shown, notes_on_code
+from flame.telemetry.shown import Shown, notes_on_code
 from flame.telemetry.sweep_mark import mark
 from flame.telemetry.winners import Winner, Winners
 

@@ -57,7 +57,7 @@ const scoreText = ({ score, deviation }) =>
 
 /** The best condition among rivals, as `flame.analysis.tuning` has ranked them. */
 function bestLines(arms) {
-  const rivals = groupBy(arms.filter((arm) => !arm.is_tuning && !arm.winner), (arm) => [arm.run_set, arm.baseline, arm.rivalry])
+  const rivals = groupBy(arms.filter((arm) => !arm.is_tuning && !arm.winner && !arm.has_earlier_code), (arm) => [arm.run_set, arm.baseline, arm.rivalry])
     .filter((group) => group.length > 1);
   return rivals.flatMap((group) => {
     const [best] = group.filter((arm) => arm.rank != null).sort((a, b) => a.rank - b.rank);
@@ -86,17 +86,9 @@ const replacedLines = (index) => groupBy(index.filter((run) => run.is_replaced),
   h("p", { class: "note" }, h("b", {}, runs[0].run_set), ": the means leave out ",
     h("a", { href: address({ runs: runs.map((run) => run.run).join() }) }, `${plural(runs.length, "run")} of former winners`)));
 
-/** Names runs that are averaged or ranked together, but were computed from other data or weights. */
-function mixedLines(arms) {
-  return groupBy(arms.flatMap((arm) => arm.members), (run) => [run.run_set]).flatMap((runs) => {
-    const inputs = runs.flatMap(({ run, inputs = [] }) => inputs.map(([name, key, digest]) => ({ run, name, key, digest })));
-    const [first, other] = groupBy(inputs, ({ name, key }) => [name, key])
-      .map((alike) => [alike[0], alike.find(({ digest }) => digest !== alike[0].digest)])
-      .find(([, differing]) => differing) || [];
-    if (!other) return [];
-    return [h("p", { class: "mixed" }, h("b", {}, "Not one experiment: "), `${first.run} and ${other.run} have other ${first.name}`)];
-  });
-}
+/** Names runs that are averaged or ranked together, but had other data, weights or values. */
+const mixedLines = (arms) => [...new Set(arms.flatMap((arm) => arm.mixed || []))]
+  .map((note) => h("p", { class: "mixed" }, h("b", {}, "Not one experiment: "), note));
 
 /** Says once for each run-set if runs were made with other code than today's. */
 function codeLines(runs) {
@@ -112,7 +104,7 @@ function columnsOf(index, settings, isByArm) {
     return column(name, value, (entry) => text(value(entry)));
   };
   const title = (entry) => [h("a", { href: address({ runs: entry.runs.join() }) }, entry.baseline || entry.run),
-    quiet(` ${entry.run_set || ""}${entry.is_replaced ? ", former winner" : ""}`)];
+    quiet(` ${entry.run_set || ""}${entry.is_replaced ? ", former winner" : ""}${entry.has_earlier_code ? ", earlier code" : ""}`)];
   const started = (entry) => (entry.started
     ? new Date(entry.started * 1000).toLocaleString([], { dateStyle: "medium", timeStyle: "short" }) : "-");
   const compared = (entry) => {

@@ -61,6 +61,10 @@ class NoCheckpoint(Exception):
     """The run has no checkpoint that can be loaded. str() says why."""
 
 
+class UnsignedCheckpoint(NoCheckpoint):
+    """A checkpoint lacks the signature of this user's key."""
+
+
 @dataclass(slots=True)
 class Checkpoint:
     """The content of the file.
@@ -90,7 +94,7 @@ class Checkpoint:
             raise NoCheckpoint("its checkpoint can only be read by another user") from None
         with file:
             if not is_signed(file):
-                raise NoCheckpoint(
+                raise UnsignedCheckpoint(
                     "its checkpoint was changed, or written by another user or on another machine,"
                     " or by an earlier release"
                 )

@@ -10,7 +10,6 @@ which it is due. Ray can't take a task back without interrupting a process.
 
 import logging
 import os
-import pickle
 import sys
 from collections import defaultdict
 from collections.abc import Callable, Collection, Sequence
@@ -25,7 +24,9 @@ from socket import gethostname
 from traceback import format_exc
 from typing import Any, NamedTuple
 
-from flame.config.plug_in_code import pickle_with_code
+import numpy as np
+
+from flame.config.plug_in_code import load_with_code, pickle_with_code
 from flame.core.compute import Request, weights_of, with_weights
 from flame.core.tensor import Tensor
 from flame.errors import ConfigError
@@ -35,6 +36,10 @@ from flame.runtime.compute.learner import Learner
 from flame.system.source import code_digest
 from flame.system.tracebacks import describe_error
 from flame.telemetry.origin import Host
+from flame.user_code.arrays import locate, mapped, store_if_large
+from flame.user_code.code import Code, running_code
+from flame.user_code.secrets import IGNORES
+from flame.user_code.values import LostValues
 
 CLIENT_PORT = 10001
 ATTEMPTS = 3
@@ -59,10 +64,15 @@ A host that can't load the task has no description.
 
 
 class Caller(NamedTuple):
-    """The program that sends the tasks: its version of flame, and its folder."""
+    """The program that sends the tasks: its version of flame, its folder and its command line.
+
+    arrays: Ray's reference to the content of each file with a large array of its script.
+    """
 
     code: str
     folder: str
+    arguments: list[str]
+    arrays: dict[str, Any]
 
 
 def connect(where: str) -> Any:
@@ -103,14 +113,17 @@ def _connect(ray: Any, address: str | None, attempts: int) -> None:
         _connect(ray, address, attempts - 1)
 
 
-def caller() -> Caller:
-    """Describe this process to those of the cluster."""
-    return Caller(code_digest(), os.getcwd())
+def caller(ray: Any, code: Code, arrays: dict[str, Any]) -> Caller:
+    """Describe this process to the cluster. arrays: those that it has, which this code's join."""
+    for file in code.cells.arrays if code.cells else ():
+        if str(file) not in arrays:
+            arrays[str(file)] = ray.put(np.asarray(mapped(file)))
+    return Caller(code_digest(), os.getcwd(), sys.argv, dict(arrays))
 
 
 def inputs_of(learner: Learner) -> str:
     """Return digests of the data, their split and the frozen weights, which hosts must share."""
-    return f"{data_digest(learner.facts)} {learner.task.contents()}"
+    return f"{data_digest(learner.facts)} {learner.task.contents()} {learner.task.site_digests()}"
 
 
 def check_fit(
@@ -200,7 +213,7 @@ class Ray:
     @cached_property
     def _job(self) -> list[Any]:
         """In a list, so that Ray passes the reference, and a process fetches it only once."""
-        return [self._ray.put((caller(), self._make, self.data))]
+        return [self._ray.put((caller(self._ray, running_code(), {}), self._make, self.data))]
 
     def submit(self, task: Request) -> Ticket:
         """Accept a task. It is sent when the next result is read."""
@@ -323,7 +336,7 @@ def _learner(job: Any) -> tuple[Learner, Host]:
 def load_sent(origin: Caller, sent: bytes) -> Any:
     """Unpickle what `pickle_with_code` made, in the caller's folder if that exists.
 
-    Raises ConfigError if flame has another source here, or a library is missing.
+    Raises ConfigError if flame has another source here, or a library or a value is missing.
     """
     host = gethostname()
     if origin.code != code_digest():
@@ -335,8 +348,17 @@ def load_sent(origin: Caller, sent: bytes) -> Any:
         os.chdir(origin.folder)
     if origin.folder not in sys.path:
         sys.path.append(origin.folder)
+    sys.argv = origin.arguments
+    for file, reference in origin.arrays.items():
+        if not locate(file).is_file():
+            store_if_large(memoryview(sys.modules["ray"].get(reference)))
     try:
-        return pickle.loads(sent)
+        return load_with_code(sent)
+    except LostValues as lost:
+        what, _, hint = str(lost).rpartition("; ")
+        raise ConfigError(
+            what, f"{hint}; if it changes no result, list it in `{IGNORES}`"
+        ) from None
     except ModuleNotFoundError as error:
         raise ConfigError(
             f"{host} has no module `{error.name}`", "install it on all hosts"

@@ -22,7 +22,7 @@ from typing import Any
 import numpy as np
 import psutil
 
-from flame.config.plug_in_code import pickle_with_code
+from flame.config.plug_in_code import load_with_code, pickle_with_code
 from flame.core.compute import Request, Worked, weights_of, with_weights
 from flame.core.tensor import LARGE, Tensor
 from flame.runtime.compute.executors import (
@@ -38,7 +38,7 @@ from flame.system.allocation import peak_memory
 from flame.system.heap import keep_freed_memory
 from flame.system.processes import start_context
 from flame.system.tracebacks import describe_error
-from flame.user_code.values import why_values_differ
+from flame.user_code.values import LostValues
 
 Make = Callable[[], Learner]
 END_S = 5.0
@@ -90,8 +90,8 @@ class PoolProcess:
             raise BrokenExecutor(
                 "a process of the pool has ended; if memory ran out, use a smaller `--pool`"
             ) from None
-        if isinstance(answer, PoolLacksValues):
-            raise answer
+        if isinstance(answer, LostValues):
+            raise PoolLacksValues(str(answer))
         if isinstance(answer, str):
             raise BrokenExecutor(f"a process of the pool can't load the task: {answer}")
         finished, self.counts, self.peak, self.loaded = answer
@@ -138,19 +138,16 @@ def _serve(sent: Learner | bytes, link: socket.socket, environment: dict[str, st
     # A batch system sends TERM to every process, and the run needs a result to reach a checkpoint.
     signal.signal(signal.SIGTERM, lambda number, frame: None)
     sys.stdout, sys.stderr = sys.__stdout__, sys.__stderr__  # not those of a progress display
-    source: Learner | Make = sent if isinstance(sent, Learner) else pickle.loads(sent)
     keep_freed_memory(of_any_size=True)  # each assignment allocates the same gradients
     shared = peak_memory()
     with suppress(EOFError, ConnectionError):
         try:
-            if not isinstance(source, Learner) and (why := why_values_differ()):
-                raise PoolLacksValues(why)
-            learner = source if isinstance(source, Learner) else source()
+            learner: Learner = sent if isinstance(sent, Learner) else load_with_code(sent)()
         except Exception as error:  # user code may raise anything
             _receive(link)
-            _send(link, error if isinstance(error, PoolLacksValues) else describe_error(error))
+            _send(link, error if isinstance(error, LostValues) else describe_error(error))
             return
-        inherited = learner.counts() if learner is source else {}
+        inherited = learner.counts() if learner is sent else {}
         held: dict[str, Tensor] = {}
         while True:
             finished = []

@@ -72,16 +72,20 @@ class PurityCheck:
         try:
             again = self._results.compute(request)
             part = first_difference(recorded, _as_recorded(again, recorded))
-            if part is not None and not self._results.is_same_host:
-                # Other processors round differently, so only two results of this one compare.
-                part = first_difference(again, self._results.compute(request))
+            unsteady = part and first_difference(again, self._results.compute(request))
         except NotReproduced as error:
             found.skipped = str(error)
             return
         found.computed += 1
-        if part is not None:
-            who = function_of(request, self._results.condition.method)
+        who = function_of(request, self._results.condition.method)
+        where = f"computed again for step {step.seq} of {step.node}"
+        if unsteady:
             found.difference = (
-                f"{who} isn't a function of its arguments: computed again for step {step.seq} of"
-                f" {step.node}, {part} differs; {PURE}"
+                f"{who} isn't a function of its arguments: {where}, {unsteady} differs; {PURE}"
+            )
+        elif part and self._results.is_same_host:  # other processors round differently
+            found.difference = (
+                f"an input of {who} has changed: {where}, {part} differs from the run's, but two"
+                " new results agree; look for a file, a package, an environment variable or a"
+                " global variable that it reads"
             )

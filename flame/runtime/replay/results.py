@@ -29,7 +29,8 @@ from flame.runtime.compute.stacked import Stacked, why_alone
 from flame.runtime.run_device import device_of
 from flame.tasks.generators import keep_generators
 from flame.telemetry.counted_work import read_work
-from flame.telemetry.origin import Origin, compare, origin_of
+from flame.telemetry.identity import compare
+from flame.telemetry.origin import Origin, origin_of
 from flame.telemetry.replays import CorruptFile
 from flame.telemetry.rundir import RunDir
 from flame.tensors.results import hashed_like

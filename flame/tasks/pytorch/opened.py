@@ -145,5 +145,8 @@ class OpenModule(TorchTask):
             validation = tensors([*data.survey(VALIDATION)])
             return digest([torch.tensor([*others.encode()]), *validation]) + WITH_VALIDATION
 
+    def site_digests(self) -> dict[str, str]:
+        return self._trial.data.site_digests()
+
     def had_data(self, digest: str) -> bool:
         return self._trial.data.has_digest(digest)

@@ -11,7 +11,8 @@ from flame.launch.preflight.preparing import origin_here
 from flame.tasks.pytorch import nested
 from flame.tasks.pytorch.data import overlap
 from flame.tasks.pytorch.data.samples import source_of
-from flame.telemetry.origin import Origin, compare
+from flame.telemetry.identity import compare
+from flame.telemetry.origin import Origin
 from tests.tasks.pytorch.tasks import X, Y, learner, task
 
 

@@ -25,6 +25,7 @@ from flame.tasks import gradients
 from flame.tasks.device import free, list_devices, release, visible
 from flame.tasks.task import PLAIN
 from flame.telemetry.counted_work import read_work
+from flame.telemetry.rundir import RunDir
 
 LEARNER_BYTES = 300 << 20
 """Minimum memory of a process with torch."""
@@ -91,8 +92,13 @@ class Machine:
     gpus: Sequence[str] = ()
 
 
-def measure(condition: Condition, *worlds: World, done: Path | None = None) -> LearnerFacts:
-    """Prepare a condition for these worlds. done: its finished run, which needs no trial."""
+def measure(
+    condition: Condition, *worlds: World, done: Path | None = None, begun: RunDir | None = None
+) -> LearnerFacts:
+    """Prepare a condition for these worlds.
+
+    done: its finished run, which needs no trial. begun: its run that will go on.
+    """
     is_real = any(world.kind == "real" for world in worlds)
     try:
         with prepare(condition, worlds[0]) as prepared:
@@ -106,7 +112,7 @@ def measure(condition: Condition, *worlds: World, done: Path | None = None) -> L
             if is_real and (fault := oversized_message(condition, prepared.learner.facts)):
                 raise fault
             measured = _with_notes(
-                measured, prepared.try_out(timed_for="real" if is_real else "sim")
+                measured, prepared.try_out(timed_for="real" if is_real else "sim", begun=begun)
             )
             prepared.leave_open()
     except ConfigError as error:

@@ -5,6 +5,7 @@ a process opens a dataset only when it reads from it, and processes compare only
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from functools import cache, cached_property, lru_cache
 from hashlib import blake2b
@@ -200,6 +201,25 @@ class UserData(Data):
         numbers += [_dataset(client, TRAIN) for client in clients]
         with seeded(self._task.seed):
             return digest(self._blocks(numbers))
+
+    def site_digests(self) -> dict[str, str]:
+        """Digest what `contents` leaves out. With `client_size`, only `OPEN` clients are read."""
+        count, found = len(self.samples), {}
+        is_bounded = self.per_client and self._task.own("client_size") is not None
+        read = min(count, OPEN) if is_bounded else count
+        splits = [TRAIN] * is_bounded + [TEST] * self._client_tests
+        for split in splits if self._setting.hosted is None else ():
+            name = f"client_{_split_of(split)}"
+            of_each = (self._digest_of(_dataset(client, split)) for client in range(read))
+            found[name] = blake2b(" ".join(of_each).encode(), digest_size=16).hexdigest()
+            if read < count:
+                found[f"{name}({read} to {count - 1})"] = ""
+        return found
+
+    def _digest_of(self, number: int) -> str:
+        with suppress(ConfigError), seeded(self._task.seed):  # a run that needs it says why
+            return digest(self._blocks([number]))
+        return "unreadable"
 
     def has_digest(self, stored: str) -> bool:
         """Compare with a run's digest. Version 0.2 read all rows of lazy datasets for it."""

@@ -1,0 +1,135 @@
+"""Computes the beginning of a run again before it goes on, to find inputs that no digest has.
+
+This takes the place of the trial, and calls a user's functions no more often, since they may save
+files. It only warns: a seed from `hash("client0")` changes the numbers too, and does no harm.
+"""
+
+from collections.abc import Iterator, Mapping
+from contextlib import closing, suppress
+from dataclasses import dataclass
+from functools import partial
+from math import isclose
+from time import perf_counter
+from typing import Any, NoReturn
+
+from flame.config.condition import Condition
+from flame.core.compute import Evaluate, Request, Work, Worked
+from flame.core.messages import AGGREGATOR
+from flame.launch.corrections import as_begun
+from flame.launch.preflight.trial.notes import JobNote, TrialNotes
+from flame.methods.algorithm import Algorithm
+from flame.methods.algorithm.scratch import scratch_settings
+from flame.roles.aggregator import Aggregator
+from flame.runtime.assembly import Roles
+from flame.runtime.books.journal import NoJournal
+from flame.runtime.compute.executors import Finished, OnDemand, Ticket
+from flame.runtime.compute.latency import latency_of
+from flame.runtime.compute.learner import Learner
+from flame.system.tracebacks import describe_error
+from flame.system.warning import ScoreCaveat
+from flame.tasks.generators import keep_generators
+from flame.telemetry.counted_work import read_work
+from flame.telemetry.identity import Differences
+from flame.telemetry.origin import flame_edits
+from flame.telemetry.replays import CorruptJournal
+from flame.telemetry.rundir import RunDir
+from flame.telemetry.writer import NoTelemetry
+
+NUMBERS = ("loss", "norm", "score", "held_out")
+RELATIVE_ROUNDING, ABSOLUTE_ROUNDING = 1e-4, 1e-7
+
+
+def can_repeat(run: RunDir, learner: Learner, differences: Differences) -> bool:
+    """Whether other numbers would show an unseen input. Training magnifies any other rounding."""
+    world = run.world
+    is_exact = world.kind == "sim" and learner.facts.device == "cpu" and not world.allow_rounding
+    is_alike = not (differences.inputs or differences.remarks or flame_edits(run))
+    has_own_code = bool(run.condition.external) and learner.task.is_repeatable
+    return is_exact and is_alike and has_own_code and world.journal
+
+
+@keep_generators()
+def repeat_beginning(run: RunDir, condition: Condition, learner: Learner) -> TrialNotes:
+    """Simulate the first round in memory, and note a result that isn't the journal's."""
+    from flame.runtime.replay.rebuild import results_in_journal
+
+    notes = TrialNotes(work=read_work(run.path, is_counted=condition.counts_work))
+    notes.results.discard()
+    learner.use_work(notes.work)
+    with closing(results_in_journal(run)) as recorded, scratch_settings(condition.method):
+        try:
+            with suppress(_BeginningEnded, CorruptJournal):
+                roles = Roles.new(condition, run.world, as_begun(learner.facts, run))
+                executor = _ComparingExecutor(learner, roles.aggregator, recorded, notes)
+                parts = executor, NoJournal(), NoTelemetry()
+                roles.simulation(run.path, *parts, latency=latency_of(run.world)).run()
+        except Exception as error:  # user code may raise anything
+            notes.warnings.append(f"the run's first round now fails: {describe_error(error)}")
+    learner.gradients.clear()
+    return notes
+
+
+class _BeginningEnded(Exception):
+    pass
+
+
+@dataclass
+class _ComparingExecutor:
+    """Computes requests as long as they belong to the beginning, and agree with the journal."""
+
+    learner: Learner
+    aggregator: Aggregator
+    recorded: Iterator[Mapping[str, Any]]
+    notes: TrialNotes
+
+    def submit(self, task: Request) -> Ticket:
+        return OnDemand(partial(self._compute, task))
+
+    def _compute(self, request: Request) -> Finished:
+        step, node = next(self.recorded, None), getattr(request, "node", AGGREGATOR)
+        if step is None or self._is_beyond(request):
+            raise _BeginningEnded
+        if step["node"] != node:
+            self._warn(f"{node} now computes where {step['node']} did")
+        started = perf_counter()
+        then, now = step["event"]["result"], self.learner.run(request)
+        if isinstance(request, Work) and isinstance(now, Worked):
+            unit_s = (perf_counter() - started) / (self.learner.units(request) or 1)
+            self.notes.jobs.append(JobNote.of(request, now, unit_s))
+        if name := _other_number(then, vars(now)):
+            self.learner.gradients.clear()
+            if _other_number(vars(now), vars(self.learner.run(request))):
+                raise _BeginningEnded  # it never repeats
+            whose = "an evaluation" if isinstance(request, Evaluate) else node
+            self._warn(f"`{name}` of {whose} was {then[name]:.5g}, and is {vars(now)[name]:.5g}")
+        return Finished(now, None, 0.0)
+
+    def _is_beyond(self, request: Request) -> bool:
+        """An algorithm also gets a job on the first new model, which shows what `combine` did."""
+        closed, method = self.aggregator.cycle.progress.cycle, self.aggregator.condition.method
+        has_second_round = (
+            isinstance(method, Algorithm) or not self.aggregator.condition.has_users_method
+        )
+        if isinstance(request, Evaluate) or has_second_round:
+            return closed > 1 or any(job.version for job in self.notes.jobs[-1:])
+        return closed > 0
+
+    def _warn(self, finding: str) -> NoReturn:
+        self.notes.warnings.append(
+            ScoreCaveat(
+                f"the run went on although its beginning now gives another result ({finding}); if"
+                " a file, a package or an environment variable that your code reads has changed,"
+                " make the run again in another folder"
+            )
+        )
+        raise _BeginningEnded
+
+
+def _other_number(then: Mapping[str, Any], now: Mapping[str, Any]) -> str | None:
+    for name in NUMBERS:
+        one, other = then.get(name), now.get(name)
+        if one is None or other is None:  # a journal has null for what isn't finite
+            continue
+        if not isclose(one, other, rel_tol=RELATIVE_ROUNDING, abs_tol=ABSOLUTE_ROUNDING):
+            return name
+    return None

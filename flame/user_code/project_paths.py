@@ -1,0 +1,37 @@
+"""Lets paths count from the user's project, so that its runs survive a move."""
+
+import os
+import sys
+from pathlib import Path, PurePath
+from typing import Any
+
+
+def script_folder() -> Path:
+    """Return the folder of the script, or the current one for a notebook."""
+    file = getattr(sys.modules["__main__"], "__file__", None)
+    return Path(file).resolve().parent if file else Path.cwd()
+
+
+def relative_text(path: str | PurePath, project: Path) -> str:
+    """Return a text or a path without the project's place, alike on all systems."""
+    text = path.as_posix() if isinstance(path, PurePath) else str(path)
+    for folder, short in ((project, "<project>"), (project.parent, "<project>/..")):
+        slashed = text.replace("\\", "/")
+        if f"{slashed}/".startswith(f"{folder.as_posix()}/"):
+            return short + slashed.removeprefix(folder.as_posix())
+    return text
+
+
+def is_project_path(value: Any, project: Path) -> bool:
+    """Whether a value is a text or a path that `relative_text` shortens."""
+    if not (type(value) is str or isinstance(value, PurePath)) or not os.path.isabs(value):
+        return False
+    return relative_text(value, project).startswith("<project>")
+
+
+def moved_path(path: str, before: Path, now: Path | None) -> str:
+    """Return where such a path leads after its project has moved."""
+    if now is None or now == before:
+        return path
+    rest = relative_text(path, before).removeprefix("<project>")
+    return str(now.parent) + rest.removeprefix("/..") if rest.startswith("/..") else str(now) + rest

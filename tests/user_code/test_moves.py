@@ -1,0 +1,131 @@
+"""A study meets another project folder, home folder or disk, and rows of its earlier code."""
+
+import errno
+import linecache
+import os
+from importlib import import_module
+from pathlib import Path
+
+import pytest
+
+import flame as library
+from flame.errors import ConfigError
+from flame.telemetry import winners
+from flame.telemetry.rundir import RunDir
+from flame.user_code import code, stored
+from tests.user_code.conftest import SETTINGS, edit, forget_modules, model_of
+
+SCALED = """
+import errno, os, signal, flame
+from pathlib import Path
+ROOT, SCALE = Path.cwd(), 1
+FILE = str(ROOT / "data.txt")
+
+class Scaled(flame.FedAvg):
+    def correct_gradient(self, gradient, x, given):
+        if given.version == 2 and os.environ.pop("INTERRUPT", None):
+            signal.raise_signal(signal.SIGTERM)
+        if given.version == 2 and os.environ.pop("FULL", None):
+            raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+        assert (ROOT / "data.txt").samefile(FILE)
+        return +gradient * SCALE
+"""
+
+
+def go_on(module, **more):
+    return library.run(library.Condition(method=module.Scaled(), **SETTINGS), resume=True, **more)
+
+
+@pytest.fixture
+def scaled(project, monkeypatch):
+    monkeypatch.setenv("FLAME_CORES", "1")
+    Path("scaled.py").write_text(SCALED)
+    library.Condition(method="scaled:Scaled", **SETTINGS)
+    return import_module("scaled")
+
+
+def lose_home(project, monkeypatch):
+    monkeypatch.setattr(stored, "state_folder", lambda: project / "new home")
+    stored._TRUSTED.clear()
+
+
+@pytest.mark.parametrize("by", ["script", "command"])
+def test_a_renamed_project_goes_on_with_its_run(project, kernel, monkeypatch, flame, by):
+    whole = go_on(kernel()(SCALED)).path.absolute()
+    Path("first").mkdir()
+    Path("first/data.txt").touch()
+    monkeypatch.chdir("first")
+    monkeypatch.setenv("INTERRUPT", "1")
+    cut = go_on(kernel()(SCALED))
+    assert cut.verdict == "INTERRUPTED"
+    monkeypatch.chdir(project)
+    monkeypatch.chdir(Path("first").rename("second"))
+    if by == "command":
+        assert flame("resume", str(cut.path)).exit_code == 0
+    assert go_on(kernel()(SCALED)).path == cut.path
+    assert model_of(cut.path) == model_of(whole)
+
+
+def test_a_run_whose_fingerprint_has_the_whole_path_is_kept(kernel, monkeypatch):
+    with monkeypatch.context() as as_in_0_9:
+        as_in_0_9.setattr(code, "script_folder", lambda: None)
+        old = go_on(kernel()(SCALED)).path
+    assert go_on(kernel()(SCALED)).path == old
+    assert RunDir(go_on(kernel()(SCALED), runs="new").path).run_fp != RunDir(old).run_fp
+
+
+def test_another_machine_names_the_value_that_it_lacks(scaled, project, monkeypatch, flame):
+    scaled.SCALE = 3
+    whole = go_on(scaled, runs="whole").path
+    monkeypatch.setenv("INTERRUPT", "1")
+    cut = go_on(scaled).path
+    lose_home(project, monkeypatch)
+    forget_modules(project)
+    refused = flame("resume", str(cut))
+    assert (refused.exit_code, "`scaled.SCALE`" in refused.output) == (2, True)
+    assert flame("resume", str(cut), "--trust-code").exit_code == 0
+    assert model_of(cut) == model_of(whole)
+
+
+def test_a_script_in_a_new_container_hears_how_to_go_on(kernel, project, monkeypatch):
+    monkeypatch.setenv("INTERRUPT", "1")
+    cut = go_on(kernel()(SCALED))
+    lose_home(project, monkeypatch)
+    with pytest.warns(UserWarning, match="XDG_STATE_HOME.*--trust-code"):
+        assert go_on(kernel()(SCALED)).path != cut.path
+
+
+@pytest.mark.warns("grid")
+def test_a_full_disk_loses_no_point_and_a_finished_tuning_needs_no_room(scaled, monkeypatch):
+    def tune(*rates):
+        grid = {"grid": {"method.lr": [*rates]}}
+        return library.experiment(scaled.Scaled, seeds=[1], tune=grid, **SETTINGS).paths
+
+    def refuse(*_):
+        raise OSError(errno.EROFS, os.strerror(errno.EROFS))
+
+    monkeypatch.setenv("FULL", "1")
+    with pytest.raises(ConfigError, match=os.strerror(errno.ENOSPC)):
+        tune(0.1, 0.01)
+    finished = tune(0.1, 0.01)
+    monkeypatch.setattr(winners, "write_durably", refuse)
+    assert tune(0.1, 0.01) == finished
+    with pytest.raises(ConfigError, match="the tuning can't be stored"):
+        tune(0.1, 0.02)
+
+
+@pytest.mark.parametrize("place", ["module", "script"])
+def test_a_row_of_earlier_code_says_so_and_never_wins(scaled, kernel, monkeypatch, place):
+    def run_it():
+        text = Path("scaled.py").read_text()
+        monkeypatch.setitem(linecache.cache, "<cell>", (0, None, [text], "<cell>"))
+        method = "scaled:Scaled" if place == "module" else kernel()(text).Scaled()
+        return library.run(library.Condition(method=method, **SETTINGS)).path
+
+    run_it()
+    edit("scaled.py", "+gradient", "-gradient")
+    worse, results = run_it(), library.open_runs()
+    lines = results.table(columns="task").to_markdown().splitlines()
+    [earlier] = [line for line in lines if line.startswith("|") and "earlier code" in line]
+    assert "**" not in earlier
+    assert results.best().paths == [worse]
