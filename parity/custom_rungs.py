@@ -11,6 +11,9 @@ from flame.policies.plugins import import_from
 from parity.ladder import Ladder
 from parity.rung import Rung
 
+ALIASES = {"residence": ["single_assignment"], "clock-rate": ["throughput", "sim_rate"]}
+"""The names that the original FluxTune has for some rungs."""
+
 
 class CustomRungError(Exception):
     """A rung can't be loaded. str() gives the reason and the remedy."""
@@ -26,7 +29,7 @@ def with_custom_rungs(ladder: Ladder, named: Sequence[str]) -> Ladder:
     custom = [_import_rung(name) for name in named if ":" in name]
     for name in named:
         if ":" not in name and ladder.find(name) is None:
-            known = [rung.name for rung in ladder.rungs]
+            known = [*ALIASES, *(rung.name for rung in ladder.rungs)]
             raise CustomRungError(
                 f"--rung: unknown rung `{name}`\nhint: {nearest(name, known)}"
                 "docs/reference/rungs.md lists the rungs; write one of your own as MODULE:NAME,"

@@ -9,6 +9,16 @@ baselines:
     commit: [agg_goal]
     server_opt: {type: sgd, lr: 0.1}
 
+  settled:
+    extends: fluxtune
+    commit:
+      - {type: variance, threshold: 0.3}
+      - {type: "settled:Settled"}
+      - {type: plateau, patience: 3, eps: 0.15}
+      - {type: cap, max: 20}
+
+  settled_r2: {extends: settled, rate: felix}
+
 run_sets:
   turns:
     about: Tries a client selector and a weighting of updates from taking_turns.py, on synthetic data
@@ -35,3 +45,15 @@ run_sets:
     stop: {cycles: 20}
     baselines: [fluxtune]
     seeds: [1]
+
+  settling:
+    about: FluxTune with and without settled.py and grad-aware weights, on synthetic data
+    task: toy
+    trainers: 8
+    goal: 3
+    concurrency: 6
+    delays: {values: [1, 2, 3, 5]}
+    eval: {rows: 128}
+    stop: {cycles: 60}
+    baselines: [fluxtune_r2, fluxtune, settled_r2, settled]
+    seeds: [1, 2, 3]

@@ -15,7 +15,9 @@ from flame.launch.preflight.preparing import sharing_trials
 from flame.launch.results.notebook import pair_as_html
 from flame.launch.run import Run, run
 from flame.launch.twin import needs_twin, twin
+from flame.telemetry.changed_globals import note_changed_globals
 from flame.telemetry.rundir import RunDir
+from flame.user_code.code import script_globals
 from flame.user_code.modules import file_of, is_users
 
 if TYPE_CHECKING:
@@ -71,6 +73,12 @@ class Pair:
         from parity.reports.brief import as_text
 
         return as_text(self.report, every_rung=verbose)
+
+    def trace(self) -> str:
+        """Run the pair again up to its first difference, and name the argument or your line."""
+        from flame.launch.tracing import trace
+
+        return trace(self.report)
 
 
 @dataclass
@@ -131,7 +139,10 @@ def run_both(condition: Condition, sim: World, real: World, runner: Runner) -> t
     """
     check_possible(condition, real)
     has_model_of_time = not is_free(condition) or sim.latency is not None
+    of_script = script_globals()
     simulated = runner.run(condition, sim) if has_model_of_time else None
+    if simulated is not None:
+        note_changed_globals(RunDir(simulated.path), of_script)
     done = runner.run(condition, real)
     if done.verdict == "CRASH" and not any(done.path.glob("telemetry/*")):
         raise TelemetryError(f"the real run crashed before it recorded anything: {done.reason}")

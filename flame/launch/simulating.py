@@ -14,6 +14,7 @@ from flame.core.events import StopAsked
 from flame.core.messages import AGGREGATOR
 from flame.core.progress import Progress
 from flame.launch.folder.asking import StopRequest
+from flame.launch.policy_guards import draw_guard
 from flame.launch.preflight.preparing import PreparedRun
 from flame.launch.preflight.trial.counting import form_counter
 from flame.launch.ui import Ui
@@ -41,6 +42,8 @@ from flame.runtime.compute.stacked import why_alone
 from flame.runtime.sim import State
 from flame.system.ceilings import Ceilings
 from flame.system.tracebacks import describe_error
+from flame.system.warning import warn_user
+from flame.tasks.task import TaskWarning
 from flame.telemetry.cpu import CpuLog
 from flame.telemetry.origin import Host, host_differences, origin_of
 from flame.telemetry.records import AggEval, AggRound, Record, StepTiming
@@ -132,6 +135,7 @@ def _run_simulation(
             spill=Spill(path),
             models=models,
             audit=audit,
+            guard=draw_guard(condition, partial(warn_user, category=TaskWarning)),
         )
         outcome = simulation.resume(kept) if kept else simulation.run()
         counts = executor.counts()

@@ -11,6 +11,7 @@ from typing import Any
 from flame.config.condition import Condition
 from flame.core.tensor import Tensor
 from flame.policies.commit import BinView, NEff, Variance, first_match
+from flame.policies.plugins import is_external
 from flame.policies.rate import CohortRate, RateRule
 from flame.policies.select import Asks, CohortRule, Question, SelectView, oort
 from flame.policies.server_opt import ServerStep, StepView
@@ -35,10 +36,17 @@ class ActivePolicies:
 
     @property
     def wants_squares(self) -> bool:
-        """Whether a commit rule needs the mean square of the uploads, now or after a change."""
-        return any(
-            isinstance(rule, NEff) for phase in self._phases.values() for rule in phase.commit
-        )
+        """Whether a commit rule may need the mean square of the uploads, now or after a change."""
+        return self.records_n_eff or any(map(is_external, self._rules))
+
+    @property
+    def records_n_eff(self) -> bool:
+        """Stored runs with only a user's rule have none, and must still replay."""
+        return any(isinstance(rule, NEff) for rule in self._rules)
+
+    @property
+    def _rules(self) -> list[Any]:
+        return [rule for phase in self._phases.values() for rule in phase.commit]
 
     @property
     def start(self) -> Sizes:

@@ -125,7 +125,7 @@ class Commits:
             accepts,
             rejects,
             sum(upload.gated for upload in cohort),
-            view.n_eff,
+            view.n_eff if self._policies.records_n_eff else None,
             accountant.epsilon if accountant else None,
             sampling_rate=accountant.rate if accountant else None,
             sent=cohort_digest([upload.digest for upload in cohort]) if detailed else None,

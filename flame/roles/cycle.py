@@ -13,7 +13,7 @@ Updates are in canonical order (stamp, node, id), the order of their release.
 
 from collections import deque
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import numpy as np
 
@@ -150,9 +150,12 @@ class Cycle:
         deltas = [upload.delta for upload in self.pool]
         if self.sums is None and not all(delta.size for delta in deltas):
             return cohort, BinView(self.progress.iteration, len(deltas), None, None)
-        squares = mean_square(deltas) if self._squares else None
-        variance = half_variance(deltas) if self.sums is None else self.sums.take_variance()
-        return cohort, BinView(self.progress.iteration, len(deltas), variance, squares)
+        if self.sums is not None:
+            return cohort, BinView(self.progress.iteration, len(deltas), self.sums.take_variance())
+        squares = mean_square(deltas) if self._squares and deltas else None
+        return cohort, BinView(
+            self.progress.iteration, len(deltas), half_variance(deltas), squares, deltas
+        )
 
     def weighted(self, view: BinView) -> BinView:
         """Return the view of a close with each upload multiplied by its rate."""
@@ -166,7 +169,7 @@ class Cycle:
         squares = None
         if self._squares:
             squares = mean_square([upload.rate * upload.delta for upload in self.pool])
-        return BinView(view.iteration, view.uploads, half_variance(halves), squares)
+        return replace(view, variance=half_variance(halves), mean_square=squares)
 
     def keep(self) -> None:
         """Start the next iteration: the same samples, with new perturbations."""

@@ -3,6 +3,8 @@
 import sys
 from functools import cache
 
+CALL_LOG = "FLAME_CALL_LOG"
+"""The variable that gives the processes of a traced run the arguments of their `CallLog`."""
 ONE_PROCESS = "a debugger needs the terminal, which only a simulation with `--pool 0` has"
 
 

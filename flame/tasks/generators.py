@@ -35,6 +35,19 @@ def generator_states(device: str = "cpu") -> list[object]:
     return states
 
 
+class GeneratorWatch:
+    """Notices draws in the server, which in a real run shares the generators with a thread."""
+
+    def __init__(self) -> None:
+        self._states = generator_states()
+
+    def finding(self, who: str) -> str | None:
+        """Say if a global generator was used since this was made."""
+        if generator_states()[: len(self._states)] == self._states:
+            return None
+        return f"{who} draws from a global generator, which isn't seeded there"
+
+
 def seed_generators(seed: int) -> None:
     """Set the global generators of Python, NumPy, and torch on the CPU."""
     random.seed(seed)

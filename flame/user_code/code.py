@@ -41,7 +41,7 @@ from flame.user_code.modules import (
 )
 from flame.user_code.project_paths import script_folder
 from flame.user_code.secrets import Secrets, script_secrets
-from flame.user_code.value_texts import script_texts
+from flame.user_code.value_texts import ValueTexts, script_texts
 from flame.user_code.values import ModuleValues, with_values
 
 
@@ -297,6 +297,16 @@ _RUNNING: list[tuple[Code, dict[str, Any]]] = []
 def running_code() -> Code:
     """Return the code that is being run; an empty one if there is none."""
     return _RUNNING[-1][0] if _RUNNING else Code()
+
+
+def script_globals() -> dict[str, str]:
+    """Return the texts of the global variables in the running copy of a script."""
+    variables, secrets = dict[str, Any](), Secrets()
+    for copy in _RUNNING[-1][1].values() if _RUNNING else ():
+        variables |= getattr(copy, "__globals__", {})
+    own = (item for item in variables.items() if not item[0].startswith("__"))
+    described = (ValueTexts("__main__", *item, script_folder(), secrets) for item in own)
+    return {name: text for each in described for name, text in each.texts.items()}
 
 
 @contextmanager

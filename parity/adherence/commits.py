@@ -18,6 +18,7 @@ KEEP = "keep"
 REASONS = {"variance": "natural", "agg_goal": "goal"}
 """The reasons that differ from the name of their rule."""
 NEED_VARIANCE = ("variance", "plateau", "n_eff")
+CHECKED = (*NEED_VARIANCE, "cap", "pool_size", "agg_goal")
 
 
 def check_commits(run: Run) -> CheckResult:
@@ -29,7 +30,10 @@ def check_commits(run: Run) -> CheckResult:
         found = list(_bookkeeping_faults(rules, close))
         allowed, own = _allowed(rules, close, history)
         if own is not None and close["reason"] not in allowed:
-            unchecked.add_users("commit", own)
+            if is_users(own):
+                unchecked.add_users("commit", own)
+            else:
+                unchecked.add(f"no check repeats `commit: {own.type}`")
         else:
             checked += 1
             found += [] if close["reason"] in allowed else [_wrong_reason(rules, close, allowed)]
@@ -94,10 +98,10 @@ def _bookkeeping_faults(rules: Sequence[Any], close: Row) -> Iterator[str]:
 def _allowed(
     rules: Sequence[Any], close: Row, histories: dict[int, list[float]]
 ) -> tuple[list[str], Any]:
-    """Return the reasons that flame's rules allow, and a user's rule that could give another."""
+    """Return the reasons that the checked rules allow, and another rule that could commit."""
     allowed, own = list[str](), None
     for place, rule in enumerate(rules):
-        if is_users(rule):
+        if rule.type not in CHECKED:
             own = own or rule
             continue
         holds = _holds(rule, close, histories.get(place, []))

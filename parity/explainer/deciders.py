@@ -163,8 +163,8 @@ def in_causal_order(kind: str, fields: set[str]) -> list[str]:
 
 
 def settings_and_code(decider: Decider, condition: Condition) -> tuple[list[str], list[str]]:
-    """Return the settings with their values, and the code: that of a policy comes first."""
-    settings, code = list[str](), list[str]()
+    """Return the settings with their values, and the code: the user's, or else flame's."""
+    settings, code, own = list[str](), list[str](), list[str]()
     for name in decider.settings.split():
         value = reduce(getattr, name.split("."), condition)
         parts = value if isinstance(value, tuple) else (value,)
@@ -172,9 +172,15 @@ def settings_and_code(decider: Decider, condition: Condition) -> tuple[list[str]
         if policies:
             settings.append(f"{name}: {', '.join(policy.type for policy in policies)}")
             code += [] if settings[1:] else map(_source_of, policies)
+            own += (policy.type for policy in policies if ":" in policy.type)
         elif value is not None:
             settings.append(f"{name}: {value}" if isinstance(value, str | int | float) else name)
-    return settings, [*dict.fromkeys([*code, f"flame/{decider.module}.py"])]
+    if decider.module == MODEL and ":" in (method := condition.method.type):
+        own = [
+            f"the server's step (`combine`) of {method}",
+            *(each for each in own if each != method),
+        ]
+    return settings, [*dict.fromkeys([*(own or code), f"flame/{decider.module}.py"])]
 
 
 def _source_of(policy: object) -> str:

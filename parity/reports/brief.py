@@ -14,6 +14,9 @@ from rich.text import Text
 
 from flame.config.wording.described import describe
 from flame.config.wording.words import is_in_rounds
+from flame.system.quoting import shell_word
+from flame.telemetry.changed_globals import read_changed_globals
+from flame.user_code import values
 from parity.derived.code import edits_since
 from parity.derived.replayed import replayed_if_readable
 from parity.engine import Report, Result
@@ -30,11 +33,6 @@ CAUSES, DETAILS, NOTES = 3, 2, 3
 """How many failed checks are written out, how many lines of each, and how many notes."""
 REPLAY, ENDING, START = "replay_identity", "same_ending", "initial_state"
 SETTINGS = "own_condition"
-OUTSIDE = {
-    "server": "the server has acted on when its messages came, or on the wall clock (`now`)",
-    "transport": "the roles are not the cause",
-}
-"""What follows if both runs replay, by where the first difference shows."""
 
 
 def as_text(report: Report, *, every_rung: bool = False) -> str:
@@ -102,6 +100,9 @@ def _failing(report: Report) -> Iterator[Text]:
     yield _stages(report, failed)
     yield Text(f"{describe(report.pair.condition)} ({verbose.tier_of(report)})", "dim")
     yield from (Text(f"  {run.side:4} {run.dir.label}", "dim") for run in report.pair.runs)
+    if report.verdict is PairVerdict.DIFFERENT and report.pair.exact:
+        runs = " ".join(shell_word(run.dir.path) for run in report.pair.runs)
+        yield Text(f"To find the line or the argument that differs: flame parity {runs} --trace")
 
 
 def _early_crashes(report: Report) -> Iterator[Text]:
@@ -146,6 +147,8 @@ def _why(report: Report, named: list[Result]) -> Iterator[Text]:
         yield _marked("FAIL", summarize(report)[0].text)
     is_only_late = report.verdict in (PairVerdict.TOO_SLOW, PairVerdict.UNMODELLED)
     yield from _time(report) if is_only_late else ()
+    if any(each.rung.name == START for each in named):  # any first difference follows from that
+        story = None
     if story is not None:
         yield from _first_difference(story)
     for result in named:
@@ -153,6 +156,11 @@ def _why(report: Report, named: list[Result]) -> Iterator[Text]:
         if not (story and story.first and story.first.quantity) or result.rung.name == START:
             yield from (_more(line) for line in result.finding.detail[:DETAILS])
     yield from _replays(report)
+    changed = read_changed_globals(report.pair.sim.dir)
+    if changed and report.verdict is PairVerdict.DIFFERENT:
+        yield _more(
+            f"The simulation changed {values.named(changed)}, which real processes don't share."
+        )
     if story is not None and story.step is not None:
         yield _more(f"hint: {story.command}")
     yield from () if is_only_late else _time(report)
@@ -172,10 +180,6 @@ def _first_difference(story: Story) -> Iterator[Text]:
 def _replays(report: Report) -> Iterator[Text]:
     """Yield what the replays say about the side on which to look."""
     result = report.find(REPLAY)
-    first_difference = report.story and report.story.first
-    outside = first_difference and OUTSIDE.get(first_difference.source)
-    if result is not None and result.verdict == "PASS" and outside:
-        yield _more(f"Each run replays as recorded, so {outside}.")
     for run in report.pair.runs if result is not None and result.verdict == "FAIL" else ():
         nodes = [node for node in replayed_if_readable(run) if node.difference is not None]
         if not nodes:
@@ -186,10 +190,6 @@ def _replays(report: Report) -> Iterator[Text]:
             yield _marked("FAIL", f"Today's code replays {run.side} otherwise: {difference}.")
             continue
         yield _marked("FAIL", f"{run.side} doesn't replay as recorded: {difference}.")
-        yield _more(
-            "So it used something that its journal lacks, such as a clock, a global variable or"
-            " another value of a setting."
-        )
 
 
 def _time(report: Report) -> Iterator[Text]:

@@ -11,7 +11,7 @@ import typer
 from typer.core import TyperCommand
 
 from flame.cli.consoles import REFUSED, say
-from flame.cli.options import Yes, panel
+from flame.cli.options import TrustCode, Yes, panel, trust_if_asked
 from flame.errors import ConfigError, TelemetryError
 
 _rule, _report = panel("Rules"), panel("Reports")
@@ -81,6 +81,10 @@ def parity(
     ] = None,
     force: Annotated[bool, _rule(None, "Compare in spite of fingerprints.", "--force")] = False,
     verbose: Annotated[bool, _report(None, "Print every check.", "--verbose", "-v")] = False,
+    trace: Annotated[
+        bool, _report(None, "Run a failed pair again, and name the line that differs.", "--trace")
+    ] = False,
+    trust_code: TrustCode = False,
     json: Annotated[bool, _report(None, "Print JSON instead of the report.", "--json")] = False,
     junit: Annotated[Path | None, _report("FILE", "Also write JUnit XML.")] = None,
     html: Annotated[
@@ -91,13 +95,15 @@ def parity(
     """Compare real runs with their simulations: two runs, or the newest pairs of folders."""
     from flame.cli.screens import parity as screen
     from flame.launch.folder import watching
-    from parity.custom_rungs import CustomRungError, with_custom_rungs
+    from flame.telemetry.rundir import is_run
+    from parity.custom_rungs import ALIASES, CustomRungError, with_custom_rungs
     from parity.engine import Options, check_all
     from parity.replicates import floors
     from parity.rounding import TOLERANCE
     from parity.rungs import LADDER
 
     given = paths or [Path("runs")]
+    rung = [each for name in rung or () for each in ALIASES.get(name, [name])]
     if validate and require:
         raise ConfigError("`--require` is for pairs, and not for single runs", "use `flame parity`")
     tolerance = TOLERANCE if rounding is None else rounding
@@ -107,12 +113,18 @@ def parity(
         try:
             if validate:
                 return screen.validate(given)
-            ladder = with_custom_rungs(LADDER, rung or [])
+            ladder = with_custom_rungs(LADDER, rung)
             pairs = screen.choose_pairs(given, ask=not (yes or watch))
+            if trust_code and not all(map(is_run, given)):
+                raise ConfigError(
+                    "`--trust-code` is for runs whose code you have read", "name both"
+                )
+            for path in given:
+                trust_if_asked(path, trust_code)
             known = floors(screen.find_replicates(floor or []), ladder, max_bin)
             if known and not any(pair.real.run_fp in known for pair in pairs):
                 say("warning: `--floor` has no effect, since its runs repeat another condition")
-            output = screen.Output(verbose, rung or [], json, junit, html)
+            output = screen.Output(verbose, rung, json, junit, html, trace)
             return screen.report(*check_all(pairs, ladder, rules, known), output)
         except (ConfigError, TelemetryError, CustomRungError) as error:
             say(f"error: {str(error).removeprefix('config error: ')}")  # a watch goes on

@@ -30,6 +30,7 @@ class Output:
     json: bool
     junit: Path | None
     html: Path | None
+    trace: bool = False
 
 
 def find_replicates(paths: Sequence[Path]) -> list[RunDir]:
@@ -108,6 +109,11 @@ def report(reports: Sequence[Report], refused: Sequence[str], output: Output) ->
     except OSError as error:
         what = f"`{error.filename}` can't be written: {error.strerror}"
         raise ConfigError(what, "use another path") from None
+    for each in reports if output.trace else ():
+        from flame.launch.tracing import trace
+
+        say(f"\nTracing `{each.pair.real.dir.label}`:")
+        (sys.stderr if output.json else sys.stdout).write(trace(each))
     for reason in refused:
         say(f"error: {reason}")
     return REFUSED if refused else max(each.exit_code for each in reports)

@@ -1,8 +1,13 @@
 """The interface of a commit rule."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, Protocol
+
+import numpy as np
+
+from flame.errors import ConfigError
+from flame.vectors import Vector
 
 KEEP = "keep"
 """The reason if no rule commits: the bin continues."""
@@ -15,13 +20,24 @@ class BinView:
     iteration: number of earlier closes of this bin.
     uploads: n, the number of pooled uploads.
     variance: V; None for n < 2.
-    mean_square: mean over the uploads of ||u||^2 / m; None if no rule needs it.
+    mean_square: mean over the uploads of ||u||^2 / m; None if no rule may need it.
     """
 
     iteration: int
     uploads: int
     variance: float | None
     mean_square: float | None = None
+    _pool: Sequence[Vector] | None = field(default=None, repr=False, compare=False)
+
+    @property
+    def vectors(self) -> list[Vector]:
+        """The pooled uploads (p,), oldest first and without their rates. They are read-only."""
+        if self._pool is None:
+            raise ConfigError(
+                "a commit rule reads `view.vectors`, but this run keeps no vector for each upload",
+                "put your rule before `agg_goal`, and use a method that uploads whole updates",
+            )
+        return [np.broadcast_to(vector, vector.shape) for vector in self._pool]
 
     @property
     def n_eff(self) -> float | None:

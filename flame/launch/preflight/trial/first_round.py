@@ -48,7 +48,7 @@ from flame.runtime.compute.executors import Finished, OnDemand, Ticket
 from flame.runtime.compute.learner import Learner
 from flame.runtime.sim import Simulation
 from flame.system.tracebacks import user_line
-from flame.tasks.generators import generator_states
+from flame.tasks.generators import GeneratorWatch
 from flame.tasks.surrogate import Surrogate
 from flame.tasks.views import with_rows
 from flame.telemetry.writer import NoTelemetry
@@ -153,7 +153,7 @@ class _Computer:
     running: str | None = None
     aggregator: Aggregator = field(init=False)
     _calls: Counter[tuple[str, bool]] = field(default_factory=Counter)
-    _generators: list[object] = field(default_factory=generator_states)
+    _generators: GeneratorWatch = field(default_factory=GeneratorWatch)
 
     def submit(self, task: Request) -> Ticket:
         method = self.condition.method
@@ -166,12 +166,10 @@ class _Computer:
         return OnDemand(partial(self._compute, task))
 
     def _check_send(self) -> None:
-        """In a real run, `send` shares the global generators with a thread that evaluates."""
-        if generator_states() != self._generators:
+        who = f"{_deciding(self.condition)} of `method: {self.condition.method.type}`"
+        if drawn := self._generators.finding(who):
             raise ConfigError(
-                f"{_deciding(self.condition)} of `method: {self.condition.method.type}` draws from"
-                " a global generator, which isn't seeded there",
-                "pass `generator=server.generator` to torch's random functions",
+                drawn, "pass `generator=server.generator` to torch's random functions"
             )
 
     def _compute(self, request: Request) -> Finished:
@@ -194,7 +192,7 @@ class _Computer:
             self._note_round(request, result)
         elif isinstance(result, Evaluated):
             notes.metrics = [*metrics_of(result, self.learner.facts.score)]
-        self.running, self._generators = None, generator_states()
+        self.running, self._generators = None, GeneratorWatch()
         return finished
 
     def _timed(self, request: Request) -> tuple[Result, float]:

@@ -1,0 +1,65 @@
+"""Warns of a user's policy that draws from a global generator, or begins with another run's state.
+
+Policies get no trial, which would leave its own state in them. Nor are they copied, since scripts
+read them after a run.
+"""
+
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from functools import cached_property
+from typing import Any
+from weakref import finalize
+
+from flame.config.condition import Condition
+from flame.policies.plugins import outside
+from flame.tasks.generators import GeneratorWatch
+from flame.user_code.cell_digests import CellDigest
+
+WATCHED_STEPS = 2000
+_LEFT: dict[int, set[tuple[str, str]]] = {}
+"""The attributes that the last run has changed in a policy, with their digests, by its id."""
+
+
+def _own_policies(condition: Condition) -> list[Any]:
+    others = condition.task, condition.method, condition.partition
+    return [each for each in outside(condition) if not any(each is other for other in others)]
+
+
+def draw_guard(condition: Condition, warn: Callable[[str], None]) -> Iterator[None]:
+    """Advance this before and after each step of the server. It ends when it has seen enough."""
+    names = " or ".join(f"`{policy.type}`" for policy in _own_policies(condition))
+    for _ in range(WATCHED_STEPS if names else 0):
+        watch = GeneratorWatch()
+        yield
+        if drawn := watch.finding(names):
+            warn(
+                f"{drawn}, so its draws may repeat, and differ in a real run; make a generator from"
+                " a seed and the round, as in `np.random.default_rng([view.seed, view.ordinal])`"
+            )
+            return
+        yield
+
+
+@contextmanager
+def state_guard(condition: Condition, warn: Callable[[str], None]) -> Iterator[None]:
+    """Warn of what an earlier run has left in the policies, and note what the run inside leaves."""
+    before = [(policy, {*_digests(policy)}) for policy in _own_policies(condition)]
+    for policy, digests in before:
+        for name, _ in sorted(digests & _LEFT.get(id(policy), set())):
+            warn(
+                f"`{policy.type}` begins with what an earlier run has left in `self.{name}`; if"
+                " results depend on that, return it as `state`, or give each run a new policy"
+            )
+    try:
+        yield
+    finally:
+        for policy, digests in before:
+            _LEFT[id(policy)] = {*_digests(policy)} - (digests - _LEFT.get(id(policy), set()))
+            finalize(policy, _LEFT.pop, id(policy), None)
+
+
+def _digests(policy: Any) -> Iterator[tuple[str, str]]:
+    for name, value in (vars(policy) | (policy.__pydantic_private__ or {})).items():
+        if not isinstance(getattr(type(policy), name, None), cached_property):
+            with suppress(Exception):  # such as an open file
+                yield name, CellDigest(value).digest
