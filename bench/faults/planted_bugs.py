@@ -1,6 +1,6 @@
 """Puts bugs into flame's source in one world, and shows what `flame parity` says about each.
 
-    python -m bench.faults.planted_bugs [NAME or FILE.yaml ...] [--whole] [--keep DIR]
+    python -m bench.faults.planted_bugs [NAME or FILE.yaml ...] [--whole] [--trace] [--keep DIR]
 
 A bug is a file in bench/planted, or anywhere else:
 
@@ -36,6 +36,7 @@ from pydantic import BaseModel, ConfigDict
 
 from flame.config.files.yaml_files import read_file
 from flame.system import source
+from parity.explainer.first_call import first_call
 
 ROOT = Path(__file__).resolve().parents[2]
 PLANTED = ROOT / "bench" / "planted"
@@ -57,6 +58,14 @@ import json, sys, flame
 condition, world = map(json.loads, sys.argv[1:3])
 print(flame.run(flame.Condition(**condition), flame.World(**world), runs=sys.argv[3]).path)
 """
+LOGGED_RUN = """
+import json, pathlib, sys, uuid, flame
+from flame.launch.tracing import run_logged
+condition, world = map(json.loads, sys.argv[1:3])
+folder = pathlib.Path(sys.argv[3], uuid.uuid4().hex)
+print(run_logged(flame.Condition(**condition), flame.World(**world), folder).path)
+"""
+"""`--trace` would run both worlds with one source, so each logs its calls with its own here."""
 
 
 class SourceEdit(BaseModel):
@@ -113,12 +122,12 @@ def python(code: Path, folder: Path, *arguments: str) -> subprocess.CompletedPro
 class Trials:
     """Makes and compares pairs in one folder."""
 
-    def __init__(self, folder: Path) -> None:
-        self._folder = folder
+    def __init__(self, folder: Path, *, traces: bool = False) -> None:
+        self._folder, self._traces = folder, traces
         self._clean: dict[tuple[str, str], str] = {}
 
-    def compare(self, name: str, bug: Bug) -> tuple[int, list[str]]:
-        """Return the exit code of `flame parity` on a pair with this bug, and its report."""
+    def compare(self, name: str, bug: Bug) -> tuple[int, list[str], list[str]]:
+        """Return the exit code of `flame parity` on a pair with this bug, its report and trace."""
         copy = self._folder / name
         plant(bug, copy)
         condition = json.dumps(CONDITION | bug.condition)
@@ -132,10 +141,20 @@ class Trials:
             self._clean[other] = self._run(ROOT, *other, self._folder / "clean")
         comparing = ("-m", "flame.cli", "parity", faulty, self._clean[other], "--lenient")
         done = python(copy if bug.in_replay else ROOT, self._folder, *comparing)
-        return done.returncode, (done.stdout + done.stderr).splitlines()
+        logs = {run.rpartition("_")[2]: Path(run).parent for run in (faulty, self._clean[other])}
+        traced = first_call(**logs) if self._traces else []
+        return done.returncode, (done.stdout + done.stderr).splitlines(), traced
 
     def _run(self, code: Path, condition: str, world: str, runs: Path) -> str:
-        done = python(code, self._folder, "-c", RUN, condition, world, str(runs))
+        done = python(
+            code,
+            self._folder,
+            "-c",
+            LOGGED_RUN if self._traces else RUN,
+            condition,
+            world,
+            str(runs),
+        )
         if done.returncode:
             raise SystemExit(f"a run in `{runs}` couldn't be made:\n{done.stderr}")
         return done.stdout.splitlines()[-1]
@@ -154,16 +173,21 @@ def main() -> None:
     )
     parser.add_argument("bugs", nargs="*", help="names in bench/planted, or files (all)")
     parser.add_argument("--whole", action="store_true", help="print the whole reports")
+    parser.add_argument("--trace", action="store_true", help="let the trace count too")
     parser.add_argument("--keep", type=Path, metavar="DIR", help="a new folder for the runs")
     asked = parser.parse_args()
     bugs = {file.stem: Bug.model_validate(read_file(file)) for file in files_of(asked.bugs)}
     caught = named = longest = 0
     with ExitStack() as stack:
-        trials = Trials(Path(asked.keep or stack.enter_context(TemporaryDirectory())).resolve())
+        trials = Trials(
+            Path(asked.keep or stack.enter_context(TemporaryDirectory())).resolve(),
+            traces=asked.trace,
+        )
         for name, bug in bugs.items():
-            code, lines = trials.compare(name, bug)
+            code, lines, traced = trials.compare(name, bug)
             # The paths of the runs have the bug's name.
             first = "\n".join(line.partition("flame replay")[0] for line in lines[:FIRST_LINES])
+            first = "\n".join([first, *traced])
             is_named = code == 1 and all(re.search(pattern, first) for pattern in bug.cause)
             caught, named = caught + (code == 1), named + is_named
             longest = max(longest, len(lines))
@@ -171,7 +195,7 @@ def main() -> None:
             print(
                 f"  exit code {code}, {len(lines)} lines, cause {'' if is_named else 'NOT '}named"
             )
-            shown = lines if asked.whole else lines[:FIRST_LINES]
+            shown = (lines if asked.whole else lines[:FIRST_LINES]) + traced
             print(*(f"  | {line}" for line in shown), "", sep="\n", flush=True)
     print(
         f"The gate failed on {caught} of {len(bugs)} bugs. The first {FIRST_LINES} lines name the"
