@@ -14,7 +14,7 @@ from hypothesis import settings
 
 from tests.waiting import EVENT_S, LIMITS_OF_FLAME
 
-MAKES_SUBCLASSES = "tests.tasks.pytorch.tasks"
+WHOLLY_SLOW = re.compile(r"^pytestmark = .*mark\.slow\b", re.MULTILINE)
 
 # The tests keep all cores busy, so the threads of these libraries would only wait for each other.
 # torch keeps its threads, since flame must set their number itself, but they sleep while they wait.
@@ -57,18 +57,18 @@ def classes_of_this_test():
         numbering._last_read.clear()
 
 
-@pytest.fixture(autouse=True)
-def subclasses_of_this_test():
-    """A run describes all values in its task's modules, which takes seconds for many classes."""
+@pytest.fixture(autouse=True, scope="session")
+def only_values_of_projects():
+    """flame takes the suite for a user's code, and would digest all its tables around each run."""
+    from flame.user_code import values
 
-    def made():
-        names = getattr(sys.modules.get(MAKES_SUBCLASSES), "__dict__", {})
-        return {name for name in names if name.startswith("Made")}
+    def variables(owner, module, prefix=""):
+        return () if module.startswith(("tests.", "bench.")) else of_any(owner, module, prefix)
 
-    before = made()
-    yield
-    for name in made() - before:
-        delattr(sys.modules[MAKES_SUBCLASSES], name)
+    with pytest.MonkeyPatch.context() as patch:
+        of_any = values._variables
+        patch.setattr(values, "_variables", variables)
+        yield
 
 
 @pytest.fixture(autouse=True)
@@ -98,6 +98,31 @@ def pytest_pyfunc_call(pyfuncitem):
             if all(pyfuncitem.funcargs[name] == value for name, value in mark.kwargs.items()):
                 expected.enter_context(pytest.warns(match=re.escape(*mark.args)))
         return (yield)
+
+
+def pytest_collection_modifyitems(items):
+    """Mark the cases of a test `slow`, except those whose ids its mark `slow_except` names."""
+    for item in items:
+        mark = item.get_closest_marker("slow_except")
+        if mark and item.callspec.id not in mark.args:
+            item.add_marker("slow")
+
+
+def pytest_ignore_collect(collection_path, config):
+    """The quick suite doesn't import the files that are slow as a whole."""
+    if config.option.markexpr == "not slow" and collection_path.match("test_*.py"):
+        return bool(WHOLLY_SLOW.search(collection_path.read_text("utf-8"))) or None
+    return None
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection():
+    """Imports make millions of objects and no garbage."""
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.enable()
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:

@@ -206,7 +206,7 @@ def listed_names() -> ListedNames:
     This looks through the thousands of imported modules, so don't call it for each of the user's.
     """
     listed = list[tuple[str, str]]()
-    for module, imported in [*sys.modules.items()]:
+    for module, imported in sys.modules.copy().items():
         if (names := getattr(imported, "__dict__", {}).get(IGNORES)) is None:
             continue
         if not isinstance(names, list | tuple | set) or {*map(type, names)} - {str}:

@@ -37,14 +37,18 @@ judges by them.
 """
 
 
+@pytest.fixture(scope="module")
+def synthetic(simulated, tmp_path_factory):
+    return write_run(tmp_path_factory.mktemp("synthetic"), simulated.condition, "sim")
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "kind", sorted(KINDS.keys() - {"peer", "intrusion", "fault", "resource", "lateness"})
 )
 def test_synthetic_runs_have_the_fields_of_simulated_ones(
-    kind: str, simulated: RunDir, tmp_path: Path
+    kind: str, simulated: RunDir, synthetic: RunDir
 ) -> None:
-    synthetic = write_run(tmp_path, simulated.condition, "sim")
     theirs, ours = (
         _filled(one.telemetry.frame(kind)) - MEASURED_ELSEWHERE for one in (simulated, synthetic)
     )
