@@ -7,7 +7,7 @@
 baselines:
   # FwdLLM (USENIX ATC'24): forward gradients, and a gate that commits when the pooled uploads agree.
   fwdllm:
-    note: differs from its authors' code in when it commits, and in its constant learning rate; see bench/references/conformance/README.md
+    note: differs from its authors' code in when it commits, and in its constant learning rate; it uploads in every cycle, where its paper counts one model for each client and commit
     select: {type: random, every: round}
     method: {type: forward_gradient, perturb: guided, estimator: central_difference}
     commit: [{type: variance, threshold: 0.3}, {type: cap, max: 60}]
@@ -18,6 +18,7 @@ baselines:
   # The same with a new cohort for each commit, as in its paper; `fwdllm` keeps one for a whole lap.
   fwdllm_paper:
     extends: fwdllm
+    note: uploads in every cycle, where its paper counts one model for each client and commit
     select: {every: commit}
 
   # The honest reference: the same loop with true gradients, every cycle commits (FedSGD).
@@ -36,7 +37,7 @@ baselines:
 
   # After SPRY (NeurIPS 2024): each trainer perturbs its share of the tensors only.
   spry:
-    note: has only the split of tensors from SPRY; clients send one gradient and take no local steps
+    note: isn't the published Spry, which is `spry_authors`; clients probe half of the tensors on one batch, and take no local steps
     select: {type: random, every: cycle}
     method: {type: forward_gradient, perturb: {type: split, shares: 2, of: {type: mean_of, probes: 10}}, up: seeds}
     commit: [{type: agg_goal}]
@@ -314,7 +315,7 @@ baselines:
   # Felix: the same with its own constants, and age and utility say what an update weighs.
   felix:
     extends: async_oort
-    note: lacks the original's evaluation tasks, which refresh the utilities of clients
+    note: is an earlier design, which its authors have since redesigned as FLuX; it lacks their evaluation tasks, which refresh the utilities of clients
     select: {percentile: 70, epsilon_decay: 0.999}
     rate: felix
 
@@ -367,6 +368,12 @@ baselines:
   fedkseed:
     note: the time in which a client rebuilds the model from the seeds is modelled only with `hardware`
     method: {type: "flame.examples.algorithms.fedkseed:FedKSeed", lr: 0.002, batch_size: 1}
+    select: {type: random, every: cycle}
+
+  # Spry (Panchal et al., NeurIPS 2024), with the split, the client, the server and the rates of its authors' code.
+  spry_authors:
+    method: {type: "flame.examples.algorithms.spry:Spry", optimizer: AdamW, lr: 0.0001, epochs: 1, batch_size: 8}
+    server_opt: {type: yogi, lr: 0.01, form: torch}
     select: {type: random, every: cycle}
 
   # DeComFL (Li et al., ICLR 2025): all clients of a round share their directions, so only scalars travel.

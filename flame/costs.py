@@ -39,7 +39,7 @@ class CumulativeCost:
     total: whether the cost so far is the sum of the amounts, or the largest.
     axis: its name in `--x` and in figs.yaml; empty if it isn't an axis.
     in_tables: its plain name, which works wherever `column` or `axis` does. A cost that has one is
-        among the usual costs to a target.
+        among the usual costs to a target, unless it is shown only `on_request`.
     needs: for an optional cost, what makes a run record it.
     """
 
@@ -51,6 +51,7 @@ class CumulativeCost:
     axis: str = ""
     in_tables: str = ""
     needs: str = ""
+    on_request: bool = False
 
     @property
     def is_optional(self) -> bool:
@@ -99,6 +100,24 @@ COSTS = (
         in_tables="traffic",
     ),
     CumulativeCost(
+        "timed_down_bytes",
+        "downlink",
+        BYTES,
+        ("download.timed_bytes", "poll.down_bytes"),
+        axis="downlink",
+        in_tables="downlink",
+        on_request=True,
+    ),
+    CumulativeCost(
+        "timed_up_bytes",
+        "uplink",
+        BYTES,
+        ("upload.timed_bytes", "straggler.up_bytes"),
+        axis="uplink",
+        in_tables="uplink",
+        on_request=True,
+    ),
+    CumulativeCost(
         "flops",
         "work of the clients",
         FLOPS,
@@ -130,6 +149,8 @@ COSTS = (
 
 OPTIONAL = {cost.column: cost.needs for cost in COSTS if cost.is_optional}
 """Columns that only some runs have, and what each needs. A task's metric may have such a name."""
+ON_REQUEST = [cost.column for cost in COSTS if cost.on_request]
+"""Columns that are null in the runs of releases up to 0.9."""
 PLAIN_NAMES = {"rounds": "commits", "time": "time_s"} | {
     cost.in_tables: cost.column for cost in COSTS if cost.in_tables
 }

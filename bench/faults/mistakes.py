@@ -50,9 +50,7 @@ def main() -> None:
     with TemporaryDirectory() as runs:
         results = [is_shown(file, runs) for file in files]
     failed = [result for result in results if result is not None]
-    print(
-        f"{len(failed)} of {len(files)} pairs failed. The trace shows a faulty line of {sum(failed)}."
-    )
+    print(f"{len(failed)} of {len(files)} pairs failed. The trace shows the line of {sum(failed)}.")
 
 
 if __name__ == "__main__":

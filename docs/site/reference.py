@@ -109,10 +109,12 @@ INTERFACES = {
         "policies.server_opt.ServerStep",
         "policies.server_opt.StepView",
     ],
-    "Cycle sizes and partitions": [
+    "Cycle sizes, partitions and payloads": [
         "policies.sizes.SizesRule",
         "policies.sizes.SizesView",
         "policies.partition.PartitionRule",
+        "policies.payload.UpRule",
+        "policies.payload.DownRule",
     ],
 }
 INTERNAL = "called by flame"

@@ -10,16 +10,20 @@ class FedKSeed(flame.Algorithm):
     seeds: int = 4096  # K
     steps: int = 200
     eps: float = 5e-4
-    replay_cost: float = 0.25  # on `hardware`, the time of one move as a share of a step's
+    replay_cost: float | None = None  # on `hardware`, the time of one move as a share of a step's
     forward_passes, backward_passes = 2, 0
 
     def start(self, server):  # the first seed, and how far the model has moved along each direction
         server.state = {"seed": server.seed * self.seeds, "totals": torch.zeros(self.seeds)}
+        if self.replay_cost is None and server.profile(0).device:  # 0.25 if all weights train
+            trained = sum(map(torch.numel, server.parameters.values()))
+            server.state["cost"] = trained / sum(map(torch.numel, server.model().parameters())) / 4
 
     def send(self, server, client):  # for each step, the reply has a direction and a distance
-        replayed = int(server.state["totals"].count_nonzero())
-        work = 1 + self.replay_cost * replayed / self.steps if server.profile(client).device else 1
-        return flame.Message(server.state, work, self.steps, 8 * self.steps, scales_flops=False)
+        sent = dict(server.state)
+        cost = float(sent.pop("cost", self.replay_cost)) if server.profile(client).device else 0
+        work = 1 + cost * int(sent["totals"].count_nonzero()) / self.steps
+        return flame.Message(sent, work, self.steps, 8 * self.steps, scales_flops=False)
 
     @torch.no_grad()
     def fit(self, client):

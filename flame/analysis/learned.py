@@ -23,6 +23,7 @@ from flame.errors import ConfigError
 from flame.policies.plugins import is_external
 from flame.telemetry.answer_scores import read_answer_scores
 from flame.telemetry.audited import doubts_on_costs
+from flame.telemetry.final_scores import with_final
 from flame.telemetry.rundir import RunDir
 
 
@@ -117,6 +118,18 @@ class LearningRun:
         run.telemetry.load("agg_round", "agg_eval", "run_meta", "run_end", *KINDS)
         self.evaluations = run.telemetry.frame("agg_eval").sort("_seq")
         self._full = run.world.level == "full"
+        if run.condition.eval.final and run.condition.eval.rows is None:
+            self.evaluations = with_final(run, self.evaluations)
+
+    @cached_property
+    def final_row(self) -> dict[str, Any]:
+        """The row of `eval.final` if `curve` lacks it, as that has fewer test rows; else empty."""
+        settings = self.run.condition.eval
+        if not (settings.final and settings.rows):
+            return {}
+        other = LearningRun(self.run)
+        other.evaluations = with_final(self.run, self.evaluations)
+        return {} if other.evaluations is self.evaluations else other.curve.row(-1, named=True)
 
     @cached_property
     def rounds(self) -> pl.DataFrame:

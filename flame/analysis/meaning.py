@@ -18,12 +18,14 @@ class ScoreMeaning:
     """directions: whether less is better, for each metric that the user's classes name.
     kernels: those that the run has used; None if it has asked for no fast ones.
     caveats, answer_caveats: its warnings about all scores, and about those of written answers.
+    has_coded_sizes: whether its algorithm has declared the sizes of messages.
     """
 
     directions: Mapping[str, bool] = field(default_factory=dict)
     kernels: str | None = None
     caveats: Sequence[str] = ()
     answer_caveats: Sequence[str] = ()
+    has_coded_sizes: bool = False
 
 
 def meaning_of(run: RunDir) -> ScoreMeaning:
@@ -35,6 +37,7 @@ def meaning_of(run: RunDir) -> ScoreMeaning:
         None if run.condition.kernels == PLAIN else " and ".join(sorted(used)),
         read_caveats(run.path),
         read_answer_scores(run).doubts,
+        run.telemetry.frame("run_end")["has_coded_sizes"].any(),
     )
 
 

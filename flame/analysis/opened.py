@@ -55,7 +55,7 @@ class OpenedRun(ListedRun):
         the scores of its written answers.
     baseline: as its condition has it; in `settings` it is the condition's `name`.
     is_personal: its clients have models of their own.
-    audit, task_score, sign, basis, meaning: those of `LearningRun`.
+    audit, task_score, sign, basis, meaning, final_row: those of `LearningRun`.
     has_earlier_code: another of the opened runs has today's version of its code.
     """
 
@@ -76,13 +76,14 @@ class OpenedRun(ListedRun):
     basis: Basis | None = None
     meaning: ScoreMeaning = field(default_factory=ScoreMeaning)
     has_earlier_code: bool = False
+    final_row: Mapping[str, float | None] = field(default_factory=dict)
 
     @property
     def unscored_rounds(self) -> int:
         """How many rounds came after its last evaluation, if a limit ended the run."""
         if not self.curve.height or self.verdict not in ("COMPLETED", "DID_NOT_CONVERGE"):
             return 0
-        return self.commits - int(self.curve["commits"][-1])
+        return 0 if self.final_row else self.commits - int(self.curve["commits"][-1])
 
     def final(self, metric: str) -> float | None:
         """Return a column of the last evaluation after a round, or one of `MEASURES`."""
@@ -92,7 +93,7 @@ class OpenedRun(ListedRun):
             return MEASURES[metric].value(self.reopened())
         if metric in self.curve.columns and self.curve.height and self.curve["commits"][-1]:
             value = self.curve[metric][-1]
-        return value
+        return self.final_row.get(metric, value)
 
     def sign_of(self, metric: str) -> int:
         """Return -1 if less of a column or a measure is better, and else 1."""
@@ -199,7 +200,7 @@ def open_run(run: RunDir, winners: Winners | None = None, *, is_named: bool = Tr
     verdict = ending.verdict if ending else UNFINISHED
     curve, score_name, measures, costs = pl.DataFrame(), "", {}, frozenset[str]()
     is_personal, audit, task_score, sign, basis = False, None, "", 1, None
-    meaning = ScoreMeaning()
+    meaning, final_row = ScoreMeaning(), {}
     has_records = isinstance(run, CurveFile) or any(run.path.glob("telemetry/*"))
     if verdict not in ("CRASH", UNFINISHED) or has_records:
         learned = read_learning(run)
@@ -213,6 +214,7 @@ def open_run(run: RunDir, winners: Winners | None = None, *, is_named: bool = Tr
                 if not measure.on_demand
             }
         measures |= learned.answer_scores
+        final_row = learned.final_row
     return OpenedRun(
         **vars(list_run(run, winners, is_named=is_named)),
         settings=settings_of(run),
@@ -231,6 +233,7 @@ def open_run(run: RunDir, winners: Winners | None = None, *, is_named: bool = Tr
         sign=sign,
         basis=basis,
         meaning=meaning,
+        final_row=final_row,
     )
 
 

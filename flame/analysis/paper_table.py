@@ -14,6 +14,7 @@ from typing import Any
 
 import polars as pl
 
+from flame.analysis.cost_notes import notes_on_bytes
 from flame.analysis.learned import loss_drop_note, main_metric, not_recorded
 from flame.analysis.meaning import meaning_notes
 from flame.analysis.measures import COLUMN_TITLES, LOSS_DROPS, MEASURES
@@ -23,8 +24,18 @@ from flame.analysis.seeds import OverSeeds
 from flame.analysis.settings import as_text, describe
 from flame.analysis.text_table import fitted, wrap_words
 from flame.analysis.tuning import repeats_test_values, tuning_notes
+from flame.config.baselines import baseline_notes
 from flame.core.direction import SERVER_VALIDATION
-from flame.costs import COSTS, COSTS_TO, OPTIONAL, PLAIN_NAMES, SECONDS, TARGET_COLUMNS, column_of
+from flame.costs import (
+    COSTS,
+    COSTS_TO,
+    ON_REQUEST,
+    OPTIONAL,
+    PLAIN_NAMES,
+    SECONDS,
+    TARGET_COLUMNS,
+    column_of,
+)
 from flame.errors import ConfigError, unknown
 from flame.system.quoting import markdown_cell
 from flame.telemetry.answer_scores import ANSWER_SCORES
@@ -331,8 +342,8 @@ def make_table(
     measures = [
         measure(name, column, methodcaller("final", column)) for name, column in finals.items()
     ]
-    notes = [*notes, *tuning_notes(arms)]
-    notes += [*_bad_endings(arms, labels), *_early_evaluations(runs)]
+    notes, shown = [*notes, *_of_baselines(runs), *tuning_notes(arms)], [*finals.values()]
+    notes += [*_bad_endings(arms, labels), *_early_evaluations(runs), *_on_fewer_rows(runs)]
     notes += [*_unequal_work(arms, labels), *_unequal_rates(arms, labels), *_extremes(arms, labels)]
     named = zip(map(_row_name, labels), arms, strict=True)
     notes += meaning_notes([(name, run.meaning) for name, arm in named for run in arm], metrics)
@@ -367,7 +378,8 @@ def make_table(
                 f"costs are those of the first {window} evaluations in a row at the target"
             )
         for name, column in wanted.items():
-            if column not in missing:
+            if column not in missing or column in ON_REQUEST:
+                shown.append(column)
                 spent = methodcaller("cost_to", target, column, reaching, window)
                 key = f"{name.removesuffix('_to')}_to_target"
                 factors = [
@@ -382,7 +394,16 @@ def make_table(
             else:
                 notes.append(missing[column])
     rows = [{**label, "seeds": len(arm)} for label, arm in zip(labels, arms, strict=True)]
-    return Table(rows, measures, notes)
+    return Table(rows, measures, [*notes, *notes_on_bytes(runs, shown)])
+
+
+def _of_baselines(runs: Sequence[OpenedRun]) -> list[str]:
+    notes = baseline_notes()
+    return [
+        f"{name}: {notes[name]}"
+        for name in dict.fromkeys(run.baseline for run in runs)
+        if name in notes
+    ]
 
 
 def _starts_at(run: OpenedRun, target: float, metric: str) -> bool:
@@ -475,7 +496,7 @@ def _personal_models(runs: Sequence[OpenedRun]) -> list[str]:
 
 def target_costs(runs: Sequence[OpenedRun]) -> list[str]:
     """Return the columns of the curve that are reported as costs to a target."""
-    absent = _absent_costs(runs)
+    absent = {*_absent_costs(runs), *ON_REQUEST}
     return ["commits", *(column for column in TITLES if column not in absent)]
 
 
@@ -536,8 +557,15 @@ def _early_evaluations(runs: Sequence[OpenedRun]) -> list[str]:
     rounds, word = early[0].commits, "round" if early[0].is_in_rounds else "commit"
     return [
         f"{len(early)} of {len(runs)} runs were last evaluated before their end, as at {word}"
-        f" {rounds - early[0].unscored_rounds} of {rounds}; `eval.every` should divide that number"
+        f" {rounds - early[0].unscored_rounds} of {rounds}; `eval.final: true` scores the end"
     ]
+
+
+def _on_fewer_rows(runs: Sequence[OpenedRun]) -> list[str]:
+    """A job may be killed between the end of a run and its final evaluation."""
+    asked = (run for run in runs if run.settings["eval.final"] and run.settings["eval.rows"])
+    lacking = [run.name for run in asked if not run.final_row]
+    return [f"`{name}` lacks its `eval.final`, so its score is of `eval.rows`" for name in lacking]
 
 
 def _extremes(

@@ -52,7 +52,7 @@ from flame.analysis.tuning import (
 )
 from flame.config.checks.differences import is_below
 from flame.core.direction import how_to_declare
-from flame.costs import Axis
+from flame.costs import ON_REQUEST, Axis
 from flame.errors import ComparisonWarning, ConfigError, unknown
 from flame.policies.usual_names import stored_path
 from flame.telemetry.curve_file import is_curve_file
@@ -258,12 +258,12 @@ class Results:
         """Return a row for each run: its verdict, its last evaluation, and all its settings.
 
         target: add `rounds_to_target`, `time_to_target` and `traffic_to_target`, and the same for
-            `work`, `memory` and `energy` if a run has them. They are null if the score never
+            `uplink`, `work`, `energy` and so on if known. They are null if the score never
             reached it, or if the run hasn't recorded that cost. Each cost is also there under
             the name of its column, as in `joules_to_target`.
         pandas: return a frame of pandas instead of polars.
         """
-        rows, costs = [], target_costs(self._runs) if target is not None else []
+        rows, costs = [], [*target_costs(self._runs), *ON_REQUEST] if target is not None else []
         reaching = main_metric(self._runs)
         for run in self._runs:
             metrics = [name for name in run.curve.columns if name not in INTERNAL]
@@ -308,7 +308,7 @@ class Results:
         metrics: columns of the curves, taken at the last evaluation; or measures of a whole run,
             such as `peak`, `sustained` or `loss_drop`. By default score and loss, `held_out` for
             personal models, and `epsilon`. With a target, `rounds`, `time`, `traffic`, `work`,
-            `memory` and `energy` choose among the costs to it.
+            `memory`, `energy`, `uplink` and `downlink` choose among the costs to it.
         versus: a baseline, or settings as for `where`. The other arms then show their mean
             difference from that arm, seed by seed, with its 95 % confidence interval.
         speedup: show their costs to the target as the reference's mean cost divided by their own.

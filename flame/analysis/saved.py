@@ -25,6 +25,7 @@ from flame.analysis.meaning import ScoreMeaning
 from flame.analysis.measures import COLUMN_TITLES
 from flame.config.world import OWN_BROKERS
 from flame.core.time import SECOND
+from flame.costs import ON_REQUEST
 from flame.tasks.task import PLAIN
 from flame.telemetry.cpu import cpu_seconds
 from flame.telemetry.curve_file import FORMAT, MARK, UNFINISHED, CurveFile
@@ -87,6 +88,7 @@ class SavedValues:
     basis: Basis | None = None
     answer_scores: dict[str, float] = field(default_factory=dict)
     meaning: ScoreMeaning | None = None
+    final_row: dict[str, int | float | None] = field(default_factory=dict)
 
 
 _TABLE, _VALUES = TypeAdapter(SavedTable), TypeAdapter(SavedValues)
@@ -109,11 +111,14 @@ class SavedRun(LearningRun):
         self.first_loss, self.whole_cost = saved.first_loss, saved.whole_cost
         self.traffic, self.activity, self.audit = saved.traffic, saved.activity, saved.audit
         self.commits_by_rule, self.thresholds = saved.commits_by_rule, saved.thresholds
-        self.optional_costs = frozenset(saved.optional_costs)
+        self.optional_costs, self.final_row = frozenset(saved.optional_costs), saved.final_row
         self.laps, self.variance = _table(run, "laps"), _table(run, "variance")
         curve = _table(run, "curve", *saved.metrics, *saved.optional_costs)
         if curve["commits"].null_count() or not curve["commits"].is_sorted():
             raise RunDirError(f"`{run.path}`: the rows of `curve` aren't in the order of commits")
+        curve = curve.with_columns(
+            pl.lit(None, pl.Float64).alias(name) for name in ON_REQUEST if name not in curve
+        )
         stamp_ns = (pl.col("time_s") * SECOND).round().cast(pl.Int64)
         self.curve = curve.select(version="commits", stamp_ns=stamp_ns).hstack(curve)
         self.evaluations = self.curve.select("version", "stamp_ns", "score", "loss")
@@ -196,6 +201,7 @@ def _values(learned: LearningRun) -> SavedValues:
         learned.basis,
         learned.answer_scores,
         replace(learned.meaning, caveats=[*map(_without_quoted_places, learned.meaning.caveats)]),
+        learned.final_row,
     )
 
 

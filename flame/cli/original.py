@@ -128,7 +128,7 @@ RULES: Mapping[str, Mapping[str, Rule]] = {
         "--allow-stale-profile": Missing("it has no such profiles; remove the option"),
         "--eval-resample": Missing("it can't draw new rows for each evaluation"),
         "--fd-scale-invariant": Missing("it doesn't rescale h so; set `method.estimator.h`"),
-        "--final-full-eval": Missing("it has no separate last evaluation; all use `eval.rows`"),
+        "--final-full-eval": "--set eval.final=true",
         "--model-type": Missing("it takes the architecture from `--model-name`"),
         "--server-weight-decay": Missing("its server has no weight decay"),
         "--trainable-scope": Missing("it can't freeze a part of the head; see `task.trainable`"),

@@ -10,6 +10,7 @@ choices, such as `shares`. A spelling such as `FedBuff` finds the baseline too.
 
 from collections import ChainMap
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from functools import cache
 from pathlib import Path
 from typing import Any
@@ -62,6 +63,29 @@ def is_shipped(path: Path) -> bool:
 def shipped_baselines() -> dict[str, Fields]:
     """Return the fields of each baseline that comes with flame."""
     return extended(ChainMap(*map(_baselines_of, shipped_files())))
+
+
+def baseline_notes() -> dict[str, str]:
+    """Return what baselines say of themselves: flame's, and those of the current folder."""
+    own = {}
+    with suppress(ConfigError):  # a table doesn't need that file
+        own = _notes_in(Path(FILE)) if Path(FILE).is_file() else {}
+    return {name: note for name, note in (_shipped_notes() | own).items() if note}
+
+
+@cache
+def _shipped_notes() -> dict[str, str]:
+    return _notes_in(BASELINES)
+
+
+def _notes_in(path: Path) -> dict[str, str]:
+    return {name: str(block.get(NOTE) or "") for name, block in _blocks_in(path).items()}
+
+
+def _blocks_in(path: Path) -> dict[str, Any]:
+    sections = check_mapping(read_file(path) or {}, path.name)
+    blocks = check_mapping(sections.get("baselines") or {}, "baselines").items()
+    return {name: check_mapping(block or {}, f"baselines.{name}") for name, block in blocks}
 
 
 def with_baseline(fields: Fields) -> Fields:
@@ -129,11 +153,9 @@ def method_by_name(method: Any) -> Any:
 
 
 def _baselines_of(path: Path) -> dict[str, Fields]:
-    sections = check_mapping(read_file(path) or {}, path.name)
     found: dict[str, Fields] = {}
-    for name, block in check_mapping(sections.get("baselines") or {}, "baselines").items():
-        where = f"baselines.{name}"
-        fields = spelled_out(renamed(check_mapping(block or {}, where), f" in {where}"))
+    for name, block in _blocks_in(path).items():
+        fields = spelled_out(renamed(block, f" in baselines.{name}"))
         found[name] = {key: value for key, value in fields.items() if key != NOTE}
     return found
 

@@ -145,6 +145,8 @@ class Evaluation(Frozen):
         Each counts once, even if its trainer never trained or `streaming` hasn't brought it yet.
     initial: also evaluate the model before the first round. That takes no virtual time, and no
         stop rule looks at it. For a `flame.Algorithm`, it is the model that `start` leaves.
+    final: also score the last model, on all test rows. That takes no virtual time, and no stop
+        rule looks at it. With `rows`, only the final values of tables have it, and no curve.
     batch_size: samples that a torch model evaluates at a time; None to choose by their size.
     measuring: stored runs have `legacy`. It evaluates in larger batches and client by client,
         ignores the task's `validation`, and counts each `client.log(loss=...)` as a step. It
@@ -166,6 +168,7 @@ class Evaluation(Frozen):
     train_set: DpSafe[bool] = False
     initial: DpSafe[bool] = False
     measuring: DpSafe[Literal["current", "legacy"]] = "current"
+    final: DpSafe[bool] = False
 
     @model_validator(mode="after")
     def _check_shares(self) -> Self:
@@ -317,6 +320,8 @@ class Condition(AcceptsOldSettings):
         which is faster. With `false`, the model's own code runs in every step.
     frozen_weights: those in an algorithm's message or `server.state` are `loaded` into the model.
         Earlier releases `ignored` them. Their runs have `legacy`, and store a state in one piece.
+    forward_mode: runs stored up to release 0.9 have `legacy` where a device was charged for all
+        perturbations in one pass, although no `chunk` was given.
     participation: runs stored up to release 0.8 have `legacy` where they may have had another
         utility of Oort, forecast of REFL, dropout or end of a trace file.
     loop: whether free slots are filled when a cycle opens (`sync`), or at once (`async`).
@@ -437,6 +442,7 @@ class Condition(AcceptsOldSettings):
     frozen_weights: DpSafe[Literal["loaded", "ignored", "legacy"]] = "loaded"
     timing: DpSafe[Literal["corrected", "legacy"]] = "corrected"
     participation: DpSafe[Literal["corrected", "legacy"]] = "corrected"
+    forward_mode: DpSafe[Literal["corrected", "legacy"]] = "corrected"
     limits: Limits = Limits()
 
     if TYPE_CHECKING:

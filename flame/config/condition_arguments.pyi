@@ -70,3 +70,4 @@ class ConditionArguments(TypedDict, total=False):
     frozen_weights: Literal["loaded", "ignored", "legacy"]
     timing: Literal["corrected", "legacy"]
     participation: Literal["corrected", "legacy"]
+    forward_mode: Literal["corrected", "legacy"]

@@ -65,6 +65,7 @@ class Worked:
     held_out_samples: the number of samples behind `held_out`, with `eval.per_client`.
     validation: score of a personal model on the trainer's validation samples.
     effort: what a user's loop did; None if that is one pass over each of its batches.
+    coded_bytes: as in the `Payload` of its upload.
     _model: the personal model. orjson skips a name with an underscore, so journals don't have it.
     """
 
@@ -88,6 +89,7 @@ class Worked:
     validation: float | None = None
     effort: Effort | None = None
     _model: dict[str, Tensor] | None = field(default=None, compare=False)
+    coded_bytes: int | None = None
 
 
 @dataclass

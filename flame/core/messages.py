@@ -25,6 +25,7 @@ class Payload:
     plan: the work that goes with these tensors; None for the trainer's usual work.
     padding: bytes that stand for values which the surrogate doesn't compute.
     effort: what the trainer did for an update; None if that is what it was asked for.
+    coded_bytes: the size that an algorithm has declared for the tensors; None if it hasn't.
     """
 
     kind: str
@@ -33,6 +34,12 @@ class Payload:
     plan: Plan | None = None
     padding: int = 0
     effort: Effort | None = None
+    coded_bytes: int | None = None
+
+    @property
+    def timed_bytes(self) -> int:
+        """The size from which the modelled time of its transfer follows."""
+        return self.nbytes if self.coded_bytes is None else self.coded_bytes
 
     @property
     def nbytes(self) -> int:

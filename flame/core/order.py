@@ -18,6 +18,7 @@ class Order:
     work, steps: as an algorithm's message declares them; else the steps that its settings give.
     scales_flops: as in its message.
     loop: the counted work of its message; None for the trainer's usual one.
+    states_reply: whether its message has stated `reply_bytes`.
     """
 
     payload: Payload
@@ -27,6 +28,7 @@ class Order:
     steps: int = 0
     scales_flops: bool = True
     loop: LoopKey | None = None
+    states_reply: bool = False
 
     def extra_ns(self, device: Profile) -> int:
         """Return by how much its work is longer than the device's usual work, or shorter."""

@@ -159,7 +159,7 @@ def _median_client(samples: Mapping[str, int]) -> str:
 
 def _bytes(condition: Condition, facts: Facts, order: Order | None) -> tuple[int, int]:
     if order is not None:
-        return order.payload.nbytes, order.reply_bytes
+        return order.payload.timed_bytes, order.reply_bytes
     dtype = "bfloat16" if condition.payload.wire_dtype == "bf16" else facts.layout.dtype
     buffers = facts.init["buffers"].nbytes if "buffers" in facts.init else 0
     down = facts.layout.size * ITEM_BYTES[dtype] + buffers

@@ -93,6 +93,7 @@ class Answer:
     validation: like `held_out`, on the trainer's validation samples.
     model: that personal model, in the form of `Method.personal_model`.
     effort: as in `Worked`.
+    coded_bytes: the size by which the upload of an `Algorithm` is timed; None for that of `sent`.
     """
 
     sent: Bag
@@ -109,6 +110,7 @@ class Answer:
     validation: float | None = None
     model: Bag | None = None
     effort: Effort | None = None
+    coded_bytes: int | None = None
 
 
 class Upload(Protocol):

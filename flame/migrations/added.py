@@ -122,6 +122,7 @@ LEGACY = (
     "computes",
     "frozen_weights",
     "participation",
+    "forward_mode",
 )
 """Settings whose default is a correction. Stored runs get the value `legacy`, which does what they
 did and is in no fingerprint (`flame.migrations.corrections`, `flame.migrations.partitions`).

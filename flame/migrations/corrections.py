@@ -82,6 +82,17 @@ def with_stored_participation(plain: dict[str, Any]) -> dict[str, Any]:
     return plain
 
 
+def with_stored_forward_mode(plain: dict[str, Any]) -> dict[str, Any]:
+    """Return a stored condition whose devices are charged for their perturbations as they were."""
+    estimator, perturb = (_part(_part(plain, "method"), name) for name in ("estimator", "perturb"))
+    charged, drawn = _part(estimator, "charged_as") or estimator, _part(perturb, "of") or perturb
+    has_several = drawn.get("probes", 1) != 1 or _is_external(_type(drawn))
+    is_counted = plain.get("hardware") or plain.get("count_work")
+    if is_counted and has_several and _type(charged) == "forward_ad" and not charged.get("chunk"):
+        return {"forward_mode": "legacy"} | plain
+    return plain
+
+
 def with_stored_surrogate(plain: dict[str, Any]) -> dict[str, Any]:
     """Return a stored condition whose surrogate computes as many values as it did."""
     task = plain.get("task")

@@ -13,6 +13,7 @@ from pydantic import BaseModel
 from flame.errors import ConfigError, check_mapping
 from flame.migrations.corrections import (
     before_corrections,
+    with_stored_forward_mode,
     with_stored_participation,
     with_stored_selectors,
     with_stored_surrogate,
@@ -219,7 +220,7 @@ def modern(plain: Mapping[str, Any], lower: Plain | None = None) -> Plain:
 def stored_condition(plain: Mapping[str, Any]) -> Plain:
     """Return the condition of a stored run in today's spelling, without warnings."""
     plain = with_stored_timing(with_stored_selectors(with_stored_reading(dict(plain))))
-    plain = with_stored_participation(plain)
+    plain = with_stored_forward_mode(with_stored_participation(plain))
     if "method" in plain:
         return before_corrections(with_stored_split(with_stored_surrogate(plain)))
     if plain["stop"].get("wall_s") is None:  # the default, which is now two days

@@ -651,7 +651,8 @@ class Aggregator:
         self.phase = STOPPED
         end = RunEnd(self.cycle.progress, verdict, reason, self.accepts, self.rejects, self.voids)
         end.doubts = [*filter(None, (self._settlement.doubt(), *self.orders.doubts()))] or None
-        end.sent_sparse = self.orders.sent_sparse
+        end.sent_sparse, end.has_coded_sizes = self.orders.sent_sparse, self.orders.has_coded_sizes
+        end.oversized_reply = self.orders.oversized_reply
         self._emit(end)
         self._effects.append(Stop(verdict, reason))
 

@@ -37,6 +37,10 @@ if TYPE_CHECKING:
     from flame.methods.algorithm.desk import Agenda
     from flame.methods.algorithm.sending import Sender
 
+STATE_CODED_SIZE = (
+    "if a coder would shrink it, let `fit` return `flame.Message(reply, coded_bytes=...)`"
+)
+
 
 class Orders:
     """Sends the model, as the condition's payload rule chooses.
@@ -61,6 +65,9 @@ class Orders:
         """Whether the assignments of one trainer may differ in their cost."""
         self.sent_sparse = False
         """Whether a message has had a sparse tensor."""
+        self.has_coded_sizes = False
+        self.oversized_reply: str | None = None
+        """These two are as in the record `run_end`."""
 
     def device_at(self, device: Profile, stamp: int) -> Profile:
         """Return a trainer's profile for the samples that have arrived at a stamp."""
@@ -188,11 +195,16 @@ class AlgorithmOrders(Orders):
         reply_bytes = packed.declared.reply_bytes
         if reply_bytes is None:
             reply_bytes = self._wire.reply_bytes(packed.tensors)
-        payload = Payload("full", packed.tensors, plan=plan)
+        payload = Payload(
+            "full", packed.tensors, plan=plan, coded_bytes=packed.declared.coded_bytes
+        )
+        self.has_coded_sizes |= payload.coded_bytes is not None
         steps = steps or self._clients.steps(now)
         if loop is not None and workloads.counted is not None:
             self._too_large += len(workloads.counted.too_small({node: now.samples}))
-        return Order(payload, int(reply_bytes), False, offer.work, steps, offer.scales_flops, loop)
+        order = Order(payload, int(reply_bytes), False, offer.work, steps, offer.scales_flops, loop)
+        order.states_reply = packed.declared.reply_bytes is not None
+        return order
 
     def is_whole_model(self, order: Order) -> bool:
         return self._reuses_polls and order.payload.tensors == self.whole_model().tensors
@@ -211,12 +223,18 @@ class AlgorithmOrders(Orders):
                 f"{self._needs_changes} needs the change of a whole model, but with {method} a"
                 " client doesn't get and return one; remove it"
             )
-        network, size, planned = self._networks[row.node], reply.nbytes, row.order.reply_bytes
+        network, size, planned = self._networks[row.node], reply.timed_bytes, row.order.reply_bytes
+        self.has_coded_sizes |= reply.coded_bytes is not None
+        if size > planned and row.order.states_reply and not self.oversized_reply:
+            self.oversized_reply = (
+                f"a reply counts with {size} bytes, although its `reply_bytes` is {planned};"
+                f" {STATE_CODED_SIZE if reply.coded_bytes is None else 'raise that'}"
+            )
         if network.up(size) > network.up(planned) and not row.is_settled:
             return (
                 f"the reply of `{row.node}` has {size} bytes, but its upload is timed for"
                 f" {planned}; let `send` of {method} return a `flame.Message` whose `reply_bytes`"
-                " no reply exceeds, or let each round wait for all replies"
+                f" no reply exceeds, or let each round wait for all replies. Or {STATE_CODED_SIZE}"
             )
         return None
 

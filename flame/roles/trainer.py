@@ -238,13 +238,16 @@ class Trainer:
         self._passes += result.passes
         if result.kept:
             self._memory[assign.id] = result.kept
+        payload = Payload(
+            "update", result.sent, effort=result.effort, coded_bytes=result.coded_bytes
+        )
         update = Update(
             assign.id,
             assign.version,
             assign.bin,
             assign.iteration,
             assign.due,
-            padded(self._condition, Payload("update", result.sent, effort=result.effort)),
+            padded(self._condition, payload),
             result.samples,
             result.loss,
             result.utility,

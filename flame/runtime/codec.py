@@ -44,6 +44,7 @@ ALIGNMENT = 16
 """Bytes. The memory of a `bytes` object has the same alignment."""
 
 _PREFIX = struct.Struct(">4sBI")
+_OPTIONAL_PARTS = {"base", "plan", "padding", "effort", "counts", "coded"}
 _DOUBLE = struct.Struct(">d")
 _ADAPTER: TypeAdapter[Message] = TypeAdapter(
     Annotated[Message, Field(discriminator="kind")],
@@ -147,6 +148,8 @@ def _layout_of(payload: Payload) -> dict[str, Any]:
         # Pins have the sizes of messages, so the usual effort is as long as that of release 0.7.
         counts = astuple(effort) if effort.looked else astuple(effort)[:-1]
         plain["effort" if effort.is_old else "counts"] = counts
+    if payload.coded_bytes is not None:
+        plain["coded"] = payload.coded_bytes
     if payload.padding:
         plain["padding"] = payload.padding
     return plain if payload.base is None else plain | {"base": payload.base}
@@ -283,20 +286,23 @@ def _filled(tensors: Mapping[str, Tensor]) -> Iterator[Buffer]:
 def _payload(raw: Any, body: memoryview) -> Payload:
     if (
         not isinstance(raw, dict)
-        or raw.keys() - {"base", "plan", "padding", "effort", "counts"} != {"kind", "tensors"}
+        or raw.keys() - _OPTIONAL_PARTS != {"kind", "tensors"}
         or not isinstance(raw["tensors"], list)
     ):
         raise CodecError(f"a payload must have a kind and a list of tensors, not {_show(raw)}")
     if type(raw.get("base", 0)) is not int:
         raise CodecError(f"the base of a payload must be a version, not {_show(raw['base'])}")
-    if type(padding := raw.get("padding", 0)) is not int or padding < 0:
-        raise CodecError(f"the padding of a payload must be a size, not {_show(padding)}")
+    for part, name in ("padding", "padding"), ("coded", "coded size"):
+        if type(size := raw.get(part, 0)) is not int or size < 0:
+            raise CodecError(f"the {name} of a payload must be a size, not {_show(size)}")
     kind, tensors = raw["kind"], dict(_views(raw["tensors"], body))
     plan = _plan(raw["plan"]) if "plan" in raw else None
     effort = _effort(raw["effort"], None) if "effort" in raw else None
     effort = _effort(raw["counts"], 0) if "counts" in raw else effort
     tensors = as_results(tensors) if kind == "update" else tensors
-    return Payload(kind, tensors, raw.get("base"), plan, padding, effort)
+    return Payload(
+        kind, tensors, raw.get("base"), plan, raw.get("padding", 0), effort, raw.get("coded")
+    )
 
 
 def _effort(raw: Any, usually_looked: int | None) -> Effort:

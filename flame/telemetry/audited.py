@@ -79,6 +79,7 @@ def doubts_on_costs(run: RunDir) -> list[str]:
     found = (
         complaint_of(run.path),
         *end["mistimed"],
+        *end["oversized_reply"],
         *chain.from_iterable(end["doubts"].drop_nulls()),
     )
     return [*filter(None, found)]

@@ -25,6 +25,7 @@ FILES = (
     "refuted_saving.txt",
     "audit.json",
     "clients.json",
+    "final.json",
     "model.json",
     "model.safetensors",
     "server.safetensors",

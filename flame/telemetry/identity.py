@@ -20,7 +20,7 @@ import orjson
 from flame.config.condition import Condition
 from flame.policies.plugins import outside
 from flame.telemetry.experiment import is_finished
-from flame.telemetry.origin import Origin, host_differences, origin_of
+from flame.telemetry.origin import Origin, host_differences, legacy_settings, origin_of
 from flame.telemetry.rundir import RunDir
 from flame.telemetry.user_values import other_values, uncompared_values
 from flame.user_code.value_texts import ValueText
@@ -123,7 +123,8 @@ def proof_of(run: RunDir) -> Hashable:
         results += run.telemetry.frame("agg_round").select("model").tail(1).rows()
         results += run.telemetry.frame("agg_eval").select("loss", "score").tail(1).rows()
     data = origin.data, origin.contents, *origin.sites.values()
-    return run.run_fp, frozenset(values), data, origin.frozen, origin.init, repr(results)
+    settings = run.run_fp, legacy_settings(run.condition)
+    return settings, frozenset(values), data, origin.frozen, origin.init, repr(results)
 
 
 def _form(contents: str | None) -> str:

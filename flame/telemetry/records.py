@@ -85,6 +85,10 @@ class RunEnd:
     """Whether an algorithm's message had a sparse tensor, which travelled with all its zeros."""
     doubts: list[str] | None = None
     """Warnings about the run's costs, which its tables repeat."""
+    has_coded_sizes: bool = False
+    """Whether an algorithm has declared the `coded_bytes` of a message or a reply."""
+    oversized_reply: str | None = None
+    """The warning on the first reply that exceeded a stated `reply_bytes`."""
 
 
 @dataclass
@@ -532,6 +536,8 @@ class Comm:
     message_bytes: int
     tensors: int
     kind: Literal["comm"] = "comm"
+    timed_bytes: int | None = None
+    """The size by which it is timed: that of its tensors, or the declared `coded_bytes`."""
 
 
 @dataclass

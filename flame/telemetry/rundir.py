@@ -8,6 +8,7 @@
         clients/         personal models, which clients.json lists
         code/            the user's code that it ran (`flame.user_code.stored`)
         cpu.json         the CPU time that a simulation has used so far
+        final.json       the scores of the last model, with `eval.final`
         model.json       how far training has moved the weights in model.safetensors
         origin.json      the data, weights, code and hosts that it was computed from and on
         order.json       of a twin: the rows that its real run released

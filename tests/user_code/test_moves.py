@@ -25,7 +25,7 @@ class Scaled(flame.FedAvg):
     def correct_gradient(self, gradient, x, given):
         if given.version == 2 and os.environ.pop("INTERRUPT", None):
             signal.raise_signal(signal.SIGTERM)
-        if given.version == 2 and os.environ.pop("FULL", None):
+        if given.version == 2 and self.lr == 0.01 and os.environ.pop("FULL", None):
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
         assert (ROOT / "data.txt").samefile(FILE)
         return +gradient * SCALE
@@ -125,7 +125,7 @@ def test_a_row_of_earlier_code_says_so_and_never_wins(scaled, kernel, monkeypatc
     run_it()
     edit("scaled.py", "+gradient", "-gradient")
     worse, results = run_it(), library.open_runs()
-    lines = results.table(columns="task").to_markdown().splitlines()
+    lines = results.table(columns="task").markdown().splitlines()
     [earlier] = [line for line in lines if line.startswith("|") and "earlier code" in line]
     assert "**" not in earlier
     assert results.best().paths == [worse]

@@ -109,6 +109,7 @@ COMPARISONS = [
     Comparison("oracle", PLAIN, plain.felix),
     _example("fedkseed", seeds=SEEDS, steps=STEPS),
     _example("decomfl", steps=STEPS, probes=PROBES),
+    _example("spry_authors"),
     _example("ffa_lora", lora=True),
     _example("flexlora", lora=True, ranks=RANKS),
     _on_bins("backprop", Loop(on_bins.backprop, lr=0.1)),

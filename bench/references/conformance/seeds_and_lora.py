@@ -1,4 +1,4 @@
-"""FedKSeed, DeComFL, FFA-LoRA and FlexLoRA as plain loops in float64.
+"""FedKSeed, DeComFL, Spry, FFA-LoRA and FlexLoRA as plain loops in float64.
 
 They keep one flat model and no seeds' history, and take only the random numbers from flame's
 conventions. The numbers are those of the baselines in flame/baselines.yaml.
@@ -9,7 +9,16 @@ import torch
 from torch import nn
 
 from bench.references.conformance.plain import LR, by_size, rounds_of, steps_of
-from bench.references.conformance.work import FIRST, Cycles, Weights, gradient_of, loss_of, network
+from bench.references.conformance.work import (
+    FIRST,
+    SIZES,
+    TENSORS,
+    Cycles,
+    Weights,
+    gradient_of,
+    loss_of,
+    network,
+)
 
 RUN_SEED = 1
 SEEDS, STEPS, PROBES = 32, 3, 4
@@ -58,6 +67,34 @@ def decomfl(cycles: Cycles, lr: float = 0.02, eps: float = 1e-3) -> Weights:
                 x = x - lr * np.array(rises) / eps @ probes / PROBES
             models.append(x)
         w = np.mean(models, 0)
+    return w
+
+
+def spry_authors(cycles: Cycles, lr: float = 1e-4, server_lr: float = 0.01) -> Weights:
+    """Pairs of tensors are dealt to the cohort. Clients run an epoch of AdamW, the server Yogi."""
+    w, m, v, layers = FIRST, 0 * FIRST, 0 * FIRST, TENSORS // 2
+    for cycle in cycles:
+        total, samples = 0 * w, 0 * w
+        for turn, update in enumerate(sorted(cycle, key=lambda each: each.client)):
+            own = layers % len(cycle) == turn % (layers.max() + 1)
+            x, part = w.copy(), torch.tensor(w[own])
+            optimizer = torch.optim.AdamW([part], lr)
+            draw = {
+                "generator": torch.Generator().manual_seed(update.seed % 2**63),
+                "dtype": part.dtype,
+            }
+            sizes = np.unique(TENSORS[own], return_counts=True)[1]
+            for _ in range(0, SIZES[update.client], 8):
+                probe = torch.cat([torch.randn(size, **draw) for size in sizes])
+                part.grad = float(gradient_of(x, update.client)[own] @ probe.numpy()) * probe
+                optimizer.step()
+                x[own] = part.numpy()
+            total += SIZES[update.client] * (x - w)
+            samples += SIZES[update.client] * own
+        change = total / samples
+        m = 0.9 * m + 0.1 * change
+        v = v - 0.01 * change**2 * np.sign(v - change**2)
+        w = w + server_lr * m / (np.sqrt(v) + 1e-3)
     return w
 
 

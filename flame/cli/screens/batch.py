@@ -15,8 +15,7 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
-from flame.analysis.curve import last
-from flame.analysis.learned import LearningRun
+from flame.analysis.opened import open_run
 from flame.cli import consoles
 from flame.cli.consoles import table
 from flame.cli.screens import follow
@@ -51,6 +50,7 @@ class Outcome:
 
     run: None if it failed before it could write a verdict; `broke` then has the error.
     held_out: last mean score of the trainers' models on the samples that they keep aside.
+    scored_round: the round of `score`, if that isn't the last; else 0.
     """
 
     condition: Condition
@@ -61,6 +61,7 @@ class Outcome:
     held_out: float | None = None
     is_twin: bool = False
     score_name: str = ""
+    scored_round: int = 0
 
     @property
     def verdict(self) -> str:
@@ -76,9 +77,11 @@ class Outcome:
         self.run = run
         if shown is not None:
             self.score, self.score_name = shown.state.score, shown.state.score_name
-        if may_be_kept and self.score is None and self.well:
-            learned = LearningRun(RunDir(run.path))
-            self.score, self.score_name = last(learned.evaluations), learned.score
+        may_be_early = self.condition.eval.every > 1 or self.condition.eval.final
+        if self.well and (may_be_early or (may_be_kept and self.score is None)):
+            opened = open_run(RunDir(run.path))
+            self.score, self.score_name = opened.final("score"), opened.score_name
+            self.scored_round = opened.unscored_rounds and run.commits - opened.unscored_rounds
         task = self.condition.task
         has_tests = isinstance(task, Task) and type(task).client_test is not Task.client_test
         if (self.condition.eval.held_out or has_tests) and self.well:
@@ -290,10 +293,11 @@ def _cells(end: Outcome) -> dict[str, Text | str]:
         cells["held_out"] = _score(end.held_out)
     if end.world.kind == "sim" and run.wall_s:
         cells["speed-up"] = f"{run.virtual_s / run.wall_s:.1f}"
+    word = "round" if is_in_rounds(end.condition) else "commit"
     return cells | {
         "cycles": str(run.cycles),
         "commits": str(run.commits),
-        "score": _score(end.score),
+        "score": _score(end.score) + f" ({word} {end.scored_round})" * bool(end.scored_round),
     }
 
 

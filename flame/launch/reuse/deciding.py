@@ -159,6 +159,8 @@ def judge(
         return offer
     if request.rerun_outdated and flame_edits(run):
         return Decision.to_replace(run, f"was {OTHER_CODE}")
+    if offer.action != "resume" and run.condition.forward_mode != request.condition.forward_mode:
+        return Decision.to_replace(run, "had other costs of forward mode; see docs/upgrading.md")
     precision = other_precision(run, with_scripts_precision(request.world))
     if precision and offer.action != "keep":
         return Decision.to_replace(run, precision, is_unexpected=True)

@@ -1,7 +1,7 @@
 """What the server of an algorithm sends to a client."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from math import isfinite
 from typing import Any
 
@@ -20,6 +20,8 @@ class Message:
     steps: number of its local steps; None for what `epochs` or `steps` of the method give.
     reply_bytes: size of its reply; None if that is as large as the message.
     scales_flops: whether the counted FLOPs grow with `work`, as its time does.
+    coded_bytes: the size that a coder would give `tensors`, by which they are timed. `fit` can
+        return a message with this too.
     """
 
     tensors: Named
@@ -27,13 +29,26 @@ class Message:
     steps: int | None = None
     reply_bytes: int | None = None
     scales_flops: bool = True
+    coded_bytes: int | None = None
 
     def __post_init__(self) -> None:
         if not (isfinite(self.work) and self.work > 0):
             raise ConfigError(f"a message has `work={self.work}`", "give a positive number")
-        for name, least in (("steps", 1), ("reply_bytes", 0)):
+        for name, least in (("steps", 1), ("reply_bytes", 0), ("coded_bytes", 0)):
             value = getattr(self, name)
             if value is not None and (value != int(value) or value < least):
                 raise ConfigError(
                     f"a message has `{name}={value}`", f"give a whole number of at least {least}"
                 )
+        if self.coded_bytes is not None:  # it may be a tensor
+            object.__setattr__(self, "coded_bytes", int(self.coded_bytes))
+
+
+def unwrapped(reply: Any) -> tuple[Any, int | None]:
+    """Return the tensors that `fit` has returned, and their coded size. Raises ConfigError."""
+    if not isinstance(reply, Message):
+        return reply, None
+    if replace(reply, tensors={}, coded_bytes=None) != Message({}):
+        what = "`fit` returns a `flame.Message` with costs that only `send` can declare"
+        raise ConfigError(what, "give it only the tensors and `coded_bytes`")
+    return reply.tensors, reply.coded_bytes

@@ -61,7 +61,8 @@ class EstimatorRule(Protocol):
 class ForwardAd(Policy):
     """Exact slopes by forward-mode differentiation.
 
-    chunk: probes per pass (vmap); None for all, 1 for a loop. More need more memory, and the last
+    chunk: probes per pass (vmap); 1 for a loop. With None, flame computes all in one pass, and a
+        modelled device is charged for one at a time. More need more memory, and the last
         digits of the result depend on it.
     """
 

@@ -8,7 +8,7 @@
 
 The length of G cancels. By default Adagrad and Adam are those of torch.optim: v starts at 0, and
 Adam corrects the initial bias. With `form: paper` they follow the paper's algorithm 2, as Yogi
-always does: v starts at tau^2, m' = m and v' = v. Betas and tau are the paper's.
+does by default: v starts at tau^2, m' = m and v' = v. Betas and tau are the paper's.
 """
 
 from abc import abstractmethod
@@ -94,15 +94,18 @@ class Yogi(Adaptive):
 
     beta_1: the decay of the first moment m.
     beta_2: the decay of the second moment v.
+    form: whether v starts at tau^2 (`paper`), or at 0 (`torch`), as in Flower.
     """
 
     reach: ClassVar[str] = "per coordinate in the limit"
     type: Literal["yogi"] = "yogi"
     beta_1: Beta = 0.9
     beta_2: Beta = 0.99
+    form: Form = "paper"
 
     def moments(self, g: Wide, state: tuple[Wide, Wide] | None) -> tuple[Wide, Wide, Any]:
-        m, v = state or (np.zeros_like(g), np.full_like(g, self.tau**2))
+        start = self.tau**2 if self.form == "paper" else 0.0
+        m, v = state or (np.zeros_like(g), np.full_like(g, start))
         square = g * g
         m = self.beta_1 * m + (1 - self.beta_1) * g
         v = v - (1 - self.beta_2) * square * np.sign(v - square)

@@ -45,7 +45,7 @@ class Costs:
         """Expect a trainer's next assignments to cost what this message of an algorithm does."""
         network, plan = self.networks[node], order.payload.plan
         assert plan is not None
-        transfers = network.down(order.payload.nbytes) + network.up(order.reply_bytes)
+        transfers = network.down(order.payload.timed_bytes) + network.up(order.reply_bytes)
         self._declared[node] = _Declared(transfers + plan.duration_ns, plan.steps)
 
     def note_round_trip(self, node: str, ns: int) -> None:

@@ -107,7 +107,7 @@ class Settlement:
         if self._has_own_loop:
             share, size, link = (
                 self._done(row, update),
-                update.payload.nbytes,
+                update.payload.timed_bytes,
                 self._networks[row.node],
             )
             declared = row.order.reply_bytes if row.order else size
@@ -143,7 +143,7 @@ class Settlement:
         elif order and order.work < 1 and effort and not (effort.is_old or self._has_meter):
             self._saved_twice += share.time < 1 or effort.passes < order.steps
         work_ns = round(share.time * self._roster.work_ns(row))
-        legs = self._timetable.retimed(row, Trip(row.node, 0, work_ns, update.payload.nbytes))
+        legs = self._timetable.retimed(row, Trip(row.node, 0, work_ns, update.payload.timed_bytes))
         if legs is not None and (due := self._roster.due(row.node, row.stamp, legs)) is not None:
             declared_ns = self._roster.on_time(row) - row.stamp
             row.legs, row.due, row.flops_share = legs, due, share.flops

@@ -41,7 +41,9 @@ class Timetable:
         work_ns = device.delay_ns + order.extra_ns(device)
         if self._speed is not None:
             work_ns = self._speed.vary(work_ns, self._seed, node, at.model_version, at.iteration)
-        return Trip(node, 0 if has_payload else order.payload.nbytes, work_ns, order.reply_bytes)
+        return Trip(
+            node, 0 if has_payload else order.payload.timed_bytes, work_ns, order.reply_bytes
+        )
 
     def legs(self, trips: Sequence[Trip], stamp: int) -> list[Legs | None]:
         """Return the legs of the next assignments; None where a trainer could never answer."""

@@ -478,6 +478,7 @@ class Learner:
             device = self._workload(work)
             worked.timed_steps = timed_steps(self._condition.method, answer.steps, *device, plan)
             worked.sent_sparse, worked.effort = answer.sent_sparse, answer.effort
+            worked.coded_bytes = answer.coded_bytes
         return worked
 
     def _check_classes(self, task: OpenTask, client: str, what: str, otherwise: str) -> None:

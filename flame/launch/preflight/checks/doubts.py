@@ -11,6 +11,7 @@ from flame.launch.preflight.trial.like_fedavg import acting_settings
 from flame.launch.preflight.trial.notes import TrialNotes
 from flame.methods.algorithm import Algorithm, Scheduler
 from flame.methods.backprop import Backprop
+from flame.methods.bins import OnBins
 from flame.methods.flower import Flower
 from flame.policies.partition import Uniform
 from flame.roles.model import TAKE_ALL
@@ -31,7 +32,7 @@ def judge(condition: Condition, facts: Facts, notes: TrialNotes) -> list[str]:
     if metric is not None and notes.metrics is not None and metric not in notes.metrics:
         raise unknown("metric", metric, notes.metrics, " in `stop.target`")
     warnings = [*notes.warnings, *_wrong_steps(condition, notes), *idle_checkpointing(condition)]
-    warnings += _undeclared_error(condition, facts)
+    warnings += [*_undeclared_error(condition, facts), *_unused_samples(condition, facts)]
     if misfit := condition.compression_misfit(facts.layout):
         warnings.append(misfit)
     if condition.has_users_method:
@@ -54,6 +55,19 @@ def _undeclared_error(condition: Condition, facts: Facts) -> Iterator[str]:
             f"the task's score is `{facts.score}`, but tuning, targets and peaks take a higher"
             " score as better; give the task `lower_is_better = True`, or `False` if that is right"
         )
+
+
+def _unused_samples(condition: Condition, facts: Facts) -> Iterator[str]:
+    """Whoever limits the bins with `max_bins` has asked for that."""
+    method = condition.method
+    if isinstance(method, OnBins) and facts.bins != method.max_bins:
+        total = sum(facts.samples.values())
+        unused = total - facts.bins * method.batch_size * len(facts.samples)
+        if unused > total / 2:
+            yield ScoreCaveat(
+                f"{unused} of {total} training samples are never used, since each client gets only"
+                " as many bins as the smallest; use equal sizes, as with `partition: niid_label`"
+            )
 
 
 def _doubts_on_class(condition: Condition) -> Iterator[str]:

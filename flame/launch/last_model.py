@@ -1,0 +1,52 @@
+"""Scores the last model of a run on all test rows (`eval.final`), in the launcher of any world."""
+
+from pathlib import Path
+
+from flame.core.compute import Evaluate, Evaluated, EvaluateServer
+from flame.launch.preflight.preparing import PreparedRun
+from flame.methods.algorithm import Algorithm
+from flame.runtime.books.trained import NAME as MODEL
+from flame.runtime.books.trained import SERVER_STATE, read_weights
+from flame.runtime.compute.learner import Learner
+from flame.tasks.toy import EVAL_ROWS, Toy
+from flame.telemetry.counted_work import read_work
+from flame.telemetry.final_scores import write_final
+from flame.telemetry.rundir import RunDir
+from flame.tensors import bags
+
+
+def score_last_model(path: Path, prepared: PreparedRun) -> None:
+    """Write the scores into a run that has ended, unless its records have them."""
+    condition, frame = prepared.condition, RunDir(path).telemetry.frame
+    stamps = frame("agg_round").filter("committed")["stamp_ns"]
+    version, rows = len(stamps), condition.eval.rows
+    if not version or (rows is None and version in frame("agg_eval")["version"]):
+        return
+    learner = (
+        prepared.learner
+        if rows is None and prepared.world.kind == "sim"
+        else _on_all_rows(path, prepared)
+    )
+    request = Evaluate(version, read_weights(path / MODEL, learner.facts))
+    if isinstance(condition.method, Algorithm):
+        file = path / SERVER_STATE
+        state = bags.unpack(file.read_bytes()) if file.exists() else {}
+        request = EvaluateServer(version, request.weights, state=state, stamp=stamps[-1])
+    evaluated = learner.run(request)
+    assert isinstance(evaluated, Evaluated)
+    write_final(path, evaluated, version, stamps[-1])
+
+
+def _on_all_rows(path: Path, prepared: PreparedRun) -> Learner:
+    condition, world = prepared.condition, prepared.world
+    prepared.close()  # the model may be large
+    # The toy makes as many test rows as it is asked for.
+    rows = max(condition.eval.rows or 0, EVAL_ROWS) if isinstance(condition.task, Toy) else None
+    return Learner(
+        condition.model_copy(update={"eval": condition.eval.model_copy(update={"rows": rows})}),
+        prefix_cache=False,
+        device=world.device,
+        hosted=(),
+        work=read_work(path, is_counted=condition.counts_work),
+        matmul_precision=world.matmul_precision,
+    )

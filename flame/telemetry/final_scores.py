@@ -1,0 +1,33 @@
+"""The evaluation of a run's last model under `eval.final`, `final.json`.
+
+It is no record, since a run that is extended takes all records over.
+"""
+
+from pathlib import Path
+
+import orjson
+import polars as pl
+
+from flame.core.compute import Evaluated
+from flame.errors import TelemetryError
+from flame.system.durable import write_durably
+from flame.telemetry.checksums import intact
+from flame.telemetry.rundir import RunDir
+
+NAME = "final.json"
+
+
+def write_final(run: Path, evaluated: Evaluated, version: int, stamp_ns: int) -> None:
+    row = vars(evaluated) | {"metrics": orjson.dumps(evaluated.metrics).decode()}
+    write_durably(run / NAME, orjson.dumps(row | {"version": version, "stamp_ns": stamp_ns}))
+
+
+def with_final(run: RunDir, evaluations: pl.DataFrame) -> pl.DataFrame:
+    """Return the records `agg_eval` with that as the last, if it exists. Raises TelemetryError."""
+    for file in intact(run.path, NAME) if run.ended else ():
+        try:
+            final = pl.from_dicts([orjson.loads(file.read_bytes())], evaluations.schema)
+        except (OSError, ValueError):
+            raise TelemetryError(f"`{file}` can't be read; use a good copy of the run") from None
+        return pl.concat([evaluations.filter(pl.col("version") < final["version"][0]), final])
+    return evaluations
