@@ -113,7 +113,7 @@ INTERFACES = {
         "policies.sizes.SizesRule",
         "policies.sizes.SizesView",
         "policies.partition.PartitionRule",
-        "policies.payload.UpRule",
+        "methods.compression.UpRule",
         "policies.payload.DownRule",
     ],
 }

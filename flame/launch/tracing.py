@@ -23,6 +23,7 @@ KEPT = {"kind", "device", "matmul_precision", "faults", "wait", "prefix_cache", 
 """What both runs keep of their worlds. The simulation stays in this process, which logs it."""
 MARGIN = 2
 """Cycles after the first difference, and model versions before it, that are of interest."""
+FURTHER = 4
 
 
 @sharing_trials()
@@ -33,6 +34,8 @@ def trace(report: Report) -> str:
         return "The runs agree, so there is nothing to trace.\n"
     if not report.pair.exact:
         return "The order of arrival never repeats; trace a pair with `commit_order: stamp`.\n"
+    if report.story and not report.story.has_parted:
+        return "The two runs agree, and only a replay differs; `flame replay` shows where.\n"
     cycle = report.story.cycle if report.story else report.window.cycles
     version = sim.telemetry.frame("agg_round")["committed"].head(cycle).sum()
     with ExitStack() as stack:
@@ -40,17 +43,18 @@ def trace(report: Report) -> str:
         folder = Path(
             stack.enter_context(TemporaryDirectory(prefix="flame-", ignore_cleanup_errors=True))
         )
-        condition = _up_to(stack.enter_context(with_its_code(real.runnable)), cycle + MARGIN)
-        again = [
-            run_logged(condition, _on_this_host(run.world), folder / side, int(version) - MARGIN)
-            for side, run in (("sim", sim), ("real", real))
-        ]
-        if _results(again[0]) == _results(again[1]):
-            return (
-                "The difference didn't come again, on this machine and with one process for the"
-                " simulation. If it depends on chance, another try may show it.\n"
-            )
-        return "\n  ".join(first_call(folder / "real", folder / "sim")) + "\n"
+        condition = stack.enter_context(with_its_code(real.runnable))
+        # A difference by chance may come later this time, so a second try goes further.
+        for attempt, cycles in enumerate((cycle + MARGIN, FURTHER * (cycle + MARGIN))):
+            short, near = _up_to(condition, cycles), int(version) - MARGIN
+            sim_log, real_log = folder / f"sim{attempt}", folder / f"real{attempt}"
+            simulated = _results(run_logged(short, _on_this_host(sim.world), sim_log, near))
+            if simulated != _results(run_logged(short, _on_this_host(real.world), real_log, near)):
+                return "\n  ".join(first_call(real_log, sim_log)) + "\n"
+    return (
+        "The difference didn't come again in two tries, on this machine and with one process for"
+        " the simulation. If it depends on chance, another try may show it.\n"
+    )
 
 
 def run_logged(condition: Condition, world: World, folder: Path, near_version: int = 0) -> RunDir:

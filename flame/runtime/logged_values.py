@@ -37,6 +37,7 @@ MEASURED = {"sent_now", "overrun", "source", "_model", "used"}
 """Fields of flame's classes that differ between the worlds of an equal pair."""
 GENERATORS = ("random", "np.random", "torch.default_generator")
 _LITERAL = re.compile(r"""(["']).*?\1""")
+_FIELD = re.compile(r"\{[\w.()]+\}")
 
 
 def _hash(content: Any) -> str:
@@ -72,10 +73,14 @@ class LoggedValues:
     def source(self, line: str) -> str:
         """Return a line of code without its comment, and without texts that may be secrets."""
         is_suspect = re.search("(?i)passw|secret|_key|token", line)
-        line = _LITERAL.sub(
-            lambda it: '"..."' if is_suspect or len(it[0]) > SHORTEST_KEY else it[0], line
-        )
-        return line.partition(" #")[0].strip()
+
+        def shown(literal: re.Match[str]) -> str:
+            if not is_suspect and len(literal[0]) <= SHORTEST_KEY:
+                return literal[0]
+            is_formatted = line[: literal.start()].endswith("f")
+            return f'"{"...".join(["", *_FIELD.findall(literal[0]) * is_formatted, ""])}"'
+
+        return _LITERAL.sub(shown, line).partition(" #")[0].strip()
 
     def _texts(self, name: str, value: Any, depth: int) -> Iterator[tuple[str, str]]:
         if (text := self._text(name, value)) is not None:

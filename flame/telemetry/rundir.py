@@ -255,7 +255,7 @@ class RunDir:
         may_search = is_trusted(self.code) or all(map(is_in_project, self.code.sources))
         if not may_search or project_code(self.code) is None:
             raise RunDirError(
-                "your project doesn't have the code of this run;"
+                "your project doesn't have the code of this run in a module;"
                 f" `flame replay {shell_word(self.path)}` runs its own copy"
             )
 

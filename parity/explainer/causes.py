@@ -311,6 +311,7 @@ def _race(case: Case, jitter: float, how: str) -> Evidence | None:
         or parted.real is None
         or parted.sim is None
         or parted.real.key[1:] == parted.sim.key[1:]
+        or case.pair.exact  # stamps decide the order there
     ):
         return None
     gaps = [

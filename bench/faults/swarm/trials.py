@@ -5,6 +5,7 @@ interrupted, resumed, and extended to the whole length. That must give the same 
 the run that is checked, replayed and tabulated.
 """
 
+import json
 import shutil
 import signal
 import traceback
@@ -282,7 +283,9 @@ def _wrong_results(straight: RunHistory, short: flame.Run, whole: flame.Run) -> 
     table.latex()
     row = table.frame.row(0, named=True)
     wanted = {f"{name}_to_target_mean": best[name] for name in ("commits", "time_s", "bytes")}
-    for name, value in (wanted | {"score_mean": curve[-1]["score"]}).items():
+    final = whole.path / "final.json"
+    last = json.loads(final.read_bytes()) if final.exists() else curve[-1]
+    for name, value in (wanted | {"score_mean": last["score"]}).items():
         if row[name] != value:
             yield "table", f"{name} is {row[name]}, but the curve has {value}"
 

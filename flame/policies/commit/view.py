@@ -21,6 +21,7 @@ class BinView:
     uploads: n, the number of pooled uploads.
     variance: V; None for n < 2.
     mean_square: mean over the uploads of ||u||^2 / m; None if no rule may need it.
+    vectors: the pooled uploads themselves, read-only.
     """
 
     iteration: int
