@@ -1,6 +1,7 @@
 """Errors with a message for the user: what is wrong, and what to do instead."""
 
 import json
+import re
 from collections.abc import Iterator, Mapping, MutableSequence, Sequence
 from contextlib import contextmanager
 from difflib import get_close_matches
@@ -33,6 +34,17 @@ def reading_runs(hint: str = "choose one of `flame runs`", prefix: str = "") -> 
         yield
     except TelemetryError as error:
         raise ConfigError(f"{prefix}{error}", hint) from None
+
+
+@contextmanager
+def without_flags() -> Iterator[None]:
+    """Leave the flags in brackets out of a ConfigError of this block, for a caller in Python."""
+    try:
+        yield
+    except ConfigError as error:
+        what, hint = (re.sub(r" \(`--[^()]*`\)", "", text) for text in (error.what, error.hint))
+        ConfigError.__init__(error, what, hint)
+        raise
 
 
 def unknown(kind: str, name: str, known: Sequence[str], where: str) -> ConfigError:

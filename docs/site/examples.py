@@ -87,10 +87,10 @@ class Digits(flame.Task):
         return nn.Linear(64, 10)
 
     def train(self):
-        return X[:1500].astype("float32") / 16, Y[:1500]
+        return X[:1500] / 16, Y[:1500]
 
     def test(self):
-        return X[1500:].astype("float32") / 16, Y[1500:]
+        return X[1500:] / 16, Y[1500:]
 
 
 run = flame.run(flame.Condition(task=Digits(), baseline="fedavg", stop={"rounds": 2}))

@@ -19,9 +19,9 @@ class Digits(flame.Task):
     def train(self) -> tuple[np.ndarray, np.ndarray]:
         """Inputs and labels, which flame divides among the clients."""
         x, y = load_digits(return_X_y=True)
-        return np.asarray(x[:1500], "float32") / 16, np.asarray(y[:1500])
+        return np.asarray(x[:1500]) / 16, np.asarray(y[:1500])
 
     def test(self) -> tuple[np.ndarray, np.ndarray]:
         """What the accuracy is measured on."""
         x, y = load_digits(return_X_y=True)
-        return np.asarray(x[1500:], "float32") / 16, np.asarray(y[1500:])
+        return np.asarray(x[1500:]) / 16, np.asarray(y[1500:])

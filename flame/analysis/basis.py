@@ -4,6 +4,7 @@ from dataclasses import dataclass
 
 import polars as pl
 
+from flame.config.rounds import pools_samples
 from flame.core.time import in_seconds
 from flame.telemetry.rundir import RunDir
 
@@ -69,8 +70,9 @@ def basis_of(run: RunDir) -> Basis | None:
     if not rounds.height:
         return None
     updates = _updates(rounds)
-    trained = updates["trainer"].n_unique()
-    return Basis(trained, run.condition.trainers, updates.height, _long_round(run, rounds))
+    clients = run.condition.trainers
+    trained = clients if pools_samples(run.condition) else updates["trainer"].n_unique()
+    return Basis(trained, clients, updates.height, _long_round(run, rounds))
 
 
 def _updates(rounds: pl.DataFrame) -> pl.DataFrame:

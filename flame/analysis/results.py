@@ -291,6 +291,16 @@ class Results:
         owners = [place for place, run in enumerate(self._runs) for _ in range(run.curve.height)]
         return _convert(self._with_settings(values, owners, settings), pandas)
 
+    def client_scores(self) -> pl.DataFrame:
+        """Return each client's last score on its own test set, for each run with its settings.
+
+        A shared model needs `eval.per_client`. Raises ConfigError.
+        """
+        is_last = pl.col("commits") == pl.col("commits").max()
+        parts = [run.reopened().client_scores().filter(is_last) for run in self._runs]
+        owners = [place for place, part in enumerate(parts) for _ in range(part.height)]
+        return self._with_settings(pl.concat(parts, how="vertical_relaxed"), owners, ())
+
     def table(
         self,
         target: float | None = None,

@@ -176,7 +176,11 @@ def _over(baseline: Fields, given: Fields) -> Fields:
     method = arguments.get("method")
     if isinstance(method, Algorithm):  # its `send` decides what a client gets
         baseline = {key: value for key, value in baseline.items() if key != "payload"}
-    return merge(under(baseline, [arguments]), arguments)
+    merged = merge(under(baseline, [arguments]), arguments)
+    match merged.get("method"):
+        case {"type": "centralized"} if "goal" in baseline:  # it has no clients to count
+            return merged | {"goal": baseline["goal"]}
+    return merged
 
 
 def _completed(policy: BaseModel, written: Fields) -> BaseModel:

@@ -40,7 +40,7 @@ from flame.config.wording.naming import algorithm_name
 from flame.core.limits import MAX_TRAINERS
 from flame.core.population import Names
 from flame.core.time import seconds
-from flame.errors import ConfigError, plain_values
+from flame.errors import ConfigError, plain_values, without_flags
 from flame.hardware.fleet import Hardware
 from flame.methods import Algorithm, Flower, ForwardGradient, MethodChoice, Spec
 from flame.methods.baselines.personal import Personal
@@ -251,6 +251,10 @@ def _method_default(field: str, otherwise: Any) -> Callable[[dict[str, Any]], An
     return default
 
 
+def _default_goal(data: dict[str, Any]) -> Any:
+    return _method_default("goal", min(10, data.get("trainers", 10)))(data)
+
+
 def _default_delays(data: dict[str, Any]) -> Any:
     """With `hardware` they have no effect, and mustn't make baselines differ."""
     return ONE_SECOND if data.get("hardware") else _method_default("delays", ONE_SECOND)(data)
@@ -293,7 +297,8 @@ class Condition(AcceptsOldSettings):
         `concurrency`, but a `concurrency` beside it wins. In a baseline, a column or a filter it
         means `buffer_size` alone.
     buffer_size: the updates that the server collects for a round, K. Give it together with
-        `concurrency` to an asynchronous algorithm such as FedBuff.
+        `concurrency` to an asynchronous algorithm such as FedBuff. Fewer than ten clients all count
+        by default.
     concurrency: the clients that train at the same time, C.
     partition: how the training data are split among the clients; by default IID.
     network: the latency and bandwidth of the clients' links. By default, transfers take no time.
@@ -390,7 +395,7 @@ class Condition(AcceptsOldSettings):
     partition: DpSafe[Partition] = Uniform()
     trainers: DpSafe[PositiveInt] = 10
     method: DpSafe[MethodChoice] = ForwardGradient()
-    goal: DpSafe[PositiveInt] = Field(default_factory=_method_default("goal", 10))
+    goal: DpSafe[PositiveInt] = Field(default_factory=_default_goal)
     loop: DpSafe[Literal["sync", "async"]] = Field(default_factory=_method_default("loop", "sync"))
     over_select: DpSafe[rounds.OverSelect] = 1.0
     concurrency: DpSafe[PositiveInt] = Field(default_factory=rounds.default_concurrency)
@@ -454,7 +459,7 @@ class Condition(AcceptsOldSettings):
         def __init__(self, **fields: Any) -> None:
             """Raises ConfigError for what can't be a condition."""
             fields = with_baseline(modern(as_stored(plain_values(fields))))
-            with explaining(type(self), fields):
+            with without_flags(), explaining(type(self), fields):
                 super().__init__(**fields)
             if note := concurrency_note(fields, self.loop):
                 warn_user(note, AlgorithmWarning)

@@ -183,12 +183,12 @@ class World(Frozen):
     def _check(self) -> Self:
         if self.workers + self.remote == 0:
             raise ValueError(
-                "there is no worker to host the trainers; use `--workers 1`, or `--remote 1`"
+                "there is no worker to host the trainers; set `workers` or `remote` to 1"
             )
         if (self.broker_user or self.broker_ca or self.remote) and self.broker in OWN_BROKERS:
             raise ValueError(
                 "users, certificates and remote workers need a broker that other hosts can reach;"
-                " give `--broker HOST:PORT`"
+                " set `broker` to its address (`--broker HOST:PORT`)"
             )
         if self.pool not in (0, "auto") and self.executor is not None:
             raise ValueError(

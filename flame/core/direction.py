@@ -8,7 +8,9 @@ ERRORS = (
     " perplexity ppl regret rmse rmsle smape wer"
 )
 NEGATIONS = "neg negative negated minus inverse drop reduction"
-MERITS = re.compile(r"accuracy|mcc|r2|recall_\d+|whole_answers")
+MACRO = ("macro_f1", "macro_precision", "balanced_accuracy")
+"""The metrics that give each class the same weight."""
+MERITS = re.compile("|".join((*MACRO, r"accuracy|mcc|r2|recall_\d+|whole_answers")))
 """The metrics that flame computes itself, and of which more is better."""
 
 SERVER_SCORE, SERVER_VALIDATION = "server_score", "validation_server_score"

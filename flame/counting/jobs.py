@@ -21,6 +21,7 @@ from flame.core.tensor import Tensor
 from flame.counting.grid import RealBatches
 from flame.counting.lengths import lengths_of
 from flame.counting.meter import WorkMeter, unfused
+from flame.counting.on_cpu import StayingOnCpu
 from flame.counting.passes import PlainPasses
 from flame.errors import ConfigError
 from flame.hardware.counts import Counts
@@ -90,8 +91,9 @@ class DeviceCopy:
     @contextmanager
     def counting(self) -> Iterator[None]:
         """Everything that is metered runs inside this."""
+        on_cpu = nullcontext() if self.task.facts.device == "cpu" else StayingOnCpu()
         try:
-            with seeded(0), with_gradients(), unfused():
+            with seeded(0), with_gradients(), unfused(), on_cpu:
                 yield
         except ConfigError as error:
             raise ConfigError(f"the work can't be counted: {error.what}", error.hint) from error
@@ -100,8 +102,7 @@ class DeviceCopy:
             raise ConfigError(
                 f"the work can't be counted: {type(error).__name__}: {error}",
                 f"{f'see {line}. ' if line else ''}flame counts on the CPU, also with batches of"
-                " copies of one sample. Make that work, as by `weight.to(outputs.device)` in a"
-                " loss, or give `delays` in place of `hardware`",
+                " copies of one sample. Make that work, or give `delays` in place of `hardware`",
             ) from error
 
     def plain_step(

@@ -1,6 +1,7 @@
 """Finds the user's own code in a traceback."""
 
 import linecache
+import re
 import sys
 from bdb import BdbQuit
 from collections.abc import Iterable
@@ -9,6 +10,8 @@ from traceback import extract_tb
 
 from flame.system.debugging import ONE_PROCESS
 from flame.system.libraries import is_library
+
+USE_GPU = 'compute on the GPU with `world=flame.World(device="auto")` (`--device auto`)'
 
 
 def user_line(error: BaseException, own: Iterable[object] = ()) -> str | None:
@@ -24,12 +27,20 @@ def user_line(error: BaseException, own: Iterable[object] = ()) -> str | None:
     return None
 
 
+def hint_on_devices(error: BaseException) -> str:
+    """Return words to add to a remedy if an error is about tensors on two devices."""
+    is_mixed = re.search(r"same device|two devices|(torch\.cuda|MPS).*be the same", str(error))
+    own = "move a tensor of your own as in `weight.to(outputs.device)`"
+    return f"; {USE_GPU}, or {own}" if is_mixed else ""
+
+
 def describe_error(error: BaseException) -> str:
     """Return type and message of an error, and below them the user's line, if it passed one."""
     if isinstance(error, BdbQuit):
         return f"the debugger has quit; {ONE_PROCESS}"
     line = user_line(error)
-    return f"{type(error).__name__}: {error}" + (f"\n  in {line}" if line else "")
+    said = f"{type(error).__name__}: {error}{hint_on_devices(error)}"
+    return said + (f"\n  in {line}" if line else "")
 
 
 def _is_library(path: Path) -> bool:

@@ -249,7 +249,7 @@ class Device:
         if doubles and self.kind in WITHOUT_FLOAT64:
             raise ConfigError(
                 f"the model's `{doubles[0]}` is of float64, which `device: {self.kind}` lacks",
-                "return `model.float()`, or use `--device cpu`",
+                "return `model.float()`, or use `device: cpu` (`--device cpu`)",
             )
         module.to(self.name)
         moved: dict[int, torch.Tensor] = {}

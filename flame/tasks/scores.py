@@ -5,11 +5,13 @@ if classes are unbalanced.
 """
 
 from math import sqrt
+from statistics import fmean
 
 import numpy as np
 from numpy.typing import NDArray
 
 from flame.core.compute import Evaluated
+from flame.core.direction import MACRO
 from flame.vectors import Vector, mean
 
 
@@ -17,7 +19,8 @@ def scores(
     losses: Vector, predicted: NDArray[np.integer], labels: NDArray[np.integer], classes: int
 ) -> Evaluated:
     """Return the evaluation of predictions (n,), given labels (n,) and losses (n,)."""
-    metrics = class_metrics(class_counts(predicted, labels, classes))
+    counts = class_counts(predicted, labels, classes)
+    metrics = class_metrics(counts) | macro_metrics(counts)
     return Evaluated(mean(losses), metrics.pop("accuracy") or 0.0, len(labels), metrics)
 
 
@@ -46,6 +49,17 @@ def class_metrics(counts: NDArray[np.int64]) -> dict[str, float | None]:
     }
     accuracy = sum(hits) / sum(rows) if any(rows) else None
     return {"accuracy": accuracy, "mcc": matthews(counts), **recall}
+
+
+def macro_metrics(counts: NDArray[np.int64]) -> dict[str, float | None]:
+    """Return the means over the classes that are true or predicted, as scikit-learn has them.
+
+    A class that is never predicted has a precision of 0, and an absent one has no recall.
+    """
+    right, true, predicted = counts[:, counts.any(0)]
+    f1, precision = 2 * right / (true + predicted), right / np.maximum(predicted, 1)
+    by_class = zip(MACRO, (f1, precision, right[true > 0] / true[true > 0]), strict=True)
+    return {name: fmean(values) if len(values) else None for name, values in by_class}
 
 
 def matthews(counts: NDArray[np.int64]) -> float:

@@ -61,13 +61,17 @@ def test_the_flops_of_flames_methods(method, flops):
     assert counts_of(condition(method)).flops == pytest.approx(flops, rel=1e-12)
 
 
-def test_a_tangent_costs_two_more_products_for_each_probe():
-    one, three = (
-        counts_of(condition({"type": "forward_gradient", "perturb": perturb})).flops
-        for perturb in ("single", THREE["perturb"])
-    )
+def test_a_probe_costs_a_pass_of_its_own_and_in_a_chunk_two_more_products():
+    def flops(perturb, chunk=None, **more):
+        method = {"type": "forward_gradient", "perturb": perturb}
+        method["estimator"] = {"type": "forward_ad", "chunk": chunk}
+        return counts_of(condition(method, **more)).flops
+
+    one, three = flops("single"), THREE["perturb"]
     assert 8 * (2 * FIRST + 3 * SECOND) <= one <= 8 * 3 * FORWARD  # torch multiplies zeros too
-    assert three - one == 2 * 8 * (FIRST + 2 * SECOND)
+    assert flops(three) == 3 * one
+    assert flops(three, 3) - one == 2 * 8 * (FIRST + 2 * SECOND)
+    assert flops(three, forward_mode="legacy") == flops(three, 3)
 
 
 @pytest.mark.parametrize(

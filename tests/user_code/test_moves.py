@@ -25,7 +25,7 @@ class Scaled(flame.FedAvg):
     def correct_gradient(self, gradient, x, given):
         if given.version == 2 and os.environ.pop("INTERRUPT", None):
             signal.raise_signal(signal.SIGTERM)
-        if given.version == 2 and self.lr == 0.01 and os.environ.pop("FULL", None):
+        if given.version == 2 and self.lr == 0.01 and os.environ.get("FULL"):
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
         assert (ROOT / "data.txt").samefile(FILE)
         return +gradient * SCALE
@@ -95,7 +95,7 @@ def test_a_script_in_a_new_container_hears_how_to_go_on(kernel, project, monkeyp
         assert go_on(kernel()(SCALED)).path != cut.path
 
 
-@pytest.mark.warns("grid")
+@pytest.mark.warns("chosen on the test set")
 def test_a_full_disk_loses_no_point_and_a_finished_tuning_needs_no_room(scaled, monkeypatch):
     def tune(*rates):
         grid = {"grid": {"method.lr": [*rates]}}
@@ -107,6 +107,7 @@ def test_a_full_disk_loses_no_point_and_a_finished_tuning_needs_no_room(scaled, 
     monkeypatch.setenv("FULL", "1")
     with pytest.raises(ConfigError, match=os.strerror(errno.ENOSPC)):
         tune(0.1, 0.01)
+    monkeypatch.delenv("FULL")
     finished = tune(0.1, 0.01)
     monkeypatch.setattr(winners, "write_durably", refuse)
     assert tune(0.1, 0.01) == finished

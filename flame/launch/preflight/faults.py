@@ -40,7 +40,7 @@ def plan_of(condition: Condition, world: World) -> Faults:
     if world.checkpoint == 0 and any(each.who == AGGREGATOR for each in plan.crashes):
         raise ConfigError(
             "`faults` kills the aggregator, which can't continue without a checkpoint",
-            "remove `--checkpoint 0`",
+            "remove `checkpoint: 0` (`--checkpoint 0`)",
         )
     return plan
 

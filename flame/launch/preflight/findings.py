@@ -10,7 +10,7 @@ from flame.errors import ConfigError
 from flame.launch.folder.clean import Trace, clean, traces
 from flame.launch.preflight.checks.absences import long_waits
 from flame.launch.preflight.checks.fairness import unequal_updates, unequal_work
-from flame.launch.preflight.estimates.disk import full_disk
+from flame.launch.preflight.estimates.disk import full_disk, lacking_disk
 from flame.launch.preflight.estimates.duration import runs_at_once
 from flame.launch.preflight.estimates.holding import bytes_held, room_for_runs
 from flame.launch.preflight.estimates.measure import LearnerFacts, Machine, machine, measure
@@ -38,6 +38,7 @@ class Findings:
     at_once: how many runs to make side by side. gpus: those that they take in turn.
     faults: the issues that keep a learner from being created.
     unfair: the issues and cautions that concern the comparison, which no single run can know.
+    lacking_disk: what the runs need and what is free, if they don't fit.
     """
 
     measured: Mapping[str, LearnerFacts]
@@ -50,6 +51,7 @@ class Findings:
     gpus: Sequence[str] = ()
     faults: Sequence[ConfigError] = ()
     unfair: Sequence[str] = ()
+    lacking_disk: str = ""
 
 
 def examine(*plans: Plan, sweep: bool = False, dry: bool = False) -> Findings:
@@ -96,12 +98,23 @@ def examine(*plans: Plan, sweep: bool = False, dry: bool = False) -> Findings:
         elif first.real is None:
             room = room_for_runs([each for plan in plans for each in plan.conditions], largest)
             at_once = min(room, len(gpus) or room)
-    if not is_blocked:
+    lacking = "" if faults else lacking_disk(measured, first.runs, at_once)
+    if lacking and not is_blocked:
         found[:0] = full_disk(measured, first.runs, at_once)
     going = [each for each in alive if each.going]
     cautions = [text + _where(points, len(plans)) for text, points in points_with_caution.items()]
     return Findings(
-        measured[0][1], largest, found, going, swept, cautions, at_once, gpus, faults, unfair
+        measured[0][1],
+        largest,
+        found,
+        going,
+        swept,
+        cautions,
+        at_once,
+        gpus,
+        faults,
+        unfair,
+        lacking,
     )
 
 

@@ -17,7 +17,7 @@ from flame.config.files.sweeps import Point
 from flame.config.files.tune import parse_tune
 from flame.config.fingerprint import run_fp
 from flame.config.world import World
-from flame.errors import ComparisonWarning, ConfigError, plain_values
+from flame.errors import ComparisonWarning, ConfigError, plain_values, without_flags
 from flame.launch.preflight.checks.before_run import check_possible
 from flame.launch.results.notebook import count_runs, default_ui
 from flame.launch.reuse.deciding import UNCHANGED
@@ -39,6 +39,7 @@ from flame.user_code.code import among_seeds
 @with_gradients()
 @each_kind_once()
 @one_call()
+@without_flags()
 def experiment(
     algorithms: Sequence[Any],
     *,
@@ -144,6 +145,11 @@ class _ScriptUi(study.StudyUi):
         for batch, found in checked:
             if found.faults and batch.waiting:
                 raise found.faults[0]
+            if found.lacking_disk and batch.waiting:
+                self.noted(
+                    f"the runs may fill this disk: {found.lacking_disk}; give `runs` a folder on"
+                    " another one, or store no tensors for replays, with `flame.World(blobs=0)`"
+                )
             for text in found.unfair:
                 self.warned(text)
 

@@ -3,6 +3,7 @@
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import numpy as np
 import orjson
@@ -17,7 +18,10 @@ from flame.system.durable import replacing_durably
 from flame.tasks.task import FROZEN, Facts
 from flame.telemetry.rundir import MOVED
 from flame.tensors import bags
-from flame.vectors import from_bfloat16, norm, vector
+from flame.vectors import Vector, from_bfloat16, norm, vector
+
+if TYPE_CHECKING:
+    from flame.tasks.pytorch.frozen import FrozenWeights
 
 NAME = "model.safetensors"
 SERVER_STATE = "server.safetensors"
@@ -65,16 +69,20 @@ def read_weights(path: Path, facts: Facts) -> dict[str, Tensor]:
         ) from None
 
 
-def unloaded_weights(path: Path, facts: Facts) -> Iterator[str]:
+def unloaded_weights(path: Path, facts: Facts, frozen: "FrozenWeights | None") -> Iterator[str]:
     """Yield a warning if a file that `read_weights` has taken has other frozen weights.
 
-    They aren't compared if they take over 64 MiB.
+    frozen: has those that are too large for the facts.
     """
-    frozen = {name: each for name, each in facts.rest.items() if isinstance(each, Tensor)}
-    if not frozen:
+    small = {name: each for name, each in facts.rest.items() if isinstance(each, Tensor)}
+    if not (names := dict.fromkeys([*facts.frozen, *small])):
         return
-    saved = _read_tensors(path, {*facts.layout.names}, frozen)
-    others = [name for name in frozen if name in saved and not _is_near(saved[name], frozen[name])]
+
+    def own(name: str) -> Vector | None:
+        return _as_array(small[name]) if name in small else frozen and frozen.values(name)
+
+    saved = _read_tensors(path, {*facts.layout.names}, names)
+    others = [name for name in names if name in saved and not _is_near(saved[name], own(name))]
     if others:
         more = f" and {len(others) - 1} more" if len(others) > 1 else ""
         yield (
@@ -83,9 +91,15 @@ def unloaded_weights(path: Path, facts: Facts) -> Iterator[str]:
         )
 
 
-def _is_near(saved: Tensor, own: Tensor) -> bool:
+def _as_array(values: Tensor) -> Vector:
+    return vector(from_bfloat16(values, "float32"))
+
+
+def _is_near(saved: Tensor, own: Vector | None) -> bool:
     """A file may have the same weights in 16 bits."""
-    one, other = (vector(from_bfloat16(each, "float32")).ravel() for each in (saved, own))
+    if own is None:
+        return True
+    one, other = _as_array(saved).ravel(), own.ravel()
     return one.shape == other.shape and np.allclose(one, other, 2**-7, 1e-6, equal_nan=True)
 
 

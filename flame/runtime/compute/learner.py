@@ -67,7 +67,7 @@ from flame.runtime.compute.asking import client_losses
 from flame.runtime.compute.comparing import function_of
 from flame.runtime.compute.utility import trained_utility, utility_of
 from flame.system.heap import Trimmer
-from flame.system.tracebacks import user_line
+from flame.system.tracebacks import hint_on_devices, user_line
 from flame.tasks.accuracy import Tally
 from flame.tasks.device import choose_device
 from flame.tasks.grad_mode import with_gradients
@@ -134,7 +134,8 @@ class Learner:
         if condition.start_from is not None:
             file = Path(condition.start_from)
             facts = replace(facts, init=read_weights(file, facts), spent=spent_before(condition))
-            self.trial_warnings += unloaded_weights(file, facts)
+            frozen = getattr(self.task, "frozen", None) if facts.frozen else None
+            self.trial_warnings += unloaded_weights(file, facts, frozen)
         self.facts: Facts = replace(facts, bins=method.bins(min(facts.samples.values())))
         self._first = self._arrays(facts.init)
         self.use_work(work)
@@ -512,7 +513,7 @@ class Learner:
             what = f"{who} fails on `task: {condition.task.type}`: {type(error).__name__}: {error}"
             line = user_line(error, outside(condition))
             hint = f"fix {line}" if line else "no line of yours raised this; try another `method`"
-            raise ConfigError(what, hint) from error
+            raise ConfigError(what, hint + hint_on_devices(error)) from error
 
     # ---- the prefix cache, filled before a run
 

@@ -9,6 +9,7 @@ from collections import Counter
 from dataclasses import dataclass, replace
 
 from flame.core.compute import Evaluated, Request, Result
+from flame.core.direction import MACRO
 from flame.core.effects import Compute
 from flame.core.events import ComputeDone
 from flame.runtime.compute.comparing import PURE, first_difference, function_of
@@ -39,7 +40,7 @@ def _as_recorded(result: Result, recorded: Result) -> Result:
     if not (isinstance(result, Evaluated) and isinstance(recorded, Evaluated)):
         return result
     known = {name: value for name, value in result.metrics.items() if name in recorded.metrics}
-    if len(known) < len(result.metrics):  # up to 0.8, only the server's weights were validated
+    if result.metrics.keys() - {*known, *MACRO}:  # up to 0.8, only the server's were validated
         known |= {name: recorded.metrics[name] for name in known if name.startswith("validation_")}
     return replace(result, metrics=known)
 

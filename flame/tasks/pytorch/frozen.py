@@ -40,6 +40,12 @@ class FrozenWeights:
     def replaced(self) -> dict[str, Tensor]:
         return {name: self._get(name) for name in self._first}
 
+    def values(self, name: str) -> NDArray[np.float32] | None:
+        """Return a weight on the host; None if it is quantized."""
+        held = self._get(name)
+        is_plain = type(held) is Tensor and held.is_floating_point() and not held.is_sparse
+        return held.float().numpy(force=True) if is_plain else None
+
     def _get(self, name: str) -> Tensor:
         return self._weights[name].data if name in self._weights else self._buffers.fixed[name]
 

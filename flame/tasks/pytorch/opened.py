@@ -16,6 +16,7 @@ from flame.tasks.generators import seeded
 from flame.tasks.kernels import choose_kernels
 from flame.tasks.pytorch.data.datasets import TRAIN, VALIDATION
 from flame.tasks.pytorch.data.overlap import is_by_chance, shared_rows
+from flame.tasks.pytorch.data.tables import Conversion, conversion_for
 from flame.tasks.pytorch.descents import Descents, may_pad
 from flame.tasks.pytorch.inference.last_layer import last_layer
 from flame.tasks.pytorch.inference.summary import summary_of
@@ -38,18 +39,13 @@ class OpenModule(TorchTask):
     _passes: Passes | None = None
 
     def __init__(self, task: UserTask, setting: Setting) -> None:
-        device, seed = Device(setting.device, is_timed=False), derive(setting.seed, "init")
-        device.prepare()
-        # Lazy parameters get their values in the trial, so it is under this seed too.
-        with seeded(seed):
-            device.seed(seed)
-            self._trial = trial = Trial(task, setting, device)
-            score = trial.run()
-            self.stacks = trial.stacks()
+        score, is_converted = self._try_types(task, setting)
+        trial = self._trial
         super().__init__(trial.model, trial.data, trial.frozen(), setting.eval_batch)
         sent = {*self.facts.layout.names, *self.model.shared_buffers}
         rest = rest_of_state(self.model.module, sent)
         summary = summary_of(self.model, self.facts.layout.size, score)
+        summary += "; reads the data as float32" * is_converted
         self.facts = replace(self.facts, score=score, rest=rest, summary=summary)
         if setting.needs_last_layer:
             self._find_last_layer()
@@ -69,6 +65,30 @@ class OpenModule(TorchTask):
         self._unused: list[str] = []
         if task.own("validation") and not setting.hosted and setting.measuring != "legacy":
             self._open_validation(task)
+
+    def _try_types(self, task: UserTask, setting: Setting) -> tuple[str, bool]:
+        """Return the score's name, and whether the data become float32. Only refused ones do."""
+        try:
+            return self._try(task, setting, None), False
+        except ConfigError as refusal:
+            if (conversion := conversion_for(refusal)) is None:
+                raise
+            try:
+                return self._try(task, setting, conversion), True
+            except ConfigError as error:
+                telling = refusal if conversion_for(error) else error
+                raise telling from telling.__cause__
+
+    def _try(self, task: UserTask, setting: Setting, conversion: Conversion | None) -> str:
+        device, seed = Device(setting.device, is_timed=False), derive(setting.seed, "init")
+        device.prepare()
+        # Lazy parameters get their values in the trial, so it is under this seed too.
+        with seeded(seed):
+            device.seed(seed)
+            self._trial = Trial(task, setting, device, conversion)
+            score = self._trial.run()
+            self.stacks = self._trial.stacks()
+        return score
 
     @cached_property
     def descents(self) -> Descents | None:

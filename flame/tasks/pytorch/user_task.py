@@ -6,7 +6,7 @@ from typing import Any
 
 from flame.core.rng import derive
 from flame.errors import ConfigError
-from flame.system.tracebacks import user_line
+from flame.system.tracebacks import hint_on_devices, user_line
 from flame.tasks.pytorch.data.samples import Unreadable
 
 
@@ -51,8 +51,7 @@ class UserTask:
             line = user_line(error, [self.task])
             hint = f"see {line}" if line else remedy or "see docs/tasks.md for what it may return"
             said = f"{type(error).__name__}: {error}"
-            if "same device" in said or "two devices" in said:
-                hint += "; move a tensor of your own as in `weight.to(outputs.device)`"
+            hint += hint_on_devices(error)
             if "frozen_instance" in said:
                 said = "a task can't be changed"
                 hint += "; keep such a value with `functools.cached_property`"

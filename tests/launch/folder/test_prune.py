@@ -2,6 +2,7 @@
 
 import os
 from datetime import timedelta
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -11,8 +12,11 @@ from hypothesis import strategies as st
 
 from flame.launch.folder.listing import format_bytes
 from flame.launch.folder.prune import PruneRules, age, choose_runs
-from tests.launch.made_up import NOW, make
+from tests.launch import made_up
+from tests.launch.made_up import NOW
 from tests.refusals import assert_refused
+
+make = partial(made_up.make, is_readable=True)
 
 
 def names(paths: list[Path]) -> set[str]:

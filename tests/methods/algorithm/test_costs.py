@@ -75,6 +75,7 @@ def test_a_reply_that_is_larger_than_declared_is_refused_where_it_would_decide_t
 
 
 @pytest.mark.parametrize(("reply", "declared"), [(8, None), (100, 32)])
+@pytest.mark.warns("coded_bytes", reply=100, declared=32)
 def test_a_round_that_waits_for_all_takes_the_time_of_the_true_replies(reply, declared):
     run = flame.run(condition(Sized(reply=reply, declared=declared), 1, **LINKS))
     assert run.virtual_s == pytest.approx(0.4 * 4 + 6 * 0.01 / 4 + 0.004 * reply)

@@ -102,7 +102,7 @@ def _availability(condition: Condition) -> Iterator[Issue]:
         yield cannot(
             f"{condition.name}: `availability.time_scale` has no effect with `trace: syn_0`,"
             " since all trainers are always available",
-            "use another trace (`--avail-trace`), or `--trace-time-scale 1`",
+            "use another trace (`--avail-trace`), or a `time_scale` of 1 (`--trace-time-scale 1`)",
         )
 
 

@@ -79,17 +79,22 @@ def describe_disk(needed: tuple[float, float], runs: Path) -> str:
     return f"about {span} needed, {_in_words(_free(runs))} free"
 
 
+def lacking_disk(plans: Sequence[Measured], runs: Path, at_once: int) -> str:
+    """Return `describe_disk` if the runs don't fit, and else an empty text."""
+    needed = disk_needed(plans, at_once)
+    return describe_disk(needed, runs) if needed[0] > _free(runs) else ""
+
+
 def full_disk(plans: Sequence[Measured], runs: Path, at_once: int) -> Iterator[Issue]:
     """Find runs that can't fit. `--force` starts those that may end before the disk is full."""
-    needed = disk_needed(plans, at_once)
-    if needed[0] > _free(runs):
+    if lacking := lacking_disk(plans, runs, at_once):
         is_certain = disk_needed(plans)[0] > _free(runs) and not any(
             _may_end_sooner(resolved.condition, measured[name], plan.worlds[0])
             for plan, measured in plans
             for name, resolved in plan.baselines.items()
         )
         yield (cannot if is_certain else unwise)(
-            f"`--runs {runs}`: the runs don't fit on this disk: {describe_disk(needed, runs)}",
+            f"`--runs {runs}`: the runs don't fit on this disk: {lacking}",
             "use another disk, fewer or shorter runs, or a smaller `--blobs`, such as `--blobs 0`",
         )
 

@@ -47,7 +47,7 @@ from flame.runtime.compute.comparing import PURE, first_difference, function_of
 from flame.runtime.compute.executors import Finished, OnDemand, Ticket
 from flame.runtime.compute.learner import Learner
 from flame.runtime.sim import Simulation
-from flame.system.tracebacks import user_line
+from flame.system.tracebacks import hint_on_devices, user_line
 from flame.tasks.generators import GeneratorWatch
 from flame.tasks.surrogate import Surrogate
 from flame.tasks.views import with_rows
@@ -108,9 +108,10 @@ def _simulate(condition: Condition, learner: Learner, notes: TrialNotes) -> Aggr
     except Exception as error:  # user code may raise anything
         who = computer.running or f"{_deciding(condition)} of `method: {condition.method.type}`"
         line = user_line(error, outside(condition))
+        hint = f"fix {line}" if line else "no line of yours raised this; check what it returns"
         raise ConfigError(
             f"{who} fails on `task: {condition.task.type}`: {type(error).__name__}: {error}",
-            f"fix {line}" if line else "no line of yours raised this; check what it returns",
+            hint + hint_on_devices(error),
         ) from error
     if outcome.verdict == "CRASH":
         what, _, remedy = outcome.reason.partition("; ")

@@ -4,6 +4,7 @@ There is either one training set, which every process opens and splits, or one f
 a process opens a dataset only when it reads from it, and processes compare only the sizes.
 """
 
+import pickle
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -21,11 +22,12 @@ from flame.data.owners import doubts_about
 from flame.errors import ConfigError
 from flame.policies.partition import Column, Uniform
 from flame.system.warning import ScoreCaveat
-from flame.tasks.generators import seeded
+from flame.tasks.generators import generator_states, seeded
 from flame.tasks.pytorch.data.dealing import by_owner, by_partition, doubts_on_split, evaluated_rows
 from flame.tasks.pytorch.data.masks import masked_labels, masked_twice, unused_mask
 from flame.tasks.pytorch.data.overlap import is_by_chance, shared_rows
 from flame.tasks.pytorch.data.samples import InMemory, Samples, Source, read_across, source_of
+from flame.tasks.pytorch.data.tables import Conversion
 from flame.tasks.pytorch.model import as_pictures
 from flame.tasks.pytorch.nested import (
     block_head,
@@ -58,12 +60,19 @@ class UserData(Data):
     """inputs: picks what the module takes from a batch's columns."""
 
     def __init__(
-        self, task: UserTask, setting: Setting, inputs: Callable[[dict[str, Any]], Any]
+        self,
+        task: UserTask,
+        setting: Setting,
+        inputs: Callable[[dict[str, Any]], Any],
+        conversion: Conversion | None = None,
     ) -> None:
         """Raises ConfigError."""
         self._task, self._setting, self._inputs = task, setting, inputs
         self._common, self._of_clients = lru_cache(3)(self._open), lru_cache(OPEN)(self._open)
         self._numbers = InTurn(setting.clients, range(len(setting.clients)))
+        self._conversion, self._owner = conversion, getattr(setting.partition, "by", None)
+        self._surveyed: dict[tuple[int, int, int], str] = {}
+        self._unrepeatable: str | None = None
         self._kept: dict[int, Source] = {}
         self._room = KEPT_BYTES
         self.per_client = task.own("client_train") is not None
@@ -157,14 +166,26 @@ class UserData(Data):
             yield source.arrays
             return
         rows, step = source.distinct(SURVEYED), 1 if source.is_ragged else 8
+        # Surveys are compared with each other, since further reads would shift a user's generator.
+        states = hash(pickle.dumps(generator_states()))
         with self._task.blame(f"`{source.name}`"):
             for start in range(0, len(rows), step):
-                yield source[rows[start : start + step]][:2]
+                batch = source[rows[start : start + step]][:2]
+                read = digest(tensors(batch)) if number <= _dataset(0, TEST) else ""
+                if read and self._surveyed.setdefault((number, states, start), read) != read:
+                    self._unrepeatable = source.name
+                yield batch
 
     def notes(self) -> Iterator[str]:
         """Yield what the user should know about the data."""
         sources = [*map(self.source, self.at_hand())]
         yield from (note for each in sources for note in each.notes)
+        if self._unrepeatable:
+            yield (
+                f"`{self._unrepeatable}` gives other samples for the same seed, as a transform with"
+                " a generator of its own does, so runs may not repeat; seed that generator in"
+                " `__getitem__`, with `np.random.randint(2**31)`"
+            )
         for number in self.at_hand():
             yield from self._doubts_on_labels(number)
         rule = self._setting.partition
@@ -271,7 +292,10 @@ class UserData(Data):
         singly = (trained if split == "train" else tested or trained) == 1
         with seeded(seed), self._task.blame(f"`{name}`"):
             data = self._task.call(part, *args)
-            source = source_of(data, name, self._task.own("collate"), singly=singly)
+            source = source_of(
+                data, name, self._task.own("collate"), singly=singly, owner=self._owner
+            )
+        source = source.converted(self._conversion) if self._conversion else source
         source.is_read_singly = singly
         if part == "client_train" and self.samples:
             stated = self.samples[self._setting.clients[client]]

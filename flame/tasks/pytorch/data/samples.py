@@ -16,6 +16,12 @@ from torch.utils import data as loading
 from flame.data.delimited import some_of
 from flame.errors import ConfigError
 from flame.system.processes import start_context
+from flame.tasks.pytorch.data.tables import (
+    ColumnWithoutNumbers,
+    Conversion,
+    as_array,
+    is_data_frame,
+)
 from flame.tasks.pytorch.model import Arguments
 from flame.tasks.pytorch.nested import map_tensors, size_of, tensors, tensors_by_path
 from flame.tasks.task import Rows
@@ -93,10 +99,17 @@ class Source:
     gaps: Sequence[int] = ()
     inner_columns: dict[str, NDArray[Any]] = field(default_factory=dict)
     is_read_singly: bool = False
+    conversion: Conversion | None = None
+
+    def converted(self, conversion: Conversion) -> "Source":
+        if self.arrays is None:
+            return replace(self, conversion=conversion)
+        arrays = conversion(*self.arrays)
+        return replace(self, arrays=arrays, gaps=_gaps(arrays, self.size))
 
     def __getitem__(self, rows: Rows) -> Samples:
         if self.arrays is None:
-            x, y = _inputs_and_labels(self._collated(self.fetch(rows)))
+            x, y = self.batch_of(self.fetch(rows))
         else:
             # For a few rows `index_select` takes a third of the time of indexing.
             take = methodcaller("index_select", 0, torch.from_numpy(rows.copy()))
@@ -182,6 +195,10 @@ class Source:
             f" {' or '.join(LABELS)}: if one has the labels, rename it"
         )
 
+    def batch_of(self, samples: list[Any]) -> tuple[Any, Any]:
+        x, y = _inputs_and_labels(self._collated(samples))
+        return self.conversion(x, y) if self.conversion else (x, y)
+
     def _collated(self, samples: list[Any]) -> Any:
         if self.collate:
             return self.collate(samples)
@@ -206,8 +223,8 @@ def read_across(source_of: Callable[[int], Source], datasets: Rows, rows: Rows) 
     places = np.argsort(np.argsort(datasets, kind="stable"))
     if all(source.arrays is None for source in sources.values()):
         fetched = [sample for source, own in wanted for sample in source.fetch(own)]
-        batch = wanted[0][0]._collated([fetched[place] for place in places])
-        return Samples(*_inputs_and_labels(batch), len(rows))
+        batch = wanted[0][0].batch_of([fetched[place] for place in places])
+        return Samples(*batch, len(rows))
     parts = [source[own] for source, own in wanted]
     x, y = map_tensors(lambda *each: torch.cat(each)[places], *(part[:2] for part in parts))
     return Samples(x, y, len(rows), next((part.gap for part in parts if part.gap), None))
@@ -232,18 +249,27 @@ def _fits_numpy(values: Any) -> bool:
 
 
 def source_of(
-    data: Any, name: str, collate: Callable[[list[Any]], Any] | None, *, singly: bool = False
+    data: Any,
+    name: str,
+    collate: Callable[[list[Any]], Any] | None,
+    *,
+    singly: bool = False,
+    owner: str | None = None,
 ) -> Source:
     """Return what a task's function has returned as a source. Raises Unreadable.
 
     singly: batches have one sample, so lists of inputs and labels needn't be stacked.
+    owner: the column by which the data are partitioned.
     """
+    if collate is None and is_data_frame(data):
+        data = _parts_of_frame(data, name, owner)
     if hasattr(data, "edge_index") and not isinstance(data, loading.Dataset):  # a single graph
         data = [data]
     if isinstance(data, loading.DataLoader):
         return _of_loader(data, name, collate)
-    if isinstance(data, tuple) and len(data) == 3 and isinstance(data[2], Mapping):
-        return _with_columns(source_of(data[:2], name, collate, singly=singly), data[2])
+    ends_in_mapping = isinstance(data, tuple) and len(data) > 2 and isinstance(data[-1], Mapping)
+    if ends_in_mapping and (len(data) == 3 or owner in data[-1]):  # else it may be the labels
+        return _with_columns(source_of(data[:-1], name, collate, singly=singly), data[-1])
     if collate is None and (whole := _tensors_of(data)) is not None:
         return _of_arrays(whole, name)
     if _are_columns(data):
@@ -263,6 +289,18 @@ def source_of(
         data = data.with_format("torch")
     _check_lengths([len(data)], name)
     return Source(name, len(data), dataset=data, collate=collate)
+
+
+def _parts_of_frame(frame: Any, name: str, owner: str | None) -> tuple[Any, ...]:
+    labels = [each for each in LABELS if each in frame.columns]
+    if len(labels) != 1:
+        raise Unreadable(
+            f"returns a data frame from `{name}`, and flame can't tell which column has the labels",
+            'return inputs and labels, as in `frame.drop(columns="ill"), frame["ill"]`',
+        )
+    inputs = [each for each in frame.columns if each not in (*labels, owner)]
+    owners = {owner: frame[owner]} if name == "train" and owner in frame.columns else {}
+    return frame[inputs], frame[labels[0]], owners
 
 
 def _are_columns(data: Any) -> bool:
@@ -289,21 +327,27 @@ def _tensors_of(data: Any) -> tuple[Tensor, ...] | None:
 
 
 def _of_arrays(data: Any, name: str) -> Source:
-    def convert(values: Any) -> Any:
+    def convert(values: Any, key: Any = None) -> Any:
         if isinstance(values, Mapping):
-            return {key: convert(each) for key, each in values.items()}
+            return {key: convert(each, key) for key, each in values.items()}
         if _is_dataset(values):
             raise _unknown(name, "it has several datasets")
         if isinstance(values, Tensor):
             return values.detach().cpu()
         with warnings.catch_warnings():  # nothing writes to it, and a mapped file isn't copied
             warnings.filterwarnings("ignore", "The given NumPy array is not writable")
-            return torch.from_numpy(np.asarray(values, order="C"))
+            return torch.from_numpy(as_array(values, key))
 
     try:
         batch = [*map(convert, data)] if isinstance(data, tuple | list) else convert(data)
         x, y = _inputs_and_labels(batch)
         lengths = [*map(len, tensors((x, y)))] or [0]
+    except ColumnWithoutNumbers as error:
+        raise Unreadable(
+            f"returns {error} from `{name}`, which is no number",
+            "drop the column, fill in missing values, or encode it: inputs with"
+            " `pandas.get_dummies`, and labels as 0, 1, 2. For whole texts, define `collate`",
+        ) from None
     except (TypeError, ValueError, IndexError) as error:
         raise _unknown(name, str(error)) from None
     _check_lengths(lengths, name)

@@ -22,11 +22,13 @@ from torch import Tensor
 from torch.nn import functional
 
 from flame.tasks.pytorch.nested import Path, at_path, is_plain, tensors, widened
-from flame.tasks.scores import class_counts, class_metrics
+from flame.tasks.scores import class_counts, class_metrics, macro_metrics
 
 IGNORED = -100
 NAMES = ("logits", "out", "output", "prediction", "pred")
 """The usual names of predictions among several outputs."""
+MOST_TAGS = 256
+"""More classes for each token are the words of a language model."""
 Metrics = dict[str, float | None]
 Sums = NDArray[Any]
 
@@ -118,10 +120,11 @@ class Classes(Criterion):
         if not true.any():
             return {"accuracy": None}
         if self.dense and self.axis != 1:  # a column for each word would drown the others
-            return {"accuracy": int(right.sum()) / int(true.sum())}
+            of_tags = macro_metrics(sums) if len(true) <= MOST_TAGS else {}
+            return {"accuracy": int(right.sum()) / int(true.sum()), **of_tags}
         union = true + predicted - right
         overlap = {"mean_iou": float(np.mean(right[union > 0] / union[union > 0]))}
-        return class_metrics(sums) | (overlap if self.dense else {})
+        return class_metrics(sums) | (overlap if self.dense else {}) | macro_metrics(sums)
 
     def hits(self, logits: Tensor, y: Tensor) -> NDArray[np.bool_]:
         return np.equal(*self._predictions(logits, y))
@@ -183,13 +186,15 @@ class Binary(Criterion):
         return _over_counted((each * counts).sum(1), counts)
 
     def add(self, sums: Sums | None, logits: Tensor, y: Tensor) -> Sums:
-        counts = class_counts(*self._predictions(logits, y), 2)
+        is_multi_label = y.dim() == 2 and y.shape[1] > 1
+        counts = np.vstack([class_counts(*self._predictions(logits, y), 2), [is_multi_label] * 2])
         return counts if sums is None else sums + counts
 
     def metrics(self, sums: Sums) -> Metrics:
-        right, true, predicted = map(int, sums[:, 1])
+        right, true, predicted, is_multi_label = map(int, sums[:, 1])
         f1 = 2 * right / (true + predicted) if true + predicted else None
-        return class_metrics(sums) | {"f1": f1}
+        macro = {} if is_multi_label else macro_metrics(sums[:3])  # the counts pool all labels
+        return class_metrics(sums[:3]) | {"f1": f1} | macro
 
     def hits(self, logits: Tensor, y: Tensor) -> NDArray[np.bool_]:
         return np.equal(*self._predictions(logits, y))

@@ -10,6 +10,7 @@ from typing import Any
 
 from torch import Tensor
 
+from flame.core.direction import MACRO
 from flame.tasks.pytorch.evaluation.criteria import (
     Binary,
     Classes,
@@ -31,7 +32,7 @@ class Defaults:
     floats: the criterion for floating-point labels in the shape of the outputs.
     prediction, ignored, probabilities: as the task declares them.
     received: the outputs and labels of the running `metrics`, their predictions and criterion.
-    has_scored: `metrics` has called the default.
+    has_scored: `metrics` has called the default. macro: those of what it has received.
     """
 
     floats: Criterion = field(default_factory=Regression)
@@ -40,6 +41,7 @@ class Defaults:
     probabilities: bool = False
     received: tuple[Any, Any, Tensor, Criterion] | None = None
     has_scored: bool = False
+    macro: Metrics = field(default_factory=dict)
 
     def criterion_for(self, logits: Tensor, y: Any) -> Criterion:
         """Raises ValueError if there is none."""
@@ -53,6 +55,17 @@ class Defaults:
         if isinstance(found, Classes | Binary):
             found = replace(found, probabilities=self.probabilities)
         return replace(found, ignored=self.ignored)
+
+
+class DefaultMetrics(Metrics):
+    """Gives the macro metrics only by name, so that merging it replaces none of the user's."""
+
+    def __init__(self, logits: Tensor, criterion: Criterion, y: Tensor) -> None:
+        super().__init__(criterion.metrics(criterion.add(None, logits, y)))
+        self.macro = {name: self.pop(name) for name in MACRO if name in self}
+
+    def __missing__(self, name: str) -> float | None:
+        return self.macro[name]
 
 
 RUNNING: ContextVar[Defaults] = ContextVar("defaults")
@@ -71,8 +84,8 @@ def default_metrics(outputs: Any, y: Tensor) -> Metrics:
     defaults = RUNNING.get(Defaults())
     defaults.has_scored = True
     if defaults.received and defaults.received[0] is outputs and defaults.received[1] is y:
-        logits, criterion = defaults.received[2:]
-    else:
-        logits = predictions(outputs, defaults.prediction).detach()
-        criterion = defaults.criterion_for(logits, y)
-    return criterion.metrics(criterion.add(None, logits, y))
+        found = DefaultMetrics(*defaults.received[2:], y)
+        defaults.macro = found.macro
+        return found
+    logits = predictions(outputs, defaults.prediction).detach()
+    return DefaultMetrics(logits, defaults.criterion_for(logits, y), y)

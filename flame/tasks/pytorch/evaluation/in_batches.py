@@ -280,7 +280,8 @@ class _Own:
 
     def result(self, loss: float) -> Metrics:
         if not self._chunks:
-            return self._measure(*self._take())
+            own = self._measure(*self._take())
+            return own | self._model.defaults.macro | own  # the score stays first
         self._close_chunk()
         return {name: _mean(self._chunks, name, by[-1]) for name, by in self._weights.items()}
 
@@ -292,6 +293,7 @@ class _Own:
     def _measure(self, outputs: Any, y: Any) -> Metrics:
         model, defaults = self._model, self._model.defaults
         RUNNING.set(defaults)
+        defaults.macro = {}
         if model.criterion:
             defaults.received = outputs, y, predictions(outputs, model.prediction), model.criterion
         try:

@@ -21,6 +21,7 @@ from flame.tasks.generators import seeded
 from flame.tasks.pytorch.autocast import mark_layers
 from flame.tasks.pytorch.data.datasets import UserData
 from flame.tasks.pytorch.data.samples import Samples
+from flame.tasks.pytorch.data.tables import Conversion
 from flame.tasks.pytorch.evaluation.in_batches import evaluate
 from flame.tasks.pytorch.inference.calling import Caller
 from flame.tasks.pytorch.inference.changes import Changes, Unrestorable, Watch, listed
@@ -38,7 +39,9 @@ HALVES = {"bfloat16": torch.bfloat16, "float16": torch.float16}
 class Trial:
     """Sets up the `Model` of a task."""
 
-    def __init__(self, task: UserTask, setting: Setting, device: Device) -> None:
+    def __init__(
+        self, task: UserTask, setting: Setting, device: Device, conversion: Conversion | None = None
+    ) -> None:
         module = task.call("model")
         if not isinstance(module, nn.Module):
             raise task.wrong(
@@ -64,13 +67,14 @@ class Trial:
             mark_layers(module)
         self.model = Model(module, Device(), autocast=autocast, **own)
         self._caller = Caller(task, self.model, getattr(setting.partition, "by", None))
-        self.data = UserData(task, setting, self._caller.inputs)
+        self.data = UserData(task, setting, self._caller.inputs, conversion)
         with seeded(task.seed):
             self._rows = {
                 self.data.source(each).name: self._telling_rows(each)
                 for each in self.data.at_hand()
             }
             self._tried = {name: self._read(name, rows) for name, rows in self._rows.items()}
+        with seeded(task.seed):
             labels = [y for each in self.data.at_hand() for _, y in self.data.survey(each)]
         self._has_labels = labels[0] is not None
         self._is_forward_only = setting.is_forward_only
@@ -112,6 +116,11 @@ class Trial:
         """Yield what may make the results misleading."""
         if unused := self._caller.unused_columns:
             yield f"the model has no argument for the columns {', '.join(sorted(unused))}"
+        if hasattr(self.model.module, "training_step") and not self._task.own("loss"):
+            yield (
+                "flame calls the model's `forward`, and ignores its `training_step` and"
+                " `configure_optimizers`; define `loss` in the task, and set `method.optimizer`"
+            )
         yield from (*self._inference.warnings(), *self.changes.warnings)
 
     def stacks(self) -> bool:

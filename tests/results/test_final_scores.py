@@ -1,0 +1,53 @@
+"""`eval.final` scores the last model on all test rows."""
+
+import pytest
+
+import flame
+from tests.methods.algorithm.small import X, Y, condition
+
+
+@pytest.fixture(autouse=True)
+def in_an_empty_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
+def table_of(run):
+    return flame.open_runs(run.path).table(metrics=["score", "peak"])
+
+
+def assert_scores_its_model(run):
+    accuracy = (run.model()(X[200:]).argmax(1) == Y[200:]).double().mean().item()
+    assert table_of(run).frame["score_mean"][0] == pytest.approx(accuracy)
+
+
+@pytest.mark.parametrize("method", ["fedavg", flame.Algorithm()], ids=["built-in", "own"])
+def test_a_run_that_ends_between_evaluations_takes_no_more_time(method):
+    timing = {"stop": {"runtime_s": 3.5}, "delays": {"values": [1], "per_pass": None}}
+    plain, final = (
+        flame.run(condition(method, eval={"every": 2, "final": flag}, **timing))
+        for flag in (False, True)
+    )
+    assert_scores_its_model(final)
+    assert final.curve()["time"].to_list()[-2:] == pytest.approx([2, 3])
+    assert "eval.final" in " ".join(table_of(plain).notes)
+    assert "eval.final" not in " ".join(table_of(final).notes)
+
+
+@pytest.mark.parametrize("kind", ["sim", pytest.param("real", marks=pytest.mark.slow)])
+def test_a_peak_keeps_to_the_smaller_test_set(kind):
+    world = flame.World(kind="real", wait=False, workers=1) if kind == "real" else kind
+    plain = flame.run(condition("fedavg", eval={"rows": 7}))
+    final = flame.run(condition("fedavg", eval={"rows": 7, "final": True}), world)
+    assert_scores_its_model(final)
+    assert final.curve()["score"].equals(plain.curve()["score"])
+    assert table_of(final).frame["peak_mean"].equals(table_of(plain).frame["peak_mean"])
+
+
+def test_an_extended_run_equals_a_straight_one():
+    def curve(seconds, runs):
+        timing = {"stop": {"runtime_s": seconds}, "delays": {"values": [1], "per_pass": None}}
+        wanted = condition("fedavg", eval={"every": 2, "final": True}, **timing)
+        return flame.run(wanted, runs=runs, resume=True).curve().select("commits", "time", "loss")
+
+    curve(3.5, "extended")
+    assert curve(5.5, "extended").equals(curve(5.5, "straight"))

@@ -1,0 +1,102 @@
+"""Warnings of what flame does otherwise than a user's own loop would."""
+
+from importlib import import_module
+
+import numpy as np
+import pytest
+import torch
+from torch import nn
+
+import flame
+from flame.counting.on_cpu import StayingOnCpu
+from tests.methods.algorithm.small import Small, X, Y, condition, said
+
+
+@pytest.fixture(autouse=True)
+def in_an_empty_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
+def warnings_with(text, **settings):
+    return sum(text in each for each in said("fedavg", 1, **settings))
+
+
+class WithStep(nn.Linear):
+    def training_step(self, batch): ...
+
+
+class Lightning(Small):
+    def model(self):
+        return WithStep(8, 4)
+
+
+class LightningWithLoss(Lightning):
+    def loss(self, outputs, y):
+        return nn.functional.cross_entropy(outputs, y)
+
+
+def test_a_training_step_is_named_until_the_task_has_a_loss():
+    assert warnings_with("`training_step`", task=Lightning()) == 1
+    assert warnings_with("`training_step`", task=LightningWithLoss()) == 0
+
+
+class NoisyRows(torch.utils.data.Dataset):
+    def __init__(self, noise):
+        self.noise, self.generator = noise, np.random.default_rng(0)
+
+    def __len__(self):
+        return 200
+
+    def __getitem__(self, row):
+        own = self.generator.normal() if "own" in self.noise else 0
+        return X[row] + own + (torch.rand(8) if "global" in self.noise else 0), Y[row]
+
+
+class Noisy(Small):
+    noise: str
+
+    def train(self):
+        return NoisyRows(self.noise)
+
+
+@pytest.mark.parametrize("noise", ["own", "global", "own and global"])
+def test_only_a_generator_that_flame_does_not_seed_is_named(noise):
+    assert warnings_with("generator of its own", task=Noisy(noise=noise)) == ("own" in noise)
+
+
+@pytest.mark.parametrize("change", [0, 1])
+def test_a_large_frozen_body_is_compared_with_the_file(monkeypatch, change):
+    monkeypatch.setattr("flame.tasks.pytorch.weights.SAVED_FROZEN_BYTES", 0)
+    state = Small().model().state_dict()
+    torch.save(state | {"0.bias": state["0.bias"] + change}, "model.pth")
+    settings = {"task": Small(frozen=True), "start_from": "model.pth"}
+    assert warnings_with("frozen `0.bias`", **settings) == change
+
+
+@pytest.mark.filterwarnings("error::UserWarning")
+def test_an_idle_gpu_is_named_unless_the_cpu_was_chosen(monkeypatch):
+    monkeypatch.setattr(import_module("flame.launch.run"), "has_gpu", lambda: True)
+    flame.run(condition("fedavg", 1), flame.World(device="cpu"))
+    assert warnings_with('device="auto"') == 1
+
+
+class OnTwoDevices(flame.Algorithm):
+    def fit(self, client):
+        raise RuntimeError("Expected all tensors to be on the same device")
+
+
+def test_an_error_about_two_devices_names_the_setting():
+    assert 'device="auto"' in said(OnTwoDevices())[0]
+
+
+def test_counted_code_may_name_a_gpu():
+    with StayingOnCpu():
+        moved = [X.to("cuda:1"), X.cuda(), torch.ones(1, device=torch.device("mps"))]
+        moved += nn.Linear(1, 1).to("cuda").parameters()
+    assert all(each.is_cpu for each in moved)
+
+
+def test_a_study_that_does_not_fit_on_the_disk_is_warned_of(monkeypatch):
+    monkeypatch.setattr("flame.launch.preflight.estimates.disk._free", lambda runs: 100)
+    with pytest.warns(match=r"may fill this disk.*100 B free.*blobs=0"):
+        assert flame.experiment(["fedavg"], seeds=[1], stop={"rounds": 1})

@@ -1,0 +1,162 @@
+"""A first program on a few sites' tables, as pandas and scikit-learn give them."""
+
+import runpy
+from pathlib import Path
+
+import numpy as np
+import pandas as pd
+import polars as pl
+import pytest
+import torch
+from scipy.sparse import csr_matrix
+from sklearn import metrics
+from torch import nn
+
+import flame
+from flame.config.baselines import shipped_baselines
+from flame.core.direction import MACRO
+from flame.errors import ConfigError
+from flame.examples.recipes import sites
+from flame.runtime.compute.learner import Learner
+from flame.tasks.scores import scores
+from flame.vectors import vector
+
+DRAW = np.random.default_rng(0)
+FRAME = pd.DataFrame({"age": DRAW.integers(9, size=60), "smokes": DRAW.random(60) < 0.5})
+X, Y, SITE = FRAME.to_numpy(float), DRAW.integers(3, size=60), np.array([*"abc"] * 20)
+OWNER = {"site": SITE}
+FORMS = {
+    "float32": lambda: (X.astype("float32"), Y, OWNER),
+    "float64": lambda: (X, Y, OWNER),
+    "integers": lambda: (X.astype(int), Y, OWNER),
+    "booleans": lambda: (FRAME, pd.Series(Y), OWNER),
+    "nullable": lambda: (FRAME.convert_dtypes(), pd.Series(Y, dtype=object), OWNER),
+    "sparse": lambda: (csr_matrix(X), Y, OWNER),
+    "one frame": lambda: FRAME.assign(label=Y, site=SITE),
+    "polars": lambda: pl.DataFrame({"age": X[:, 0], "smokes": X[:, 1] > 0, "y": Y, **OWNER}),
+    "two inputs": lambda: (X[:, :1], FRAME[["smokes"]], Y, OWNER),
+    "samples": lambda: [{"x": X[at], "y": Y[at], "site": str(SITE[at])} for at in range(60)],
+}
+REFUSED = {
+    "column `zip` with the value `007`": lambda: (FRAME.assign(zip="007"), Y),
+    "column `ill` with the value `a`": lambda: (FRAME, pd.Series(SITE, name="ill")),
+    "column `bmi` with the value `<NA>`": lambda: (FRAME.assign(bmi=pd.NA), Y),
+    "column `town`": lambda: {"x": X, "town": SITE, "y": Y},
+    "which column has the labels": lambda: FRAME,
+    "shapes cannot be multiplied": lambda: (X[:, :1], Y, OWNER),
+}
+
+
+class Joining(nn.Linear):
+    def forward(self, x, more=None):
+        return super().forward(x if more is None else torch.cat([x, more], 1))
+
+
+class Patients(flame.Task):
+    form: str = "float32"
+    is_double: bool = False
+
+    def model(self):
+        return Joining(2, 3, dtype=torch.float64 if self.is_double else None)
+
+    def train(self):
+        return (FORMS | REFUSED)[self.form]()
+
+    test = train
+
+
+def evaluated(task):
+    split = {"clients": 3, "partition": {"type": "column", "by": "site"}}
+    opened = Learner(
+        flame.Condition(task=task, baseline="fedavg", stop={"rounds": 1}, **split)
+    ).task
+    return opened.evaluate(opened.facts.init), opened.facts.summary
+
+
+@pytest.mark.parametrize("form", FORMS)
+def test_each_form_of_a_table_gives_the_numbers_of_float32(form):
+    found, summary = evaluated(Patients(form=form))
+    assert found == evaluated(Patients())[0]
+    assert ("as float32" in summary) == (form != "float32")
+
+
+def test_a_model_of_float64_keeps_its_data():
+    assert "float32" not in evaluated(Patients(form="booleans", is_double=True))[1]
+
+
+@pytest.mark.parametrize("said", REFUSED)
+def test_an_error_names_what_is_wrong_with_a_table(said):
+    with pytest.raises(ConfigError, match=said):
+        evaluated(Patients(form=said))
+
+
+def test_four_clients_are_enough_for_each_baseline():
+    def goal(name, **more):
+        return flame.Condition(baseline=name, clients=4, stop={"rounds": 1}, **more).goal
+
+    for name, fields in shipped_baselines().items():
+        assert goal(name) == fields.get("goal", 4)
+    shared = {"clients_per_round": 3, "concurrency": 3}
+    assert (goal("centralized", **shared), goal("fedasync", **shared)) == (1, 3)
+    with pytest.raises(ConfigError, match="`clients_per_round`") as refusal:
+        goal("fedavg", clients_per_round=5)
+    assert "--" not in str(refusal.value)
+
+
+@pytest.mark.filterwarnings("ignore:y_pred contains classes not in y_true")
+@pytest.mark.parametrize("true", [[0, 1, 2, 3], [0, 0, 0, 2]])
+@pytest.mark.parametrize("guessed", [[0, 1, 2, 3], [0, 1], [0]])
+def test_macro_metrics_are_those_of_scikit_learn(true, guessed):
+    draw, macro = np.random.default_rng(1), {"average": "macro", "zero_division": 0}
+    y, predicted = draw.choice(true, 99), draw.choice(guessed, 99)
+    expected = [
+        metrics.f1_score(y, predicted, **macro),
+        metrics.precision_score(y, predicted, **macro),
+        metrics.balanced_accuracy_score(y, predicted),
+    ]
+    found = scores(np.zeros(99), predicted, y, 4).metrics
+    assert [found[name] for name in MACRO] == pytest.approx(expected, abs=1e-12)
+
+
+class OwnF1(Patients):
+    def metrics(self, outputs, y):
+        usual = super().metrics(outputs, y)
+        return {"balanced": usual["balanced_accuracy"], "macro_f1": 7, **usual}
+
+
+def test_a_users_metric_wins_and_can_be_made_of_the_default():
+    own, usual = evaluated(OwnF1())[0], evaluated(Patients())[0].metrics
+    assert (own.score, own.metrics["macro_f1"]) == (usual["balanced_accuracy"], 7)
+    assert own.metrics["macro_precision"] == usual["macro_precision"]
+
+
+@pytest.mark.slow
+@pytest.mark.filterwarnings("error::UserWarning")
+def test_the_recipe_gives_each_sites_score_and_the_weights_of_a_plain_loop(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("FLAME_CORES", "1")
+    results = runpy.run_path(sites.__file__, run_name="__main__")["results"]
+    assert len([*Path().glob("*.csv")]) == 4
+    assert results.client_scores().height == 3 * 4
+    assert not results.table(metrics=["held_out"]).notes
+    method = flame.FedAvg(lr=0.1, steps=3, batch_size=200)  # whole batches have no order
+    condition = flame.Condition(
+        task=sites.Hospitals(), method=method, clients=4, stop={"rounds": 5}
+    )
+    weights = torch.tensor(vector(Learner(condition).facts.init["theta"]))
+    data = [[torch.tensor(np.array(each)) for each in sites.split(site)[0]] for site in range(4)]
+
+    def trained(w, x, y):
+        def loss(at):
+            return nn.functional.cross_entropy(x.float() @ at[:60].view(2, 30).T + at[60:], y)
+
+        for _ in range(3):
+            w = w - 0.1 * torch.func.grad(loss)(w)
+        return w
+
+    for _ in range(5):
+        total = sum(len(y) * trained(weights, x, y) for x, y in data)
+        weights = total / sum(len(y) for _, y in data)
+    found = nn.utils.parameters_to_vector(flame.run(condition).model().parameters())
+    print(f"the largest gap is {(gap := (found - weights).abs().max().item()):.1e}")
+    assert gap < 1e-6

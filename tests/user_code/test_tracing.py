@@ -1,0 +1,122 @@
+"""A failed pair names the user's line, and a user's policy gets warnings."""
+
+import subprocess
+import sys
+from pathlib import Path
+
+import numpy as np
+import pytest
+from pydantic import PrivateAttr
+
+import flame as library
+from flame.config.plug_in_code import with_its_code
+from flame.launch.tracing import run_logged
+from flame.policies.commit.view import BinView
+from flame.runtime import call_log
+from parity.explainer.first_call import first_call
+from tests.user_code.conftest import SETTINGS
+from tests.waiting import COMMAND_S
+
+KEY = "madeup0123456789abcdef"
+MISTAKE = f"""import os, time
+import flame
+API_KEY = "{KEY}"
+
+class Mine(flame.FedAvg):
+    def correct_gradient(self, gradient, x, given):
+        began = time.perf_counter()
+        scale = SCALE if API_KEY == "{KEY}" and given.version else 1
+        took = time.perf_counter() - began
+        return gradient * scale
+"""
+BY_PROCESS = MISTAKE.replace("SCALE", "1 / os.getpid()")
+
+
+def traced(monkeypatch, *scales):
+    Path("mine.py").write_text(MISTAKE.replace("SCALE", 'float(os.getenv("SCALE"))'))
+    for side, scale in zip(("real", "sim"), scales, strict=True):
+        monkeypatch.setenv("SCALE", scale)
+        condition = library.Condition(method="mine:Mine", **SETTINGS)
+        with with_its_code(condition) as running:
+            run_logged(running, library.World(), Path(side).resolve())
+    return first_call(Path("real"), Path("sim"))
+
+
+def test_the_line_is_named_with_both_values_despite_a_timer_and_without_the_key(
+    project, monkeypatch
+):
+    head, line, *_ = traced(monkeypatch, "2", "1.6")
+    assert "on model version 1" in head
+    assert line.startswith("mine.py:8  `scale = ")
+    assert "2.0 in the real run and 1.6 in the simulation" in line
+    (log,) = Path("real").glob("*.jsonl")
+    assert KEY not in log.read_text()
+
+
+def test_a_log_keeps_within_its_size_and_the_report_says_that_it_is_full(project, monkeypatch):
+    monkeypatch.setattr(call_log, "MOST_BYTES", 2000)
+    assert "log is full" in traced(monkeypatch, "2", "1.6")[0]
+    (log,) = Path("real").glob("*.jsonl")
+    assert log.stat().st_size <= 2000 + len("null\n")
+
+
+@pytest.mark.slow
+@pytest.mark.real
+def test_the_command_that_ends_a_report_traces_a_module(project, flame):
+    Path("mine.py").write_text(BY_PROCESS)
+    pair = library.pair(library.Condition(method="mine:Mine", **SETTINGS), wait=False, workers=1)
+    stored = sorted(Path("runs").iterdir())
+    command = pair.explain().strip().splitlines()[-1].partition(": flame ")[2]
+    ended = flame(*command.split(), "--rung", "residence", "--rung", "clock-rate")
+    assert ended.exit_code == 1
+    assert "mine.py:8 " in ended.stdout
+    assert sorted(Path("runs").iterdir()) == stored
+
+
+@pytest.mark.slow
+@pytest.mark.real
+def test_a_script_is_traced_and_only_that_imports_the_tracer(project):
+    Path("main.py").write_text(f"""{BY_PROCESS}
+import sys
+pair = flame.pair(flame.Condition(method=Mine(), **{SETTINGS}), wait=False, workers=1)
+assert "flame.runtime.call_log" not in sys.modules
+print(pair.trace())
+""")
+    said = subprocess.check_output([sys.executable, "main.py"], text=True, timeout=COMMAND_S)
+    assert "main.py:8  `scale = 1 / os.getpid()" in said
+    assert KEY not in said
+
+
+class Drawing(library.Policy):
+    def choose(self, view, want, state):
+        return sorted(map(str, np.random.permutation([*view.free])[:want])), state
+
+    def scores(self, state): ...
+
+
+class Remembering(Drawing):
+    _calls: list = PrivateAttr(default_factory=list)
+
+    def choose(self, view, want, state):
+        self._calls.append(want)
+        return sorted(view.free)[:want], state
+
+
+@pytest.mark.filterwarnings("error::UserWarning")
+def test_a_policy_is_warned_of_a_global_generator_and_of_another_runs_state(project):
+    def run(policy):
+        library.run(library.Condition(baseline="fedavg", select=policy, **SETTINGS))
+
+    with pytest.warns(match="Drawing.*default_rng"):
+        run(Drawing())
+    run(policy := Remembering())
+    assert policy._calls
+    with pytest.warns(match=r"earlier run has left in `self\._calls`"):
+        run(policy)
+
+
+def test_a_rule_reads_the_uploads_without_a_copy_and_cannot_change_them():
+    (seen,) = BinView(0, 1, None, None, [upload := np.ones(3)]).vectors
+    assert np.shares_memory(seen, upload)
+    with pytest.raises(ValueError, match="read-only"):
+        seen *= 2
