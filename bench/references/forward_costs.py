@@ -51,7 +51,7 @@ def peak_bytes(task, baseline: str, batch_size: int = 8, **settings) -> float:
 
 def traffic() -> None:
     for baseline in ("fwdllm", "fluxtune"):
-        results = flame.open_runs(*CURVES.glob(f"*_comparison_{baseline}_n100_*"))
+        results = flame.open_runs([*CURVES.glob(f"*_comparison_{baseline}_n100_*")])
         row = results.table(target=0.8, window=2).frame.row(0, named=True)
         theirs = row["commits_to_target_mean"] * results.finals()["goal"][0] * HEAD_BYTES
         sent = row["bytes_to_target_mean"]
