@@ -1,8 +1,9 @@
 """Runs simulations on a Ray cluster of two simulated hosts, and compares their bits.
 
-    python -m bench.real.ray_cluster [run] [client] [sweep] [overhead]
+    python -m bench.real.ray_cluster [run] [study] [client] [sweep] [overhead]
 
     run       one simulation on both hosts
+    study     six runs of an experiment, side by side
     client    a sweep from outside the cluster, by `ray://`
     sweep     a run is interrupted by Ctrl-C, resumes, and moves on when its host is killed
     overhead  wall time of tasks of different length, in a pool and on Ray
@@ -17,8 +18,10 @@ import sys
 import tempfile
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack, suppress
+from datetime import datetime
 from filecmp import cmp
 from functools import partial
+from itertools import pairwise
 from pathlib import Path
 from secrets import token_hex
 from time import perf_counter, sleep
@@ -45,6 +48,7 @@ main()
 """
 """The command `ray`. Neither it nor its children look for their address by a route to 8.8.8.8."""
 START = [sys.executable, "-c", RAY, "start", "--block"]
+STAMP = "%Y%m%dT%H%M%S%f"
 LIMIT_S = 600.0
 LENGTHS_MS = (1, 10, 100, 1000)
 COHORT, REPEATS = 20, 3
@@ -193,6 +197,27 @@ def interrupt_and_kill(lab: Lab, nodes: dict[str, subprocess.Popen[bytes]]) -> N
     assert 25 <= resumed < moved
 
 
+def side_by_side(lab: Lab) -> None:
+    """Both hosts must make whole runs at once, with the bits of local ones."""
+    words = "run mine --yes --seeds 1,2,3,4,5,6 --set stop.commits=30 --runs"
+    assert lab.flame(f"{words} local --pool 0").wait(LIMIT_S) == 0
+    assert lab.flame(f"{words} study --executor ray").wait(LIMIT_S) == 0
+    local, away = (
+        sorted(map(RunDir, (lab.user / runs).glob("*_sim")), key=lambda run: run.condition.seed)
+        for runs in ("local", "study")
+    )
+    for both in zip(local, away, strict=True):
+        assert cmp(*(run.path / "model.safetensors" for run in both), shallow=False)
+    assert {run.world.executor for run in away} == {None}
+    begun = sorted((datetime.strptime(run.label[:21], STAMP), run.verdict.wall_s) for run in away)
+    overlaps = sum((b - a).total_seconds() < wall_s for (a, wall_s), (b, _) in pairwise(begun))
+    counts = {host: lab.logged(host).count(29) // 2 for host in "ab"}
+    print(
+        f"study: whole runs by host {counts}, of which {overlaps} began beside another; equal bits"
+    )
+    assert min(*counts.values(), overlaps) > 0
+
+
 class Sleeper:
     """A learner whose work takes a given time, and no CPU."""
 
@@ -246,6 +271,8 @@ def main(names: Sequence[str]) -> None:
         if "run" in names:
             lab.check("run", lab.flame("run mine --yes --executor ray --gpus 0.5 --runs run"))
             assert [len({*lab.logged(host, 1)}) for host in nodes] == [1, 1]
+        if "study" in names:
+            side_by_side(lab)
         if "client" in names:
             lab.check("client", lab.flame(f"sweep mine --executor ray://{A} --runs client"))
         if "overhead" in names:
@@ -256,4 +283,4 @@ def main(names: Sequence[str]) -> None:
 
 
 if __name__ == "__main__":
-    main(sys.argv[1:] or ["run", "client", "overhead", "sweep"])
+    main(sys.argv[1:] or ["run", "study", "client", "overhead", "sweep"])

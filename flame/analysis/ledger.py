@@ -9,9 +9,13 @@ Weights that were sent again to restarted trainers don't count. Dropped assignme
 selector's questions count as modelled. Most costs need telemetry level `full`.
 """
 
+from collections import Counter
 from functools import cached_property
+from typing import Any, NamedTuple
 
+import numpy as np
 import polars as pl
+from numpy.typing import NDArray
 
 from flame.core.time import seconds
 from flame.costs import COSTS, CumulativeCost
@@ -20,6 +24,7 @@ from flame.telemetry.rundir import RunDir
 RESEND = "resend"
 KINDS = ("dispatch", "trainer_round", "comm", "accepted", "straggler", "poll", "intrusion")
 """The records that it reads, besides `agg_round`."""
+MESSAGES = {"download": "message_bytes", "upload": "message_bytes"}
 OTHER_TRAFFIC = {"poll": "down_bytes", "straggler": "up_bytes", "agg_round": "server_bytes"}
 KINDS_SENT = {
     "full": "models down",
@@ -32,6 +37,24 @@ KINDS_SENT = {
     "agg_round": "between servers",
 }
 """The words for each kind of payload, and for the other sources of bytes."""
+
+
+COMBINING: dict[str, np.ufunc] = {"sum": np.add, "max": np.maximum}
+Numbers = NDArray[Any]
+
+
+class CountedRecords(NamedTuple):
+    """The rows of some records that count, and the cycle of each.
+
+    These are arrays, since queries of polars would take most of the time of opening a small run.
+    """
+
+    records: pl.DataFrame
+    rows: Numbers
+    cycles: Numbers
+
+    def amounts(self, field: str) -> pl.Series:
+        return self.records[field][self.rows]
 
 
 class Ledger:
@@ -53,81 +76,89 @@ class Ledger:
 
     def traffic(self, cycles: int) -> dict[str, int]:
         """Split the cost `bytes` of the first so many cycles by `KINDS_SENT`."""
-        sources = self._sources
-        messages = pl.concat(
-            sources[way].select("cycle", kind="payload", amount="message_bytes")
-            for way in ("download", "upload")
-        )
-        others = (
-            sources[source].select("cycle", kind=pl.lit(source), amount=field)
-            for source, field in OTHER_TRAFFIC.items()
-        )
-        amounts = pl.concat([messages, *others], how="vertical_relaxed")
-        counted = amounts.join(self._closes.head(cycles).select("cycle"), "cycle")
-        sums = counted.group_by("kind").agg(pl.col("amount").sum()).sort("kind")
-        return {KINDS_SENT.get(kind, kind): total for kind, total in sums.iter_rows() if total}
+        sums, closed = Counter[str](), {*self._closes["cycle"].head(cycles)}
+        for name, field in (MESSAGES | OTHER_TRAFFIC).items():
+            source = self._sources[name]
+            kinds = source.amounts("payload") if name in MESSAGES else [name] * len(source.rows)
+            for kind, amount, cycle in zip(
+                kinds, source.amounts(field), source.cycles, strict=True
+            ):
+                sums[kind] += amount if amount and cycle in closed else 0
+        return {KINDS_SENT.get(kind, kind): total for kind, total in sorted(sums.items()) if total}
 
     def _total(self, cost: CumulativeCost) -> pl.Series | None:
         """Returns None if an amount wasn't recorded."""
         if cost.needs_full and self._run.world.level != "full":
             return None
         places = [amount.split(".") for amount in cost.amounts]
-        parts = [self._sources[source].select("cycle", amount=field) for source, field in places]
-        amounts = pl.concat(parts, how="vertical_relaxed")
-        if amounts["amount"].null_count():
+        parts = [self._sources[source].amounts(field) for source, field in places]
+        if any(part.null_count() for part in parts):
             return None
-        amount = pl.col("amount")
-        in_cycles = amounts.group_by("cycle").agg(
-            amount.sum() if cost.total == "sum" else amount.max()
-        )
-        closed = self._closes.select("cycle").join(
-            in_cycles, "cycle", "left", maintain_order="left"
-        )
-        each = closed["amount"].fill_null(0).alias(cost.column)
-        return each.cum_sum() if cost.total == "sum" else each.cum_max()
+        amounts = np.concatenate([part.to_numpy() for part in parts])
+        cycles = np.concatenate([self._sources[source].cycles for source, _ in places])
+        closed, combine = self._sources["agg_round"].cycles, COMBINING[cost.total]
+        by_cycle = np.zeros(1 + max(cycles.max(initial=0), closed.max(initial=0)), amounts.dtype)
+        combine.at(by_cycle, cycles, amounts)
+        return pl.Series(cost.column, combine.accumulate(by_cycle[closed]))
 
     @cached_property
-    def _sources(self) -> dict[str, pl.DataFrame]:
-        """The records of each source, with the `cycle` in which they count."""
-        frame = self._frame
-        messages = frame("comm").filter(pl.col("payload") != RESEND)
+    def _sources(self) -> dict[str, CountedRecords]:
+        messages, work, stragglers = map(self._frame, ("comm", "trainer_round", "straggler"))
+        is_new = messages["payload"] != RESEND
+        down, up = (is_new & (messages["direction"] == way) for way in ("down", "up"))
         compute_s = pl.col("phases").str.json_path_match("$.compute").cast(pl.Float64)
-        work = frame("trainer_round").with_columns(compute_s=compute_s)
-        sent, handled = frame("dispatch", "id", "cycle"), self._handled()
+        dropped = _in_own_cycles(stragglers, stragglers["dropped"])
+        sent = self._frame("dispatch")
+        handled = self._handled(sent, dropped.amounts("id").to_numpy())
+        closes = self._closes.with_columns(pl.col("server_bytes").fill_null(0))
         return {
-            "agg_round": self._closes.with_columns(pl.col("server_bytes").fill_null(0)),
-            "dispatch": frame("dispatch"),
-            "download": _in_cycles(messages.filter(direction="down"), sent),
-            "poll": frame("poll"),
-            "straggler": frame("straggler").filter("dropped"),
-            "trainer_round": _in_cycles(work, handled),
-            "upload": _in_cycles(messages.filter(direction="up"), handled),
+            "agg_round": _in_own_cycles(closes),
+            "dispatch": _in_own_cycles(sent),
+            "download": _in_cycles(messages, _ids_and_cycles(sent), down),
+            "poll": _in_own_cycles(self._frame("poll")),
+            "straggler": dropped,
+            "trainer_round": _in_cycles(work.with_columns(compute_s=compute_s), handled),
+            "upload": _in_cycles(messages, handled, up),
         }
 
-    def _handled(self) -> pl.DataFrame:
-        """Return `id` and `cycle` of the assignments that ended without being dropped."""
-        released = self._frame("accepted", "id", "cycle")
-        dropped = self._frame("straggler").filter("dropped").select("id")
-        others = self._frame("dispatch").join(
-            pl.concat([released.select("id"), dropped]), "id", "anti", maintain_order="left"
-        )
-        return pl.concat([released, self._given_up(others)], how="vertical_relaxed")
+    def _handled(self, sent: pl.DataFrame, dropped: Numbers) -> Numbers:
+        """Return id and cycle (n, 2) of the assignments that ended without being dropped."""
+        released = _ids_and_cycles(self._frame("accepted"))
+        has_ended = np.isin(sent["id"].to_numpy(), np.concatenate([released[:, 0], dropped]))
+        return np.concatenate([released, self._given_up(sent[np.flatnonzero(~has_ended)])])
 
-    def _given_up(self, assignments: pl.DataFrame) -> pl.DataFrame:
+    def _given_up(self, assignments: pl.DataFrame) -> Numbers:
         """The update of a trainer that has left is never released, so it counts when it was due."""
         leaves = self._run.condition.population.leaves
         voided = {number for ids in self._frame("intrusion")["voided"] for number in ids}
         stamps, cycles = self._closes["stamp_ns"], self._closes["cycle"]
         rows = []
-        for number, trainer, due in assignments.select("id", "trainer", "due_ns").iter_rows():
+        for number, trainer, due in assignments["id", "trainer", "due_ns"].iter_rows():
             if trainer in leaves or number in voided:
                 given_up = max(due, seconds(leaves.get(trainer, 0.0)))
                 later = cycles.filter(stamps > given_up)
                 rows += [(number, later[0])] if later.len() else []
-        return pl.DataFrame(rows, {"id": pl.Int64, "cycle": pl.Int64}, orient="row")
+        return np.array(rows, np.int64).reshape(-1, 2)
 
 
-def _in_cycles(records: pl.DataFrame, cycles: pl.DataFrame) -> pl.DataFrame:
-    """Keep one record of each assignment, since a restarted trainer may have repeated it."""
-    once = records.unique("id", keep="first", maintain_order=True).drop("cycle", strict=False)
-    return once.join(cycles, "id", maintain_order="left")
+def _ids_and_cycles(records: pl.DataFrame) -> Numbers:
+    return np.column_stack([records["id"].to_numpy(), records["cycle"].to_numpy()])
+
+
+def _rows_of(records: pl.DataFrame, wanted: pl.Series | None) -> Numbers:
+    return np.arange(records.height) if wanted is None else np.flatnonzero(wanted.to_numpy())
+
+
+def _in_own_cycles(records: pl.DataFrame, wanted: pl.Series | None = None) -> CountedRecords:
+    rows = _rows_of(records, wanted)
+    return CountedRecords(records, rows, records["cycle"].to_numpy()[rows])
+
+
+def _in_cycles(
+    records: pl.DataFrame, assignments: Numbers, wanted: pl.Series | None = None
+) -> CountedRecords:
+    """Count one record of each assignment, since a restarted trainer may have repeated it."""
+    rows = _rows_of(records, wanted)
+    recorded, first = np.unique(records["id"].to_numpy()[rows], return_index=True)
+    ids, cycles = assignments[np.isin(assignments[:, 0], recorded)].T
+    return CountedRecords(records, rows[first[np.searchsorted(recorded, ids)]], cycles)

@@ -310,6 +310,7 @@ class Condition(AcceptsOldSettings):
     changes: policies that change during the run.
     kernels: faster products with frozen weights on the CPU, where a trial finds them right and
         faster. `float32` changes the last digits, `int16` the fourth, and `bfloat16` the third.
+        `fused` computes small convolutions with their pooling instead, and changes the last digits.
     local_step: all methods train a torch module with the `same` step. `by_hook` repeats earlier
         releases, whose runs have `legacy`: a subclass's hooks trained in float32, and with any
         correction of the gradient, unused parameters decayed.
@@ -436,7 +437,7 @@ class Condition(AcceptsOldSettings):
     stop: StopRules
     changes: DpSafe[tuple[Change, ...]] = ()
     threads: DpSafe[Annotated[int, Field(ge=1, le=1024)]] = 1
-    kernels: DpSafe[Literal["plain", "float32", "bfloat16", "int16"]] = "plain"
+    kernels: DpSafe[Literal["plain", "float32", "bfloat16", "int16", "fused"]] = "plain"
     buffers: DpSafe[Literal["by_method", "mean", "legacy"]] = "by_method"
     local_step: DpSafe[Literal["same", "by_hook", "legacy"]] = "same"
     merging: DpSafe[Literal["checked", "unchecked", "legacy"]] = "checked"

@@ -20,14 +20,14 @@ _LEFT: dict[int, set[tuple[str, str]]] = {}
 """The attributes that the last run has changed in a policy, with their digests, by its id."""
 
 
-def _own_policies(condition: Condition) -> list[Any]:
+def own_policies(condition: Condition) -> list[Any]:
     others = condition.task, condition.method, condition.partition
     return [each for each in outside(condition) if not any(each is other for other in others)]
 
 
 def draw_guard(condition: Condition, warn: Callable[[str], None]) -> Iterator[None]:
     """Advance this before and after each step of the server. It ends when it has seen enough."""
-    names = " or ".join(f"`{policy.type}`" for policy in _own_policies(condition))
+    names = " or ".join(f"`{policy.type}`" for policy in own_policies(condition))
     for _ in range(WATCHED_STEPS if names else 0):
         watch = GeneratorWatch()
         yield
@@ -43,7 +43,7 @@ def draw_guard(condition: Condition, warn: Callable[[str], None]) -> Iterator[No
 @contextmanager
 def state_guard(condition: Condition, warn: Callable[[str], None]) -> Iterator[None]:
     """Warn of what an earlier run has left in the policies, and note what the run inside leaves."""
-    before = [(policy, {*_digests(policy)}) for policy in _own_policies(condition)]
+    before = [(policy, {*_digests(policy)}) for policy in own_policies(condition)]
     for policy, digests in before:
         for name, _ in sorted(digests & _LEFT.get(id(policy), set())):
             warn(

@@ -174,7 +174,15 @@ class Client:
         """The method's `optimizer`, new in each assignment, with the `lr` of this round."""
         self._has_optimizer = True
         chosen, tensors = self._method.optimizer, self._task.parameters.tensors
-        return create_optimizer(chosen.type, chosen.options, self._method.lr, tensors, {})
+        optimizer = create_optimizer(chosen.type, chosen.options, self._method.lr, tensors, {})
+        optimizer.state.update(self._bare.state if self._bare else {})  # `step` may have begun
+        return optimizer
+
+    @cached_property
+    def _bare(self) -> BareSgd | None:
+        chosen, tensors = self._method.optimizer, self._task.parameters.tensors
+        suits = BareSgd.suits(chosen.type, chosen.options, tensors)
+        return BareSgd(tensors, self._method.lr, **chosen.options) if suits else None
 
     def step(self, loss: Tensor) -> None:
         """Take a step of `optimizer` down a loss, with `max_grad_norm`, and log the loss."""
@@ -189,10 +197,9 @@ class Client:
         self._note_loss(_mean_of(loss), is_step=True)
 
     def _optimizer_of_step(self) -> torch.optim.Optimizer | BareSgd:
-        is_plain = self._method.optimizer.is_plain and "optimizer" not in vars(self)
-        if is_plain and self.device.type == "cpu":
+        if "optimizer" not in vars(self) and self._bare:
             self._has_optimizer = True
-            return BareSgd(self._task.parameters.tensors, self._method.lr)
+            return self._bare
         return self.optimizer
 
     def log(self, **numbers: Tensor | float) -> None:

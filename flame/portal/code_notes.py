@@ -1,16 +1,17 @@
 """The portal's notes on runs that were made with other code than today's.
 
-A portal stays open while its user edits flame, so today's code is read from the disk each time.
+A portal stays open while its user edits flame, so today's code is read again after each edit.
 """
 
 from collections import defaultdict
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
+from functools import lru_cache
 from pathlib import Path
 
 from flame.errors import TelemetryError
-from flame.system.source import read_source
+from flame.system.source import change_times, read_source
 from flame.telemetry.flame_code import code_of_source
 from flame.telemetry.rundir import RunDir
 from flame.telemetry.shown import Shown, edits_of_user, notes_on_code
@@ -21,6 +22,7 @@ class CodeNotes:
 
     def __init__(self) -> None:
         self._finished: dict[Path, tuple[RunDir, Shown]] = {}
+        self._code_at = lru_cache(1)(lambda times: code_of_source(read_source()))
 
     def of_run(self, path: Path) -> list[str]:
         """Return the notes for the page of one run."""
@@ -37,7 +39,7 @@ class CodeNotes:
                     run_sets[name] = run_set = run.name.run_set if run.name else ""
                     shown = replace(shown, edited=edits_of_user(run))
                     newest[run_set][run.run_fp, run.world.kind] = shown
-        today = code_of_source(read_source())
+        today = self._code_at(change_times())
         notes = {key: [*notes_on_code([*some.values()], today)] for key, some in newest.items()}
         return {name: notes[run_set] for name, run_set in run_sets.items()}
 

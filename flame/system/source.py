@@ -35,12 +35,16 @@ def later_sources() -> list[Mapping[str, bytes]]:
 
     An edit doesn't reach a module that is loaded, but many are loaded only when a run needs them.
     """
-    _note_state(tuple(map(_change_time, running_source())))
+    _note_state(change_times())
     return [*_LATER]
 
 
+def change_times() -> tuple[int | None, ...]:
+    return tuple(map(_change_time, running_source()))
+
+
 @lru_cache(1)
-def _note_state(change_times: tuple[int | None, ...]) -> None:
+def _note_state(times: tuple[int | None, ...]) -> None:
     """Reading all files takes as long as a small run, so it is done only if one was written."""
     if (source := read_source()) not in (running_source(), *_LATER):
         _LATER.append(source)

@@ -12,6 +12,7 @@ and kept packed (`flame.telemetry.shelf`). So only the requested kinds and colum
 """
 
 from collections.abc import Iterable, Iterator
+from functools import cache
 from pathlib import Path
 
 import orjson
@@ -74,9 +75,9 @@ class Telemetry:
         """
         if self._compacted:
             file = self.path / COMPACTED / f"{kind}.parquet"
-            if file.is_file() and file.stat().st_size > SMALL_BYTES:
-                return _read_parquet(file, kind, names)
             if kind not in self._shelves:
+                if file.is_file() and file.stat().st_size > SMALL_BYTES:
+                    return _read_parquet(file, kind, names)
                 shelf = Shelf(schema(kind))
                 shelf.put(_read_parquet(file, kind, ()))
                 self._shelves[kind] = shelf
@@ -161,11 +162,29 @@ def _is_compacted(path: Path, files: list[Path]) -> bool:
         raise TelemetryError(f"`{file}` was changed; use a good copy of the run") from None
 
 
+@cache
+def _without_records(kind: str) -> pl.DataFrame:
+    return pl.DataFrame(schema=schema(kind))
+
+
+def _completed(kind: str, stored: pl.DataFrame) -> pl.DataFrame:
+    """Most older runs only lack some columns, which needs no query."""
+    wanted, types = schema(kind), stored.schema
+    if not types.items() <= wanted.items():
+        return complete(kind, stored.lazy()).collect()
+    nulls = [None] * stored.height
+    lacking = [pl.Series(name, nulls, dtype) for name, dtype in wanted.items() if name not in types]
+    return stored.hstack(lacking)[[*wanted]]
+
+
 def _read_parquet(file: Path, kind: str, names: tuple[str, ...]) -> pl.DataFrame:
     wanted = [*(names or schema(kind))]
     if not file.is_file():
-        return pl.DataFrame(schema=schema(kind)).select(wanted)
+        return _without_records(kind)[wanted]
     try:
+        if not names:
+            stored = pl.read_parquet(file, glob=False)
+            return stored if stored.schema == schema(kind) else _completed(kind, stored)
         return complete(kind, pl.scan_parquet(file, glob=False)).select(wanted).collect()
     except (pl.exceptions.ComputeError, pl.exceptions.InvalidOperationError, OSError):
         raise TelemetryError(f"`{file}` is corrupt; use a good copy of the run") from None

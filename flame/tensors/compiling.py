@@ -20,10 +20,12 @@ FLAGS = ("-std=c99", "-O3", "-march=native", "-shared", "-fPIC")
 COMPILE_S = 60.0
 
 
-def compiled_library(source: Path, signatures: Mapping[str, Sequence[Any]]) -> ctypes.CDLL | None:
+def compiled_library(
+    source: Path, signatures: Mapping[str, Sequence[Any]], flags: Sequence[str] = ()
+) -> ctypes.CDLL | None:
     """Return the library of a C file; None if it can't be compiled."""
     try:
-        compiled = _load(source)
+        compiled = _load(source, flags)
         for name, (result, *arguments) in signatures.items():
             function = getattr(compiled, name)
             function.restype, function.argtypes = result, arguments
@@ -33,8 +35,8 @@ def compiled_library(source: Path, signatures: Mapping[str, Sequence[Any]]) -> c
     return compiled
 
 
-def _load(source: Path) -> ctypes.CDLL:
-    command = [*shlex.split(os.environ.get("CC") or "cc"), *FLAGS]
+def _load(source: Path, flags: Sequence[str]) -> ctypes.CDLL:
+    command = [*shlex.split(os.environ.get("CC") or "cc"), *FLAGS, *flags]
     check_compiler(command[0])
     recipe = repr((command, native_target(), source.read_bytes()))
     name = f"{source.stem}-{blake2b(recipe.encode(), digest_size=8).hexdigest()}.so"

@@ -12,7 +12,7 @@ import os
 import pickle
 import sys
 from argparse import ArgumentParser, Namespace
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from contextvars import ContextVar
 from dataclasses import dataclass, field
@@ -314,6 +314,11 @@ def _as_before_runs(module: ModuleType, now: Texts) -> Texts:
     filled = _FILLED.get(module, {}).items()
     counted = now | {name: before for name, (before, after) in filled if now.get(name) == after}
     return {name: text for name, text in counted.items() if text is not None}
+
+
+def changed_by_runs(modules: Collection[str]) -> bool:
+    """Whether a run or a trial in this process has changed a value of these modules."""
+    return any(changed for module, changed in _FILLED.items() if module.__name__ in modules)
 
 
 def _note_filled(modules: Modules, texts: Mapping[str, Texts]) -> None:

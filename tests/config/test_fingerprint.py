@@ -217,7 +217,7 @@ OTHERS: dict[str, list[Any]] = {
         {"cycles": 5, "stall": {"on": "loss"}},
     ],
     "threads": [2, 4],
-    "kernels": ["float32", "bfloat16", "int16"],
+    "kernels": ["float32", "bfloat16", "int16", "fused"],
     "refill": ["at_arrival"],
     "over_select": [1.3],
     "deadline_s": [5],

@@ -16,6 +16,7 @@ from typing import Any
 
 import pytest
 
+from flame import experiment
 from flame.config.condition import Condition
 from flame.config.world import World
 from flame.core.compute import Combine, Evaluate, Request, Result, Work
@@ -357,3 +358,15 @@ def test_a_script_reaches_the_cluster_or_its_lost_value_is_named(ray, kernel, mo
     assert digests(run(of, World(executor="ray"))) == digests(here)
     main.parses.MASK[0] = 0
     assert "`parses.MASK` can't be given" in run(of, World(executor="ray")).reason
+
+
+def test_an_experiments_new_runs_go_away_whole_and_a_shorter_one_is_extended(ray, tmp_path):
+    def runs(folder, seeds, rounds, **world):
+        settings = {"stop": {"rounds": rounds}, "runs": tmp_path / folder, "world": World(**world)}
+        return experiment(["fedavg"], seeds=seeds, clients=2, **settings).paths
+
+    runs("away", [1], 1)
+    away = runs("away", [1, 2, 3], 2, executor="ray")
+    assert [RunDir(path).world.executor for path in away] == ["ray", None, None]
+    assert RunDir(away[0]).parent is not None
+    assert [*map(model_of, away)] == [*map(model_of, runs("here", [1, 2, 3], 2, pool=0))]

@@ -20,9 +20,11 @@ def assert_scores_its_model(run):
     assert table_of(run).frame["score_mean"][0] == pytest.approx(accuracy)
 
 
-@pytest.mark.parametrize("method", ["fedavg", flame.Algorithm()], ids=["built-in", "own"])
+@pytest.mark.parametrize(
+    "method", [flame.FedAvg(steps=1), flame.Algorithm(steps=1)], ids=["built-in", "own"]
+)
 def test_a_run_that_ends_between_evaluations_takes_no_more_time(method):
-    timing = {"stop": {"runtime_s": 3.5}, "delays": {"values": [1], "per_pass": None}}
+    timing = {"stop": {"runtime_s": 3.5}, "delays": {"values": [1]}}
     plain, final = (
         flame.run(condition(method, eval={"every": 2, "final": flag}, **timing))
         for flag in (False, True)
@@ -45,9 +47,9 @@ def test_a_peak_keeps_to_the_smaller_test_set(kind):
 
 def test_an_extended_run_equals_a_straight_one():
     def curve(seconds, runs):
-        timing = {"stop": {"runtime_s": seconds}, "delays": {"values": [1], "per_pass": None}}
-        wanted = condition("fedavg", eval={"every": 2, "final": True}, **timing)
+        timing = {"stop": {"runtime_s": seconds}, "delays": {"values": [1]}}
+        wanted = condition(flame.FedAvg(steps=1), eval={"every": 2, "final": True}, **timing)
         return flame.run(wanted, runs=runs, resume=True).curve().select("commits", "time", "loss")
 
-    curve(3.5, "extended")
+    assert curve(3.5, "extended")["commits"][-1] == 3
     assert curve(5.5, "extended").equals(curve(5.5, "straight"))

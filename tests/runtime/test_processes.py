@@ -26,7 +26,7 @@ from flame.launch.preflight.estimates.measure import LearnerFacts, Machine
 from flame.launch.preflight.plan import Plan
 from flame.launch.sweeping.arms import RunBatch
 from flame.launch.sweeping.places import Processes
-from flame.launch.sweeping.study import carry_out
+from flame.launch.sweeping.study import _elsewhere
 from flame.runtime.compute import pool, pool_process, sizing
 from flame.runtime.compute.executors import attempt
 from flame.runtime.compute.learner import Learner
@@ -173,7 +173,7 @@ def test_runs_whose_pool_cannot_fork_go_side_by_side(tmp_path):
 
 def side_by_side(plan):
     runs, screen = RunBatch.of(plan), RunsScreen(MakingFlags(), Console())
-    [*carry_out(runs, Processes(2, screen.relay()), screen)]
+    [*_elsewhere(runs, runs.waiting, Processes(2, screen.relay()), screen)]
     return [screen._outcome(arm, runs) for arm in runs.arms if arm.end]
 
 

@@ -21,7 +21,7 @@ from flame.telemetry.rundir import RunDir
 from flame.telemetry.user_values import other_values, uncompared_values
 from flame.user_code.modules import read_modules
 from flame.user_code.values import ValuesWarning, values_now, with_values
-from tests.user_code.conftest import files_with, forget_modules, model_of
+from tests.user_code.conftest import SETTINGS, files_with, forget_modules, model_of
 
 OPTIONS = """
 import argparse, dataclasses, logging, os, pathlib
@@ -329,6 +329,7 @@ def test_the_cores_change_no_result(options, monkeypatch, name, value):
     setattr(options, name, value)
     alone = study([1, 2], runs="alone")
     monkeypatch.setattr(findings, "room_for_runs", lambda *_: 2)
+    monkeypatch.setattr(findings, "is_sooner_here", lambda *_: False)
     together = study([1, 2])
     assert [*map(model_of, together)] == [*map(model_of, alone)]
     assert model_of(alone[0]) != model_of(untouched)
@@ -350,3 +351,25 @@ def test_a_pool_that_lacks_a_value_is_not_used(options):
     pooled = library.run(condition, library.World(pool=1), ui=ui)
     assert "stays in one process: `options.ORDER` can't" in " ".join(notes)
     assert model_of(pooled.path) == model_of(library.run(condition).path)
+
+
+COUNTING = """import flame
+CALLS = []
+
+class Counting(flame.FedAvg):
+    def work(self, task, given):
+        if given.version == 4 and self.lr == 0.2:
+            CALLS.append(1)
+        return flame.FedAvg.work(self, task, given)
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("lr", "pools"), [(0.1, [0, 0]), (0.2, [0, "auto"])])
+def test_a_short_study_stays_here_until_a_run_has_changed_a_global(project, monkeypatch, lr, pools):
+    monkeypatch.setattr(findings, "room_for_runs", lambda *_: 2)
+    monkeypatch.setattr(findings, "is_sooner_here", lambda *_: True)
+    Path("counting.py").write_text(COUNTING)
+    method = {"method": {"type": "counting:Counting", "lr": lr}}
+    results = library.experiment([method], seeds=[1, 2], **SETTINGS)
+    assert [RunDir(path).world.pool for path in results.paths] == pools

@@ -18,7 +18,8 @@ ALGORITHMS = [
     {"baseline": "fedavgm", "server_opt": {"beta": SERVER_MOMENTUM["fedavgm"], "lr": 1.0}},
 ]
 
-if __name__ == "__main__":
+
+def main(kernels: str) -> None:
     optimizer = {"type": WORK.optimizer, **WORK.options}
     results = flame.experiment(
         ALGORITHMS,
@@ -27,6 +28,11 @@ if __name__ == "__main__":
         method={"lr": WORK.lr, "optimizer": optimizer, "steps": WORK.steps, "batch_size": 64},
         **dict.fromkeys(("trainers", "goal", "concurrency"), WORK.clients),
         stop={"rounds": WORK.rounds},
+        kernels=kernels,
     )
     for row in results.table(metrics=["loss"]).frame.select("baseline", "loss_mean").iter_rows():
         print(*row)
+
+
+if __name__ == "__main__":
+    main("plain")

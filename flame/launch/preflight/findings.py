@@ -11,7 +11,7 @@ from flame.launch.folder.clean import Trace, clean, traces
 from flame.launch.preflight.checks.absences import long_waits
 from flame.launch.preflight.checks.fairness import unequal_updates, unequal_work
 from flame.launch.preflight.estimates.disk import full_disk, lacking_disk
-from flame.launch.preflight.estimates.duration import runs_at_once
+from flame.launch.preflight.estimates.duration import is_sooner_here, runs_at_once
 from flame.launch.preflight.estimates.holding import bytes_held, room_for_runs
 from flame.launch.preflight.estimates.measure import LearnerFacts, Machine, machine, measure
 from flame.launch.preflight.gate import issues, unshared_settings
@@ -39,6 +39,7 @@ class Findings:
     faults: the issues that keep a learner from being created.
     unfair: the issues and cautions that concern the comparison, which no single run can know.
     lacking_disk: what the runs need and what is free, if they don't fit.
+    is_short: other processes wouldn't pay for their start.
     """
 
     measured: Mapping[str, LearnerFacts]
@@ -52,6 +53,7 @@ class Findings:
     faults: Sequence[ConfigError] = ()
     unfair: Sequence[str] = ()
     lacking_disk: str = ""
+    is_short: bool = False
 
 
 def examine(*plans: Plan, sweep: bool = False, dry: bool = False) -> Findings:
@@ -89,7 +91,7 @@ def examine(*plans: Plan, sweep: bool = False, dry: bool = False) -> Findings:
     ]
     found.sort(key=lambda issue: not issue.blocking)
 
-    at_once, gpus = 1, []
+    at_once, gpus, is_short = 1, [], False
     is_blocked = any(each.blocking for each in found)
     if not faults:  # Python goes on despite the other issues
         gpus = gpu_lanes(first.worlds[-1], known.values())
@@ -98,6 +100,9 @@ def examine(*plans: Plan, sweep: bool = False, dry: bool = False) -> Findings:
         elif first.real is None:
             room = room_for_runs([each for plan in plans for each in plan.conditions], largest)
             at_once = min(room, len(gpus) or room)
+            is_short = (
+                at_once > 1 and not (gpus or is_blocked) and is_sooner_here(measured, at_once)
+            )
     lacking = "" if faults else lacking_disk(measured, first.runs, at_once)
     if lacking and not is_blocked:
         found[:0] = full_disk(measured, first.runs, at_once)
@@ -115,6 +120,7 @@ def examine(*plans: Plan, sweep: bool = False, dry: bool = False) -> Findings:
         faults,
         unfair,
         lacking,
+        is_short,
     )
 
 

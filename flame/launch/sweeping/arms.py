@@ -23,6 +23,7 @@ from flame.launch.reuse.stored import StoredRuns
 from flame.launch.sweeping.crew import KILLED, End, Job
 from flame.telemetry.rundir import CUT_SHORT, GOOD, RunDir
 
+IN_ONE_PROCESS = {"executor": None, "gpus": 0.0, "pool": 0}
 NO_ROOM = strerror(ENOSPC), strerror(EDQUOT)
 
 
@@ -153,11 +154,12 @@ class RunBatch:
         asked = self.world = self.asked
         is_on_ray = re.fullmatch(RAY, asked.executor or "") is not None
         is_grid = not any(arm.is_reported for arm in self.arms)
-        self.cluster = asked.executor if is_on_ray and is_grid else None
-        """Where Ray makes whole runs. Otherwise it computes the clients of one."""
+        self.cluster = asked.executor if is_on_ray else None
+        self.is_only_on_cluster = is_on_ray and is_grid
+        """Otherwise a run may also stay here, and Ray computes its clients."""
         has_own_pool = "pool" in asked.model_fields_set and asked.pool != "auto"
-        if self.is_sweep or self.cluster:
-            self.world = asked.model_copy(update={"executor": None, "gpus": 0.0, "pool": 0})
+        if self.is_sweep or self.is_only_on_cluster:
+            self.world = asked.model_copy(update=IN_ONE_PROCESS)
         elif has_own_pool or asked.kind == "real" or asked.executor not in (None, "stacked"):
             self.jobs = 1
 
@@ -203,7 +205,7 @@ class RunBatch:
             self.rerun_outdated,
             any_run_set=not arm.is_reported,
             is_trial=bool(arm.tunes),
-            may_extend=self.cluster is None,
+            may_extend=not self.is_only_on_cluster,
         )
         return self._requests.setdefault(id(arm), request)
 

@@ -176,6 +176,10 @@ class _Warnings(Ui):
     def warned(self, text: str, category: type[Warning]) -> None:
         self.warnings.append((text, category))
 
+    def noted(self, text: str) -> None:
+        if text.startswith(("warning: ", "moved ")):  # runs on Ray send them this way
+            self.warned(text.removeprefix("warning: "), TaskWarning)
+
 
 def _relay_warnings(send: Callable[[Report], None]) -> Ui:
     """Let a run warn as it would in the user's program, but through that, which repeats nothing."""

@@ -21,12 +21,14 @@ from flame.analysis.choosing import choose
 from flame.config.files.sweeps import Point
 from flame.config.files.tune import Search, overwritten_differences
 from flame.config.world import World
+from flame.errors import ConfigError
 from flame.launch.folder.asking import LOOK_S
+from flame.launch.policy_guards import own_policies
 from flame.launch.preflight.estimates.holding import memory_of_run
 from flame.launch.preflight.findings import Findings, examine
 from flame.launch.preflight.preparing import sharing_trials
 from flame.launch.reuse.deciding import decide, with_uncompared
-from flame.launch.sweeping.arms import Arm, RunBatch, trial_arms
+from flame.launch.sweeping.arms import IN_ONE_PROCESS, Arm, RunBatch, trial_arms
 from flame.launch.sweeping.crew import Crew, End, Job, Place, describe_failure
 from flame.launch.sweeping.places import MakeUi, Processes, ValuesRefused
 from flame.launch.sweeping.relay import Relay
@@ -37,6 +39,7 @@ from flame.system.one_call import one_call
 from flame.telemetry.shown import Shown, notes_on_code
 from flame.telemetry.sweep_mark import mark
 from flame.telemetry.winners import Winner, Winners
+from flame.user_code.values import changed_by_runs
 
 Checked = Sequence[tuple[RunBatch, Findings]]
 
@@ -97,9 +100,7 @@ def finish(batches: Sequence[RunBatch], ui: StudyUi) -> bool:
                 if arm.done is not None:
                     batch.request_for(arm).show_instead_of_others(arm.done.path)
         for batch, found in checked:
-            if (place := _place(batch, found, ui)) is not None:
-                shared.close()  # each process opens the task itself
-            with closing(carry_out(batch, place, ui)) as ended:
+            with closing(carry_out(batch, found, ui, shared.close)) as ended:
                 if not ui.follow(batch, ended):
                     return False
     return True
@@ -113,6 +114,9 @@ def _look_up(batch: RunBatch, ui: StudyUi) -> None:
         if decision.run and not decision.kept:
             reason = with_uncompared(decision.reason, decision.uncompared)
             said[ui.noted if decision.is_unexpected else ui.informed, reason] += 1
+        elif batch.is_only_on_cluster and not decision.kept:
+            shorter = replace(batch.request_for(arm), may_extend=True).shorter_runs()
+            said.update((ui.noted, "begins again, as Ray extends no grid") for _ in shorter[:1])
         said.update((ui.noted, text) for text in (*decision.doubts, *decision.remarks))
     for note in notes_on_code([Shown.of(arm.done) for arm in batch.arms if arm.done]):
         ui.noted(note)
@@ -157,40 +161,75 @@ def tune(
     return chosen
 
 
-def _place(batch: RunBatch, found: Findings, ui: StudyUi) -> Place | None:
-    """Return where the missing runs are made; None for this process."""
-    waiting, asked = batch.waiting, batch.asked
-    if batch.cluster is not None:
-        from flame.launch.sweeping.on_ray import Cluster
-        from flame.runtime.compute.cluster import check_device
+def carry_out(
+    batch: RunBatch, found: Findings, ui: StudyUi, close_task: Callable[[], None]
+) -> Generator[Arm, None, None]:
+    """Make the missing runs, and yield each arm when its run has ended.
 
-        for device in {device_for(arm.condition, asked.device) for arm in waiting}:
-            check_device(batch.cluster, device, asked.gpus)
-        return Cluster(batch.cluster, memory_of_run(found.machine), batch.jobs, asked.gpus)
-    at_once = min(batch.jobs or found.at_once, len(waiting))
-    if at_once < 2 and not batch.is_sweep:
-        return None
-    return Processes(at_once, ui.relay(), found.gpus, len(waiting))
-
-
-def carry_out(batch: RunBatch, place: Place | None, ui: StudyUi) -> Generator[Arm, None, None]:
-    """Make the missing runs, and yield each arm when its run has ended."""
+    close_task: frees what the pre-flight has opened, since other processes open it themselves.
+    """
     for run_set in {arm.tunes for arm in batch.arms if arm.tunes}:
         Winners.announce(batch.runs, run_set)
-    waiting = batch.waiting
-    ended = _here(batch, waiting, ui) if place is None else _elsewhere(batch, place, ui)
     for arm in batch.kept:
         _adopt(arm)
-    with closing(ended):
+    make = _with_cluster if batch.cluster else _on_this_host
+    with closing(make(batch, found, ui, close_task)) as ended:
         yield from map(_adopt, ended)
-    for arm in waiting if batch.cluster else ():  # each host reads its own copy of the data
-        if (made := arm.done) is not None:
-            arm.follow(decide(batch.request_for(arm)))
-            if arm.done is None:
-                ui.warned(
-                    f"`{made.label}` is left out, because its host has other data or weights than"
-                    " this one; copy them there, and repeat the sweep"
-                )
+
+
+def _on_this_host(
+    batch: RunBatch, found: Findings, ui: StudyUi, close_task: Callable[[], None]
+) -> Generator[Arm, None, None]:
+    waiting = batch.waiting
+    at_once = min(batch.jobs or found.at_once, len(waiting))
+    if at_once < 2 and not batch.is_sweep:
+        yield from _here(batch, waiting, ui)
+        return
+    # A run must not begin with what another has left in a policy or in a global variable.
+    has_policies = any(own_policies(arm.condition) for arm in waiting)
+    if found.is_short and not (batch.is_sweep or batch.jobs or has_policies):
+        modules = {name for arm in waiting for name in batch.request_for(arm).code.modules}
+        yield from _here(batch, waiting, ui, until=lambda: changed_by_runs(modules))
+        if ui.keeps_signals and any(arm.is_interrupted for arm in waiting):
+            return
+    if rest := [arm for arm in waiting if not arm.end]:
+        close_task()
+        yield from _elsewhere(
+            batch, rest, Processes(at_once, ui.relay(), found.gpus, len(rest)), ui
+        )
+
+
+def _with_cluster(
+    batch: RunBatch, found: Findings, ui: StudyUi, close_task: Callable[[], None]
+) -> Generator[Arm, None, None]:
+    """Let Ray make whole runs. Of a single one, and of one that goes on, it gets the clients."""
+    from flame.launch.sweeping.on_ray import Cluster
+    from flame.runtime.compute.cluster import check_device
+
+    waiting, asked, where = batch.waiting, batch.asked, str(batch.cluster)
+    may_stay = not batch.is_only_on_cluster
+    if may_stay and sum(arm.decision.action == "compute" for arm in waiting) < 2:
+        yield from _here(batch, waiting, ui)
+        return
+    try:
+        for device in {device_for(arm.condition, asked.device) for arm in waiting}:
+            check_device(where, device, asked.gpus)
+        jobs = None if may_stay else batch.jobs
+        cluster = Cluster(where, memory_of_run(found.machine), jobs, asked.gpus)
+    except ConfigError:  # its hosts may still have room for a client
+        if not may_stay:
+            raise
+        yield from _here(batch, waiting, ui)
+        return
+    close_task()
+    yield from _elsewhere(batch, waiting, cluster, ui)
+    for arm in waiting:  # each host reads its own copy of the data
+        if (made := arm.done) and not (decision := decide(batch.request_for(arm))).kept:
+            arm.follow(decision)
+            ui.warned(
+                f"`{made.label}` is left out, because its host has other data or weights than"
+                " this one; copy them there, and repeat the command"
+            )
 
 
 def _adopt(arm: Arm) -> Arm:
@@ -200,13 +239,17 @@ def _adopt(arm: Arm) -> Arm:
     return arm
 
 
-def _here(batch: RunBatch, arms: Sequence[Arm], ui: StudyUi) -> Generator[Arm, None, None]:
+def _here(
+    batch: RunBatch, arms: Sequence[Arm], ui: StudyUi, until: Callable[[], bool] = lambda: False
+) -> Generator[Arm, None, None]:
     with closing(ArmTurns(batch, arms, ui.informed)) as turns:
         for arm in turns:
             if arm is None:
                 sleep(LOOK_S)
                 continue
             if not arm.end:
+                if until():
+                    return
                 _make_here(batch.job_for(arm), arm, ui)
             turns.release(arm)
             yield arm
@@ -224,21 +267,33 @@ def _make_here(job: Job, arm: Arm, ui: StudyUi) -> None:
         arm.end, arm.error = describe_failure(error), error
 
 
-def _elsewhere(batch: RunBatch, place: Place, ui: StudyUi) -> Generator[Arm, None, None]:
+def _elsewhere(
+    batch: RunBatch, waiting: Sequence[Arm], place: Place, ui: StudyUi
+) -> Generator[Arm, None, None]:
+    may_stay = batch.cluster is not None and not batch.is_only_on_cluster
+
     def make(arm: Arm) -> End:
         if arm.end:
             return arm.end
         job = batch.job_for(arm)
-        if "pool" not in job.world.model_fields_set:  # flame's own processes may fork
+        if may_stay and job.decision:
+            return ""
+        if may_stay:
+            job = replace(job, world=job.world.model_copy(update=IN_ONE_PROCESS))
+        elif "pool" not in job.world.model_fields_set:  # flame's own processes may fork
             job = replace(job, world=job.world.model_copy(update={"pool": "auto"}))
         return crew.run(job, ui.display(arm, is_here=False))
 
-    crew, waiting, refusals = Crew(place, ui.signalled), batch.waiting, list[str]()
+    crew, refusals = Crew(place, ui.signalled), list[str]()
     with closing(ArmTurns(batch, waiting, ui.informed)) as turns:
         for arm, end in crew.carry_out(takewhile(lambda _: not refusals, turns), make):
             turns.release(arm)
             if isinstance(end, ValuesRefused):
                 refusals.append(end)
+                continue
+            if may_stay and isinstance(end, str) and not arm.end:
+                if end:  # the hosts may lack a file that only the server reads
+                    ui.noted(f"a run stays here, and Ray gets its clients, since it failed {end}")
                 continue
             arm.take(end)
             if arm.is_interrupted and ui.keeps_signals and not batch.is_sweep:
@@ -249,4 +304,5 @@ def _elsewhere(batch: RunBatch, place: Place, ui: StudyUi) -> Generator[Arm, Non
     if refusals and crew.may_start:
         ui.noted(f"the runs stay in one process: {refusals[0]}")
         batch.world = batch.world.model_copy(update={"pool": 0})
+    if (refusals or may_stay) and crew.may_start:
         yield from _here(batch, [arm for arm in waiting if not arm.end], ui)

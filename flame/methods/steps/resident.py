@@ -21,7 +21,7 @@ from flame.methods.method import Bag, Given
 from flame.methods.steps.optimizer import Optimizer
 from flame.methods.steps.sgd_steps import take_plain_step
 from flame.methods.steps.step_loop import Correction, Trained
-from flame.methods.steps.torch_steps import create_optimizer, state_of
+from flame.methods.steps.torch_steps import quick_optimizer, state_of
 from flame.tasks.pytorch.nested import is_plain
 from flame.tasks.pytorch.objective import Batch, Replayed
 from flame.tasks.pytorch.weights import Parameters
@@ -55,7 +55,7 @@ class ResidentSteps:
         self._optimizer: Any = None
         self._copies = not only_delta
         if not optimizer.is_plain:
-            self._optimizer = create_optimizer(
+            self._optimizer = quick_optimizer(
                 optimizer.type, optimizer.options, lr, self._moving, state
             )
 

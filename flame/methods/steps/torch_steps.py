@@ -1,6 +1,7 @@
 """Local steps with an optimizer of torch."""
 
 import inspect
+from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from typing import Any
 
@@ -29,7 +30,7 @@ class TorchSteps:
         x, gradient = torch.from_numpy(self._x), torch.from_numpy(self._gradient)
         self._leaves = [x[part].view(shape) for _, part, shape in layout.slices()]
         self._gradients = [gradient[part].view(shape) for _, part, shape in layout.slices()]
-        self._optimizer = create_optimizer(name, options, lr, self._leaves, state)
+        self._optimizer = quick_optimizer(name, options, lr, self._leaves, state)
         self._wants_sparse = name == "SparseAdam"
 
     def step(self, x: Vector, gradient: Vector) -> Vector:
@@ -44,10 +45,17 @@ class TorchSteps:
 
 
 class BareSgd:
-    """Takes the steps of `torch.optim.SGD` without options, but doesn't import torch's compiler."""
+    """Takes the steps of `torch.optim.SGD`, bit for bit, but doesn't import torch's compiler."""
 
-    def __init__(self, tensors: Sequence[torch.Tensor], lr: float) -> None:
-        self._tensors, self._lr = tensors, lr
+    def __init__(
+        self,
+        tensors: Sequence[torch.Tensor],
+        lr: float,
+        momentum: float = 0,
+        weight_decay: float = 0,
+    ) -> None:
+        self._tensors, self._lr, self._momentum, self._decay = tensors, lr, momentum, weight_decay
+        self.state = defaultdict[torch.Tensor, dict[str, torch.Tensor]](dict)
         self.param_groups = [{"params": tensors}]
 
     def zero_grad(self) -> None:
@@ -58,7 +66,28 @@ class BareSgd:
     def step(self) -> None:
         for each in self._tensors:
             if each.grad is not None:
-                each.add_(each.grad, alpha=-self._lr)
+                slope = each.grad.add(each, alpha=self._decay) if self._decay else each.grad
+                each.add_(self._velocity(each, slope) if self._momentum else slope, alpha=-self._lr)
+
+    def _velocity(self, tensor: torch.Tensor, slope: torch.Tensor) -> torch.Tensor:
+        if state := self.state[tensor]:
+            return state["momentum_buffer"].mul_(self._momentum).add_(slope)
+        return state.setdefault("momentum_buffer", slope.clone())
+
+    @staticmethod
+    def suits(name: str, options: Mapping[str, Any], tensors: Sequence[torch.Tensor]) -> bool:
+        is_known = name == "SGD" and options.keys() <= {"momentum", "weight_decay"}
+        are_valid = all(isinstance(each, int | float) and each >= 0 for each in options.values())
+        return is_known and are_valid and all(each.is_cpu for each in tensors)
+
+
+def quick_optimizer(
+    name: str, options: Mapping[str, Any], lr: float, tensors: Sequence[torch.Tensor], state: Bag
+) -> torch.optim.Optimizer | BareSgd:
+    """Return `create_optimizer`, unless `BareSgd` will do."""
+    if not state and BareSgd.suits(name, options, tensors):
+        return BareSgd(tensors, lr, **options)
+    return create_optimizer(name, options, lr, tensors, state)
 
 
 def create_optimizer(
@@ -88,7 +117,7 @@ def create_optimizer(
     return optimizer
 
 
-def state_of(optimizer: torch.optim.Optimizer, tensors: Sequence[torch.Tensor]) -> Bag:
+def state_of(optimizer: torch.optim.Optimizer | BareSgd, tensors: Sequence[torch.Tensor]) -> Bag:
     """Return the optimizer's state as `<number of the parameter>.<name>`."""
     return {
         f"{number}.{key}": widened(torch.as_tensor(value).cpu()).numpy().copy()

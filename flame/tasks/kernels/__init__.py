@@ -57,6 +57,12 @@ class Kernels:
         return Kernels(None, (NOTHING_FROZEN,))
 
 
+UNFUSED = Kernels(
+    notes=("`kernels: fused` has no effect: it needs a C compiler, and a small pooled `Conv2d`",)
+)
+"""What `kernels: fused` gives, unless a task finds layers for `fusing`."""
+
+
 def choose_kernels(setting: Setting) -> Kernels:
     """Return the first candidate of the setting that has passed its trial."""
     asked = setting.kernels
@@ -66,6 +72,8 @@ def choose_kernels(setting: Setting) -> Kernels:
         return Kernels(
             None, (f"`kernels: {asked}` is for the CPU; `{setting.device}` has its own",)
         )
+    if asked == "fused":
+        return UNFUSED
     chosen, reasons = None, []
     for product in CANDIDATES[asked]:
         if verdict(product) == PASSED:

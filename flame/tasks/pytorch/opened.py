@@ -52,7 +52,7 @@ class OpenModule(TorchTask):
         self.is_repeatable = trial.changes.is_repeatable
         kernels = choose_kernels(setting)
         if sent.isdisjoint(trial.frozen_names) or kernels.product is None:
-            self.use_kernels(kernels)
+            self.use_kernels(kernels, trial.first_samples)
         else:  # they would compute with the weights of an earlier step
             self.notes += ("`kernels` has no effect: training changes frozen parameters",)
         self.forks = trial.data.is_in_memory

@@ -1,7 +1,7 @@
 """A torch module and its data, as methods see them."""
 
 from abc import ABC, abstractmethod
-from collections.abc import Hashable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import replace
 from functools import cached_property
@@ -17,7 +17,7 @@ from flame.errors import ConfigError
 from flame.tasks.device import Device
 from flame.tasks.generators import seeded
 from flame.tasks.grad_mode import with_gradients
-from flame.tasks.kernels import Kernels
+from flame.tasks.kernels import UNFUSED, Kernels, fusing
 from flame.tasks.pytorch.autocast import autocasting
 from flame.tasks.pytorch.data.samples import InMemory, Samples
 from flame.tasks.pytorch.evaluation import in_batches as evaluation
@@ -110,8 +110,17 @@ class TorchTask(OpenTask):
         self.frozen = FrozenWeights(model.module, self._buffers, self._sent_names())
         self.facts = replace(self.facts, frozen=self.frozen.shapes)
 
-    def use_kernels(self, kernels: Kernels) -> None:
-        """Let the frozen linear maps compute with these kernels, and say so in the facts."""
+    def use_kernels(self, kernels: Kernels, tried: Callable[[], Samples] | None = None) -> None:
+        """Let the model compute with these kernels, and say so in the facts.
+
+        tried: returns samples that show which convolutions are pooled.
+        """
+        if kernels is UNFUSED and tried:
+            self.model.set_mode(False)
+            with seeded(0):
+                if fusing.fuse(self.model.module, lambda: self.model.outputs(*tried()[:2])):
+                    self.facts, self.stacks = replace(self.facts, kernels=fusing.NAME), False
+                    return
         self.model.kernels = kernels = kernels.applied_to(self.model.module)
         self.facts = replace(self.facts, kernels=kernels.name)
         self.notes = (*self.notes, *kernels.notes)

@@ -41,6 +41,7 @@ def in_a_folder(tmp_path, monkeypatch):
 def two_at_once(monkeypatch):
     """However many cores and how much memory this machine has."""
     monkeypatch.setattr(findings, "room_for_runs", lambda *_: 2)
+    monkeypatch.setattr(findings, "is_sooner_here", lambda *_: False)
 
 
 def models(paths):
@@ -186,6 +187,7 @@ from flame.launch.preflight import findings
 
 signal.signal(signal.SIGINT, signal.default_int_handler)  # a shell's background jobs ignore it
 findings.room_for_runs = lambda *_: 2
+findings.is_sooner_here = lambda *_: False
 X = torch.randn(80, 4, generator=torch.Generator().manual_seed(0))
 print("the script has begun")
 

@@ -13,6 +13,7 @@ import flame, torch
 from flame.launch.preflight import findings
 
 findings.runs_at_once = findings.room_for_runs = lambda *_: 2  # whatever this machine has
+findings.is_sooner_here = lambda *_: False
 
 class Signs(flame.Task):
     def model(self):

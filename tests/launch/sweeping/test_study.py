@@ -55,6 +55,7 @@ def command(*words):
 
 def test_python_keeps_all_runs_of_the_file_and_pool_0_is_one_process(caplog, monkeypatch):
     monkeypatch.setattr(findings, "room_for_runs", lambda *_: 2)
+    monkeypatch.setattr(findings, "is_sooner_here", lambda *_: False)
     pairs = [{"lr": 0.3, "epochs": 1}, {"lr": 0.1, "epochs": 3}]
     settings = {"method": {"batch_size": 32}, "tune": {"grid": {"method": pairs}}}
     write(**settings)

@@ -40,9 +40,7 @@ def test_links_are_the_tensors_without_headers_whose_share_a_table_names():
 @pytest.mark.warns("exactly FedAvg's results")
 def test_time_and_links_follow_stated_sizes():
     row = last_row(
-        run := flame.run(
-            condition(Coded(), 2, wan=BYTE_A_MS, delays={"values": [1], "per_pass": None})
-        )
+        run := flame.run(condition(Coded(steps=1), 2, wan=BYTE_A_MS, delays={"values": [1]}))
     )
     assert (row["uplink"], row["downlink"]) == (8 * 130, 8 * 70)
     assert row["time"] == pytest.approx(2 * (0.07 + 1 + 0.13))
@@ -71,7 +69,7 @@ def test_sparse_ternary_compression_has_the_size_of_a_golomb_code():
 @pytest.mark.parametrize("deadline_s", [None, 2.5])
 def test_stated_sizes_give_equal_pairs(deadline_s):
     timing = {"wan": BYTE_A_MS, "delays": {"values": [1, 1, 2, 3]}, "deadline_s": deadline_s}
-    pair = flame.pair(condition(SparseTernary(p=0.1), **timing), wait=False, workers=1)
+    pair = flame.pair(condition(SparseTernary(p=0.1, steps=1), **timing), wait=False, workers=1)
     assert pair.verdict == "EQUAL", pair.explain()
     links = [run.curve().select("uplink", "downlink").rows() for run in (pair.real, pair.sim)]
     assert links[0] == links[1]

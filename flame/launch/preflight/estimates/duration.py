@@ -32,6 +32,8 @@ UPDATE_S, BYTE_S = 5e-4, 1e-9
 """Rough seconds that flame itself spends on an update, and on each of its bytes."""
 SAMPLED = 1000
 """Trainers that stand for a larger population."""
+OVERHEAD_S = 0.5
+"""About what a small run takes beside its rounds."""
 THIS_HOST = re.compile(r"(localhost|127(\.\d+){3}|\[::1\]):\d+")
 
 
@@ -175,6 +177,15 @@ def runs_at_once(plan: Plan, measured: Mapping[str, LearnerFacts], machine: Mach
     # Under a variance gate the shortest case is far too short, so the longest one counts too.
     ends = zip(_all_s(plan, measured, cores, most), in_turn, strict=True)
     return most if any(together + start_s < apart for together, apart in ends) else 1
+
+
+def is_sooner_here(plans: Sequence[tuple[Plan, Mapping[str, LearnerFacts]]], at_once: int) -> bool:
+    """Whether so many other processes would save less time than their imports take."""
+    in_turn = sum(
+        _all_s(plan, measured, 1, 1)[1] + len(plan.conditions) * OVERHEAD_S
+        for plan, measured in plans
+    )
+    return in_turn - in_turn / at_once < START_S
 
 
 def _all_s(

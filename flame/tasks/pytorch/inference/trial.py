@@ -95,8 +95,11 @@ class Trial:
         self.restart = watch.restart(self.changes)
         return score
 
+    def first_samples(self) -> Samples:
+        return next(iter(self._tried.values()))
+
     def _run(self) -> str:
-        first = next(iter(self._tried.values()))
+        first = self.first_samples()
         try:
             self._inference.run(self._rows, self._tried)
         except ConfigError as error:  # labels under an unusual name are the likely cause

@@ -1,0 +1,199 @@
+"""Convolutions that are fused with their pooling, against torch's own."""
+
+import platform
+import random
+import shutil
+from copy import deepcopy
+
+import pytest
+import torch
+from torch import nn
+from torch.nn.functional import max_pool2d, relu
+from torch.testing import assert_close
+from torch.utils.checkpoint import checkpoint
+
+import flame
+from flame.errors import ConfigError
+from flame.tasks.kernels import conv_pool
+from flame.tasks.kernels.fusing import NAME, fuse
+
+pytestmark = pytest.mark.skipif(not shutil.which("cc"), reason="needs a C compiler")
+WITHOUT = ["", "-mno-avx512f", "-mno-avx"] if platform.machine() == "x86_64" else [""]
+
+
+def pool(y):
+    return max_pool2d(y, 2)
+
+
+def block(*shape, **options):
+    torch.manual_seed(0)
+    return nn.Sequential(nn.Conv2d(*shape, **options), nn.ReLU(), nn.MaxPool2d(2))
+
+
+def fused_block():
+    model, x = block(1, 6, 5), torch.randn(3, 1, 12, 12)
+    return model, x, fuse(model, lambda: model(x))
+
+
+def assert_agrees(model, x, use=nn.Module.__call__):
+    def results(net):
+        leaves = [x.detach().requires_grad_(), *net.parameters()]
+        y = use(net, leaves[0].clone())
+        return y, torch.autograd.grad(y.sin().sum(), leaves, materialize_grads=True)
+
+    expected = results(deepcopy(model))
+    assert_close(results(model), expected, atol=2e-4, rtol=1e-4)
+
+
+@pytest.fixture
+def compiling_anew():
+    for remembered in (both := (conv_pool.kernel_for, conv_pool._library_for)):
+        remembered.cache_clear()
+    yield
+    for remembered in both:
+        remembered.cache_clear()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("without", WITHOUT)
+@pytest.mark.parametrize("shape", [(1, 6, 5), (6, 16, 5), (32, 64, 3), (7, 33, 2)], ids=str)
+def test_random_sizes_and_layouts_with_ties_and_nan(compiling_anew, monkeypatch, shape, without):
+    monkeypatch.setenv("CC", f"cc {without}")
+    draw = random.Random(str(shape))
+    for _ in range(12):
+        model = block(*shape, padding=draw.randrange(3), bias=draw.random() < 0.7)
+        x = torch.randn(draw.randint(1, 4), shape[0], draw.randint(6, 15), draw.randint(6, 15))
+        for each in (x, *model.parameters()):  # sums of these are exact, so ties stay ties
+            each.data = torch.randint_like(each, -2, 3) / 4
+        x = draw.choice([x, x.mT, x.contiguous(memory_format=torch.channels_last)])
+        assert fuse(model, lambda: model(x)) == 1  # noqa: B023
+        assert_agrees(model, x)
+        x[0, 0, 3, 3] = torch.nan
+        assert_close(model(x), deepcopy(model)(x), equal_nan=True)
+
+
+def changed_meanwhile(net, x):
+    with torch.no_grad():
+        y = net[0](copy := x.clone())
+        copy.numpy()[:] = 0
+        net[0].weight.data.mul_(2)
+        y = pool(y)
+    return y + net(x)
+
+
+def first_used_without_gradients(net, x):
+    y = net[0](x)
+    with torch.no_grad():
+        constant = pool(y.relu())
+    return pool(y) * constant
+
+
+def hooked(net, x):
+    seen = []
+    net[1].register_forward_hook(lambda part, given, result: seen.append(result))
+    return torch.autograd.grad(net(x).square().sum(), seen, create_graph=True)[0]
+
+
+def with_backward_hook(net, x):
+    net[2].register_full_backward_hook(lambda part, slopes, _: (2 * slopes[0],))
+    return net(x)
+
+
+USES = {
+    "usual": nn.Module.__call__,
+    "relu in place": lambda net, x: pool(relu(net[0](x), inplace=True)),
+    "scaled in place": lambda net, x: pool(net[0](x).mul_(-2)),
+    "result in place": lambda net, x: net(x).mul_(2),
+    "skip": lambda net, x: pool(y := net[0](x)) + y.mean() / y.shape[2],
+    "returned": lambda net, x: net[:2](x) + 0,
+    "other pooling": lambda net, x: max_pool2d(net[0](x[..., 1:]), 2, ceil_mode=True),
+    "no batch": lambda net, x: net(x[0]),
+    "view": lambda net, x: net(x).view(3, -1),
+    "second": lambda net, x: torch.autograd.grad(net(x).sin().sum(), x, create_graph=True)[0],
+    "batched": lambda net, x: x * torch.autograd.functional.jacobian(net, x, vectorize=True),
+    "vmap": lambda net, x: torch.vmap(net)(x[None]),
+    "jvp": lambda net, x: torch.func.jvp(net, (x,), (x,))[1],
+    "autocast": lambda net, x: torch.autocast("cpu")(net.forward)(x),
+    "checkpoint": lambda net, x: checkpoint(net, x, use_reentrant=False),
+    "inference": lambda net, x: x * torch.inference_mode()(net.forward)(x).mean().item(),
+    "changed meanwhile": changed_meanwhile,
+    "first without gradients": first_used_without_gradients,
+    "forward hook": hooked,
+    "backward hook": with_backward_hook,
+}
+
+
+@pytest.mark.parametrize("use", USES)
+def test_a_use_that_the_trial_has_not_seen_gives_torchs_results(use):
+    model, x, count = fused_block()
+    assert count == 1
+    assert_agrees(model, x, USES[use])
+
+
+class Reversal(torch.autograd.Function):
+    forward = staticmethod(lambda ctx, y: y)
+    backward = staticmethod(lambda ctx, slope: -slope)
+
+
+def test_a_use_that_would_lose_a_gradient_is_left_to_torch_or_refused():
+    model, x, _ = fused_block()
+    plain = deepcopy(model)
+    assert fuse(plain, lambda: pool(Reversal.apply(plain[0](x)))) == 0
+    with pytest.raises(ConfigError, match="kernels: plain"):
+        Reversal.apply(model[0](x))
+    with pytest.raises(ConfigError, match="kernels: plain"):
+        torch.autograd.grad(pool(y := model[0](x)).sum() + y.sum(), y)
+
+
+@pytest.mark.slow
+def test_a_wrong_kernel_is_not_used(compiling_anew, monkeypatch, tmp_path):
+    wrong = tmp_path / "wrong.c"
+    wrong.write_text(conv_pool.SOURCE.read_text().replace("other > ", "other >= "))
+    monkeypatch.setattr(conv_pool, "SOURCE", wrong)
+    assert conv_pool._library_for(6, 1, 5)
+    assert fused_block()[2] == 0
+
+
+class Pictures(flame.Task):
+    def model(self):
+        return nn.Sequential(block(1, 6, 5), nn.Flatten(), nn.Linear(96, 3))
+
+    def train(self):
+        return torch.randn(40, 1, 12, 12), torch.arange(40) % 3
+
+    def test(self):
+        return torch.rand(9, 1, 12, 12), torch.arange(9) % 3
+
+
+class OwnLoop(flame.Algorithm):
+    def fit(self, client):
+        for x, y in client.batches():
+            client.step(client.loss(client.model(x), y))
+
+
+def condition(rounds=3, **more):
+    usual = {"task": Pictures(), "method": OwnLoop(), "kernels": "fused", "clients": 2}
+    return flame.Condition(stop={"rounds": rounds}, **usual | more)
+
+
+@pytest.mark.warns("needs a C compiler")
+def test_a_run_goes_on_without_a_compiler(compiling_anew, monkeypatch, tmp_path):
+    monkeypatch.setenv("CC", "no-such-compiler")
+    assert NAME not in flame.run(condition(1), runs=tmp_path).frame("run_meta")["kernels"][0]
+
+
+@pytest.mark.slow
+@pytest.mark.real
+@pytest.mark.warns("times on ")
+def test_costs_stay_and_a_real_and_a_continued_run_have_equal_bits(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    pair = flame.pair(condition(hardware="phones"), wait=False, workers=1)
+    assert pair.verdict == "EQUAL", pair.explain()
+    assert NAME in pair.sim.frame("run_meta")["kernels"][0]
+    plain = flame.run(condition(hardware="phones", kernels="plain"))
+    assert plain.curve()["time", "energy"].equals(pair.sim.curve()["time", "energy"])
+    assert_close(plain.model().state_dict(), pair.sim.model().state_dict())
+    for rounds in (1, 3):
+        continued = flame.run(condition(rounds, hardware="phones"), runs="other", resume=True)
+    models = [run.frame("agg_round")["model"].to_list() for run in (pair.sim, continued, plain)]
+    assert models[0] == models[1] != models[2]
