@@ -75,6 +75,7 @@ def test_the_sum_is_in_float64():
     assert ordered_sum(uploads_of([[1e8], [1.0], [-1e8]])).tolist() == [1.0]
 
 
+@pytest.mark.slow
 @settings(max_examples=50, deadline=None)
 @given(st.lists(st.lists(FLOATS, min_size=4, max_size=4), min_size=2, max_size=9))
 def test_half_variance_follows_the_formula(rows):
@@ -103,6 +104,7 @@ def of_torch(values: np.ndarray) -> list[int]:
     return torch.tensor(values).to(torch.bfloat16).view(torch.uint16).tolist()
 
 
+@pytest.mark.slow
 @given(arrays(np.uint32, st.integers(1, 40)))
 def test_any_float32_is_rounded_as_torch_does(words: np.ndarray) -> None:
     values = words.view(np.float32)
@@ -110,6 +112,7 @@ def test_any_float32_is_rounded_as_torch_does(words: np.ndarray) -> None:
     assert bits(to_bfloat16(tensor(values))) == of_torch(values)
 
 
+@pytest.mark.slow
 @given(arrays(np.float64, st.integers(1, 40), elements=st.floats(allow_nan=False)))
 @pytest.mark.filterwarnings("ignore:overflow:RuntimeWarning")
 def test_any_float64_is_rounded_as_torch_does(values: np.ndarray) -> None:

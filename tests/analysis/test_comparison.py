@@ -20,6 +20,8 @@ from flame.telemetry.rundir import Parent, RunDir
 from tests.analysis.conftest import PLAIN
 from tests.refusals import assert_refused
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(scope="module")
 def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
@@ -39,7 +41,6 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return runs
 
 
-@pytest.mark.slow
 def test_the_newest_completed_run_is_used(folder: Path) -> None:
     all_ended = list(finished_runs(folder))
     assert len(all_ended) == 5
@@ -77,7 +78,6 @@ def test_a_row_has_the_means_of_its_seeds(folder: Path) -> None:
         )
 
 
-@pytest.mark.slow
 def test_mixed_conditions_are_refused_with_their_difference(
     simulate: Callable[..., RunDir],
 ) -> None:
@@ -88,7 +88,6 @@ def test_mixed_conditions_are_refused_with_their_difference(
     same_condition([one, simulate(server_opt={"type": "sgd", "lr": 0.1})])
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("changes", "field"),
     [
@@ -157,7 +156,6 @@ def test_an_unknown_run_set_is_defined_by_its_newest_run(
     }  # type: ignore[union-attr]
 
 
-@pytest.mark.slow
 def test_a_summary_is_json_and_has_the_verdict(plain: LearningRun) -> None:
     told = orjson.loads(orjson.dumps(summary(plain, (0.1, 1.01))))
     assert told["verdict"]["verdict"] == "COMPLETED"

@@ -49,6 +49,7 @@ def test_costs_to_target_and_peak_are_those_of_whole_rounds(made):
     assert found == [rounds, 4 * rounds, 9 * rounds]
 
 
+@pytest.mark.slow
 def test_fast_clients_wait_for_the_slowest(made):
     run = made()
     shares = sorted(tuple(each.values()) for each in run.activity.by_trainer.values())
@@ -67,6 +68,7 @@ def test_clients_that_are_not_selected_are_idle(made):
     assert run.activity.by_trainer == {}
 
 
+@pytest.mark.slow
 def test_the_server_is_busy_while_it_evaluates(made):
     run = made(eval={"rows": 64, "initial": True, "seconds": 1.0, "blocks": True})
     assert run.end == 30e9
@@ -144,6 +146,7 @@ def test_the_loss_drop_per_pass(made):
     assert loss_drop_note([run]) is None
 
 
+@pytest.mark.slow
 def test_without_the_first_evaluation_the_start_is_named(made):
     exact, estimated = made(), made(eval={"rows": 64})
     first = [each for each in records(estimated.run.path, "trainer_round") if not each["version"]]

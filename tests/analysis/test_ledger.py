@@ -12,6 +12,8 @@ from flame.errors import ConfigError
 from flame.methods import LocalSgd
 from flame.telemetry.rundir import RunDir
 
+pytestmark = pytest.mark.slow
+
 SMALL = {"task": {"type": "toy", "features": 4, "samples": 24}, "trainers": 10, "goal": 3}
 UNEQUAL = {"delays": {"values": [1, 2, 3]}}
 BUFFERED = UNEQUAL | {"baseline": "fedbuff", "concurrency": 6}
@@ -38,7 +40,6 @@ def simulate(runs, rounds, kind):
     return flame.run(condition, runs=runs)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("kind", KINDS)
 def test_a_shorter_run_has_the_first_costs_of_a_longer_one(tmp_path, kind):
     long = simulate(tmp_path, 8, kind).curve().select(MODELLED)
@@ -48,7 +49,6 @@ def test_a_shorter_run_has_the_first_costs_of_a_longer_one(tmp_path, kind):
     assert all(long[name].is_sorted() and long[name][0] > 0 for name in ("passes", "bytes"))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["equal dues", "slow evaluation", "carried stragglers"])
 def test_a_shorter_run_has_the_first_scores_and_numbers_of_its_clients(tmp_path, kind):
     settings = SMALL | KINDS[kind] | {"method": Logging(steps=1)}

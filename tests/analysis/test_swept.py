@@ -98,6 +98,7 @@ def test_measures_are_those_of_the_run(registry: Experiments, runs: Path, measur
     assert value == pytest.approx(expected[measure])
 
 
+@pytest.mark.slow
 def test_an_invalid_request_is_refused(registry: Experiments, runs: Path, tmp_path: Path) -> None:
     assert_refused(
         lambda: swept(registry, "steps", tmp_path, AXES, "peak"), "`steps`", str(tmp_path)

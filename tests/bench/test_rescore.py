@@ -1,9 +1,12 @@
 """Scoring a finished run again on other test rows."""
 
+import pytest
 import torch
 
 import flame
 from bench.original.rescore import rescore
+
+pytestmark = pytest.mark.slow
 
 X = torch.randn(200, 4, generator=torch.Generator().manual_seed(0))
 Y = (X[:, 0] > 0).long()

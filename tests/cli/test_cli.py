@@ -99,6 +99,7 @@ def test_flags_reach_the_stored_condition(flame: Any, tmp_path: Path) -> None:
     assert (run.condition.goal, run.world.wire) == (1, "roundtrip")
 
 
+@pytest.mark.slow
 def test_a_failed_run_does_not_stop_the_others(flame: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     real_run = crew.run
 

@@ -57,6 +57,7 @@ def test_conditions_that_differ_have_different_fingerprints() -> None:
     )
 
 
+@pytest.mark.slow
 def test_a_run_is_compared_by_its_stored_condition(tmp_path: Path) -> None:
     done = flame.run(Condition(commit=["agg_goal"], stop={"cycles": 2}), runs=tmp_path)
     assert "are the same condition" in output_of(str(done.path), str(done.path))

@@ -1,5 +1,9 @@
 """The first screen for baselines that extend a shipped one."""
 
+import pytest
+
+pytestmark = pytest.mark.slow
+
 
 def test_what_a_baseline_inherits_is_not_shown_as_a_difference(flame, sections):
     sections["baselines"]["same"] = {"extends": "fluxtune"}

@@ -109,6 +109,21 @@ COMMANDS = [
 ]
 
 
+@pytest.mark.slow_except(
+    "run small --only gatd",
+    "run small --only gated,",
+    "run small --trace-time-scale 9",
+    "run small --target-acc 84",
+    "run small --var-stopping-policy plateau",
+    "run small --after parity",
+    "run small --remote 1",
+    "run small --mode real --workers 0",
+    "run small --mode real --broker mosquito",
+    "run small --draw 3",
+    "replicate nowhere",
+    "calibrate nowhere",
+    "worker --join host:1 --run x --wait nan",
+)
 @pytest.mark.parametrize(
     "row",
     [*((f"run small {arguments}", *names) for arguments, *names in FLAGS), *COMMANDS],
@@ -218,6 +233,7 @@ def test_a_broker_that_does_not_answer_is_refused(refused: Refused) -> None:
         )
 
 
+@pytest.mark.slow_except("-`--set limits.chunk_bytes=65536`")
 @pytest.mark.parametrize(
     ("more", "remedy"),
     [

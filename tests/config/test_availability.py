@@ -137,6 +137,7 @@ def test_a_synthetic_trace_is_away_for_its_share_of_a_grid(kind: str, share: flo
 # ---- phones that are made
 
 
+@pytest.mark.slow
 def test_generated_phones_have_the_published_quantiles() -> None:
     found = list(make_traces(600, trace="phone_2st").values())
     sessions, gaps = stays(found)
@@ -154,6 +155,7 @@ def test_generated_phones_have_the_published_quantiles() -> None:
     assert shares(found)["AVL_TRAIN"] == pytest.approx(0.16, abs=0.015)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "published"),
     [("phone_3st_50", (0.16, 0.35, 0.49)), ("phone_3st_75", (0.16, 0.19, 0.65))],

@@ -62,6 +62,7 @@ def test_the_ablation_ends_with_the_fluxtune_of_the_comparison():
     assert compared.condition == whole.condition
 
 
+@pytest.mark.slow
 def test_a_weighted_gate_sees_the_square_of_the_rate(tmp_path):
     def first_variance(weighted):
         condition = flame.Condition(

@@ -62,6 +62,7 @@ class Own(flame.FedAvg):
     bound: float = 1e300
 
 
+@pytest.mark.slow
 def test_numbers_that_stand_for_no_limit_and_those_of_a_user_are_allowed(tmp_path):
     endless = {"rounds": 1, "accepts": sys.maxsize, "runtime_s": 1e12, "wall_s": 1e12}
     allowed = condition(method=Own(batch_size=sys.maxsize), stop=endless, wan={"up_mbit": 1e12})
@@ -69,6 +70,7 @@ def test_numbers_that_stand_for_no_limit_and_those_of_a_user_are_allowed(tmp_pat
     assert_refused(lambda: condition(method=Own(lr=1e300)), "`method.lr` is too large")
 
 
+@pytest.mark.slow
 def test_a_stored_run_keeps_its_numbers(tmp_path):
     beyond = condition().model_copy(update={"method": flame.FedAvg(max_grad_norm=1e100)})
     stored = RunDir(flame.run(beyond, runs=tmp_path).path)

@@ -8,6 +8,8 @@ from flame.config import Condition
 from flame.config.fingerprint import run_fp
 from flame.errors import ConfigError
 
+pytestmark = pytest.mark.slow
+
 LORA = {"type": "peft_lora", "target_modules": ["q", "v"]}
 GENERATIVE = {"type": "generative", "model": "m", "data": "d"}
 SCHEDULE = {"type": "multistep", "milestones": [2, 4], "gamma": 0.5}

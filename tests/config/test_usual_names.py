@@ -88,6 +88,7 @@ def differences(name, entries=ENTRIES):
     ]
 
 
+@pytest.mark.slow
 @pytest.mark.warns("also limits an asynchronous loop")
 def test_both_spellings_give_one_fingerprint_or_error():
     assert differences("fedasync") == []

@@ -17,11 +17,13 @@ def test_a_leg_is_latency_and_bytes_over_the_rate() -> None:
     assert wan.down(0) == wan.up(0) == 50_000_000
 
 
+@pytest.mark.slow
 @given(SIZES)
 def test_without_a_network_model_messages_take_no_time(size: int) -> None:
     assert Wan().down(size) == Wan().up(size) == 0
 
 
+@pytest.mark.slow
 @given(SIZES, SIZES, st.floats(1e-3, 1e5))
 def test_more_bytes_never_take_less_time(one: int, other: int, rate: float) -> None:
     wan = Wan(seconds=0.001, down_mbit=rate)

@@ -21,6 +21,7 @@ def test_names_are_a_sequence(count: int) -> None:
     assert (names == Names(count), names == Names(count + 1)) == (True, False)
 
 
+@pytest.mark.slow
 @given(st.text("t0129 ²٣a-", max_size=4))
 def test_only_a_name_is_among_the_names(text: str) -> None:
     assert (text in Names(100)) == (text in {f"t{number:02}" for number in range(100)})

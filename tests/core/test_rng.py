@@ -56,6 +56,7 @@ def test_different_paths_give_different_numbers(
     assert derive(one[0], *one[1:]) != derive(other[0], *other[1:])
 
 
+@pytest.mark.slow
 @given(SEED, PATH, SEED, PATH)
 def test_numbers_are_equal_only_if_seed_and_path_are(
     seed: int, path: tuple[int | str, ...], other: int, another: tuple[int | str, ...]

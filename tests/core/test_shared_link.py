@@ -36,6 +36,7 @@ def test_transfers_end_when_max_min_fairness_says(seed):
     assert ends_of(rate, transfers) == pytest.approx(plain_ends(rate, transfers), abs=1e-6)
 
 
+@pytest.mark.slow
 def test_the_work_for_a_transfer_does_not_grow_with_their_number():
     def lines_each(count):
         rng, lines = random.Random(1), 0

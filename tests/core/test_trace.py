@@ -26,6 +26,7 @@ def scanned(events: list[Event], period: int | None, t: int) -> State:
     return held
 
 
+@pytest.mark.slow
 @given(EVENTS, PERIODS, st.integers(0, 100))
 def test_the_last_event_holds(events: list[Event], period: int | None, t: int) -> None:
     trace = Trace.of(events, period)
@@ -33,6 +34,7 @@ def test_the_last_event_holds(events: list[Event], period: int | None, t: int) -
     assert trace.available(t) == (trace.state(t) == "AVL_TRAIN")
 
 
+@pytest.mark.slow
 @given(EVENTS, PERIODS, st.integers(0, 100))
 def test_the_next_change_is_the_first_other_state(
     events: list[Event], period: int | None, t: int
@@ -44,6 +46,7 @@ def test_the_next_change_is_the_first_other_state(
     assert Trace.of(events, period).next_change(t) == wanted
 
 
+@pytest.mark.slow
 @given(EVENTS, PERIODS, st.integers(0, 100))
 def test_the_next_available_instant_is_the_first_for_training(
     events: list[Event], period: int | None, t: int
@@ -64,6 +67,7 @@ def test_traces_with_equal_behaviour_are_equal(
     assert (Trace.of(mine, period) == Trace.of(yours, period)) == same
 
 
+@pytest.mark.slow
 @given(EVENTS, PERIODS)
 def test_a_trace_has_one_canonical_form(events: list[Event], period: int | None) -> None:
     trace = Trace.of(events, period)

@@ -65,6 +65,7 @@ def test_further_passes_through_the_model_are_charged_once(on_board, tmp_path, m
     assert run.virtual_s == pytest.approx(5 * 25 * GRADIENT / 1e6)
 
 
+@pytest.mark.slow
 def test_a_wrong_bill_is_named_by_the_run_its_table_and_its_curve_file(on_board, tmp_path):
     seconds = 25 * GRADIENT / 1e6
     said = rf"1 of 4 .* charged {seconds:.3g} s.* round 4, but took {2 * seconds:.3g} s.*work=2\)"
@@ -125,6 +126,7 @@ def test_a_few_jobs_are_drawn_from_all_over_a_run(stop, least, most):
     assert drawn != {drawn_job(condition(stop=stop, seed=2), number) for number in drawn}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("goal", [pytest.param(4, marks=pytest.mark.slow), 2])
 def test_the_drawn_jobs_are_audited_though_they_are_slow_or_dropped(tmp_path, goal):
     boards = [device_file(tmp_path), device_file(tmp_path, "slow", speed=0.1)]

@@ -56,6 +56,12 @@ BY_HAND = [
 ]
 
 
+@pytest.mark.slow_except(
+    "{'type': 'fedprox'}-20000",
+    "{'type': 'qfedavg'}-28800",
+    "{'type': 'fedsgd'}-20000",
+    "{'type': 'algorithm'}-20000",
+)
 @pytest.mark.parametrize(("method", "flops"), BY_HAND, ids=str)
 def test_the_flops_of_flames_methods(method, flops):
     assert counts_of(condition(method)).flops == pytest.approx(flops, rel=1e-12)
@@ -74,6 +80,7 @@ def test_a_probe_costs_a_pass_of_its_own_and_in_a_chunk_two_more_products():
     assert flops(three, forward_mode="legacy") == flops(three, 3)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("method", "vectors"),
     [
@@ -100,6 +107,7 @@ def test_a_forward_gradient_keeps_no_activations():
     assert backward > 20 * 10 * 8 * 4 > 3 * forward
 
 
+@pytest.mark.slow
 def test_a_seeded_probe_is_never_held_whole():
     def deep():
         return nn.Sequential(nn.Linear(4, 64), *(nn.Linear(64, 64) for _ in range(8)))
@@ -117,6 +125,7 @@ def test_longer_samples_cost_more(client):
     assert counts.flops == pytest.approx(12 * sentence_flops(4 * (client + 1)), rel=1e-9)
 
 
+@pytest.mark.slow
 def test_padded_batches_cost_what_they_do_on_average():
     made = condition(flame.FedAvg(batch_size=4), Sentences(mixed=True))
     source, draw = opened(made).task, torch.Generator().manual_seed(0)
@@ -267,6 +276,7 @@ class BySign(nn.Module):
         return out[:, :2]
 
 
+@pytest.mark.slow
 def test_a_model_is_counted_on_real_batches():
     plain, adam = (
         counts_of(condition(flame.FedAvg(optimizer=name), task(model=BySign))).peak_bytes
@@ -324,6 +334,7 @@ def test_counting_changes_no_bit():
         assert all(map(torch.equal, *states))
 
 
+@pytest.mark.slow
 def test_flames_faster_layers_are_not_counted():
     def pictures():
         return nn.Sequential(nn.Conv2d(64, 64, 3, padding=1), nn.Flatten(), nn.Linear(64, 2))
@@ -337,6 +348,7 @@ class Spectral(nn.Linear):
         return super().forward(torch.fft.rfft(x, 7).real)
 
 
+@pytest.mark.slow
 def test_what_cant_be_counted_is_named():
     said = warnings_of(condition(task=task(model=lambda: Spectral(4, 2))))
     assert "`_fft_r2c`" in " ".join(said)
@@ -466,6 +478,7 @@ class Products(TorchDispatchMode):
         return op(*args, **(kwargs or {}))
 
 
+@pytest.mark.slow
 def test_a_large_model_on_a_gpu_is_counted_without_computing_it(monkeypatch):
     def large():
         return nn.Sequential(nn.Linear(4, 300), nn.Linear(300, 300), nn.Linear(300, 2))

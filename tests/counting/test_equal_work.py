@@ -48,6 +48,7 @@ def charge(tmp_path_factory):
     return charge
 
 
+@pytest.mark.slow_except("delays-plain-unseen")
 @pytest.mark.parametrize("way", LOOPS)
 @pytest.mark.parametrize(
     ("clock", "rounds"),
@@ -175,6 +176,7 @@ class Passes(flame.TorchMethod):
                 client.step(client.loss(client.model(x), y))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("clock", ["delays", pytest.param("hardware", marks=pytest.mark.slow)])
 @pytest.mark.parametrize(("at_once", "warned"), [(99, 1), (8, 1), (3, 0)])
 def test_a_second_pass_over_used_up_batches_is_named(at_once, warned, clock, charge):

@@ -60,6 +60,7 @@ def counted_forms(run):
     return len(read_work(run.path, is_counted=True).forms)
 
 
+@pytest.mark.slow
 def test_a_model_that_grows_is_charged_for_each_width(on_board, tmp_path):
     run = flame.run(on_board(Growing()), runs=tmp_path)
     assert by_round(run) == pytest.approx(GROWING)
@@ -215,6 +216,7 @@ class OnlySmall(flame.Algorithm):
         server.weights.update(server.mean(replies))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("method", "times"),
     [

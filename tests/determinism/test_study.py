@@ -223,6 +223,7 @@ def test_removing_a_rule_is_noticed(mutant: Mutant) -> None:
     )
 
 
+@pytest.mark.slow
 def test_a_goal_over_concurrency_is_harmless_while_it_is_clamped() -> None:
     over = next(mutant for mutant in MUTANTS if mutant.name == "goal_over_c")
     tally = run_pairs(range(20), over._replace(patches=[]))

@@ -27,7 +27,6 @@ def printed(command, folder):
     )
 
 
-@pytest.mark.slow
 def test_the_program_prints_its_table(tmp_path):
     (tmp_path / "program.py").write_text(BLOCKS["python"])
     tables = printed("python program.py", tmp_path), BLOCKS["text"]

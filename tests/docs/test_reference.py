@@ -17,6 +17,7 @@ from tests.waiting import COMMAND_S
 EXAMPLES = ROOT / "docs" / "site" / "examples.py"
 
 
+@pytest.mark.slow
 def test_each_setting_has_a_type_a_default_and_a_meaning():
     rows = [(model.__name__, row) for model in LINKS for row in rows_of(model, LINKS).values()]
     assert rows

@@ -36,6 +36,7 @@ def figs(folder, arms, **figure):
     return file
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("arms", "ending"),
     [

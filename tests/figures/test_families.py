@@ -22,6 +22,8 @@ from flame.figures.units import QUANTITIES, number
 from flame.telemetry.rundir import RunDir
 from tests.figures.reading import drawn, words
 
+pytestmark = pytest.mark.slow
+
 
 def runs(home: Path, baseline: str) -> list[LearningRun]:
     return [
@@ -29,7 +31,6 @@ def runs(home: Path, baseline: str) -> list[LearningRun]:
     ]
 
 
-@pytest.mark.slow
 def test_a_curve_is_the_mean_of_its_seeds_with_peak_sustained_and_gap(
     figs: Callable[..., Path], home: Path
 ) -> None:
@@ -58,7 +59,6 @@ def test_a_curve_is_the_mean_of_its_seeds_with_peak_sustained_and_gap(
     assert words(figure) & {f"target 0.45, {who}{mean - 0.45:+.3f}" for who in ("FluxTune-S ", "")}
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("share", [0.0, 0.3, 0.6, 0.9, 1.0])
 def test_the_label_of_the_target_covers_no_curve(
     figs: Callable[..., Path], home: Path, share: float
@@ -90,7 +90,6 @@ def test_the_label_of_the_target_covers_no_curve(
     )
 
 
-@pytest.mark.slow
 def test_common_ends_of_laps_are_lines_and_others_are_ticks(
     figs: Callable[..., Path], home: Path
 ) -> None:
@@ -113,7 +112,6 @@ def test_common_ends_of_laps_are_lines_and_others_are_ticks(
     assert upright or ticks
 
 
-@pytest.mark.slow
 def test_bars_show_means_and_mark_targets_that_were_not_reached(
     figs: Callable[..., Path], home: Path
 ) -> None:
@@ -139,7 +137,6 @@ def test_bars_show_means_and_mark_targets_that_were_not_reached(
     assert not drawn(file, "far").figure.axes[0].patches
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("value", [68_000 / 3, 0.1, 2998.123])
 def test_equal_seeds_have_a_whisker_of_length_zero(
     value: float,
@@ -156,7 +153,6 @@ def test_equal_seeds_have_a_whisker_of_length_zero(
     plt.close(figure)
 
 
-@pytest.mark.slow
 def test_shares_are_those_of_the_trainers(figs: Callable[..., Path], home: Path) -> None:
     figure = drawn(figs(), "time").figure
     first = [
@@ -198,7 +194,6 @@ def test_curves_are_cut_as_requested(mode: str, rows: int) -> None:
     assert cut_curve(CURVE.clear(), mode).height == 0  # type: ignore[arg-type]
 
 
-@pytest.mark.slow
 def test_smoothing_keeps_the_raw_values_and_their_envelope(figs: Callable[..., Path]) -> None:
     plain, smooth = (drawn(figs(), "accuracy-time", Style(smooth=width)) for width in (0, 5))
     thin = [line for line in smooth.figure.axes[0].lines if line.get_linewidth() == 0.4]

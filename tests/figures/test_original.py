@@ -11,6 +11,7 @@ from flame.figures.scene import Style
 from tests.figures.reading import drawn
 
 
+@pytest.mark.slow
 def test_its_file_and_command_line_draw_figures(home, tmp_path):
     folder = str(next((home / "runs").glob("*_paper_fwdllm_*")))
     file = tmp_path / "figs.yaml"

@@ -185,6 +185,7 @@ def test_every_option_of_every_script_has_a_help_text() -> None:
     ] == []
 
 
+@pytest.mark.slow
 def test_runs_are_grouped_by_baseline_or_by_a_given_name(home: Path) -> None:
     first, two, _ = of(home, "paper_fwdllm")
     found = runs_by_name([str(first), f"mine={two}"])

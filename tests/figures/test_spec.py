@@ -84,6 +84,26 @@ WRONG_SECTIONS: list[tuple[dict[str, Any], list[str]]] = [
 ]
 
 
+@pytest.mark.slow_except(
+    "sections1-names1",
+    "sections2-names2",
+    "sections6-names6",
+    "sections8-names8",
+    "sections9-names9",
+    "sections12-names12",
+    "sections15-names15",
+    "sections16-names16",
+    "sections17-names17",
+    "sections18-names18",
+    "sections19-names19",
+    "sections20-names20",
+    "sections21-names21",
+    "sections25-names25",
+    "sections28-names28",
+    "sections31-names31",
+    "sections32-names32",
+    "sections35-names35",
+)
 @pytest.mark.parametrize(
     ("sections", "names"),
     [

@@ -124,6 +124,7 @@ def resnet_18(batch, step=training_step):
         return counts_of(lambda: step(model.train(step is training_step), x, y))
 
 
+@pytest.mark.slow_except("titan_rtx-work1-0.024-")
 @pytest.mark.parametrize(
     ("name", "work", "seconds", "caveat"),
     [
@@ -140,6 +141,7 @@ def test_a_gpu_predicts_the_published_time_of_a_resnet(name, work, seconds, cave
     assert caveat in gpu.doubt(counts) if caveat else gpu.doubt(counts) is None
 
 
+@pytest.mark.slow
 def test_the_pi_predicts_the_published_time_of_a_resnet():
     (pi,), counts = read_group("raspberry_pi_5"), resnet_18(16)
     assert pi.seconds(counts) == pytest.approx(5.843, rel=0.25)

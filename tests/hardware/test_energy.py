@@ -31,6 +31,7 @@ class KnowsWhatWasSpent(flame.Algorithm):
         super().fit(client)
 
 
+@pytest.mark.slow
 def test_jobs_rounds_and_algorithms_have_each_clients_joules(boards, tmp_path):
     run = flame.run(condition(KnowsWhatWasSpent(), hardware=boards, wan=LINK), runs=tmp_path)
     close = {"rel": 0.01}  # the message has one more number than the model
@@ -45,12 +46,14 @@ def test_jobs_rounds_and_algorithms_have_each_clients_joules(boards, tmp_path):
     assert [json.loads(each)["spent"] for each in seen] == pytest.approx(spent)
 
 
+@pytest.mark.slow
 def test_a_dropped_job_has_the_joules_that_it_has_spent(boards, tmp_path):
     made = condition(hardware=boards, goal=2, stragglers="drop", stop={"rounds": 1})
     dropped = flame.run(made, runs=tmp_path).frame("straggler")
     assert dropped["joules"].to_list() == pytest.approx([5 * EPOCH_S] * 2)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("leaves", [{}, {"t1": 2.5 * EPOCH_S}])
 def test_jobs_under_way_have_spent_their_part(leaves, tmp_path):
     boards = [device_file(tmp_path), device_file(tmp_path, "slow", speed=0.3)]

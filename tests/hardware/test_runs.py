@@ -45,6 +45,7 @@ def test_time_and_energy_of_rounds(boards, tmp_path):
     assert set(curve["peak_bytes"]) == {counts_of(condition()).peak_bytes}
 
 
+@pytest.mark.slow
 def test_dropped_work_counts_as_far_as_it_got(boards, tmp_path):
     made = condition(hardware=boards, goal=2, stragglers="drop", stop={"rounds": 1})
     curve = flame.run(made, flame.World(level="summary"), runs=tmp_path).curve()
@@ -52,6 +53,7 @@ def test_dropped_work_counts_as_far_as_it_got(boards, tmp_path):
     assert curve["joules"][0] == pytest.approx(4 * 5 * EPOCH_S)
 
 
+@pytest.mark.slow
 def test_the_losses_that_a_selector_asks_for_count(boards, tmp_path):
     select = {"type": "power_of_choice", "candidates": 4}
     made = condition(hardware=boards[0], select=select, goal=1, concurrency=1, stop={"rounds": 1})
@@ -99,6 +101,7 @@ def with_small_devices(tmp_path, **changes):
     return condition(task=TwoLayers(sizes=(20, 50, 20, 10)), hardware=hardware, **changes)
 
 
+@pytest.mark.slow_except("more1")
 @pytest.mark.warns("a round asks 4 clients and takes 2")
 @pytest.mark.parametrize("more", [{}, {"population": {"joins": {"t1": 0.01, "t2": 0.02}}}])
 def test_a_client_without_the_memory_is_left_out(tmp_path, more):
@@ -147,6 +150,7 @@ def test_methods_with_other_default_delays_are_comparable(boards):
     assert len({*map(condition_fp, made)}) == 1
 
 
+@pytest.mark.slow
 def test_a_price_is_what_the_run_charges(boards, tmp_path):
     for method in ("local_sgd", Longer()):
         # The price is that of the message after the trial, which has two rounds.
@@ -178,6 +182,7 @@ def test_each_client_has_its_bandwidth_and_knows_its_joules(tmp_path):
     assert run.curve()["joules"][0] == pytest.approx(2 * 4 + 5 * 6 * EPOCH_S + 3 * 5.5)
 
 
+@pytest.mark.slow
 def test_a_factor_alone_divides_the_times(boards):
     usual, faster = (condition(hardware=boards, delays={"factor": each}) for each in (1, 10))
     assert flame.price(usual)["seconds"][0] == pytest.approx(EPOCH_S)

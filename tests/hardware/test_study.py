@@ -19,6 +19,7 @@ def priced(baseline, *changes):
     return flame.price(resolved[0].condition)
 
 
+@pytest.mark.slow
 @pytest.mark.text
 def test_a_device_has_no_cached_layers_and_no_gradient_for_its_probes(monkeypatch):
     monkeypatch.chdir(ROOT)

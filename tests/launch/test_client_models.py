@@ -54,6 +54,7 @@ def assert_scores(run, file):
 SLOW = [flame.World(pool=2), flame.World(kind="real", wait=False)]
 
 
+@pytest.mark.slow_except("FineTuned-sim")
 @pytest.mark.parametrize(
     ("method", "world"),
     [(method, "sim") for method in ("local_only", "ditto", "fedrep", "fedbn", FineTuned)]
@@ -66,6 +67,7 @@ def test_an_exported_model_has_its_recorded_score(method, world, tmp_path):
     assert len([*run.path.glob("clients/*")]) <= len(PARTS)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("blobs", ["all", "0"])
 def test_an_extension_has_the_models_of_the_earlier_rounds(blobs, tmp_path):
     for rounds in (4, 5):
@@ -74,6 +76,7 @@ def test_an_extension_has_the_models_of_the_earlier_rounds(blobs, tmp_path):
     assert_scores(run, tmp_path / "own.safetensors")
 
 
+@pytest.mark.slow
 def test_updates_after_the_last_round_do_not_count(tmp_path):
     timed = {"delays": {"values": [1.0]}, "stop": {"runtime_s": 13}}
     run = flame.run(condition(flame.methods.FedBn(batch_size=10), task=OwnTests(), **timed))
@@ -81,6 +84,7 @@ def test_updates_after_the_last_round_do_not_count(tmp_path):
     assert_scores(run, tmp_path / "own.safetensors")
 
 
+@pytest.mark.slow
 @pytest.mark.warns("room for the personal models of only 1 of the")
 def test_a_missing_model_is_explained(tmp_path):
     room_for_one = flame.World(client_models_gb=0.00015)

@@ -92,6 +92,7 @@ def test_a_damaged_blob_fails_a_replay_and_is_computed_again_by_a_rebuild(tmp_pa
     assert books(cut) == books(whole.path)
 
 
+@pytest.mark.slow
 def test_a_rebuild_with_other_bits_changes_nothing(tmp_path, monkeypatch):
     cut = foreign(cut_short(SCAFFOLD, World(), tmp_path, 70))
     before = files(cut)
@@ -108,6 +109,7 @@ def test_a_rebuild_on_other_data_is_refused(tmp_path):
         resume(cut, other, World())
 
 
+@pytest.mark.slow
 def test_a_rebuild_can_be_stopped(tmp_path):
     cut = foreign(cut_short(SCAFFOLD, World(), tmp_path, 70))
     before, stopping = files(cut), Ui()
@@ -174,6 +176,7 @@ def test_a_checkpoint_is_never_loaded_into_a_changed_class(old, new, loads, tmp_
             Checkpoint.read(tmp_path)
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(sys.platform == "win32", reason="Windows itself refuses to replace open files")
 def test_no_file_is_open_when_it_is_replaced(tmp_path, monkeypatch):
     was_open = {}

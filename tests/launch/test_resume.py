@@ -28,8 +28,9 @@ from tests.launch.interrupted import (
 )
 from tests.waiting import COMMAND_S
 
+pytestmark = pytest.mark.slow
 
-@pytest.mark.slow
+
 @pytest.mark.parametrize(
     ("shape", "every"),
     [(PLAIN, 1), (SYNC, 7), (LOCAL, 3), (CHOOSING, 5)],
@@ -53,7 +54,6 @@ def test_a_run_killed_at_any_step_ends_like_an_uninterrupted_one(
     assert not [node for node in replay(path) if node.difference or node.skipped]
 
 
-@pytest.mark.slow
 def test_a_run_can_be_killed_several_times(tmp_path: Path) -> None:
     condition, world = Condition.model_validate(PLAIN), World(checkpoint=3)
     whole = flame.run(condition, world, runs=tmp_path)
@@ -66,7 +66,6 @@ def test_a_run_can_be_killed_several_times(tmp_path: Path) -> None:
     assert books(path) == books(whole.path)
 
 
-@pytest.mark.slow
 def test_checkpoints_are_written_at_the_requested_interval(tmp_path: Path) -> None:
     condition = Condition.model_validate(PLAIN)
     done = flame.run(condition, World(checkpoint=4), runs=tmp_path)
@@ -77,7 +76,6 @@ def test_checkpoints_are_written_at_the_requested_interval(tmp_path: Path) -> No
         Checkpoint.read(flame.run(condition, World(checkpoint=0), runs=tmp_path).path)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("asked", "kept"), [([], 0), (["--checkpoint", "2"], 4), (["--checkpoint", "0"], None)]
 )
@@ -94,7 +92,6 @@ def test_the_flag_sets_the_interval(
     assert flame("run", "small", "--checkpoint", "-1").exit_code == 2
 
 
-@pytest.mark.slow
 def test_a_checkpoint_is_accepted_by_its_format_not_by_the_source(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -133,7 +130,6 @@ flame.run(condition, flame.World(checkpoint=5), runs="cut", ui=Signalling())
 """
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("sent", "ending"),
     [("signal.raise_signal(signal.SIGINT)", "INTERRUPTED"), ("psutil.Process().kill()", None)],

@@ -34,6 +34,7 @@ def test_trainers_go_and_come_back_in_every_state(tmp_path: Path, more: dict[str
     assert [node for node in replay(done.path) if node.difference or node.skipped] == []
 
 
+@pytest.mark.slow
 def test_a_trainer_that_has_left_as_planned_does_not_come_back(tmp_path: Path) -> None:
     what = condition(SCAFFOLD, population={"leaves": {"t2": 0.3}})
     done = run(what, World(unplanned=trip("t2", 0, 30)), runs=tmp_path)

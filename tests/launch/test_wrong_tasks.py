@@ -120,6 +120,9 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
     sys.modules.pop("my_ideas", None)
 
 
+@pytest.mark.slow_except(
+    "no samples", "a loss without gradient", "a client without samples", "a short column"
+)
 @pytest.mark.parametrize(
     ("text", "setting", "names"), [case[1:] for case in CASES], ids=[case[0] for case in CASES]
 )

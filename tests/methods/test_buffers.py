@@ -53,6 +53,7 @@ def test_each_buffer_is_the_mean_of_the_clients() -> None:
     np.testing.assert_allclose(buffers({"type": "sgd", "lr": 1.0}), [1.5, 2.5], rtol=1e-6)
 
 
+@pytest.mark.slow
 def test_a_server_step_does_not_change_buffers() -> None:
     plain = buffers({"type": "sgd", "lr": 1.0}, 3)
     for step in ("adam", "yogi", "momentum", "delayed_nesterov"):
@@ -73,6 +74,7 @@ def test_buffers_are_refused_with_differential_privacy() -> None:
         federation(of)
 
 
+@pytest.mark.slow
 @pytest.mark.warns("rows of `test` are also in `train`")
 @pytest.mark.parametrize(("buffers", "share"), [("by_method", 0.6), ("mean", 1.0)])
 def test_fedasync_mixes_buffers_as_it_mixes_weights(buffers: str, share: float, tmp_path) -> None:

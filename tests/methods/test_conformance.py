@@ -25,6 +25,20 @@ def test_every_baseline_has_a_reference_and_a_row_in_the_docs():
     assert [name for name in shipped_baselines() if f"`{name}`" not in page] == []
 
 
+@pytest.mark.slow_except(
+    "fedavg0",
+    "fedadam",
+    "scaffold0",
+    "fedrep",
+    "fedbuff",
+    "oort",
+    "fedkseed",
+    "spry_authors",
+    "ffa_lora",
+    "fwdllm",
+    "fluxtune",
+    "fedavg1",
+)
 @pytest.mark.warns("saves no memory", row=CHECKPOINTED)
 @pytest.mark.parametrize("row", HERE, ids=lambda row: row.baseline)
 def test_a_baseline_gives_the_model_of_its_reference(row, tmp_path):
@@ -32,11 +46,13 @@ def test_a_baseline_gives_the_model_of_its_reference(row, tmp_path):
     assert gap(found.weights, row.reference(found.cycles)) <= BAR
 
 
+@pytest.mark.slow
 def test_the_comparison_tells_weights_by_size_from_equal_ones(tmp_path):
     found = simulate("fedbuff", tmp_path, method={"shares": "samples"})
     assert gap(found.weights, plain.fedbuff(found.cycles)) > 0.01
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("baseline", PERSONAL)
 def test_personal_models_are_those_of_a_plain_loop(baseline, tmp_path):
     found = simulate(baseline, tmp_path)

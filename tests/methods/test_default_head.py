@@ -44,6 +44,7 @@ def test_a_stored_run_keeps_the_head_that_it_had():
     assert head_of(of.model_copy(update={"last_layer": "legacy"})) == {"norm.weight", "norm.bias"}
 
 
+@pytest.mark.slow
 @pytest.mark.warns("each client has a personal one")
 def test_a_run_shares_the_rest(tmp_path):
     run = flame.run(condition(task(model=HeadFirst), method="fedrep"), runs=tmp_path)

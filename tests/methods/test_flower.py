@@ -49,6 +49,7 @@ class Normed(nn.Sequential):
         super().__init__(nn.Linear(64, 32), nn.BatchNorm1d(32), nn.ReLU(), nn.Linear(32, 10))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("net", [None, Normed], ids=["plain", "batch norm"])
 def test_the_learning_curve_is_that_of_fedavg(
     app: Any, net: Any, monkeypatch: pytest.MonkeyPatch
@@ -74,12 +75,14 @@ def test_the_pair_of_the_page_is_exact(app: Any) -> None:
     assert pair.report.of("L1").verdict == "PASS"
 
 
+@pytest.mark.slow
 def test_a_client_with_another_model_is_refused(app: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(app.FlowerClient, "get_parameters", lambda self, config: [])
     with pytest.raises(ConfigError, match=r"returned 0 arrays, but the model of the task has 4"):
         curve(app, app.Quickstart(config=CONFIG))
 
 
+@pytest.mark.slow_except("False")
 @pytest.mark.parametrize("reads_rows", [False, True])
 def test_a_client_that_ignores_its_rows_is_warned_of(app, monkeypatch, recwarn, reads_rows):
     def with_rows(context):
@@ -98,6 +101,7 @@ def test_a_client_that_ignores_its_rows_is_warned_of(app, monkeypatch, recwarn, 
     assert ("`eval.held_out` keeps aside" in said) is not reads_rows
 
 
+@pytest.mark.slow
 def test_the_numbers_that_a_client_reports_are_in_the_curve(app, monkeypatch):
     fit, reported = app.FlowerClient.fit, {"epsilon": 3.25, "train_accuracy": 0.5}
 

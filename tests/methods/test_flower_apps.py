@@ -109,6 +109,7 @@ def condition(method):
     return flame.Condition(task=Small(), method=method, stop={"commits": ROUNDS}, **sizes)
 
 
+@pytest.mark.slow_except("client_fn with a mod")
 @pytest.mark.parametrize("kind", KINDS)
 def test_the_model_is_that_of_flowers_fedavg(kind, tmp_path):
     arrays = [each.numpy() for each in Small().model().state_dict().values()]

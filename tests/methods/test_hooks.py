@@ -80,6 +80,7 @@ class OneStep(flame.FedProx):
         return flame.Message(server.weights, steps=1)
 
 
+@pytest.mark.slow
 @pytest.mark.warns("`send` of `OneStep` is never called")
 def test_the_run_warns_and_goes_on(tmp_path):
     assert run(OneStep(steps=2), tmp_path).verdict == "COMPLETED"
@@ -108,6 +109,7 @@ def test_a_hyperparameter_that_hides_a_needed_function_is_named(kind, name, tmp_
     assert_refused(lambda: run(kind(steps=1), tmp_path), f"hides the function `{name}`")
 
 
+@pytest.mark.slow
 @pytest.mark.warns("hides the function `optimize`")
 def test_one_that_hides_another_function_still_runs(tmp_path):
     assert run(With_optimize(steps=1), tmp_path).verdict == "COMPLETED"
@@ -141,6 +143,7 @@ def test_a_compressor_without_error_feedback_is_checked_too(kind, tmp_path):
     assert run(kind(steps=1), tmp_path, payload={"up": EverySecond()}).verdict == "COMPLETED"
 
 
+@pytest.mark.slow
 def test_and_gets_no_warning_where_it_fits(tmp_path, recwarn):
     run(flame.FedAvg(steps=1), tmp_path, payload={"up": EverySecond()})
     assert not recwarn

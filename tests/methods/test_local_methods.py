@@ -50,6 +50,7 @@ def theta(
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("type", "method", "by_commits"),
     [
@@ -107,6 +108,7 @@ def test_a_server_optimizer_uses_the_mean_difference_as_gradient(
     assert found == pytest.approx(by_commits, rel=0, abs=1e-12)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "method",
     [
@@ -405,6 +407,7 @@ class SendsItsOwn(Scaffold):
         return super().answer(task, given, trained, memory, change=memory["c"])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("faulty", "method", "commits", "right"),
     [

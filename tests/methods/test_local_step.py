@@ -100,6 +100,7 @@ def test_methods_that_add_nothing_have_the_bits_of_fedavg(half, settings):
         assert np.array_equal(deltas(method, half), wanted), method.type
 
 
+@pytest.mark.slow_except("all")
 @pytest.mark.parametrize(("half", "settings"), ROWS.values(), ids=ROWS)
 def test_a_stack_takes_the_same_step(half, settings, monkeypatch):
     """Sums over a stack may round differently, so it gets the gradients of each trainer alone."""
@@ -155,6 +156,7 @@ def test_stacks_are_compared_in_arrival_order_too(monkeypatch):
     assert "more than rounding" in why_alone(stacked, Learner(stacked))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("method", [IdleHook(**DECAY), flame.FedProx(mu=0, **DECAY)])
 def test_a_stored_run_keeps_its_step_and_its_fingerprint(method):
     assert unused_head(deltas(method, local_step="by_hook")).all()

@@ -33,6 +33,7 @@ def first_answers(of: Condition) -> list[Worked]:
     return answers  # type: ignore[return-value]
 
 
+@pytest.mark.slow
 def test_fedrep_trains_the_head_and_then_the_rest() -> None:
     method = {"type": "fedrep", "head_epochs": 1, "head_lr": 0.5, "lr": 0.1, "shares": "uniform"}
     of = condition(method, **PRODUCT)
@@ -113,6 +114,7 @@ def test_a_client_that_is_selected_late_starts_from_the_first_model(
     assert same == (method["type"] == "fedbn")
 
 
+@pytest.mark.slow
 def test_ditto_does_not_change_the_global_model_with_buffers() -> None:
     found = []
     for name in ("local_sgd", "ditto"):

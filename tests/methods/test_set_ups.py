@@ -57,6 +57,7 @@ def assignments(run):
     ]
 
 
+@pytest.mark.slow
 def test_full_batches_with_milestones_are_gradient_descent():
     schedule = {"type": "multistep", "milestones": [1, 3], "gamma": 0.5}
     chosen = condition({"type": "fedavg", "batch_size": "full", "lr_schedule": schedule}, 4)
@@ -113,6 +114,7 @@ def test_drawn_epochs_are_trained_and_timed(kind):
     assert broken_laws(run) == []
 
 
+@pytest.mark.slow
 def test_arms_of_a_seed_get_the_same_whole_epochs():
     common = {"epochs": 5, "partial_work": {"least": 2}}
     one, other = (
@@ -123,6 +125,7 @@ def test_arms_of_a_seed_get_the_same_whole_epochs():
     assert {steps / (len(PARTS[client]) / 10) for _, client, steps in one} == {2, 3, 4, 5}
 
 
+@pytest.mark.slow
 def test_drawn_steps_leave_the_time_of_other_work():
     """SCAFFOLD with `control: gradient` makes one more pass over the samples."""
     method = {"type": "scaffold", "control": "gradient", "steps": 9, "partial_work": {}}
@@ -134,6 +137,7 @@ def test_drawn_steps_leave_the_time_of_other_work():
     assert 1 <= min(drawn) <= max(drawn) <= 9
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("by", ["uniform", "samples"])
 def test_draws_with_replacement_are_independent(by):
     class Sized:
@@ -172,6 +176,7 @@ def test_a_client_that_is_drawn_twice_counts_twice(kind, by, shares):
     assert broken_laws(run) == []
 
 
+@pytest.mark.slow
 def test_the_check_finds_a_repeat_that_did_not_count(monkeypatch):
     monkeypatch.setattr(server_model, "as_drawn", list)
     chosen = condition("fedavg", 8, task="toy", select="with_replacement")
@@ -190,6 +195,7 @@ class Sites(Small):
         return torch.utils.data.StackDataset(x, y) if self.lazy else (x, y)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("task", [Small(), Sites(), Sites(lazy=True)], ids=["one", "own", "lazy"])
 def test_centralized_training_takes_all_samples_on_one_device(task):
     settings = {"task": task, "trainers": 4, "concurrency": 4, "stop": {"rounds": 3}}

@@ -61,6 +61,7 @@ def by_differences(task, **more):
     return flame.Condition(task=task, baseline="fwdllm", **settings)
 
 
+@pytest.mark.slow
 @pytest.mark.warns("are uncertain")
 @pytest.mark.warns("multiplies in float16", dtype="float16")
 @pytest.mark.parametrize("dtype", ["float32", "float16"])
@@ -76,6 +77,7 @@ def test_a_random_loss_is_refused(tmp_path):
         flame.run(by_differences(Sums(kind="random")), runs=tmp_path)
 
 
+@pytest.mark.slow
 @pytest.mark.warns("`shares: uniform` has had no effect", baseline="decomfl")
 @pytest.mark.parametrize("baseline", ["fedkseed", "decomfl"])
 def test_clients_in_16_bits_have_the_model_that_is_scored(baseline, tmp_path):
@@ -103,6 +105,7 @@ def test_decomfl_holds_one_snapshot():
     assert 2 <= priced["peak_bytes"][0] / weights < 2.2
 
 
+@pytest.mark.slow
 def test_the_trust_ratio_steps_in_the_memory_of_its_result():
     theta, aggregate = np.random.default_rng(0).standard_normal((2, 2_000_000), np.float32)
     tracemalloc.start()

@@ -32,6 +32,7 @@ def test_a_free_run_equals_its_twin(rule, tmp_path):
     assert (pair.verdict, broken_laws(pair)) == ("EQUAL", []), pair.explain()
 
 
+@pytest.mark.slow
 def test_a_run_that_drops_stragglers_survives_the_death_of_its_aggregator(tmp_path):
     condition = flame.Condition(**COMMON | RULES["deadline"])
     real = run_for_real(condition, tmp_path, harm := Harm(tmp_path, 4, kill_aggregator))

@@ -31,6 +31,7 @@ def test_a_real_run_that_crashed_does_not_pass(tmp_path):
     assert main([str(tmp_path), "--yes", "--max-bin", "1"]) == 0
 
 
+@pytest.mark.slow
 def test_a_slow_machine_fails_the_fidelity_tier(tmp_path):
     """The workers pause for six times the modelled delay, so no machine is quick enough."""
     pair = flame.pair(condition(SLOW | ARRIVAL), runs=tmp_path)

@@ -27,6 +27,8 @@ from parity.invariants.check import check_run
 from parity.ladder import Ladder
 from parity.rungs import LADDER
 
+pytestmark = pytest.mark.slow
+
 SMALL = {
     "task": {"type": "toy", "features": 4, "samples": 24},
     "trainers": 9,
@@ -259,7 +261,6 @@ def flame_check(run):
     return done.exit_code, " ".join(done.output.split())
 
 
-@pytest.mark.slow
 @pytest.mark.warns("weighs them by size again", bug="draws ignore the samples")
 @pytest.mark.warns("this isn't the baseline `fedbuff`", bug="REFL's weights aren't completed")
 @pytest.mark.parametrize("bug", BUGS)
@@ -277,7 +278,6 @@ def test_a_change_to_a_rate_that_compares_updates_keeps_the_laws(tmp_path):
     assert flame_check(run)[0] == 0
 
 
-@pytest.mark.slow
 def test_equal_runs_with_the_same_bug_fail_as_a_pair(tmp_path, monkeypatch):
     monkeypatch.setattr(Server, "aggregate", without_rates)
     run = simulate(FLUXTUNE, tmp_path)
@@ -287,7 +287,6 @@ def test_equal_runs_with_the_same_bug_fail_as_a_pair(tmp_path, monkeypatch):
     assert "`rate: grad_aware` didn't enter the model" in report.of("own_condition").reason
 
 
-@pytest.mark.slow
 def test_each_optimization_is_shown_to_be_on(tmp_path):
     run = simulate(FLUXTUNE, tmp_path)
     frame, said = run.telemetry.frame, flame_check(run)[1]
@@ -301,7 +300,6 @@ def test_each_optimization_is_shown_to_be_on(tmp_path):
         assert f" {count} {words}" in said
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("settings", "world", "why"),
     [
@@ -317,7 +315,6 @@ def test_what_was_not_checked_is_said(settings, world, why, tmp_path):
     assert why in said
 
 
-@pytest.mark.slow
 def test_no_code_of_the_user_is_imported(tmp_path, monkeypatch):
     (tmp_path / "halving.py").write_text(
         "from flame.policies.rate import FedBuff, Weight\n"

@@ -51,6 +51,7 @@ def test_the_earliest_difference_comes_first(kind, where, change, named, good, j
     assert not [line for line in lines if "{" in line or line.startswith("✗ select")]
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("real_replay")
 def test_a_timer_is_found_before_any_record_differs(tmp_path, monkeypatch):
     condition = flame.Condition(**SHAPE, availability={"abandon_s": 3.0})
@@ -114,6 +115,7 @@ def test_an_edit_of_flame_is_named_first_with_the_side_to_run_again(file, again,
     assert not again or (file in lines[0] and f"`--mode {again}`" in lines[0])
 
 
+@pytest.mark.slow
 def test_a_replay_by_other_code_is_no_nondeterminism(good, judge):
     set_replay_result(good.sim, difference="step 4: `rate` is now 0.5", step=4, now=1)
     assert judge(good).verdict == "DIFFERENT"
@@ -125,6 +127,7 @@ def test_a_replay_by_other_code_is_no_nondeterminism(good, judge):
     assert judge(good).verdict == "DIFFERENT"
 
 
+@pytest.mark.slow
 def test_an_edit_of_the_pairs_own_baseline_is_named(tmp_path, monkeypatch):
     run = flame.run(flame.Condition(baseline="fedavg", stop={"rounds": 1}), runs=tmp_path).path
     monkeypatch.setitem(shipped_baselines()["fluxtune"], "goal", 7)
@@ -133,6 +136,7 @@ def test_an_edit_of_the_pairs_own_baseline_is_named(tmp_path, monkeypatch):
     assert "baseline `fedavg` has changed" in changed_code(sides(run, run))
 
 
+@pytest.mark.slow
 def test_an_edit_of_the_users_code_is_named(tmp_path, monkeypatch):
     module = tmp_path / "edited_method.py"
     module.write_text("import flame\n\nclass Mine(flame.LocalSgd):\n    pass\n")
@@ -154,6 +158,7 @@ def test_the_planted_bugs_still_fit_the_source(file):
         compile(edit.applied_to((ROOT / edit.file).read_text()), edit.file, "exec")
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("real_replay")
 def test_a_run_that_only_waits_for_its_last_evaluation_has_ended(tmp_path, monkeypatch):
     condition = flame.Condition(**SHAPE)

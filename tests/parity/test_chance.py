@@ -95,6 +95,7 @@ def test_a_share_of_time_is_compared_with_the_speed(tmp_path: Path) -> None:
     assert measure.p < 0.01
 
 
+@pytest.mark.slow
 def test_choices_are_enforced_only_if_the_pools_are_equal(tmp_path: Path) -> None:
     """In every second selection of the simulation, the pool and the chosen trainers differ."""
     pair = write_pair(tmp_path, fidelity(20, select="all"))
@@ -114,6 +115,7 @@ def test_choices_are_enforced_only_if_the_pools_are_equal(tmp_path: Path) -> Non
     assert result_of(pair, "S1")[0] == "DIAG"
 
 
+@pytest.mark.slow
 def test_contributors_are_not_enforced_if_the_pools_differ(tmp_path: Path) -> None:
     """All trainers are chosen, and each cycle waits for all of them."""
     pair = write_pair(tmp_path, fidelity(20, select="all"))

@@ -30,6 +30,7 @@ class Terminal(StringIO):
         return True
 
 
+@pytest.mark.slow
 def test_the_newest_pairs_under_runs_are_the_default(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: Capture
 ) -> None:
@@ -140,6 +141,7 @@ def test_an_incomplete_last_line_is_ignored_and_shortens_the_window(
     assert "window: bins 0-" in out
 
 
+@pytest.mark.slow
 def test_a_running_run_is_compared_up_to_now(good: RunPair, capsys: Capture) -> None:
     (good.real.path / "verdict.json").unlink()
     for file in (good.real.path / "telemetry").glob("*.jsonl"):

@@ -36,12 +36,14 @@ traces = st.builds(
 )
 
 
+@pytest.mark.slow
 @MANY
 @given(records())
 def test_overlapping_assignments(table: Table) -> None:
     assert check_overlaps(Tabled(table)).faults == naive.overlaps(table)
 
 
+@pytest.mark.slow
 @MANY
 @given(records())
 def test_accounting_of_updates(table: Table) -> None:
@@ -50,6 +52,7 @@ def test_accounting_of_updates(table: Table) -> None:
     assert look.n == len(table["agg_round"]) + len({row["id"] for row in table["dispatch"]})
 
 
+@pytest.mark.slow
 @MANY
 @given(records(), st.booleans())
 def test_stamps(table: Table, exact: bool) -> None:
@@ -58,6 +61,7 @@ def test_stamps(table: Table, exact: bool) -> None:
     )
 
 
+@pytest.mark.slow
 @MANY
 @given(records())
 def test_pools(table: Table) -> None:
@@ -72,6 +76,7 @@ def test_pools(table: Table) -> None:
     assert told.table["size"].to_list() == [len(free) for free in names]
 
 
+@pytest.mark.slow
 @MANY
 @given(records(), st.dictionaries(st.sampled_from(NODES[:2]), traces))
 def test_traces(table: Table, known: dict[str, Trace]) -> None:
@@ -80,6 +85,7 @@ def test_traces(table: Table, known: dict[str, Trace]) -> None:
     assert check_traces(run).faults == naive.against_trace(table, known)
 
 
+@pytest.mark.slow
 @MANY
 @given(traces, st.lists(st.integers(0, 40), min_size=1))
 def test_a_trace_answers_many_stamps_at_once(trace: Trace, stamps: list[int]) -> None:
@@ -175,6 +181,7 @@ KINDS = {
 }
 
 
+@pytest.mark.slow
 @MANY
 @given(st.data(), st.lists(st.sampled_from(sorted(values)), min_size=1, max_size=3, unique=True))
 def test_equality_of_tables(data: st.DataObject, columns: list[str]) -> None:
@@ -226,6 +233,7 @@ def test_phases(told: list[dict[str, Any] | None]) -> None:
     ]
 
 
+@pytest.mark.slow
 @given(
     st.lists(st.floats(0, 1), min_size=1, max_size=40),
     st.floats(0, 1),

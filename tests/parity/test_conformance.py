@@ -55,6 +55,7 @@ def test_synthetic_runs_have_the_fields_of_simulated_ones(
     assert theirs == ours
 
 
+@pytest.mark.slow
 def test_a_simulated_run_satisfies_every_law(simulated: RunDir) -> None:
     unkept = {
         ruling.law.name: ruling.result.faults

@@ -67,6 +67,7 @@ def test_custom_rungs_run_after_the_ladder(pair: list[str], capsys: Capture) -> 
     assert passed(capsys.readouterr().out) == alone + 2
 
 
+@pytest.mark.slow
 def test_a_custom_rung_can_fail_and_be_a_root_cause(
     good: RunPair, pair: list[str], capsys: Capture
 ) -> None:

@@ -49,6 +49,7 @@ def test_two_runs_of_one_condition_are_equal(
     assert "≠" not in capsys.readouterr().out
 
 
+@pytest.mark.slow
 def test_other_delays_are_logically_equal(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -89,6 +90,7 @@ def test_another_setting_is_named_as_the_cause(change, named, tmp_path, capsys):
     assert evidence.startswith(named)
 
 
+@pytest.mark.slow
 def test_other_data_under_one_fingerprint_are_named(tmp_path, capsys, monkeypatch):
     first = simulated(tmp_path)
     with monkeypatch.context() as patch:
@@ -100,6 +102,7 @@ def test_other_data_under_one_fingerprint_are_named(tmp_path, capsys, monkeypatc
     assert (story["cause"], story["evidence"]) == ("INPUTS", ["the runs have other data"])
 
 
+@pytest.mark.slow
 def test_a_changed_effect_is_found_at_its_step(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -122,6 +125,7 @@ def test_a_changed_effect_is_found_at_its_step(
     assert "→" in capsys.readouterr().out
 
 
+@pytest.mark.slow
 def test_without_blobs_telemetry_is_compared(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -154,6 +158,7 @@ def test_another_result_of_the_same_assignment_is_found(
     assert story["step"] >= step[0]
 
 
+@pytest.mark.slow
 def test_without_readable_journals_telemetry_is_compared(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -168,6 +173,7 @@ def test_without_readable_journals_telemetry_is_compared(
     )
 
 
+@pytest.mark.slow
 def test_a_changed_journal_is_reported(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     one, two = simulated(tmp_path), simulated(tmp_path)
     (file,) = (two / "journal").glob("*.jsonl")

@@ -22,6 +22,7 @@ def test_a_slope_is_given_per_hundred_values() -> None:
     assert log_ratio([2.0], [1.0])[0] == pytest.approx(np.log(2))
 
 
+@pytest.mark.slow
 def test_a_growing_ratio_is_a_drift_and_a_constant_one_is_not() -> None:
     growing = drift(_series(200, 1, 0.002), _series(200, 2), 0.05)
     assert growing.effect == pytest.approx(0.2, rel=0.1)

@@ -50,6 +50,7 @@ def test_a_missing_kind_of_record_is_named(good: RunPair, judge: Judge) -> None:
     assert judge(good).of("Cm").reason == "real has no `comm.message_bytes`: no comm record"
 
 
+@pytest.mark.slow
 def test_a_level_that_lacks_a_record_is_named(tmp_path: Path, judge: Judge) -> None:
     report = judge(write_pair(tmp_path, condition(), level="summary"))
     assert (
@@ -166,6 +167,7 @@ def test_strict_enforces_diagnostics_with_a_tolerance(good: RunPair) -> None:
     assert report.exit_code == 1
 
 
+@pytest.mark.slow
 def test_lenient_forgives_nothing_but_a_slow_machine(good: RunPair, tmp_path: Path) -> None:
     rungs = (
         make_rung("A", failed("slow"), tier=DIST, domain=PHYSICAL),
@@ -180,6 +182,7 @@ def test_lenient_forgives_nothing_but_a_slow_machine(good: RunPair, tmp_path: Pa
     assert loose.exit_code == 1
 
 
+@pytest.mark.slow
 def test_measures_are_judged_together(good: RunPair) -> None:
     over, near = shift(0.3, 0.002), shift(0.25, 0.009)
     alone = run(good, make_rung("A", measured(over), tier=DIST))
@@ -200,6 +203,7 @@ def test_measures_are_judged_together(good: RunPair) -> None:
     assert crowded.of("C1").verdict == "PASS"
 
 
+@pytest.mark.slow
 def test_the_worst_measure_gives_the_verdict(good: RunPair) -> None:
     fine, unseen, over = shift(0.01, 0.9), shift(0.01, 0.9, critical=0.5), shift(0.9, 0.0001)
     for measures, verdict in (
@@ -251,6 +255,7 @@ def test_the_real_run_comes_first(good: RunPair) -> None:
 # ---- the window
 
 
+@pytest.mark.slow
 def test_the_window_has_what_both_runs_completed(good: RunPair, judge: Judge) -> None:
     Edit(good.sim).drop("agg_round", lambda record: record["at"]["cycle"] >= 7)
     Edit(good.sim).verdict(verdict="CRASH")
@@ -259,6 +264,7 @@ def test_the_window_has_what_both_runs_completed(good: RunPair, judge: Judge) ->
     assert str(window) == "bins 0-1, 7 cycles"
 
 
+@pytest.mark.slow
 def test_an_intrusion_cuts_the_window(good: RunPair, judge: Judge) -> None:
     Edit(good.real).add(
         Intrusion(Progress(cycle=8), "lost `t3`: killed", []),
@@ -284,6 +290,7 @@ def test_max_bin_cuts_the_window(good: RunPair, judge: Judge) -> None:
     assert judge(good, max_bin=99).window.bins == 4
 
 
+@pytest.mark.slow
 def test_an_empty_window_blocks_and_is_no_success(good: RunPair, judge: Judge) -> None:
     Edit(good.sim).drop("agg_round")
     report = judge(good)

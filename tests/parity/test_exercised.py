@@ -27,6 +27,7 @@ def counts_of(run, max_bin=None):
     return exercised_by(pair, window_of(pair, max_bin))
 
 
+@pytest.mark.slow
 def test_the_counts_agree_with_other_records(tmp_path):
     run = flame.run(flame.Condition(**FLUXTUNE), runs=tmp_path)
     reasons, updates = Counter(run.frame("agg_round")["reason"]), run.frame("accepted")
@@ -45,6 +46,7 @@ def test_the_counts_agree_with_other_records(tmp_path):
     assert unmet("all", counts_of(run, max_bin=0)) == ["stale_updates", "plateau", "cap"]
 
 
+@pytest.mark.slow
 def test_weights_that_travel_ahead_of_a_job_are_not_suppressed(tmp_path):
     run = write_pair(tmp_path, condition(payload={"down": "once_per_version"})).real
     before = counts_of(run)["suppressed_resends"]
@@ -66,6 +68,7 @@ def test_absences_count_only_if_the_run_meets_one(awareness, time_scale, has_act
     assert bool(counts_of(flame.run(chosen, runs=tmp_path))["absences"]) == has_acted
 
 
+@pytest.mark.slow
 def test_a_trainer_is_left_out_until_the_notice_of_its_return(tmp_path):
     availability = {"trace": "syn_10", "time_scale": 2000, "notice_s": 3000}
     # If slots are held until the close, only absences narrow a selection.
@@ -78,12 +81,14 @@ def test_a_trainer_is_left_out_until_the_notice_of_its_return(tmp_path):
     assert counts_of(run)["absences"] == run.frame("withheld")["id"].n_unique() + narrowed
 
 
+@pytest.mark.slow
 def test_a_rule_that_a_change_switches_on_is_counted(tmp_path):
     chosen = flame.Condition(**FLUXTUNE, changes=[{"cycle": 1, "set": {"commit": ["agg_goal"]}}])
     counts = counts_of(flame.run(chosen, runs=tmp_path))
     assert (counts["agg_goal"], counts["plateau"]) == (chosen.stop.commits, 0)
 
 
+@pytest.mark.slow
 def test_a_pair_without_a_commit_never_says_same_model(tmp_path, judge):
     report = judge(write_pair(tmp_path, condition(stop={"cycles": 1})))
     assert (report.verdict, report.exit_code) == ("EQUAL", 0)
@@ -99,6 +104,7 @@ def test_what_was_not_recorded_is_neither_claimed_nor_passed(tmp_path, judge):
     assert "Only `--level full` records: suppressed_resends." in text(report)
 
 
+@pytest.mark.slow
 def test_a_command_fails_for_a_required_mechanism_that_is_off(good, tmp_path, capsys):
     xml = tmp_path / "junit.xml"
     assert main([str(tmp_path), "--require", "commits,plateau", "--json", "--junit", str(xml)]) == 1
@@ -107,6 +113,7 @@ def test_a_command_fails_for_a_required_mechanism_that_is_off(good, tmp_path, ca
     assert 'not switched on: plateau." type="UNTESTED"' in xml.read_text()
 
 
+@pytest.mark.slow
 def test_a_difference_comes_before_what_is_untested(good, judge):
     Edit(good.sim).set("agg_round", model="other")
     assert judge(good, "L1", require="plateau").verdict == "DIFFERENT"

@@ -72,6 +72,7 @@ def test_equal_runs_have_no_story(shape: Any, tmp_path: Path) -> None:
     assert story_of(pair, logical=True) is None
 
 
+@pytest.mark.slow
 def test_updates_farther_apart_than_the_jitter_are_not_a_race(tmp_path: Path) -> None:
     pair, *_ = race(tmp_path, 3)
     Edit(pair.real).set("lateness", late_s=0.001)
@@ -88,6 +89,7 @@ def test_a_fault_that_was_over_before_explains_nothing(tmp_path: Path) -> None:
     assert explanation_of(pair).cause != "FAULT"
 
 
+@pytest.mark.slow
 def test_updates_delayed_by_a_fault_do_not_count_as_jitter(tmp_path: Path) -> None:
     pair, *_ = two_held_up(tmp_path, 3)
     assert jitter_s(Run("real", RunDir(pair.real.path))) < 0.1
@@ -95,6 +97,7 @@ def test_updates_delayed_by_a_fault_do_not_count_as_jitter(tmp_path: Path) -> No
     assert jitter_s(Run("real", RunDir(pair.real.path))) > 1
 
 
+@pytest.mark.slow
 def test_a_worker_that_comes_back_after_the_dispatch_explains_a_late_update(
     tmp_path: Path,
 ) -> None:
@@ -106,6 +109,7 @@ def test_a_worker_that_comes_back_after_the_dispatch_explains_a_late_update(
     assert f"`{FIRST}` up: announced again" in " ".join(story.evidence)
 
 
+@pytest.mark.slow
 def test_a_fault_explains_nothing_if_the_update_was_on_time(tmp_path: Path) -> None:
     pair, *_ = respawned(tmp_path, 3)
     Edit(pair.real).set("lateness", late_s=0.001)
@@ -129,6 +133,7 @@ def test_an_update_that_left_just_before_the_end_is_not_lost(tmp_path: Path) -> 
     assert explanation_of(pair).cause != "LOST"
 
 
+@pytest.mark.slow
 def test_a_different_replay_is_logic_whatever_else_happened(tmp_path: Path) -> None:
     pair, *_ = race(tmp_path, 3)
     set_replay_result(
@@ -139,6 +144,7 @@ def test_a_different_replay_is_logic_whatever_else_happened(tmp_path: Path) -> N
     assert story.command.endswith("--node aggregator --until 41 --print")
 
 
+@pytest.mark.slow
 def test_a_different_replay_is_explained_even_in_an_equal_pair(good: RunPair) -> None:
     set_replay_result(good.sim, node="t3", difference="step 7 of t3: ...", step=7, now=1)
     story = explanation_of(good)
@@ -146,6 +152,7 @@ def test_a_different_replay_is_explained_even_in_an_equal_pair(good: RunPair) ->
     assert str(good.sim.path) in story.command
 
 
+@pytest.mark.slow
 def test_equal_rows_with_a_different_cycle(good: RunPair) -> None:
     Edit(good.sim).set("agg_round", cycle_is(5), model="x")
     story = explanation_of(good)

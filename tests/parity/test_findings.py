@@ -38,6 +38,7 @@ def run_with(tmp_path, monkeypatch):
     return run
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", [Work, Evaluate])
 def test_other_results_of_one_request_point_at_a_replay(kind, clean, run_with):
     def respond(learner, request):

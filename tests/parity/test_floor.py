@@ -128,6 +128,7 @@ def test_runs_that_are_not_replicates_are_refused(replicates: list[RunDir], tmp_
         floors([write_run(tmp_path, condition(), "sim")], LADDER)
 
 
+@pytest.mark.slow
 def test_the_report_names_the_replicates(
     replicates: list[RunDir], tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -113,6 +113,20 @@ def test_every_law_holds_for_a_correct_run(
     )
 
 
+@pytest.mark.slow_except(
+    "closes",
+    "stamps",
+    "belief",
+    "withheld",
+    "given_up",
+    "counts",
+    "staleness",
+    "payload",
+    "rate",
+    "goal",
+    "commit",
+    "merge",
+)
 @pytest.mark.parametrize("law", BROKEN)
 def test_every_law_fails_for_a_matching_fault(law: str, tmp_path: Path) -> None:
     run = run_for(law, tmp_path)
@@ -218,6 +232,7 @@ def _is_on_time(run):
     return ruling.holds and not ruling.result.late
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("seconds", "mark", "how", "exit_code"),
     [
@@ -293,6 +308,7 @@ def test_an_assignment_that_a_planned_fault_delayed_is_no_early_answer(tmp_path)
     assert _ruling(RunDir(run.path), "punctual").holds is None
 
 
+@pytest.mark.slow_except("event6-False-down")
 @pytest.mark.parametrize("direction", ["down", "up"])
 @pytest.mark.parametrize(
     ("event", "holds"),
@@ -402,6 +418,7 @@ def test_a_restarted_worker_may_answer_again(tmp_path: Path) -> None:
     assert _ruling(run, "once").holds
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("spoil", "fault"),
     [

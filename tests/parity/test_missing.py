@@ -85,6 +85,7 @@ def test_a_missing_field_is_named(field: str, good: RunPair, judge: Judge) -> No
         )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("side", "field"), sorted(need for need in NEEDS if "verdict." in need[1]))
 def test_a_missing_field_of_the_verdict_is_named_or_refused(
     side: str, field: str, good: RunPair, judge: Judge

@@ -42,6 +42,7 @@ def failure_of(parity_ladder, condition, pin=PINS / "fluxtune.pin", **options):
     return str(failure.value)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("baseline", gate.SYSTEMS)
 def test_the_shipped_pins_hold(parity_ladder, baseline):
     pin, required = PINS / f"{baseline}.pin", gate.SYSTEMS[baseline][1]
@@ -82,6 +83,7 @@ def test_a_wrong_sign_in_both_worlds_is_named_with_its_cycle_and_setting(
     assert "--parity-pin" in said
 
 
+@pytest.mark.slow
 def test_a_rate_that_is_one_per_cent_off_fails_at_the_first_commit(parity_ladder):
     rate = flame.Condition(**system()).server_opt.lr
     said = failure_of(parity_ladder, system(server_opt={"lr": 1.01 * rate}))
@@ -89,6 +91,7 @@ def test_a_rate_that_is_one_per_cent_off_fails_at_the_first_commit(parity_ladder
     assert "server_opt" in said
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("commits", "words"), [(6, "the pin next goes on, but the run ends"), (8, "the pin next ends")]
 )
@@ -96,6 +99,7 @@ def test_another_length_fails(parity_ladder, commits, words):
     assert words in failure_of(parity_ladder, system(stop={"commits": commits}))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("change", "words"),
     [
@@ -117,6 +121,7 @@ def changed(value, share):
     return "other" if isinstance(value, str) else value * (1 + share) + share / 1000
 
 
+@pytest.mark.slow
 def test_every_value_is_compared_and_only_computed_ones_may_be_rounded(fluxtune):
     lines = lines_of(fluxtune)
     assert pin_difference(lines, fluxtune, rounding=0) is None
@@ -155,6 +160,7 @@ def test_a_users_algorithm_can_be_pinned(tmp_path, level):
     assert "round 1 (cycle 0)" in why_pin_fails(pin, run(0.55), PIN_ROUNDING)
 
 
+@pytest.mark.slow
 def test_a_simulation_alone_gets_the_other_checks_too(parity_ladder):
     with pytest.raises(pytest.fail.Exception, match=r"never acted .*absences"):
         parity_ladder(system(), real=False, require=["absences"])
@@ -222,6 +228,7 @@ class FirstFree(flame.Policy):
         return None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("select", "are_compared"), [("random", True), ("oort", True), (FirstFree(), False)]
 )

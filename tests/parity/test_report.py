@@ -22,6 +22,8 @@ from tests.parity.edits import Edit, cycle_is
 from tests.parity.fixtures import asynchronous, condition, fidelity, write_pair, write_run
 from tests.parity.printing import text
 
+pytestmark = pytest.mark.slow
+
 Judge = Callable[..., Report]
 
 
@@ -30,7 +32,6 @@ def line_of(report: str, name: str) -> str:
     return [line for line in report.splitlines() if name in line.split()[:2]][-1]
 
 
-@pytest.mark.slow
 def test_an_equal_pair_takes_four_lines(good: RunPair, judge: Judge) -> None:
     report = judge(good)
     assert text(report, width=60).splitlines() == [
@@ -48,7 +49,6 @@ def test_an_equal_pair_takes_four_lines(good: RunPair, judge: Judge) -> None:
     assert lines[9].startswith(f"✓ Nothing failed: {report.count('PASS')} checks passed")
 
 
-@pytest.mark.slow
 def test_a_user_of_fedavg_reads_of_rounds(tmp_path: Path, judge: Judge) -> None:
     pair = write_pair(tmp_path, condition(method="local_sgd", commit=["agg_goal"]))
     told = text(judge(pair, "L1"))
@@ -56,7 +56,6 @@ def test_a_user_of_fedavg_reads_of_rounds(tmp_path: Path, judge: Judge) -> None:
     assert not re.search(r"cycle|\bbin|skipped", told)
 
 
-@pytest.mark.slow
 def test_the_verbose_report_has_every_rung_with_its_code(good: RunPair, judge: Judge) -> None:
     report = judge(good)
     told = text(report, verbose=True)
@@ -90,7 +89,6 @@ def test_a_failure_has_its_evidence_and_root_cause(good: RunPair, judge: Judge) 
     assert f"3 failed, {report.count('PASS')} passed" in full
 
 
-@pytest.mark.slow
 def test_different_decisions_are_not_reported_as_different_models(
     good: RunPair, judge: Judge
 ) -> None:
@@ -100,7 +98,6 @@ def test_different_decisions_are_not_reported_as_different_models(
     assert "✓ Same model, bit for bit, after every cycle." in told
 
 
-@pytest.mark.slow
 def test_the_report_claims_nothing_that_was_not_checked(tmp_path: Path, judge: Judge) -> None:
     pair = write_pair(tmp_path, condition(), level="commits")
     for file in (pair.real.path / "journal").glob("*.jsonl"):
@@ -121,7 +118,6 @@ def test_a_partial_comparison_is_named_as_such(good: RunPair, judge: Judge) -> N
     assert outcome_of(report) == "equal, bit for bit, as far as compared"
 
 
-@pytest.mark.slow
 def test_skips_and_blocks_say_why(good: RunPair, judge: Judge) -> None:
     Edit(good.sim).forget("agg_eval", "loss")
     Edit(good.sim).set("agg_round", committed=False)
@@ -131,13 +127,11 @@ def test_skips_and_blocks_say_why(good: RunPair, judge: Judge) -> None:
     assert full.split(maxsplit=3)[3] == "no bin was completed in both runs"
 
 
-@pytest.mark.slow
 def test_different_machines_are_marked(good: RunPair, judge: Judge) -> None:
     Edit(good.sim).stored(lambda stored: stored["libraries"].update(numpy="1.0"))
     assert "≠ numpy 1.0, python 3.11.7, torch 2.13.0" in text(judge(good), verbose=True)
 
 
-@pytest.mark.slow
 def test_a_forced_comparison_is_marked_at_both_ends_of_the_report(
     tmp_path: Path, judge: Judge
 ) -> None:
@@ -172,7 +166,6 @@ def test_the_fidelity_tier_claims_no_equality(tmp_path: Path, judge: Judge) -> N
     assert "hint: flame replay" in full.replace("\n", " ")
 
 
-@pytest.mark.slow
 def test_a_statistical_failure_is_marked(tmp_path: Path, judge: Judge) -> None:
     pair = write_pair(tmp_path, fidelity(60), noise=(1, 1))
     Edit(pair.sim).each("selection", lambda record: record["chosen"].pop())
@@ -199,14 +192,12 @@ def test_several_pairs_make_one_table(tmp_path: Path, judge: Judge) -> None:
     assert line_of(board, "passed").split() == ["passed", *passed]
 
 
-@pytest.mark.slow
 def test_colour_adds_nothing(good: RunPair, judge: Judge) -> None:
     report = judge(good)
     assert "\x1b[" in text(report, force_terminal=True)
     assert "\x1b[" not in text(report)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("width", [60, 80])
 def test_a_narrow_terminal_shows_everything(good: RunPair, judge: Judge, width: int) -> None:
     told = text(judge(good), width=width, verbose=True)
@@ -215,7 +206,6 @@ def test_a_narrow_terminal_shows_everything(good: RunPair, judge: Judge, width: 
     assert all(word in words for word in ("(exact tier)", "50 times faster", "throughput"))
 
 
-@pytest.mark.slow
 def test_without_unicode_symbols_are_replaced(
     good: RunPair, judge: Judge, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -227,7 +217,6 @@ def test_without_unicode_symbols_are_replaced(
     assert "+ Same decisions in 12 of 12 cycles." in out.read()
 
 
-@pytest.mark.slow
 def test_the_document_has_every_rung(good: RunPair, judge: Judge) -> None:
     Edit(good.sim).set("agg_round", cycle_is(5), model="x")
     report = judge(good)

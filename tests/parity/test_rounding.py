@@ -46,6 +46,7 @@ def test_other_kernels_are_named_with_the_size_of_the_gap(tmp_path, real_replay,
     assert [main([str(real), str(sim), "--rounding", each]) for each in ("0", "nan")] == [1, 2]
 
 
+@pytest.mark.slow
 def test_equal_hosts_have_no_excuse(tmp_path, judge):
     pair = Pairs(tmp_path / "made").copy(flame.Condition(**FOUR, method="local_sgd"), tmp_path)
     round_differently(pair)
@@ -175,6 +176,7 @@ def gap(pair, failed=("L1",)):
     return gap_of(Pair(real, sim), failed, 0, TOLERANCE)
 
 
+@pytest.mark.slow_except("another condition", "no model")
 @pytest.mark.parametrize(("change", "reason"), REFUSALS.values(), ids=REFUSALS)
 def test_one_other_difference_is_enough_to_refuse(change, reason, rounded):
     change(rounded)
@@ -183,6 +185,7 @@ def test_one_other_difference_is_enough_to_refuse(change, reason, rounded):
     assert reason in f"{found}; {found.why_not}"
 
 
+@pytest.mark.slow
 def test_a_failed_check_of_something_else_is_no_rounding(rounded):
     assert gap(rounded).why_not is None
     assert gap(rounded, ("L1", "U4")).why_not == "other checks have failed too"

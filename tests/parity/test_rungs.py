@@ -221,6 +221,7 @@ SAID: list[tuple[str, Spoil, str, str]] = [
 ]
 
 
+@pytest.mark.slow_except("Lt-<lambda>-FAIL-later than the grace", "U4-void-PASS-")
 @pytest.mark.parametrize(("rung", "spoil", "verdict", "words"), SAID)
 def test_a_rung_gives_its_reason(
     rung: str, spoil: Spoil, verdict: str, words: str, good: RunPair, judge: Judge
@@ -232,6 +233,7 @@ def test_a_rung_gives_its_reason(
     assert words in said
 
 
+@pytest.mark.slow
 def test_a_statistic_says_what_it_lacks(tmp_path: Path, judge: Judge) -> None:
     pair = write_pair(tmp_path, fidelity(), noise=(1, 2))
     assert (
@@ -243,6 +245,7 @@ def test_a_statistic_says_what_it_lacks(tmp_path: Path, judge: Judge) -> None:
     assert judge(pair, "V2").of("V2").reason == "sim: no `variance` to compare"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("made", [condition, fidelity])
 def test_rungs_about_bins_and_gates_are_skipped_without_them(
     made: Callable[..., Condition], tmp_path: Path, judge: Judge
@@ -269,6 +272,7 @@ def test_rungs_about_absences_are_skipped_without_them(good: RunPair, judge: Jud
     }
 
 
+@pytest.mark.slow
 def test_a_run_without_evaluations_need_not_have_them(tmp_path: Path, judge: Judge) -> None:
     pair = write_pair(tmp_path, condition(eval={"every": 0}))
     both(Edit.drop, "agg_eval")(pair)

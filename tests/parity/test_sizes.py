@@ -90,6 +90,7 @@ def test_sizes_must_be_constant_in_a_cycle_and_allowed(
     ]
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("real_replay")
 def test_a_report_shows_the_bounds_of_changing_sizes(tracked: RunDir) -> None:
     told = text(check(RunPair(tracked, tracked), LADDER, Options(force=True)), verbose=True)
@@ -97,6 +98,7 @@ def test_a_report_shows_the_bounds_of_changing_sizes(tracked: RunDir) -> None:
     assert "6 trainers, asynchronous rounds of 1 to 4, 2 to 6 at work" in told
 
 
+@pytest.mark.slow
 def test_sizes_are_those_of_the_last_change(tmp_path: Path) -> None:
     later = [{"cycle": 3, "set": {"sizes": TRACKING["sizes"]}}]
     changed = condition(**TRACKING | {"sizes": "static", "changes": later})
@@ -105,6 +107,7 @@ def test_sizes_are_those_of_the_last_change(tmp_path: Path) -> None:
     assert check_sizes(stored).faults == []
 
 
+@pytest.mark.slow_except("with_replacement")
 @pytest.mark.parametrize("select", [{"type": "poisson", "rate": 0.4}, "with_replacement"])
 def test_a_drawn_cohort_may_find_slots_in_use(select, tmp_path):
     """Those of the replacements of abandoned trainers. Their updates can also exceed K."""

@@ -27,6 +27,7 @@ def ar(phi: float, n: int, generator: np.random.Generator) -> np.ndarray:
     return series[100:]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("ties", [False, True])
 def test_ks_equals_scipy(ties: bool) -> None:
     generator = np.random.default_rng(5)

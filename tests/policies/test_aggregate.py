@@ -24,6 +24,7 @@ def combine(rule: Any, points: Any, shares: Any = None, rates: Any = None) -> ND
     return TypeAdapter(Aggregate).validate_python(rule).combine(view)
 
 
+@pytest.mark.slow_except("rule10-points10-g10")
 @pytest.mark.parametrize(
     ("rule", "points", "g"),
     [
@@ -57,6 +58,7 @@ def test_a_client_with_double_weight_counts_as_two() -> None:
     np.testing.assert_allclose(twice, combine("geometric_median", [*SQUARE, SQUARE[1]]), rtol=1e-12)
 
 
+@pytest.mark.slow
 def test_krum_breaks_ties_independently_of_the_order() -> None:
     """In two equally close pairs, all four uploads have the same score with one neighbour."""
     points = [[0.0], [1.0], [10.0], [11.0], [99.0]]

@@ -175,6 +175,7 @@ class TestPlateau:
             _, state = Plateau().reason(view(iteration, variance=10.0 - iteration), state)
         assert state == (5.0, 4.0, 3.0, 2.0)
 
+    @pytest.mark.slow
     @given(st.lists(st.floats(0.01, 10), max_size=12), st.integers(1, 4), st.floats(0.01, 0.9))
     def test_it_follows_the_formula(
         self, variances: list[float], patience: int, eps: float
@@ -238,6 +239,7 @@ def effective(uploads: NDArray[np.float64]) -> float:
     return value
 
 
+@pytest.mark.slow
 def test_n_eff_of_independent_uploads_is_n_and_duplicates_halve_it() -> None:
     """Duplicated uploads add no information (docs/reference/settings.md#commit)."""
     rng = np.random.default_rng(4)

@@ -44,6 +44,7 @@ def test_without_noise_and_clipping_it_equals_uniform_fedavg() -> None:
     np.testing.assert_allclose(found, [0.815], rtol=0, atol=1e-12)
 
 
+@pytest.mark.slow
 def test_epsilon_comes_from_the_accountant() -> None:
     """100 rounds at z = 1 and q = 0.1 give 7.90 by Renyi differential privacy."""
     assert DpMean().epsilon(0.1, 100) == pytest.approx(7.90, abs=0.005)

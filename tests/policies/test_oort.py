@@ -229,6 +229,7 @@ class TestPacer:
         gains = ((9, 1.0), (10, 1.0), (11, 1.0))
         assert advance_pacer(Pacer(30.0, 49, (), gains), self.pacing, {}, 50).gains == gains[1:]
 
+    @pytest.mark.slow
     def test_a_run_of_equal_rounds_relaxes_step_by_step(self) -> None:
         """Ten trainers have equal utility, and one is chosen in each cycle.
 
@@ -380,6 +381,7 @@ class TestWhoIsSampled:
             > 0.001
         )
 
+    @pytest.mark.slow
     def test_the_window_of_exploration_is_five_times_the_wanted_number(self) -> None:
         nodes = {f"t{value:02}": Node(value + 10) for value in range(20)}
         policy = Oort(percentile=5)  # T = 11: the best are the fastest, and t00 and t01 tie
@@ -436,6 +438,7 @@ class TestDraws:
 
     weights = {"a": 4.0, "b": 2.0, "c": 1.0, "d": 1.0}
 
+    @pytest.mark.slow
     def test_the_distribution_is_that_of_successive_draws(self) -> None:
         counts = Counter(tuple(draw_names(self.weights, 2, seed, "x")) for seed in range(12000))
         expected = {
@@ -581,6 +584,7 @@ MOVES = st.tuples(
 )
 
 
+@pytest.mark.slow
 @settings(max_examples=150, deadline=None)
 @given(
     st.sampled_from(
@@ -689,6 +693,7 @@ class TestRun:
         ).run()
         return trace
 
+    @pytest.mark.slow
     def test_it_uses_every_part_of_the_rule(self) -> None:
         trace = self.trace(self.of)
         scores = [score for selection in trace.of(Selection) for score in selection.scores]

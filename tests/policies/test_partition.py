@@ -22,6 +22,7 @@ from flame.policies.policy import Policy
 FOUR = np.repeat(np.arange(4), 2000)
 
 
+@pytest.mark.slow
 @settings(max_examples=60, deadline=None)
 @given(
     labels=st.lists(st.integers(0, 4), min_size=12, max_size=120),

@@ -17,6 +17,7 @@ from tests.methods.parabolas import Closes, condition, federation
 NODES = [f"t{number:02}" for number in range(20)]
 
 
+@pytest.mark.slow
 def test_each_client_is_selected_independently() -> None:
     """The sizes have the mean and the variance of the binomial, without the empty cohort."""
     cohorts = [

@@ -50,6 +50,7 @@ def test_felix_by_hand() -> None:
     assert Felix().weigh(view(15, 1023.0)).value == pytest.approx(0.4 * 0.5 + 0.6 * 1.0)
 
 
+@pytest.mark.slow
 @given(st.integers(0, 1000), st.floats(0, 1e9), st.floats(0, 1))
 def test_felix_is_a_mixture_within_its_bounds(staleness: int, utility: float, c: float) -> None:
     got = Felix(c=c).weigh(view(staleness, utility))

@@ -65,6 +65,7 @@ def test_if_too_few_are_left_the_longest_rested_are_selected() -> None:
     assert SURE.choose(view(cycle=4), 2, state)[0] == ["B", "D"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("accuracy", [0.0, 0.9, 1.0])
 def test_forecasts_have_the_given_accuracy(accuracy: float) -> None:
     """Only A leaves after this round. If it is overlooked, it has the same chance as B."""

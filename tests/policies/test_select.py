@@ -81,6 +81,7 @@ def test_pairs_are_uniform() -> None:
     assert chisquare(list(seen.values())).pvalue > 0.001
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("want", [1, 5])
 def test_each_trainer_is_equally_likely(want: int) -> None:
     seen = Counter(node for seed in range(6000) for node in chosen(Random(), view(seed=seed), want))
@@ -160,6 +161,7 @@ class TestEveryRound:
                 [*(node for node in ranked[:3] if node != lost), ranked[3]]
             )
 
+    @pytest.mark.slow
     def test_each_trainer_is_equally_likely_over_the_laps(self) -> None:
         seen = Counter(
             node for lap in range(3000) for node in chosen(self.policy, view(lap=lap), 2)

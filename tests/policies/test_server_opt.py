@@ -43,6 +43,7 @@ def test_the_dtype_of_theta_is_kept(dtype: type[np.floating]) -> None:
 VECTORS = st.lists(st.lists(st.integers(-100, 100), min_size=2, max_size=2), min_size=1, max_size=5)
 
 
+@pytest.mark.slow
 @given(st.lists(st.integers(-100, 100), min_size=2, max_size=2), VECTORS)
 def test_lr_1_on_local_deltas_is_fedavg(start: list[int], models: list[list[int]]) -> None:
     """Uploads are theta - w_i, so lr 1 gives theta - mean(theta - w_i) = mean(w_i) (AISTATS'17).

@@ -210,6 +210,7 @@ class TestTrustRatio:
         ]
         np.testing.assert_array_equal(*paths)
 
+    @pytest.mark.slow
     @given(st.floats(1e-6, 1e6))
     def test_the_length_of_the_aggregate_does_not_matter(self, scale: float) -> None:
         theta, g = np.linspace(1, 2, SIZE), aggregates(1)[0]
@@ -306,6 +307,7 @@ class TestTrustRatio:
         )
         assert np.linalg.norm(moved) == pytest.approx(share, rel=1e-12)
 
+    @pytest.mark.slow
     @given(st.integers(1, 50), st.integers(1, 50), st.integers(0, 2000))
     def test_a_cap_only_ever_shortens(self, uploads: int, worth: float, commits: int) -> None:
         view = StepView(Progress(model_version=commits), uploads, worth)

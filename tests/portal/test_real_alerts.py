@@ -52,6 +52,7 @@ def test_each_trainer_of_a_worker_that_stays_away_is_an_alert(tmp_path: Path) ->
         assert history.explain(path.rpartition("/")[2])[0] == "gone"
 
 
+@pytest.mark.slow
 def test_a_model_that_diverges_is_one_alert(tmp_path: Path) -> None:
     what = condition(ASYNC, server_opt={"type": "sgd", "lr": 10.0})
     assert alerts(flame.run(what, runs=tmp_path)) == [("drift", ROOT)]

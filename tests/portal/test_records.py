@@ -42,6 +42,7 @@ def test_the_root_has_what_the_telemetry_says(tmp_path: Path, world: str) -> Non
     assert total["loss"] == pytest.approx(accepted["loss"].mean())
 
 
+@pytest.mark.slow
 def test_a_growing_run_gives_the_same_records(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -108,6 +108,7 @@ def parse(text: bytes) -> list[Record]:
     return [orjson.loads(data.removeprefix(b"data: ")) for _, data in lines]
 
 
+@pytest.mark.slow
 def test_two_hundred_reconnects_lose_nothing_and_repeat_nothing(
     growing: Growing,
 ) -> None:

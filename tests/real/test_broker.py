@@ -131,6 +131,7 @@ def test_a_used_port_is_an_error_with_a_remedy(kind: str, tmp_path: Path) -> Non
     assert not made.alive()
 
 
+@pytest.mark.slow
 def test_a_broker_that_ends_at_once_is_reported_with_its_log(tmp_path: Path) -> None:
     made = PrivateBroker(
         "broken",

@@ -95,6 +95,7 @@ def test_a_client_can_take_over_its_session_from_a_stale_connection(
     newer.until("hello")
 
 
+@pytest.mark.slow
 def test_a_persistent_session_is_kept_for_a_client_without_a_name_and_password(
     broker: PrivateBroker,
 ) -> None:

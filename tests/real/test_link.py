@@ -120,6 +120,7 @@ def test_messages_stay_in_order_through_lost_connections(broker: PrivateBroker, 
         end.link.close(1.0)
 
 
+@pytest.mark.slow
 def test_packets_are_made_when_a_slow_broker_has_room(
     broker: PrivateBroker, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -52,6 +52,7 @@ def test_old_settings_warn_and_mean_the_same(make):
         make(STOP | {"tokens": 9})
 
 
+@pytest.mark.slow
 @pytest.mark.warns("is deprecated; use")
 @pytest.mark.parametrize(
     ("old", "new"),
@@ -87,6 +88,7 @@ def test_the_old_backprop_keeps_its_old_defaults():
     assert found.commit[0].type == "variance"
 
 
+@pytest.mark.slow
 @pytest.mark.warns("is deprecated; use")
 def test_what_old_scripts_do(tmp_path):
     condition = Condition(**STOP, server_opt=Sgd(lr=0.1, decay="round"))
@@ -127,6 +129,7 @@ def test_an_old_perturbation_gives_the_bits_of_flames_own(tmp_path, monkeypatch)
     assert mine.frame("agg_round")["model"].equals(own.frame("agg_round")["model"])
 
 
+@pytest.mark.slow_except("f32")
 @pytest.mark.parametrize("wire", ["f32", "bf16"])
 def test_patches_give_the_same_bits_with_fewer_bytes(wire, tmp_path):
     fields = STOP | {"task": flame.Toy(features=400), "goal": 3, "loop": "async"}

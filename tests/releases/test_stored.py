@@ -47,6 +47,7 @@ def test_each_kind_of_broken_promise_is_found():
     assert broken(lines) == lines
 
 
+@pytest.mark.slow_except("40803a5")
 def test_every_command_reads_the_runs(stored):
     sim, real = (run_of(stored / "whole", kind).path for kind in ("sim", "real"))
     command("check", sim, real)
@@ -71,6 +72,7 @@ def leaves(value):
     return {value}
 
 
+@pytest.mark.slow
 def test_no_stored_value_is_lost(stored):
     for run in map(RunDir, stored.glob("whole/*")):
         by_kind = {}
@@ -86,6 +88,7 @@ def test_no_stored_value_is_lost(stored):
         assert world.items() <= run.world.model_dump(mode="json").items()
 
 
+@pytest.mark.slow_except("40803a5-sim", "40803a5-real")
 @pytest.mark.parametrize("kind", ["sim", pytest.param("real", marks=pytest.mark.real)])
 def test_an_interrupted_run_goes_on_and_pairs_with_a_new_one(stored, kind):
     cut = run_of(stored / "cut", kind)
@@ -146,6 +149,7 @@ def schedule_of_0_7(condition):
     return {"refill": "at_close", "dropouts": "wait", "select": select}
 
 
+@pytest.mark.slow
 @pytest.mark.warns("is deprecated; use", release="40803a5")
 def test_its_run_sets_mean_what_they_meant(stored, release):
     registry = load(stored / "theirs.yaml")
@@ -166,6 +170,7 @@ def test_its_run_sets_mean_what_they_meant(stored, release):
             assert run_fp(today) == run.run_fp, (name, today.baseline)
 
 
+@pytest.mark.slow
 @pytest.mark.warns("is deprecated; use", release="40803a5")
 def test_its_plug_ins_run(stored, monkeypatch):
     monkeypatch.syspath_prepend(stored / "outside")
@@ -176,6 +181,7 @@ def test_its_plug_ins_run(stored, monkeypatch):
     assert accepted["rate"].to_list() == [0.5 ** (age / 3) for age in accepted["staleness"]]
 
 
+@pytest.mark.slow
 def test_its_calibration_is_used(stored):
     written = json.loads((stored / "calibrated.json").read_text())["latency"]
     assert written.items() <= read_law("calibrated.json").model_dump(mode="json").items()
@@ -183,6 +189,7 @@ def test_its_calibration_is_used(stored):
     assert set(run.frame("accepted")["id"]) <= set(run.frame("lateness")["id"]) != set()
 
 
+@pytest.mark.slow
 def test_its_prepared_data_open(stored):
     setting = Setting(1, [f"t{number}" for number in range(10)], Uniform())
     data = load_rows("rows", setting, stored / "data")

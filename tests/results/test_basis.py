@@ -47,6 +47,7 @@ def all_notes(run, folder):
     return notes, costs_to_targets(RunDir(run.path))["notes"]
 
 
+@pytest.mark.slow
 def test_a_wait_for_an_offline_client_is_named_with_its_remedy(tmp_path):
     run, summary = run_with(tmp_path, [ALWAYS, ALWAYS, ALWAYS, LEAVES], goal=4)
     said = (  # from 4 s to 3000 s, of 3003 s
@@ -57,12 +58,14 @@ def test_a_wait_for_an_offline_client_is_named_with_its_remedy(tmp_path):
     assert all_notes(run, tmp_path) == ([f"fedavg, seed 1: {said}"], [said])
 
 
+@pytest.mark.slow
 def test_a_wait_for_anybody_to_come_online_does_not_blame_dropouts(tmp_path):
     late = {"active": [500], "inactive": [9000], "finish_time": 9000}
     _, summary = run_with(tmp_path, [late] * 3, goal=2)
     assert summary.endswith("round 1 took 501 s, 99 % of the time")
 
 
+@pytest.mark.slow
 def test_few_clients_are_noted(tmp_path):
     never = {"active": [8000], "inactive": [9000], "finish_time": 9000}
     run, summary = run_with(tmp_path, [ALWAYS] * 2 + [never] * 10, goal=2)
@@ -71,6 +74,7 @@ def test_few_clients_are_noted(tmp_path):
     assert all_notes(run, tmp_path) == ([f"fedavg, seed 1: {said}"], [said])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("level", ["full", "summary"])
 def test_a_usual_run_gets_no_note(tmp_path, level):
     condition = flame.Condition(

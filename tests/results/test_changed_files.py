@@ -13,6 +13,8 @@ from flame.telemetry.rundir import RunDir
 from parity.cli import main as parity
 from tests.roles.recorded_traces import GONE, HERE, recorded
 
+pytestmark = pytest.mark.slow
+
 CHANGED = "traces.json` is missing, or has changed since it started"
 
 
@@ -35,7 +37,6 @@ def test_figures_warn_and_a_replay_doesnt_blame_the_code(tmp_path):
     assert all(node.difference is None and CHANGED in node.skipped for node in replay(run))
 
 
-@pytest.mark.slow
 def test_a_comparison_names_the_file(tmp_path, capsys):
     condition = condition_with(recorded(tmp_path, HERE, HERE, GONE))
     worlds = flame.World(kind="real", wait=False, workers=1), flame.World()

@@ -88,6 +88,7 @@ def results(tmp_path_factory):
     )
 
 
+@pytest.mark.slow
 def test_versus_names_the_settings_of_its_reference(results):
     notes = results.table(versus={"baseline": "fedavg", "delays.values": [4.0]}).notes
     assert any(
@@ -114,6 +115,7 @@ def test_a_speed_up_needs_a_target_and_unknown_seeds_are_refused(results):
     assert_refused(lambda: results.where(seed=[1, 5]), "seed=5", "1, 2")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("known", [[], ["fedavg", "fwdllm", "fedasync", "diloco", "spry"]])
 def test_ten_curves_have_ten_colours(known):
     looks = assign_looks([*known, *"abcdefghij"][:10], REGISTRY)
@@ -121,6 +123,7 @@ def test_ten_curves_have_ten_colours(known):
     assert not known or looks["fedavg"] == REGISTRY["fedavg"]
 
 
+@pytest.mark.slow
 def test_a_caption_says_when_curves_end_with_the_shortest_seed(tmp_path):
     slow_and_fast = {
         "delays": {"values": [1.0, 2.0, 5.0, 9.0, 20.0, 50.0]},

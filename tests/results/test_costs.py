@@ -23,6 +23,8 @@ from tests.counting.small import GRADIENT, TwoLayers, condition, device_file
 from tests.portal.browsing import browser, needs_chromium, reader  # noqa: F401
 from tests.refusals import assert_refused
 
+pytestmark = pytest.mark.slow
+
 COSTS = ("flops", "peak_bytes", "joules")
 LABELS = ("work of the clients (sum)", "energy of the clients (sum)", "peak memory (max)")
 ROUNDS = 6
@@ -63,7 +65,6 @@ def titles(table):
     return [title.partition(" (")[0] for title in table.cells()[0] if " to " in title]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("names", "shown", "hidden"),
     [
@@ -125,7 +126,6 @@ def test_a_tasks_metric_is_never_taken_for_a_cost(runs):
         assert {*opened(runs, name).plot(y=metric).figure.axes[0].lines[0].get_ydata()} == {7}
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("cost", COSTS)
 def test_figures_need_no_full_telemetry(runs, cost):
     lines = [
@@ -201,7 +201,6 @@ def test_the_server_has_the_costs_of_the_table_for_every_target(runs):
                 }
 
 
-@pytest.mark.slow
 @needs_chromium
 def test_the_page_shows_them_only_where_they_were_recorded(runs, tmp_path, reader):  # noqa: F811
     file, page = tmp_path / "page.html", reader.page

@@ -54,6 +54,7 @@ def runs(tmp_path_factory):
     ]
 
 
+@pytest.mark.slow_except("False")
 @pytest.mark.parametrize("saved", [False, True])
 def test_best_peak_and_target_look_for_the_lowest_error(runs, saved, tmp_path):
     paths = [run.path for run in runs]
@@ -79,6 +80,7 @@ def test_the_portal_knows_the_direction(runs):
     assert summarize(runs[1].path, "COMPLETED")["tuned"]["sign"] == -1
 
 
+@pytest.mark.slow
 def test_a_falling_error_is_progress_and_no_stall(tmp_path):
     stop = {"rounds": 5, "stall": {"on": "score", "window_s": 2.0, "min_delta": 1e-4}}
     more = {"stop": stop, "delays": {"values": [1.0]}}
@@ -94,6 +96,7 @@ def test_a_lower_limit_on_an_error_is_refused():
     assert_refused(lambda: condition(Declared(), flame.FedAvg(), stop=stop), "at_most: 0.1")
 
 
+@pytest.mark.slow
 def test_an_algorithms_own_score_has_its_title_and_direction_beside_the_accuracy(tmp_path):
     runs = [
         flame.run(condition(Signs(), method, eval={"validation": 0.2}), runs=tmp_path)
@@ -112,6 +115,7 @@ def test_an_algorithms_own_score_has_its_title_and_direction_beside_the_accuracy
     assert results._best().paths == [runs[1].path]
 
 
+@pytest.mark.slow
 def test_an_own_score_is_not_lost_beside_an_accuracy(tmp_path):
     curve = flame.run(condition(Signs(), Both()), runs=tmp_path).curve()
     assert curve["score", "accuracy"].row(-1) == (-7.0, 0.25)
@@ -131,6 +135,7 @@ def test_known_errors_are_told_by_their_words():
     assert [*filter(is_error, errors + others)] == errors
 
 
+@pytest.mark.slow_except("assignment")
 @pytest.mark.parametrize("after", ["evaluation", "assignment"])
 def test_clients_are_ranked_by_the_tasks_score_beside_an_algorithms_own(after, tmp_path):
     shares = {"held_out": 0.4, "per_client": True, "held_out_after": after}

@@ -20,6 +20,8 @@ from flame.figures.families.bars import Bar, draw_bars
 from flame.figures.published import Published
 from tests.figures.reading import drawn, words
 
+pytestmark = pytest.mark.slow
+
 
 def simulate(runs, method="fedavg", lr=0.1, **changes):
     settings = {"trainers": 6, "goal": 3, "concurrency": 3, "stop": {"rounds": 3}} | changes
@@ -30,7 +32,6 @@ def kept(results, *settings):
     return set(results.finals().select(settings).rows())
 
 
-@pytest.mark.slow
 def test_best_chooses_on_validation_data_even_if_the_test_set_disagrees(tmp_path):
     few = {"eval": {"validation": 0.05, "rows": 16}, "seed": 2}
     runs = [simulate(tmp_path, lr=lr, **few) for lr in (0.001, 0.03, 0.3, 3, 30)]
@@ -51,7 +52,6 @@ def test_best_chooses_on_validation_data_even_if_the_test_set_disagrees(tmp_path
     assert "chosen on the test set" in str(best.table())
 
 
-@pytest.mark.slow
 @pytest.mark.warns("the best settings were chosen on the test set")
 @pytest.mark.parametrize(
     ("name", "other"),
@@ -77,7 +77,6 @@ def test_best_never_chooses_among_data_worlds_or_methods(name, other, tmp_path):
     assert len(results.best("loss", over=[name])) == 1
 
 
-@pytest.mark.slow
 def test_a_sweep_names_a_best_point_for_each_split_of_the_data(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     run_set = {"trainers": 4, "goal": 2, "concurrency": 2, "stop": {"rounds": 2}, "seeds": [1]}

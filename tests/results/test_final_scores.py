@@ -20,6 +20,7 @@ def assert_scores_its_model(run):
     assert table_of(run).frame["score_mean"][0] == pytest.approx(accuracy)
 
 
+@pytest.mark.slow_except("own")
 @pytest.mark.parametrize(
     "method", [flame.FedAvg(steps=1), flame.Algorithm(steps=1)], ids=["built-in", "own"]
 )
@@ -45,6 +46,7 @@ def test_a_peak_keeps_to_the_smaller_test_set(kind):
     assert table_of(final).frame["peak_mean"].equals(table_of(plain).frame["peak_mean"])
 
 
+@pytest.mark.slow
 def test_an_extended_run_equals_a_straight_one():
     def curve(seconds, runs):
         timing = {"stop": {"runtime_s": seconds}, "delays": {"values": [1]}}

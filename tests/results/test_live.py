@@ -158,6 +158,7 @@ def test_a_callback_that_raises_is_dropped_and_the_others_go_on(method, error):
     assert (run.verdict, len(caught), len(recorder.evaluations)) == ("COMPLETED", 1, 3)
 
 
+@pytest.mark.slow_except("hangs")
 @pytest.mark.parametrize(
     ("body", "limit_s", "note"),
     [
@@ -199,6 +200,7 @@ def test_the_flag_does_not_outlive_its_command(command):
     assert "FLAME_LOG" not in os.environ
 
 
+@pytest.mark.slow
 def test_a_trial_of_a_sweep_gets_the_metrics_and_stays_open(monkeypatch):
     wandb = pytest.importorskip("wandb")
     monkeypatch.setenv("WANDB_SWEEP_ID", "sweep1")

@@ -43,6 +43,7 @@ def test_arms_with_other_data_are_no_rivals(rivals):
     assert note.endswith("have other data")
 
 
+@pytest.mark.slow
 def test_a_table_says_if_the_last_round_has_no_score(tmp_path):
     assert not flame.open_runs(simulate(tmp_path, every=5)).table().notes
     [note] = flame.open_runs(simulate(tmp_path, every=3)).table().notes

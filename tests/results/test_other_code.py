@@ -56,6 +56,7 @@ def stored():
     return sorted(Path("runs").glob("*_sim"))
 
 
+@pytest.mark.slow
 def test_a_kept_run_is_named_and_made_again_only_when_asked():
     with edited_flame():
         old = flame.run(condition())
@@ -76,6 +77,7 @@ def test_after_an_edit_is_undone_the_flag_brings_back_the_run_from_before():
         assert (len(stored()), notes()) == (2, "runs left out: 1 repeated later")
 
 
+@pytest.mark.slow
 def test_a_former_winner_is_not_repeated():
     small = {"trainers": 2, "goal": 2, "concurrency": 2, "stop": {"rounds": 1}, "seeds": [1]}
     with edited_flame():
@@ -85,6 +87,7 @@ def test_a_former_winner_is_not_repeated():
     assert [run.path for run in repeats if run.name.run_set == "custom"] == present.paths
 
 
+@pytest.mark.slow
 def test_an_extended_run_stays_outdated():
     with edited_flame():
         flame.run(condition())
@@ -97,6 +100,7 @@ def test_an_extended_run_stays_outdated():
     assert not flame.open_runs([again]).table().notes
 
 
+@pytest.mark.slow
 def test_tables_and_the_portal_count_the_runs_of_other_code():
     with edited_flame():
         old = flame.run(condition(seed=1))
@@ -109,6 +113,7 @@ def test_tables_and_the_portal_count_the_runs_of_other_code():
     assert f"1 of 2 runs was {NOTE}; a new run shows" in typed("table curves")
 
 
+@pytest.mark.slow
 def test_an_open_portal_notices_an_edit():
     run, notes = flame.run(condition()).path, CodeNotes()
     assert notes.of_run(run) == []
@@ -117,6 +122,7 @@ def test_an_open_portal_notices_an_edit():
         assert NOTE in notes.of_run(run)[0]
 
 
+@pytest.mark.slow
 def test_a_table_names_the_users_edit_without_executing_it(monkeypatch):
     module = Path("edited_later.py")
     module.write_text("import flame\n\nclass Mine(flame.LocalSgd):\n    pass\n")
@@ -172,6 +178,7 @@ def test_repeat_and_diff_name_the_edit_that_changed_the_models():
     assert f"other code of flame ({POLICY})" in typed(f"diff {old.path} {new}", exit_code=1)
 
 
+@pytest.mark.slow
 def test_repeat_says_whether_an_edit_changed_the_costs_of_equal_models():
     def slower(*arguments, usual=Timetable.trip, **more):
         trip = usual(*arguments, **more)
@@ -227,12 +234,14 @@ def test_a_repeat_by_old_rules_doesnt_call_an_arm_unchanged():
     assert "--rerun-outdated" in notes()
 
 
+@pytest.mark.slow
 def test_a_row_with_seeds_of_old_and_new_rules_is_labelled_as_mixed():
     for seed, rules in enumerate(("legacy", "corrected")):
         flame.run(condition(participation=rules, seed=seed))
     assert ",mixed,2," in flame.open_runs().table().csv()
 
 
+@pytest.mark.slow
 def test_a_baseline_that_an_upgrade_has_changed_is_the_reason_for_a_new_run():
     with (
         patch("flame.__version__", "0.1.0"),
@@ -277,6 +286,7 @@ def test_a_folder_without_outdated_runs_needs_no_repeat():
     assert "hint" in typed("repeat .", exit_code=2)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("addition", "is_outdated"), [(b"A = 1", True), (b"# why", False)])
 def test_an_edit_during_a_run_is_recorded_although_it_is_undone(tmp_path, addition, is_outdated):
     class Editing(Ui):
@@ -295,6 +305,7 @@ def test_a_plot_warns_of_runs_of_other_code():
         flame.open_runs("runs").plot()
 
 
+@pytest.mark.slow
 def test_a_run_of_another_precision_is_kept_with_a_warning_but_not_continued():
     short, rounded = flame.run(condition()), flame.World(matmul_precision="high")
     with pytest.warns(match="computed with the matmul precision `highest`, not `high`"):

@@ -103,11 +103,13 @@ def test_an_algorithms_directions_win_over_the_tasks():
     assert found == {"cost": True, "score": True, "gap": False}
 
 
+@pytest.mark.slow
 def test_the_score_may_be_declared_by_its_name():
     made = run(flame.FedAvg(), task=ByName())
     assert flame.open_runs(made).finals()["peak"][0] == made.curve()["score"].min()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("called", ["accuracy", "score"])
 def test_the_reported_model_is_validated_and_ranked(called):
     runs = [run(Flipped(lr=lr, called=called)) for lr in (1.0, 0.001)]
@@ -124,12 +126,14 @@ def test_rows_that_clients_keep_aside_are_validated_on():
     assert made.curve()["validation_rows"][-1] == 20
 
 
+@pytest.mark.slow
 def test_a_score_that_cannot_be_validated_is_ranked_itself_with_a_warning():
     runs = [run(Unvalidated(lr=lr)) for lr in (1.0, 0.001)]
     with pytest.warns(ComparisonWarning, match="on the test set.*`server.batches`"):
         assert flame.open_runs(runs).best().paths == [runs[1].path]
 
 
+@pytest.mark.slow
 def test_validating_leaves_the_state_unchanged():
     with pytest.warns(TaskWarning, match="lasts only for this call"):
         curve = run(Counting()).curve()
@@ -147,6 +151,7 @@ def test_a_declared_metric_can_be_tuned_by():
     assert_refused(lambda: tuned(Flipped, "rows"), 'lower_is_better = {"rows": True}')
 
 
+@pytest.mark.slow
 def test_only_known_directions_and_like_rows_are_bold(tmp_path):
     paths = [
         run(Flipped(lr=lr), baseline=name, stop={"rounds": rounds}).path
@@ -161,6 +166,7 @@ def test_only_known_directions_and_like_rows_are_bold(tmp_path):
         assert any(note.startswith("no `rows` is bold") for note in rows.notes)
 
 
+@pytest.mark.slow
 def test_rates_kernels_and_caveats_stand_under_the_table_once(tmp_path):
     with pytest.warns(TaskWarning) as said:
         paths = [

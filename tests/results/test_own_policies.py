@@ -88,6 +88,7 @@ def test_every_family_of_figures_draws_them():
     assert {file.stem for file in Path("figures/latest").glob("*.png")} == families
 
 
+@pytest.mark.slow_except("table --versus own_policies")
 @pytest.mark.parametrize(
     "command", ["table --target 0.2", "table --versus own_policies", "plot", "runs"]
 )
@@ -96,6 +97,7 @@ def test_a_command_names_them_all(command):
     assert all(name in shown for name in ARMS)
 
 
+@pytest.mark.slow_except("own_method")
 @pytest.mark.parametrize("arm", ARMS)
 def test_a_run_is_checked_and_exported(arm):
     [run] = Path("runs").glob(f"*_{arm}_*")

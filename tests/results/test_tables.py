@@ -94,6 +94,7 @@ def test_the_table_has_mean_and_sample_deviation(here, stored):
     assert cell.replace("±", r"$\pm$") in typed("table --format latex").stdout
 
 
+@pytest.mark.slow
 @pytest.mark.warns("the best settings were chosen on the test set")
 def test_the_best_point_of_each_baseline_is_named(here, stored):
     means = stored.groupby(["baseline", "method.lr"]).score.mean()
@@ -122,6 +123,7 @@ def test_where_chooses_runs(here, where, rows):
     assert len(typed(f"table --format csv --where {where}").stdout.splitlines()) == 1 + rows
 
 
+@pytest.mark.slow_except("nowhere-`nowhere` can't be read")
 @pytest.mark.parametrize(
     ("flags", "message"),
     [
@@ -136,6 +138,7 @@ def test_mistakes_are_explained(here, flags, message):
     assert message in typed(f"table {flags}", 2).stderr
 
 
+@pytest.mark.slow
 def test_unfinished_repeated_and_damaged_runs_are_never_averaged(here):
     first, second, third, *_ = sorted(Path("runs").iterdir())
     shutil.copytree(third, third.with_name("3" + third.name[1:]))
@@ -267,6 +270,7 @@ def test_a_last_round_without_a_score_is_noted(target, tmp_path):
     assert "as at round 4 of 5" in " ".join(repr(flame.open_runs(tmp_path).table()).split())
 
 
+@pytest.mark.slow
 def test_a_note_says_if_the_untrained_model_has_the_target(tmp_path):
     condition = flame.Condition(baseline="fedavg", eval={"initial": True}, stop={"rounds": 1})
     untrained = flame.run(condition, runs=tmp_path).frame("agg_eval")["score"][0]

@@ -7,6 +7,8 @@ from flame.errors import ConfigError
 from flame.telemetry.rundir import RunDir
 from tests.parity.edits import Edit
 
+pytestmark = pytest.mark.slow
+
 SCORES = [0.9, 0.5, 0.8, 0.9, 0.5]
 
 

@@ -98,6 +98,7 @@ def test_speeds_have_a_mean_of_one_and_the_given_spread():
     assert law.vary(SECOND, 1, "t0", 0, 0) != law.vary(SECOND, 2, "t0", 0, 0)
 
 
+@pytest.mark.slow
 def test_trainer_and_aggregator_record_the_same_varied_work(tmp_path):
     condition = flame.Condition(
         speed_variation={"sd": 0.3}, commit=["agg_goal"], stop={"cycles": 3}

@@ -90,6 +90,7 @@ def test_a_slot_is_abandoned_after_the_exact_timeout_and_its_trainer_stays_busy(
         assert all(each["stamp_ns"] >= ends.get(row["id"], 1 << 62) for each in later)
 
 
+@pytest.mark.slow
 def test_trainers_believed_away_are_not_selected(tmp_path: Any) -> None:
     done = run(tmp_path, **SYNC, awareness="oracular")
     given = traces(Condition.model_validate(AWAY | SYNC))
@@ -116,6 +117,7 @@ def test_a_trainer_that_can_never_answer_gets_no_work(tmp_path: Path) -> None:
     assert "t2: is away for good" in stop.reason
 
 
+@pytest.mark.slow
 def test_a_blacklist_of_all_trainers_ends_the_run(tmp_path: Path) -> None:
     barred = {"type": "oort", "blacklist": 0, "blacklist_share": 1}
     done = run(tmp_path, **ASYNC | {"select": barred, "availability": {}})
@@ -123,6 +125,7 @@ def test_a_blacklist_of_all_trainers_ends_the_run(tmp_path: Path) -> None:
     assert "t0: is free, but was not selected" in (done.reason or "")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("awareness", "notice_s", "dispatched"),
     [

@@ -55,6 +55,7 @@ def each_second(first, count):
     return [first + number for number in range(count)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("fields", "freed", "closes"),
     [
@@ -77,6 +78,7 @@ def test_times_equal_a_count_by_hand(fields, freed, closes, tmp_path):
     assert done.frame("accepted")["id"][-1] == 2
 
 
+@pytest.mark.slow
 def test_a_short_absence_frees_the_slot_although_the_update_is_on_time(tmp_path):
     """The server can't know that the trainer will be back in time."""
     done = run(tmp_path, [[0, 2], [0.2, 0], [0.4, 2], [1000, 2]], stop={"commits": 2})
@@ -85,6 +87,7 @@ def test_a_short_absence_frees_the_slot_although_the_update_is_on_time(tmp_path)
     assert broken_laws(done) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "spoil",
     [lambda edit: edit.drop("abandoned"), lambda edit: edit.set("abandoned", age_ns=1)],

@@ -45,6 +45,7 @@ def weights(model):
     return parameters_to_vector(model.parameters()).detach().double()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "fields",
     [
@@ -64,12 +65,14 @@ def test_the_norms_are_those_of_the_saved_weights(fields, tmp_path):
     assert closes["step_norm"].is_not_null().to_list() == closes["committed"].to_list()
 
 
+@pytest.mark.slow
 def test_other_methods_record_none_unless_asked(tmp_path):
     done = run(tmp_path, 2, baseline="fedavg")
     assert not done.frame("agg_round")["model_norm"].count()
     assert not {"model_norm", "step_norm"} & {*done.curve().columns}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("momentum", [0.0, 0.9])
 def test_under_a_trust_ratio_the_step_is_that_share_of_the_norm_before(momentum, tmp_path):
     rule = {"type": "trust_ratio", "rho": 0.1, "schedule": "inverse", "over": 2}
@@ -79,6 +82,7 @@ def test_under_a_trust_ratio_the_step_is_that_share_of_the_norm_before(momentum,
     assert shares[1:].to_list() == pytest.approx([0.1 / 1.5, 0.1 / 2, 0.1 / 2.5], rel=1e-5)
 
 
+@pytest.mark.slow
 def test_momentum_under_a_trust_ratio_equals_a_plain_loop(tmp_path):
     rule = {"type": "trust_ratio", "rho": 0.1, "momentum": 0.8}
     done = run(tmp_path, 6, task=Line(), baseline="fedsgd", server_opt=rule)
@@ -100,6 +104,7 @@ def test_clients_cannot_repeat_steps_with_momentum():
         flame.Condition(baseline="scalars", server_opt={"momentum": 0.9}, stop={"commits": 1})
 
 
+@pytest.mark.slow
 def test_a_run_stops_at_the_first_commit_whose_norm_has_grown_by_the_factor(tmp_path):
     rule = {"type": "trust_ratio", "rho": 0.5}
     stop = {"norm_growth": 1.5}
@@ -113,6 +118,7 @@ def test_a_run_stops_at_the_first_commit_whose_norm_has_grown_by_the_factor(tmp_
     )
 
 
+@pytest.mark.slow
 def test_growth_from_zero_counts_from_the_first_commit_and_misses_a_target(tmp_path):
     stop = {"norm_growth": 2, "target": {"at_least": 1.0}}
     done = run(tmp_path, 50, baseline="fedavg", stop=stop)
@@ -121,6 +127,7 @@ def test_growth_from_zero_counts_from_the_first_commit_and_misses_a_target(tmp_p
     assert done.verdict == "DID_NOT_CONVERGE"
 
 
+@pytest.mark.slow
 def test_a_curve_file_has_all_digits_of_the_norms(tmp_path):
     done = run(tmp_path, 2, commit=["agg_goal"], eval={"initial": True})
     file = tmp_path / "saved.curve.json"

@@ -80,6 +80,7 @@ def test_a_client_that_leaves_during_its_upload_is_dropped(tmp_path, back):
     assert dropped.rows() == [("t0", "away", 11 * SECOND, SECOND, 252)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("gone", "settings"),
     [
@@ -102,6 +103,7 @@ def test_a_real_run_drops_it_too(tmp_path):
     assert "away" in pair.real.frame("straggler")["why"]
 
 
+@pytest.mark.slow
 def test_fedscale_explores_one_client_less(tmp_path):
     def explored(baseline):
         sizes = {"trainers": 40, "goal": 10, "concurrency": 13, "stop": {"rounds": 2}}

@@ -140,6 +140,7 @@ def test_the_digest_shows_whether_histories_are_equal() -> None:
 class TestFreeNodes:
     """A list of free trainers with access in O(1), and a fingerprint of the set."""
 
+    @pytest.mark.slow
     @given(st.lists(st.sampled_from(NODES)), st.booleans())
     def test_it_is_a_list_where_the_last_one_takes_the_place_of_the_one_that_goes(
         self, toggled: list[str], early: bool

@@ -60,6 +60,7 @@ def slowest(rounds, step_s):
     return [max(steps_of(c, v) * step_s * (1 + c % 2) for c in range(4)) for v in range(rounds)]
 
 
+@pytest.mark.slow
 def test_a_round_closes_when_its_last_client_has_truly_finished(boards, tmp_path):
     run = flame.run(condition(StopsEarly(), hardware=boards, stop={"rounds": 3}), runs=tmp_path)
     steps = {(c, v): steps_of(c, v) for c in range(4) for v in range(3)}
@@ -86,6 +87,7 @@ SETTINGS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "name", [pytest.param(name, marks=[pytest.mark.slow] * (name != "away")) for name in SETTINGS]
 )
@@ -121,6 +123,7 @@ class Quickest(flame.Policy):
     def scores(self, state): ...
 
 
+@pytest.mark.slow
 def test_selectors_see_the_settled_times(tmp_path):
     settings = WITH_DELAYS | IN_PAIRS | {"select": Quickest(), "stop": {"rounds": 4}}
     run = flame.run(condition(OddOnesStop(), **settings), runs=tmp_path)
@@ -133,6 +136,7 @@ def with_leaves(leaves):
     return condition(OddOnesStop(), population=population, **sizes, **WITH_DELAYS)
 
 
+@pytest.mark.slow_except("3.0-0123")
 @pytest.mark.parametrize(("at_s", "counted"), [(3.0, "0123"), (1.0, "0245")])
 def test_an_update_that_has_arrived_survives_its_clients_leave(at_s, counted, tmp_path):
     run = flame.run(with_leaves({"t1": at_s, "t3": at_s}), runs=tmp_path)
@@ -148,6 +152,7 @@ def test_a_pair_with_leaves_is_equal(tmp_path):
     assert flame.pair(made, runs=tmp_path, wait=False).verdict == "EQUAL"
 
 
+@pytest.mark.slow
 def test_a_model_that_came_with_a_question_is_not_sent_again(tmp_path):
     settings = WITH_DELAYS | IN_PAIRS | {"select": "power_of_choice", "wan": {"down_mbit": 0.001}}
     own, plain = (
@@ -173,6 +178,7 @@ class SendsSome(flame.Algorithm):
         return 3 * (1 + client % 2) + 0.04 * steps_of(client, version)
 
 
+@pytest.mark.slow
 def test_an_upload_takes_the_time_of_its_true_bytes(tmp_path):
     run = flame.run(condition(SendsSome(), wan=BYTE_A_MS, **WITH_DELAYS), runs=tmp_path)
     by_hand = [max(SendsSome().seconds_of(c, version) for c in range(4)) for version in (0, 1)]

@@ -72,6 +72,7 @@ def test_a_trainer_is_replaced_when_its_update_arrives_and_may_count_twice():
     assert step.assigns["t0"].version == 1
 
 
+@pytest.mark.slow
 @pytest.mark.warns("`select: all` takes clients in the order of their names")
 def test_a_buffer_may_be_larger_than_the_number_of_slots(simulate):
     slots = {"loop": "async", "goal": 3, "concurrency": 2, "trainers": 3}
@@ -81,6 +82,7 @@ def test_a_buffer_may_be_larger_than_the_number_of_slots(simulate):
         simulate(**slots, refill="at_close")
 
 
+@pytest.mark.slow
 def test_an_overdue_round_with_nobody_to_ask_closes_with_its_first_update(simulate):
     run = simulate(goal=4, concurrency=4, deadline_s=0.5, stragglers="carry", stop={"commits": 1})
     assert rounds(run) == [(1, ["t0"])]
@@ -115,6 +117,7 @@ def test_a_straggler_is_cancelled_and_asked_again_and_its_update_is_ignored():
     assert stage.answer(3).effects == []
 
 
+@pytest.mark.slow
 def test_dropped_work_counts_as_far_as_it_got(simulate):
     run = simulate(over_select=2)
     assert rounds(run) == [(2, ["t0", "t1"]), (4, ["t0", "t1"])]
@@ -125,6 +128,7 @@ def test_dropped_work_counts_as_far_as_it_got(simulate):
     assert run.curve()["passes"][-1] == 4 * 20 + passes
 
 
+@pytest.mark.slow
 def test_an_update_at_the_very_deadline_counts(simulate):
     run = simulate(goal=4, concurrency=4, deadline_s=3)
     assert rounds(run) == [(3, ["t0", "t1", "t2"]), (6, ["t0", "t1", "t2"])]

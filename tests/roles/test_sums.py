@@ -11,6 +11,8 @@ from flame.roles.updates import sums
 from tests.determinism.study import simulate
 from tests.determinism.trace import difference
 
+pytestmark = pytest.mark.slow
+
 NORMED = {"type": "tests.runtime.stackable:Mlp", "norm": True, "uneven": True}
 
 
@@ -19,7 +21,6 @@ def condition(**fields: Any) -> flame.Condition:
     return flame.Condition(**usual | {"loop": "async", "delays": {"lognormal": {}}} | fields)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("fields", "summed"),
     [

@@ -175,6 +175,7 @@ def test_no_combine_begins_after_the_limit(timing, late, tmp_path):
     assert broken_laws(run) == {}
 
 
+@pytest.mark.slow
 def test_replies_that_shrink_later_get_a_warning(tmp_path):
     with pytest.warns(UserWarning, match="upper bounds: 8 uploads were timed for more bytes"):
         run_algorithm(Shrinks(), tmp_path, wan={"up_mbit": 0.01}, deadline_s=99)

@@ -66,6 +66,7 @@ def test_other_bits_are_named_and_never_identical(tmp_path, monkeypatch):
     assert "now has other bits" in said
 
 
+@pytest.mark.slow_except("True")
 @pytest.mark.parametrize("is_damaged", [False, True])
 def test_spilled_memory_is_resumed_in_another_place(is_damaged, tmp_path, monkeypatch):
     of, world = wide("scaffold"), flame.World(blobs="0", checkpoint=1)

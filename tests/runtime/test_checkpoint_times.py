@@ -39,6 +39,7 @@ class Stopping(Ui):
             signal.raise_signal(signal.SIGTERM)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("baseline", ["fedavg", "fedbuff"])
 def test_a_stopped_run_keeps_all_its_rounds(baseline, tmp_path):
     condition = flame.Condition(baseline=baseline, stop={"rounds": 6})

@@ -43,6 +43,7 @@ def computing_all(condition, runs):
         return flame.run(condition, runs=runs)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("way", WAYS)
 def test_only_the_updates_that_are_sent_are_computed(way, tmp_path, monkeypatch):
     before, computed, run = computing_all(dropping(way), tmp_path), [], Learner.run

@@ -59,6 +59,7 @@ def test_each_tensor_is_hashed_once_and_models_as_in_the_releases(tmp_path, monk
     assert models(run)[-1] == blake2b(whole, digest_size=16).hexdigest()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "options"),
     [("SGD", {"momentum": 0.9, "weight_decay": 0.01}), ("Adam", {"amsgrad": True}), ("AdamW", {})],

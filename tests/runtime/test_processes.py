@@ -78,6 +78,7 @@ def test_a_pool_runs_ahead_only_as_far_as_results_have_room(monkeypatch):
         assert [each.finished is not None for each in claims] == [False, False, True, False, True]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("fault", "said"),
     [(lambda: Event().wait(EVENT_S), "hangs in a fork"), (lambda: os._exit(1), "has ended")],

@@ -169,6 +169,7 @@ def test_a_missing_blob_is_an_error(tmp_path: Path) -> None:
         replay(folder)
 
 
+@pytest.mark.slow
 def test_several_journals_of_a_node_add_up(tmp_path: Path) -> None:
     """A restarted worker has a journal for each incarnation. The first difference counts."""
     folder = run(tmp_path)
@@ -273,6 +274,7 @@ class TestRepeatedSimulation:
         assert node.startswith("t")
         assert "`loss` of the record `trainer_round` is " in difference
 
+    @pytest.mark.slow
     @pytest.mark.parametrize(("field", "wrong"), [("seq", 7), ("node", "t5"), ("now", 1)])
     def test_a_result_that_was_used_elsewhere_is_found(
         self, field: str, wrong: Any, tmp_path: Path
@@ -320,6 +322,7 @@ class TestRepeatedSimulation:
         assert {node.difference for node in report} == {None}
         assert 5 < sum(node.steps for node in report) < whole
 
+    @pytest.mark.slow
     @pytest.mark.parametrize("folder", ["journal", "telemetry"])
     def test_a_complete_run_with_a_short_file_is_a_difference(
         self, folder: str, tmp_path: Path
@@ -347,6 +350,7 @@ class TestRepeatedSimulation:
         assert differences(tmp_path) == {}
         assert sum(node.steps for node in replay(tmp_path)) > 3
 
+    @pytest.mark.slow
     def test_a_run_that_failed_by_a_users_mistake_is_repeated_up_to_there(
         self, tmp_path: Path
     ) -> None:
@@ -358,6 +362,7 @@ class TestRepeatedSimulation:
         assert differences(done.path) == {}
         assert sum(node.steps for node in replay(done.path)) > 7
 
+    @pytest.mark.slow
     def test_measured_latencies_are_kept_with_the_run(self, tmp_path: Path) -> None:
         law = tmp_path / "measured.json"
         law.write_bytes(orjson.dumps({"latency": {"legs_s": [0.01, 0.5], "hold_s": [0.0, 0.3]}}))

@@ -7,6 +7,8 @@ import pytest
 import flame
 from bench.original.records import RECORDS
 
+pytestmark = pytest.mark.slow
+
 BY_NAME = {record.name: record for record in RECORDS}
 FORTY_COMMITS = replace(BY_NAME["p1_fluxtune"], uploads=2040, seconds=869.2)
 # The original's cohorts were slower than average in this run, and its time includes joining.
@@ -17,13 +19,11 @@ def test_fluxtune_takes_the_recorded_time():
     assert FORTY_COMMITS.simulated_s(1) == pytest.approx(FORTY_COMMITS.seconds, rel=0.1)
 
 
-@pytest.mark.slow
 def test_a_pacer_that_counts_cycles_misses_the_record():
     wrong = FORTY_COMMITS.simulated_s(1, select={"pacer_counts": "cycles"})
     assert wrong > 1.1 * FORTY_COMMITS.seconds
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", BY_NAME)
 def test_each_system_takes_the_recorded_time(name):
     record = BY_NAME[name]

@@ -101,6 +101,7 @@ def test_the_models_import_nothing_of_flame():
     assert modules == {"collections", "dataclasses", "hashlib", "math", "simpy"}
 
 
+@pytest.mark.slow
 def test_fedavg_with_over_selection(seed, tmp_path):
     trial = Trial(tmp_path, seed)
     updates = trial.simulate("fedavg", goal=10, over_select=1.3)
@@ -108,6 +109,7 @@ def test_fedavg_with_over_selection(seed, tmp_path):
     assert trial.reasons() == {"surplus"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("deadline_ms", [300, 700], ids=["often empty", "mostly met"])
 def test_fedavg_with_a_deadline(deadline_ms, seed, tmp_path):
     trial = Trial(tmp_path, seed)
@@ -118,6 +120,7 @@ def test_fedavg_with_a_deadline(deadline_ms, seed, tmp_path):
     assert trial.reasons() == {"deadline"}
 
 
+@pytest.mark.slow
 def test_fedbuff(seed, tmp_path):
     trial = Trial(tmp_path, seed)
     updates = trial.simulate("fedbuff", goal=10, concurrency=10)
@@ -125,12 +128,14 @@ def test_fedbuff(seed, tmp_path):
     assert max(staleness for *_, staleness, _ in updates) > 1
 
 
+@pytest.mark.slow
 def test_fedasync(seed, tmp_path):
     trial = Trial(tmp_path, seed)
     updates = trial.simulate("fedasync", concurrency=10)
     assert updates == models.FedBuff(trial.clients(), seed, 10, buffer=1).run(UPDATES)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("absences", [False, True], ids=["always there", "coming and going"])
 def test_oort(absences, seed, tmp_path, monkeypatch):
     def loss(name, version, number):
@@ -149,6 +154,7 @@ def test_oort(absences, seed, tmp_path, monkeypatch):
     assert trial.reasons() == ({"surplus", "away"} if absences else {"surplus"})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("absences", [False, True], ids=["always there", "coming and going"])
 def test_refl(absences, seed, tmp_path):
     trial = Trial(tmp_path, seed, absences=absences)

@@ -32,6 +32,7 @@ def write_traces(folder):
     return rates, packets
 
 
+@pytest.mark.slow
 def test_traces_give_the_times_of_the_model(tmp_path):
     rates, packets = write_traces(tmp_path)
     sizes = {"size": 160_000, "clients": 4, "updates": 40}
@@ -43,6 +44,7 @@ def test_recorded_traces_give_the_times_of_the_model(tmp_path):
     assert error_on_traces(tmp_path, files, files, size=400_000, clients=4, updates=40) < 1e-3
 
 
+@pytest.mark.slow_except("async, at close-0.05")
 @pytest.mark.parametrize(
     ("loop", "bar"), [("rounds", 1e-6), ("async", 0.05), ("async, at close", 0.05)]
 )
@@ -59,12 +61,14 @@ def test_equal_uploads_take_as_long_as_all_their_bytes(tmp_path):
     assert times_of(run).tolist() == pytest.approx([1 + 5, 2 * (1 + 5)])
 
 
+@pytest.mark.slow
 def test_dropped_stragglers_leave_the_link_to_the_next_round(tmp_path):
     settings = {"goal": 1, "concurrency": 2, "stragglers": "drop", "stop": {"rounds": 3}}
     run = simulate(tmp_path, 8000, [1.0, 2.5], wan={"server_up_mbit": 0.064}, **settings)
     assert times_of(run).tolist() == pytest.approx([2, 4, 6])
 
 
+@pytest.mark.slow
 def test_a_selectors_question_shares_the_link(tmp_path):
     def first_selection_s(**wan):
         select = {"type": "power_of_choice", "candidates": 8}

@@ -6,6 +6,8 @@ import sys
 
 import pytest
 
+pytestmark = pytest.mark.slow
+
 FAULTS = """
 import resource, sys
 import numpy as np
@@ -30,7 +32,6 @@ def page_faults(how: str) -> int:
     return int(done.stdout)
 
 
-@pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="glibc's allocator is Linux's")
 def test_freed_blocks_are_used_again() -> None:
     """8 MiB are 2048 pages. If blocks are kept, no array is mapped a second time."""

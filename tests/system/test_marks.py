@@ -19,6 +19,7 @@ def test_the_code_of_each_cache_exists():
         assert any(file.startswith(start) for file in running_source()), start
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("file", "addition", "refilled"),
     [
@@ -52,6 +53,7 @@ def test_activations_and_token_ids_do_not_outlive_their_bug(tmp_path):
     assert len([*tmp_path.glob("cache/*.parquet")]) == 2
 
 
+@pytest.mark.slow
 def test_a_process_that_has_seen_an_edit_shares_with_neither_state(tmp_path):
     before, text = cache_mark("frozen layers"), running_source()[NETWORK]
     with edited_flame(NETWORK, b"A = 1"):

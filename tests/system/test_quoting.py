@@ -4,6 +4,7 @@ import csv
 import shlex
 
 import polars as pl
+import pytest
 from markdown_it import MarkdownIt
 
 import flame
@@ -36,6 +37,7 @@ def test_in_csv(tmp_path):
     assert (texts, numbers[1]) == (("'=1+1", "'@a", "-3", "'-a", "a=b"), "-1")
 
 
+@pytest.mark.slow
 def test_in_a_figure(tmp_path):
     figure, axes = panel()
     for name in ("$x_$", "$5 or $6", r"$\alpha$", "_old", None):
@@ -57,6 +59,7 @@ def test_in_a_command():
     assert shlex.split(f"flame replay {shell_word('-my runs/$a')}")[2:] == ["./-my runs/$a"]
 
 
+@pytest.mark.slow
 def test_in_the_name_of_a_run(tmp_path):
     name = "../fedavg w/o momentum " + "é" * 200
     condition = flame.Condition(baseline=name, method="fedavg", stop={"cycles": 1})

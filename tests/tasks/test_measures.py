@@ -45,6 +45,7 @@ def training_of(run):
     return rounds, (run.path / "model.safetensors").read_bytes()
 
 
+@pytest.mark.slow
 def test_first_model_training_set_and_validation_set_equal_a_plain_loop(tmp_path):
     of = condition(measured.Validated(), initial=True, train_set=True)
     run, learner = flame.run(of, runs=tmp_path), Learner(of)
@@ -109,6 +110,7 @@ def test_the_first_model_of_an_algorithm_is_that_after_its_start(tmp_path):
     assert flame.run(of, runs=tmp_path).curve()["first_bias"][0] == pytest.approx(before + 0.1)
 
 
+@pytest.mark.slow
 def test_no_stop_rule_looks_at_the_first_model(tmp_path):
     stop = {"commits": 5, "target": {"at_least": 0.01, "window": 2}}
     of = flame.Condition(method="local_sgd", eval={"initial": True}, stop=stop)
@@ -123,6 +125,7 @@ class Without(measured.Points):
         return self.kept
 
 
+@pytest.mark.slow
 def test_a_share_for_validation_trains_as_a_task_without_these_rows(tmp_path):
     of = condition(measured.Validated(), validation=0.25, held_out=0.2, train_set=True)
     run = flame.run(of, runs=tmp_path)
@@ -148,6 +151,7 @@ def tokens_right(outputs, y):
     return accuracy_score(y[y != -100], outputs.argmax(-1)[y != -100])
 
 
+@pytest.mark.slow_except("None-OwnSets-<lambda>", "None-Values-<lambda>")
 @pytest.mark.parametrize(
     ("task", "score"),
     [
@@ -178,6 +182,7 @@ def test_the_score_of_each_client_equals_a_plain_loop(task, score, batch_size, t
         assert [*map(found.metrics.get, PER_CLIENT)] == spread(scores, sizes)
 
 
+@pytest.mark.slow
 def test_the_datasets_of_clients_are_evaluated_together(tmp_path):
     run = flame.run(condition(measured.OwnSets(), train_set=True, per_client=True), runs=tmp_path)
     wanted = loss_and_accuracy(run.model(), slice(TRAINING))
@@ -261,6 +266,7 @@ def test_a_personal_model_is_validated_on_its_own_rows():
     assert worked.validation == accuracy_score(Y[rows], module(X[rows]).argmax(1))
 
 
+@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore::sklearn.exceptions.UndefinedMetricWarning")
 @pytest.mark.parametrize("method", ["local_sgd", "ditto"])
 def test_a_client_on_which_the_metric_fails_is_left_out(method, tmp_path):

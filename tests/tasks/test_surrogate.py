@@ -125,6 +125,7 @@ def test_a_large_model_travels_as_if_all_its_values_were_computed(payload, tmp_p
     assert not any(node.difference or node.skipped for node in replay(few.path))
 
 
+@pytest.mark.slow
 def test_no_byte_of_a_huge_model_is_made(tmp_path):
     task = {"type": "surrogate", "parameters": 10**9}
     condition = Condition(baseline="fedavg", task=task, stop={"rounds": 2})
@@ -132,6 +133,7 @@ def test_no_byte_of_a_huge_model_is_made(tmp_path):
     assert (run.frame("comm")["message_bytes"] - 8 * 10**9).is_between(0, 400).all()
 
 
+@pytest.mark.slow
 def test_a_patch_grows_with_the_model_that_it_stands_for(tmp_path):
     runs = (flame.run(large(n, payload={"down": "delta"}), runs=tmp_path) for n in ("few", "all"))
     few, whole = (run.frame("comm")["message_bytes"].sum() for run in runs)

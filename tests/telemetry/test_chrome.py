@@ -149,6 +149,7 @@ def test_withheld_updates_and_abandoned_slots_are_drawn(tmp_path: Path) -> None:
     }
 
 
+@pytest.mark.slow
 def test_arrival_order_is_drawn_too(tmp_path: Path) -> None:
     pair = write_pair(tmp_path, fidelity(20), noise=(1, 2))
     assert faults(timeline_of(pair.real, pair.sim)) == []

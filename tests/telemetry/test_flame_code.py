@@ -91,6 +91,7 @@ def test_of_flames_own_files_exactly_the_comments_and_docstrings_are_left_out():
             assert words(without_comments(text)) == words(text, docstrings), file
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("file", "worlds"),
     [
@@ -128,6 +129,7 @@ TASKS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("file", "outdated"),
     [

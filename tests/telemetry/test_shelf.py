@@ -66,6 +66,7 @@ def test_an_unknown_column_is_an_error() -> None:
         Shelf(SCHEMA).take("nothing")
 
 
+@pytest.mark.slow
 def test_a_packed_run_equals_the_run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     path = write_run(tmp_path, condition(), "real").path / "telemetry"
     plain = {kind: Telemetry(path).frame(kind) for kind in KINDS}

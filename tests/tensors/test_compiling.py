@@ -39,6 +39,7 @@ def test_the_library_is_compiled_once(first_use, monkeypatch):
     assert (draws.library() is not None) == HAS_COMPILER
 
 
+@pytest.mark.slow
 def test_the_state_folder_need_not_be_writable(first_use):
     first_use.parents[1].write_text("a file")
     assert (draws.library() is not None) == HAS_COMPILER

@@ -50,6 +50,7 @@ def test_a_part_beside_the_testbed_gets_a_warning(tmp_path):
     assert warning == "`server` has no effect: move it into `testbed`"
 
 
+@pytest.mark.slow
 def test_old_runs_on_a_testbed_replay_and_resume(tmp_path, monkeypatch):
     with tarfile.open(STORED / "runs.tar.xz") as archive:
         archive.extractall(tmp_path, filter="data")

@@ -80,6 +80,7 @@ def condition(**more):
 CELL = f"SETTINGS = {SETTINGS}{CELL}"
 
 
+@pytest.mark.slow
 def test_they_train_like_the_same_classes_in_a_module(kernel):
     Path("in_file.py").write_text(CELL)
     in_cell = flame.run(kernel()(CELL).condition())

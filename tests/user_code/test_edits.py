@@ -148,6 +148,7 @@ def test_a_result_is_what_its_label_says(project, flame, moment, kind):
         assert label_of(run) == expected[version, RunDir(run).condition.seed]
 
 
+@pytest.mark.slow
 def test_a_module_that_the_user_has_reloaded_alone_is_not_mixed_with_its_old_parts(project):
     simulate()
     edit(*EDITS["imported module"])
@@ -192,6 +193,7 @@ def test_imports_are_found_without_executing_them(project, line, found):
     assert [*read_modules(["first"])] == ["first", *found]
 
 
+@pytest.mark.slow
 def test_a_plug_in_that_only_a_change_names_counts_and_is_kept(project):
     text = "from flame.policies.server_opt import Sgd\nclass Own(Sgd):\n    lr: float = 0.5\n"
     Path("later.py").write_text(text)
@@ -242,6 +244,7 @@ def test_looking_executes_nothing_even_if_it_is_trusted(colleague, flame, monkey
         assert (looked.exit_code, Path("ran").exists()) == (0, False), looked.output
 
 
+@pytest.mark.slow
 def test_a_changed_copy_is_not_run(project, flame):
     run = simulate()
     edit(run / "code" / "models.py", "ReLU", "Tanh")
@@ -249,6 +252,7 @@ def test_a_changed_copy_is_not_run(project, flame):
     assert (refused.exit_code, "models.py` was edited" in said(refused)) == (2, True)
 
 
+@pytest.mark.slow
 def test_a_run_with_the_digests_of_the_last_release_still_counts(project, flame):
     flame("sweep", "both", "--jobs", "1")
     new, old = map(RunDir, sorted(Path("runs").iterdir()))

@@ -92,6 +92,7 @@ def test_a_longer_budget_of_time_extends_a_run(flame):
     assert model_of(max(Path("runs").iterdir())) == model_of(whole.path) != model_of(short.path)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("flags", "words"),
     [
@@ -110,6 +111,7 @@ def test_what_is_no_extension_is_refused(flame, flags, words):
     assert words in said(refused)
 
 
+@pytest.mark.slow
 @pytest.mark.real
 def test_a_real_run_is_extended_although_its_memory_was_lost(flame):
     short = library.run(condition(4), library.World(kind="real", wait=False, workers=1)).path
@@ -129,6 +131,7 @@ def test_a_real_run_is_extended_although_its_memory_was_lost(flame):
     assert "computed again" in said(resumed)
 
 
+@pytest.mark.slow
 def test_an_interruption_prints_the_command_that_goes_on(project, flame, monkeypatch):
     flame("run", "mine", "--seeds", "1", "--pool", "0", "--runs", "my runs")
     monkeypatch.setenv("INTERRUPT", "1")
@@ -175,6 +178,7 @@ def test_a_crash_stores_its_whole_traceback(project, flame, flags):
     assert "the whole traceback is in" in said(crashed)
 
 
+@pytest.mark.slow
 def test_a_breakpoint_stops_in_this_process_and_trials_print_nothing(project, flame, monkeypatch):
     edit("task.py", "return net(8)", "print('built')\n        return net(8)")
     assert "built" not in flame("run", "mine", "--dry-run").output
@@ -186,6 +190,7 @@ def test_a_breakpoint_stops_in_this_process_and_trials_print_nothing(project, fl
     assert RunDir(max(Path("runs").iterdir())).world.pool == 0
 
 
+@pytest.mark.slow
 def test_the_expected_wait_for_absent_phones_is_that_of_a_run(flame):
     phones = {"availability": {"trace": "phone_2st"}, "trainers": 60, "method": "fedavg"}
     blind = condition(15, **phones)
@@ -206,6 +211,7 @@ def test_the_command_for_tensorboard_can_be_pasted(flame):
     assert shlex.split(printed.partition(": ")[2]) == ["tensorboard", "--logdir", "my boards"]
 
 
+@pytest.mark.slow
 def test_a_run_from_before_a_correction_is_named_where_it_stands_for_a_new_one(flame):
     old = library.run(condition(2, local_step="legacy")).path
     with pytest.warns(UserWarning, match="`local_step: legacy`"):

@@ -49,6 +49,7 @@ def lose_home(project, monkeypatch):
     stored._TRUSTED.clear()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("by", ["script", "command"])
 def test_a_renamed_project_goes_on_with_its_run(project, kernel, monkeypatch, flame, by):
     whole = go_on(kernel()(SCALED)).path.absolute()
@@ -66,6 +67,7 @@ def test_a_renamed_project_goes_on_with_its_run(project, kernel, monkeypatch, fl
     assert model_of(cut.path) == model_of(whole)
 
 
+@pytest.mark.slow
 def test_a_run_whose_fingerprint_has_the_whole_path_is_kept(kernel, monkeypatch):
     with monkeypatch.context() as as_in_0_9:
         as_in_0_9.setattr(code, "script_folder", lambda: None)
@@ -74,6 +76,7 @@ def test_a_run_whose_fingerprint_has_the_whole_path_is_kept(kernel, monkeypatch)
     assert RunDir(go_on(kernel()(SCALED), runs="new").path).run_fp != RunDir(old).run_fp
 
 
+@pytest.mark.slow
 def test_another_machine_names_the_value_that_it_lacks(scaled, project, monkeypatch, flame):
     scaled.SCALE = 3
     whole = go_on(scaled, runs="whole").path
@@ -87,6 +90,7 @@ def test_another_machine_names_the_value_that_it_lacks(scaled, project, monkeypa
     assert model_of(cut) == model_of(whole)
 
 
+@pytest.mark.slow
 def test_a_script_in_a_new_container_hears_how_to_go_on(kernel, project, monkeypatch):
     monkeypatch.setenv("INTERRUPT", "1")
     cut = go_on(kernel()(SCALED))
@@ -95,6 +99,7 @@ def test_a_script_in_a_new_container_hears_how_to_go_on(kernel, project, monkeyp
         assert go_on(kernel()(SCALED)).path != cut.path
 
 
+@pytest.mark.slow
 @pytest.mark.warns("chosen on the test set")
 def test_a_full_disk_loses_no_point_and_a_finished_tuning_needs_no_room(scaled, monkeypatch):
     def tune(*rates):
@@ -115,6 +120,7 @@ def test_a_full_disk_loses_no_point_and_a_finished_tuning_needs_no_room(scaled, 
         tune(0.1, 0.02)
 
 
+@pytest.mark.slow_except("module")
 @pytest.mark.parametrize("place", ["module", "script"])
 def test_a_row_of_earlier_code_says_so_and_never_wins(scaled, kernel, monkeypatch, place):
     def run_it():

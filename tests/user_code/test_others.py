@@ -150,6 +150,7 @@ def test_an_attribute_of_a_function_in_a_cell_counts(kernel):
     assert (len(digests), main.rate()) == (2, 2)
 
 
+@pytest.mark.slow_except("blobs1")
 @pytest.mark.parametrize("blobs", [{}, {"blobs": 0}])
 def test_a_run_is_not_extended_with_other_devices(project, flame, blobs):
     Path("delays.json").write_text(json.dumps([1.0, 2.0]))
@@ -174,6 +175,7 @@ def test_a_simulation_resumes_with_the_devices_that_it_had(project, flame, monke
     assert RunDir(run).verdict.virtual_s == whole.virtual_s
 
 
+@pytest.mark.slow
 def test_a_fork_names_other_data_and_stays_a_fork_when_extended(project, flame):
     parent = simulate(task="task:Mine")
     Path("data.txt").write_text("2")
@@ -184,6 +186,7 @@ def test_a_fork_names_other_data_and_stays_a_fork_when_extended(project, flame):
     assert (longer.verdict.commits, longer.parent.run) == (7, parent.name)
 
 
+@pytest.mark.slow
 def test_the_path_of_a_plug_in_may_have_the_colon_of_a_drive(project):
     folder = project if project.drive else project / "C:"
     folder.mkdir(exist_ok=True)

@@ -119,6 +119,7 @@ def fingerprint(kernel, holder, reading, *, in_main=False, run_seed=1, **given):
         return run_fp(copied), copied.rate.source
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("in_main", [False, True])
 @pytest.mark.parametrize("holder", HOLDERS)
 def test_only_the_settings_count_that_a_class_reads(kernel, holder, in_main):
@@ -129,6 +130,7 @@ def test_only_the_settings_count_that_a_class_reads(kernel, holder, in_main):
     assert first == unread != read
 
 
+@pytest.mark.slow_except("given | {'get': 1}-args.get('out')")
 @pytest.mark.parametrize(
     ("holder", "reading"),
     [
@@ -147,6 +149,7 @@ def test_any_other_use_makes_all_settings_count(kernel, holder, reading):
     assert fingerprint(kernel, holder, reading) != fingerprint(kernel, holder, reading, out="b")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("reading", ["args.seed", "len(vars(args))"])
 def test_a_seed_counts_as_code_only_if_it_is_not_the_conditions(kernel, reading):
     holder = "argparse.Namespace(**given)"
@@ -161,6 +164,7 @@ def test_a_seed_counts_as_code_only_if_it_is_not_the_conditions(kernel, reading)
         flame.run(main.condition(rate=main.Share()))
 
 
+@pytest.mark.slow
 def test_an_experiment_keeps_no_run_of_another_seed_of_the_script(kernel):
     main = kernel()(f"{HEAD}args = argparse.Namespace(seed=1){RATE.format('1 / args.seed')}")
     flame.experiment([main.condition(rate=main.Share())], seeds=[1])
@@ -171,6 +175,7 @@ def test_an_experiment_keeps_no_run_of_another_seed_of_the_script(kernel):
     assert [rates(RunDir(run).telemetry) for run in runs] == [{1.0}, {0.5}]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("pool", [0, pytest.param(None, marks=pytest.mark.slow)])
 def test_an_experiments_seeds_share_a_row_although_one_is_the_scripts(kernel, pool):
     main = kernel()(f"{HEAD}args = argparse.Namespace(seed=1){RATE.format('1 / args.seed')}")
@@ -204,6 +209,7 @@ def test_a_config_of_hydra_gives_the_condition_of_its_plain_values():
     assert optimizer == flame.Condition(**plain).method.optimizer
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "use",
     [
@@ -216,6 +222,7 @@ def test_a_relative_import_and_a_target_of_hydra_are_copied(kernel, use):
     assert (flame.run(main.condition(rate=main.Share())).path / "code/parts/rates.py").exists()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("start", "name"),
     [("", "'.'.join(['models', 'net'])"), ("import models", "self.target")],
@@ -305,6 +312,7 @@ def test_moved_arrays_are_missed_until_their_folder_is_named(with_data, monkeypa
     assert rates(flame.run(RunDir(run.path).runnable)) == {0.25}
 
 
+@pytest.mark.slow
 @changes_mapped_files
 def test_a_changed_array_is_refused_and_mended_by_the_script(with_data):
     condition = with_data.condition(rate=with_data.Share())

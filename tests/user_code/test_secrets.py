@@ -78,6 +78,7 @@ def start(request, project, kernel, monkeypatch):
     return condition
 
 
+@pytest.mark.slow
 def test_a_run_is_continued_extended_and_kept_with_other_keys(start, monkeypatch, caplog):
     whole = library.run(start("--rounds", "6"), runs="whole")
     monkeypatch.setenv("INTERRUPT", "1")
@@ -97,6 +98,7 @@ def test_a_run_is_continued_extended_and_kept_with_other_keys(start, monkeypatch
     assert files_with("made-up") == []
 
 
+@pytest.mark.slow
 def test_a_missing_key_is_an_error_only_where_it_is_used(
     start, project, kernel, monkeypatch, flame
 ):
@@ -115,6 +117,7 @@ def test_a_missing_key_is_an_error_only_where_it_is_used(
     assert repeat().exit_code == 0
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "start",
     ["script", pytest.param("module", marks=pytest.mark.warns("args.source"))],
@@ -134,6 +137,7 @@ def test_the_processes_of_a_real_run_get_the_secrets_and_the_other_entries(start
     assert files_with("made-up") == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("start", ["script"], indirect=True)
 def test_a_script_hears_which_value_or_python_has_cost_a_run(start, caplog, monkeypatch):
     for first in "12":
@@ -147,6 +151,7 @@ def test_a_script_hears_which_value_or_python_has_cost_a_run(start, caplog, monk
     assert "isn't that of Python 3.99" in caplog.messages[-1]
 
 
+@pytest.mark.slow_except("dict(entries)", "omegaconf.OmegaConf.create(entries)")
 @pytest.mark.parametrize(
     "holder",
     [
@@ -173,6 +178,7 @@ class Mine(flame.FedAvg):
     assert files_with("made-up") == []
 
 
+@pytest.mark.slow
 def test_a_key_among_the_settings_gets_a_warning(project, monkeypatch):
     monkeypatch.setenv("MY_API_KEY", "made up key")
     with pytest.warns(UserWarning, match="a setting has a key"):
@@ -189,6 +195,7 @@ class Mine(flame.FedAvg):
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("place", ["script", "module", "environment"])
 @pytest.mark.parametrize(
     ("name", "text", "is_withheld"),
@@ -220,6 +227,7 @@ def test_one_rule_withholds_and_a_changed_text_is_noticed(
     assert bool(files_with(text)) != is_withheld
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "definition",
     [

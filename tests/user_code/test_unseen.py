@@ -11,6 +11,8 @@ from flame.telemetry.checksums import forget_checksums
 from flame.telemetry.origin import origin_of
 from flame.telemetry.rundir import RunDir
 
+pytestmark = pytest.mark.slow
+
 READERS = """
 from pathlib import Path
 import flame, task, torch

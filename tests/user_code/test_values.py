@@ -82,6 +82,7 @@ def study(seeds=(1,), **more):
     return library.experiment("fedavg", seeds=seeds, **SHARED, **more).paths
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("change", "holds"),
     [
@@ -158,6 +159,7 @@ def test_a_large_array_is_only_compared(options, project):
         assert not sys.modules["options"].ROWS.any()
 
 
+@pytest.mark.slow
 def test_a_run_is_kept_until_the_script_changes_a_value(options, caplog, flame):
     [first] = study()
     assert options.CACHE
@@ -171,6 +173,7 @@ def test_a_run_is_kept_until_the_script_changes_a_value(options, caplog, flame):
     assert options.FIRST == 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("rounds", [2, 3])
 def test_a_script_hears_of_a_value_that_costs_it_a_run(options, rounds):
     library.run(library.Condition(baseline="fedavg", **SHARED))
@@ -180,6 +183,7 @@ def test_a_script_hears_of_a_value_that_costs_it_a_run(options, rounds):
         library.run(again, resume=True)
 
 
+@pytest.mark.slow
 def test_only_the_listed_values_are_ignored(options):
     options.FLAME_IGNORES = ["options.STARTED", "args.layers", "SMALL", "SIZE", "FIR"]
     [first] = study()
@@ -194,6 +198,7 @@ def test_only_the_listed_values_are_ignored(options):
         study([2])
 
 
+@pytest.mark.slow
 def test_a_value_that_is_changed_back_has_its_run_and_is_shown(options, flame):
     [first] = study()
     options.FIRST = 2
@@ -209,6 +214,7 @@ def test_a_value_that_is_changed_back_has_its_run_and_is_shown(options, flame):
     assert sorted(Path("runs").iterdir()) == [first, second]
 
 
+@pytest.mark.slow
 def test_what_differs_with_each_start_is_named_and_tools_are_not(options, caplog):
     starting = """
 import datetime, io, random, threading, uuid, tqdm
@@ -238,6 +244,7 @@ def test_a_run_of_0_8_is_compared_by_its_outlines(options):
     assert "`options.NAMES`" in other_values(Origin(values=stored | {"options.NAMES": "#0"}), now)
 
 
+@pytest.mark.slow
 def test_a_table_names_an_imported_flag_once_and_no_name_that_follows_the_seed(options):
     import_module("chosen").args = options.args
     for options.args.attackers, lr in (3, 0.1), (0, 0.2):
@@ -249,6 +256,7 @@ def test_a_table_names_an_imported_flag_once_and_no_name_that_follows_the_seed(o
     ]
 
 
+@pytest.mark.slow
 def test_a_table_says_that_a_misspelt_baseline_is_only_a_label(options):
     with pytest.warns(UserWarning, match="only a label|no cap"):
         results = library.experiment("fedvag", seeds=[1], stop={"cycles": 2})
@@ -265,6 +273,7 @@ def test_a_module_named_like_one_of_flame_is_the_users(project, monkeypatch):
         library.pair(library.Condition(stop={"rounds": 1}))
 
 
+@pytest.mark.slow
 def test_a_table_names_the_values_that_differ_in_a_row_but_not_the_seed(options):
     for seed in (1, 2):
         options.args.seed = seed
@@ -276,6 +285,7 @@ def test_a_table_names_the_values_that_differ_in_a_row_but_not_the_seed(options)
     assert note.endswith("have other values of `options.FIRST` (0 and 1)")
 
 
+@pytest.mark.slow
 def test_a_table_names_the_value_whose_runs_were_replaced(options):
     study()
     options.FIRST = 2
@@ -286,6 +296,7 @@ def test_a_table_names_the_value_whose_runs_were_replaced(options):
     assert named.startswith("runs left out: some had other values of `options.FIRST` (0 and 2);")
 
 
+@pytest.mark.slow
 def test_a_table_names_the_values_that_differ_between_its_columns(options):
     for first, lr in enumerate((0.1, 0.2)):
         options.FIRST = first
@@ -304,6 +315,7 @@ def test_a_secret_from_elsewhere_is_known_by_its_name(options):
     assert files_with("k3y" * 6, "it's mine", "t0ken" * 8) == []
 
 
+@pytest.mark.slow
 def test_a_moved_project_keeps_its_runs_and_they_hold_no_secret(
     options, project, monkeypatch, tmp_path_factory
 ):

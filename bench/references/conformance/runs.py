@@ -71,7 +71,9 @@ def simulate(
     goal = 1 if named.goal == 1 else COHORT
     sizes = {"goal": goal, "concurrency": SLOTS if named.loop == "async" else goal}
     condition = flame.Condition(**fields | sizes | changes)
-    run = flame.run(condition, runs=runs)
+    with warnings.catch_warnings():  # the clients are unequal on purpose
+        warnings.filterwarnings("ignore", ".* training samples are never used")
+        run = flame.run(condition, runs=runs)
     assert run.verdict == "COMPLETED", run.reason
     with warnings.catch_warnings():  # the references have the server's model too
         warnings.filterwarnings("ignore", "this is the server's")

@@ -50,6 +50,7 @@ def is_pruned(run):
     return not run.exists()
 
 
+@pytest.mark.slow
 def test_a_suspended_job_keeps_its_run_by_the_lock(unfinished):
     with Lease(unfinished):
         (unfinished / "lock").write_text(json.dumps(THERE))

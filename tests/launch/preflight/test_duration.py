@@ -63,6 +63,7 @@ def test_no_time_is_given_for_other_hosts(world, is_known):
     assert uses_other_hosts(World(**world)) != is_known
 
 
+@pytest.mark.slow_except("{'type': 'random', 'every': 'commit'}")
 @pytest.mark.parametrize(
     "select", ["random", {"type": "random", "every": "commit"}, "oort"], ids=str
 )

@@ -106,6 +106,7 @@ def test_the_report_lists_the_placement_and_idle_devices() -> None:
     assert report(seats(names(1), [], [0, 4])) == ["cores: w0 0, aggregator 4"]
 
 
+@pytest.mark.slow
 @pytest.mark.real
 @pytest.mark.skipif(not hasattr(os, "sched_getaffinity"), reason="this system pins nobody")
 def test_pinned_processes_stay_on_their_cores(

@@ -15,6 +15,8 @@ from flame.launch.preflight.preparing import prepare, sharing_trials
 from flame.runtime.compute.learner import Learner
 from tests.methods.algorithm.small import Small, X, Y, condition, digests, said
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(autouse=True)
 def in_a_folder(tmp_path, monkeypatch):
@@ -46,7 +48,6 @@ class Counts(flame.Algorithm):
         return super().fit(client)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("settings", "repeated"), [({}, 2), ({"eval": {"blocks": True, "seconds": 5}}, 6)], ids=str
 )
@@ -61,7 +62,6 @@ def test_a_run_reuses_only_the_very_same_jobs(settings, repeated, monkeypatch):
     assert calls() == (1, 0)
 
 
-@pytest.mark.slow
 def test_the_wall_time_counts_the_reused_jobs(monkeypatch):
     monkeypatch.setattr(
         "flame.launch.preflight.trial.first_round.perf_counter", count(0, 1e6).__next__
@@ -69,7 +69,6 @@ def test_the_wall_time_counts_the_reused_jobs(monkeypatch):
     assert flame.run(condition(Counts())).wall_s // 1e6 == 8
 
 
-@pytest.mark.slow
 def test_the_command_line_prepares_once():
     sizes = {"trainers": 4, "goal": 4, "concurrency": 4, "stop": {"rounds": 3}, "seeds": [1]}
     file = {
@@ -83,7 +82,6 @@ def test_the_command_line_prepares_once():
         assert calls() == (1, fits)
 
 
-@pytest.mark.slow
 def test_worlds_share_a_trial_unless_the_data_have_changed():
     def tried(kind):
         with prepare(condition(Counts(), task=Noted()), flame.World(kind=kind)) as prepared:
@@ -96,7 +94,6 @@ def test_worlds_share_a_trial_unless_the_data_have_changed():
         assert tried("sim") == 10
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("method", [flame.FedAvg(), Counts()], ids=type)
 def test_an_ended_run_lets_go_of_its_task(method, monkeypatch):
     tasks = []
@@ -126,7 +123,6 @@ class NeedsDevices(flame.Algorithm):
         return server.weights
 
 
-@pytest.mark.slow
 def test_the_trial_has_the_devices_of_its_condition():
     with prepare(condition(NeedsDevices(), hardware="raspberry_pi_5"), flame.World()) as prepared:
         assert len(prepared.try_out().jobs) == 8
@@ -141,7 +137,6 @@ class Logs(flame.Algorithm):
         return super().fit(client)
 
 
-@pytest.mark.slow
 def test_the_trial_leaves_nothing_in_a_setting():
     with pytest.warns(UserWarning, match="changes `self.log`"):
         run = flame.run(condition(Logs()))
@@ -198,7 +193,6 @@ class Shrinks(flame.Algorithm):
         return {name: self.factor * value for name, value in server.weights.items()}
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("method", "is_told"),
     [

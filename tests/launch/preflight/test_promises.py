@@ -50,6 +50,7 @@ def are_unrelated(one, two):
     return abs(np.corrcoef(one, two)[0, 1]) < 0.5
 
 
+@pytest.mark.slow_except("3")
 @pytest.mark.parametrize("order", [2, 3, 5])
 def test_the_bound_holds_for_cohorts_that_are_never_empty(order):
     """By integration: nine others send -1 along one axis, and this trainer 1 along another."""
@@ -64,11 +65,13 @@ def test_the_bound_holds_for_cohorts_that_are_never_empty(order):
     assert by_mean_chance < true <= bound
 
 
+@pytest.mark.slow
 def test_with_large_cohorts_epsilon_is_that_of_opacus():
     what = private(**POISSON | {"trainers": 1000}, aggregate="dp")
     assert epsilon(what, 100) == pytest.approx(by_opacus([(1.0, 0.1, 100)]))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("changes", "lost"),
     [
@@ -86,6 +89,7 @@ def test_fewer_trainers_spend_more(changes, lost):
     assert epsilon(private(**POISSON), 30) < spent(run) < by_opacus([(5, 1.0, 30)])
 
 
+@pytest.mark.slow
 def test_a_continued_run_draws_new_noise_and_adds_to_the_account():
     first = flame.run(private())  # the toy starts at zero
     copyfile(first.path / "model.safetensors", "copy")
@@ -96,6 +100,7 @@ def test_a_continued_run_draws_new_noise_and_adds_to_the_account():
     assert [node for node in replay(third.path) if node.difference or node.skipped] == []
 
 
+@pytest.mark.slow
 def test_a_model_file_without_an_account_is_counted_by_its_run():
     file = flame.run(private()).path / "model.safetensors"
     save_file(load_file(file), file)

@@ -35,6 +35,7 @@ def news(sections: dict[str, Any], tmp_path: Path) -> Path:
     return path
 
 
+@pytest.mark.slow
 def test_a_partition_needs_no_command(
     refused: Refused, sections: dict[str, Any], news: Path
 ) -> None:

@@ -48,6 +48,7 @@ def models(paths):
     return [(path / "model.safetensors").read_bytes() for path in paths]
 
 
+@pytest.mark.slow
 def test_side_by_side_it_has_the_bits_of_a_loop_and_keeps_finished_runs(two_at_once):
     names = ["fedprox", "fedavg"]
     settings = {"method": {"lr": 0.2, "steps": 1}, **SHARED}
@@ -63,6 +64,7 @@ def test_side_by_side_it_has_the_bits_of_a_loop_and_keeps_finished_runs(two_at_o
     assert again.table().frame["baseline"].to_list() == names[::-1]
 
 
+@pytest.mark.slow
 def test_it_tunes_as_the_command_does():
     tune = {
         "grid": {"method.lr": np.array([0.001, 0.03, 0.3])},
@@ -79,6 +81,7 @@ def test_it_tunes_as_the_command_does():
     assert flame.open_runs("runs").paths == results.paths
 
 
+@pytest.mark.slow
 def test_tuning_the_problem_itself_is_doubted():
     tune = {"grid": {"trainers": [4]}}
     with pytest.warns(ComparisonWarning) as caught:
@@ -100,17 +103,20 @@ def test_runs_of_other_code_are_named_and_made_again_on_request():
     assert len([*Path("runs").glob("*_sim")]) == 4
 
 
+@pytest.mark.slow
 def test_a_single_method_needs_no_list():
     results = flame.experiment(flame.FedProx(mu=0.1), seeds=[1], **SHARED)
     assert results.finals()["method.mu"].to_list() == [0.1]
 
 
+@pytest.mark.slow
 def test_a_users_own_files_in_a_folder_tuning_are_left_alone():
     Path("runs/tuning").mkdir(parents=True)
     Path("runs/tuning/best.json").write_text("{}")
     assert len(flame.experiment("fedavg", seeds=[1], **SHARED)) == 1
 
 
+@pytest.mark.slow
 def test_a_run_of_another_run_set_is_no_seed_of_this_one():
     flame.run(flame.Condition(baseline="fedavg", **SHARED), run_set="other")
     results = flame.experiment(["fedavg"], seeds=[1, 2], run_set="my_study", **SHARED)

@@ -31,6 +31,7 @@ def claim_of(seed):
     return closing(RunClaim(RunRequest(condition, flame.World(), "custom", Path("runs"))))
 
 
+@pytest.mark.slow
 def test_a_job_takes_other_work_and_then_the_run_of_one_that_has_gone(monkeypatch):
     said = []
     with claim_of(1) as theirs:
@@ -58,6 +59,7 @@ def test_a_job_gives_up_on_a_lock_without_a_heartbeat(monkeypatch):
             flame.run(flame.Condition(baseline="fedavg", seed=1, **SHARED), resume=True)
 
 
+@pytest.mark.slow
 def test_a_claim_has_one_holder_although_its_file_comes_and_goes():
     def compete(_):
         taken = 0
@@ -74,6 +76,7 @@ def test_a_claim_has_one_holder_although_its_file_comes_and_goes():
         assert sum(threads.map(compete, range(3))) == 30
 
 
+@pytest.mark.slow
 def test_no_description_is_read_again_for_each_later_run(monkeypatch):
     opened, load = Counter(), rundir._load
     monkeypatch.setattr(rundir, "_load", lambda path: opened.update([path]) or load(path))

@@ -66,6 +66,7 @@ def test_python_keeps_all_runs_of_the_file_and_pool_0_is_one_process(caplog, mon
     assert len({json.loads(file.read_text())["pid"] for file in launchers}) == 1
 
 
+@pytest.mark.slow
 def test_a_baseline_of_a_file_may_have_the_name_of_unnamed_ones():
     write(baselines=["custom"])
     with Path("experiments.yaml").open("a") as file:
@@ -73,6 +74,7 @@ def test_a_baseline_of_a_file_may_have_the_name_of_unnamed_ones():
     assert "best of custom: method.lr=0.1" in command("run", "main")
 
 
+@pytest.mark.slow
 def test_python_warns_of_an_unfair_comparison():
     with pytest.warns(ComparisonWarning, match="`trainers` differs between the baselines"):
         assert len(study(["fedavg", {"baseline": "fedavg", "trainers": 5}], tune=None)) == 2
@@ -98,6 +100,7 @@ def test_no_test_row_ends_a_tuning_run_that_has_validation_rows(stop, more, metr
     assert search.trials == search.written
 
 
+@pytest.mark.slow_except("1-DID_NOT_CONVERGE-1")
 @pytest.mark.parametrize(
     ("seconds", "verdict", "made"), [(1, "DID_NOT_CONVERGE", 1), (9000, "STALLED", 2)]
 )
@@ -116,6 +119,7 @@ def test_a_trial_with_a_stall_guard_is_kept_unless_that_has_ended_it(seconds, ve
     assert (len(verdicts), verdicts[-1]) == (made, "DID_NOT_CONVERGE")
 
 
+@pytest.mark.slow
 def test_the_winner_has_the_target_as_it_was_written():
     results = study(stop={"rounds": 3, "target": {"at_least": 0.5, "window": 1}})
     assert results.finals()["stop.target.metric"].to_list() == [None]
@@ -130,6 +134,7 @@ def test_cost_then_score_then_loss_decide():
     assert ranks([[each] for each in arms]) == [5, 4, 2, 1, 0]
 
 
+@pytest.mark.slow
 def test_the_loss_breaks_a_tie():
     results = study(tune={"grid": {"method.lr": [1e-6, 2e-6]}})
     assert flame.open_runs(run_set="main-tuning").finals()["validation_score"].n_unique() == 1
@@ -144,6 +149,7 @@ class Brittle(flame.FedAvg):
         return super().work(task, given)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("version", [0, pytest.param(6, marks=pytest.mark.slow)])
 def test_a_point_that_crashes_is_named_and_loses_unless_all_do(version):
     def tuned(rates):
@@ -157,6 +163,7 @@ def test_a_point_that_crashes_is_named_and_loses_unless_all_do(version):
     assert_refused(lambda: tuned([2.0, 3.0]), "too steep")
 
 
+@pytest.mark.slow
 def test_a_grid_that_overwrites_an_ablation_is_named():
     both = [{"baseline": f"mu is {mu}", "method": flame.FedProx(mu=mu)} for mu in (0, 1)]
     with pytest.warns(ComparisonWarning, match="`mu is 0` and `mu is 1` the same algorithm"):
@@ -171,6 +178,7 @@ def test_a_grid_is_no_result_and_its_sweep_names_the_winner():
     assert "best of fedavg: method.epochs=1" in command("run", "main")
 
 
+@pytest.mark.slow
 def test_another_eval_replaces_a_winner_and_calls_with_one_seed_add_up():
     study(eval={"validation": 0.2})
     for seed in (1, 2):

@@ -73,6 +73,7 @@ def plain_winner(by, target):
     return min((each[by][0], -last[lr], lr) for lr, each in reached.items() if each.height)[2]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("by", [pytest.param("score", marks=pytest.mark.slow), "time"])
 def test_winner_and_table_are_those_of_a_plain_loop(by):
     write({"grid": {"method.lr": RATES}, "by": by, "target": 0.85})

@@ -41,6 +41,7 @@ class Repeats(flame.TorchMethod):
             super().fit(client)
 
 
+@pytest.mark.slow
 def test_each_client_has_the_bytes_and_the_time_of_its_own_message():
     run = flame.run(condition(Sized(), 1, **LINKS))
     sent = run.frame("dispatch").sort("trainer")
@@ -74,6 +75,7 @@ def test_a_reply_that_is_larger_than_declared_is_refused_where_it_would_decide_t
     assert flame.run(condition(Sized(reply=100), deadline_s=99)).verdict == "COMPLETED"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("reply", "declared"), [(8, None), (100, 32)])
 @pytest.mark.warns("coded_bytes", reply=100, declared=32)
 def test_a_round_that_waits_for_all_takes_the_time_of_the_true_replies(reply, declared):
@@ -87,6 +89,7 @@ def test_undeclared_steps_are_reported_before_the_run():
         flame.run(condition(Repeats()))
 
 
+@pytest.mark.slow
 def test_undeclared_steps_of_later_rounds_are_reported_after_it():
     with pytest.warns(TaskWarning, match="4 of 12 assignments took other steps"):
         flame.run(condition(Repeats(from_version=2)))

@@ -14,6 +14,8 @@ from flame.examples.recipes.defences import compare
 from flame.runtime.compute.learner import Learner
 from flame.vectors import vector
 
+pytestmark = pytest.mark.slow
+
 ROUNDS = 3
 
 

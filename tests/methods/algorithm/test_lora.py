@@ -73,6 +73,7 @@ def assert_same_network(run, weights):
     assert gap <= 1e-5
 
 
+@pytest.mark.slow
 def test_ffa_lora_freezes_the_random_factors():
     run = flame.run(condition(LOCAL, baseline="ffa_lora", task=Adapted()))
     weights, frozen = trainable(adapted(4)), ("lora_A", "lora_embedding_B")

@@ -82,6 +82,7 @@ class Numbers(flame.Algorithm):
         server.state = server.mean(replies)
 
 
+@pytest.mark.slow_except("averages twice-settings17-averages twice")
 @pytest.mark.parametrize(
     ("how", "settings", "said"),
     [
@@ -112,6 +113,11 @@ def test_a_mistake_is_refused_with_its_remedy(how, settings, said, tmp_path):
     assert not (tmp_path / "runs").exists()
 
 
+@pytest.mark.slow_except(
+    "settings1-`payload.up: int8`",
+    "settings2-`payload.down: delta`",
+    "settings5-`commit: variance`",
+)
 @pytest.mark.parametrize(
     ("settings", "named"),
     [
@@ -204,6 +210,7 @@ class Prunes(flame.Algorithm):
         return super().fit(client)
 
 
+@pytest.mark.slow
 def test_a_mask_that_one_client_changes_in_place_reaches_no_other():
     found = flame.run(condition(Prunes(), 2, task=WithMask())).frame("trainer_round")["metrics"]
     assert found.n_unique() == 1
@@ -222,6 +229,7 @@ class Biases(flame.Algorithm):
         server.weights["3.bias"] = server.mean_change(replies)["3.bias"] - self.step
 
 
+@pytest.mark.slow
 def test_secret_noise_depends_on_replies_that_are_a_part_of_the_model(tmp_path):
     (tmp_path / "key").write_bytes(bytes(range(32)))
     private = {"type": "dp", "secret_file": str(tmp_path / "key")}

@@ -70,6 +70,7 @@ class Announces(flame.FedAvg):
         return replace(answer, metrics={"round": given.server["round"][0]})
 
 
+@pytest.mark.slow
 def test_beside_reaches_the_first_round_and_upload_gets_the_true_layout():
     run = flame.run(condition(Announces(), payload={"up": "int8"}))
     assert run.curve()["train_round"].to_list() == [7, 8, 9]
@@ -101,11 +102,13 @@ class Unseeded(flame.FedAvg):
         return replace(answer, sent={"delta": answer.sent["delta"] + noise})
 
 
+@pytest.mark.slow
 def test_impure_work_still_runs_with_a_warning():
     with pytest.warns(TaskWarning, match="computed twice, the uploaded `delta` differs"):
         assert flame.run(condition(Unseeded())).verdict == "COMPLETED"
 
 
+@pytest.mark.slow
 def test_a_stored_run_keeps_the_wider_model_of_its_merge():
     plain = condition(Widens()).model_dump(mode="json")
     del plain["merging"]

@@ -8,6 +8,8 @@ import pytest
 import flame
 from tests.counting.small import condition, device_file
 
+pytestmark = pytest.mark.slow
+
 
 class Stepping(flame.Algorithm):
     torch_from: int = 99
@@ -32,7 +34,6 @@ def test_the_bits_and_the_costs_are_those_of_torchs_optimizer(norm, tmp_path):
     assert rounds() == rounds(torch_from=0) == rounds(torch_from=1)
 
 
-@pytest.mark.slow
 def test_torchs_compiler_is_not_imported(tmp_path, pytestconfig):
     program = (
         f"import sys, flame; from {__name__} import Stepping, condition;"

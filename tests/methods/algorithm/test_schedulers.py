@@ -74,6 +74,9 @@ def assert_lawful(run):
     assert not [node for node in replay(run.path) if node.difference or node.skipped]
 
 
+@pytest.mark.slow_except(
+    "fedcompass-constant speeds", "timelyfl-varying speeds", "fedat-constant speeds"
+)
 @pytest.mark.parametrize("sd", [SD, None], ids=["varying speeds", "constant speeds"])
 @pytest.mark.parametrize("name", EXAMPLES)
 def test_times_and_models_are_those_of_simpy(name, sd):
@@ -249,6 +252,7 @@ def test_a_mistake_is_refused(how, settings, named):
         flame.run(condition(Wrong(how=how, **LOCAL), 8, **settings))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("how", "named"),
     [("holds all", "held back by `schedule`"), ("ticks", "was called 1[0-9]+ times")],
@@ -265,6 +269,7 @@ class NoScheduler(flame.Algorithm):
         server.combine(server.waiting)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("method", "named"),
     [(Wrong(how="none"), "`goal: 2` has had no effect"), (NoScheduler(), "from `flame.Scheduler`")],

@@ -8,6 +8,8 @@ from flame.errors import ConfigError
 from flame.tasks.task import TaskWarning
 from tests.methods.algorithm.small import Small, condition
 
+pytestmark = pytest.mark.slow
+
 
 class LastIsSlow(flame.Algorithm):
     """Every client takes two steps, and those of the last one take ten times as long."""

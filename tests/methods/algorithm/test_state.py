@@ -29,6 +29,7 @@ def test_only_the_parts_of_a_changed_row_are_new():
     assert not lent["cache"].any()
 
 
+@pytest.mark.slow
 @given(st.lists(st.tuples(st.integers(0, 99), st.sampled_from("rstd")), max_size=8))
 @settings(max_examples=25, deadline=None, derandomize=True)
 def test_any_version_is_lent_with_its_own_values(changes):
@@ -85,6 +86,7 @@ def test_a_run_has_the_right_state_also_when_resumed(frozen_weights, tmp_path):
     assert not [node for node in replay(resumed.path) if node.difference or node.skipped]
 
 
+@pytest.mark.slow
 def test_an_unseen_change_of_a_large_state_in_send_is_named():
     with pytest.warns(UserWarning, match="`send` changes `server.state`"):
         flame.run(condition(Caches(slips_at=3), 5))

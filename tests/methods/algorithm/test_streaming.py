@@ -14,6 +14,7 @@ ON_TOY = ["backprop", "ditto", "fedasync", "feddyn", "fednova", "fedprox", "feds
 ON_TOY += ["forward_gradient", "local_sgd", "qfedavg", "scaffold"]
 
 
+@pytest.mark.slow
 @pytest.mark.warns("charges 2 forward passes for a backward pass")
 def test_it_is_fedavg_in_plain_torch_on_the_samples_that_are_there():
     delays = {"values": [0.01], "per_pass": {"batch_size": 30}}

@@ -12,6 +12,8 @@ from tests.launch.interrupted import cut_short
 from tests.methods.algorithm.own import ClockInLaterRounds, Everything, UnseededServer
 from tests.methods.algorithm.small import Small, condition, digests
 
+pytestmark = pytest.mark.slow
+
 LINKS = {"wan": {"down_mbit": 1.0, "up_mbit": 0.5}}
 ASYNC = LINKS | {"loop": "async", "goal": 2, "concurrency": 3, "rate": "fedbuff"}
 
@@ -20,7 +22,6 @@ def assert_replays(run):
     assert not [node for node in replay(run.path) if node.difference or node.skipped]
 
 
-@pytest.mark.slow
 @pytest.mark.real
 @pytest.mark.warns("in arrival order the server takes the time", world={"free": True})
 @pytest.mark.parametrize(
@@ -41,7 +42,6 @@ def test_a_pair_is_exact(settings, world):
     torch.testing.assert_close(pair.real.server_state(), pair.sim.server_state(), rtol=0, atol=0)
 
 
-@pytest.mark.slow
 def test_a_pool_and_a_resume_change_no_bit(tmp_path):
     chosen = condition(Everything(), 5, **ASYNC)
     whole = flame.run(chosen)
@@ -90,7 +90,6 @@ def test_a_replay_names_what_is_no_function_of_its_arguments(method, named):
     assert named in " ".join(done.output.split())
 
 
-@pytest.mark.slow
 def test_a_replay_passes_pure_work():
     done = CliRunner().invoke(app, ["replay", str(flame.run(condition(Everything())).path)])
     assert done.exit_code == 0

@@ -182,6 +182,7 @@ def test_backprop_sends_the_gradient():
     assert (got.sent["delta"].tolist(), got.probes, got.passes) == ([0.0, 1.0, 2.0], 0, 2)
 
 
+@pytest.mark.slow
 def test_the_bias_of_guided_follows_the_formula():
     layout = Layout(("a", "b"), ((200,), (300,)))
     rng = np.random.default_rng(2)

@@ -91,6 +91,7 @@ def unwatched_draw():
         return torch.rand(()).item()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "parts",
     [
@@ -125,6 +126,7 @@ def test_the_cache_drops_the_gradient_that_was_unused_for_longest(monkeypatch):
     assert trainer.counts() == {"gradient_misses": 5, "gradient_hits": 2}
 
 
+@pytest.mark.slow
 def test_the_recorded_difference_is_that_from_the_central_difference():
     own, device = task(model=network), CentralDifference(h=0.3)
     trainer = learner(own, method=method(FromGradient(charged_as=device, compare_every=1)))

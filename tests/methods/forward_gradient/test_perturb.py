@@ -92,6 +92,7 @@ def cosine(one: NDArray[np.float64], other: NDArray[np.float64]) -> float:
     return float(one @ other / (np.linalg.norm(one) * np.linalg.norm(other)))
 
 
+@pytest.mark.slow
 @given(st.integers(0, 2**64 - 1), st.integers(1, 12))
 def test_guided_takes_per_tensor_the_candidate_nearest_to_u(seed: int, candidates: int) -> None:
     u = direction(77, 0, 8, "gaussian")
@@ -105,6 +106,7 @@ def test_guided_takes_per_tensor_the_candidate_nearest_to_u(seed: int, candidate
     assert probes[0].tolist() == np.concatenate(expected).tolist()
 
 
+@pytest.mark.slow
 def test_guided_is_as_close_to_u_as_the_best_of_ten() -> None:
     """E z = 1.539 for the largest of ten normals (docs/reference/settings.md#methodperturb)."""
     u = direction(77, 0, 500, "gaussian")

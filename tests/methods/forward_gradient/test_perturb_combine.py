@@ -43,6 +43,7 @@ def test_one_probe_is_sent_as_d_v(policy: Any) -> None:
     assert (sent.delta.tolist(), sent.scalars.tolist()) == ([-2.0, -4.0, -6.0], [-2.0])
 
 
+@pytest.mark.slow
 @given(st.integers(0, 2**64 - 1), st.integers(1, 12))
 def test_mean_of_has_the_bits_of_a_plain_loop(seed: int, count: int) -> None:
     """Then the server can rebuild it probe by probe from the seed and the scalars."""
@@ -119,6 +120,7 @@ def order_statistic(rank: int, of: int) -> float:
     return float(quad(survival, 0, 60)[0])
 
 
+@pytest.mark.slow
 def test_the_expected_values_of_best_of_10() -> None:
     """E d^2 / ||g||^2 is 3.7996, and 2.9855 with the coin.
 
@@ -192,6 +194,7 @@ def test_the_number_of_effective_probes(policy: Any, worth: float) -> None:
     assert isinstance(policy.effective_probes, float)
 
 
+@pytest.mark.slow_except("256")
 @pytest.mark.parametrize("count", [1, 2, 3, 10, 100, 256, 10_000])
 def test_the_largest_squares_are_those_of_order_statistics(count: int) -> None:
     """E[max] = integral of P(X > x) over x of all, by scipy; with the coin, the mean of it and of

@@ -41,6 +41,7 @@ def test_neighbouring_tensors_are_in_one_share() -> None:
     assert [probed(Split(shares=3), turn) for turn in (3, 4, 5)] == [["a", "b"], ["c", "d"], ["e"]]
 
 
+@pytest.mark.slow
 @given(st.integers(1, 12), st.data(), SEEDS, st.integers(0, 10**9))
 def test_consecutive_assignments_cover_each_tensor_once(
     tensors: int, data: st.DataObject, seed: int, first: int
@@ -64,6 +65,7 @@ def test_a_seed_has_64_bits_and_encodes_its_share(seed: int, shares: int, turn: 
     assert dealt % shares == turn % shares
 
 
+@pytest.mark.slow
 @given(SEEDS)
 def test_one_share_is_the_whole_perturbation(seed: int) -> None:
     for inner in (Single(), MeanOf(probes=3), Guided(candidates=3)):

@@ -50,6 +50,7 @@ def test_random_bytes_are_never_accepted(place: str, data: bytes, name: str) -> 
         assert isinstance(end.open(mail(place, payload)), Refused | None)
 
 
+@pytest.mark.slow
 @given(st.integers(0, len(GOOD) - 1), st.binary(max_size=4))
 def test_a_damaged_message_is_refused_or_is_a_part_or_another_message(
     place: int, other: bytes

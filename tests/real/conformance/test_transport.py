@@ -318,6 +318,7 @@ def lost_and_found(peer: Peer) -> None:
     peer.until(lambda seen: seen == Connected(again=True))
 
 
+@pytest.mark.slow_except("loopback", "mosquitto")
 def test_after_a_broker_crash_all_reconnect_and_renew_retained_messages(
     bench: Bench,
 ) -> None:

@@ -227,6 +227,7 @@ def test_a_stored_run_keeps_its_reading_and_its_fingerprint(condition):
     assert texts_of(data_of(stored))[0][1] == "4.0</s>"
 
 
+@pytest.mark.slow
 def test_the_digest_of_the_contents_follows_the_rows_and_not_the_seed(condition):
     first, second = (data_of(condition(seed=seed)).contents() for seed in (1, 2))
     assert first == second != data_of(condition(rows=ROWS[1:])).contents()
@@ -241,6 +242,7 @@ def test_a_folder_is_read_as_its_splits(condition, tmp_path):
     assert ["valid.jsonl` is left out" in note for note in data.notes()] == [True]
 
 
+@pytest.mark.slow
 def test_a_pad_token_that_the_model_lacks_changes_nothing(condition, writer, tmp_path):
     model, tokenizer = tmp_path / "model", byte_tokenizer(CHAT)
     transformers.AutoModelForCausalLM.from_pretrained(writer("llama")).save_pretrained(model)

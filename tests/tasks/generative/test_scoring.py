@@ -59,6 +59,7 @@ def test_three_of_four_words_score_the_same_in_any_script(written, reference):
     assert (scores["f1"], scores["rouge_l"]) == pytest.approx((6 / 7, 6 / 7))
 
 
+@pytest.mark.slow_except("a-cell2")
 @pytest.mark.parametrize(
     ("name", "cell"),
     [

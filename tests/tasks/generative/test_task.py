@@ -75,6 +75,7 @@ def test_the_export_keeps_the_privacy_spent(condition, tmp_path, capsys):
         assert safe_open(tmp_path / f"{name}.safetensors", "pt").metadata()[KEY] == spent
 
 
+@pytest.mark.slow_except("llama-trainable5")
 @pytest.mark.parametrize(("kind", "trainable"), [*MODELS, ("llama", HALF)])
 def test_slopes_are_those_of_backpropagation(condition, kind, trainable):
     learner = Learner(condition(kind, task={"trainable": trainable}, method="forward_gradient"))
@@ -86,12 +87,14 @@ def test_slopes_are_those_of_backpropagation(condition, kind, trainable):
     assert np.array_equal(batch.gradient(theta, recompute=True)[1], gradient)
 
 
+@pytest.mark.slow
 def test_a_step_that_bfloat16_rounds_away_is_refused(condition):
     learner = Learner(condition(task={"trainable": HALF}))
     with pytest.raises(ArithmeticError, match="16 bits"):
         self_check(first_bin(learner), off_start(learner), CentralDifference(h=1e-7))
 
 
+@pytest.mark.slow
 @pytest.mark.warns("20 of 20 test rows are also in the training rows")
 @pytest.mark.parametrize("kind", ["gpt2", "t5"])
 def test_a_model_that_has_learned_an_answer_gives_it(condition, kind, tmp_path):
@@ -106,6 +109,7 @@ def test_a_model_that_has_learned_an_answer_gives_it(condition, kind, tmp_path):
     assert "yes" not in [each["before"] for each in answers]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "dtype"),
     [

@@ -69,6 +69,7 @@ def test_the_download_of_tiny_imagenet(is_sorted):
     assert "the split `test` of `set` is left out" in said
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("separator", ",;\t")
 def test_metadata_above_the_splits_give_the_labels(separator):
     write(*(files := tree("train test", "site", "1.png 2.png")))
@@ -167,6 +168,7 @@ def test_scans_that_use_few_of_their_sixteen_bits_are_pointed_out(brightest, is_
     assert ("only 17 of 256 grey levels" in read()[1]) == is_said
 
 
+@pytest.mark.slow
 def test_decoding_holds_the_pixels_once():
     pixels = np.random.default_rng(0).integers(256, size=(200, 3, 64, 64), dtype="u1")
     decode(pixels[:1])

@@ -75,6 +75,7 @@ def test_what_is_left_out_or_in_both_splits_is_pointed_out(digits):
     assert leak.startswith("40 of the 40 test images of `set` are also training images")
 
 
+@pytest.mark.slow
 def test_a_folder_is_decoded_again_only_if_it_has_changed(digits, monkeypatch):
     write_folders(Path("data"), digits)  # the folder in which flame keeps the decoded ones
     request = ImageRequest("data")
@@ -88,6 +89,7 @@ def test_a_folder_is_decoded_again_only_if_it_has_changed(digits, monkeypatch):
     assert len(request.load().pixels) == 60
 
 
+@pytest.mark.slow
 def test_images_are_decoded_again_after_an_edit_of_their_reader(digits):
     write_folders(Path("set"), digits)
     request, black = ImageRequest("set"), np.zeros((60, 1, 8, 8), np.uint8)
@@ -98,6 +100,7 @@ def test_images_are_decoded_again_after_an_edit_of_their_reader(digits):
         assert request.stored().pixels.any()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_of_release", [False, True])
 def test_images_of_other_code_serve_with_a_warning_if_their_source_is_gone(is_of_release):
     with edited_flame(READER):
@@ -145,6 +148,7 @@ def test_mistakes_are_refused_with_a_remedy(digits):
     assert_refused(lambda: opened("digits", trainers=1501), "`digits` can't be split")
 
 
+@pytest.mark.slow
 def test_a_folder_with_a_usual_name_needs_its_path(digits):
     write_folders(Path("Digits"), digits)
     assert "for your folder, write `./Digits`" in opened("Digits").warnings()[0]

@@ -57,6 +57,7 @@ def test_the_networks_have_the_published_numbers_of_parameters(network, paramete
         assert sum(each.numel() for each in network().parameters()) == parameters
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "task",
     [
@@ -72,6 +73,7 @@ def test_a_network_trains_as_in_a_plain_loop(task, digits):
     assert_like_a_plain_loop(condition(task | {"augment": True}), splits, padding=2)
 
 
+@pytest.mark.slow
 def test_each_domain_is_a_client_as_in_a_plain_loop(digits):
     x, y = digits["train"]
     domains = write_folders(Path("set"), {"ink": (x[:25], y[:25]), "pen": (x[25:], y[25:])})

@@ -51,6 +51,7 @@ def results(layers):
     yield vmap(slope)({name: torch.stack([at, at.cos()]) for name, at in trained.items()})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("asked", "refused", "tolerance"),
     [

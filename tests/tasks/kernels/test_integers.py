@@ -26,6 +26,7 @@ def product(x, weight, bias=None):
     return INT16.multiply(x, INT16.prepare(weight), bias)
 
 
+@pytest.mark.slow
 def test_any_shape_and_scale_is_within_the_error_of_rounding():
     random = Random(1)
     for _ in range(400):

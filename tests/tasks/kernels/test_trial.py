@@ -69,6 +69,7 @@ def test_later_processes_follow_the_first_verdict(monkeypatch, tmp_path):
     assert in_new_process(product) == "it is too slow"
 
 
+@pytest.mark.slow_except("no-such-compiler")
 @pytest.mark.parametrize("compiler", ["no-such-compiler", "cc -mno-avx2"])
 def test_integers_fall_back_whatever_an_earlier_trial_found(monkeypatch, compiler):
     monkeypatch.setenv("CC", compiler)
@@ -132,6 +133,7 @@ class WithoutGradients(flame.Algorithm):
         return {name: each + 0.01 for name, each in client.weights().items()}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("method", [DeComFl(probes=1), WithoutGradients()])
 def test_any_method_without_gradients_is_warned_of_16_bits(verdicts, tmp_path, method):
     if why := integers.INT16.why_missing():

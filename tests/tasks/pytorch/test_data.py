@@ -42,6 +42,7 @@ FORMS = {
 }
 
 
+@pytest.mark.slow_except("stream", "sampler", "workers")
 @pytest.mark.parametrize("form", FORMS)
 def test_every_form_gives_the_same_update(form):
     skew = {"partition": {"type": "dirichlet", "min_samples": 2}}

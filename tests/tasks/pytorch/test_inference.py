@@ -50,6 +50,7 @@ def test_a_partition_that_the_tasks_clients_overrule_gets_a_warning():
     assert "`partition` has no effect" in warned(learner(dealt, partition="shards"))
 
 
+@pytest.mark.slow_except("6", "23", "72", "82", "92", "112")
 @pytest.mark.parametrize("seed", range(120))
 def test_any_form_scores_as_a_plain_loop_or_warns(seed):
     form = Form.drawn(seed)
@@ -82,6 +83,7 @@ def test_no_inference_depends_on_the_seed(made):
     assert "sum" not in opened[0].facts.summary
 
 
+@pytest.mark.slow_except("<lambda>2")
 @pytest.mark.parametrize(
     "loss",
     [
@@ -192,6 +194,7 @@ def test_a_task_may_use_the_name_of_a_declaration_for_a_setting():
     assert "without the label 0" in learner(made).facts.summary
 
 
+@pytest.mark.slow
 def test_a_softmax_is_not_taken_twice():
     always = ending(lambda net, z, x: z.softmax(1))
     in_evaluation = ending(lambda net, z, x: z if net.training else z.softmax(1))

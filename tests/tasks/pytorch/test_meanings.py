@@ -65,6 +65,7 @@ def test_a_partition_of_more_clients_names_their_number():
 # ---- graphs
 
 
+@pytest.mark.slow
 def test_node_classification_trains_and_scores_the_nodes_of_its_masks():
     of = condition(Communities(), flame.FedAvg(lr=0.5))
     run, model, graphs = flame.run(of), first_model(GraphSage(), of), [*map(communities, (0, 1))]
@@ -107,6 +108,7 @@ class ManySplits(Communities):
         return [communities(client), communities(client)]
 
 
+@pytest.mark.slow_except("ManySplits-1")
 @pytest.mark.parametrize(("task", "count"), [(OwnLoss, 2), (ManySplits, 1), (MaskedByHand, 0)])
 def test_masks_that_are_not_applied_get_a_warning(task, count):
     said = Learner(condition(task())).task.warnings()
@@ -160,6 +162,7 @@ class Calling(flame.Algorithm):
             client.step(client.loss(ways[self.way](x), y))
 
 
+@pytest.mark.slow_except("forward")
 @pytest.mark.parametrize("way", ["model", "forward", "parts"])
 def test_autocast_covers_the_model_however_it_is_called(way):
     def trained(way, autocast):
@@ -185,6 +188,7 @@ class Checking(flame.Algorithm):
         return {"server": float(is_rounded(server.model()(X)))}
 
 
+@pytest.mark.slow
 def test_autocast_covers_copies_of_the_model_and_nothing_else():
     run = flame.run(condition(Small(autocast="bfloat16"), Checking()))
     last = run.curve().row(-1, named=True)
@@ -217,6 +221,7 @@ class Signals(flame.Task):
         return [signal(length) for length in (6, 8, 10)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("is_trained_ragged", "trained", "tested"), [(True, 1, None), (True, 1, 1), (False, 2, 1)]
 )

@@ -84,6 +84,7 @@ def test_large_outputs_come_in_chunks_only_for_means(monkeypatch):
         assert evaluate(ranked) == area
 
 
+@pytest.mark.slow
 def test_batches_shrink_as_outputs_grow():
     made = learner(task(IDS, TAGS, model=lambda: nn.Embedding(4, 1 << 19))).task
     assert len(made.eval_batches(made.data.test()[0])[0]) == 4

@@ -135,6 +135,7 @@ def test_a_loop_leaves_nothing_for_the_next_client():
     assert vector(made.facts.layout.split(work(made).sent["delta"])["out.bias"]).any()
 
 
+@pytest.mark.slow_except("<lambda>-`Linear`", "<lambda>-in place")
 @pytest.mark.parametrize(
     ("fit", "says"),
     [

@@ -13,6 +13,7 @@ from tests.tasks.pytorch.plain import condition, gaps
 from tests.tasks.pytorch.small import Mlp
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", workloads.WORKLOADS)
 def test_weights_and_metrics_are_those_of_a_plain_loop(kind, tmp_path):
     run = flame.run(condition(kind()), runs=tmp_path)
@@ -36,6 +37,7 @@ class OwnLoop(flame.TorchMethod):
     pass
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("method", ["local_sgd", f"{__name__}:OnVectors", f"{__name__}:OwnLoop"])
 def test_schedule_clipping_and_drop_last_are_those_of_torch(method, tmp_path):
     def train(task, model, batches, client, version):
@@ -65,6 +67,7 @@ def test_a_schedule_scales_all_learning_rates(schedule, rates):
     assert [each.head_lr / 2 for each in methods] == pytest.approx(rates)
 
 
+@pytest.mark.slow
 def test_moon_is_that_of_a_plain_loop(tmp_path):
     last, contrasts = {}, {}
 
@@ -108,6 +111,7 @@ class Half(Mlp):
             return super().plain(lambda x: model(x).float(), batch)
 
 
+@pytest.mark.slow_except("autocast-float16")
 @pytest.mark.parametrize("dtype", ["bfloat16", "float16"])
 @pytest.mark.parametrize("setting", ["dtype", "autocast"])
 def test_sixteen_bits_train_as_in_a_plain_loop(setting, dtype, tmp_path):

@@ -11,6 +11,7 @@ from tests.tasks.generative.conftest import byte_tokenizer
 pytestmark = pytest.mark.text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("tokens", [16, 17])
 def test_tokens_are_those_of_the_whole_texts(tokens):
     tokenizer, draw = byte_tokenizer(), Random(0)

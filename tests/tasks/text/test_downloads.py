@@ -41,6 +41,7 @@ def test_names_without_an_owner_and_revisions_also_work_offline(hub, monkeypatch
     assert locate("bert").digest != locate("bert@v1").digest
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("lacking", ["*.safetensors", "*00002-of-*", "[tv]o*"])
 def test_a_half_filled_cache_is_completed(hub, lacking):
     folder = hub("some/bert")
@@ -66,6 +67,7 @@ def test_pickled_weights_are_used_only_if_there_are_no_others(hub, safetensors):
     torch.testing.assert_close(found.encoder().state_dict(), wanted, rtol=0, atol=0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_sharded", [False, True])
 def test_only_the_weights_that_transformers_loads_are_fetched(hub, is_sharded):
     folder = hub("some/bert")
@@ -123,6 +125,7 @@ def test_ag_news_comes_from_the_hub_with_the_names_of_its_classes(hub, tmp_path)
     assert [held.vocab[n] for n in held.labels] == 3 * ["World", "Sports", "Business", "SciTech"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "columns", "classes"),
     [

@@ -259,6 +259,7 @@ class TestLoad:
         assert np.array_equal(one.test, two.test)
         assert set(one.test) <= set(range(80, 100))
 
+    @pytest.mark.slow
     def test_more_rows_than_there_are_is_an_error(self, folder):
         ensure_partition(find("news", folder), "uniform", 4)
         with pytest.raises(ConfigError, match=r"`eval.rows` is 21, but `news` has 20 test rows"):

@@ -61,6 +61,7 @@ def reference_losses(given, learner, theta):
     return cross_entropy(logits, learner.task.labels(rows).long(), reduction="none")
 
 
+@pytest.mark.slow_except("distilbert-{'padding': 'attended'}")
 @pytest.mark.parametrize(
     ("kind", "changes"),
     [
@@ -107,6 +108,7 @@ def test_the_first_token_saves_most_of_the_last_layer(condition):
     assert operations("first") < 0.7 * operations("mean")
 
 
+@pytest.mark.slow
 def test_a_first_token_that_sees_nothing_is_refused(condition):
     with pytest.raises(ConfigError, match="doesn't see the rest"):
         Learner(condition("gpt2", trainable="head")).warm()

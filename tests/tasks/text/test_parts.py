@@ -61,6 +61,7 @@ def test_the_cut_network_gives_the_same_bits(tiny, kind, part, last_layers):
     assert torch.equal(got, whole_logits(pretrained, network, chosen, theta, ids, mask))
 
 
+@pytest.mark.slow_except("adapter-roberta")
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.parametrize("part", PARTS)
 def test_the_initial_network_equals_the_pretrained_one(tiny, kind, part):

@@ -123,6 +123,7 @@ def assert_close(ours, theirs):
     torch.testing.assert_close(ours, theirs, atol=1e-5, rtol=1e-5)
 
 
+@pytest.mark.slow_except("gpt2-peft_lora-fixed", "distilbert-adapter-minimal")
 @pytest.mark.parametrize(
     ("kind", "trainable", "padding"),
     [
@@ -152,6 +153,7 @@ def test_the_layers_below_the_words_train_with_the_others(task_of):
     ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "trainable"), [("roberta", "lora"), ("roberta", "peft_lora"), ("llama", "peft_lora")]
 )
@@ -218,6 +220,7 @@ def test_a_real_run_with_label_words_equals_its_simulation(task_of, tmp_path):
     assert real.curve()["time_s", "loss"].equals(simulated.curve()["time_s", "loss"])
 
 
+@pytest.mark.slow
 def test_each_template_has_its_own_cache(task_of):
     first, second = (outputs(task_of(template=each).open(SETTING)) for each in (MIDDLE, LAST))
     assert not torch.allclose(first, second)
@@ -226,6 +229,7 @@ def test_each_template_has_its_own_cache(task_of):
     assert again.counts()["prefix_misses"] == 0
 
 
+@pytest.mark.slow_except("trainable2-minimal")
 @pytest.mark.parametrize("padding", ["fixed", "minimal"])
 @pytest.mark.parametrize("trainable", ["head", "all", {"type": "bitfit", "last_layers": 1}])
 def test_without_a_template_two_columns_are_a_pair(task_of, language_model, trainable, padding):
@@ -285,6 +289,15 @@ def test_what_is_read_is_shown(task_of, capsys):
     assert "warning: `task.template` leaves out the column `b`" in shown
 
 
+@pytest.mark.slow_except(
+    "changes0-`dreadful` isn't one token",
+    "changes5-no word for the class `no`",
+    "changes7-need each other",
+    "changes9-without its partner",
+    "changes13-leaves no room",
+    "changes14-remove `pooling`",
+    "changes15-put `{label}` last",
+)
 @pytest.mark.parametrize(
     ("changes", "message"),
     [

@@ -12,6 +12,7 @@ from tests.tasks.text.learners import off_start
 pytestmark = pytest.mark.text
 
 
+@pytest.mark.slow_except("7")
 @pytest.mark.parametrize("batch_size", [2, 7])
 def test_a_shared_evaluation_equals_a_whole_one(tiny_learner, batch_size):
     learner = tiny_learner(trainable="adapter", eval={"rows": 40, "batch_size": batch_size})
@@ -23,6 +24,7 @@ def test_a_shared_evaluation_equals_a_whole_one(tiny_learner, batch_size):
     assert shared == learner.run(request) != learner.run(Evaluate(0, dict(learner.facts.init)))
 
 
+@pytest.mark.slow
 def test_a_failing_share_gives_way_to_the_whole_evaluation(tiny_learner, monkeypatch):
     learner = tiny_learner(trainable="adapter")
     monkeypatch.setattr(learner.task, "compute_share", lambda *_: 1 / 0)

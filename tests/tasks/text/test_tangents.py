@@ -66,6 +66,7 @@ def test_losses_have_the_same_bits_and_slopes_agree(made, trainable, kind, monke
         assert np.array_equal(batch.losses(theta), got[0])
 
 
+@pytest.mark.slow
 def test_products_with_zero_tangents_are_skipped(made, monkeypatch):
     batch, theta = made({"type": "bitfit", "last_layers": 2})
     probe = np.random.default_rng(3).standard_normal((1, theta.size))
