@@ -94,7 +94,7 @@ class CallLog:
     def _follow_call(self, frame: FrameType, is_users: bool) -> Tracer:
         thread, arguments = self._thread, self._arguments(frame)
         self._version = int(arguments.get("request.version", self._version))
-        call = {"function": _name_of(frame), "reads": arguments, "steps": []}
+        call: Entry = {"function": _name_of(frame), "reads": arguments, "steps": []}
         call["is_opening"] = is_users and not thread.is_in_server
         thread.call, thread.visits = call, Counter()
         on_line = self._follow_lines(frame) if is_users else None

@@ -145,7 +145,8 @@ def _attributes(value: Any) -> Mapping[str, Any]:
     elif is_dataclass(value) and not isinstance(value, type):
         parts = {each.name: getattr(value, each.name, None) for each in fields(value)}
     else:
-        return getattr(value, "__dict__", {}) if _is_plain(type(value)) else {}
+        kind: type = type(value)
+        return getattr(value, "__dict__", {}) if _is_plain(kind) else {}
     skipped = {*MEASURED, "metrics"} if isinstance(value, Worked) else MEASURED  # they may be times
     return {name: part for name, part in parts.items() if name not in skipped}
 

@@ -32,6 +32,7 @@ LEFT_OUT = {
     "original.records": "one seed takes a minute, and tests/schedules simulates its records",
     "peers.study": "its smallest size is a whole study, which takes minutes",
     "references.authors": "one seed takes most of a minute, and its records have a fixed size",
+    "speed.fused": "it only takes times, and tests/tasks/kernels has its kernels",
     "references.hardware.shipped": "it needs timm and torchvision, and rewrites the devices",
 }
 

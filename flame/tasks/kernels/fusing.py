@@ -142,7 +142,9 @@ class PendingConv(Tensor):
     def __new__(cls, *_: Any, **__: Any) -> Any:
         return Tensor._make_wrapper_subclass(cls, (1,))
 
-    def __init__(self, owner: FusedForward, operands: Sequence[Any], has_relu: bool) -> None:
+    def __init__(
+        self, owner: FusedForward, operands: tuple[Tensor, Tensor, Any], has_relu: bool
+    ) -> None:
         self.owner, self.operands, self.has_relu = owner, operands, has_relu
         self.has_graph, self.is_bypassed = torch.is_grad_enabled(), False
 
