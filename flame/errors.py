@@ -7,6 +7,9 @@ from contextlib import contextmanager
 from difflib import get_close_matches
 from typing import Any
 
+MOST_LISTED, NEAREST = 12, 5
+"""Of more known names than the first, an error lists only so many."""
+
 
 class ConfigError(Exception):
     """An invalid configuration. str() is the whole message, ending with the remedy."""
@@ -54,6 +57,9 @@ def unknown(kind: str, name: str, known: Sequence[str], where: str) -> ConfigErr
     """
     plural = _plural(kind)
     listed = f"Known {plural}: {', '.join(sorted(known))}" if known else f"there are no {plural}"
+    if len(known) > MOST_LISTED:
+        near = get_close_matches(name.rpartition(".")[2], known, NEAREST, cutoff=0)
+        listed = f"The nearest of {len(known)} {plural}: {', '.join(near)}"
     return ConfigError(
         f"unknown {kind} `{name}`{where}", nearest(name.rpartition(".")[2], known) + listed
     )

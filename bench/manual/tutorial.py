@@ -14,7 +14,8 @@ import re
 import resource
 import subprocess
 import sys
-from base64 import b64decode
+from base64 import b64decode, b64encode
+from collections.abc import Iterator
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from time import monotonic
@@ -34,10 +35,15 @@ def notebook() -> dict[str, Any]:
     page = PAGE.read_text()
     tutorial = page[page.index(BEGIN) : page.index(END)]
     cells: list[dict[str, Any]] = []
-    for place, part in enumerate(CODE.split(tutorial)):
+    for place, part in enumerate(parts := CODE.split(tutorial)):
         if place % 2:
             cells.append(
-                {"cell_type": "code", "execution_count": None, "outputs": [], "source": part}
+                {
+                    "cell_type": "code",
+                    "execution_count": None,
+                    "outputs": [*_outputs_in(parts[place + 1])],
+                    "source": part,
+                }
             )
         elif text := _for_notebook(part):
             cells.append({"cell_type": "markdown", "source": text})
@@ -45,6 +51,17 @@ def notebook() -> dict[str, Any]:
         cell |= {"id": f"cell-{number}", "metadata": {}, "source": cell["source"].splitlines(True)}
     kernel = {"display_name": "Python 3", "language": "python", "name": "python3"}
     return {"cells": cells, "metadata": {"kernelspec": kernel}, "nbformat": 4, "nbformat_minor": 5}
+
+
+def _outputs_in(text: str) -> Iterator[dict[str, Any]]:
+    """Yield what the page shows below a cell. `run` checks that the cell gives it."""
+    for shown in OUTPUTS.finditer(text):
+        if shown[1]:
+            yield {"output_type": "stream", "name": "stdout", "text": shown[1].splitlines(True)}
+        else:
+            picture = PAGE.parent / shown[0].rpartition("](")[2].rstrip(")\n")
+            data = {"image/png": b64encode(picture.read_bytes()).decode()}
+            yield {"output_type": "display_data", "data": data, "metadata": {}}
 
 
 def _for_notebook(text: str) -> str:

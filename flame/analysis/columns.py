@@ -61,7 +61,10 @@ def in_columns(table: Table, arms: Sequence[Seeds], names: Sequence[str]) -> Tab
     if hidden := [name for name in hidden if name not in shown]:
         notes = [*notes, f"the columns also differ in `{'`, `'.join(hidden)}`"]
     return Table(
-        [{**row, "seeds": n} for row, n in zip(rows.values(), seeds, strict=True)], measures, notes
+        [{**row, "seeds": n} for row, n in zip(rows.values(), seeds, strict=True)],
+        measures,
+        notes,
+        table._is_async,
     )
 
 

@@ -37,6 +37,7 @@ from flame.costs import (
     column_of,
 )
 from flame.errors import ConfigError, unknown
+from flame.policies.usual_names import usual_path
 from flame.system.quoting import markdown_cell
 from flame.telemetry.answer_scores import ANSWER_SCORES
 from flame.telemetry.rundir import GOOD
@@ -168,8 +169,9 @@ class Table:
         labels: Sequence[Mapping[str, Any]],
         measures: Sequence[Measure],
         notes: Sequence[str],
+        is_async: bool = False,
     ) -> None:
-        self._labels, self._measures = labels, measures
+        self._labels, self._measures, self._is_async = labels, measures, is_async
         self.notes = list(notes)
         """What a reader must know, such as which runs were left out."""
 
@@ -184,12 +186,15 @@ class Table:
     def cells(self) -> list[list[str]]:
         """Return the titles and then each row, as text."""
         columns = [
-            [name, *(as_text(label[name]) if name in label else ABSENT for label in self._labels)]
+            [
+                self._usual(name),
+                *(as_text(label[name]) if name in label else ABSENT for label in self._labels),
+            ]
             for name in self._names
         ]
         for measure in self._measures:
             title, *cells = measure.column()
-            columns.append([" ".join([*measure.group, title]), *cells])
+            columns.append([" ".join([*map(self._usual, measure.group), title]), *cells])
         return [[" ".join(cell.splitlines()) for cell in row] for row in zip(*columns, strict=True)]
 
     def csv(self) -> str:
@@ -251,6 +256,9 @@ class Table:
         names = dict.fromkeys(name for label in self._labels for name in label)
         return sorted(names, key=lambda name: name == "seeds")
 
+    def _usual(self, heading: str) -> str:
+        return usual_path(heading, is_async=self._is_async)
+
     def _marked_up(self, escaped: Callable[[str], str], bold: str) -> list[list[str]]:
         titles, *rows = [[*map(escaped, row)] for row in self.cells()]
         for place, measure in enumerate(self._measures, len(self._names)):
@@ -260,7 +268,9 @@ class Table:
 
     def _latex_heads(self) -> Iterator[str]:
         """Yield a line of titles for each setting, and one for the measures."""
-        heads = [(*measure.group, measure.column()[0]) for measure in self._measures]
+        heads = [
+            (*map(self._usual, measure.group), measure.column()[0]) for measure in self._measures
+        ]
         if len({head[-1] for head in heads}) == 1:  # a single measure stands above all
             heads = [(head[-1], *head[:-1]) for head in heads]
         for level in range(1, len(heads[0])):
@@ -271,7 +281,12 @@ class Table:
                 rules.append(rf"\cmidrule(lr){{{last + 1}-{last + span}}}")
                 last += span
             yield from (" & ".join(cells) + r" \\", " ".join(rules))
-        yield " & ".join(map(_as_latex, [*self._names, *(head[-1] for head in heads)])) + r" \\"
+        yield (
+            " & ".join(
+                map(_as_latex, [*map(self._usual, self._names), *(head[-1] for head in heads)])
+            )
+            + r" \\"
+        )
 
     def _padded(self, rows: Sequence[Sequence[str]]) -> list[list[str]]:
         widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
@@ -394,7 +409,8 @@ def make_table(
             else:
                 notes.append(missing[column])
     rows = [{**label, "seeds": len(arm)} for label, arm in zip(labels, arms, strict=True)]
-    return Table(rows, measures, [*notes, *notes_on_bytes(runs, shown)])
+    is_async = all(run.settings.get("loop") == "async" for run in runs)
+    return Table(rows, measures, [*notes, *notes_on_bytes(runs, shown)], is_async)
 
 
 def _of_baselines(runs: Sequence[OpenedRun]) -> list[str]:

@@ -3,9 +3,11 @@ respected.
 """
 
 import os
+import re
 import sys
 from collections.abc import Mapping, Sequence
 from functools import cache
+from textwrap import TextWrapper
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
@@ -17,6 +19,7 @@ if TYPE_CHECKING:
 
 WELL, BAD, REFUSED = 0, 1, 2
 """Exit codes: all went well; a run ended badly or a comparison failed; nothing was started."""
+LABELS = {"error": "bold red", "warning": "yellow", "hint": "cyan"}
 PIPE_WIDTH = 140
 """Width if there is no terminal."""
 FOLDED = 30
@@ -43,8 +46,23 @@ def confirm(question: str, *, unasked: bool = True) -> bool:
 
 
 def say(text: str) -> None:
-    """Print a message to stderr. Its lines aren't broken, so that paths can be copied."""
-    err().print(text, soft_wrap=True)
+    """Print a message to stderr. Only on a terminal are its lines broken."""
+    from rich.text import Text
+
+    text = re.sub("^config error: ", "error: ", text)
+    message = Text(wrapped(text, err().width) if err().is_terminal else text)
+    for label, style in LABELS.items():
+        message.highlight_regex(f"(?m)^{label}:", style)
+    err().print(message, soft_wrap=True)
+
+
+def wrapped(text: str, width: int) -> str:
+    """Break lines between words. Paths and commands stay whole, so that they can be copied."""
+    joined = re.sub(
+        r"`[^`\n]*`|(?<=: )flame [a-z]+ \S*(/| --).*", lambda code: code[0].replace(" ", "\0"), text
+    )
+    lines = TextWrapper(width, "", "  ", break_long_words=False, break_on_hyphens=False)
+    return "\n".join(map(lines.fill, joined.split("\n"))).replace("\0", " ")
 
 
 def table(

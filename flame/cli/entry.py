@@ -2,7 +2,8 @@
 
 import gc
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from functools import partial
 from typing import Annotated, Any
 
@@ -18,7 +19,7 @@ from flame.cli.commands.new import new
 from flame.cli.commands.parity import Checking, Comparing, diff, parity
 from flame.cli.commands.portal import portal
 from flame.cli.commands.results import export_app, figs, plot, table
-from flame.cli.commands.run import resume, run
+from flame.cli.commands.run import OTHER_OPTIONS, BriefHelp, resume, run
 from flame.cli.commands.runs import runs_app, status, stop
 from flame.cli.commands.studies import conditions, forecast, sweep
 from flame.cli.consoles import REFUSED, WELL, say
@@ -41,22 +42,38 @@ GROUPS = {
 GROUP_OF = {name: group for group, names in GROUPS.items() for name in names}
 
 
+UsageError: Any = typer.BadParameter.__base__
+
+
+@contextmanager
+def _refusing() -> Iterator[None]:
+    """Print errors of all kinds in one form, and exit."""
+    try:
+        yield
+        return
+    except ConfigError as error:
+        say(str(error))
+    except TelemetryError as error:
+        say(f"error: {error}")
+    except UsageError as error:
+        if type(error).__name__ == "NoArgsIsHelpError":  # older versions of typer lack it
+            raise
+        what = error.format_message().replace("Value error, ", "")
+        say(f"error: {what}\nhint: see `{error.ctx.command_path if error.ctx else 'flame'} --help`")
+    raise typer.Exit(REFUSED)
+
+
 class GroupedCommands(TyperGroup):
     """Lists the commands in the order of `GROUPS`, and ends each with its exit code."""
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
         _hide_types_of_switches(self, ctx)
-        return super().parse_args(ctx, args)
+        with _refusing():
+            return super().parse_args(ctx, args)
 
     def invoke(self, ctx: Any) -> None:
-        try:
-            with keeping_signals():
-                raise typer.Exit(super().invoke(ctx) or WELL)
-        except ConfigError as error:
-            say(str(error))
-        except TelemetryError as error:
-            say(f"error: {error}")
-        raise typer.Exit(REFUSED)
+        with _refusing(), keeping_signals():
+            raise typer.Exit(super().invoke(ctx) or WELL)
 
     def list_commands(self, ctx: Any) -> list[str]:
         return [*GROUP_OF]
@@ -114,10 +131,11 @@ app.add_typer(hardware_app, name="hardware")
 app.add_typer(runs_app, name="runs")
 app.add_typer(workers_app, name="workers")
 for command in (
-    *(new, run, portal, plot, status, stop, resume, sweep, forecast, conditions, figs),
+    *(new, portal, plot, status, stop, resume, sweep, forecast, conditions, figs),
     *(table, repeat, replay, twin, replicate, calibrate, probe, worker),
 ):
     app.command()(command)
+app.command(cls=BriefHelp, epilog=OTHER_OPTIONS)(run)
 app.command(cls=Comparing)(parity)
 app.command(cls=Comparing)(diff)
 app.command("check", cls=Checking, help="Check single runs for consistency.")(parity)

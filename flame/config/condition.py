@@ -700,8 +700,9 @@ class Condition(AcceptsOldSettings):
         if self.payload.down.type != "always_full":
             raise ValueError(
                 f"`payload.down: {self.payload.down.type}` has no effect with `method:"
-                f" {self.method.type}`, whose `send` decides what a client gets; remove it, or"
-                " override a baseline's with `payload: {down: always_full}`"
+                f" {self.method.type}`, since an algorithm's `send` decides what a client gets;"
+                " set `payload: {down: always_full}`, and to compress downloads, define `send` and"
+                " return a `flame.Message` with `coded_bytes`"
             )
 
     def check_compression(self, layout: Layout) -> None:

@@ -1,5 +1,6 @@
 """Reports an invalid condition or file as a ConfigError."""
 
+import re
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any
@@ -7,6 +8,7 @@ from typing import Any
 from pydantic import BaseModel, ValidationError
 
 from flame.errors import ConfigError
+from flame.policies.usual_names import usual_path
 from flame.policies.validation import Place, explain, unknown_key
 
 __all__ = ["POLICIES", "ConfigError", "Place", "explain", "explaining", "unknown_key"]
@@ -41,4 +43,12 @@ def explaining(
     try:
         yield
     except ValidationError as error:
-        raise explain(error, model, data, where) from None
+        found = explain(error, model, data, where)
+        raise ConfigError(
+            re.sub(r"^`([\w.]+)`", _with_usual_name, found.what), found.hint
+        ) from None
+
+
+def _with_usual_name(quoted: re.Match[str]) -> str:
+    usual = usual_path(quoted[1])
+    return quoted[0] if usual == quoted[1] else f"`{usual}` or {quoted[0]}"

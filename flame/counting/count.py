@@ -94,7 +94,7 @@ class WorkCounter:
             yield "quantized layers aren't priced, so this model's time and memory may be far off"
         if meter.uncounted:
             names = ", ".join(f"`{name}`" for name in sorted(meter.uncounted))
-            yield f"flame can't count the arithmetic of {names}; only the bytes count"
+            yield f"flame can't count the arithmetic of {names}, and times only its use of memory"
         if self._condition.hardware and (others := meter.dtypes - {"float32"}):
             names = " and ".join(sorted(others))
             yield f"the model multiplies in {names}, but the prices of devices are for float32"

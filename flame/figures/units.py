@@ -30,7 +30,7 @@ class Quantity:
 
 
 QUANTITIES = {
-    "time": Quantity("time_s", "virtual time", SECONDS),
+    "time": Quantity("time_s", "simulated time", SECONDS),
     "wall": Quantity("wall_s", "wall time", SECONDS),
     "commits": Quantity("commits", "commits", (COUNT[0],)),
     "rounds": Quantity("commits", "round", ((1.0, ""),)),

@@ -140,7 +140,7 @@ class DeviceModel(Frozen):
             largest = price_key(max(assumed, key=assumed.__getitem__))
             return (
                 f"{sum(assumed.values()):.0%} of a step's time comes from prices that weren't"
-                f" measured, mainly `{largest}`"
+                f" measured, mainly those of {largest.partition('.')[0]} operations"
             )
         shortest, longest = (each / self.speed for each in self.fit.step_s)
         if seconds < shortest / FAR_OUTSIDE:

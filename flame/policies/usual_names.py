@@ -3,6 +3,7 @@
 Only the top level of a condition has them, so `task.network` stays the user's own.
 """
 
+import re
 from collections.abc import Iterable, Mapping
 from numbers import Integral
 from typing import Any
@@ -23,6 +24,13 @@ def stored_path(path: str) -> str:
         return "stop.commits"
     name, dot, inner = path.partition(".")
     return STORED_NAMES.get(name, name) + dot + inner
+
+
+def usual_path(text: str, *, is_async: bool = False) -> str:
+    """Return a text that begins with a setting, such as `goal=5`, with the field's name for it."""
+    usual = {"trainers": "clients", "goal": "buffer_size" if is_async else PER_ROUND}
+    usual |= {"wan": "network"}
+    return re.sub(r"^\w+", lambda name: usual.get(name[0], name[0]), text)
 
 
 def check_spellings(paths: Iterable[str], where: str = "") -> None:

@@ -127,7 +127,7 @@ class Alerts:
                 Event(
                     "sim_slower_than_real",
                     root,
-                    f"{clock / 1e9:.0f} virtual seconds took {wall:.0f} s",
+                    f"{clock / 1e9:.0f} simulated seconds took {wall:.0f} s",
                 )
             )
 

@@ -269,8 +269,8 @@ class History:
     def lanes(self, path: str, begin: float | None = None, most: int = MOST_LANES) -> Record:
         """Return the assignments of `most` trainers below a path, from stamp `begin` on.
 
-        Without `begin`, these are the newest. A bar is id, cycle, start, done, due, end and how it
-        ended. If there are more trainers, these are the first ones that have worked.
+        Without `begin`, these are the newest. A bar is id, cycle, start, done, due, end, how it
+        ended, and `Slot.work`. If there are more trainers, these are the first that have worked.
         """
         below, jobs = self._trainers(path), self.derivation.slots.all
         if len(below) > most:
@@ -402,6 +402,7 @@ def _bar(job: Slot) -> list[Any]:
         job.cycle,
         *(None if time is None else round(time / 1e9, 4) for time in times),
         ENDINGS.get(job.ending, "taken" if job.is_taken else "open"),
+        *(round(time / 1e9, 4) for time in job.work),
     ]
 
 

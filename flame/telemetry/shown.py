@@ -174,10 +174,11 @@ def _note_on_hosts(runs: Sequence[Shown]) -> Iterator[str]:
         ):
             labels[kind].add(label)
     if labels and len(runs) > 1:
-        kinds = "; ".join(
-            f"{len(its)} with {kind}, such as `{min(its)}`" for kind, its in labels.items()
+        fewest = min(labels.values(), key=len)
+        yield (
+            f"the runs have other hosts ({', '.join(differing)}), which may change the last digits:"
+            f" {len(fewest)} of them, such as `{min(fewest)}`"
         )
-        yield f"the runs have other hosts, which may round otherwise: {kinds}"
 
 
 def notes_on_code(runs: Sequence[Shown], today: FlameCode | None = None) -> Iterator[str]:

@@ -41,6 +41,7 @@ class Slot:
     end: when the slot became free; 0 while it is in use in a run that is still being read.
     closed: the close of the cycle that used its update; None if none did.
     is_taken: whether its update was accepted.
+    work: start and end of its training, if pauses are put before that, with the download.
     """
 
     id: int
@@ -57,6 +58,11 @@ class Slot:
     ending: Ending = "open"
     closed: int | None = None
     is_taken: bool = False
+    work: tuple[int, int] = (0, 0)
+
+    def place_work(self, record: Mapping[str, Any]) -> None:
+        end, length = self.done - (record.get("up_ns") or 0), record.get("work_ns")
+        self.work = self.start if length is None else max(self.start, end - length), end
 
 
 class Slots:
@@ -77,10 +83,12 @@ class Slots:
                 place = (at["cycle"], at["model_version"], at["bin"], at["iteration"])
                 times = (start, start + record["delay_ns"], record["due_ns"])
                 slot = Slot(record["id"], record["trainer"], *place, record["payload"], *times)
+                slot.place_work(record)
                 self.open[slot.trainer][slot.id] = slot
                 self.all.append(slot)
             case "settled" if own := self.open[record["trainer"]].get(record["id"]):
                 own.done, own.due = own.start + record["delay_ns"], record["due_ns"]
+                own.place_work(record)
             case "accepted":
                 self._read_update(record)
             case "straggler":

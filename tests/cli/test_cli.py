@@ -68,7 +68,7 @@ def test_a_run_set_ends_with_a_table(flame: Any, tmp_path: Path) -> None:
         ("small", "plain", 4, 2, "sim"),
     ]
     assert result.stdout.count("COMPLETED") == 4
-    assert "speed-up" in result.stdout
+    assert "simulated time" in result.stdout
     assert "[sim] COMPLETED: 5 cycles" in result.stderr
     assert all(RunDir(path).disagreement() is None for path in (tmp_path / "runs").iterdir())
 
@@ -88,7 +88,7 @@ def test_a_narrow_terminal_shows_the_most_important_columns(
     assert len(head) <= width
     listed = flame("runs").stdout.splitlines()
     assert "COMPLETED" in listed[1]
-    assert ("virtual" in listed[0]) == shown
+    assert ("simulated time" in listed[0]) == shown
 
 
 @pytest.mark.slow

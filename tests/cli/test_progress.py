@@ -49,7 +49,7 @@ def test_plain_lines_show_start_notes_last_state_and_verdict() -> None:
         "[sim] started 20260101T101500Z_quick_fwdllm_n10_s1_sim",
         "[sim] note: `w1` ended with exit code -9; started again (1 of 3)",
         (
-            "[sim] cycle 4/10  commit 2  accuracy 0.625  loss 1.980  32.0 s virtual  4.0 s wall"
+            "[sim] cycle 4/10  commit 2  accuracy 0.625  loss 1.980  32.0 s simulated  4.0 s wall"
             "  6.0 s left  10 clients at work"
         ),
         "[sim] COMPLETED: 4 cycles",
@@ -93,9 +93,8 @@ def test_a_state_is_not_printed_twice() -> None:
     ]
 
 
-@pytest.mark.parametrize("is_terminal", [False, True])
-def test_the_first_score_stays_on_the_screen(is_terminal):
-    console = Console(file=(out := StringIO()), force_terminal=is_terminal, width=120)
+def test_a_log_has_the_first_score():
+    console = Console(file=(out := StringIO()), force_terminal=False, width=120)
     ui = progress(Condition(stop=CYCLES), console)
     ui.started("run", "sim")
     for cycle, score in enumerate((0.25, 0.5, 0.75), 1):
@@ -130,10 +129,26 @@ def test_a_live_line_ends_with_its_last_state_and_the_verdict() -> None:
     console, out = terminal(width=150, no_color=True)
     play_run(Live(CYCLES, console))
     shown = out.getvalue()
-    assert "COMPLETED 4 cycles" in shown
+    assert "COMPLETED  cycle 4/10" in shown
     assert "note: `w1` ended with exit code -9" in shown
     assert "cycle 4/10  commit 2  accuracy 0.625  loss 1.980" in shown
     assert shown.rindex("\x1b[?25h") > shown.index("\x1b[?25l"), "the cursor comes back"
+
+
+def test_a_bar_moves_under_a_limit_on_updates_and_has_the_time_left_at_80_columns():
+    ui = progress(Condition(goal=5, stop={"accepts": 40}), terminal(80)[0])
+    ui.closed(SECOND, 3.0, Progress(cycle=4), 5)
+    assert ui._text().plain.startswith("  ━━━━━━╌╌╌╌╌╌ cycle 4  3.0 s left")
+
+
+def test_runs_side_by_side_share_the_screen_until_the_last_ends():
+    console, out = terminal()
+    first, second = Live(CYCLES, console), Live(CYCLES, console)
+    second.started("other", "sim")
+    play_run(first)
+    assert "\x1b[?25h" not in out.getvalue()
+    second.close()
+    assert "\x1b[?25h" in out.getvalue()
 
 
 def test_a_failed_run_restores_the_terminal() -> None:

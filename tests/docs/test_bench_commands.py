@@ -16,6 +16,7 @@ SMALLEST = {
     "faults.explainer": ("--each 1 --causes LOGIC", "LOGIC"),
     "faults.free_runs": ("1", "1 of 1 twins are equal"),
     "faults.kill_matrix": ("--blow 'KILL worker' --moment middle", "1 blows"),
+    "faults.mistakes": ("bench/planted/mistakes/fit_reads_server_global.py", "the line of 1"),
     "faults.mutants": ("--count 0", r"0 of \d{3,} mutants"),
     "faults.planted_bugs": ("weights-with-every-job", "failed on 1 of 1 bugs.* cause of 1"),
     "faults.swarm": ("0 1", "1"),
@@ -23,6 +24,7 @@ SMALLEST = {
     "manual.walkthroughs": ("algorithms", "algorithms"),
     "original.learning": ("", "commit of FwdLLM"),
     "peers": ("rounds --entries torch flame:bare --turns 2", "Each had 2 turns"),
+    "references.forward_costs": ("traffic", "23.6 MB sent, 5.3 MB"),
     "references.links": ("cost", "1000 at work, async"),
     "speed.surrogate_scale": ("--clients 2000 --accepts 300", "2000 .* MB"),
 }

@@ -247,7 +247,7 @@ def test_a_published_peak_stands_beside_the_own(figs):
     arms = {"fwdllm": ARMS["fwdllm"] | {"published_peak": 0.9, "published_peak_s": 120}}
     figure = drawn(figs({"one": {"family": "learning"}}, arms=arms), "one").figure
     assert in_legend(figure, "published") == [0.9]
-    assert "virtual time (min)" in words(figure)
+    assert "simulated time (min)" in words(figure)
     assert [[2, 0.9]] in [line.get_xydata().tolist() for line in figure.axes[0].lines]
 
 

@@ -137,7 +137,7 @@ def test_a_mistake_gives_one_message_before_anything_starts(
     (folder / "my_ideas.py").write_text(MINE + text)
     sections["run_sets"]["small"] |= {"task": "my_ideas:Good", "method": "local_sgd"}
     message = refused(["run", "small", "--only", "gated", "--set", setting], *names)
-    assert len(re.findall(r"\berror \w+:|config error", message)) == 1, message
+    assert len(re.findall(r"\berror: ", message)) == 1, message
     assert_refused(
         lambda: flame.run(
             load().resolve("small", only=["gated"], patches=[Patch.parse(setting)])[0].condition

@@ -20,7 +20,7 @@ def saved(runs, folder):
     return file
 
 
-def test_a_tile_has_each_of_six_runs_in_one_unit(reader, tmp_path):
+def test_the_table_has_each_of_six_runs_in_one_unit(reader, tmp_path):
     seconds = (5, 10, 20, 40, 80, 160)
     conditions = [
         flame.Condition(baseline="fedavg", method={"steps": 1}, delays={"values": [each]}, **SMALL)
@@ -29,8 +29,9 @@ def test_a_tile_has_each_of_six_runs_in_one_unit(reader, tmp_path):
     runs = [flame.run(condition, runs=tmp_path).path for condition in conditions]
     reader.open(saved(runs, tmp_path), "#runs=" + ",".join(run.name for run in runs))
     reader.page.wait_for_selector("#targets tbody tr")
-    tile = reader.text(".tile:has(> span:text-is('time')) b")
-    assert tile.split("\n") == [f"{2 * each} s" for each in seconds]
+    head, *rows = (line.split("\t") for line in reader.text("#results table").splitlines())
+    assert [row[head.index("time")] for row in rows] == [f"{2 * each} s" for each in seconds]
+    assert all("delays.values" in row[0] for row in rows)
 
 
 def test_the_list_names_the_winners_and_leaves_a_sweeps_seed_out(reader, tmp_path, monkeypatch):

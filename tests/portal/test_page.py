@@ -114,7 +114,7 @@ def test_a_chart_is_saved_with_its_data(file: Path, reader: Reader) -> None:
     saved = {}
     for kind in ("SVG", "CSV"):
         with reader.page.expect_download() as download:
-            reader.page.click(f"[aria-label='Save accuracy over virtual time as {kind}']")
+            reader.page.click(f"[aria-label='Save accuracy over simulated time as {kind}']")
         saved[kind] = Path(download.value.path()).read_text()
     head, first, *_ = saved["CSV"].splitlines()
     assert head == '"virtual time","real","sim"'

@@ -32,7 +32,7 @@ def repeat(
         typer.Option(metavar="DIR", help="For the new runs (default: runs, or FOLDER/repeated)."),
     ] = None,
 ) -> int:
-    """Simulate RUN again with its own copy of the code, and say whether the bits are the same.
+    """Train again with a run's stored code, to see whether its result is reproducible.
 
     Of a folder, repeat one run of each arm that another flame version made, and say which changed.
     """
@@ -89,7 +89,7 @@ def replay(
     trust_code: TrustCode = False,
     device: Device = None,
 ) -> int:
-    """Replay a run's journals, and check that all state machines do the same again."""
+    """Go through a run's recorded events, to check or inspect each decision."""
     from flame.cli.screens.replay import replay_run
 
     trust_if_asked(run, trust_code)
@@ -101,7 +101,7 @@ def twin(
     trust_code: TrustCode = False,
     device: Device = None,
 ) -> int:
-    """Compute RUN again as it went, in its order and with its lost clients, and compare both."""
+    """Simulate a real run in its recorded order and with its failures, and compare both."""
     from flame.cli.screens.batch import compare_with_twin
     from flame.launch.replicate import open_run
 
@@ -121,7 +121,7 @@ def replicate(
     yes: Yes = False,
     force: Force = False,
 ) -> int:
-    """Run the condition of RUN again, for `flame parity --floor`."""
+    """Make more runs like this one, to measure timing noise for `flame parity --floor`."""
     from flame.cli.screens.approving import MakingFlags
     from flame.cli.screens.study import make_runs
     from flame.launch.folder.listing import folder_of

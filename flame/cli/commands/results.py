@@ -116,7 +116,7 @@ def plot(
     labelled: Annotated[
         list[str] | None,
         typer.Argument(
-            metavar="[RUN | NAME=RUN]...", help="Runs, curve files, or folders of them."
+            metavar="[RUN | NAME=RUN]...", help="An experiment, runs, curve files, or folders."
         ),
     ] = None,
     run_set: RunSet = None,
@@ -146,14 +146,14 @@ def plot(
     """Draw score and loss of finished runs, seeds as mean and band."""
     from flame.cli.screens.results import Selection, show_plot
 
-    selection = Selection(labelled or [], runs, run_set, where or [], best, seeds)
+    selection = Selection(labelled or [], runs, run_set, where or [], best, seeds).with_experiment()
     show_plot(selection, experiments, x, target, out, published or [], _names(metrics))
 
 
 def table(
     paths: Annotated[
         list[str] | None,
-        typer.Argument(metavar="[RUN]...", help="Runs, curve files, or folders of them."),
+        typer.Argument(metavar="[RUN]...", help="An experiment, runs, curve files, or folders."),
     ] = None,
     run_set: RunSet = None,
     runs: Where = Path("runs"),
@@ -191,7 +191,7 @@ def table(
     """Print mean and standard deviation over seeds, and the costs of reaching a target."""
     from flame.cli.screens.results import Selection, show_table
 
-    selection = Selection(paths or [], runs, run_set, where or [], best, seeds)
+    selection = Selection(paths or [], runs, run_set, where or [], best, seeds).with_experiment()
     show_table(
         selection,
         _names(metrics),

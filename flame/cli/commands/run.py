@@ -1,10 +1,12 @@
 """`flame run` and `flame resume`."""
 
 from contextlib import nullcontext
+from copy import copy
 from pathlib import Path
-from typing import Annotated, Literal
+from typing import Annotated, Any, Literal
 
 import typer
+from typer.core import TyperCommand
 
 from flame.cli import consoles
 from flame.cli.consoles import BAD, WELL, say
@@ -33,6 +35,28 @@ RunSet = Annotated[
         autocompletion=complete_run_sets,
     ),
 ]
+EVERYDAY = (
+    "run_set mode only seeds sets resume rerun_outdated dry_run verbose yes help wait workers"
+    " broker require pool executor device log experiments runs portal force"
+)
+ALL_HELP = "--help-all"
+OTHER_OPTIONS = (
+    f"{ALL_HELP} also lists the short forms of --set, and options for hosts and records."
+)
+
+
+class BriefHelp(TyperCommand):
+    """A command whose `--help` has only the `EVERYDAY` options."""
+
+    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
+        ctx.meta[ALL_HELP] = ALL_HELP in args
+        return super().parse_args(ctx, ["--help"] if ALL_HELP in args else args)
+
+    def format_help(self, ctx: Any, formatter: Any) -> None:
+        shown = copy(self)
+        if not ctx.meta.get(ALL_HELP):
+            shown.params = [each for each in self.params if each.name in EVERYDAY.split()]
+        TyperCommand.format_help(shown, ctx, formatter)
 
 
 def run(

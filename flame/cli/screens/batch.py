@@ -39,8 +39,8 @@ from flame.telemetry.rundir import GOOD, RunDir
 if TYPE_CHECKING:
     from parity.engine import Report
 
-NUMBERS = ("cycles", "commits", "score", "held_out", "time", "energy", "wall", "speed-up")
-SPARE = ("speed-up", "commits", "wall", "cycles", "seed", "score")
+NUMBERS = ("cycles", "commits", "score", "held_out", "time", "energy", "wall")
+SPARE = ("commits", "wall", "cycles", "seed", "score")
 """Columns to drop on a narrow terminal, in this order."""
 
 
@@ -141,15 +141,19 @@ class _Labelled(Plain):
 
 
 def _label(condition: Condition) -> str:
-    return f"{condition.name} s{condition.seed}"
+    return f"{condition.name}, seed {condition.seed}"
 
 
-def display_among(condition: Condition, printed: Printed, *, is_alone: bool) -> Live | Plain:
+def display_among(
+    condition: Condition, printed: Printed, planned: Sequence[Condition], *, is_alone: bool
+) -> Live | Plain:
     """Return the display for one run of a command. is_alone: no other goes on beside it."""
-    if not is_alone:
+    if not (is_alone or consoles.err().is_terminal):
         return _Labelled(condition, consoles.err(), printed)
     shown = display(condition, consoles.err())
     shown.subject, shown.printed = _label(condition), printed
+    number = 1 + [*map(id, planned)].index(id(condition))
+    shown.title = shown.subject + f" ({number} of {len(planned)})" * (len(planned) > 1)
     return shown
 
 
@@ -210,7 +214,9 @@ class _ShownRunner(Runner):
             raise _Interrupted
         self.ends.append(end)
         try:
-            with closing(display_among(end.condition, self._printed, is_alone=True)) as shown:
+            with closing(
+                display_among(end.condition, self._printed, self._plan.conditions, is_alone=True)
+            ) as shown:
                 ended = start(ui=shown)
             end.take(ended, shown, may_be_kept=self._plan.resume)
         except Exception as error:
@@ -272,6 +278,7 @@ def closing_table(pairs: list[Pair], console: Console) -> Table:
     titles = ["baseline", "seed", "world", "verdict", *NUMBERS, "parity"]
     names = {end.score_name for end in ends if end.score is not None}
     shown = {"score": names.pop() or "score"} if len(names) == 1 else {}
+    shown |= {"wall": "wall time", "time": "simulated time" if console.width >= 80 else "time"}
     if all(is_in_rounds(end.condition) for end in ends):
         shown |= {"cycles": "rounds"}
         titles.remove("commits")
@@ -291,8 +298,6 @@ def _cells(end: Outcome) -> dict[str, Text | str]:
         return cells
     if end.held_out is not None:
         cells["held_out"] = _score(end.held_out)
-    if end.world.kind == "sim" and run.wall_s:
-        cells["speed-up"] = f"{run.virtual_s / run.wall_s:.1f}"
     word = "round" if is_in_rounds(end.condition) else "commit"
     return cells | {
         "cycles": str(run.cycles),

@@ -17,6 +17,7 @@ from rich.rule import Rule
 from rich.table import Table
 from rich.text import Text
 
+from flame.cli.consoles import LABELS
 from flame.config.checks.comparable import shared_fps
 from flame.config.condition import Condition
 from flame.config.errors import POLICIES
@@ -88,17 +89,16 @@ def _header(console: Console, title: str) -> None:
     )
 
 
-def gate(found: Sequence[Issue], force: bool) -> Table:
-    """Return a table of problems and remedies."""
-    grid = Table.grid(padding=(0, 2), pad_edge=True)
+def gate(found: Sequence[Issue], force: bool) -> Text:
+    """Return problems and remedies, in the form of all errors."""
+    messages = []
     for issue in found:
-        line = Text(f"{issue.what}; {issue.remedy}")
+        kind = "error" if issue.blocking else "warning"
+        messages.append(Text.assemble((f"{kind}:", LABELS[kind]), f" {issue.what}"))
+        messages.append(Text.assemble(("hint:", LABELS["hint"]), f" {issue.remedy}"))
         if not issue.blocking:
-            line.append("; forced" if force else "; or ignore this with `--force`", "dim")
-        grid.add_row(
-            Text("error", "bold red") if issue.blocking else Text("warning", "yellow"), line
-        )
-    return grid
+            messages[-1].append("; forced" if force else "; or ignore this with `--force`", "dim")
+    return Text("\n").join(messages)
 
 
 def grid_of(rows: Sequence[tuple[str, str]]) -> Table:

@@ -1,12 +1,15 @@
 """Shows the progress of a run: a single line on a terminal, several lines elsewhere.
 
-`Live` redraws a line on stderr. `Plain` writes a line every few seconds and at the end, for logs
-and pipes. Both show progress, score and loss, virtual and wall time, the remaining time if a stop
+`Live` redraws a bar on stderr. `Plain` writes a line every few seconds and at the end, for logs
+and pipes. Both show progress, score and loss, simulated and wall time, the remaining time if a stop
 rule determines it, and the clients at work. On a narrow terminal, columns are dropped from the
 right.
 """
 
 from collections.abc import Sequence
+from dataclasses import replace
+from functools import cache
+from threading import Lock
 from typing import Any, TextIO
 
 from flame.cli.consoles import err
@@ -43,22 +46,13 @@ class Screen(Stateful):
 
     printed: shared by the runs of one command.
     subject: the baseline and the seed, which both runs of a pair have in common.
+    title: that with its place in the study, as in `fedavg, seed 1 (1 of 4)`.
     """
 
     def __init__(self, rules: StopRules) -> None:
         super().__init__(rules)
         self.printed: Printed = set()
-        self.subject = ""
-        self._has_scored = False
-
-    def evaluated(self, record: AggEval) -> None:
-        """Leave the first score on the screen, so that even a short run shows what it learns."""
-        if not self._has_scored and (self.state.at.cycle or not record.version):
-            self._has_scored = True
-            self._begin_pause()
-            self._print_state()
-        else:
-            super().evaluated(record)
+        self.subject = self.title = ""
 
     def described(self, summary: str) -> None:
         if self._is_new(summary):
@@ -81,10 +75,6 @@ class Screen(Stateful):
     def _remark(self, text: str, style: str) -> None:
         raise NotImplementedError
 
-    def _print_state(self) -> None:
-        """Print the state as a line that stays."""
-        raise NotImplementedError
-
 
 class Plain(Screen):
     """Writes lines to a log: at the start, every `pause` seconds while cycles close, and at the
@@ -94,12 +84,21 @@ class Plain(Screen):
     def __init__(self, rules: StopRules, out: TextIO, pause: float = PLAIN_PAUSE_S) -> None:
         super().__init__(rules)
         self._out, self._pause = out, pause
-        self._said = ""
+        self._said, self._has_scored = "", False
+
+    def evaluated(self, record: AggEval) -> None:
+        """Write the first score, so that the log of even a short run shows what it learns."""
+        if not self._has_scored and (self.state.at.cycle or not record.version):
+            self._has_scored = True
+            self._begin_pause()
+            self._print_state()
+        else:
+            super().evaluated(record)
 
     def started(self, name: str, world: str) -> None:
         self.state = State(name, world, score_name=self.score_name)
         self._begin_pause()
-        self._line(f"started {name}")
+        self._line(f"started {self.title}, as {name}" if self.title else f"started {name}")
 
     def _remark(self, text: str, style: str) -> None:
         self._line(text)
@@ -125,55 +124,76 @@ class Plain(Screen):
         self._out.flush()
 
 
+class LiveBars:
+    """The bars of the runs that are going on, which several threads may change."""
+
+    def __init__(self, console: Any) -> None:
+        self._console, self._bars, self._lock = console, dict[object, Any](), Lock()
+        self._region: Any = None
+
+    def show(self, run: object, bar: Any) -> None:
+        """Add or replace the bar of a run. None removes it."""
+        from rich.console import Group
+        from rich.live import Live as Region
+
+        with self._lock:
+            self._bars = {key: each for key, each in (self._bars | {run: bar}).items() if each}
+            self._region = self._region or Region(console=self._console, transient=True)
+            self._region.update(Group(*self._bars.values()))
+            if self._bars:
+                self._region.start(refresh=True)
+            else:
+                self._region.stop()
+                self._region = None
+
+
+_bars_on = cache(LiveBars)
+
+
 class Live(Screen):
-    """Redraws one line on a terminal, below any notes. console: rich's, on stderr."""
+    """Redraws a bar on a terminal, below any notes, and leaves one line. console: rich's."""
 
     _pause = LIVE_PAUSE_S
 
     def __init__(self, rules: StopRules, console: Any) -> None:
         super().__init__(rules)
-        self._console = console
-        self._status: Any = None
+        self._console, self._bars, self._is_going = console, _bars_on(console), False
 
     def started(self, name: str, world: str) -> None:
-        from rich.live import Live as Region
-        from rich.text import Text
-
-        self.state = State(name, world, score_name=self.score_name)
-        self._console.print(
-            Text.assemble((world, "bold"), f" {name}"), highlight=False, soft_wrap=True
-        )
-        self._status = Region(
-            self._text(), console=self._console, refresh_per_second=8, transient=True
-        )
-        self._status.start()
+        self.state, self._is_going = State(name, world, score_name=self.score_name), True
+        self._show()
 
     def _remark(self, text: str, style: str) -> None:
         from rich.text import Text
 
-        self._console.print(Text(f"  {text}", style))
+        about = f" ({self.subject})" if self.subject and self.state.at.cycle else ""
+        self._console.print(Text(text + about, style))
 
     def ended(self, verdict: str, reason: str) -> None:
-        from rich.text import Text
-
         self.close()
-        self._print_state()
-        reason = self.applies.worded(reason)
-        style = "green" if verdict in GOOD else "bold red"
-        self._console.print(Text("  ").append(verdict, style).append(f" {reason}"), soft_wrap=True)
+        self.state.has_ended = True
+        line = self._heading().append(f"  {verdict}  ", "green" if verdict in GOOD else "bold red")
+        if verdict in GOOD:
+            parts = columns(self.state, self._rules, replace(self.applies, in_flight=False))
+            line.append(fit_parts(parts, max(len(parts[0]), self._console.width - len(line))))
+        else:
+            line.append(f"{self.applies.worded(reason)} (`{self.state.name}`)")
+        self._console.print(line)
 
     def close(self) -> None:
         """Restore the terminal, also after an error."""
-        if self._status is not None:
-            self._status.stop()
-            self._status = None
-
-    def _print_state(self) -> None:
-        self._console.print(self._text())
+        self._is_going = False
+        self._bars.show(self, None)
 
     def _show(self) -> None:
-        if self._status is not None:
-            self._status.update(self._text())
+        if self._is_going:
+            self._bars.show(self, self._heading() + "\n" + self._text())
+
+    def _heading(self) -> Any:
+        from rich.text import Text
+
+        world = ", real" if self.title and self.state.world == "real" else ""
+        return Text.assemble(((self.title or self.state.name) + world, "bold"))
 
     def _text(self) -> Any:
         from rich.text import Text
@@ -187,7 +207,9 @@ class Live(Screen):
         if width > 60:
             line.append(full * bar, "green").append(empty * (BAR - bar), "dim").append(" ")
             width -= BAR + 1
-        return line.append(fit_parts(columns(self.state, self._rules, self.applies), width))
+        count, *others = columns(self.state, self._rules, self.applies)
+        others.sort(key=lambda part: not part.endswith(" left"))
+        return line.append(fit_parts([count, *others], width))
 
 
 def progress(condition: Condition, console: Any = None) -> Live | Plain:

@@ -1,8 +1,9 @@
 """`flame table` and `flame plot`: which runs they show, and their output."""
 
+import re
 from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from textwrap import indent
@@ -20,7 +21,7 @@ from flame.analysis.tables import check_into
 from flame.cli import consoles
 from flame.cli.consoles import say
 from flame.config.experiments import load, parse_seeds
-from flame.errors import ConfigError
+from flame.errors import ConfigError, unknown
 from flame.telemetry.sweep_mark import swept_seeds_note
 from flame.telemetry.winners import Winners
 
@@ -35,6 +36,19 @@ class Selection:
     where: Sequence[str]
     best: bool
     seeds: str | None = None
+
+    def with_experiment(self) -> "Selection":
+        """Take a single name that is no path for that of an experiment. Raises ConfigError."""
+        name = self.paths[0] if len(self.paths) == 1 else ""
+        if not re.fullmatch(r"[\w-]+", name) or Path(name).exists() or not self.runs.is_dir():
+            return self
+        if (self.runs / name).is_dir():  # as `flame runs` lists it
+            return replace(self, paths=[str(self.runs / name)])
+        known = {run.name.run_set for run in finished_runs(self.runs) if run.name}
+        if name.replace("_", "-") not in known:
+            where = f", which is no path, and has no finished run in `{self.runs}`"
+            raise unknown("experiment", name, sorted(known), where)
+        return replace(self, paths=[], run_set=name.replace("_", "-"))
 
     def narrowed(self, results: Results) -> Results:
         """Apply `--seeds`, `--where` and `--best`."""

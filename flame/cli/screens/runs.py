@@ -11,7 +11,7 @@ from rich.console import Console
 from rich.text import Text
 
 from flame.analysis.settings import describe, differing, settings_of
-from flame.cli.consoles import BAD, REFUSED, WELL, confirm, table
+from flame.cli.consoles import BAD, REFUSED, WELL, confirm, table, wrapped
 from flame.cli.screens.progress import span
 from flame.config.wording.words import is_in_rounds
 from flame.launch.folder.clean import Trace, trace
@@ -27,6 +27,7 @@ from flame.launch.folder.prune import PruneRules, choose_runs, may_be_alive, rem
 from flame.telemetry.rundir import GOOD, RunDir, RunDirError
 
 SHOWN = 20
+TIMES = ("wall time", "simulated time")
 
 
 def prune(runs: Path, what: PruneRules, out: Console, *, yes: bool, dry_run: bool) -> int:
@@ -77,26 +78,24 @@ def show_runs(
     if not paths:
         console.print(f"no {'such ' if only or verdicts else ''}runs in {runs}")
         return
-    titles = ["run", "verdict", "cycles", "score", "wall", "virtual", "run_fp"]
-    rows = [_row(path) for path in paths]
+    titles = ["algorithm", "seed", "verdict", "cycles", "score", *TIMES, "run_fp"]
+    rows = [[*_algorithm_and_seed(path), *_row(path)] for path in paths]
     if sizes:
         titles.append("size")
         rows = [[*row, format_bytes(size_of(path))] for row, path in zip(rows, paths, strict=True)]
     settings, in_rounds = _differences(paths)
-    if any(settings.values()):
-        titles.append("settings")
-        rows = [[*row, settings.get(path, "")] for row, path in zip(rows, paths, strict=True)]
-    console.print(
-        table(
-            console,
-            titles,
-            rows,
-            ("cycles", "virtual", "wall", "run_fp"),
-            ("cycles", "score", "wall", "virtual", "size"),
-            folded="settings",
-            shown={"cycles": "rounds"} if in_rounds else {},
-        )
-    )
+    headings = {"run_fp": "fingerprint"} | ({"cycles": "rounds"} if in_rounds else {})
+    spare, numbers = ("cycles", *TIMES, "run_fp"), ("seed", "cycles", "score", *TIMES, "size")
+    drawn = table(console, titles, rows, spare, numbers, shown=headings)
+    unfolded = console.render_lines(drawn, console.options.update(width=10_000), pad=False)
+    lines = [Text.assemble(*((part.text, part.style or "") for part in each)) for each in unfolded]
+    # A name stays whole, so that it can be copied: beside its row if all fit, and else below it.
+    names = [f"{path.name}  {settings.get(path, '')}".rstrip() for path in paths]
+    is_beside = len(lines[0]) + 1 + max(map(len, names)) <= console.width
+    console.print(lines[0] + Text(" run" * is_beside, "bold"))
+    for line, name in zip(lines[1:], names, strict=True):
+        text = f" {name}" if is_beside else "\n" + wrapped(f"   {name}", console.width)
+        console.print(line + Text(text, "dim"), soft_wrap=True)
     if sizes:
         console.print(f"{len(paths)} runs, {format_bytes(sum(map(size_of, paths)))}")
 
@@ -122,17 +121,24 @@ def show_status(runs: Path, console: Console) -> int:
     return BAD if any(alive.stray for _, _, alive in found) else WELL
 
 
+def _algorithm_and_seed(path: Path) -> list[str]:
+    try:
+        condition = RunDir(path).condition
+    except RunDirError:
+        return ["-", "-"]
+    return [condition.name, str(condition.seed)]
+
+
 def _row(path: Path) -> list[Text | str]:
     verdict = verdict_of(path)
     try:
         run = RunDir(path)
         stored, fingerprint = run.verdict, run.run_fp
     except RunDirError:
-        return [path.name, _style(verdict), *["-"] * 5]
+        return [_style(verdict), *["-"] * 5]
     if stored is None:
-        return [path.name, _style(verdict), *["-"] * 4, fingerprint]
+        return [_style(verdict), *["-"] * 4, fingerprint]
     return [
-        path.name,
         _style(verdict),
         str(stored.cycles),
         "-" if (score := last_score(path)) is None else f"{score:.3f}",

@@ -84,7 +84,7 @@ def _limits(stop: StopRules, commits: str) -> Iterator[str]:
         "cycles": "cycles",
         "commits": commits,
         "accepts": "accepted updates",
-        "runtime_s": "virtual seconds",
+        "runtime_s": "simulated seconds",
         "wall_s": "seconds of wall time",
         "cpu_s": "CPU seconds",
     }

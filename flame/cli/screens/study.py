@@ -21,6 +21,7 @@ from flame.cli.screens.approving import (
 from flame.cli.screens.batch import Outcome, Pair, display_among, make_pairs, show_ending
 from flame.cli.screens.debugging import for_debugger
 from flame.cli.screens.progress import Live, Plain, Printed
+from flame.config.condition import Condition
 from flame.launch.carrying_out import run_at
 from flame.launch.preflight.findings import Findings
 from flame.launch.preflight.plan import Plan
@@ -124,6 +125,7 @@ class RunsScreen(StudyScreen):
     def __init__(self, flags: MakingFlags, out: Console) -> None:
         super().__init__(flags)
         self._out, self._shown = out, dict[int, Live | Plain]()
+        self._planned: list[Condition] = []
 
     def looked_up(self, batch: RunBatch) -> None:
         if batch.kept:
@@ -134,11 +136,18 @@ class RunsScreen(StudyScreen):
         return ProgressRelay
 
     def display(self, arm: Arm, *, is_here: bool) -> Ui:
-        self._shown[id(arm)] = display_among(arm.condition, self.flags.printed, is_alone=is_here)
+        self._shown[id(arm)] = display_among(
+            arm.condition, self.flags.printed, self._planned or [arm.condition], is_alone=is_here
+        )
         return self._shown[id(arm)]
 
     def follow(self, batch: RunBatch, ended: Iterable[Arm]) -> bool:
-        ends = {id(arm): self._outcome(arm, batch) for arm in chain(batch.kept, ended)}
+        self._planned = [arm.condition for arm in batch.waiting]
+        try:
+            ends = {id(arm): self._outcome(arm, batch) for arm in chain(batch.kept, ended)}
+        finally:
+            for shown in self._shown.values():  # a killed process reports no end
+                shown.close()
         pairs = [Pair([ends[id(arm)]]) for arm in batch.arms if id(arm) in ends]
         return show_ending(pairs, len(batch.arms), self.flags, self._out)
 

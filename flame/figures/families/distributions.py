@@ -19,7 +19,7 @@ from flame.figures.families.family import Family
 from flame.figures.scene import Picture, Scene, StyledArm, describe_seeds
 from flame.figures.units import Quantity, number
 
-LENGTH = Quantity("length_s", "length of an engagement, virtual time", SECONDS)
+LENGTH = Quantity("length_s", "length of an engagement, simulated time", SECONDS)
 ENERGY = Quantity("joules", "energy that a client has spent", JOULES)
 WIDE = 30
 """Use a logarithmic axis if the longest value is so many times the shortest."""

@@ -17,7 +17,7 @@ from flame.figures.families.family import Family
 from flame.figures.scene import Picture, Scene, StyledArm, describe_seeds
 from flame.figures.units import Quantity
 
-LENGTH = Quantity("length_s", "length of a session, virtual time", SECONDS)
+LENGTH = Quantity("length_s", "length of a session, simulated time", SECONDS)
 WIDE = 100
 """Use a logarithmic axis if the longest session is so many times the shortest."""
 

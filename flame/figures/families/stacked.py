@@ -93,7 +93,7 @@ class Utilisation(Family):
             ],
             parts,
         )
-        axes.set_xlabel("share of virtual time (%)")
+        axes.set_xlabel("share of simulated time (%)")
         word = "client" if scene.is_in_rounds else "trainer"
         if trainers:
             axes.set_ylabel(f"{word} (name)")

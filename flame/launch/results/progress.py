@@ -27,6 +27,8 @@ class State:
     loss: float | None = None
     score_name: str = "accuracy"
     has_ended: bool = False
+    updates: int = 0
+    """An estimate, since a cycle may close with fewer than its goal."""
 
     def share(self, rules: StopRules) -> float | None:
         """Return how much of the run is done, by the closest stop rule; None if unknown."""
@@ -34,6 +36,8 @@ class State:
         parts = [
             self.at.cycle / rules.cycles if rules.cycles else 0.0,
             self.at.model_version / rules.commits if rules.commits else 0.0,
+            self.updates / rules.accepts if rules.accepts else 0.0,
+            self.wall_s / rules.wall_s if rules.wall_s and self.updates else 0.0,
             budget,
         ]
         return min(max(parts), 1.0) or None
@@ -56,6 +60,7 @@ class Applies:
     bins: bool = True
     scores: bool = True
     in_flight: bool = True
+    goal: int = 0
 
     @classmethod
     def to(cls, condition: Condition) -> "Applies":
@@ -65,6 +70,7 @@ class Applies:
             bins=isinstance(condition.method, OnBins),
             scores=bool(condition.eval.every),
             in_flight=condition.loop == "async",
+            goal=condition.goal,
         )
 
     def worded(self, reason: str) -> str:
@@ -92,7 +98,7 @@ def columns(state: State, rules: StopRules, applies: Applies = ALL) -> list[str]
     return [
         *counts,
         *(f"{what} {'-' if value is None else f'{value:.3f}'}" for what, value in scores.items()),
-        *([f"{span(in_seconds(state.now_ns))} virtual"] if simulated else []),
+        *([f"{span(in_seconds(state.now_ns))} simulated"] if simulated else []),
         f"{span(state.wall_s)} wall",
         *([f"{'at most ' if rules.target else ''}{span(left)} left"] if left else []),
         *([f"{state.in_flight} clients at work"] if applies.in_flight else []),
@@ -119,6 +125,7 @@ class Stateful(Ui):
     def closed(self, now_ns: int, wall_s: float, at: Progress, in_flight: int) -> None:
         state = self.state
         state.now_ns, state.wall_s, state.at, state.in_flight = now_ns, wall_s, at, in_flight
+        state.updates = at.cycle * self.applies.goal
         self._maybe_show()
 
     def scored(self, score: float, loss: float) -> None:

@@ -187,9 +187,10 @@ def _other_inputs(run: RunDir, request: RunRequest, open_task: OpenTask) -> Diff
                 found = compare(before, prepared.origin, had_data=prepared.learner.task.had_data)
         except (ConfigError, TelemetryError) as error:
             return Differences(remarks=[f"{UNCHECKED}: {getattr(error, 'what', error)}"])
-        hosts = "; ".join(found.remarks)
+        hosts = ", ".join(dict.fromkeys(remark.split()[0] for remark in found.remarks))
         return replace(
-            found, remarks=[f"was computed on another kind of host ({hosts})"] * bool(hosts)
+            found,
+            remarks=[f"was computed on another kind of host, with other {hosts}"] * bool(hosts),
         )
 
     has = draws_of(request.condition), request.code.sources, request.world.device

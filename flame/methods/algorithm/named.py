@@ -84,7 +84,9 @@ def _to_array(name: Any, value: Any, what: str) -> NDArray[Any]:
     except (TypeError, ValueError, RuntimeError):
         raise ConfigError(
             f"`{name}` in {what} is a `{type(value).__name__}`, which can't become a tensor",
-            "give each tensor a name of its own, or join them with `torch.stack`",
+            "use `torch.frombuffer(bytearray(value), dtype=torch.uint8)`"
+            if isinstance(value, bytes | bytearray)
+            else "give each tensor a name of its own, or join them with `torch.stack`",
         ) from None
     if tensor.dtype in (torch.float16, torch.bfloat16):
         # Widening it silently would double its bytes.

@@ -72,7 +72,7 @@ async function showNode(view) {
   const cards = kinds.map((kind) => kind({ ...view, retile: () => fill() }));
   let pair = null;
   const fill = () => top.replaceChildren(h("h1", {}, isRoot ? title : nameOf(path)), quiet(about),
-    h("div", { class: "row" }, runs.map(badge)), pair ? verdictOf(pair) : "",
+    h("div", { class: "row" }, runs.filter((run) => runs.length < 3 || run.meta.verdict?.[0] !== "COMPLETED").map(badge)), pair ? verdictOf(pair) : "",
     ...codeLines(runs.map((run) => run.meta)), basisNotes(view), tiles(view));
   const update = () => { fill(); cards.forEach((each) => each.update()); };
   header(title, path);
@@ -135,9 +135,30 @@ function header(title, path) {
     h("button", { class: "theme", "aria-label": "Change between light and dark", onclick: change }, "◐"));
 }
 
+const MOST_DRAWN = 24;
+
+/** Draws the scores of the newest experiment, unless it has too many runs to read at once. */
+async function drawNewest(index, place) {
+  const reported = index.filter((run) => run.is_reported && !run.is_tuning && !run.has_earlier_code);
+  const newest = reported.reduce((a, b) => (a.run > b.run ? a : b), reported[0]);
+  const ids = reported.filter((run) => run.run_set === newest.run_set).map((run) => run.run);
+  if (!ids.length || ids.length > MOST_DRAWN) return;
+  const runs = await Promise.all(ids.map((id) => source.open(id)));
+  await Promise.all(runs.map(async (run) => { run.nodes.root = await source.look(run, "root"); }));
+  if (!place.isConnected) return;
+  const made = scoreCard({ runs, groups: group(runs), path: "root", look: { axes: AXES, smooth: 0 } });
+  made.element.id = "newest";
+  made.element.prepend(h("h2", {}, h("a", { href: address({ runs: ids.join() }) }, newest.run_set)));
+  place.append(made.element);
+  made.update();
+  closing.push(made.close);
+}
+
 function showIndex(index) {
   header("", "");
-  main.replaceChildren(h("h1", {}, "Runs"), listCard(index).element,
+  const curves = h("div");
+  drawNewest(index, curves).catch(() => {}); // the list says which runs can't be read
+  main.replaceChildren(h("h1", {}, "Runs"), curves, listCard(index).element,
     ...source.refused.map((reason) => h("p", { class: "note" }, `Not compared: ${reason}`)));
   const look = async () => JSON.stringify(await source.index()) !== JSON.stringify(index) && refresh();
   const again = source.live && setInterval(() => look().catch(() => {}), 4000);

@@ -35,15 +35,17 @@ function tiles(view) {
   const isFinal = view.path === "root" && view.runs.every((run) => run.meta.verdict && run.targets?.scores.length);
   const wall = (run) => (isFinal ? run.meta.wall_s : run.at(view.path).sorted().at(-1)?.wall);
   const values = [...(isFinal ? finalTiles(view) : runningTiles(view)), ["wall time", wall, "s"]];
-  return h("div", { class: "tiles" }, values.map(([name, value, unit]) => {
+  const columns = values.map(([name, value, unit]) => {
     const known = view.groups.map((group) => group.runs.map(value).filter(Number.isFinite));
     const means = known.map((each) => (each.length ? mean(each) : null));
-    const shown = means.map(means.length > 1 ? inOneUnit(means, unit) : (each) => fmt(each, unit));
-    if (shown.every((each) => each === "-")) return null;
-    const several = shown.map((each, place) => h("span", {}, marker(view.groups[place]), each));
-    const said = new Set(shown).size === 1 ? h("b", {}, shown[0]) : h("b", { class: "several" }, several);
-    return h("div", { class: "tile" }, quiet(name), said);
-  }));
+    return { name, shown: means.map(means.length > 1 ? inOneUnit(means, unit) : (each) => fmt(each, unit)) };
+  }).filter(({ shown }) => shown.some((each) => each !== "-"));
+  if (view.groups.length === 1) {
+    const tile = ({ name, shown }) => h("div", { class: "tile" }, quiet(name), h("b", {}, shown[0]));
+    return h("div", { class: "tiles" }, columns.map(tile));
+  }
+  const rows = view.groups.map((group, place) => row([marker(group), group.label], columns.map(({ shown }) => shown[place])));
+  return card("results", isFinal ? "At the end" : "So far", table(["", ...columns.map(({ name }) => name)], rows)).element;
 }
 
 /** What `flame table` notes of runs that rest on few clients, or on one round. */
@@ -65,7 +67,7 @@ function linesOf({ groups, path }, name, axis, isSparse) {
 
 function scoreCard(view) {
   const { label } = keysOf(view).score;
-  const chart = new Chart(`${label} over virtual time`, "", { ...view.look, axis: "vt", height: 260 }, "score");
+  const chart = new Chart(`${label} over simulated time`, "", { ...view.look, axis: "vt", height: 260 }, "score");
   const element = h("section", { class: "card", id: "score", "aria-label": label }, chart.element);
   return { element, update: () => chart.draw(linesOf(view, "score", "vt", true)), close: () => chart.close() };
 }
@@ -97,7 +99,7 @@ function metricsCard(view) {
       group.charts.push(name);
       charts.get(name).draw(made);
     }
-    const section = ([name, group]) => h("details", { open: unfolded[name] ?? path !== "root" },
+    const section = ([name, group], place) => h("details", { open: unfolded[name] ?? (path !== "root" || !place) },
       h("summary", { onclick: ({ target }) => { unfolded[name] = !target.parentNode.open; } }, name),
       h("div", { class: "charts" }, group.charts.map((each) => charts.get(each).element)),
       group.constant.length > 0 && h("p", {}, quiet(`Never changed: ${group.constant.join(", ")}`)));

@@ -155,7 +155,8 @@ class Chart extends Plot {
 
   csv() {
     const { data, series } = this.plot, quote = (cell) => `"${cell.replaceAll('"', '""')}"`;
-    const head = [this.axis[0], ...series.slice(1).map((each) => each.label)].map(quote);
+    const axis = this.axis[0].replace("simulated", "virtual"); // programs read this column by its name
+    const head = [axis, ...series.slice(1).map((each) => each.label)].map(quote);
     return [head, ...data[0].map((_, place) => data.map((column) => column[place] ?? ""))].join("\n") + "\n";
   }
 

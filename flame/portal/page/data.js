@@ -3,7 +3,7 @@
 const data = (id) => JSON.parse(document.getElementById(id)?.textContent || "null");
 
 const AXES = {
-  cycle: ["cycle", ""], version: ["model version", ""], round: ["lap", ""], vt: ["virtual time", "s"],
+  cycle: ["cycle", ""], version: ["model version", ""], round: ["lap", ""], vt: ["simulated time", "s"],
   wall: ["wall time", "s"], samples: ["samples", ""], bytes: ["traffic", "B"], passes: ["forward passes", ""],
   hours: ["compute hours", "h"], ...data("costs"),
 };

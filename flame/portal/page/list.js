@@ -191,7 +191,9 @@ function listCard(index) {
   const onchange = ({ target }) => keep({ arms: target.checked ? 1 : null });
   const average = h("label", {}, h("input", { type: "checkbox", checked: Boolean(state().arms), onchange }),
     "mean over seeds");
+  const all = h("button", { onclick: () => body.querySelectorAll("input:not(:checked)").forEach((each) => each.click()) },
+    "Select all");
   update();
   return card("index", index.length ? "All runs" : "`flame run toy --mode both` makes the first two",
-    [best, h("div", { class: "row" }, search, average, compare), body]);
+    [best, h("div", { class: "row" }, search, average, all, compare), body]);
 }

@@ -1,7 +1,7 @@
 // The timeline: a lane for each trainer, with a bar for each run, on virtual time.
 
 const BAR = 9, GAP = 7, FOOT = 32, MOST = 40;
-const STATES = { work: "download, training and upload", away: "away", held: "waits for its cycle to close" };
+const STATES = { down: "download and pauses", work: "training", up: "upload", away: "away", held: "waits for its cycle to close" };
 
 class Timeline extends Plot {
   /** lanes: of each run. range: [from, to], or null. mark: a moment to point at. show: called when it moves. */
@@ -57,10 +57,12 @@ class Timeline extends Plot {
     const x = (time) => Math.min(Math.max(this.plot.valToPos(time, "x", true), left), left + width);
     this.hits = [];
     const bar = (run, trainer, now, all, y) => {
-      const [, , start, done, due, ended] = all, end = ended ?? Math.max(start, now), colour = hue(run.line.hue);
+      const [, , start, done, due, ended, , received, trained] = all, end = ended ?? Math.max(start, now), colour = hue(run.line.hue);
       const box = (from, to, paint) => (x(to) > x(from)) && paint(x(from), Math.max(0.7, x(to) - x(from) - 0.7));
       pen.strokeStyle = pen.fillStyle = colour;
-      box(start, Math.min(done, end), (at, wide) => pen.fillRect(at, y, wide, tall));
+      box(start, Math.min(received, end), (at, wide) => pen.fillRect(at, y + 0.6 * tall, wide, 0.4 * tall));
+      box(received, Math.min(trained, end), (at, wide) => pen.fillRect(at, y, wide, tall));
+      box(trained, Math.min(done, end), (at, wide) => pen.fillRect(at, y, wide, 0.4 * tall));
       box(done, Math.min(due, end), (at, wide) => pen.strokeRect(at + 0.5, y + 0.5, wide - 1, tall - 1));
       pen.fillStyle = `${colour}40`;
       box(Math.min(due, end), end, (at, wide) => pen.fillRect(at, y, wide, tall));

@@ -79,7 +79,9 @@ def unloaded_weights(path: Path, facts: Facts, frozen: "FrozenWeights | None") -
         return
 
     def own(name: str) -> Vector | None:
-        return _as_array(small[name]) if name in small else frozen and frozen.values(name)
+        if name in small:
+            return _as_array(small[name])
+        return frozen.values(name) if frozen else None
 
     saved = _read_tensors(path, {*facts.layout.names}, names)
     others = [name for name in names if name in saved and not _is_near(saved[name], own(name))]

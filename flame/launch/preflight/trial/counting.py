@@ -142,7 +142,10 @@ def doubts_on_counts(costs: ClientCosts, samples: Mapping[str, int]) -> Iterator
         if doubt := group[0].doubt(step):
             by_doubt.setdefault(doubt, []).append(f"`{name}`")
     for doubt, names in by_doubt.items():
-        yield f"times on {', '.join(names)} are uncertain: {doubt}"
+        yield (
+            f"times on {', '.join(names)} are uncertain: {doubt}; take them as rough, or measure"
+            " your own device with `flame hardware`"
+        )
     without = [name for name, group in firsts.items() if not all(each.watts for each in group)]
     if 0 < len(without) < len(firsts):
         yield f"the run has no joules, since `{without[0]}` has no `watts`"
