@@ -275,7 +275,8 @@ class LearningRun:
         score on its own test set. Raises ConfigError if the run has recorded none.
         """
         nodes = self.run.condition.nodes
-        shared = self.evaluations.select(commits="version", score="client_scores").drop_nulls()
+        scored = with_final(self.run, self.evaluations) if self.final_row else self.evaluations
+        shared = scored.select(commits="version", score="client_scores").drop_nulls()
         if shared.height:
             every = shared.explode("score").with_columns(trainer=pl.Series([*nodes] * len(shared)))
             return every.select("commits", "trainer", "score").drop_nulls()

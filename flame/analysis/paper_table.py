@@ -25,7 +25,7 @@ from flame.analysis.settings import as_text, describe
 from flame.analysis.text_table import fitted, wrap_words
 from flame.analysis.tuning import repeats_test_values, tuning_notes
 from flame.config.baselines import baseline_notes
-from flame.core.direction import SERVER_VALIDATION
+from flame.core.direction import MACRO, SERVER_VALIDATION
 from flame.costs import (
     COSTS,
     COSTS_TO,
@@ -370,10 +370,12 @@ def make_table(
     reaching = main_metric(runs)
     if target is not None and reaching != "score":
         notes.append(f"the target is one of {heading(reaching, runs)[0]}, for all rows")
-    if (target is not None and reaching == "score") or {"score", "loss", *MEASURES}.intersection(
-        metrics
-    ):
-        notes += _personal_models(runs)
+    of_classes = [name for name in metrics if name in (*MACRO, "mcc", "f1")]
+    of_server = {"score", "loss", *MEASURES, *of_classes}.intersection(metrics)
+    if of_server or (target is not None and reaching == "score"):
+        notes += _personal_models(runs, of_classes)
+    if any(run.final_row for run in runs) and (target is not None or "peak" in metrics):
+        notes.append("final scores are of all test rows, but peaks and targets of `eval.rows`")
     notes += dict.fromkeys(
         f"{run.settings['baseline']}: {run.task_score} is that of the server's model; the"
         " algorithm's own result is `score`"
@@ -496,7 +498,7 @@ def usual_metrics(runs: Sequence[OpenedRun]) -> list[str]:
     return [*["held_out"] * is_personal, "score", "loss", *written, *["epsilon"] * is_private]
 
 
-def _personal_models(runs: Sequence[OpenedRun]) -> list[str]:
+def _personal_models(runs: Sequence[OpenedRun], others: Sequence[str]) -> list[str]:
     personal = [run for run in runs if run.is_personal]
     if not personal:
         return []
@@ -504,8 +506,9 @@ def _personal_models(runs: Sequence[OpenedRun]) -> list[str]:
     remedy, also = "report `held_out`", ", as is any target" * (main_metric(runs) == "score")
     if not all("held_out" in run.curve.columns for run in personal):
         remedy = "to score those, set `eval.held_out: 0.2` and keep the telemetry level `full`"
+    scores = ", ".join([*others, heading("score", runs)[0]])
     return [
-        f"{names}: {heading('score', runs)[0]} and loss are of the server's model, and not of the"
+        f"{names}: {scores} and loss are of the server's model, and not of the"
         f" clients' personal ones{also}; {remedy}"
     ]
 

@@ -292,14 +292,21 @@ class Results:
         return _convert(self._with_settings(values, owners, settings), pandas)
 
     def client_scores(self) -> pl.DataFrame:
-        """Return each client's last score on its own test set, for each run with its settings.
+        """Return each client's last score on its own test set, for each run of the table.
 
         A shared model needs `eval.per_client`. Raises ConfigError.
         """
         is_last = pl.col("commits") == pl.col("commits").max()
-        parts = [run.reopened().client_scores().filter(is_last) for run in self._runs]
-        owners = [place for place, part in enumerate(parts) for _ in range(part.height)]
-        return self._with_settings(pl.concat(parts, how="vertical_relaxed"), owners, ())
+        shown = {run.path for arm in self._arms for run in arm}
+        parts = {
+            place: run.reopened().client_scores().filter(is_last)
+            for place, run in enumerate(self._runs)
+            if run.path in shown
+        }
+        if not parts:
+            raise ConfigError("none of these runs has finished", "see `flame runs`")
+        owners = [place for place, part in parts.items() for _ in range(part.height)]
+        return self._with_settings(pl.concat(parts.values()), owners, ())
 
     def table(
         self,

@@ -47,10 +47,16 @@ def as_text(report: Report, *, every_rung: bool = False) -> str:
 
 
 def render(report: Report) -> Text:
-    """Return the report of one pair. Print it with `soft_wrap`, so that its lines stay whole."""
+    """Return the report of one pair."""
     lines = _passing(report) if report.exit_code == 0 else _failing(report)
     asked_for = [_check(each) for each in report.results if _is_shown(each)]
     return Text("\n").join([*lines, *asked_for])
+
+
+def print_lines(console: Console, text: Text) -> None:
+    """On a terminal, break lines between words, but none with a command to copy."""
+    for line in text.split():
+        console.print(line, soft_wrap=not console.is_terminal or ": flame " in line.plain)
 
 
 def extent(report: Report) -> list[Text]:

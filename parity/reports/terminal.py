@@ -31,7 +31,7 @@ def show(
             console.print(verbose.render(report))
             console.print()
         else:
-            console.print(brief.render(report), soft_wrap=True)
+            brief.print_lines(console, brief.render(report))
         for result in filter(None, map(report.find, rungs)):
             console.print(verbose.explain_rung(result))
             console.print()

@@ -55,3 +55,13 @@ def test_an_extended_run_equals_a_straight_one():
 
     assert curve(3.5, "extended")["commits"][-1] == 3
     assert curve(5.5, "extended").equals(curve(5.5, "straight"))
+
+
+@pytest.mark.slow
+def test_the_clients_last_scores_are_those_of_the_table():
+    scoring = {"every": 2, "rows": 7, "final": True, "held_out": 0.2, "per_client": True}
+    for _ in range(2):
+        flame.run(condition("fedavg", eval=scoring))
+    scores = (results := flame.open_runs()).client_scores()
+    assert scores["commits"].to_list() == [3] * 4
+    assert scores["score"].mean() == pytest.approx(results.table().frame["held_out_mean"][0])

@@ -243,20 +243,20 @@ def _compare(
     real: Path, sim: Path, out: Console, *, is_one_of_many: bool = False, **options: Any
 ) -> "Report":
     from parity.engine import Options
-    from parity.reports.brief import render
+    from parity.reports.brief import print_lines, render
 
     report = compare(real, sim, Options(**options))
     if report.exit_code or not is_one_of_many:  # else the closing table says it
-        out.print(render(report), soft_wrap=True)
+        print_lines(out, render(report))
     return report
 
 
 def _show_extents(reports: Sequence["Report"], out: Console) -> None:
     for report in reports:
-        from parity.reports.brief import extent  # a plain simulation doesn't load parity
+        from parity.reports.brief import extent, print_lines  # a simulation doesn't load parity
 
         for line in extent(report):
-            out.print(Text(f"{_label(report.pair.condition)}: ") + line, soft_wrap=True)
+            print_lines(out, Text(f"{_label(report.pair.condition)}: ") + line)
 
 
 def closing_table(pairs: list[Pair], console: Console) -> Table:

@@ -355,7 +355,7 @@ def _idle(plan: Plan, condition: Condition, here: Machine) -> list[str]:
     if condition.threads > here.cores:
         found.append(f"threads beyond {here.cores} cores wait for each other")
     most = max(sizes.concurrency for sizes in condition.possible_sizes)
-    if most > condition.trainers:
+    if most > condition.trainers > condition.goal:
         found.append(f"slots beyond {condition.trainers} trainers stay empty (C = {most})")
     if any(world.blobs == "none" for world in plan.worlds):
         found.append("replay: needs `--blobs all`")

@@ -27,6 +27,7 @@ from flame.launch.folder.prune import PruneRules, choose_runs, may_be_alive, rem
 from flame.telemetry.rundir import GOOD, RunDir, RunDirError
 
 SHOWN = 20
+NO_REPEATS = "; a run with other code, values or data is no repeat"
 TIMES = ("wall time", "simulated time")
 
 
@@ -36,7 +37,7 @@ def prune(runs: Path, what: PruneRules, out: Console, *, yes: bool, dry_run: boo
     """
     paths = choose_runs(runs, what, datetime.now(UTC))
     if not paths:
-        out.print(f"no runs to remove in {runs}")
+        out.print(f"no runs to remove in {runs}" + NO_REPEATS * bool(what.keep))
         return WELL
     for path in paths[:SHOWN]:
         out.print(

@@ -146,6 +146,7 @@ def _by_topic(settings: Mapping[str, str]) -> list[tuple[str, str]]:
 def _as_read(condition: Condition, measured: LearnerFacts) -> Iterator[tuple[str, str]]:
     """Describe rounds, devices and traces. A trace in a wrong unit shows in its mean rate."""
     goal, at_once = condition.start
+    at_once = min(at_once, condition.trainers)
     kind = "asynchronous, " if condition.loop == "async" else ""
     more = f", {at_once} at work" if at_once != goal else ""
     yield "rounds", f"{kind}{goal} client{'s' * (goal > 1)} each{more}"

@@ -58,7 +58,10 @@ class Kernels:
 
 
 UNFUSED = Kernels(
-    notes=("`kernels: fused` has no effect: it needs a C compiler, and a small pooled `Conv2d`",)
+    notes=(
+        "`kernels: fused` has no effect: it needs a C compiler, and a small `Conv2d`"
+        " whose result is only pooled",
+    )
 )
 """What `kernels: fused` gives, unless a task finds layers for `fusing`."""
 

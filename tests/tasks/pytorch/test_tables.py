@@ -139,6 +139,7 @@ def test_the_recipe_gives_each_sites_score_and_the_weights_of_a_plain_loop(tmp_p
     assert len([*Path().glob("*.csv")]) == 4
     assert results.client_scores().height == 3 * 4
     assert not results.table(metrics=["held_out"]).notes
+    assert "local_only: macro_f1" in results.table(metrics=["macro_f1"]).notes[0]
     method = flame.FedAvg(lr=0.1, steps=3, batch_size=200)  # whole batches have no order
     condition = flame.Condition(
         task=sites.Hospitals(), method=method, clients=4, stop={"rounds": 5}
@@ -160,3 +161,16 @@ def test_the_recipe_gives_each_sites_score_and_the_weights_of_a_plain_loop(tmp_p
     found = nn.utils.parameters_to_vector(flame.run(condition).model().parameters())
     print(f"the largest gap is {(gap := (found - weights).abs().max().item()):.1e}")
     assert gap < 1e-6
+
+
+class Reordered(Patients):
+    def test(self):
+        return FRAME[["smokes", "age"]], Y
+
+
+def test_columns_in_another_order_are_named():
+    condition = flame.Condition(
+        task=Reordered(form="booleans"), method="fedavg", stop={"rounds": 1}
+    )
+    said = " ".join(Learner(condition).task.warnings())
+    assert "`test` has the column `smokes` where `train` has the column `age`" in said

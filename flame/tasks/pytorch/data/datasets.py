@@ -27,7 +27,7 @@ from flame.tasks.pytorch.data.dealing import by_owner, by_partition, doubts_on_s
 from flame.tasks.pytorch.data.masks import masked_labels, masked_twice, unused_mask
 from flame.tasks.pytorch.data.overlap import is_by_chance, shared_rows
 from flame.tasks.pytorch.data.samples import InMemory, Samples, Source, read_across, source_of
-from flame.tasks.pytorch.data.tables import Conversion
+from flame.tasks.pytorch.data.tables import Conversion, unlike_headers
 from flame.tasks.pytorch.model import as_pictures
 from flame.tasks.pytorch.nested import (
     block_head,
@@ -73,6 +73,7 @@ class UserData(Data):
         self._conversion, self._owner = conversion, getattr(setting.partition, "by", None)
         self._surveyed: dict[tuple[int, int, int], str] = {}
         self._unrepeatable: str | None = None
+        self._by_headers: dict[tuple[str, ...], str] = {}
         self._kept: dict[int, Source] = {}
         self._room = KEPT_BYTES
         self.per_client = task.own("client_train") is not None
@@ -180,6 +181,7 @@ class UserData(Data):
         """Yield what the user should know about the data."""
         sources = [*map(self.source, self.at_hand())]
         yield from (note for each in sources for note in each.notes)
+        yield from unlike_headers(self._by_headers)
         if self._unrepeatable:
             yield (
                 f"`{self._unrepeatable}` gives other samples for the same seed, as a transform with"
@@ -297,6 +299,7 @@ class UserData(Data):
             )
         source = source.converted(self._conversion) if self._conversion else source
         source.is_read_singly = singly
+        self._by_headers.setdefault(source.headers, name)
         if part == "client_train" and self.samples:
             stated = self.samples[self._setting.clients[client]]
             if stated != source.size:

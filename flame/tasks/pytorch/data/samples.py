@@ -85,6 +85,7 @@ class Source:
     gaps: rows of `arrays` with NaN or infinity.
     inner_columns: those that a partition has read from the samples themselves.
     is_read_singly: the run's batches have one sample, so samples needn't be stacked.
+    headers: of the data frames among its inputs.
     """
 
     name: str
@@ -100,6 +101,7 @@ class Source:
     inner_columns: dict[str, NDArray[Any]] = field(default_factory=dict)
     is_read_singly: bool = False
     conversion: Conversion | None = None
+    headers: tuple[str, ...] = ()
 
     def converted(self, conversion: Conversion) -> "Source":
         if self.arrays is None:
@@ -351,7 +353,9 @@ def _of_arrays(data: Any, name: str) -> Source:
     except (TypeError, ValueError, IndexError) as error:
         raise _unknown(name, str(error)) from None
     _check_lengths(lengths, name)
-    return Source(name, lengths[0], (x, y), gaps=_gaps((x, y), lengths[0]))
+    frames = filter(is_data_frame, data[:-1] if isinstance(data, tuple | list) else ())
+    headers = tuple(str(header) for frame in frames for header in frame.columns)
+    return Source(name, lengths[0], (x, y), gaps=_gaps((x, y), lengths[0]), headers=headers)
 
 
 def _of_loader(loader: Any, name: str, collate: Callable[[list[Any]], Any] | None) -> Source:

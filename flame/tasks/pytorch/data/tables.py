@@ -1,7 +1,8 @@
 """Tables as pandas and scikit-learn give them."""
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, Mapping
+from itertools import islice, pairwise, zip_longest
 from numbers import Real
 from typing import Any
 
@@ -10,6 +11,7 @@ import torch
 from numpy.typing import NDArray
 
 from flame.errors import ConfigError
+from flame.system.warning import ScoreCaveat
 from flame.tasks.pytorch.nested import map_tensors
 
 Conversion = Callable[[Any, Any], tuple[Any, Any]]
@@ -59,3 +61,14 @@ def _without_float64(x: Any, y: Any) -> tuple[Any, Any]:
 def _with_float_inputs(x: Any, y: Any) -> tuple[Any, Any]:
     """One of several inputs may hold the ids of an embedding, so only a single one is changed."""
     return _without_float64(x.float() if isinstance(x, torch.Tensor) else x, y)
+
+
+def unlike_headers(datasets: Mapping[tuple[str, ...], str]) -> Iterator[str]:
+    """Yield a warning if data frames differ. datasets: the first one with each row of headers."""
+    for one, other in islice(pairwise(filter(None, datasets)), 1):
+        both = next(pair for pair in zip_longest(one, other) if pair[0] != pair[1])
+        first, second = ("no column" if name is None else f"the column `{name}`" for name in both)
+        yield ScoreCaveat(
+            f"`{datasets[other]}` has {second} where `{datasets[one]}` has {first}, but the model"
+            " takes columns by position; align them with `frame.reindex(columns=ALL, fill_value=0)`"
+        )

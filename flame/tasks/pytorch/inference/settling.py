@@ -174,7 +174,8 @@ class Inference:
             if model.loss:
                 raise self._task.wrong(f"can't be scored: {error}", "correct that line") from None
             raise self._task.wrong(
-                f"has no default loss for `{name}`: {error}", "convert the labels, or define `loss`"
+                f"has no default loss for `{name}`: {error}",
+                "make classes integers and other targets floats, or define `loss`",
             ) from None
         if self._is_old:
             self._read_as_before(probe)
