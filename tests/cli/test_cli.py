@@ -219,6 +219,6 @@ def test_every_command_is_in_one_group() -> None:
 @pytest.mark.parametrize("how", [{"LC_ALL": "C"}, {"PYTHONIOENCODING": "ascii"}])
 def test_help_on_a_terminal_without_unicode(how: dict[str, str]) -> None:
     code = "from flame.cli import main; main()"
-    line = [sys.executable, "-c", code, "run", "--help"]
+    line = [sys.executable, "-c", code, "run", "--help-all"]
     done = subprocess.run(line, capture_output=True, env=os.environ | how, check=True)
     assert "--max-runtime" in done.stdout.decode("ascii")

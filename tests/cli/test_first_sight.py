@@ -40,7 +40,7 @@ def test_runs_and_tables_go_by_the_names_that_the_user_gave(flame):
         settings = {"clients_per_round": count, "stop": {"rounds": 1}}
         library.run(library.Condition(method=library.FedProx(), **settings), run_set="paper")
     listed = flame("runs").stdout.split()
-    assert {"fedprox", *(path.name for path in Path("runs").glob("*_sim"))} <= {*listed}
+    assert {"fedprox", *map(str, Path("runs").glob("*_sim"))} <= {*listed}
     assert "clients_per_round" in flame("table", "paper").stdout
     assert "goal" in library.open_runs().table().frame.columns
     assert "did you mean `paper`" in flame("table", "papr").stderr

@@ -157,7 +157,7 @@ def run(
         str | None,
         _sim(
             "WHERE",
-            "Compute stacked, on a Ray cluster (ray, ray://HOST), or by your MODULE:NAME.",
+            "stacked (clients in one batch), ray or ray://HOST (a cluster), or your MODULE:NAME.",
         ),
     ] = None,
     allow_rounding: Annotated[
@@ -206,7 +206,7 @@ def run(
     ] = False,
     require: Annotated[
         list[str] | None,
-        _real("A,B", "Fail unless these have acted: all, commits, plateau, grad_aware, ..."),
+        _real("A,B", "Fail a pair that never used these: all, commits, plateau, grad_aware, ..."),
     ] = None,
     runs: Annotated[Path, _control("DIR", "Folder for run directories (runs).")] = Path("runs"),
     portal: Annotated[

@@ -42,11 +42,11 @@ class Selection:
         name = self.paths[0] if len(self.paths) == 1 else ""
         if not re.fullmatch(r"[\w-]+", name) or Path(name).exists() or not self.runs.is_dir():
             return self
-        if (self.runs / name).is_dir():  # as `flame runs` lists it
+        if (self.runs / name).is_dir():
             return replace(self, paths=[str(self.runs / name)])
         known = {run.name.run_set for run in finished_runs(self.runs) if run.name}
         if name.replace("_", "-") not in known:
-            where = f", which is no path, and has no finished run in `{self.runs}`"
+            where = f" among the finished runs in `{self.runs}`"
             raise unknown("experiment", name, sorted(known), where)
         return replace(self, paths=[], run_set=name.replace("_", "-"))
 

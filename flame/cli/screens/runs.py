@@ -90,10 +90,10 @@ def show_runs(
     drawn = table(console, titles, rows, spare, numbers, shown=headings)
     unfolded = console.render_lines(drawn, console.options.update(width=10_000), pad=False)
     lines = [Text.assemble(*((part.text, part.style or "") for part in each)) for each in unfolded]
-    # A name stays whole, so that it can be copied: beside its row if all fit, and else below it.
-    names = [f"{path.name}  {settings.get(path, '')}".rstrip() for path in paths]
+    # A path stays whole, so that it can be copied: beside its row if all fit, and else below it.
+    names = [f"{path}  {settings.get(path, '')}".rstrip() for path in paths]
     is_beside = len(lines[0]) + 1 + max(map(len, names)) <= console.width
-    console.print(lines[0] + Text(" run" * is_beside, "bold"))
+    console.print(lines[0] + Text(" folder" * is_beside, "bold"))
     for line, name in zip(lines[1:], names, strict=True):
         text = f" {name}" if is_beside else "\n" + wrapped(f"   {name}", console.width)
         console.print(line + Text(text, "dim"), soft_wrap=True)

@@ -151,7 +151,7 @@ class Crew:
     def _on_signal(self, name: str) -> None:
         self.may_start = False
         self._asked.on_signal(name)
-        how = "the runs are killed" if self._asked.again else "waiting for the runs to end in order"
+        how = "the runs are killed" if self._asked.again else "saving and stopping the runs"
         self._say(f"{name}: {how}")
 
 

@@ -191,7 +191,7 @@ def test_a_second_signal_stops_at_once(
     make_arms(arms, tmp_path, place := Endless())
     assert place.calls == ["start"] * 2 + ["stop"] * 2 + ["close"] * 2
     assert said[:2] == [
-        "SIGINT: waiting for the runs to end in order; repeat the command to continue",
+        "SIGINT: saving and stopping the runs; repeat the command to continue",
         "SIGINT: the runs are killed; repeat the command to continue",
     ]
     assert [row.rpartition(": ")[2] for row in said[2:]] == ["its process was killed"] * 2
