@@ -58,7 +58,7 @@ test: $(READY) $(R8)
 
 # Many slow tests wait for other processes, so there are more workers than two cores would need.
 test-slow: $(READY) $(R8)
-	$(PYTEST) --numprocesses 3 -m slow --durations 50
+	$(PYTEST) --numprocesses 3 -m 'slow and not release' --durations 50
 
 test-all: $(READY) $(R8)
 	$(PYTEST) --numprocesses 3

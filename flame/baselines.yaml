@@ -173,7 +173,7 @@ baselines:
 
   # The same, held back towards the model that was sent (Li et al., MLSys 2020).
   fedprox:
-    note: "its default `mu` is 0.1, and that of `method: fedprox` without a baseline 0.01"
+    note: "its default `mu` is 0.1, where the class `flame.FedProx` has 0.01"
     method: {type: fedprox, lr: 0.1, epochs: 2, mu: 0.1}
     select: {type: random, every: cycle}
     payload: {down: once_per_version}

@@ -97,7 +97,7 @@ run_sets:
       fluxtune_stable: {sizes: {target: 5}}
     seeds: [1, 2, 3]
 
-  adapters:
+  adapters: &adapters
     about: Three ways to average LoRA adapters, on handwritten digits, with untuned learning rates
     task: {type: "flame.examples.algorithms.handwriting:Digits", lora: true}
     partition: {type: dirichlet, alpha: 1.0}
@@ -109,3 +109,8 @@ run_sets:
     stop: {rounds: 10}
     baselines: [fedavg, ffa_lora, flexlora]
     seeds: [1]
+
+  adapters-forward:
+    <<: *adapters
+    about: Spry beside FedAvg on the same adapters, with untuned learning rates
+    baselines: [fedavg, spry_authors]

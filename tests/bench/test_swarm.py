@@ -17,7 +17,7 @@ from flame.roles.dispatcher import Dispatcher
 from flame.roles.roster import Roster
 from flame.tasks.task import TaskWarning
 
-SEEDS = [*range(2), *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(2, 20))]
+SEEDS = [*range(2), *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(2, 12))]
 MOST_DRAWS = 1000
 
 

@@ -172,8 +172,8 @@ def test_a_problem_is_shown_with_its_remedy() -> None:
         [Issue("no data", "make some", True), Issue("no cap", "give one", False)],
     )
     screen = text(chosen, barred)
-    assert "error    no data; make some" in screen
-    assert "warning  no cap; give one; or ignore this with `--force`" in screen
+    assert "error: no data\nhint: make some" in screen
+    assert "warning: no cap\nhint: give one; or ignore this with `--force`" in screen
     assert "; forced" in text(chosen, barred, force=True)
 
 

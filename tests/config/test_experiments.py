@@ -559,6 +559,7 @@ def test_every_baseline_is_run_and_every_run_set_resolves() -> None:
         *known.run_sets["oort-variants"].baselines,
         *known.run_sets["zeroth-order"].baselines,
         *known.run_sets["adapters"].baselines,
+        *known.run_sets["adapters-forward"].baselines,
         *known.run_sets["collapse-step"].baselines,
     } == known.baselines.keys()
     for name, run_set in known.run_sets.items():

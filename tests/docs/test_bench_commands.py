@@ -46,6 +46,7 @@ def test_each_cited_command_is_started_or_named():
 
 
 @pytest.mark.slow
+@pytest.mark.release
 @pytest.mark.real
 @pytest.mark.text
 @pytest.mark.parametrize("module", SMALLEST)

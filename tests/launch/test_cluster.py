@@ -75,6 +75,7 @@ def ray() -> Iterator[Any]:
         patch.setenv("RAY_AUTH_TOKEN", "0" * 64)
         patch.setenv("RAY_TMPDIR", folder)
         patch.setenv("RAY_ADDRESS", "local")
+        patch.setenv("RAY_worker_niceness", "0")  # or its workers starve beside other tests
         patch.setenv("RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER", "0")  # keeps it on the loopback
         pytest.importorskip("ray", reason="needs `pip install 'ray[client]'`")
         ray = connect("ray")
@@ -368,5 +369,5 @@ def test_an_experiments_new_runs_go_away_whole_and_a_shorter_one_is_extended(ray
     runs("away", [1], 1)
     away = runs("away", [1, 2, 3], 2, executor="ray")
     assert [RunDir(path).world.executor for path in away] == ["ray", None, None]
-    assert RunDir(away[0]).parent is not None
+    assert origin_of(RunDir(away[0])).extends
     assert [*map(model_of, away)] == [*map(model_of, runs("here", [1, 2, 3], 2, pool=0))]

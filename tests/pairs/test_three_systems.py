@@ -6,4 +6,4 @@ from flame.examples.fwdllm.test_gate import test_both_worlds_agree
 
 __all__ = ["test_both_worlds_agree"]
 
-pytestmark = pytest.mark.real
+pytestmark = [pytest.mark.real, pytest.mark.slow]

@@ -68,7 +68,7 @@ class TestInThePortal:
         runs = [RunDir(path) for path in sorted((tmp_path / "runs").iterdir())]
         archive.save(tmp_path / "page.html", runs, None)
         reader.open(tmp_path / "page.html")
-        names = " and ".join(run.name for run in rivals)
+        names = " and ".join(f"`{run.name}`" for run in rivals)
         assert reader.text(".mixed") == f"Not one experiment: {names} have other data"
         assert reader.page.locator("#index tbody tr").count() == 3
         reader.page.check("text=mean over seeds")

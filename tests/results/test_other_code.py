@@ -114,11 +114,13 @@ def test_tables_and_the_portal_count_the_runs_of_other_code():
 
 
 @pytest.mark.slow
-def test_an_open_portal_notices_an_edit():
+def test_an_open_portal_notices_an_edit(tmp_path):
     run, notes = flame.run(condition()).path, CodeNotes()
     assert notes.of_run(run) == []
-    edited = {**running_source(), POLICY: b"A = 1"}
-    with patch("flame.portal.code_notes.read_source", lambda: edited):
+    with patch("flame.portal.code_notes.read_source", side_effect=AssertionError):
+        assert notes.of_run(run) == []
+    with source_on_disk(tmp_path / "copy"):
+        (tmp_path / "copy" / POLICY).write_text("A = 1")
         assert NOTE in notes.of_run(run)[0]
 
 

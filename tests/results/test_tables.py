@@ -2,6 +2,7 @@
 
 import io
 import json
+import re
 import shutil
 import sys
 from pathlib import Path
@@ -242,7 +243,7 @@ def test_a_figure_of_fedavg_has_rounds_and_nothing_but_its_curves(project, store
 
 @pytest.mark.slow
 def test_a_bare_plot_draws_the_newest_run_set(here):
-    assert typed("plot --best").stdout.count("fed") == 2
+    assert len(re.findall(r"fed\w+ ", typed("plot --best").stdout)) == 2
     condition = RunDir(min(Path("runs").iterdir())).runnable
     flame.run(condition, run_set="later")
     done = typed("plot")

@@ -88,6 +88,7 @@ const replacedLines = (index) => groupBy(index.filter((run) => run.is_replaced),
 
 /** Names runs that are averaged or ranked together, but had other data, weights or values. */
 const mixedLines = (arms) => [...new Set(arms.flatMap((arm) => arm.mixed || []))]
+  .filter(() => arms.flatMap((arm) => arm.runs).length > 1)
   .map((note) => h("p", { class: "mixed" }, h("b", {}, "Not one experiment: "), note));
 
 /** Says once for each run-set if runs were made with other code than today's. */
