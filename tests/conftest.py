@@ -21,6 +21,7 @@ WHOLLY_SLOW = re.compile(r"^pytestmark = .*mark\.slow\b", re.MULTILINE)
 os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
 os.environ.setdefault("POLARS_MAX_THREADS", "1")
 os.environ.setdefault("OMP_WAIT_POLICY", "PASSIVE")
+os.environ.setdefault("RAY_worker_niceness", "0")  # or Ray's workers starve beside other tests
 
 # typer would build all commands again for each of the thousand that the tests type.
 typer.main.get_command = typer.testing._get_command = cache(typer.main.get_command)

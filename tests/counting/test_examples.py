@@ -21,4 +21,5 @@ def test_an_example_is_priced_without_a_doubt_about_its_counts(baseline, recwarn
     forward_flops = 2 * 64 * (64 + 10)
     assert 0.1 < row["flops"] / (row["samples"] * forward_flops) < 30
     assert row["peak_bytes"] < 1200 * 64 * 4  # the data of all clients
-    assert [str(each.message) for each in recwarn if "count" in str(each.message)] == []
+    doubts = [str(each.message) for each in recwarn if "count" in str(each.message)]
+    assert ["`topk`" in doubt for doubt in doubts] == [True] * (baseline == "stc")

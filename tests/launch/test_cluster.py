@@ -75,7 +75,6 @@ def ray() -> Iterator[Any]:
         patch.setenv("RAY_AUTH_TOKEN", "0" * 64)
         patch.setenv("RAY_TMPDIR", folder)
         patch.setenv("RAY_ADDRESS", "local")
-        patch.setenv("RAY_worker_niceness", "0")  # or its workers starve beside other tests
         patch.setenv("RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER", "0")  # keeps it on the loopback
         pytest.importorskip("ray", reason="needs `pip install 'ray[client]'`")
         ray = connect("ray")

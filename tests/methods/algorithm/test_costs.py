@@ -72,7 +72,8 @@ def test_the_server_is_charged_time_and_bytes():
 def test_a_reply_that_is_larger_than_declared_is_refused_where_it_would_decide_the_order():
     with pytest.raises(ConfigError, match="has 400 bytes, but its upload is timed for 32"):
         flame.run(condition(Sized(reply=100), deadline_s=99, **LINKS))
-    assert flame.run(condition(Sized(reply=100), deadline_s=99)).verdict == "COMPLETED"
+    with pytest.warns(match="coded_bytes"):
+        assert flame.run(condition(Sized(reply=100), deadline_s=99)).verdict == "COMPLETED"
 
 
 @pytest.mark.slow

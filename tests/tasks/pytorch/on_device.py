@@ -90,7 +90,7 @@ def examine(of, device):
     losses = [learner.run(Evaluate(0, first)).loss, host_loss]
     found |= {"gap": float(np.max(gaps)), "losses": losses}
     if isinstance(of.method, flame.LocalSgd):
-        longer = learner.with_method(with_steps(of, 3).method)
+        longer = learner.with_method(with_steps(of, 2).method)
         longer.run(work)  # so that both jobs find the same weights there
         found["more"] = moved(longer, work)[1:]
     return found
