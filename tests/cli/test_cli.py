@@ -132,7 +132,7 @@ def test_a_listed_run_without_a_verdict_is_a_crash(flame: Any, tmp_path: Path) -
     (crashed / "verdict.json").unlink()
     (crashed / "launcher.json").write_bytes(orjson.dumps({"pid": 0}))
     listed = flame("runs").stdout
-    assert [line.split()[1] for line in listed.splitlines()[1:]] == ["CRASH", "COMPLETED"]
+    assert [line.split()[2] for line in listed.splitlines()[1:]] == ["CRASH", "COMPLETED"]
     status = flame("status")
     assert status.exit_code == 0
     assert f"{crashed.name}  CRASH" in status.stdout

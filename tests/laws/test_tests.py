@@ -25,6 +25,7 @@ def used_among(files, source):
     return files & {part for name in modules_used(source) for part in name.split(".")}
 
 
+@pytest.mark.slow
 def test_no_file_imports_from_a_test_file():
     test_files = {file.stem for file in (ROOT / "tests").rglob("test_*.py")}
     found = {
@@ -78,6 +79,7 @@ def own_limits(source):
             yield node.lineno
 
 
+@pytest.mark.slow
 def test_no_test_has_a_limit_of_its_own():
     found = [
         f"{file.relative_to(ROOT)}:{line}"

@@ -109,10 +109,10 @@ def test_the_best_point_of_each_baseline_is_named(here, stored):
 
 
 def test_runs_are_listed_with_score_and_the_setting_that_differs(here, stored):
-    head, *lines = typed("runs").stdout.splitlines()
+    head, *lines = typed("runs").stdout.replace("\n   runs", " runs").splitlines()
     assert "rounds" in head
     for line, (_, rate, _, score, _) in zip(lines, stored.values, strict=True):
-        assert line.split()[3] == f"{score:.3f}"
+        assert line.split()[4] == f"{score:.3f}"
         assert line.split()[-1] == f"method.lr={rate}"
 
 
@@ -124,7 +124,7 @@ def test_where_chooses_runs(here, where, rows):
     assert len(typed(f"table --format csv --where {where}").stdout.splitlines()) == 1 + rows
 
 
-@pytest.mark.slow_except("nowhere-`nowhere` can't be read")
+@pytest.mark.slow_except("no.run-`no.run` can't be read")
 @pytest.mark.parametrize(
     ("flags", "message"),
     [
@@ -132,7 +132,7 @@ def test_where_chooses_runs(here, where, rows):
         ("--where method.l=5", "no setting `method.l`"),
         ("--metrics acuracy", "did you mean `accuracy`"),
         ("--run-set other", "no run of run-set `other`"),
-        ("nowhere", "`nowhere` can't be read"),
+        ("no.run", "`no.run` can't be read"),
     ],
 )
 def test_mistakes_are_explained(here, flags, message):

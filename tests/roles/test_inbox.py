@@ -189,5 +189,5 @@ class ArrivalMachine(InboxMachine):
 BUDGET = settings(max_examples=60, stateful_step_count=40)
 TestStampOrder = InboxMachine.TestCase
 TestStampOrder.settings = BUDGET
-TestArrivalMachine = ArrivalMachine.TestCase
+TestArrivalMachine = pytest.mark.slow(ArrivalMachine.TestCase)
 TestArrivalMachine.settings = BUDGET

@@ -346,5 +346,5 @@ class RosterMachine(RuleBasedStateMachine):
         assert self.roster.free.fingerprint == fingerprint(*self.free())
 
 
-TestRoster = RosterMachine.TestCase
+TestRoster = pytest.mark.slow(RosterMachine.TestCase)
 TestRoster.settings = settings(max_examples=60, stateful_step_count=40)

@@ -24,7 +24,8 @@ def test_matthews_of_two_classes_is_the_textbook_formula():
 
 def test_a_collapse_to_one_class_scores_zero():
     got = scores(np.ones(10), np.zeros(10, np.int64), np.array([0] * 8 + [1] * 2), 2)
-    assert (got.score, got.metrics) == (0.8, {"mcc": 0.0, "recall_0": 1.0, "recall_1": 0.0})
+    macro = {"macro_f1": 4 / 9, "macro_precision": 0.4, "balanced_accuracy": 0.5}
+    assert (got.score, got.metrics) == (0.8, {"mcc": 0.0, "recall_0": 1.0, "recall_1": 0.0} | macro)
 
 
 def test_perfect_predictions_score_one():

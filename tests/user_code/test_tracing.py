@@ -105,7 +105,9 @@ class Remembering(Drawing):
 @pytest.mark.filterwarnings("error::UserWarning")
 def test_a_policy_is_warned_of_a_global_generator_and_of_another_runs_state(project):
     def run(policy):
-        library.run(library.Condition(baseline="fedavg", select=policy, **SETTINGS))
+        library.run(
+            library.Condition(baseline="fedavg", select=policy, **SETTINGS | {"trainers": 4})
+        )
 
     with pytest.warns(match="Drawing.*default_rng"):
         run(Drawing())

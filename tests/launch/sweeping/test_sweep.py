@@ -26,7 +26,7 @@ from flame.launch.run import make_directory
 from flame.launch.sweeping.arms import Arm, RunBatch
 from flame.launch.sweeping.crew import Crew, End, Job
 from flame.launch.sweeping.places import Processes
-from flame.launch.sweeping.study import carry_out
+from flame.launch.sweeping.study import _elsewhere
 from flame.launch.ui import Ui
 from flame.system.processes import signal_self
 from flame.telemetry.rundir import RunDir
@@ -181,7 +181,7 @@ def said(monkeypatch: pytest.MonkeyPatch) -> list[str]:
 
 def make_arms(arms, runs, place):
     batch, shown = RunBatch(arms, World(), runs), screen.GridScreen(MakingFlags(), "runs")
-    shown.follow(batch, carry_out(batch, place, shown))
+    shown.follow(batch, _elsewhere(batch, arms, place, shown))
 
 
 def test_a_second_signal_stops_at_once(
@@ -209,6 +209,7 @@ def test_only_a_warning_is_printed_once(said: list[str]) -> None:
     ]
 
 
+@pytest.mark.slow
 def test_a_killed_simulation_does_not_stop_the_others(
     registry: Callable[[int], Path], tmp_path: Path
 ) -> None:
