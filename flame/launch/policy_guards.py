@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from functools import cached_property
 from typing import Any
-from weakref import finalize
+from weakref import WeakKeyDictionary
 
 from flame.config.condition import Condition
 from flame.policies.plugins import outside
@@ -16,8 +16,10 @@ from flame.tasks.generators import GeneratorWatch
 from flame.user_code.cell_digests import CellDigest
 
 WATCHED_STEPS = 2000
-_LEFT: dict[int, set[tuple[str, str]]] = {}
-"""The attributes that the last run has changed in a policy, with their digests, by its id."""
+_LEFT = WeakKeyDictionary[type, set[tuple[str, str]]]()
+"""The attributes that runs have changed, with their digests. They are kept by class, since a
+baseline completes a shallow copy of a policy, which shares its lists.
+"""
 
 
 def own_policies(condition: Condition) -> list[Any]:
@@ -45,7 +47,7 @@ def state_guard(condition: Condition, warn: Callable[[str], None]) -> Iterator[N
     """Warn of what an earlier run has left in the policies, and note what the run inside leaves."""
     before = [(policy, {*_digests(policy)}) for policy in own_policies(condition)]
     for policy, digests in before:
-        for name, _ in sorted(digests & _LEFT.get(id(policy), set())):
+        for name, _ in sorted(digests & _LEFT.setdefault(type(policy), set())):
             warn(
                 f"`{policy.type}` begins with what an earlier run has left in `self.{name}`; if"
                 " results depend on that, return it as `state`, or give each run a new policy"
@@ -54,8 +56,7 @@ def state_guard(condition: Condition, warn: Callable[[str], None]) -> Iterator[N
         yield
     finally:
         for policy, digests in before:
-            _LEFT[id(policy)] = {*_digests(policy)} - (digests - _LEFT.get(id(policy), set()))
-            finalize(policy, _LEFT.pop, id(policy), None)
+            _LEFT[type(policy)] |= {*_digests(policy)} - digests
 
 
 def _digests(policy: Any) -> Iterator[tuple[str, str]]:

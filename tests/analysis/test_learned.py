@@ -53,6 +53,7 @@ def test_costs_at_each_evaluation_are_sums_of_the_records(
         )
 
 
+@pytest.mark.slow
 def test_the_curve_agrees_with_what_was_spent_by_then(plain: LearningRun) -> None:
     last_closes = plain.rounds.unique("stamp_ns", keep="last").filter("committed")
     assert last_closes.height > 2

@@ -69,6 +69,7 @@ def test_each_point_has_its_runs_and_a_missing_run_gives_no_mean(
     assert len(there) == 3
 
 
+@pytest.mark.slow
 def test_a_run_that_the_sweep_doesnt_count_isnt_shown(registry, runs, tmp_path):
     own = min(runs.iterdir())
     copytree(own, tmp_path / own.name)

@@ -34,6 +34,7 @@ def test_a_model_is_held_against_what_training_changed(progress, fault):
 
 @pytest.mark.skipif(sys.platform != "linux", reason="the benchmark needs Linux")
 @pytest.mark.parametrize("step", [Simulator.take_turn, Simulator.finish])
+@pytest.mark.slow
 def test_a_simulator_that_has_ended_early_is_named_with_its_log(step, tmp_path):
     with closing(Simulator("cnn", "torch", 1, tmp_path, "missing")) as simulator:
         with pytest.raises(Failed):

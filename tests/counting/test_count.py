@@ -67,6 +67,7 @@ def test_the_flops_of_flames_methods(method, flops):
     assert counts_of(condition(method)).flops == pytest.approx(flops, rel=1e-12)
 
 
+@pytest.mark.slow
 def test_a_probe_costs_a_pass_of_its_own_and_in_a_chunk_two_more_products():
     def flops(perturb, chunk=None, **more):
         method = {"type": "forward_gradient", "perturb": perturb}

@@ -36,6 +36,7 @@ PARSED_ONLY = {
     "python examples/phones/prices.py": "counts for a minute; tests/hardware/test_study.py prices",
     "python pair.py": "makes a pair of its own, as tests/pairs do",
     "python defences.py": "trains for minutes; tests/methods/algorithm/test_defences.py",
+    "python sites.py": "tests/tasks/pytorch/test_tables.py runs it",
     "python compare.py": "tests/methods/test_flower.py, tests/docs/test_papers.py",
     "flame data prepare": "downloads; tests/cli/test_origins.py",
     "flame run pictures --set task.data=": "needs pictures; tests/tasks/test_pictures.py",

@@ -51,6 +51,7 @@ def test_a_caption_names_what_the_baselines_names_do_not(arms, ending, folder, t
     assert (out / "captions.md").read_text().endswith(ending)
 
 
+@pytest.mark.slow
 def test_a_second_panel_has_the_norm(folder):
     upper, lower = drawn(figs(folder, "d", x="commits", below="model_norm"), "one").figure.axes
     curve = flame.open_runs(folder / "d").curves()

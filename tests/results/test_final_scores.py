@@ -64,4 +64,6 @@ def test_the_clients_last_scores_are_those_of_the_table():
         flame.run(condition("fedavg", eval=scoring))
     scores = (results := flame.open_runs()).client_scores()
     assert scores["commits"].to_list() == [3] * 4
-    assert scores["score"].mean() == pytest.approx(results.table().frame["held_out_mean"][0])
+    assert scores["score"].mean() == pytest.approx(
+        results.table(metrics=["held_out"]).frame["held_out_mean"][0]
+    )

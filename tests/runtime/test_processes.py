@@ -178,6 +178,7 @@ def side_by_side(plan):
     return [screen._outcome(arm, runs) for arm in runs.arms if arm.end]
 
 
+@pytest.mark.slow
 def test_a_run_beside_others_is_the_same_and_survives_their_errors(inline, tmp_path):
     plan = plan_of([wide(start_from=str(tmp_path / "missing")), UNEVEN], tmp_path)
     broken, ended = side_by_side(plan)

@@ -53,6 +53,7 @@ def test_the_line_is_named_with_both_values_despite_a_timer_and_without_the_key(
     assert KEY not in log.read_text()
 
 
+@pytest.mark.slow
 def test_a_log_keeps_within_its_size_and_the_report_says_that_it_is_full(project, monkeypatch):
     monkeypatch.setattr(call_log, "MOST_BYTES", 2000)
     assert "log is full" in traced(monkeypatch, "2", "1.6")[0]
@@ -115,6 +116,7 @@ def test_a_policy_is_warned_of_a_global_generator_and_of_another_runs_state(proj
     assert policy._calls
     with pytest.warns(match=r"earlier run has left in `self\._calls`"):
         run(policy)
+    run(Remembering())
 
 
 def test_a_rule_reads_the_uploads_without_a_copy_and_cannot_change_them():

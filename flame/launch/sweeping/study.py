@@ -9,6 +9,7 @@
 does. Only pairs are made elsewhere (`flame.launch.pair`).
 """
 
+import os
 from collections import Counter, defaultdict
 from collections.abc import Callable, Generator, Iterable, Sequence
 from contextlib import closing
@@ -27,6 +28,7 @@ from flame.launch.policy_guards import own_policies
 from flame.launch.preflight.estimates.holding import memory_of_run
 from flame.launch.preflight.findings import Findings, examine
 from flame.launch.preflight.preparing import sharing_trials
+from flame.launch.results.live.following import VARIABLE as LOG_VARIABLE
 from flame.launch.reuse.deciding import decide, with_uncompared
 from flame.launch.sweeping.arms import IN_ONE_PROCESS, Arm, RunBatch, trial_arms
 from flame.launch.sweeping.crew import Crew, End, Job, Place, describe_failure
@@ -208,7 +210,8 @@ def _with_cluster(
 
     waiting, asked, where = batch.waiting, batch.asked, str(batch.cluster)
     may_stay = not batch.is_only_on_cluster
-    if may_stay and sum(arm.decision.action == "compute" for arm in waiting) < 2:
+    is_single = sum(arm.decision.action == "compute" for arm in waiting) < 2
+    if may_stay and (is_single or os.environ.get(LOG_VARIABLE)):  # live logs are written here
         yield from _here(batch, waiting, ui)
         return
     try:

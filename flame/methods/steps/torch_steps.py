@@ -65,9 +65,10 @@ class BareSgd:
     @torch.no_grad()
     def step(self) -> None:
         for each in self._tensors:
-            if each.grad is not None:
-                slope = each.grad.add(each, alpha=self._decay) if self._decay else each.grad
-                each.add_(self._velocity(each, slope) if self._momentum else slope, alpha=-self._lr)
+            if (slope := each.grad) is not None:  # one name, so that memory is freed as in torch
+                slope = slope.add(each, alpha=self._decay) if self._decay else slope
+                slope = self._velocity(each, slope) if self._momentum else slope
+                each.add_(slope, alpha=-self._lr)
 
     def _velocity(self, tensor: torch.Tensor, slope: torch.Tensor) -> torch.Tensor:
         if state := self.state[tensor]:

@@ -52,6 +52,7 @@ def test_a_reply_above_its_stated_size_gets_the_remedy():
     assert any("coded_bytes" in text for text in said(Coded(up=None), 1, wan=BYTE_A_MS))
 
 
+@pytest.mark.slow
 def test_sparse_ternary_compression_has_the_size_of_a_golomb_code():
     change, errors = torch.randn(10**6, generator=torch.Generator().manual_seed(0)), {}
     sent = (method := SparseTernary()).compress("w", change, errors)
