@@ -35,6 +35,8 @@ from flame.user_code.modules import short_digest
 OTHER_CODE = "made with other code than today's"
 RERUN = "`--rerun-outdated` (`rerun_outdated=True`) makes such runs again"
 EARLIER_CODE = "earlier code"
+LONGEST_HOST = 40
+"""A note names only what differs between hosts whose descriptions are longer."""
 
 
 def edits_of_user(run: RunDir) -> list[str]:
@@ -174,11 +176,13 @@ def _note_on_hosts(runs: Sequence[Shown]) -> Iterator[str]:
         ):
             labels[kind].add(label)
     if labels and len(runs) > 1:
-        fewest = min(labels.values(), key=len)
-        yield (
-            f"the runs have other hosts ({', '.join(differing)}), which may change the last digits:"
-            f" {len(fewest)} of them, such as `{min(fewest)}`"
+        if max(map(len, labels)) > LONGEST_HOST:
+            fewest = min(labels.values(), key=len)
+            labels = defaultdict(set, {f"other {', '.join(differing)}": fewest})
+        kinds = "; ".join(
+            f"{len(its)} with {kind}, such as `{min(its)}`" for kind, its in labels.items()
         )
+        yield f"the runs have other hosts, which may change the last digits: {kinds}"
 
 
 def notes_on_code(runs: Sequence[Shown], today: FlameCode | None = None) -> Iterator[str]:

@@ -19,6 +19,7 @@ from flame.analysis.results import read_results
 from flame.analysis.saved import _without_places, curve_text
 from flame.cli import app
 from flame.config import Condition, World
+from flame.core.direction import MACRO
 from flame.errors import ComparisonWarning, ConfigError, TelemetryError
 from flame.figures.arms import ArmSet
 from flame.figures.book import Choice, make
@@ -117,7 +118,7 @@ def test_curve_files_give_the_tables_of_their_runs(folders, curves):
     saved, whole = flame.open_runs(curves), flame.open_runs(folders)
     assert saved.table(TARGET, [*MEASURES]).csv() == whole.table(TARGET, [*MEASURES]).csv()
     further = ["mcc", *(name for name in whole.curves().columns if name.startswith("recall"))]
-    exact = (each.curves().drop(further) for each in (saved, whole))
+    exact = (each.curves().drop(*further, *MACRO) for each in (saved, whole))
     assert_frame_equal(*exact, check_dtypes=False, check_exact=True)
     assert saved.curves()["mcc"].to_list() == pytest.approx(whole.curves()["mcc"].to_list(), 5e-4)
     tables = (comparison(runs_by_name([*map(str, each)])) for each in ([curves], folders))

@@ -146,7 +146,7 @@ def test_the_pi_predicts_the_published_time_of_a_resnet():
     (pi,), counts = read_group("raspberry_pi_5"), resnet_18(16)
     assert pi.seconds(counts) == pytest.approx(5.843, rel=0.25)
     assert pi.doubt(counts) is None
-    assert "recurrent.gb_s" in pi.doubt(Counts({"recurrent.bytes": 1e9}))
+    assert "recurrent operations" in pi.doubt(Counts({"recurrent.bytes": 1e9}))
     assert "times shorter" in pi.doubt(Counts({"product.flops": 1e6}))
 
 

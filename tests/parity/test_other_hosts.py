@@ -45,7 +45,7 @@ def test_a_table_has_one_note_on_all_hosts(tmp_path, monkeypatch):
         monkeypatch.setenv(SWITCH, switch)
         flame.run(flame.Condition(baseline="fedavg", seed=seed, stop={"rounds": 1}), runs=tmp_path)
     [note] = [each for each in flame.open_runs(tmp_path).table().notes if "other hosts" in each]
-    assert re.search(r"\(kernels\).*: 1 of them, such as .*_s2_sim`$", note)
+    assert re.search(r" 1 with .*kernels.*, such as .*_s2_sim`$", note)
 
 
 @pytest.mark.real

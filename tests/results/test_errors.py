@@ -54,9 +54,8 @@ def runs(tmp_path_factory):
     ]
 
 
-@pytest.mark.slow_except("False")
-@pytest.mark.parametrize("saved", [False, True])
 @pytest.mark.slow
+@pytest.mark.parametrize("saved", [False, True])
 def test_best_peak_and_target_look_for_the_lowest_error(runs, saved, tmp_path):
     paths = [run.path for run in runs]
     if saved:

@@ -79,7 +79,7 @@ def test_results_have_all_fields(tiny_learner):
     )
     assert (got.loss, got.utility) == pytest.approx((np.log(4), 8 * np.log(4)), rel=1e-6)
     found = learner.run(Evaluate(0, learner.facts.init))
-    assert (found.samples, len(found.metrics), found.metrics["mcc"]) == (40, 5, 0.0)
+    assert (found.samples, len(found.metrics), found.metrics["mcc"]) == (40, 8, 0.0)
     assert learner.facts.bins == 5
 
 
