@@ -283,6 +283,7 @@ class Model:
                 node,
                 900 if payload == "full" else 180,
                 int(payload == "full"),
+                timed_bytes=720 if payload == "full" else 0,
             ),
         )
         times = row.stamp, row.due, delay, 0
@@ -352,7 +353,7 @@ class Model:
                 steps=1,
             ),
         )
-        write(row.node, row.due, Comm("up", "update", row.id, row.node, 700, 1))
+        write(row.node, row.due, Comm("up", "update", row.id, row.node, 700, 1, timed_bytes=520))
         write(row.node, row.due, TaskSend(row.id, row.node, row.due))
 
     def release(self, row: Assignment) -> None:

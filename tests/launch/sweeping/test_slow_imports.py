@@ -24,7 +24,7 @@ class Signs(flame.Task):
 
     test = train
 
-method = {"optimizer": {"type": "SGD", "momentum": 0.9}}
+method = {"optimizer": "Adam"}
 flame.experiment("fedavg", task=Signs(), method=method, clients=2, clients_per_round=2,
                  stop={"rounds": 1})
 """
