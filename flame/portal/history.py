@@ -402,7 +402,7 @@ def _bar(job: Slot) -> list[Any]:
         job.cycle,
         *(None if time is None else round(time / 1e9, 4) for time in times),
         ENDINGS.get(job.ending, "taken" if job.is_taken else "open"),
-        *(round(time / 1e9, 4) for time in job.work),
+        *(round(time / 1e9, 4) for time in job.work if job.work != (job.start, job.done)),
     ]
 
 

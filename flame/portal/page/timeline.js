@@ -57,7 +57,7 @@ class Timeline extends Plot {
     const x = (time) => Math.min(Math.max(this.plot.valToPos(time, "x", true), left), left + width);
     this.hits = [];
     const bar = (run, trainer, now, all, y) => {
-      const [, , start, done, due, ended, , received, trained] = all, end = ended ?? Math.max(start, now), colour = hue(run.line.hue);
+      const [, , start, done, due, ended, , received = start, trained = done] = all, end = ended ?? Math.max(start, now), colour = hue(run.line.hue);
       const box = (from, to, paint) => (x(to) > x(from)) && paint(x(from), Math.max(0.7, x(to) - x(from) - 0.7));
       pen.strokeStyle = pen.fillStyle = colour;
       box(start, Math.min(received, end), (at, wide) => pen.fillRect(at, y + 0.6 * tall, wide, 0.4 * tall));
