@@ -4,3 +4,4 @@ edits:
   - file: flame/roles/aggregator.py
     new: "frees_slot_at_arrival = lambda condition: True"
 cause: [slot, refill]
+condition: {refill: at_close}  # FluxTune frees slots at arrival anyway
