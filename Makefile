@@ -67,7 +67,7 @@ test-all: $(READY) $(R8)
 test-core:
 	$(PYTHON) -m pytest -m 'not text' $(CORE)
 
-# Windows under Wine, newer Pythons, SLURM and an ARM worker. NAME=... runs one check.
+# Windows under Wine, newer Pythons and libraries, SLURM and an ARM worker. NAME=... runs one check.
 test-platforms: $(READY) $(R8)
 	$(BIN)/python -m bench.platforms $(NAME)
 

@@ -5,12 +5,15 @@ on:
   push:
     branches: [main]
   pull_request:
+  schedule:
+    - cron: "17 4 * * 1"
 
 permissions:
   contents: read
 
 jobs:
   test:
+    if: github.event_name != 'schedule'
     strategy:
       fail-fast: false
       matrix:
@@ -45,3 +48,22 @@ jobs:
         run: |
           python -m pytest -rs -m 'not slow' tests/launch tests/telemetry tests/data tests/user_code tests/system
           make test-core PYTHON=python
+
+  newest-libraries:
+    if: github.event_name == 'schedule'
+    runs-on: ubuntu-latest
+    timeout-minutes: 90
+    env:
+      # The check's own environment gets torch with CUDA, and two of those would fill the disk.
+      UV_TORCH_BACKEND: cpu
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-python@v5
+        with:
+          python-version: "3.11"
+      - run: |
+          sudo apt-get update && sudo apt-get install -y mosquitto
+          python -m pip install uv
+          uv pip install --system -c constraints.txt -e . -r bench/platforms/for_tests.txt
+          flame data prepare r8
+          python -m bench.platforms newest-libraries

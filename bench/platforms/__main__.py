@@ -2,7 +2,7 @@
 
     python -m bench.platforms [NAME ...] [--folder build/platforms]
 
-It needs Debian 12 for x86, root, micromamba, mosquitto and about 12 GB. The folder keeps the
+It needs Debian 12 for x86, root, micromamba, mosquitto and about 20 GB. The folder keeps the
 set-ups for the next call, and `NAME/log.txt` has all that the commands of a check have printed.
 """
 
@@ -12,7 +12,7 @@ import traceback
 from functools import partial
 from pathlib import Path
 
-from bench.platforms import arm, checkpoints, laptops, slurm
+from bench.platforms import arm, checkpoints, laptops, newest, slurm
 from bench.platforms.trial import ROOT, PlatformTrial
 
 CHECKS = {
@@ -20,6 +20,7 @@ CHECKS = {
     "windows-tests": laptops.tests_on_windows,
     "python-3.13": partial(laptops.other_python, "3.13"),
     "python-3.14": partial(laptops.other_python, "3.14"),
+    "newest-libraries": newest.libraries,
     "slurm-array": slurm.array,
     "arm-worker": arm.worker,
     "checkpoints": checkpoints.share_of_time,

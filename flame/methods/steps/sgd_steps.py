@@ -20,13 +20,14 @@ def take_plain_step(parameters: Sequence[Tensor], lr: float) -> None:
     """
     short: list[Tensor] = []
     gradients: list[Tensor] = []
+    has_foreach = hasattr(torch, "_foreach_sub_") and hasattr(torch, "_foreach_mul")
     for parameter in parameters:
         gradient = parameter.grad
         if gradient is None:
             continue
         if gradient.is_sparse or parameter.element_size() < 4:
             parameter.sub_(gradient, alpha=lr)
-        elif parameter.numel() >= LONG:
+        elif parameter.numel() >= LONG or not has_foreach:
             parameter.sub_(gradient * lr)
         else:
             short.append(parameter)

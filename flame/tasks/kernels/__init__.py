@@ -59,8 +59,8 @@ class Kernels:
 
 UNFUSED = Kernels(
     notes=(
-        "`kernels: fused` has no effect: it needs a C compiler, and a small `Conv2d`"
-        " whose result is only pooled",
+        "`kernels: fused` has no effect: it needs a C compiler, a tested version of torch, and a"
+        " small `Conv2d` whose result is only pooled",
     )
 )
 """What `kernels: fused` gives, unless a task finds layers for `fusing`."""

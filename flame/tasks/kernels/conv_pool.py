@@ -65,7 +65,7 @@ def _library_for(outputs: int, inputs: int, side: int) -> CDLL | None:
 @cache
 def kernel_for(weight: torch.Size, sides: torch.Size, padding: int) -> ConvPoolKernel | None:
     """Return a kernel that agrees with torch on a fixed input; None if there is none."""
-    if (library := _library_for(*weight[:3])) is None:
+    if not hasattr(torch._C, "_has_storage") or (library := _library_for(*weight[:3])) is None:
         return None
     kernel = ConvPoolKernel(library, weight, sides, padding)
     # Small whole numbers have many ties, and their sums are exact in any order.

@@ -13,11 +13,11 @@ import torch
 from torch import Tensor, nn
 from torch.autograd import forward_ad
 from torch.nn import functional
-from torch.utils._pytree import tree_map_only
 
 from flame.errors import ConfigError
 from flame.tasks.kernels.conv_pool import ConvPool, kernel_for
 from flame.tasks.kernels.frozen import _plain_forward
+from flame.tasks.pytorch.nested import map_tensors
 
 NAME = "fused pooling"
 LARGEST_TRAINED, LARGEST_EVALUATED = 1 << 16, 1 << 13
@@ -40,7 +40,7 @@ def fuse(module: nn.Module, forward: Callable[[], object]) -> int:
         with torch.no_grad():
             forward()
         kept = [layer for layer, fused in tried.items() if fused.uses == {"pooled"}]
-    except Exception:  # such as TorchScript, which can't take a pending result
+    except Exception:  # TorchScript takes no pending result, and torch may lack a private name
         kept = []
     for layer, fused in tried.items():
         fused.is_for_training = fused.layer.weight.numel() > LARGEST_EVALUATED
@@ -60,8 +60,11 @@ def _suits(layer: nn.Module) -> bool:
 
 
 def _paddings(layer: nn.Conv2d) -> Sequence[int]:
-    """Return those of all four edges, also for `"same"`."""
-    return layer._reversed_padding_repeated_twice
+    """Return the paddings of a square kernel's edges, also for `"same"` and `"valid"`."""
+    if not isinstance(layer.padding, str):
+        return layer.padding
+    side = layer.kernel_size[0]
+    return ((side - 1) // 2, side // 2) if layer.padding == "same" else (0, 0)
 
 
 def _is_transformed() -> bool:
@@ -154,7 +157,9 @@ class PendingConv(Tensor):
         is_first = args and type(args[0]) is cls
         if is_first and (result := args[0]._fused(func, args[1:], kwargs)) is not None:
             return result
-        args, kwargs = tree_map_only(cls, lambda each: each._used_by(func), (args, kwargs))
+        args, kwargs = map_tensors(
+            lambda each: each._used_by(func) if type(each) is cls else each, (args, kwargs)
+        )
         return func(*args, **kwargs)
 
     @classmethod

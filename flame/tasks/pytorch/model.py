@@ -228,8 +228,9 @@ def run_backward(losses: Tensor, shares: Tensor, leaves: Sequence[Tensor] = ()) 
 
     On the CPU it skips the checks of `torch.autograd`, which take as long as a small pass.
     """
-    if losses.is_cpu and type(losses) is Tensor:
-        found: Sequence[Any] = torch.autograd.Variable._execution_engine.run_backward(
+    engine: Any = getattr(torch.autograd.Variable, "_execution_engine", None)
+    if losses.is_cpu and type(losses) is Tensor and hasattr(engine, "run_backward"):
+        found: Sequence[Any] = engine.run_backward(
             (losses,), (shares,), False, False, tuple(leaves), True, not leaves
         )
         return found

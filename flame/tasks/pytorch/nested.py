@@ -101,12 +101,13 @@ def are_equal(one: Tensor, other: Tensor) -> bool:
 
 def is_plain(values: Tensor) -> bool:
     """Whether the values are on the host, and neither `torch.func` nor a mode follows them."""
-    return (
-        type(values) is Tensor
-        and values.is_cpu
-        and not torch._C._are_functorch_transforms_active()
-        and not torch._C._len_torch_dispatch_stack()
-    )
+    try:
+        is_followed = (
+            torch._C._are_functorch_transforms_active() or torch._C._len_torch_dispatch_stack()
+        )
+    except AttributeError:  # a later torch may lack these private names
+        return False
+    return type(values) is Tensor and values.is_cpu and not is_followed
 
 
 def size_of(nested: Any) -> int:

@@ -27,7 +27,6 @@ from flame.tasks.pytorch.evaluation.criteria import IGNORED, Classes
 from flame.tasks.pytorch.model import Model, run_backward
 from flame.tasks.pytorch.objective import Batch, Replayed
 from flame.tasks.pytorch.replay.only_torch import calls_only_torch, has_only_torch
-from flame.tasks.pytorch.replay.recording import Recording, Unrecordable
 from flame.tasks.pytorch.task import Data
 from flame.tasks.pytorch.weights import Parameters
 from flame.tasks.task import Rows
@@ -49,13 +48,19 @@ def can_replay(model: Model, parameters: Parameters) -> bool:
         return False
     if any(isinstance(layer, nn.Conv2d | nn.MaxPool2d) for layer in model.module.modules()):
         return False  # a model of pictures spends its time in the kernels
-    return has_only_torch(model.module) and (model.loss is None or calls_only_torch(model.loss))
+    try:
+        return has_only_torch(model.module) and (model.loss is None or calls_only_torch(model.loss))
+    except AttributeError:  # a later torch may lack a private name that these read
+        return False
 
 
 class RecordedPass:
     """The pass for batches of one shape. Raises whatever keeps it from being recorded."""
 
     def __init__(self, passes: "Passes", samples: Samples) -> None:
+        # It needs a private module of torch, and a failed import only keeps the pass unrecorded.
+        from flame.tasks.pytorch.replay.recording import Recording, Unrecordable
+
         model, parameters = passes.model, passes.parameters
         x, y = samples.x.clone(), samples.y.clone()
         self._x, self._y = x.numpy(), y.numpy()
