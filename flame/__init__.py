@@ -7,7 +7,7 @@ import lazy_loader
 
 from flame.system import first_import as _first_import  # noqa: F401
 
-__version__ = "0.9.0"
+__version__ = "0.10.0"
 
 # `__init__.pyi` lists the public names. Each is imported when it is first used.
 __getattr__, __dir__, __all__ = lazy_loader.attach_stub(__name__, __file__)

@@ -7,7 +7,7 @@
 baselines:
   # FwdLLM (USENIX ATC'24): forward gradients, and a gate that commits when the pooled uploads agree.
   fwdllm:
-    note: differs from its authors' code in when it commits, and in its constant learning rate; it uploads in every cycle, where its paper counts one model for each client and commit
+    note: differs from its authors' code in its commits and its constant rate; its paper counts only one upload per client and commit
     select: {type: random, every: round}
     method: {type: forward_gradient, perturb: guided, estimator: central_difference}
     commit: [{type: variance, threshold: 0.3}, {type: cap, max: 60}]
@@ -18,7 +18,7 @@ baselines:
   # The same with a new cohort for each commit, as in its paper; `fwdllm` keeps one for a whole lap.
   fwdllm_paper:
     extends: fwdllm
-    note: uploads in every cycle, where its paper counts one model for each client and commit
+    note: uploads in every cycle; its paper counts only one upload per client and commit
     select: {every: commit}
 
   # The honest reference: the same loop with true gradients, every cycle commits (FedSGD).
@@ -173,7 +173,7 @@ baselines:
 
   # The same, held back towards the model that was sent (Li et al., MLSys 2020).
   fedprox:
-    note: "its default `mu` is 0.1, where the class `flame.FedProx` has 0.01"
+    note: "its default `mu` is 0.1, and that of `flame.FedProx` 0.01"
     method: {type: fedprox, lr: 0.1, epochs: 2, mu: 0.1}
     select: {type: random, every: cycle}
     payload: {down: once_per_version}
@@ -198,7 +198,7 @@ baselines:
 
   # Each client's loss bent until all have their minimum at the same place (Acar et al., ICLR 2021).
   feddyn:
-    note: "has one alpha for all clients, by default 0.1 (0.01 without a baseline); the authors' code divides it by each client's relative size"
+    note: "all clients share one alpha (default 0.1); the authors' code divides it by their relative sizes"
     method: {type: feddyn, lr: 0.1, epochs: 2, alpha: 0.1}
     select: {type: random, every: cycle}
     payload: {down: once_per_version}
@@ -211,7 +211,7 @@ baselines:
 
   # FedAvg, and a personal model at each client that is held towards it (Li et al., ICML 2021).
   ditto:
-    note: draws clients uniformly and weighs them by size, as fedavg does; the authors' code draws by size and weighs equally
+    note: draws clients uniformly and weighs them by size; the authors' code does the reverse
     method: {type: ditto, lr: 0.1, epochs: 2, mu: 1.0}
     select: {type: random, every: cycle}
     payload: {down: once_per_version}
@@ -315,7 +315,7 @@ baselines:
   # Felix: the same with its own constants, and age and utility say what an update weighs.
   felix:
     extends: async_oort
-    note: is an earlier design, which its authors have since redesigned as FLuX; it lacks their evaluation tasks, which refresh the utilities of clients
+    note: lacks its authors' evaluation tasks; they have since redesigned it as FLuX
     select: {percentile: 70, epsilon_decay: 0.999}
     rate: felix
 
@@ -366,7 +366,7 @@ baselines:
   # The next four are files of examples/algorithms, for tasks with a torch module.
   # FedKSeed (Qin et al., ICML 2024): steps without gradients along K fixed directions; K scalars go down.
   fedkseed:
-    note: the time in which a client rebuilds the model from the seeds is modelled only with `hardware`
+    note: rebuilding the model from seeds takes time only with `hardware`
     method: {type: "flame.examples.algorithms.fedkseed:FedKSeed", lr: 0.002, batch_size: 1}
     select: {type: random, every: cycle}
 
@@ -378,7 +378,7 @@ baselines:
 
   # DeComFL (Li et al., ICLR 2025): all clients of a round share their directions, so only scalars travel.
   decomfl:
-    note: the time in which a client repeats the rounds that it has missed is modelled only with `hardware`
+    note: catching up on missed rounds takes time only with `hardware`
     method: {type: "flame.examples.algorithms.decomfl:DeComFl", lr: 0.02, shares: uniform}
     select: {type: random, every: cycle}
     staleness: exact

@@ -4,6 +4,7 @@ from dataclasses import dataclass
 
 import polars as pl
 
+from flame.analysis.curve import in_sequence
 from flame.config.rounds import pools_samples
 from flame.core.time import in_seconds
 from flame.telemetry.rundir import RunDir
@@ -66,7 +67,7 @@ class Basis:
 
 def basis_of(run: RunDir) -> Basis | None:
     """Return what a run rests on; None before its first round. Raises TelemetryError."""
-    rounds = run.telemetry.frame("agg_round").sort("_seq")
+    rounds = in_sequence(run.telemetry.frame("agg_round"))
     if not rounds.height:
         return None
     updates = _updates(rounds)

@@ -22,7 +22,13 @@ SUSTAINED = 100
 
 def trained(curve: pl.DataFrame) -> pl.DataFrame:
     """Return the curve without the evaluation before the first round."""
-    return curve.filter(pl.col("version") > 0) if "version" in curve else curve
+    has_first = "version" in curve and curve["version"].min() == 0
+    return curve.filter(pl.col("version") > 0) if has_first else curve
+
+
+def in_sequence(records: pl.DataFrame) -> pl.DataFrame:
+    """Return records in their order. Most are, and a query takes longer than this test."""
+    return records if records["_seq"].is_sorted() else records.sort("_seq")
 
 
 def with_plain_names(frame: pl.DataFrame, optional_costs: Container[str]) -> pl.DataFrame:
@@ -44,14 +50,15 @@ def window(curve: pl.DataFrame) -> int:
 
 def sustained_score(curve: pl.DataFrame) -> float | None:
     """Return the mean score of the evaluations of the last commits (`window`)."""
-    is_late = pl.col("version") > pl.col("version").max() - window(curve)
-    late = trained(curve).filter(is_late)["score"]
+    versions = curve["version"]
+    before_window = max(versions, default=0) - window(curve)
+    late = curve["score"].filter(versions > max(0, before_window))
     return fmean(late.to_list()) if late.len() and not late.null_count() else None
 
 
 def peak(curve: pl.DataFrame, sign: int = 1) -> float | None:
     """Return the best score."""
-    scores: list[float] = trained(curve)["score"].drop_nulls().to_list()
+    scores: list[float] = [each for each in trained(curve)["score"] if each is not None]
     return (max if sign > 0 else min)(scores, default=None)
 
 

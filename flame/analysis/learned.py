@@ -67,6 +67,7 @@ LOSS_SOURCES = {
 GRADIENT_METHODS = ("backprop", "fedsgd", "forward_gradient")
 """Their clients report the loss of the model as it was sent, since they take no steps."""
 NORMS = ("step_norm", "model_norm")
+PRIVACY = ("epsilon", "sampling_rate")
 NOTHING = Cost(None, None, None)
 COUNTED_EPSILON = pl.when(pl.col("sampling_rate").is_not_null()).then("epsilon")
 """The releases that recorded no sampling rate counted too little."""
@@ -116,7 +117,7 @@ class LearningRun:
     def __init__(self, run: RunDir) -> None:
         self.run = run
         run.telemetry.load("agg_round", "agg_eval", "run_meta", "run_end", *KINDS)
-        self.evaluations = run.telemetry.frame("agg_eval").sort("_seq")
+        self.evaluations = curves.in_sequence(run.telemetry.frame("agg_eval"))
         self._full = run.world.level == "full"
         if run.condition.eval.final and run.condition.eval.rows is None:
             self.evaluations = with_final(run, self.evaluations)
@@ -134,7 +135,7 @@ class LearningRun:
     @cached_property
     def rounds(self) -> pl.DataFrame:
         """The records `agg_round`, in order."""
-        return self.run.telemetry.frame("agg_round").sort("_seq")
+        return curves.in_sequence(self.run.telemetry.frame("agg_round"))
 
     @cached_property
     def end(self) -> int:
@@ -155,7 +156,7 @@ class LearningRun:
     @cached_property
     def task_score(self) -> str:
         """Name of the task's score, in which validation data and clients are scored."""
-        return next(iter(self.run.telemetry.frame("run_meta")["score"].drop_nulls()), "accuracy")
+        return next(filter(None, self.run.telemetry.frame("run_meta")["score"]), "accuracy")
 
     @cached_property
     def sign(self) -> int:
@@ -179,7 +180,7 @@ class LearningRun:
         before it.
         """
         others = self._recorded_metrics
-        own = self.evaluations.select("score", "loss")
+        own = self.evaluations["score", "loss"]
         found = own.hstack(
             [
                 pl.Series(name, values, pl.Float64)
@@ -297,39 +298,37 @@ class LearningRun:
         not change a row of the curve: that would then depend on whether the run went on.
         """
         frame = self.run.telemetry.frame
-        work = frame("trainer_round", "id", "trainer", column, *others).drop_nulls(column)
-        if not work.height:
-            return work
+        work = frame("trainer_round", "id", "trainer", column, *others)
+        if work[column].null_count() == work.height:
+            return work.head(0)
         accepted = frame("accepted", "id", "accepted", "model_version").filter("accepted")
         merged = accepted.select("id", at=pl.col("model_version") + 1)
-        return merged.join(work.unique("id"), "id", maintain_order="left")
+        return merged.join(work.drop_nulls(column).unique("id"), "id", maintain_order="left")
 
     @cached_property
     def curve(self) -> pl.DataFrame:
         """The learning curve, with a row per evaluation: commits, uploads, time_s, wall_s, costs,
         score, loss, and `NORMS` if the run has recorded them and the task has no such metrics.
         """
-        rounds = self.rounds.filter("committed").select(
-            pl.col("model_version") + 1, "accepts", "wall_s", COUNTED_EPSILON, *NORMS
+        versions, stamps = self.evaluations["version"], self.evaluations["stamp_ns"]
+        commits = self._at_commits(self.rounds["accepts", "wall_s", *PRIVACY, *NORMS])
+        is_first = versions == 0
+        held = commits.select(
+            version=versions,
+            stamp_ns=stamps,
+            commits=versions,
+            uploads=pl.when(is_first).then(0).otherwise("accepts"),
+            time_s=pl.lit(stamps) / SECOND,
+            wall_s=pl.when(is_first).then(0).otherwise("wall_s"),
+            epsilon=COUNTED_EPSILON,
         )
-        held = self.evaluations.join(
-            rounds, left_on="version", right_on="model_version", how="left", maintain_order="left"
-        )
-        is_first = pl.col("version") == 0
-        held = held.with_columns(
-            pl.when(is_first).then(0).otherwise(name).alias(name) for name in ("accepts", "wall_s")
-        )
-        epsilon = held["epsilon"]
-        norms = [held[name] for name in NORMS if held[name].count() and name not in self.metrics]
-        held = held.select(
-            "version",
-            "stamp_ns",
-            pl.col("version").alias("commits"),
-            pl.col("accepts").alias("uploads"),
-            (pl.col("stamp_ns") / SECOND).alias("time_s"),
-            "wall_s",
-        )
-        costs = self._costs_at(held["version"])
+        epsilon = held.drop_in_place("epsilon")
+        norms = [each for each in commits[NORMS] if each.count() and each.name not in self.metrics]
+        costs = self._at_commits(self._totals)
+        # The first model has cost nothing.
+        known = [each.name for each in self._totals if not each.null_count()]
+        if lacking := [name for name in known if costs[name].null_count()]:
+            costs = costs.with_columns(pl.col(lacking).fill_null(0))
         taken = (*held.columns, *costs.columns)
         metrics = [each for each in self.metrics.iter_columns() if each.name not in taken]
         curve = held.hstack(metrics).hstack(costs).hstack(norms)
@@ -337,15 +336,13 @@ class LearningRun:
             return curve
         return apart_from_costs(curve, ["epsilon"]).hstack([epsilon])
 
-    def _costs_at(self, versions: pl.Series) -> pl.DataFrame:
-        """Return the costs until the commit of each version. The first model has cost nothing."""
-        totals = self._totals
-        made = totals.with_columns(version=self.rounds["model_version"] + 1)
-        found = versions.to_frame().join(
-            made.filter(self.rounds["committed"]), "version", "left", maintain_order="left"
-        )
-        known = [name for name in totals.columns if not totals[name].null_count()]
-        return found.drop("version").with_columns(pl.col(known).fill_null(0))
+    def _at_commits(self, by_round: pl.DataFrame) -> pl.DataFrame:
+        """Return for each evaluation the row of the round that made its model, or nulls."""
+        closes = enumerate(self.rounds["model_version", "committed"].iter_rows())
+        made_in = {version + 1: row for row, (version, committed) in closes if committed}
+        return by_round[
+            pl.Series([*map(made_in.get, self.evaluations["version"])], dtype=pl.UInt32)
+        ]
 
     @cached_property
     def _totals(self) -> pl.DataFrame:

@@ -54,7 +54,8 @@ class CountedRecords(NamedTuple):
     cycles: Numbers
 
     def amounts(self, field: str) -> pl.Series:
-        return self.records[field][self.rows]
+        whole = self.records[field]
+        return whole[self.rows] if len(self.rows) else whole.head(0)
 
 
 class Ledger:
@@ -125,6 +126,8 @@ class Ledger:
         """Return id and cycle (n, 2) of the assignments that ended without being dropped."""
         released = _ids_and_cycles(self._frame("accepted"))
         has_ended = np.isin(sent["id"].to_numpy(), np.concatenate([released[:, 0], dropped]))
+        if has_ended.all():
+            return released
         return np.concatenate([released, self._given_up(sent[np.flatnonzero(~has_ended)])])
 
     def _given_up(self, assignments: pl.DataFrame) -> Numbers:

@@ -3,6 +3,7 @@
 Only `condition.json`, the verdict and the telemetry are read, so no code of a run is imported.
 """
 
+from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cache
@@ -241,7 +242,7 @@ def into_arms(runs: Sequence[OpenedRun]) -> tuple[list[list[OpenedRun]], list[st
     """Return the arms that are reported, and what a reader must know of them and of the rest."""
     reported = report(runs)
     differences = compare_shown(run.shown for arm in reported.arms for run in arm)
-    notes = [*reported.notes(), *_hidden_inputs(reported)]
+    notes = [*reported.notes(), *_hidden_inputs(reported), *_changed_baselines(reported)]
     notes += old_tunings(run for arm in reported.arms for run in arm)
     notes += [MIXED + what for what in differences.inputs] + differences.remarks
     for arm in reported.arms:
@@ -256,5 +257,12 @@ def _hidden_inputs(reported: ReportedRuns[OpenedRun]) -> Iterator[str]:
     for earlier in reversed(reported.left_out):
         later = last.get((earlier.run_set, earlier.arm, earlier.seed), earlier)
         if (found := compare(earlier.shown.origin, later.shown.origin)).inputs:
-            yield f"{LEFT_OUT}some had {found}; to compare inputs, make them fields of your class"
+            yield f"{LEFT_OUT}some had {found}; a field of your class would give each a row"
             return
+
+
+def _changed_baselines(reported: ReportedRuns[OpenedRun]) -> Iterator[str]:
+    versions = {(run.baseline, run.shown.origin.baseline) for run, *_ in reported.arms}
+    for name, count in sorted(Counter(name for name, digest in versions if digest).items()):
+        if count > 1:
+            yield f"{name}: flame has changed this baseline between its rows; see docs/upgrading.md"

@@ -281,12 +281,8 @@ class Table:
                 rules.append(rf"\cmidrule(lr){{{last + 1}-{last + span}}}")
                 last += span
             yield from (" & ".join(cells) + r" \\", " ".join(rules))
-        yield (
-            " & ".join(
-                map(_as_latex, [*map(self._usual, self._names), *(head[-1] for head in heads)])
-            )
-            + r" \\"
-        )
+        titles = [*map(self._usual, self._names), *(head[-1] for head in heads)]
+        yield " & ".join(map(_as_latex, titles)) + r" \\"
 
     def _padded(self, rows: Sequence[Sequence[str]]) -> list[list[str]]:
         widths = [max(map(len, column)) for column in zip(*rows, strict=True)]

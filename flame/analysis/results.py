@@ -53,7 +53,7 @@ from flame.analysis.tuning import (
 from flame.config.checks.differences import is_below
 from flame.core.direction import how_to_declare
 from flame.costs import ON_REQUEST, Axis
-from flame.errors import ComparisonWarning, ConfigError, unknown
+from flame.errors import ComparisonWarning, ConfigError, nearest
 from flame.policies.usual_names import stored_path
 from flame.telemetry.curve_file import is_curve_file
 from flame.telemetry.reported import LEFT_OUT
@@ -79,10 +79,7 @@ INTERNAL = ("version", "stamp_ns")
 RATES = ("method.lr",)
 """They are named of a reference even if all rows share them."""
 HIGHEST = "without a direction, the best arm is that with the highest"
-SPEED_UPS = (
-    "×: the reference's mean cost divided by the row's; with >, the reference missed the target,"
-    " and counts with all that it spent"
-)
+SPEED_UPS = "×: the reference's mean cost over the row's; >: the reference missed the target"
 
 
 def open_runs(
@@ -400,15 +397,15 @@ class Results:
         ]
         shared = [name for name in differing if is_below(name, COMMON) and name not in named]
         notes = [
-            f"rows with signs: the mean difference from `{words}` with the same seed, and its"
-            f" {100 * LEVEL:g} % confidence interval"
+            f"+ and -: mean difference from `{words}`, by seed [{100 * LEVEL:g} % confidence"
+            " interval]"
         ]
         notes += self._settings_of_references(references, named)
         for name, arm, reference in zip(self.named_arms(), self._arms, references, strict=True):
             seeds = {run.settings["seed"] for run in reference}
             pairs = sum(run.settings["seed"] in seeds for run in arm)
             if pairs < max(len(arm), len(reference)):
-                notes.append(f"{name}: {pairs} of its seeds are also those of its reference")
+                notes.append(f"{name}: seeds in common with its reference: {pairs}")
             if other := apart(arm, reference, shared):
                 notes.append(f"{name}: its reference has another `{'`, `'.join(other)}`")
         return references, notes
@@ -456,12 +453,13 @@ class Results:
             if not note.startswith((LEFT_OUT, MIXED)):  # `open_runs` has warned of mixed runs
                 warn(note, ComparisonWarning, stacklevel=2)
         options = {"x_label": x_label, "y_label": y_label, "published": dict(published or {})}
-        named = self.named_arms()
-        earlier = (
-            name for name, arm in zip(named, self._arms, strict=True) if arm[0].has_earlier_code
-        )
-        labels = {**{name: f"{name} ({EARLIER_CODE})" for name in earlier}, **(labels or {})}
-        return draw_curves(named, x, y, target, labels, **options)
+        labels = {**self._legend(), **(labels or {})}
+        return draw_curves(self.named_arms(), x, y, target, labels, **options)
+
+    def _legend(self) -> dict[str, str]:
+        """Return the labels of the arms whose names don't say enough."""
+        named = zip(self.named_arms(), self._arms, strict=True)
+        return {name: f"{name} ({EARLIER_CODE})" for name, arm in named if arm[0].has_earlier_code}
 
     def named_arms(self) -> dict[str, list[Path]]:
         """Return the runs of each arm, by a name that is as short as a legend needs it."""
@@ -545,7 +543,7 @@ class Results:
         if name not in known and f"{name}.type" in known:
             return f"{name}.type"
         if name not in known:
-            near = unknown("setting", given, sorted(known), "").hint.partition("Known")[0]
+            near = nearest(given.rpartition(".")[2], sorted(known))
             differ = ", ".join((*NAMES, *self.differing))
             raise ConfigError(
                 f"the runs have no setting `{given}`", f"{near}They have {differ}, ..."

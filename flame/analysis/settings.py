@@ -7,6 +7,7 @@ from typing import Any
 
 from flame.config.checks.differences import flatten
 from flame.config.fingerprint import SHARED
+from flame.policies.usual_names import usual_path
 from flame.telemetry.experiment import world_settings
 from flame.telemetry.rundir import RunDir
 
@@ -90,5 +91,6 @@ def sort_key(value: Any) -> tuple[bool, float, str]:
 
 
 def describe(run: Settings, names: Sequence[str]) -> str:
-    """Return some settings of a run as `method.lr=0.1 goal=5`, without those that it lacks."""
-    return " ".join(f"{name}={as_text(run[name])}" for name in names if name in run)
+    """Return some settings of a run as `method.lr=0.1 clients=5`, without those that it lacks."""
+    words = (f"{name}={as_text(run[name])}" for name in names if name in run)
+    return " ".join(usual_path(each, is_async=run.get("loop") == "async") for each in words)

@@ -63,14 +63,8 @@ class PlainPasses:
         if isinstance(method, LocalSgd):
             loop = self._local_training(method, grid)
         elif isinstance(method, ForwardGradient):
-            loop = LoopCounts(
-                grid.count(
-                    partial(
-                        self._counted,
-                        partial(self._slopes, method, condition.forward_mode == "legacy"),
-                    )
-                )
-            )
+            slopes = partial(self._slopes, method, condition.forward_mode == "legacy")
+            loop = LoopCounts(grid.count(partial(self._counted, slopes)))
         else:
             is_checkpointed = isinstance(method, Backprop) and method.checkpointed
             way: Way = "recomputing" if is_checkpointed else "either"
@@ -158,11 +152,8 @@ class PlainPasses:
             for _ in range(probes):
                 self._difference(x, y, None)
             return
-        chunk = (
-            (estimator.chunk or (probes if is_legacy else 1))
-            if isinstance(estimator, ForwardAd)
-            else 1
-        )
+        usual = probes if is_legacy else 1
+        chunk = (estimator.chunk or usual) if isinstance(estimator, ForwardAd) else 1
         measure = self._tangents if isinstance(estimator, ForwardAd) else self._difference
         for done in range(0, probes, chunk):
             along = self._probes(min(chunk, probes - done))

@@ -28,6 +28,7 @@ from flame.figures.families.stacked import Bytes, Utilisation, draw_rows
 from flame.figures.looks import REGISTRY, SPARE, assign_looks
 from flame.figures.scene import Scene, StyledArm
 from flame.migrations.deprecation import old_names
+from flame.policies.usual_names import usual_path
 from flame.telemetry.curve_file import run_at
 from flame.telemetry.reported import list_runs, old_tunings
 from flame.telemetry.rundir import RunDir, is_run
@@ -100,14 +101,17 @@ def with_looks(arms: Mapping[str, Sequence[LearningRun]]) -> list[StyledArm]:
     }
     looks = assign_looks(list(unique.values()), REGISTRY)
     return [
-        StyledArm(name, _printed(name), looks[unique[name]], runs) for name, runs in arms.items()
+        StyledArm(name, _printed(name, runs[0]), looks[unique[name]], runs)
+        for name, runs in arms.items()
     ]
 
 
-def _printed(name: str) -> str:
-    """Write `fedavg method.lr=0.1` as `FedAvg method.lr=0.1`."""
-    baseline, space, rest = name.partition(" ")
-    return REGISTRY[baseline].name + space + rest if baseline in REGISTRY else name
+def _printed(name: str, run: LearningRun) -> str:
+    """Write `fedavg trainers=5` as `FedAvg clients=5`."""
+    baseline, *words = name.split(" ")
+    is_async = run.run.condition.loop == "async"
+    usual = (usual_path(word, is_async=is_async) if "=" in word else word for word in words)
+    return " ".join([REGISTRY[baseline].name if baseline in REGISTRY else baseline, *usual])
 
 
 def draw(pictures: Mapping[str, Family], scene: Scene, out: Path) -> Iterator[Path]:

@@ -19,6 +19,7 @@ from parity.invariants.check import LAWS, check_laws
 from parity.pin import RENEW, lines_of, read_pin, shortened, write_pin
 
 MISSING = "`{}` doesn't exist. " + f"{RENEW} writes it; commit it with your test."
+AFTER_UPGRADE = "If you have upgraded flame, see the corrected results in docs/upgrading.md."
 IF_MEANT = f"If you meant to change the result, {RENEW} renews the pin."
 
 
@@ -38,6 +39,7 @@ def why_pin_fails(pin: Path, simulation: Path, rounding: float) -> str | None:
             f"The result differs from `{pin}`, first at cycle {found.cycle}.",
             f"✗ {what}",
             *(f"  {line}" for line in why),
+            AFTER_UPGRADE,
             IF_MEANT,
         ]
     )

@@ -80,13 +80,25 @@ def judge(run: RunDir, again: RunDir) -> tuple[bool, str]:
             causes
             or "look for code that reads a changed file, the environment, a clock or global state"
         )
-        return False, f"other models than `{run.label}` from cycle {same} on: {cause}"
+        size = _last_losses(run, again)
+        return False, f"other models than `{run.label}` from cycle {same} on: {cause}{size}"
     equal = f"the same models as `{run.label}`, bit for bit, in {len(then)} cycles"
     if not edits:
         return True, equal
     if other_result := _other_result(run, again):
         return False, f"{equal}, but other results: {causes}. {other_result}"
     return True, f"{equal}, and the same costs and scores, although {other_code[0]}"
+
+
+def _last_losses(run: RunDir, again: RunDir) -> str:
+    """Return a sentence by which a difference in rounding can be told from a large one."""
+    then, now = (
+        dict(each.telemetry.frame("agg_eval", "version", "loss").drop_nulls().iter_rows())
+        for each in (run, again)
+    )
+    if (last := max(then.keys() & now.keys(), default=None)) is None:
+        return ""
+    return f". The last loss was {then[last]:.9g}, and is {now[last]:.9g}"
 
 
 def _other_result(run: RunDir, again: RunDir) -> str | None:

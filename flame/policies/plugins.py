@@ -169,6 +169,11 @@ def _add_origin(kind: str, base: type, parent: str, policy: Any) -> Policy:
     """Add to a policy created in Python where it comes from."""
     _check_policy(kind, base, parent, type(policy))
     if vars(policy).get("source"):
+        if not hasattr(policy, "type"):
+            raise ValueError(
+                f"`{_name(type(policy))}` has a setting `source`, but flame stores a hash of the"
+                " code under that name; rename it"
+            )
         return cast(Policy, policy)
     where, made_of = _name(type(policy)), type(policy)
     source = _source_of(where, made_of)

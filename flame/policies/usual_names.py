@@ -29,8 +29,8 @@ def stored_path(path: str) -> str:
 def usual_path(text: str, *, is_async: bool = False) -> str:
     """Return a text that begins with a setting, such as `goal=5`, with the field's name for it."""
     usual = {"trainers": "clients", "goal": "buffer_size" if is_async else PER_ROUND}
-    usual |= {"wan": "network"}
-    return re.sub(r"^\w+", lambda name: usual.get(name[0], name[0]), text)
+    usual |= {"wan": "network", "stop.commits": "stop.rounds"}
+    return re.sub(r"^(stop\.)?\w+", lambda name: usual.get(name[0], name[0]), text)
 
 
 def check_spellings(paths: Iterable[str], where: str = "") -> None:

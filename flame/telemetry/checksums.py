@@ -65,8 +65,8 @@ def intact(run: Path, pattern: str) -> list[Path]:
     were deleted, and there is nothing to compare before the end, or if a worker on another host was
     killed.
     """
-    found, recorded = sorted(run.glob(pattern)), _recorded(run)
-    if recorded is None or not found:
+    found = sorted(run.glob(pattern))
+    if not found or (recorded := _recorded(run)) is None:
         return found
     expected = {name: each for name, each in recorded.items() if _matches(name, pattern)}
     for path in found:

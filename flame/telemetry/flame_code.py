@@ -7,6 +7,7 @@ says what has changed, and makes runs again when it is asked to.
 Releases up to 0.6 recorded no such marks. Their runs are outdated as a whole.
 """
 
+import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from functools import cache, lru_cache, reduce
@@ -84,17 +85,21 @@ class CodeEdits:
 
     def __or__(self, other: "CodeEdits") -> "CodeEdits":
         releases, files = {*self.releases, *other.releases}, {*self.files, *other.files}
-        return CodeEdits(tuple(sorted(releases)), tuple(sorted(files)))
+        return CodeEdits(tuple(sorted(releases, key=_numbers_of)), tuple(sorted(files)))
 
     def __str__(self) -> str:
         parts = []
         if self.releases:
             releases = " and ".join(self.releases)
-            parts.append(f"flame {releases}; see the corrected results in docs/upgrading.md")
+            parts.append(f"flame {releases}; see docs/upgrading.md")
         if self.files:
             rest = f" and {len(self.files) - NAMED} more" if len(self.files) > NAMED else ""
             parts.append(", ".join(self.files[:NAMED]) + rest)
         return "; ".join(parts)
+
+
+def _numbers_of(release: str) -> list[int]:
+    return [*map(int, re.findall(r"\d+", release))]
 
 
 def code_edits(codes: Iterable[FlameCode], other: FlameCode | None = None) -> CodeEdits:

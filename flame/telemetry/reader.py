@@ -73,14 +73,13 @@ class Telemetry:
 
         Raises KeyError for an unknown kind.
         """
-        if self._compacted:
+        if self._compacted and kind not in self._shelves:
             file = self.path / COMPACTED / f"{kind}.parquet"
-            if kind not in self._shelves:
-                if file.is_file() and file.stat().st_size > SMALL_BYTES:
-                    return _read_parquet(file, kind, names)
-                shelf = Shelf(schema(kind))
-                shelf.put(_read_parquet(file, kind, ()))
-                self._shelves[kind] = shelf
+            if file.is_file() and file.stat().st_size > SMALL_BYTES:
+                return _read_parquet(file, kind, names)
+            shelf = Shelf(schema(kind))
+            shelf.put(_read_parquet(file, kind, ()))
+            self._shelves[kind] = shelf
         self.load(kind)
         return self._shelves[kind].take(*names)
 
@@ -180,7 +179,7 @@ def _completed(kind: str, stored: pl.DataFrame) -> pl.DataFrame:
 def _read_parquet(file: Path, kind: str, names: tuple[str, ...]) -> pl.DataFrame:
     wanted = [*(names or schema(kind))]
     if not file.is_file():
-        return _without_records(kind)[wanted]
+        return _without_records(kind)[wanted] if names else _without_records(kind)
     try:
         if not names:
             stored = pl.read_parquet(file, glob=False)

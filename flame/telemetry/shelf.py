@@ -38,7 +38,7 @@ class Shelf:
             pl.read_parquet(piece, columns=columns, glob=False).select(columns)
             for piece in self._packed
         ]
-        rest = self._open[columns]  # unlike `select`, this starts no query
+        rest = self._open[columns] if names else self._open.clone()  # `select` would start a query
         return pl.concat([*pieces, rest]) if pieces else rest
 
 

@@ -252,7 +252,7 @@ def describe_edits(subject: str, edits: CodeEdits, runs: Iterable[Path]) -> str:
     """Return the sentence on runs that nobody has repeated. subject: such as `2 of 6 runs were`."""
     folders = dict.fromkeys(shell_word(run.parent) for run in runs)
     test = ", then ".join(f"`flame repeat {folder}`" for folder in folders) or "a new run"
-    return f"{subject} {OTHER_CODE} ({edits}); {test} shows which results that changes, and {RERUN}"
+    return f"{subject} {OTHER_CODE} ({edits}); {test} checks the results, and {RERUN}"
 
 
 def _between(first: Shown, run: Shown) -> Iterator[tuple[str, bool]]:

@@ -112,10 +112,7 @@ class Winners:
         for run in self._stored(winner.run_set):
             if run.path.is_dir() and run.seedless_fp == winner.chosen:
                 is_taken_out = run.condition.seed in {*last.seeds} - {*winner.seeds}
-                seeds = (
-                    run.condition.seed,
-                    *asked[:1],
-                )  # a value of today's script may be the latter
+                seeds = run.condition.seed, *asked[:1]  # today's script may hold the latter
                 if run.condition.seed in asked:
                     mark(run.path, is_of_sweep=False)
                 elif is_taken_out or (trial and compare_runs(run, trial, seeds).inputs):

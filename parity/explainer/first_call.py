@@ -5,6 +5,7 @@ or that makes other values from equal ones. It *matters* once it reaches a tenso
 result, which that of a mere timer never does. There is no rule for any cause.
 """
 
+import re
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -17,6 +18,7 @@ Entry = Mapping[str, Any]
 Both = tuple[str, str]
 """A value in the real run, and in the simulation."""
 LINES = 3
+OF_SELF = re.compile(r"(len\()?self\b")
 WORLDS = ("the real run", "the simulation")
 JOBS = {"work": "the job", "evaluate": "the evaluation", "combine": "`combine`", "ask": "the poll"}
 
@@ -45,7 +47,7 @@ def first_call(real: Path, sim: Path) -> list[str]:
         arising, head = _arising(one, two), f"The first call that differs is {_title(two)}."
         # A user's `self` may hold a timer, and otherwise a line shows what is read of it.
         if any("source" in step for step in two["steps"]):
-            arguments = {name: both for name, both in arguments.items() if "self" not in name}
+            arguments = {name: arguments[name] for name in arguments if not OF_SELF.match(name)}
         for name, values in [*arguments.items()][:1]:
             head += f" Its argument `{name}` is {_in_both(values)}."
             return [head, *_first_seen(values, (mine, theirs), (one, two)), *map(str, earlier)]

@@ -247,7 +247,7 @@ def test_a_bare_plot_draws_the_newest_run_set(here):
     condition = RunDir(min(Path("runs").iterdir())).runnable
     flame.run(condition, run_set="later")
     done = typed("plot")
-    assert "experiment `later`; `--run-set` chooses another: mine" in done.stderr
+    assert "experiment `later`; for another, add its name: mine" in done.stderr
     assert Path("figures/learning/score.pdf").is_file()
 
 
@@ -278,3 +278,25 @@ def test_a_note_says_if_the_untrained_model_has_the_target(tmp_path):
     for target, is_noted in ((untrained, True), (untrained + 0.01, False)):
         notes = flame.open_runs(tmp_path).table(target).notes
         assert any("untrained" in note for note in notes) == is_noted
+
+
+def test_a_legend_and_a_heading_have_the_usual_names(tmp_path):
+    for count in (2, 3):
+        settings = {"clients_per_round": count, "stop": {"rounds": count}}
+        flame.run(flame.Condition(baseline="fedavg", **settings), runs=tmp_path)
+    results = flame.open_runs(tmp_path)
+    assert {"clients_per_round", "stop.rounds"} <= {*results.table().cells()[0]}
+    assert "FedAvg clients_per_round=2" in str(words(results.plot().figure))
+    with pytest.raises(ConfigError, match=r"did you mean `seed`\? They have "):
+        results.where(seedd=1)
+
+
+def test_a_note_says_if_flame_has_changed_a_baseline_between_rows(tmp_path, monkeypatch):
+    for lr, digest in (0.1, "old"), (0.2, "old"), (0.3, "new"):
+        monkeypatch.setattr(
+            "flame.launch.preflight.preparing.baseline_digest", lambda _, its=digest: its
+        )
+        settings = {"method": {"lr": lr}, "stop": {"rounds": 1}}
+        flame.run(flame.Condition(baseline="fedavg", **settings), runs=tmp_path)
+        notes = str(flame.open_runs(tmp_path).table().notes)
+        assert ("flame has changed this baseline" in notes) == (digest == "new")

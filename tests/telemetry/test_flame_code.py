@@ -14,6 +14,7 @@ from flame.tasks import Toy
 from flame.telemetry.flame_code import (
     UNUSED_BY,
     USED_ONLY_BY,
+    CodeEdits,
     FlameCode,
     code_edits,
     code_of_source,
@@ -166,7 +167,7 @@ def test_a_file_that_is_gone_counts():
 
 
 def test_another_release_is_named_in_place_of_its_files(monkeypatch):
-    assert "flame 0.5.0; see the corrected results" in str(code_edits([FlameCode("0.5.0+1234")]))
+    assert "flame 0.5.0; see docs/upgrading.md" in str(code_edits([FlameCode("0.5.0+1234")]))
     monkeypatch.setattr("flame.__version__", "9.0.0")
     assert not after_edit("flame/cli/entry.py", lambda text: text + b"A = 1")
     edits = after_edit(POLICY, lambda text: text + b"A = 1")
@@ -176,3 +177,7 @@ def test_another_release_is_named_in_place_of_its_files(monkeypatch):
 def test_the_files_that_do_not_count_exist():
     for start in {*UNUSED_BY["real"], *UNUSED_BY["sim"], *USED_ONLY_BY}:
         assert any(file.startswith(start) for file in running_source()), start
+
+
+def test_releases_are_named_in_their_order():
+    assert (CodeEdits(("0.10.0",)) | CodeEdits(("0.9.0",))).releases == ("0.9.0", "0.10.0")

@@ -173,7 +173,7 @@ class Live(Screen):
         self.close()
         self.state.has_ended = True
         line = self._heading().append(f"  {verdict}  ", "green" if verdict in GOOD else "bold red")
-        if verdict in GOOD:
+        if verdict in GOOD or reason in ("SIGINT", "SIGTERM"):
             parts = columns(self.state, self._rules, replace(self.applies, in_flight=False))
             line.append(fit_parts(parts, max(len(parts[0]), self._console.width - len(line))))
         else:

@@ -115,7 +115,8 @@ class GridScreen(StudyScreen):
     def follow(self, batch: RunBatch, ended: Iterable[Arm]) -> bool:
         total = len(batch.waiting)
         for count, arm in enumerate(track(ended, "running", total), 1):
-            say(f"[{count}/{total}] {arm}: {_describe_end(arm.end)}")
+            parts = filter(None, [arm.condition.name, arm.place, f"seed {arm.condition.seed}"])
+            say(f"{', '.join(parts)} ({count} of {total}): {_describe_end(arm.end)}")
         return True
 
 

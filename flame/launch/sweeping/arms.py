@@ -3,7 +3,7 @@
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
-from errno import EDQUOT, ENOSPC
+from errno import ENOSPC
 from itertools import groupby, product
 from os import strerror
 from pathlib import Path
@@ -24,7 +24,7 @@ from flame.launch.sweeping.crew import KILLED, End, Job
 from flame.telemetry.rundir import CUT_SHORT, GOOD, RunDir
 
 IN_ONE_PROCESS = {"executor": None, "gpus": 0.0, "pool": 0}
-NO_ROOM = strerror(ENOSPC), strerror(EDQUOT)
+NO_ROOM = strerror(ENOSPC), "quota exceeded"
 
 
 @dataclass(slots=True)

@@ -38,7 +38,8 @@ async function show() {
 
 /** Name the runs by what differs, and give each a line. Runs that differ only in their seed share one. */
 function group(runs, each) {
-  const names = differingSettings(runs.map((run) => ({ ...run.meta, run_set: "" }))).slice(0, 4);
+  const names = differingSettings(runs.map((run) => ({ ...run.meta, run_set: "" })))
+    .filter((name) => name !== "world.wait" || runs.filter((run) => run.meta.world === "real").length > 1).slice(0, 4);
   const groups = new Map();
   const parts = [({ baseline }) => baseline, (meta) => describeSettings(meta, names), ({ seed }) => `seed ${seed}`,
     ({ world }) => world];

@@ -1,6 +1,7 @@
 """`flame sweep`: missing runs are started, finished ones aren't, and interruptions lose nothing."""
 
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -322,9 +323,5 @@ def test_a_failed_run_is_reported_and_sets_the_exit_code(
         assert done.exit_code == 1, done.stderr
         assert "1 DIVERGED" in done.stdout
         assert len(verdicts(runs)) == 2
-        said = [row for row in done.stderr.splitlines() if row.startswith("[")]
-        assert len(said) == (2 if number == 1 else 0)
-        assert number == 2 or any("method.mu=1e+38 one seed 1: DIVERGED: " in row for row in said)
-        assert number == 2 or any(
-            row.endswith("method.mu=0.1 one seed 1: COMPLETED") for row in said
-        )
+        said = re.findall(r"one, method.mu=(\S+), seed 1 \(\d of 2\): (\w+:?)", done.stderr)
+        assert sorted(said) == [("0.1", "COMPLETED"), ("1e+38", "DIVERGED:")] * (number == 1)

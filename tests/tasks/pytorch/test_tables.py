@@ -174,3 +174,11 @@ def test_columns_in_another_order_are_named():
     )
     said = " ".join(Learner(condition).task.warnings())
     assert "`test` has the column `smokes` where `train` has the column `age`" in said
+
+
+def test_a_setting_called_source_is_explained():
+    class FromFile(flame.Task):
+        source: str = "sites.csv"
+
+    with pytest.raises(ConfigError, match="has a setting `source`"):
+        flame.Condition(task=FromFile(), baseline="fedavg", stop={"rounds": 1})

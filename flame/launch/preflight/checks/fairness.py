@@ -25,8 +25,8 @@ def unequal_work(plan: Plan, measured: Mapping[str, LearnerFacts]) -> Iterator[s
     if ranked and not isclose(least := work[ranked[0]], most := work[ranked[-1]]):
         yield (
             f"{ranked[-1]} does {most / least:.3g} times the work of {ranked[0]} for the same"
-            " delay, so simulated time favours it; let time follow work with"
-            " `--set delays.per_pass.batch_size=8`"
+            " delay, so simulated time favours it; to let time follow work, set"
+            " `delays.per_pass.batch_size=8`"
         )
 
 
