@@ -264,7 +264,7 @@ def test_runs_that_another_sweep_starts_meanwhile_are_not_repeated(
     held_until_awaited(going, said, monkeypatch)
     make_arms(arms, tmp_path, place)
     assert (place.calls, [arm.done.path for arm in arms]) == ([], [ended, going])
-    assert sum(row.endswith("seed 1: was made by another job") for row in said) == 2
+    assert sum(row.endswith("): was made by another job") for row in said) == 2
     assert sum(f"is being made by process {os.getpid()} on" in row for row in said) == 1
 
 
