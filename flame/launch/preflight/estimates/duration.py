@@ -32,8 +32,8 @@ UPDATE_S, BYTE_S = 5e-4, 1e-9
 """Rough seconds that flame itself spends on an update, and on each of its bytes."""
 SAMPLED = 1000
 """Trainers that stand for a larger population."""
-OVERHEAD_S = 0.5
-"""About what a small run takes beside its rounds."""
+OVERHEAD_S, COLD_S = 0.5, 1.0
+"""About what a small run takes beside its rounds, and how much longer in a new process."""
 THIS_HOST = re.compile(r"(localhost|127(\.\d+){3}|\[::1\]):\d+")
 
 
@@ -181,11 +181,9 @@ def runs_at_once(plan: Plan, measured: Mapping[str, LearnerFacts], machine: Mach
 
 def is_sooner_here(plans: Sequence[tuple[Plan, Mapping[str, LearnerFacts]]], at_once: int) -> bool:
     """Whether so many other processes would save less time than their imports take."""
-    in_turn = sum(
-        _all_s(plan, measured, 1, 1)[1] + len(plan.conditions) * OVERHEAD_S
-        for plan, measured in plans
-    )
-    return in_turn - in_turn / at_once < START_S
+    runs = sum(len(plan.conditions) for plan, _ in plans)
+    in_turn = sum(_all_s(plan, measured, 1, 1)[1] for plan, measured in plans) + runs * OVERHEAD_S
+    return in_turn < START_S + (in_turn + runs * COLD_S) / at_once
 
 
 def _all_s(
