@@ -37,6 +37,7 @@ from flame.telemetry.reported import (
 )
 from flame.telemetry.rundir import RunDir, is_run
 from flame.telemetry.shown import Shown, compare_shown, of_earlier_code
+from flame.telemetry.user_values import other_values
 from flame.telemetry.winners import Winners
 
 MIXED = "not one experiment: "
@@ -257,7 +258,9 @@ def _hidden_inputs(reported: ReportedRuns[OpenedRun]) -> Iterator[str]:
     for earlier in reversed(reported.left_out):
         later = last.get((earlier.run_set, earlier.arm, earlier.seed), earlier)
         if (found := compare(earlier.shown.origin, later.shown.origin)).inputs:
-            yield f"{LEFT_OUT}some had {found}; a field of your class would give each a row"
+            has_values = other_values(earlier.shown.origin, later.shown.origin)
+            remedy = "; to compare values, make them fields of your class" if has_values else ""
+            yield f"{LEFT_OUT}some had {found}{remedy}"
             return
 
 

@@ -57,7 +57,7 @@ from flame.errors import ComparisonWarning, ConfigError, nearest
 from flame.policies.usual_names import stored_path
 from flame.telemetry.curve_file import is_curve_file
 from flame.telemetry.reported import LEFT_OUT
-from flame.telemetry.shown import EARLIER_CODE
+from flame.telemetry.shown import EARLIER_CODE, other_inputs
 from flame.telemetry.winners import FOLDER as TUNING
 from flame.telemetry.winners import is_revision
 
@@ -345,6 +345,8 @@ class Results:
             score = main_metric([run for arm in self._arms for run in arm])
             metrics = [score] if target is None else [score, "time"]
         notes, references = [*self._notes, *self._grouped[1]], list[Seeds]()
+        if others := self._with_other_inputs():
+            notes.append(f"rows with other inputs than your latest run: {', '.join(others)}")
         if versus is not None:
             wanted = {"baseline": versus} if isinstance(versus, str) else versus
             references, more = self._references(wanted)
@@ -459,7 +461,20 @@ class Results:
     def _legend(self) -> dict[str, str]:
         """Return the labels of the arms whose names don't say enough."""
         named = zip(self.named_arms(), self._arms, strict=True)
-        return {name: f"{name} ({EARLIER_CODE})" for name, arm in named if arm[0].has_earlier_code}
+        marks = {name: EARLIER_CODE for name, arm in named if arm[0].has_earlier_code}
+        marks |= dict.fromkeys(self._with_other_inputs(), "other inputs")
+        return {name: f"{name} ({mark})" for name, mark in marks.items()}
+
+    def _with_other_inputs(self) -> list[str]:
+        """Name the arms in which a run had other data or weights than the last one asked for."""
+        if not any(note.startswith(MIXED) for note in self._grouped[1]):
+            return []
+        last = max((run for arm in self._arms for run in arm), key=lambda run: run.last_wanted)
+        return [
+            name
+            for name, arm in zip(self.named_arms(), self._arms, strict=True)
+            if any(other_inputs([last.shown, run.shown]).inputs for run in arm)
+        ]
 
     def named_arms(self) -> dict[str, list[Path]]:
         """Return the runs of each arm, by a name that is as short as a legend needs it."""

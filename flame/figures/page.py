@@ -108,7 +108,7 @@ def with_looks(arms: Mapping[str, Sequence[LearningRun]]) -> list[StyledArm]:
 
 def _printed(name: str, run: LearningRun) -> str:
     """Write `fedavg trainers=5` as `FedAvg clients=5`."""
-    baseline, *words = name.split(" ")
+    baseline, *words = name.replace(" commits=", " rounds=").split(" ")
     is_async = run.run.condition.loop == "async"
     usual = (usual_path(word, is_async=is_async) if "=" in word else word for word in words)
     return " ".join([REGISTRY[baseline].name if baseline in REGISTRY else baseline, *usual])

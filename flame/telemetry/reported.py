@@ -148,5 +148,5 @@ def report(listed: Iterable[R]) -> ReportedRuns[R]:
                 filter(None, [arms[key].get(run.seed), run]),
                 key=lambda each: (each.place, each.last_wanted),
             )
-            left_out |= dict.fromkeys(earlier, "repeated later")
+            left_out |= dict.fromkeys(earlier, "replaced by later ones")
     return ReportedRuns([[arm[seed] for seed in sorted(arm)] for arm in arms.values()], left_out)

@@ -193,7 +193,7 @@ class RunDir:
     @contextmanager
     def running(self) -> Iterator[Condition]:
         """Yield `runnable`, while imports and modules have the run's code and values."""
-        code = self._code_to_run()
+        code = self.code_to_run()
 
         def load() -> Condition:
             stack.enter_context(running(code))
@@ -215,7 +215,8 @@ class RunDir:
         if self.code is not None:
             trust(self.code)
 
-    def _code_to_run(self) -> Code:
+    def code_to_run(self) -> Code:
+        """Return its own copy if that is trusted, or else the project's. Raises RunDirError."""
         kept = self.code.sources if self.code else {}
         for where in self.condition.external:
             if where not in kept and lies_in_a_run(where):

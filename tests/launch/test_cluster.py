@@ -1,6 +1,7 @@
 """A Ray cluster of this host gives the same bits, also after it has lost a process."""
 
 import os
+import re
 import signal
 import sys
 from collections.abc import Iterator
@@ -15,8 +16,10 @@ from types import ModuleType, SimpleNamespace
 from typing import Any
 
 import pytest
+from typer.testing import CliRunner
 
-from flame import experiment
+from flame import experiment, open_runs
+from flame.cli import app
 from flame.config.condition import Condition
 from flame.config.world import World
 from flame.core.compute import Combine, Evaluate, Request, Result, Work
@@ -133,7 +136,7 @@ def test_the_runs_of_a_sweep_come_back_from_the_cluster(
 
 
 def test_a_sweep_leaves_out_the_runs_of_a_host_with_other_inputs(
-    ray: Any, flame: Any, sections: dict[str, Any], monkeypatch: pytest.MonkeyPatch
+    ray: Any, tmp_path: Path, flame: Any, sections: dict[str, Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     origin_here = preparing.origin_here
     monkeypatch.setattr(
@@ -144,6 +147,7 @@ def test_a_sweep_leaves_out_the_runs_of_a_host_with_other_inputs(
     done = flame("sweep", "it", "--executor", "ray")
     assert (done.exit_code, "is left out" in done.output) == (1, True), done.output
     assert "COMPLETED" not in done.output.split("is left out")[1]
+    assert "a host of Ray had other data" in str(open_runs(tmp_path / "runs").table().notes)
 
 
 METHOD = """
@@ -370,3 +374,13 @@ def test_an_experiments_new_runs_go_away_whole_and_a_shorter_one_is_extended(ray
     assert [RunDir(path).world.executor for path in away] == ["ray", None, None]
     assert origin_of(RunDir(away[0])).extends
     assert [*map(model_of, away)] == [*map(model_of, runs("here", [1, 2, 3], 2, pool=0))]
+
+
+def test_whole_runs_show_their_progress_and_their_scores(ray, tmp_path):
+    def printed(*flags):
+        line = "run local --only fedavg --seeds 1,2 --set stop.rounds=3 --yes"
+        done = CliRunner().invoke(app, [*line.split(), "--runs", str(tmp_path), *flags])
+        assert done.output.count("COMPLETED: 3 rounds") == 2, done.output
+        return re.findall(r"COMPLETED +3 +(0\.\d+)", done.stdout)
+
+    assert printed("--executor", "ray") == printed() != []

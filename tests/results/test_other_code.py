@@ -74,7 +74,7 @@ def test_after_an_edit_is_undone_the_flag_brings_back_the_run_from_before():
         typed(command)
     for _ in range(2):
         typed(command)
-        assert (len(stored()), notes()) == (2, "runs left out: 1 repeated later")
+        assert (len(stored()), notes()) == (2, "runs left out: 1 replaced by later ones")
 
 
 @pytest.mark.slow

@@ -150,7 +150,7 @@ def test_unfinished_repeated_and_damaged_runs_are_never_averaged(here):
         results = flame.open_runs()
     table = results.table()
     assert table.frame["seeds"].sum() == 10
-    assert "runs left out: 1 unfinished, 1 repeated later" in table.notes
+    assert "runs left out: 1 unfinished, 1 replaced by later ones" in table.notes
     assert second.name in table.notes[0]
     assert results.finals()["verdict"].to_list().count("UNFINISHED") == 1
     with pytest.raises(TelemetryError, match="was changed"):
@@ -300,3 +300,28 @@ def test_a_note_says_if_flame_has_changed_a_baseline_between_rows(tmp_path, monk
         flame.run(flame.Condition(baseline="fedavg", **settings), runs=tmp_path)
         notes = str(flame.open_runs(tmp_path).table().notes)
         assert ("flame has changed this baseline" in notes) == (digest == "new")
+
+
+def test_the_rows_of_other_data_are_named(tmp_path):
+    file = tmp_path / "x.npy"
+
+    class OfFile(flame.Task):
+        def model(self):
+            from torch import nn
+
+            return nn.Linear(2, 2)
+
+        def train(self):
+            return np.load(file), np.arange(20) % 2
+
+        def test(self):
+            return -np.load(file), np.arange(20) % 2
+
+    for rounds in (2, 1):
+        np.save(file, np.random.default_rng(rounds).random((20, 2), np.float32))
+        settings = {"task": OfFile(), "clients": 2, "stop": {"rounds": rounds}}
+        flame.run(flame.Condition(baseline="fedavg", **settings), runs=tmp_path / "runs")
+    with pytest.warns(match="not one experiment"):
+        results = flame.open_runs(tmp_path / "runs")
+    assert "rows with other inputs than your latest run: fedavg commits=2" in results.table().notes
+    assert "=2 (other inputs)" in str(words(results.plot().figure))

@@ -292,7 +292,7 @@ def test_a_table_names_the_value_whose_runs_were_replaced(options):
     with pytest.warns(UserWarning, match="other values"):
         study()
     counted, named = library.open_runs().table().notes
-    assert counted == "runs left out: 1 repeated later"
+    assert counted == "runs left out: 1 replaced by later ones"
     assert named.startswith("runs left out: some had other values of `options.FIRST` (0 and 2);")
 
 

@@ -278,7 +278,8 @@ def closing_table(pairs: list[Pair], console: Console) -> Table:
     titles = ["baseline", "seed", "world", "verdict", *NUMBERS, "parity"]
     names = {end.score_name for end in ends if end.score is not None}
     shown = {"score": names.pop() or "score"} if len(names) == 1 else {}
-    shown |= {"wall": "wall time", "time": "simulated time" if console.width >= 80 else "time"}
+    shown |= {"world": "mode", "wall": "wall time"}
+    shown |= {"time": "simulated time" if console.width >= 80 else "time"}
     if all(is_in_rounds(end.condition) for end in ends):
         shown |= {"cycles": "rounds"}
         titles.remove("commits")

@@ -56,7 +56,7 @@ def prune(runs: Path, what: PruneRules, out: Console, *, yes: bool, dry_run: boo
     left = {path: why for path in tried if (why := remove(path))}
     for path, why in left.items():
         out.print(f"  {path.name} can't be removed: {why}", soft_wrap=True)
-    out.print(f"{len(tried) - len(left)} runs removed")
+    out.print(f"runs removed: {len(tried) - len(left)}")
     return BAD if left else WELL
 
 

@@ -76,8 +76,9 @@ class StopRequest:
             if handler == signal.SIG_DFL:  # which would skip `finally`, and lose buffered output
                 raise SystemExit(128 + number)
             if handler is signal.default_int_handler:
-                stopped = f"`{self._run}` has stopped; `resume=True` continues it"
-                raise KeyboardInterrupt(stopped if self._run else "the same call goes on from here")
+                stopped = f"`{self._run}` has stopped; " if self._run else ""
+                how = "to go on, repeat the call (`flame.run` needs `resume=True`)"
+                raise KeyboardInterrupt(stopped + how)
             if callable(handler):
                 handler(number, currentframe())
 

@@ -12,7 +12,9 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Literal
 
+from flame.config.plug_in_code import CODE_LOCK
 from flame.errors import ConfigError, TelemetryError
+from flame.folders import LASTING_STATE
 from flame.launch.earlier import corrected_since, other_precision
 from flame.launch.folder.clean import trace
 from flame.launch.folder.lease import Holder, holder, is_silent
@@ -24,7 +26,7 @@ from flame.system.one_call import one_call, taken_once
 from flame.telemetry.experiment import is_finished
 from flame.telemetry.identity import Differences, compare, draws_of, edited_modules
 from flame.telemetry.origin import baseline_digest, flame_edits, not_recorded, origin_of, python_of
-from flame.telemetry.rundir import RunDir
+from flame.telemetry.rundir import RunDir, UntrustedCode
 from flame.telemetry.shown import OTHER_CODE
 from flame.telemetry.user_values import other_values
 from flame.user_code.cells import PYTHON
@@ -32,6 +34,10 @@ from flame.user_code.secrets import IGNORES
 
 Action = Literal["keep", "resume", "extend", "wait", "compute"]
 OpenTask = Callable[[RunRequest], AbstractContextManager[PreparedRun]]
+UNTRUSTED = (
+    "was begun with another home folder. If it is yours, stop now and allow its code with"
+    f" `flame replay RUN --trust-code`; {LASTING_STATE}"
+)
 UNCHECKED = "counts, but its data can't be checked"
 UNCHANGED = "ended with the same settings, code and data"
 REASONS: dict[Action, str] = {
@@ -167,12 +173,23 @@ def judge(
     found = _other_inputs(run, request, open_task) if open_task else Differences()
     if found.inputs:
         return Decision.to_replace(run, f"had {found}", is_unexpected=True)
+    if offer.action != "keep" and _needs_trust(run):
+        return Decision.to_replace(run, UNTRUSTED, is_unexpected=True)
     return replace(
         offer,
         doubts=[*filter(None, [corrected_since(run, request.condition), precision])],
         remarks=found.remarks if offer.action == "keep" else (),  # a run that goes on says them
         uncompared=[*values.uncompared, *found.uncompared],
     )
+
+
+def _needs_trust(run: RunDir) -> bool:
+    try:
+        with CODE_LOCK:
+            run.code_to_run()
+    except TelemetryError as error:  # an attempt to continue it names any other
+        return isinstance(error, UntrustedCode)
+    return False
 
 
 def _other_inputs(run: RunDir, request: RunRequest, open_task: OpenTask) -> Differences:

@@ -226,6 +226,8 @@ class RunBatch:
             arm = missing[0]
             end = arm.end or "it wasn't begun"
             why = end if isinstance(end, str) else f"{end.verdict}: {end.reason} (`{end.path}`)"
+            if not isinstance(end, str) and end.verdict in GOOD:
+                why = "it has ended, but on other inputs than yours"
             raise UnfinishedRuns(
                 f"{len(missing)} of {len(self.arms)} runs haven't finished, such as `{arm}`: {why}",
                 "remove the cause and repeat the call, which keeps the finished runs",

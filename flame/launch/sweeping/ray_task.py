@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 from flame.core.progress import Progress
 from flame.launch.folder.asking import request_stop
 from flame.launch.sweeping.crew import Job, describe_failure
-from flame.launch.sweeping.relay import Relay, Report
+from flame.launch.sweeping.relay import ProgressRelay, Report
 from flame.launch.sweeping.transfer import Copy, Part, parts_of
 from flame.runtime.books.checkpoint import NAME as CHECKPOINT
 from flame.runtime.compute.cluster import Caller, load_sent
@@ -23,6 +23,7 @@ from flame.telemetry.rundir import RunDir
 STOP = "stop"
 ANSWER_S = 600.0
 """How long the mailbox may take to answer, or to pass a part on."""
+PROGRESS_S = 2.0
 BACKUP_SHARE = 0.05
 """The share of its time that a simulation may spend on sending copies."""
 
@@ -86,11 +87,12 @@ def _simulate(
         courier.send_home(replace(job, runs=runs).run(courier).path)
 
 
-class _Courier(Relay):
+class _Courier(ProgressRelay):
     """Sends a run home when it has a new checkpoint. The simulation pauses, so the files agree."""
 
     def __init__(self, mailbox: Any, number: int, runs: Path, least_s: float) -> None:
-        super().__init__(self._put)
+        super().__init__(self._put_newest)
+        self._newest, self._shown = dict[str, Report](), 0.0
         self._mailbox, self._number, self._runs, self._least_s = mailbox, number, runs, least_s
         self._due, self._sent = monotonic() + least_s, 0
 
@@ -100,6 +102,7 @@ class _Courier(Relay):
         self.report("started", name, world)
 
     def closed(self, now_ns: int, wall_s: float, at: Progress, in_flight: int) -> None:
+        self.report("closed", now_ns, wall_s, at, in_flight)
         if (now := monotonic()) < self._due or not (self._run / CHECKPOINT).exists():
             return
         if (written := (self._run / CHECKPOINT).stat().st_mtime_ns) != self._sent:
@@ -110,6 +113,14 @@ class _Courier(Relay):
     def send_home(self, run: Path) -> None:
         for part in parts_of(run):
             self._put(part)
+
+    def _put_newest(self, report: Report) -> None:
+        """Each message waits for the launcher, so most rounds and scores are skipped."""
+        self._newest[report.method] = report
+        if report.method not in ("closed", "evaluated") or monotonic() > self._shown + PROGRESS_S:
+            for each in self._newest.values():
+                self._put(each)
+            self._newest, self._shown = {}, monotonic()
 
     def _put(self, message: Report | Part) -> None:
         self._mailbox.put.remote(self._number, message, wait=True).future().result(ANSWER_S)

@@ -38,11 +38,16 @@ from flame.launch.sweeping.turns import ArmTurns
 from flame.launch.ui import Ui
 from flame.runtime.compute.learner import device_for
 from flame.system.one_call import one_call
+from flame.telemetry.caveats import add_caveat
 from flame.telemetry.shown import Shown, notes_on_code
 from flame.telemetry.sweep_mark import mark
 from flame.telemetry.winners import Winner, Winners
 from flame.user_code.values import changed_by_runs
 
+OTHER_INPUTS = (
+    "a host of Ray had other data or weights than the launcher; copy them there, and repeat the"
+    " command"
+)
 Checked = Sequence[tuple[RunBatch, Findings]]
 
 
@@ -229,10 +234,8 @@ def _with_cluster(
     for arm in waiting:  # each host reads its own copy of the data
         if (made := arm.done) and not (decision := decide(batch.request_for(arm))).kept:
             arm.follow(decision)
-            ui.warned(
-                f"`{made.label}` is left out, because its host has other data or weights than"
-                " this one; copy them there, and repeat the command"
-            )
+            add_caveat(made.path, OTHER_INPUTS)
+            ui.warned(f"`{made.label}` is left out: {OTHER_INPUTS}")
 
 
 def _adopt(arm: Arm) -> Arm:

@@ -95,7 +95,7 @@ class Checkpoint:
         with file:
             if not is_signed(file):
                 raise UnsignedCheckpoint(
-                    "its checkpoint was changed, or written by another user or on another machine,"
+                    "its checkpoint was changed, or written by another user or with another home,"
                     " or by an earlier release"
                 )
             _check_format(file)

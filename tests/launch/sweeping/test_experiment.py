@@ -249,5 +249,5 @@ def test_ctrl_c_ends_the_runs_in_order_and_then_the_script():
     wait_until(lambda: len([*Path("runs").glob("*/checkpoint")]) == 2, process)
     process.send_signal(signal.SIGINT)
     _, said = process.communicate(timeout=COMMAND_S)
-    assert "KeyboardInterrupt: the same call goes on" in said
+    assert "KeyboardInterrupt: to go on, repeat the call" in said
     assert [RunDir(path).verdict.verdict for path in Path("runs").iterdir()] == ["INTERRUPTED"] * 2
