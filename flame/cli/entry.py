@@ -24,7 +24,7 @@ from flame.cli.commands.runs import runs_app, status, stop
 from flame.cli.commands.studies import conditions, forecast, sweep
 from flame.cli.consoles import REFUSED, WELL, say
 from flame.cli.options import TYPED
-from flame.cli.original import translate
+from flame.cli.original import notes_on_error, translate
 from flame.cli.screens.bars import show_bar
 from flame.errors import ComparisonWarning, ConfigError, TelemetryError
 from flame.launch.folder.asking import keeping_signals
@@ -42,24 +42,27 @@ GROUPS = {
 GROUP_OF = {name: group for group, names in GROUPS.items() for name in names}
 
 
+UNTRANSLATED = "untranslated"
 UsageError: Any = typer.BadParameter.__base__
 
 
 @contextmanager
-def _refusing() -> Iterator[None]:
+def _refusing(ctx: Any) -> Iterator[None]:
     """Print errors of all kinds in one form, and exit."""
     try:
         yield
         return
     except ConfigError as error:
-        say(str(error))
+        message = str(error)
     except TelemetryError as error:
-        say(f"error: {error}")
+        message = f"error: {error}"
     except UsageError as error:
         if type(error).__name__ == "NoArgsIsHelpError":  # older versions of typer lack it
             raise
         what = error.format_message().replace("Value error, ", "")
-        say(f"error: {what}\nhint: see `{error.ctx.command_path if error.ctx else 'flame'} --help`")
+        command = error.ctx.command_path if error.ctx else "flame"
+        message = f"error: {what}\nhint: see `{command} --help`"
+    say("\n".join([message, *notes_on_error(ctx.meta.get(UNTRANSLATED, ()), message)]))
     raise typer.Exit(REFUSED)
 
 
@@ -68,17 +71,18 @@ class GroupedCommands(TyperGroup):
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
         _hide_types_of_switches(self, ctx)
-        with _refusing():
+        with _refusing(ctx):
             return super().parse_args(ctx, args)
 
     def invoke(self, ctx: Any) -> None:
-        with _refusing(), keeping_signals():
+        with _refusing(ctx), keeping_signals():
             raise typer.Exit(super().invoke(ctx) or WELL)
 
     def list_commands(self, ctx: Any) -> list[str]:
         return [*GROUP_OF]
 
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
+        ctx.meta[UNTRANSLATED] = [*args]
         if not ctx.resilient_parsing:  # the shell completes half-written lines
             args = [args[0], *translate(args[0], args[1:], partial(typer.echo, err=True))]
         ctx.meta[TYPED] = [*args]

@@ -5,7 +5,7 @@ They are rewritten before they are parsed, so `--help` shows only flame's own op
 
 import json
 import re
-from collections.abc import Callable, Container, Mapping, Sequence
+from collections.abc import Callable, Container, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import chain
 
@@ -31,6 +31,9 @@ def _one_trace(names: str) -> list[str]:
             f"`--avail-traces {names}`: a run-set has one trace",
             "run it once for each, or write a sweep over `availability.trace`",
         )
+    if "." in names:
+        remedy = f"give `--avail-trace file --set availability.path={names}`"
+        raise ConfigError(f"`--avail-trace` takes the name of a trace, and not `{names}`", remedy)
     return ["--avail-trace", names.replace("mobiperf_", "phone_")]
 
 
@@ -171,6 +174,12 @@ NOTES = {
     "--probe-combine select": "`--probe-combine select` keeps the baseline's `method.perturb`",
 }
 """What the user should know of an option and a value that begin with this pattern."""
+NEEDS = {
+    "--pool-target": "`--commit-gate fixed`",
+    "--server-momentum": "a `--server-step-rule` with momentum",
+    "--max-runtime-s": "seconds",
+    **dict.fromkeys(("--rho0", "--rho-star"), "`--server-step-rule trust_ratio`"),
+}
 BASELINES: Mapping[str, str | Missing] = {
     "fedbuff_it_oracular": Missing("use `fedbuff_forward` with `--set awareness=oracular`"),
     "fedbuff_it_unaware": "fedbuff_forward",
@@ -229,6 +238,17 @@ def translate(command: str, arguments: Sequence[str], say: Callable[[str], objec
         hints = (f"{option}: {instead}" for option, instead in missing.items())
         raise ConfigError(f"flame has no {', '.join(missing)}", "\n      ".join(hints))
     return [*chain(*first.values()), *done, *left]
+
+
+def notes_on_error(typed: Sequence[str], error: str) -> Iterator[str]:
+    """Say which of a command's typed options an error means by the name that flame has for it."""
+    rules = RULES.get(typed[0], {}) if typed else {}
+    for flag in (word.partition("=")[0] for word in typed):
+        rule = rules.get(flag)
+        name = re.split("[ =]", rule.removeprefix("--set "))[0] if isinstance(rule, str) else ""
+        if name and name != flag and name in error:
+            needs = f", and needs {NEEDS[flag]}" if flag in NEEDS else ""
+            yield f"note: your `{flag}` sets `{name}`{needs}"
 
 
 def _rewritten(rule: str | Callable[[str], list[str]], flag: str, value: str) -> list[str]:

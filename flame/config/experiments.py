@@ -155,6 +155,11 @@ class Experiments:
         if self.below and chosen is self.below.run_sets.get(chosen.name):
             return self.below.resolve(run_set, only=only, seeds=seeds, patches=patches, tuned=tuned)
         for name in only or ():
+            if name in self.baselines and name not in chosen.baselines:
+                raise ConfigError(
+                    f"`--only {name}`: the experiment `{run_set}` doesn't have this baseline",
+                    f"add it to its `baselines`, which are {', '.join(chosen.baselines)}",
+                )
             if name not in chosen.baselines:
                 raise unknown(
                     "baseline", name, chosen.baselines, f" in experiment `{run_set}` (--only)"

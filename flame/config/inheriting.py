@@ -9,6 +9,7 @@ from flame.errors import ConfigError, unknown
 from flame.methods.algorithm import Scheduler
 from flame.methods.local_sgd import LIMITS
 from flame.policies.plugins import find
+from flame.system.warning import warn_user
 
 EXTENDS = "extends"
 """Key of a baseline for the name of another one, whose fields it has unless it sets them."""
@@ -40,9 +41,22 @@ def extended(
             raise unknown("baseline", parent, [*{**blocks, **below}], f" in {where}")
         is_below = parent in below and (parent == name or parent not in blocks)
         fields = below[parent] if is_below else whole(parent, (*heirs, name))
-        return merge(under(spelled_out(fields), [own]), spelled_out(own))
+        merged = merge(under(spelled_out(fields), [own]), spelled_out(own))
+        _warn_of_lost_policies(name, fields, merged)
+        return merged
 
     return {name: whole(name, ()) for name in blocks}
+
+
+def _warn_of_lost_policies(name: str, parent: Fields, heir: Fields) -> None:
+    """A variant of FluxTune with a class of its own would lose the optimizations unnoticed."""
+    is_own = ":" in str(_type_of(heir.get("method")))
+    lost = [key for key in ("commit", "payload") if key in parent and key not in heir]
+    if lost and is_own and _type_of(parent.get("method")) == "forward_gradient":
+        warn_user(
+            f"`{name}` has another type of `method` than the baseline that it extends, so it"
+            f" doesn't inherit `{'` and `'.join(lost)}`; state them in baselines.{name}"
+        )
 
 
 def under(baseline: Fields, layers: Sequence[Fields], defaults: Fields = NOTHING) -> Fields:

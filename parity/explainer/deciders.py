@@ -93,7 +93,7 @@ DECIDERS: dict[str, Decider] = {
     "accepted.utility": RESULT,
     "accepted.spot": RESULT._replace(words="a value of the upload"),
     "accepted.rate": WEIGHT,
-    "accepted.parts": WEIGHT._replace(words="a factor of the weight"),
+    "accepted.parts": Decider("a factor of the weight", "rate method", AGGREGATOR),
     "accepted.gated": WEIGHT._replace(words="the gate on the weight"),
     "accepted.slot_freed": SLOTS._replace(words="the freeing of the slot"),
     "agg_round": Decider("closes the cycle", "goal deadline_s", CYCLE),

@@ -7,7 +7,7 @@ from typing import Any
 from flame.telemetry.mismatch import Mismatch, in_words
 from parity.evidence import Pair, Run
 
-DIGEST = re.compile(r"r?[0-9a-f]{16,}")
+DIGEST = re.compile(r"(?:r|xx)?[0-9a-f]{16,}")
 LAST_DIGITS = 1e-6
 """A relative difference of about eight steps of a 32-bit float."""
 

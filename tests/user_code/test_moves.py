@@ -95,7 +95,7 @@ def test_a_script_in_a_new_container_hears_how_to_go_on(kernel, project, monkeyp
     monkeypatch.setenv("INTERRUPT", "1")
     cut = go_on(kernel()(SCALED))
     lose_home(project, monkeypatch)
-    with pytest.warns(UserWarning, match="XDG_STATE_HOME.*--trust-code"):
+    with pytest.warns(UserWarning, match="--trust-code.*XDG_STATE_HOME"):
         assert go_on(kernel()(SCALED)).path != cut.path
 
 

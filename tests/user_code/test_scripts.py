@@ -378,7 +378,7 @@ def interrupted(number, handler, **more):
 @pytest.mark.parametrize(
     ("number", "handler", "end", "text"),
     [
-        (signal.SIGINT, signal.default_int_handler, KeyboardInterrupt, "`resume=True` continues"),
+        (signal.SIGINT, signal.default_int_handler, KeyboardInterrupt, "needs `resume=True`"),
         (signal.SIGTERM, signal.SIG_DFL, SystemExit, "143"),
     ],
 )

@@ -26,6 +26,7 @@ from flame.launch.preflight.estimates.duration import SAMPLED, describe_all
 from flame.launch.preflight.estimates.measure import LearnerFacts
 from flame.launch.preflight.findings import Findings
 from flame.launch.preflight.plan import Plan
+from flame.methods.local_sgd import LocalSgd
 
 NOTABLE_BYTES = 10**9
 MOST_DEVICES = 4
@@ -161,7 +162,8 @@ def _as_read(condition: Condition, measured: LearnerFacts) -> Iterator[tuple[str
         yield "devices", ", ".join(shares)
     elif delays := condition.delays.values:
         ends = dict.fromkeys(f"{end(delays):g}" for end in (min, max))
-        yield "delays", f"{' to '.join(ends)} s a {'pass' if condition.delays.per_pass else 'step'}"
+        unit = "a step" if isinstance(condition.method, LocalSgd) else "an update"
+        yield "delays", f"{' to '.join(ends)} s {'a pass' if condition.delays.per_pass else unit}"
     for way, paths in condition.wan.traces.items():
         rates = [trace.mean_mbit for trace in read_traces(paths, f"wan.{way}_trace")]
         spread = f" ({len(rates)} traces, {min(rates):.4g} to {max(rates):.4g})" * (len(rates) > 1)

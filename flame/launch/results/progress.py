@@ -37,7 +37,7 @@ class State:
             self.at.cycle / rules.cycles if rules.cycles else 0.0,
             self.at.model_version / rules.commits if rules.commits else 0.0,
             self.updates / rules.accepts if rules.accepts else 0.0,
-            self.wall_s / rules.wall_s if rules.wall_s and self.updates else 0.0,
+            round(self.wall_s / rules.wall_s, 3) if rules.wall_s else 0.0,  # by default, days
             budget,
         ]
         return min(max(parts), 1.0) or None
@@ -101,7 +101,11 @@ def columns(state: State, rules: StopRules, applies: Applies = ALL) -> list[str]
         *([f"{span(in_seconds(state.now_ns))} simulated"] if simulated else []),
         f"{span(state.wall_s)} wall",
         *([f"{'at most ' if rules.target else ''}{span(left)} left"] if left else []),
-        *([f"{state.in_flight} clients at work"] if applies.in_flight else []),
+        *(
+            [f"{state.in_flight} client{'s' * (state.in_flight != 1)} at work"]
+            if applies.in_flight
+            else []
+        ),
     ]
 
 

@@ -106,7 +106,7 @@ def _simulate(condition: Condition, learner: Learner, notes: TrialNotes) -> Aggr
     except (ConfigError, ArithmeticError):
         raise
     except Exception as error:  # user code may raise anything
-        who = computer.running or f"{_deciding(condition)} of `method: {condition.method.type}`"
+        who = computer.running or _deciding(condition)
         line = user_line(error, outside(condition))
         hint = f"fix {line}" if line else "no line of yours raised this; check what it returns"
         raise ConfigError(
@@ -120,10 +120,13 @@ def _simulate(condition: Condition, learner: Learner, notes: TrialNotes) -> Aggr
 
 
 def _deciding(condition: Condition) -> str:
-    """Name the code of a method that runs in the aggregator."""
+    """Name the user's code that runs in the aggregator."""
+    method = f"`method: {condition.method.type}`"
     if isinstance(condition.method, Scheduler):
-        return "`schedule` or `send`"
-    return "`send`" if isinstance(condition.method, Algorithm) else "the server's step"
+        return f"`schedule` or `send` of {method}"
+    if isinstance(condition.method, Algorithm):
+        return f"`send` of {method}"
+    return f"a policy, or the server's step of {method},"
 
 
 def _first_rounds(condition: Condition) -> Condition:
@@ -167,8 +170,7 @@ class _Computer:
         return OnDemand(partial(self._compute, task))
 
     def _check_send(self) -> None:
-        who = f"{_deciding(self.condition)} of `method: {self.condition.method.type}`"
-        if drawn := self._generators.finding(who):
+        if drawn := self._generators.finding(_deciding(self.condition)):
             raise ConfigError(
                 drawn, "pass `generator=server.generator` to torch's random functions"
             )
