@@ -367,6 +367,11 @@ def make_table(
     if target is not None and reaching != "score":
         notes.append(f"the target is one of {heading(reaching, runs)[0]}, for all rows")
     of_classes = [name for name in metrics if name in (*MACRO, "mcc", "f1")]
+    notes += [
+        f"some runs lack `{name}`, which flame records since release 0.10"
+        for name in MACRO
+        if name in metrics and any(run.curve.height and name not in run.curve for run in runs)
+    ]
     of_server = {"score", "loss", *MEASURES, *of_classes}.intersection(metrics)
     if of_server or (target is not None and reaching == "score"):
         notes += _personal_models(runs, of_classes)

@@ -746,8 +746,8 @@ class Condition(AcceptsOldSettings):
         expected = self.expected_uploads
         if expected < 1:
             raise ValueError(
-                f"{kind} selects {expected:.2g} of {self.trainers} trainers on average; raise its"
-                " rate, so that there is at least one"
+                f"{kind} selects {expected:.2g} of {self.trainers} clients on average; raise"
+                f" `select.rate` to at least 1/{self.trainers}"
             )
 
     def _check_population(self) -> None:

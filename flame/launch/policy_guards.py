@@ -35,7 +35,7 @@ def draw_guard(condition: Condition, warn: Callable[[str], None]) -> Iterator[No
         yield
         if drawn := watch.finding(names):
             warn(
-                f"{drawn}, so its draws may repeat, and differ in a real run; make a generator from"
+                f"{drawn}, and which other threads share in a real run; make a generator from"
                 " a seed and the round, as in `np.random.default_rng([view.seed, view.ordinal])`"
             )
             return

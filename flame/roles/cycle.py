@@ -13,7 +13,8 @@ Updates are in canonical order (stamp, node, id), the order of their release.
 
 from collections import deque
 from collections.abc import Iterable
-from dataclasses import dataclass, replace
+from copy import copy
+from dataclasses import dataclass
 
 import numpy as np
 
@@ -153,9 +154,9 @@ class Cycle:
         if self.sums is not None:
             return cohort, BinView(self.progress.iteration, len(deltas), self.sums.take_variance())
         squares = mean_square(deltas) if self._squares and deltas else None
-        return cohort, BinView(
-            self.progress.iteration, len(deltas), half_variance(deltas), squares, deltas
-        )
+        view = BinView(self.progress.iteration, len(deltas), half_variance(deltas), squares)
+        view._pool = deltas
+        return cohort, view
 
     def weighted(self, view: BinView) -> BinView:
         """Return the view of a close with each upload multiplied by its rate."""
@@ -169,7 +170,9 @@ class Cycle:
         squares = None
         if self._squares:
             squares = mean_square([upload.rate * upload.delta for upload in self.pool])
-        return replace(view, variance=half_variance(halves), mean_square=squares)
+        weighted = copy(view)
+        weighted.variance, weighted.mean_square = half_variance(halves), squares
+        return weighted
 
     def keep(self) -> None:
         """Start the next iteration: the same samples, with new perturbations."""

@@ -74,10 +74,12 @@ class Secrets:
         self.held: dict[str, bytes] = {}
         variables = sorted(item for item in os.environ.items() if len(item[1]) >= SHORTEST_SECRET)
         self._variables = {text: name for name, text in variables}
+        listed = listed_names() if listed is None else listed
+        listed_keys = {name for _, name in listed if UNCOMPARED_IN_0_9.search(name)}
         self._by_text = {
             text: Withheld(text, variable=name)
             for name, text in variables
-            if is_named_as_secret(name, text) or LOGIN.search(text)
+            if is_named_as_secret(name, text) or name in listed_keys or LOGIN.search(text)
         }
         marked = (text for name, text in variables if UNCOMPARED_IN_0_9.search(name))
         keys = [text for text in marked if not LOGIN.search(text)]
@@ -86,7 +88,6 @@ class Secrets:
         self._data: set[str] = set()
         self._stand_ins: dict[int, tuple[Any, Any]] = {}
         self._words: set[str] = set()
-        listed = listed_names() if listed is None else listed
         self._listed = tuple(f"{name}." for _, name in listed)
         for module, name in listed:
             with suppress(LookupError):

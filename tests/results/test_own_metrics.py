@@ -8,7 +8,7 @@ import torch
 import flame
 from flame.config.experiments import Resolved
 from flame.core.direction import declared_directions
-from flame.errors import ComparisonWarning
+from flame.errors import ComparisonWarning, ConfigError
 from flame.launch.preflight.checks.fairness import unequal_updates
 from flame.launch.preflight.plan import Plan
 from flame.launch.results.exporting import export_curves
@@ -198,3 +198,17 @@ def test_a_scheduler_is_not_said_to_commit_every_update():
         "mine", [Resolved("mine", each, {}) for each in conditions], [flame.World()], Path()
     )
     assert [text.split()[0] for text in unequal_updates(plan)] == ["fedasync"]
+
+
+class WithUplink(flame.Algorithm):
+    lower_is_better = ("uplink",)
+
+    def evaluate(self, server):
+        return {"uplink": self.lr + sum(len(y) for _, y in server.batches())}
+
+
+@pytest.mark.slow
+def test_an_own_metric_called_uplink_can_be_tuned_by_and_the_cost_needs_a_target():
+    assert "method.lr=0.001" in tuned(WithUplink, "uplink").tuned().notes[0]
+    with pytest.raises(ConfigError, match="needs a score to reach"):
+        tuned(Flipped, "uplink")

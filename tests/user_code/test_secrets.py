@@ -15,12 +15,13 @@ from tests.user_code.conftest import files_with, forget_modules, model_of
 ENVIRONMENT = {
     "WANDB_API_KEY": "made-up-0123456789abcdef",
     "SMTP_PASSWORD": "made-up-9",
+    "PROXY_PASS": "made-up-proxy",
     "DATABASE": "postgres://me:made-up-word@db.invalid/rows",
     "NOTIFY": "https://hooks.invalid/made-up-hook",
 }
 OPTIONS = """
 import argparse, dataclasses, os, types
-FLAME_IGNORES = ["args.notify", "args.pin", "args.rounds", "HOOK"]
+FLAME_IGNORES = ["args.notify", "args.pin", "args.rounds", "HOOK", "PROXY_PASS"]
 
 parser = argparse.ArgumentParser()
 parser.add_argument("--first", type=int, required=True)
@@ -28,6 +29,7 @@ parser.add_argument("--rounds", type=int, default=4)
 parser.add_argument("--pin")
 args = parser.parse_args()
 args.tracker, args.mail = os.getenv("WANDB_API_KEY"), [os.getenv("SMTP_PASSWORD")]
+args.proxy = os.getenv("PROXY_PASS")
 args.source, args.notify = os.getenv("DATABASE"), os.getenv("NOTIFY")
 HOOK, HEADERS = args.notify, {"auth": f"Bearer {args.tracker}"}
 """

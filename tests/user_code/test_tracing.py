@@ -2,6 +2,8 @@
 
 import subprocess
 import sys
+from copy import copy
+from dataclasses import astuple
 from pathlib import Path
 
 import numpy as np
@@ -120,7 +122,10 @@ def test_a_policy_is_warned_of_a_global_generator_and_of_another_runs_state(proj
 
 
 def test_a_rule_reads_the_uploads_without_a_copy_and_cannot_change_them():
-    (seen,) = BinView(0, 1, None, None, [upload := np.ones(3)]).vectors
+    view = BinView(0, 1, None)
+    view._pool = [upload := np.ones(3)]
+    (seen,) = copy(view).vectors
+    assert astuple(view) == (0, 1, None, None)
     assert np.shares_memory(seen, upload)
     with pytest.raises(ValueError, match="read-only"):
         seen *= 2

@@ -24,7 +24,7 @@ from flame.config.condition import Condition
 from flame.config.files.sweeps import Point, check_apart, grid_axes, points_of, repeated
 from flame.config.fingerprint import run_fp
 from flame.core.direction import declared_directions, how_to_declare, is_error
-from flame.costs import OPTIONAL, TARGET_COLUMNS
+from flame.costs import ON_REQUEST, OPTIONAL, TARGET_COLUMNS
 from flame.data.images.benchmarks import benchmark_of
 from flame.errors import ConfigError, check_mapping, shown, unknown
 from flame.methods import Algorithm
@@ -62,7 +62,7 @@ class Tune:
     @property
     def metric(self) -> str:
         """What is compared at the end, or has to reach the target."""
-        return "score" if self.by in COST_COLUMNS else self.by
+        return self.by if self.target is None else "score"
 
     def reporting(self, seeds: Sequence[int], *, is_one_job: bool = False) -> "Tune":
         """Return the section of an experiment with these seeds. Raises ConfigError."""
@@ -104,7 +104,10 @@ class Tune:
 
     def _check_measured(self, condition: Condition) -> None:
         column = COST_COLUMNS.get(self.by)
-        known = ["score", *COST_COLUMNS, *declared_directions(condition.task, condition.method)]
+        declared = declared_directions(condition.task, condition.method)
+        if column and self.target is None and self.by not in declared:
+            raise _lacks_target(self.by, self.where)
+        known = ["score", *COST_COLUMNS, *declared]
         if self.by not in known and not is_error(self.by):
             error = unknown("measure", self.by, known, f" in {self.where}.by")
             raise ConfigError(
@@ -235,9 +238,15 @@ def _seeds(seeds: Any, where: str) -> list[int]:
     return list(seeds)
 
 
+def _lacks_target(cost: str, where: str) -> ConfigError:
+    what = f"`{where}.by` is `{cost}`, which needs a score to reach"
+    return ConfigError(what, "add one, such as `target: 0.8`")
+
+
 def _goal(block: Mapping[str, Any], where: str) -> tuple[str, float | None]:
     by, target = str(block.get("by", "score")).removeprefix("validation_"), block.get("target")
-    if by not in COST_COLUMNS and target is None:  # only a condition knows the user's metrics
+    may_be_own = by not in COST_COLUMNS or COST_COLUMNS[by] in ON_REQUEST
+    if may_be_own and target is None:  # only a condition knows the user's metrics
         return by, None
     if by not in (known := ["score", *COST_COLUMNS]):
         error = unknown("measure", by, known, f" in {where}.by")
@@ -246,8 +255,7 @@ def _goal(block: Mapping[str, Any], where: str) -> tuple[str, float | None]:
             f"{error.hint}. To tune by a metric, remove `target`",
         )
     if target is None:
-        what = f"`{where}.by` is `{by}`, which needs a score to reach"
-        raise ConfigError(what, "add one, such as `target: 0.8`")
+        raise _lacks_target(by, where)
     if isinstance(target, bool) or not isinstance(target, int | float) or not isfinite(target):
         raise ConfigError(f"`{where}.target` is {shown(target)}", "give a score, such as 0.8")
     return by, float(target)

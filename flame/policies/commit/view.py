@@ -1,7 +1,7 @@
 """The interface of a commit rule."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Any, Protocol
 
 import numpy as np
@@ -13,8 +13,15 @@ KEEP = "keep"
 """The reason if no rule commits: the bin continues."""
 
 
+class _WithUploads:
+    """They are no field, since rules log their view with `dataclasses.asdict`."""
+
+    __slots__ = ("_pool",)
+    _pool: Sequence[Vector]
+
+
 @dataclass(slots=True)
-class BinView:
+class BinView(_WithUploads):
     """The bin when a cycle closes.
 
     iteration: number of earlier closes of this bin.
@@ -28,12 +35,11 @@ class BinView:
     uploads: int
     variance: float | None
     mean_square: float | None = None
-    _pool: Sequence[Vector] | None = field(default=None, repr=False, compare=False)
 
     @property
     def vectors(self) -> list[Vector]:
         """The pooled uploads (p,), oldest first and without their rates. They are read-only."""
-        if self._pool is None:
+        if not hasattr(self, "_pool"):
             raise ConfigError(
                 "a commit rule reads `view.vectors`, but this run keeps no vector for each upload",
                 "put your rule before `agg_goal`, and use a method that uploads whole updates",
