@@ -24,7 +24,8 @@ def libraries(trial: PlatformTrial) -> Iterator[str]:
     yield _readme(trial, python)
     yield _pair(trial, "quick-pairs", "fluxtune", python.with_name("flame"))
     yield trial.call(python, trial.clone / "bench/platforms/with_torchvision.py").splitlines()[-1]
-    # Without its two marks, make installs nothing.
     (trial.clone / "data").symlink_to(trial.environment["FLAME_DATA"])
-    tested = trial.call("make", "test", f"VENV={venv}", "READY=", "R8=", cwd=trial.clone)
+    (trial.clone / ".venv").symlink_to(venv)
+    # Otherwise make would install the versions of constraints.txt.
+    tested = trial.call("make", "--old-file=.venv/.ready", "test", cwd=trial.clone)
     yield f"make test: {_outcome(tested)}"
