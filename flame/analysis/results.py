@@ -399,8 +399,7 @@ class Results:
         ]
         shared = [name for name in differing if is_below(name, COMMON) and name not in named]
         notes = [
-            f"+ and -: mean difference from `{words}`, by seed [{100 * LEVEL:g} % confidence"
-            " interval]"
+            f"+, -: mean paired difference from `{words}` ({100 * LEVEL:g} % confidence interval)"
         ]
         notes += self._settings_of_references(references, named)
         for name, arm, reference in zip(self.named_arms(), self._arms, references, strict=True):
