@@ -5,7 +5,7 @@ from functools import reduce
 from typing import Any
 
 from flame.config.layers import NOTHING, merge, spelled_out
-from flame.errors import ConfigError, unknown
+from flame.errors import ComparisonWarning, ConfigError, unknown
 from flame.methods.algorithm import Scheduler
 from flame.methods.local_sgd import LIMITS
 from flame.policies.plugins import find
@@ -55,7 +55,8 @@ def _warn_of_lost_policies(name: str, parent: Fields, heir: Fields) -> None:
     if lost and is_own and _type_of(parent.get("method")) == "forward_gradient":
         warn_user(
             f"`{name}` has another type of `method` than the baseline that it extends, so it"
-            f" doesn't inherit `{'` and `'.join(lost)}`; state them in baselines.{name}"
+            f" doesn't inherit `{'` and `'.join(lost)}`; state them in baselines.{name}",
+            ComparisonWarning,
         )
 
 

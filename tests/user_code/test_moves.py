@@ -100,6 +100,17 @@ def test_a_script_in_a_new_container_hears_how_to_go_on(kernel, project, monkeyp
 
 
 @pytest.mark.slow
+def test_a_script_goes_on_in_a_new_home_once_a_replay_has_allowed_its_code(
+    kernel, project, flame, monkeypatch
+):
+    monkeypatch.setenv("INTERRUPT", "1")
+    cut = go_on(kernel()(SCALED))
+    lose_home(project, monkeypatch)
+    assert flame("replay", str(cut.path), "--trust-code").exit_code == 0
+    assert go_on(kernel()(SCALED)).path == cut.path
+
+
+@pytest.mark.slow
 @pytest.mark.warns("chosen on the test set")
 def test_a_full_disk_loses_no_point_and_a_finished_tuning_needs_no_room(scaled, monkeypatch):
     def tune(*rates):
