@@ -155,8 +155,7 @@ class Cycle:
             return cohort, BinView(self.progress.iteration, len(deltas), self.sums.take_variance())
         squares = mean_square(deltas) if self._squares and deltas else None
         view = BinView(self.progress.iteration, len(deltas), half_variance(deltas), squares)
-        view._pool = deltas
-        return cohort, view
+        return cohort, view._with_uploads(deltas)
 
     def weighted(self, view: BinView) -> BinView:
         """Return the view of a close with each upload multiplied by its rate."""

@@ -122,8 +122,7 @@ def test_a_policy_is_warned_of_a_global_generator_and_of_another_runs_state(proj
 
 
 def test_a_rule_reads_the_uploads_without_a_copy_and_cannot_change_them():
-    view = BinView(0, 1, None)
-    view._pool = [upload := np.ones(3)]
+    view = BinView(0, 1, None)._with_uploads([upload := np.ones(3)])
     (seen,) = copy(view).vectors
     assert astuple(view) == (0, 1, None, None)
     assert np.shares_memory(seen, upload)

@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Any, Protocol
+from typing import Any, Protocol, Self
 
 import numpy as np
 
@@ -17,7 +17,10 @@ class _WithUploads:
     """They are no field, since rules log their view with `dataclasses.asdict`."""
 
     __slots__ = ("_pool",)
-    _pool: Sequence[Vector]
+
+    def _with_uploads(self, pool: Sequence[Vector]) -> Self:
+        self._pool = pool
+        return self
 
 
 @dataclass(slots=True)
