@@ -110,7 +110,7 @@ def test_tables_and_the_portal_count_the_runs_of_other_code():
     assert note.startswith(f"1 of 2 runs was {NOTE}; `flame repeat {old.path.parent}`")
     assert [*CodeNotes().of_run_sets({run.name: run for run in stored()}).values()] == [[note]] * 2
     typed("export curve runs")
-    assert f"1 of 2 runs was {NOTE}; a new run shows" in typed("table curves")
+    assert f"1 of 2 runs was {NOTE}; a new run checks" in typed("table curves")
 
 
 @pytest.mark.slow
