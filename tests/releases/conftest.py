@@ -13,6 +13,7 @@ BETWEEN_FIRST_AND_LAST = {
     "bf12b04",
     "cec1976",
     "df67ec3",
+    "f425406",
 }
 
 
