@@ -39,7 +39,10 @@ def test_arms_with_other_data_are_no_rivals(rivals):
     with pytest.warns(UserWarning, match="not one experiment"):
         results = flame.open_runs(rivals)
     assert len(results.best()) == 2
-    [note] = results.best().table().notes
+    note, rows = results.best().table().notes
+    assert (
+        rows == f"rows with other inputs than your latest run: {next(iter(results.named_arms()))}"
+    )
     assert note.endswith("have other data")
 
 
