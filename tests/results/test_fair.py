@@ -149,7 +149,7 @@ def test_a_reference_is_never_guessed(tmp_path):
     with pytest.raises(ConfigError, match="no single reference"):
         results.table(versus="fedavg")
     notes = "\n".join(results.table(versus={"method.lr": 0.1}).notes)
-    assert "0 of its seeds" in notes
+    assert "seeds in common with its reference: 0" in notes
     assert "another `trainers`" in notes
 
 
