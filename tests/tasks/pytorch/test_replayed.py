@@ -14,6 +14,7 @@ from flame.core.compute import Work
 from flame.runtime.compute.learner import Learner
 from flame.runtime.replay import replay
 from flame.tasks.pytorch.replay import replayed
+from flame.tasks.pytorch.replay.recording import Recording
 from flame.vectors import vector
 
 SCALE = 2
@@ -340,8 +341,8 @@ def test_what_a_users_method_changes_in_the_model_takes_effect(monkeypatch):
 @pytest.mark.slow
 def test_a_recording_with_other_bits_is_not_used(monkeypatch):
     usual, _ = trained(monkeypatch, Points(), {}, 0)
-    calls = replayed.Recording.calls
-    monkeypatch.setattr(replayed.Recording, "calls", lambda recording: calls(recording)[1:])
+    calls = Recording.calls
+    monkeypatch.setattr(Recording, "calls", lambda recording: calls(recording)[1:])
     results, replays = trained(monkeypatch, Points(), {}, 1)
     assert (results, replays) == (usual, 1)  # only its check
 
