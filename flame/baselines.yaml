@@ -7,7 +7,7 @@
 baselines:
   # FwdLLM (USENIX ATC'24): forward gradients, and a gate that commits when the pooled uploads agree.
   fwdllm:
-    note: differs from its authors' code in its commits and its constant rate; its paper counts only one upload per client and commit
+    note: differs from its authors' code in when it updates the model, and in its constant rate; its paper counts only one upload per client and commit
     select: {type: random, every: round}
     method: {type: forward_gradient, perturb: guided, estimator: central_difference}
     commit: [{type: variance, threshold: 0.3}, {type: cap, max: 60}]

@@ -18,7 +18,7 @@ import polars as pl
 from numpy.typing import NDArray
 
 from flame.core.time import seconds
-from flame.costs import COSTS, CumulativeCost
+from flame.costs import BYTES, COSTS, CumulativeCost
 from flame.telemetry.rundir import RunDir
 
 RESEND = "resend"
@@ -72,7 +72,8 @@ class Ledger:
             if total is not None and (total.sum() or not cost.is_optional):
                 columns.append(total)
             elif not cost.is_optional:
-                columns.append(pl.Series(cost.column, [None] * self._closes.height, pl.Float64))
+                dtype = pl.Int64 if cost.scales == BYTES else pl.Float64
+                columns.append(pl.Series(cost.column, [None] * self._closes.height, dtype))
         return pl.DataFrame(columns)
 
     def traffic(self, cycles: int) -> dict[str, int]:

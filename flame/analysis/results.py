@@ -454,15 +454,15 @@ class Results:
             if not note.startswith((LEFT_OUT, MIXED)):  # `open_runs` has warned of mixed runs
                 warn(note, ComparisonWarning, stacklevel=2)
         options = {"x_label": x_label, "y_label": y_label, "published": dict(published or {})}
-        labels = {**self._legend(), **(labels or {})}
-        return draw_curves(self.named_arms(), x, y, target, labels, **options)
+        return draw_curves(self.named_arms(), x, y, target, labels, self._caveats(), **options)
 
-    def _legend(self) -> dict[str, str]:
-        """Return the labels of the arms whose names don't say enough."""
+    def _caveats(self) -> dict[str, list[str]]:
+        """Return what a legend has to say after the names of arms."""
         named = zip(self.named_arms(), self._arms, strict=True)
-        marks = {name: EARLIER_CODE for name, arm in named if arm[0].has_earlier_code}
-        marks |= dict.fromkeys(self._with_other_inputs(), "other inputs")
-        return {name: f"{name} ({mark})" for name, mark in marks.items()}
+        caveats = {name: [EARLIER_CODE] for name, arm in named if arm[0].has_earlier_code}
+        for name in self._with_other_inputs():
+            caveats.setdefault(name, []).append("other inputs")
+        return caveats
 
     def _with_other_inputs(self) -> list[str]:
         """Name the arms in which a run had other data or weights than the last one asked for."""

@@ -117,7 +117,7 @@ class SavedRun(LearningRun):
         if curve["commits"].null_count() or not curve["commits"].is_sorted():
             raise RunDirError(f"`{run.path}`: the rows of `curve` aren't in the order of commits")
         curve = curve.with_columns(
-            pl.lit(None, pl.Float64).alias(name) for name in ON_REQUEST if name not in curve
+            pl.lit(None, pl.Int64).alias(name) for name in ON_REQUEST if name not in curve
         )
         stamp_ns = (pl.col("time_s") * SECOND).round().cast(pl.Int64)
         self.curve = curve.select(version="commits", stamp_ns=stamp_ns).hstack(curve)

@@ -61,21 +61,26 @@ def draw_curves(
     y: str | None,
     target: float | None,
     labels: Mapping[str, str] | None = None,
+    caveats: Mapping[str, Sequence[str]] | None = None,
     **options: Any,
 ) -> Drawing:
     """Draw the runs of each name as one curve. Raises ConfigError.
 
-    labels: replace names in the legend.
+    labels: replace names in the legend. caveats: follow names there, in brackets.
     options: further fields of `Learning`.
     """
-    labels = labels or {}
+    labels, caveats = labels or {}, caveats or {}
     for name in labels:
         if name not in arms:
             raise unknown("arm", name, list(arms), " in `labels`")
     if x is not None and x not in QUANTITIES:
         raise unknown("axis", x, list(QUANTITIES), "")
     runs = {name: [read_learning(run_at(path)) for path in paths] for name, paths in arms.items()}
-    styled = [replace(arm, name=labels.get(arm.key, arm.name)) for arm in with_looks(runs)]
+    ends = {name: f" ({', '.join(words)})" for name, words in caveats.items()}
+    styled = [
+        replace(arm, name=labels.get(arm.key, arm.name + ends.get(arm.key, "")))
+        for arm in with_looks(runs)
+    ]
     scene = Scene(styled, target)
     if x in FULL_AXES and not scene.has_full_telemetry:
         raise ConfigError(f"a curve over `{x}` needs telemetry `full`", "run with --level full")

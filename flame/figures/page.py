@@ -107,7 +107,9 @@ def with_looks(arms: Mapping[str, Sequence[LearningRun]]) -> list[StyledArm]:
 
 
 def _printed(name: str, run: LearningRun) -> str:
-    """Write `fedavg trainers=5` as `FedAvg clients=5`."""
+    """Write `fedavg trainers=5` as `FedAvg clients=5`, and leave other names as they are."""
+    if name not in REGISTRY and name.partition(" ")[0] != run.run.condition.name:
+        return name
     baseline, *words = name.replace(" commits=", " rounds=").split(" ")
     is_async = run.run.condition.loop == "async"
     usual = (usual_path(word, is_async=is_async) if "=" in word else word for word in words)

@@ -11,6 +11,7 @@ import polars as pl
 from flame.analysis.curve import with_plain_names
 from flame.analysis.learned import LearningRun
 from flame.config.baselines import AlgorithmWarning
+from flame.core.direction import MACRO
 from flame.errors import unknown
 from flame.launch.results.exporting import open_trained, server_model_caveat
 from flame.launch.results.generated import answers, score_answers
@@ -22,6 +23,7 @@ from flame.tasks.generators import keep_generators
 from flame.tasks.task import TaskWarning
 from flame.telemetry.checksums import intact
 from flame.telemetry.columns import KINDS
+from flame.telemetry.flame_code import FlameCode
 from flame.telemetry.reader import Telemetry
 from flame.telemetry.rundir import RunDir
 
@@ -82,7 +84,12 @@ class Run:
         have the names of tables: rounds, time, traffic, work, memory, energy.
         """
         learned = LearningRun(RunDir(self.path))
-        return with_plain_names(learned.curve, learned.optional_costs)
+        curve = with_plain_names(learned.curve, learned.optional_costs)
+        # `pl.concat` of a classifier's old and new runs needs the same columns in the same order.
+        if "recall_0" in curve and FlameCode(learned.run.flame_version).is_before("0.10"):
+            lacking = [name for name in MACRO if name not in curve]
+            curve = curve.with_columns(**dict.fromkeys(lacking, pl.lit(None, pl.Float64)))
+        return curve.select(pl.exclude(MACRO), *(name for name in MACRO if name in curve))
 
     def held_out(self) -> float | None:
         """Return the final mean score of the trainers' models on the samples that they keep

@@ -2,8 +2,9 @@
 
 import json
 import sys
-from dataclasses import asdict
+from dataclasses import asdict, replace
 
+import polars as pl
 import pytest
 
 import flame
@@ -61,6 +62,17 @@ def test_every_command_reads_the_runs(stored):
     assert [command("replay", run).count("identical") for run in (sim, real)] == [5, 5]
     forked = command("resume", sim, "--fork-at", 5, "--set", "server_opt.lr=0.5")
     assert "the same bits up to cycle 5" in forked
+
+
+@pytest.mark.parametrize("release", ["f425406"])
+def test_an_old_curve_joins_a_new_one_and_lacks_only_the_macro_metrics(stored):
+    run = run_of(stored / "whole", "sim")
+    other = flame.run(run.runnable.model_copy(update={"seed": 77}))
+    old, new = replace(other, path=run.path).curve(), other.curve()
+    assert pl.concat([old, new])["macro_f1"].to_list() == [None] * len(old) + [*new["macro_f1"]]
+    assert new["macro_f1"].null_count() == 0
+    table = flame.open_runs([run.path, other.path]).table(metrics=["macro_f1"])
+    assert "some runs lack `macro_f1`" in str(table.notes)
 
 
 def leaves(value):

@@ -324,4 +324,4 @@ def test_the_rows_of_other_data_are_named(tmp_path):
     with pytest.warns(match="not one experiment"):
         results = flame.open_runs(tmp_path / "runs")
     assert "rows with other inputs than your latest run: fedavg commits=2" in results.table().notes
-    assert "=2 (other inputs)" in str(words(results.plot().figure))
+    assert "FedAvg rounds=2 (other inputs)" in str(words(results.plot().figure))

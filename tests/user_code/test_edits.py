@@ -20,6 +20,7 @@ from flame.analysis.finished import own
 from flame.config.experiments import load
 from flame.config.fingerprint import condition_fp, run_fp
 from flame.config.plug_in_code import as_released
+from flame.launch.repeating import judge
 from flame.launch.sweeping.crew import Crew
 from flame.telemetry.origin import origin_of
 from flame.telemetry.rundir import RunDir
@@ -219,6 +220,15 @@ def colleague(project, monkeypatch):
     monkeypatch.setattr(stored, "state_folder", lambda: project / "their state")
     stored._TRUSTED.clear()
     return copy
+
+
+def test_a_repeat_with_other_models_gives_both_losses(tmp_path):
+    conditions = (library.Condition(baseline="fedavg", seed=n, stop={"rounds": 2}) for n in (1, 2))
+    runs = [library.run(condition, runs=tmp_path) for condition in conditions]
+    then, now = (run.curve()["loss"][-1] for run in runs)
+    is_equal, sentence = judge(*(RunDir(run.path) for run in runs))
+    assert not is_equal
+    assert sentence.endswith(f"The last loss was {then:.9g}, and is {now:.9g}")
 
 
 def test_a_copied_run_repeats_to_the_same_bits_but_only_on_request(colleague, flame, monkeypatch):

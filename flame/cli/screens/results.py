@@ -164,7 +164,7 @@ def show_plot(
 
     check_into(out)
     pairs = (_name_and_value("--published", each, "paper=a.csv", "NAME=FILE") for each in published)
-    files, labels = dict(pairs), dict[str, str]()
+    files, caveats = dict(pairs), dict[str, list[str]]()
     if any(split_name(item)[0] for item in selection.paths):
         if selection.where or selection.best or selection.seeds:
             what = "`--where`, `--seeds` and `--best` can't choose among `NAME=RUN`"
@@ -176,13 +176,13 @@ def show_plot(
         table_of = partial(make_table, opened, [{"name": name} for name in arms], notes=[])
     else:
         results = selection.narrowed(_to_plot(selection, experiments))
-        arms, labels, table_of = results.named_arms(), results._legend(), partial(results.table)
+        arms, caveats, table_of = results.named_arms(), results._caveats(), partial(results.table)
     table, usual = table_of(metrics=metrics, target=target), table_of(metrics=None, target=None)
     shown = [y for y in ("held_out", "score", "loss") if f"{y}_mean" in usual.frame.columns]
     if shown[0] == "held_out" and usual.frame["held_out_mean"].null_count():
         del shown[0]
     drawings = {
-        y: draw_curves(arms, x, y, target, labels, published=files if y == shown[0] else {})
+        y: draw_curves(arms, x, y, target, None, caveats, published=files if y == shown[0] else {})
         for y in shown
     }
     print_table(table)
