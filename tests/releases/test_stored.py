@@ -65,13 +65,24 @@ def test_every_command_reads_the_runs(stored):
 
 
 @pytest.mark.parametrize("release", ["f425406"])
-def test_an_old_curve_joins_a_new_one_and_lacks_only_the_macro_metrics(stored):
+def test_an_old_curve_joins_a_new_one(stored):
     run = run_of(stored / "whole", "sim")
     other = flame.run(run.runnable.model_copy(update={"seed": 77}))
     old, new = replace(other, path=run.path).curve(), other.curve()
-    assert pl.concat([old, new])["macro_f1"].to_list() == [None] * len(old) + [*new["macro_f1"]]
-    assert new["macro_f1"].null_count() == 0
-    table = flame.open_runs([run.path, other.path]).table(metrics=["macro_f1"])
+    assert pl.concat([old, new])["uplink"].to_list() == [None] * len(old) + [*new["uplink"]]
+
+
+def test_an_old_classifier_has_null_macro_metrics_and_a_note(tmp_path, monkeypatch):
+    def run(seed):
+        condition = flame.Condition(baseline="fedavg", seed=seed, stop={"rounds": 2})
+        return flame.run(condition, World(pool=0), runs=tmp_path)
+
+    new = run(1).curve()
+    # The fixtures are of the surrogate, which has no classes.
+    monkeypatch.setattr("flame.tasks.scores.macro_metrics", lambda counts: {})
+    monkeypatch.setattr(RunDir, "flame_version", "0.9.0+0")
+    assert pl.concat([run(2).curve(), new])["macro_f1"].to_list() == [None, None, *new["macro_f1"]]
+    table = flame.open_runs(tmp_path).table(metrics=["macro_f1"])
     assert "some runs lack `macro_f1`" in str(table.notes)
 
 
