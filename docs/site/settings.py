@@ -47,7 +47,7 @@ SUBJECTS = {
     "Real runs": "commit_order pacing limits",
     "Stored names": "trainers goal wan",
     "Settings for old runs": "selectors buffers local_step merging inference last_layer"
-    " frozen_weights timing participation forward_mode",
+    " frozen_weights timing participation forward_mode accounting",
 }
 """The settings of a condition, in the order of the page."""
 MOST_REPEATED = 3

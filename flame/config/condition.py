@@ -326,6 +326,10 @@ class Condition(AcceptsOldSettings):
         which is faster. With `false`, the model's own code runs in every step.
     frozen_weights: those in an algorithm's message or `server.state` are `loaded` into the model.
         Earlier releases `ignored` them. Their runs have `legacy`, and store a state in one piece.
+    accounting: `legacy` counts costs as releases up to 0.10 did, and their runs have it
+        (docs/upgrading.md). Work and passes then count when a job ends, an engagement ends with
+        its slot, a client that a scheduler holds waits for free, one that is offline or gone pays
+        for waiting, and all jobs of a client in one round have the same `speed_variation`.
     forward_mode: runs stored up to release 0.9 have `legacy` where a device was charged for all
         perturbations in one pass, although no `chunk` was given.
     participation: runs stored up to release 0.8 have `legacy` where they may have had another
@@ -449,6 +453,7 @@ class Condition(AcceptsOldSettings):
     timing: DpSafe[Literal["corrected", "legacy"]] = "corrected"
     participation: DpSafe[Literal["corrected", "legacy"]] = "corrected"
     forward_mode: DpSafe[Literal["corrected", "legacy"]] = "corrected"
+    accounting: DpSafe[Literal["corrected", "legacy"]] = "corrected"
     limits: Limits = Limits()
 
     if TYPE_CHECKING:

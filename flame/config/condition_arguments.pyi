@@ -70,4 +70,5 @@ class ConditionArguments(TypedDict, total=False):
     frozen_weights: Literal["loaded", "ignored", "legacy"]
     timing: Literal["corrected", "legacy"]
     participation: Literal["corrected", "legacy"]
+    accounting: Literal["corrected", "legacy"]
     forward_mode: Literal["corrected", "legacy"]

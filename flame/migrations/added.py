@@ -123,6 +123,7 @@ LEGACY = (
     "frozen_weights",
     "participation",
     "forward_mode",
+    "accounting",
 )
 """Settings whose default is a correction. Stored runs get the value `legacy`, which does what they
 did and is in no fingerprint (`flame.migrations.corrections`, `flame.migrations.partitions`).

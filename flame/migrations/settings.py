@@ -219,7 +219,8 @@ def modern(plain: Mapping[str, Any], lower: Plain | None = None) -> Plain:
 
 def stored_condition(plain: Mapping[str, Any]) -> Plain:
     """Return the condition of a stored run in today's spelling, without warnings."""
-    plain = with_stored_timing(with_stored_selectors(with_stored_reading(dict(plain))))
+    plain = {"accounting": "legacy", **plain}
+    plain = with_stored_timing(with_stored_selectors(with_stored_reading(plain)))
     plain = with_stored_forward_mode(with_stored_participation(plain))
     if "method" in plain:
         return before_corrections(with_stored_split(with_stored_surrogate(plain)))
