@@ -26,6 +26,7 @@ class Payload:
     padding: bytes that stand for values which the surrogate doesn't compute.
     effort: what the trainer did for an update; None if that is what it was asked for.
     coded_bytes: the size that an algorithm has declared for the tensors; None if it hasn't.
+    work_ns: the modelled time of the work, if only the server can know it.
     """
 
     kind: str
@@ -35,6 +36,7 @@ class Payload:
     padding: int = 0
     effort: Effort | None = None
     coded_bytes: int | None = None
+    work_ns: int | None = None
 
     @property
     def timed_bytes(self) -> int:

@@ -288,6 +288,8 @@ class Trainer:
 
     def _work_ns(self, assign: Assign) -> int:
         """Return the modelled time of the work, at the speed of the assignment's cycle."""
+        if assign.payload.work_ns is not None:
+            return assign.payload.work_ns
         plan, speed = assign.payload.plan, self._condition.speed_variation
         work_ns = self.profile.delay_ns if plan is None else plan.duration_ns
         if speed is None:

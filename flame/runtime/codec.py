@@ -44,7 +44,7 @@ ALIGNMENT = 16
 """Bytes. The memory of a `bytes` object has the same alignment."""
 
 _PREFIX = struct.Struct(">4sBI")
-_OPTIONAL_PARTS = {"base", "plan", "padding", "effort", "counts", "coded"}
+_OPTIONAL_PARTS = {"base", "plan", "padding", "effort", "counts", "coded", "work"}
 _DOUBLE = struct.Struct(">d")
 _ADAPTER: TypeAdapter[Message] = TypeAdapter(
     Annotated[Message, Field(discriminator="kind")],
@@ -150,6 +150,8 @@ def _layout_of(payload: Payload) -> dict[str, Any]:
         plain["effort" if effort.is_old else "counts"] = counts
     if payload.coded_bytes is not None:
         plain["coded"] = payload.coded_bytes
+    if payload.work_ns is not None:
+        plain["work"] = payload.work_ns
     if payload.padding:
         plain["padding"] = payload.padding
     return plain if payload.base is None else plain | {"base": payload.base}
@@ -292,7 +294,7 @@ def _payload(raw: Any, body: memoryview) -> Payload:
         raise CodecError(f"a payload must have a kind and a list of tensors, not {_show(raw)}")
     if type(raw.get("base", 0)) is not int:
         raise CodecError(f"the base of a payload must be a version, not {_show(raw['base'])}")
-    for part, name in ("padding", "padding"), ("coded", "coded size"):
+    for part, name in ("padding", "padding"), ("coded", "coded size"), ("work", "work"):
         if type(size := raw.get(part, 0)) is not int or size < 0:
             raise CodecError(f"the {name} of a payload must be a size, not {_show(size)}")
     kind, tensors = raw["kind"], dict(_views(raw["tensors"], body))
@@ -300,9 +302,8 @@ def _payload(raw: Any, body: memoryview) -> Payload:
     effort = _effort(raw["effort"], None) if "effort" in raw else None
     effort = _effort(raw["counts"], 0) if "counts" in raw else effort
     tensors = as_results(tensors) if kind == "update" else tensors
-    return Payload(
-        kind, tensors, raw.get("base"), plan, raw.get("padding", 0), effort, raw.get("coded")
-    )
+    base, padding = raw.get("base"), raw.get("padding", 0)
+    return Payload(kind, tensors, base, plan, padding, effort, raw.get("coded"), raw.get("work"))
 
 
 def _effort(raw: Any, usually_looked: int | None) -> Effort:

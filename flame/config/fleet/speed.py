@@ -1,4 +1,4 @@
-"""Speeds that change from round to round."""
+"""Speeds that change from job to job."""
 
 from typing import Annotated
 
@@ -9,7 +9,7 @@ from flame.policies.policy import Frozen
 
 
 class SpeedVariation(Frozen):
-    """Multiplies the time of each trainer's work by a new factor in each round
+    """Multiplies the time of each trainer's work by a new factor for each job
     (docs/devices.md#speeds-that-vary). The factor is lognormal with a mean of 1.
 
     sd: the standard deviation of the factor's logarithm. With 0.3, nine of ten factors lie between
@@ -19,7 +19,13 @@ class SpeedVariation(Frozen):
 
     sd: Annotated[float, Field(gt=0, le=2)]
 
-    def vary(self, work_ns: int, seed: int, node: str, version: int, iteration: int) -> int:
-        """Return the ns that work takes in the cycle of this model version and iteration."""
-        quantile = uniform("speed", seed, node, version, iteration)
+    def vary(
+        self, work_ns: int, seed: int, node: str, version: int, iteration: int, earlier: int = 0
+    ) -> int:
+        """Return the ns that work takes in the cycle of this model version and iteration.
+
+        earlier: how many jobs the trainer has had in that cycle.
+        """
+        further = (earlier,) if earlier else ()  # first jobs have the factors of stored runs
+        quantile = uniform("speed", seed, node, version, iteration, *further)
         return max(1, round(work_ns * lognormal(-self.sd * self.sd / 2, self.sd, quantile)))

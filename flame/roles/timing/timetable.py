@@ -1,11 +1,13 @@
 """The timetable: says when each part of an assignment will happen, before it is sent.
 
 The time of the work comes from the trainer's profile or the assignment's plan, whatever has priced
-these. The timetable adds this round's speed, the links and the planned faults. The roster adds the
+these. The timetable adds this job's speed, the links and the planned faults. The roster adds the
 trainer's absences.
 """
 
+from collections import Counter
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 
 from flame.config.condition import Condition
 from flame.config.fleet.faults import Direction, FaultModel
@@ -34,16 +36,33 @@ class Timetable:
         self._server = ServerLink(wan, self._own) if wan.server_mbits else None
         self._faults = FaultModel(plan, condition.nodes, condition.seed) if plan else None
         self.varies = wan.varies or self._speed is not None
+        self._counted_cycle, self._jobs_in_cycle = 0, Counter[str]()
 
     def trip(self, node: str, order: Order, at: Progress, *, has_payload: bool) -> Trip:
-        """Return what an order asks of a trainer in this cycle."""
+        """Return what an order asks of a trainer in this cycle.
+
+        If the trainer couldn't know the time of the work, the order gets it.
+        """
         device = self._roster.members[node].profile
         work_ns = device.delay_ns + order.extra_ns(device)
         if self._speed is not None:
-            work_ns = self._speed.vary(work_ns, self._seed, node, at.model_version, at.iteration)
+            earlier = self._count_job(node, at.cycle)
+            job = node, at.model_version, at.iteration, earlier
+            work_ns = self._speed.vary(work_ns, self._seed, *job)
+            if earlier:
+                order.payload = replace(order.payload, work_ns=work_ns)
         return Trip(
             node, 0 if has_payload else order.payload.timed_bytes, work_ns, order.reply_bytes
         )
+
+    def _count_job(self, node: str, cycle: int) -> int:
+        """Returns how many jobs the trainer has had in this cycle before."""
+        if self._condition.accounting == "legacy":
+            return 0
+        if cycle != self._counted_cycle:
+            self._counted_cycle, self._jobs_in_cycle = cycle, Counter()
+        self._jobs_in_cycle[node] += 1
+        return self._jobs_in_cycle[node] - 1
 
     def legs(self, trips: Sequence[Trip], stamp: int) -> list[Legs | None]:
         """Return the legs of the next assignments; None where a trainer could never answer."""
