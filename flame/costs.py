@@ -33,9 +33,9 @@ class CumulativeCost:
     column: its name in curves and tables.
     words, scales: its label on an axis, and its units, smallest first.
     amounts: where its amounts are recorded, each as `source.field`. The sources are the records
-        `trainer_round`, `straggler`, `poll`, `dispatch` and `agg_round`, and the `comm` records
-        of each `download` and `upload`. The portal shows the amount of `trainer_round`, and
-        that of an axis which only `agg_round` has.
+        `trainer_round`, `straggler`, `voided`, `poll`, `dispatch` and `agg_round`, and the `comm`
+        records of each `download` and `upload`. The portal shows the amount of `trainer_round`,
+        and that of an axis which only `agg_round` has.
     total: whether the cost so far is the sum of the amounts, or the largest.
     axis: its name in `--x` and in figs.yaml; empty if it isn't an axis.
     in_tables: its plain name, which works wherever `column` or `axis` does. A cost that has one is
@@ -69,14 +69,21 @@ class CumulativeCost:
 
 
 _DOWN = ("download.message_bytes", "poll.down_bytes")
-_UP = ("upload.message_bytes", "straggler.up_bytes")
+_CUT_UP = ("straggler.up_bytes", "voided.up_bytes")
+_UP = ("upload.message_bytes", *_CUT_UP)
 
 COSTS = (
     CumulativeCost(
         "passes",
         "forward passes",
         COUNT,
-        ("trainer_round.passes", "straggler.passes", "poll.passes"),
+        (
+            "trainer_round.passes",
+            "straggler.passes",
+            "voided.passes",
+            "poll.passes",
+            "agg_round.unreported_passes",
+        ),
         axis="passes",
     ),
     CumulativeCost("down_bytes", "bytes down", BYTES, _DOWN),
@@ -112,7 +119,7 @@ COSTS = (
         "timed_up_bytes",
         "uplink",
         BYTES,
-        ("upload.timed_bytes", "straggler.up_bytes"),
+        ("upload.timed_bytes", *_CUT_UP),
         axis="uplink",
         in_tables="uplink",
         on_request=True,

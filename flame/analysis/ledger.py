@@ -1,9 +1,10 @@
 """Adds up the costs of a run (`flame.costs`), cycle by cycle.
 
 An amount counts in the cycle in which the aggregator dealt with it: a download when it was sent,
-and work and its upload when the update was accepted, rejected or dropped. The cost of a model is
-that of the cycles up to its commit, so it doesn't depend on what the run did afterwards. Stamps
-couldn't decide that, because the next round begins at the stamp of the commit.
+and an upload when the update was accepted, rejected or given up. Work and energy count as they are
+spent (`flame.roles.timing.spending`). The cost of a model is that of the cycles up to its commit,
+so it doesn't depend on what the run did afterwards. Stamps couldn't decide that, because the next
+round begins at the stamp of the commit.
 
 Weights that were sent again to restarted trainers don't count. Dropped assignments and a
 selector's questions count as modelled. Most costs need telemetry level `full`.
@@ -22,10 +23,24 @@ from flame.costs import BYTES, COSTS, CumulativeCost
 from flame.telemetry.rundir import RunDir
 
 RESEND = "resend"
-KINDS = ("dispatch", "trainer_round", "comm", "accepted", "straggler", "poll", "intrusion")
+KINDS = (
+    "dispatch",
+    "trainer_round",
+    "comm",
+    "accepted",
+    "straggler",
+    "voided",
+    "poll",
+    "intrusion",
+)
 """The records that it reads, besides `agg_round`."""
 MESSAGES = {"download": "message_bytes", "upload": "message_bytes"}
-OTHER_TRAFFIC = {"poll": "down_bytes", "straggler": "up_bytes", "agg_round": "server_bytes"}
+OTHER_TRAFFIC = {
+    "poll": "down_bytes",
+    "straggler": "up_bytes",
+    "voided": "up_bytes",
+    "agg_round": "server_bytes",
+}
 KINDS_SENT = {
     "full": "models down",
     "delta": "changes of the model down",
@@ -34,6 +49,7 @@ KINDS_SENT = {
     "poll": "models for questions down",
     "update": "updates up",
     "straggler": "dropped updates up",
+    "voided": "lost updates up",
     "agg_round": "between servers",
 }
 """The words for each kind of payload, and for the other sources of bytes."""
@@ -101,7 +117,8 @@ class Ledger:
         closed, combine = self._sources["agg_round"].cycles, COMBINING[cost.total]
         by_cycle = np.zeros(1 + max(cycles.max(initial=0), closed.max(initial=0)), amounts.dtype)
         combine.at(by_cycle, cycles, amounts)
-        return pl.Series(cost.column, combine.accumulate(by_cycle[closed]))
+        # An open job counts with its planned passes, and may then report fewer.
+        return pl.Series(cost.column, np.maximum.accumulate(combine.accumulate(by_cycle[closed])))
 
     @cached_property
     def _sources(self) -> dict[str, CountedRecords]:
@@ -112,27 +129,30 @@ class Ledger:
         dropped = _in_own_cycles(stragglers, stragglers["dropped"])
         sent = self._frame("dispatch")
         handled = self._handled(sent, dropped.amounts("id").to_numpy())
-        closes = self._closes.with_columns(pl.col("server_bytes").fill_null(0))
+        closes = self._closes.with_columns(pl.col("server_bytes", "unreported_passes").fill_null(0))
         return {
             "agg_round": _in_own_cycles(closes),
             "dispatch": _in_own_cycles(sent),
             "download": _in_cycles(messages, _ids_and_cycles(sent), down),
             "poll": _in_own_cycles(self._frame("poll")),
             "straggler": dropped,
+            "voided": _in_own_cycles(self._frame("voided")),
             "trainer_round": _in_cycles(work.with_columns(compute_s=compute_s), handled),
             "upload": _in_cycles(messages, handled, up),
         }
 
     def _handled(self, sent: pl.DataFrame, dropped: Numbers) -> Numbers:
-        """Return id and cycle (n, 2) of the assignments that ended without being dropped."""
+        """Return id and cycle (n, 2) of the assignments whose trainers' records count."""
         released = _ids_and_cycles(self._frame("accepted"))
+        if self._run.condition.accounting != "legacy":
+            return released
         has_ended = np.isin(sent["id"].to_numpy(), np.concatenate([released[:, 0], dropped]))
         if has_ended.all():
             return released
         return np.concatenate([released, self._given_up(sent[np.flatnonzero(~has_ended)])])
 
     def _given_up(self, assignments: pl.DataFrame) -> Numbers:
-        """The update of a trainer that has left is never released, so it counts when it was due."""
+        """By the old rule, the whole job of a trainer that has left counts when it was due."""
         leaves = self._run.condition.population.leaves
         voided = {number for ids in self._frame("intrusion")["voided"] for number in ids}
         stamps, cycles = self._closes["stamp_ns"], self._closes["cycle"]

@@ -139,6 +139,8 @@ class Aggregator:
         away = unfolding_traces(condition)
         devices = profiles(condition, facts.samples, facts.work)
         belief = Belief(condition.awareness, away, condition.notice_ns)
+        is_legacy = condition.accounting == "legacy"
+        leaves = {node: seconds(when) for node, when in condition.population.leaves.items()}
         self.roster = Roster(
             devices,
             away,
@@ -146,6 +148,7 @@ class Aggregator:
             offline_rule(condition),
             facts.samples,
             cuts_uploads=cuts_uploads(condition),
+            leaves=None if is_legacy else leaves,
         )
         self.accountant = accountant_of(condition, facts)
         self._policies = ActivePolicies(condition, self.accountant)
@@ -157,7 +160,13 @@ class Aggregator:
             reuses_slots=frees_slot_at_arrival(condition),
         )
         model_bytes = self.model.shelf.full().nbytes
-        self._spending = Spending(workloads, self.roster, counts_open_jobs=facts.corrected_costs)
+        self._spending = Spending(
+            workloads,
+            self.roster,
+            counts_open_jobs=facts.corrected_costs,
+            is_legacy=is_legacy,
+            detailed=self._detailed,
+        )
         self.orders = orders_of(condition, self.model, uploads, workloads, facts, self._spending)
         self._too_small = workloads.counted.too_small(facts.samples) if workloads.counted else {}
         costs = Costs(condition, model_bytes, uploads.max_bytes(), workloads, self._spending)
@@ -172,7 +181,7 @@ class Aggregator:
         )
         self._scheduling: Scheduling | None = None
         if isinstance(condition.method, Scheduler) and isinstance(self.orders, AlgorithmOrders):
-            parts = self.orders, self._dispatcher, self._stragglers
+            parts = self.orders, self._dispatcher, self._stragglers, self._spending.waiting
             self._scheduling = Scheduling(condition, state, *parts, detailed=self._detailed)
         self.released: list[Key] = []
         self._releases, self._unplanned = 0, deque(unplanned)
@@ -292,6 +301,7 @@ class Aggregator:
         row = self._leave(event.node) if self.phase == RUNNING else None
         change = PeerChange(self._releases, event.node, False, event.why)
         self._intrude(f"lost `{event.node}`: {event.why}", [row.id] if row else [], change)
+        self._emit_voided(row)
         joining = self.inbox.key((JOIN, event.node, 0))
         if joining is not None:
             self.inbox.void(joining[1:])
@@ -391,8 +401,9 @@ class Aggregator:
         )
 
     def _release_leave(self, key: Key, content: None) -> None:
-        self._leave(key[2])
+        row = self._leave(key[2])
         self._emit(Peer(key[2], up=False, why="planned", planned=True))
+        self._emit_voided(row)
 
     def _release_join(self, key: Key, content: None) -> None:
         self.roster.join(key[2], key[0])
@@ -402,6 +413,7 @@ class Aggregator:
 
     def _leave(self, node: str) -> Row | None:
         row = self.roster.leave(node)
+        self._spending.waiting.end_if_free(node, self.inbox.frontier)
         if row is not None:
             if self._settlement.was_awaited(row):
                 self._emit_settled(row)
@@ -412,6 +424,10 @@ class Aggregator:
             if not row.owed:
                 self._dispatcher.replace(row)
         return row
+
+    def _emit_voided(self, row: Row | None) -> None:
+        if row is not None and self._spending.records_jobs:
+            self._emit(self._stragglers.voided_record(row, self.inbox.frontier))
 
     def _release_timer(self, key: Key, content: None) -> None:
         """Handle either kind of timer: the wake-up of the dispatcher, or a slot to abandon."""
@@ -483,6 +499,8 @@ class Aggregator:
         )
         if frees_slot_at_arrival(self.condition):
             self.roster.vacate(row, frees_trainer=frees_trainer_at_arrival(self.condition))
+        if self._scheduling is not None or not frees_trainer_at_arrival(self.condition):
+            self._spending.wait(row, key[0])
         self.accepts += 1
         staleness = records.age(self.condition.staleness_unit, self.cycle.progress, row, key[0])
         rate = self._policies.rate
@@ -500,7 +518,10 @@ class Aggregator:
     def _emit_settled(self, row: Row) -> None:
         if self._detailed:
             flops = self._spending.planned(row).flops
-            self._emit(records.settled_record(self.cycle.progress, self.roster, row, flops))
+            record = records.settled_record(self.cycle.progress, self.roster, row, flops)
+            if self._spending.records_jobs:
+                record.spans, record.passes = self.roster.spans(row), row.passes
+            self._emit(record)
 
     def _emit_accepted(
         self,
@@ -568,11 +589,11 @@ class Aggregator:
     def _after_close(self, close: Close, ready: int) -> None:
         """Go on to the next cycle. ready: the stamp from which the new model exists."""
         self._since_close = 0
-        spent = self._spending.close(close.cohort, ready)
+        self._spending.add_legacy_waits(close.cohort, ready)
         self.roster.close(upload.row.id for upload in close.cohort)
         counts = self.accepts, self.rejects
         record = self._commits.record(close, self.roster, *counts, detailed=self._detailed)
-        record.flops, record.peak_bytes, record.joules, record.client_joules = spent
+        self._spending.close(record, close.cohort, ready)
         self._emit(record)
         if self.model.fault:
             self._stop("DIVERGED", self.model.fault)
@@ -653,6 +674,7 @@ class Aggregator:
         end.doubts = [*filter(None, (self._settlement.doubt(), *self.orders.doubts()))] or None
         end.sent_sparse, end.has_coded_sizes = self.orders.sent_sparse, self.orders.has_coded_sizes
         end.oversized_reply = self.orders.oversized_reply
+        end.waits = self._spending.close_waits((), self.inbox.frontier)
         self._emit(end)
         self._effects.append(Stop(verdict, reason))
 

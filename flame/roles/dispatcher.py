@@ -98,7 +98,8 @@ class Dispatcher:
                 break
             answers = {}
         if poll is not None and self._detailed:
-            effects.append(Emit(poll.record(self._cycle.progress, self._costs)))
+            with_answers = self._costs.spending.records_jobs
+            effects.append(Emit(poll.record(self._cycle.progress, with_answers=with_answers)))
         if self._free_slots() > 0 and not self._roster.free:
             self._set_wake(stamp, effects)
         return effects
@@ -147,13 +148,14 @@ class Dispatcher:
                 for node, device in devices.items()
             ]
             took = self._timetable.poll_ns(trips, stamp)
-            for device in devices.values():
-                self._costs.charge_poll(device, question.rows, payload.nbytes)
+            answers = [
+                self._costs.charge_poll(device, question.rows, payload.nbytes, stamp)
+                for device in devices.values()
+            ]
+            if self._as_published:
+                self._poll = OpenPoll(answers, stamp, self._cycle.progress.model_version)
         self._asking = True
         samples = {node: device.samples for node, device in devices.items()}
-        if question.timed and self._as_published:
-            version = self._cycle.progress.model_version
-            self._poll = OpenPoll(samples, question.rows, stamp, version, payload)
         self._questions += 1
         job = -self._questions  # evaluations are jobs too, and have the numbers of their versions
         self._inbox.expect((stamp + took, ANSWER, OWN, job))
@@ -223,7 +225,7 @@ class Dispatcher:
                 continue
             found.append((trip.node, order, legs))
             if poll is not None and has_payload:
-                poll.reused += 1
+                poll.reuse(trip.node)
         return found
 
     def _dispatch(
@@ -264,28 +266,30 @@ class Dispatcher:
 
     def _emit_dispatch(self, row: Row, effects: list[Effect]) -> None:
         delay, at = self._roster.on_time(row) - row.stamp, self._cycle.progress
-        planned = self._costs.spending.planned(row)
-        effects.append(
-            Emit(
-                Dispatch(
-                    at,
-                    row.id,
-                    row.node,
-                    row.stamp,
-                    row.due,
-                    delay,
-                    row.legs.up,
-                    row.payload,
-                    row.draw,
-                    self._roster.in_flight,
-                    work_ns=self._roster.work_ns(row),
-                    flops=planned.flops,
-                    peak_bytes=planned.peak_bytes,
-                    joules=self._costs.spending.joules(row),
-                    times=row.times if row.times > 1 else None,
-                )
-            )
+        spending = self._costs.spending
+        planned = spending.planned(row)
+        record = Dispatch(
+            at,
+            row.id,
+            row.node,
+            row.stamp,
+            row.due,
+            delay,
+            row.legs.up,
+            row.payload,
+            row.draw,
+            self._roster.in_flight,
+            work_ns=self._roster.work_ns(row),
+            flops=planned.flops,
+            peak_bytes=planned.peak_bytes,
+            joules=spending.joules(row),
+            times=row.times if row.times > 1 else None,
         )
+        if spending.records_jobs:
+            device = self._roster.members[row.node].profile
+            record.passes = row.passes = float(self._costs.passes(device, row.plan))
+            record.spans, record.watts = self._roster.spans(row), spending.recorded_watts(row.node)
+        effects.append(Emit(record))
         if row.due > row.stamp + delay:
             effects.append(Emit(Withheld(at, row.id, row.node, row.stamp + delay, row.due)))
 

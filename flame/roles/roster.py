@@ -36,6 +36,7 @@ from flame.core.plan import Plan
 from flame.core.population import Lazy, Names
 from flame.core.profile import Profile
 from flame.core.progress import Progress
+from flame.core.spans import Span, cut_at, ns_by_phase, while_online, with_pauses
 from flame.core.trace import ALWAYS, AnyTrace
 from flame.policies.select.view import ACCURACIES, Miss, Table
 from flame.roles.candidates.belief import Belief
@@ -81,6 +82,10 @@ class Row:
     """Of the planned FLOPs, the part that it has then done."""
     queued_ns: int = 0
     """And how long its update has waited for those with earlier declared dues."""
+    passes: float = 0.0
+    """That its work is planned to make, if the run records that."""
+    spans: list[Span] | None = None
+    """What `Roster.spans` has found for its present legs."""
 
     @property
     def receiving(self) -> range:
@@ -152,6 +157,7 @@ class Roster:
     offline: what becomes of work while its trainer is away.
     samples: of each trainer, for selectors that draw by them.
     cuts_uploads: whether an update is late if its trainer leaves while it is on the way.
+    leaves: the stamps at which trainers will leave, and so stop spending.
 
     `unexplored` counts the present trainers without an accepted update or a miss, `in_flight` the
     slots in use. `missed` has the trainers that were dropped as stragglers. `ledger` is a running
@@ -167,7 +173,9 @@ class Roster:
         samples: Mapping[str, int] | None = None,
         *,
         cuts_uploads: bool = False,
+        leaves: Mapping[str, int] | None = None,
     ) -> None:
+        self._leaves = leaves or {}
         self._offline, self._samples, self._cuts_uploads = offline, samples, cuts_uploads
         self.members = Lazy[Member]((), self._first)
         self.unexplored = 0
@@ -360,9 +368,12 @@ class Roster:
 
     def sent_ns(self, row: Row, length: int, until: int) -> int:
         """Return how much of the last `length` ns of a row's way up is done at a stamp."""
+        return elapsed(self._sending(row, length), until)
+
+    def _sending(self, row: Row, length: int) -> range:
         if (cut := self._upload_cut_at(row.node, row.stamp, row.legs)) is not None:
-            return elapsed(range(self.on_time(row) - length, cut), until)
-        return elapsed(range(row.due - length, row.due), until)
+            return range(self.on_time(row) - length, cut)
+        return range(row.due - length, row.due)
 
     def ready(self, node: str, start: int, work_ns: int) -> int | None:
         """Return when a trainer can send the result of work from `start` on; None if never."""
@@ -389,27 +400,38 @@ class Roster:
 
         until: the stamp at which the row is cancelled; None if it isn't.
         """
-        until = row.due if until is None else until
-        start = row.stamp + row.legs.down
-        receiving, crashed, sending_ns = row.legs.faulted or (row.receiving, (), row.legs.up)
-        attempts = (*crashed, range(start, self._work_ends(row, start)))
-        return Activity(
-            elapsed(receiving, until),
-            sum(self._computing_ns(row.node, attempt, until) for attempt in attempts),
-            self.sent_ns(row, sending_ns, until),
-        )
+        spans = self.spans(row)
+        ns = ns_by_phase(spans if until is None else cut_at(spans, until))
+        return Activity(ns["receiving"], ns["computing"], ns["sending"])
+
+    def spans(self, row: Row) -> list[Span]:
+        """Return what a row's trainer does until its update arrives, unless it is cancelled."""
+        if row.spans is None:
+            legs, start = row.legs, row.stamp + row.legs.down
+            receiving, sending = row.receiving, self._sending(row, legs.sending_ns)
+            crashed = legs.faulted.crashed if legs.faulted else ()
+            trace = None if self._offline == "continue" else self._traces.get(row.node)
+            busy = [Span("receiving", receiving.start, receiving.stop)]
+            for attempt in (*crashed, range(start, self._work_ends(row, start))):
+                busy += while_online(trace, "computing", attempt)
+            busy.append(Span("sending", sending.start, sending.stop))
+            row.spans = self._until_gone(row.node, with_pauses(busy, row.stamp, row.due))
+        return row.spans
+
+    def waiting_spans(self, node: str, begin: int, end: int) -> list[Span]:
+        """Return when a trainer that isn't free between two stamps waits, and when it is away."""
+        online = while_online(self._traces.get(node), "waiting", range(begin, end))
+        return self._until_gone(node, with_pauses(online, begin, end))
+
+    def _until_gone(self, node: str, spans: list[Span]) -> list[Span]:
+        """A busy server counts costs ahead of the leaves that it has handled."""
+        return cut_at(spans, self._leaves[node]) if node in self._leaves else spans
 
     def _work_ends(self, row: Row, start: int) -> int:
         trace = self._traces.get(row.node, ALWAYS)
         end = work_ends(self._offline, trace, start, self.work_ns(row))
         assert end is not None  # or the row would have no due
         return end
-
-    def _computing_ns(self, node: str, attempt: range, until: int) -> int:
-        length = elapsed(attempt, until)
-        if self._offline == "continue" or node not in self._traces:
-            return length
-        return self._traces[node].online_ns(attempt.start, attempt.start + length)
 
     def expected(self) -> int:
         """Return when the last open row would be on time; 0 without open rows."""

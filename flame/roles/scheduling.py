@@ -22,6 +22,7 @@ from flame.roles.orders import AlgorithmOrders
 from flame.roles.roster import Row
 from flame.roles.round_state import RoundState
 from flame.roles.stragglers import Stragglers
+from flame.roles.timing.waiting import WaitingClients
 from flame.telemetry.records import Scheduled
 
 CALLS_PER_UPDATE, LEAST_CALLS = 20, 10_000
@@ -38,10 +39,11 @@ class Scheduling:
         orders: AlgorithmOrders,
         dispatcher: Dispatcher,
         stragglers: Stragglers,
+        waiting_clients: WaitingClients,
         *,
         detailed: bool,
     ) -> None:
-        self._condition = condition
+        self._condition, self._waiting_clients = condition, waiting_clients
         self._roster, self._inbox, self._cycle = state
         self._orders, self._dispatcher, self._stragglers = orders, dispatcher, stragglers
         self._detailed, self._nodes = detailed, condition.nodes
@@ -80,6 +82,8 @@ class Scheduling:
         for job in agenda.cancelled.values():
             effects += self._cancel(self._roster.open[job.id], stamp)
         held, released = self._hold(agenda.held)
+        for node in (*released, *(self._nodes[job.client] for job in arrived)):
+            self._waiting_clients.end_if_free(node, stamp)
         wakes = [*dict.fromkeys(at for at in agenda.wakes if not self._has_timer(at))]
         effects += map(self._set_timer, wakes)
         for ids in agenda.combined:

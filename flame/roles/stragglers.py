@@ -16,7 +16,6 @@ A dropped trainer is sent `Cancel`, and can be selected again at once. Deadlines
 rows of the inbox, so both worlds drop the same assignments.
 """
 
-from dataclasses import replace
 from statistics import fmean
 
 from flame.config.condition import Condition
@@ -29,7 +28,7 @@ from flame.roles.inbox import DEADLINE, OWN, UPDATE, Key
 from flame.roles.roster import Row
 from flame.roles.round_state import RoundState
 from flame.roles.timing.costs import Costs
-from flame.telemetry.records import Straggler, StragglerReason
+from flame.telemetry.records import Straggler, StragglerReason, Voided
 
 PATIENCE = 100
 """So many times more assignments may be lost to absence than to the deadline before a run is
@@ -59,6 +58,7 @@ class Stragglers:
         self.cancels = cancels_work(condition)
         self._rule = straggler_rule(condition)
         self._drops_absent = condition.dropouts == "drop"
+        self._is_legacy = condition.accounting == "legacy"
         self._watched = self._settled = 0
         self._deadline: int | None = None
         self._is_overdue = self._was_overdue = self._has_dropout = False
@@ -209,31 +209,30 @@ class Stragglers:
         self._inbox.void((UPDATE, row.node, row.id))
         effects = [*self.cancel_timers(row), Send(row.node, Cancel(row.id))]
         if self._detailed:
-            effects.append(Emit(replace(self._waste_record(row, stamp, why), joules=joules)))
+            at, spent = self._cycle.progress, self._spent(row, stamp)
+            record = Straggler(at, row.id, row.node, stamp, True, why, *spent, joules=joules)
+            effects.append(Emit(record))
         return effects
 
-    def _waste_record(self, row: Row, stamp: int, why: StragglerReason) -> Straggler:
-        """Return the record of a dropped assignment, with what it has cost until `stamp`."""
+    def voided_record(self, row: Row, stamp: int) -> Voided:
+        """Return the record of an assignment whose trainer has left."""
+        _, passes, up_bytes = self._spent(row, stamp)
+        return Voided(self._cycle.progress, row.id, row.node, stamp, passes, up_bytes)
+
+    def _spent(self, row: Row, stamp: int) -> tuple[int, int, int]:
+        """Return the ns of work, the passes and the bytes up of an assignment until `stamp`."""
         device = self._roster.members[row.node].profile
         duration, passes = self._roster.work_ns(row), self._costs.passes(device, row.plan)
         up_bytes = self._costs.up_bytes if row.order is None else row.order.reply_bytes
         worked = self._share_worked(row, duration, stamp)
-        up_ns = row.legs.up
+        up_ns = row.legs.up if self._is_legacy else row.legs.sending_ns
         uploaded = self._roster.sent_ns(row, up_ns, stamp) / up_ns if up_ns else stamp >= row.due
-        return Straggler(
-            self._cycle.progress,
-            row.id,
-            row.node,
-            stamp,
-            dropped=True,
-            why=why,
-            work_ns=round(worked * duration),
-            passes=round(worked * passes),
-            up_bytes=round(uploaded * up_bytes),
-        )
+        passes *= worked * row.flops_share
+        return round(worked * duration), round(passes), round(uploaded * up_bytes)
 
     def _share_worked(self, row: Row, duration: int, stamp: int) -> float:
-        if self._condition.availability.offline_work == "continue" or not duration:
+        never_pauses = self._condition.availability.offline_work == "continue"
+        if (self._is_legacy and never_pauses) or not duration:
             return _share_done(row.stamp + row.legs.down, duration, stamp)
         return self._roster.activity(row, stamp).computing_ns / duration
 

@@ -15,6 +15,7 @@ from flame.core.compute import Scored
 from flame.core.effort import Effort
 from flame.core.events import PeerChange
 from flame.core.progress import Progress
+from flame.core.spans import JobPhase, Span
 
 VERSION = 1
 """Schema version, the `v` of each line."""
@@ -68,6 +69,21 @@ class RunMeta:
 
 
 @dataclass
+class Wait:
+    """A stretch of time in which a trainer isn't free, although its update `id` has arrived.
+
+    phase: `waiting`, or `paused` while it is offline.
+    is_over: whether the trainer is free after the stretches of this record.
+    """
+
+    id: int
+    phase: JobPhase
+    begin_ns: int
+    end_ns: int
+    is_over: bool
+
+
+@dataclass
 class RunEnd:
     """How the run ended. The aggregator's last record."""
 
@@ -89,6 +105,8 @@ class RunEnd:
     """Whether an algorithm has declared the `coded_bytes` of a message or a reply."""
     oversized_reply: str | None = None
     """The warning on the first reply that exceeded a stated `reply_bytes`."""
+    waits: list[Wait] | None = None
+    """Since the last close, as in `agg_round`."""
 
 
 @dataclass
@@ -170,6 +188,12 @@ class Dispatch:
     """How often the trainer was drawn, if more than once. Its update counts so many times."""
     joules: float | None = None
     """That its download, work and upload are planned to take, if the watts of all are known."""
+    spans: list[Span] | None = None
+    """What its trainer does until the update arrives, or until it leaves as planned."""
+    passes: float | None = None
+    """That its work is planned to make."""
+    watts: list[float] | None = None
+    """While its trainer is receiving, computing, sending and waiting."""
 
 
 @dataclass
@@ -190,6 +214,8 @@ class Settled:
     work_ns: int
     flops: float | None
     kind: Literal["settled"] = "settled"
+    spans: list[Span] | None = None
+    passes: float | None = None
 
 
 @dataclass
@@ -250,6 +276,23 @@ class Straggler:
 
 
 @dataclass
+class Voided:
+    """An assignment whose trainer has left, or was lost, at `stamp_ns`.
+
+    passes, up_bytes: the part of its work and of its upload that was done by then, as modelled.
+    """
+
+    level: ClassVar[Level] = "full"
+    at: Progress
+    id: int
+    trainer: str
+    stamp_ns: int
+    passes: int
+    up_bytes: int
+    kind: Literal["voided"] = "voided"
+
+
+@dataclass
 class Scheduled:
     """What a `flame.Scheduler` has decided. Work that it cancels has a record `straggler`.
 
@@ -271,6 +314,18 @@ class Scheduled:
 
 
 @dataclass
+class PollAnswer:
+    """What a selector's question has cost one candidate. The fields are as in `dispatch`."""
+
+    trainer: str
+    spans: list[Span]
+    passes: int
+    flops: float | None
+    watts: list[float] | None
+    down_bytes: int
+
+
+@dataclass
 class Poll:
     """What a selector's question for the losses of candidates has cost, as modelled.
 
@@ -286,6 +341,7 @@ class Poll:
     down_bytes: int
     passes: int
     kind: Literal["poll"] = "poll"
+    answers: list[PollAnswer] | None = None
 
 
 @dataclass
@@ -486,9 +542,9 @@ class AggRound:
     spot: tuple[float, float, float] | None = None
     """G, and the model before and after the commit, at the coordinate of `accepted.spot`."""
     flops: float | None = None
-    """Of the clients' work that has ended in this cycle, if the run counts that."""
+    """That the clients spent in this cycle, also on open jobs, if the run counts work."""
     peak_bytes: int | None = None
-    """The most memory that any of that work needed."""
+    """The most memory that a job needed which has ended in this cycle."""
     joules: float | None = None
     """That the clients' devices spent in this cycle, also on open jobs, if all have watts."""
     client_joules: dict[str, float] | None = None
@@ -497,6 +553,14 @@ class AggRound:
     """Norm of this commit's change of the trainable weights, if the run records norms."""
     model_norm: float | None = None
     """Norm of the trainable weights after that step."""
+    ready_ns: int | None = None
+    """When the server's own work is done. The costs of the cycle count until then."""
+    waits: list[Wait] | None = None
+    """The trainers' waiting in this cycle; None below the level `full`."""
+    unreported_passes: int | None = None
+    """Passes that no other record has: those of repeated work, and the change in what open jobs
+    have made so far. That is negative when such jobs end.
+    """
 
 
 @dataclass
@@ -676,6 +740,7 @@ Record = (
     | Poll
     | Scheduled
     | Settled
+    | Voided
 )
 
 RECORDS: tuple[type, ...] = Record.__args__

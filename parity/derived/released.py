@@ -48,7 +48,9 @@ Key = tuple[int, int, str, int]
 """(stamp, rank, node, id)."""
 
 ALWAYS_OUT = frozenset({"sent_now"})
-CLOCK = frozenset({"stamp", "due", "not_before", "state"})
+CLOCK = frozenset(
+    {"stamp", "due", "not_before", "state", "spans", "waits", "flops", "unreported_passes"}
+)
 """Fields that depend on the clock, beside those that end in `_ns`.
 
 `state` is a digest of the ledger, which contains stamps.

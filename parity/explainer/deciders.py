@@ -71,6 +71,7 @@ DECIDERS: dict[str, Decider] = {
     "settled": Decider("charges what a client did", "method", "roles/timing/settlement"),
     "abandoned": Decider("lets a slot time out", "availability.abandon_s dropouts", DISPATCHER),
     "straggler": Decider("gives up work", "deadline_s stragglers dropouts", "roles/stragglers"),
+    "voided": Decider("gives up the job of a trainer that has left", "population", AGGREGATOR),
     "scheduled": Decider("lets `schedule` decide", "method", "roles/scheduling"),
     "cancel": Decider("cancels work", "deadline_s stragglers dropouts", "roles/stragglers"),
     "wake": Decider("waits for a trainer to return", "availability.trace awareness", DISPATCHER),

@@ -4,33 +4,31 @@ Every candidate downloads the model and evaluates it. One that is then assigned 
 doesn't wait for it again, and its download counts once, with the assignment.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterable
 
-from flame.core.messages import Payload
 from flame.core.progress import Progress
-from flame.roles.timing.costs import Costs
-from flame.telemetry.records import Poll
+from flame.telemetry.records import Poll, PollAnswer
 
 
 class OpenPoll:
-    """A question that was asked at `stamp`, about the model of `version`.
+    """A question that was asked at `stamp`, about the model of `version`."""
 
-    samples: how many each candidate had then. rows: how many of them it evaluates; None for all.
-    """
-
-    def __init__(
-        self, samples: Mapping[str, int], rows: int | None, stamp: int, version: int, model: Payload
-    ) -> None:
-        self._samples, self._rows = samples, rows
-        self._stamp, self._version, self._model_bytes = stamp, version, model.nbytes
-        self.reused = 0
-        """Number of downloads that an assignment has used."""
+    def __init__(self, answers: Iterable[PollAnswer], stamp: int, version: int) -> None:
+        self._answers = {answer.trainer: answer for answer in answers}
+        self._stamp, self._version = stamp, version
 
     def has_model(self, node: str, version: int) -> bool:
         """Whether a trainer has downloaded this version for the question."""
-        return version == self._version and node in self._samples
+        return version == self._version and node in self._answers
 
-    def record(self, at: Progress, costs: Costs) -> Poll:
-        passes = sum(costs.evaluation_passes(count, self._rows) for count in self._samples.values())
-        down_bytes = (len(self._samples) - self.reused) * self._model_bytes
-        return Poll(at, self._stamp, sorted(self._samples), down_bytes, passes)
+    def reuse(self, node: str) -> None:
+        """Let a trainer's download count with its assignment."""
+        self._answers[node].down_bytes = 0
+
+    def record(self, at: Progress, *, with_answers: bool) -> Poll:
+        answers = [*self._answers.values()]
+        passes = sum(answer.passes for answer in answers)
+        down_bytes = sum(answer.down_bytes for answer in answers)
+        record = Poll(at, self._stamp, sorted(self._answers), down_bytes, passes)
+        record.answers = answers if with_answers else None
+        return record

@@ -15,6 +15,7 @@ from flame.core.profile import Profile
 from flame.methods.cost import Cost
 from flame.roles.timing.legs import Activity
 from flame.roles.timing.spending import Spending
+from flame.telemetry.records import PollAnswer
 
 
 class _Declared(NamedTuple):
@@ -93,11 +94,15 @@ class Costs:
         batch_size = getattr(self._method, "batch_size", None) or max(samples, 1)
         return ceil(min(samples, rows or samples) / batch_size)
 
-    def charge_poll(self, device: Profile, rows: int | None, model_bytes: int) -> None:
-        """Let a candidate spend what it takes to download the model, and to evaluate it."""
-        network, samples = self.networks[device.node], min(device.samples, rows or device.samples)
-        activity = Activity(network.down(model_bytes), device.evaluation(rows), network.up(0))
-        self.spending.poll(device.node, samples, activity)
+    def charge_poll(self, device: Profile, rows: int | None, size: int, stamp: int) -> PollAnswer:
+        """Let a candidate spend what it takes to download `size` bytes, and to evaluate them."""
+        node, samples = device.node, min(device.samples, rows or device.samples)
+        network = self.networks[node]
+        activity = Activity(network.down(size), device.evaluation(rows), network.up(0))
+        flops = self.spending.poll(node, samples, activity)
+        passes = self.evaluation_passes(device.samples, rows)
+        watts = self.spending.recorded_watts(node)
+        return PollAnswer(node, activity.spans_from(stamp), passes, flops, watts, size)
 
     def _units(self, node: str, samples: int, steps: int | None) -> float:
         return steps or self._method.units(samples, self._workloads.unit_s(node, samples))

@@ -3,11 +3,13 @@
     stamp | held | receiving | crashed work | work | away | held | sending | due
           '------------- down --------------'             '----- up -------'
 
-Only planned faults hold a message or crash work. `Roster.activity` is the one place that says how
-long a trainer has received, computed and sent for an assignment.
+Only planned faults hold a message or crash work. `Roster.spans` is the one place that says when a
+trainer receives, computes and sends for an assignment.
 """
 
 from typing import NamedTuple
+
+from flame.core.spans import Span, with_pauses
 
 
 class Trip(NamedTuple):
@@ -31,6 +33,10 @@ class Legs(NamedTuple):
     up: int
     extra: int = 0
     faulted: "Faulted | None" = None
+
+    @property
+    def sending_ns(self) -> int:
+        return self.faulted.sending_ns if self.faulted else self.up
 
 
 class Faulted(NamedTuple):
@@ -58,6 +64,14 @@ class Activity(NamedTuple):
     receiving_ns: int
     computing_ns: int
     sending_ns: int
+
+    def spans_from(self, stamp: int) -> list[Span]:
+        """Return its parts one after another."""
+        start = stamp + self.receiving_ns
+        done = start + self.computing_ns
+        sending = Span("sending", done, done + self.sending_ns)
+        spans = Span("receiving", stamp, start), Span("computing", start, done), sending
+        return with_pauses(spans, stamp, sending.end_ns)
 
     def since(self, earlier: "Activity") -> "Activity":
         return Activity(*(now - then for now, then in zip(self, earlier, strict=True)))

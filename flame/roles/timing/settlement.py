@@ -147,6 +147,7 @@ class Settlement:
         if legs is not None and (due := self._roster.due(row.node, row.stamp, legs)) is not None:
             declared_ns = self._roster.on_time(row) - row.stamp
             row.legs, row.due, row.flops_share = legs, due, share.flops
+            row.spans, row.passes = None, share.flops * row.passes
             if self._is_corrected and declared_ns:
                 true_ns = self._roster.on_time(row) - row.stamp
                 self._costs.note_settled(row.node, true_ns / declared_ns)

@@ -1,41 +1,56 @@
 """Adds up what the clients' devices spend in each cycle: FLOPs, memory and energy.
 
-An assignment counts in the cycle in which it ends, whether its update is used or not. One that is
-cancelled counts with the part that was done, and work that is lost and repeated counts each time.
-Only its energy counts as it is spent, or a run would gain by leaving many jobs under way.
-A client whose update was accepted waits until the cycle closes, unless it is freed before.
+Work and energy count as they are spent, or a run would gain by leaving many jobs under way. They
+count whether the update is used or not, and work that is lost and repeated counts each time. The
+losses that a selector asks for count too.
 
-The losses that a selector asks for count too. An offline client spends nothing.
+Passes are reported by the record that ends a job. Only those that it lacks are counted here.
 """
 
-from collections.abc import Iterable
+from collections.abc import Sequence
 from typing import NamedTuple
 
 from flame.config.fleet.counted import ClientCosts
 from flame.config.fleet.devices import Workloads
 from flame.core.time import in_seconds
+from flame.hardware.device import Watts
 from flame.roles.cycle import Upload
 from flame.roles.roster import Roster, Row
 from flame.roles.timing.legs import IDLE, Activity
+from flame.roles.timing.under_way import WorkUnderWay
+from flame.roles.timing.waiting import WaitingClients
+from flame.telemetry.records import AggRound, Wait
 
 
-class Spent(NamedTuple):
-    """Of one cycle. None if work isn't counted, or if the watts of a device are unknown."""
+class PlannedSpending(NamedTuple):
+    """Of one assignment. None if work isn't counted."""
 
     flops: float | None = None
     peak_bytes: int | None = None
-    joules: float | None = None
-    client_joules: dict[str, float] | None = None
 
 
 class Spending:
-    """Does nothing in a run whose work isn't counted.
+    """What the clients have spent since the last close.
 
-    counts_open_jobs: False for a run of an earlier release.
+    counts_open_jobs: False for a run of a release up to 0.7.
+    is_legacy: whether the condition has `accounting: legacy`.
+    records_jobs: whether records have what the table of jobs needs (`flame.telemetry.jobs`).
     """
 
-    def __init__(self, workloads: Workloads, roster: Roster, *, counts_open_jobs: bool) -> None:
+    def __init__(
+        self,
+        workloads: Workloads,
+        roster: Roster,
+        *,
+        counts_open_jobs: bool,
+        is_legacy: bool,
+        detailed: bool,
+    ) -> None:
         self._workloads, self._roster = workloads, roster
+        self._is_legacy, self.records_jobs = is_legacy, detailed and not is_legacy
+        self.waiting = WaitingClients(roster)
+        self._open_flops, self._open_passes = WorkUnderWay(roster), WorkUnderWay(roster)
+        self._repeated_passes = 0
         self._costs: ClientCosts | None = workloads.counted
         groups = self._costs.work.devices if self._costs else ()
         self._has_watts = bool(groups) and all(each.watts for group in groups for each in group)
@@ -45,21 +60,29 @@ class Spending:
         self._counted: dict[int, Activity] = {}
         """Of each open assignment, the part that earlier cycles have paid for."""
 
-    def planned(self, row: Row) -> Spent:
+    def planned(self, row: Row) -> PlannedSpending:
         """Return the FLOPs and the peak of an assignment; once it is settled, of what it did."""
         if self._costs is None:
-            return Spent()
+            return PlannedSpending()
         plan, order, samples = row.plan, row.order, self._roster.members[row.node].samples
         if plan is not None and plan.samples is not None:
             samples = plan.samples
         workloads = self._workloads.of_loop(order.loop if order else None)
         counts = workloads.counts(row.node, samples, plan.steps if plan else None)
         times = workloads.times(row.node, order.work) if order and order.scales_flops else 1.0
-        return Spent(float(round(times * row.flops_share * counts.flops)), round(counts.peak_bytes))
+        flops = float(round(times * row.flops_share * counts.flops))
+        return PlannedSpending(flops, round(counts.peak_bytes))
 
     def joules(self, row: Row) -> float | None:
         """Return what an assignment takes, from its download to the end of its upload."""
         return self._joules_of(row.node, self._roster.activity(row)) if self._has_watts else None
+
+    def recorded_watts(self, node: str) -> list[float] | None:
+        """Return a client's power as records have it."""
+        if not self._has_watts:
+            return None
+        watts = self._watts_of(node)
+        return [watts.receiving, watts.computing, watts.sending, watts.waiting]
 
     def so_far(self, node: str) -> float | None:
         """Return the joules that a client has spent."""
@@ -68,37 +91,74 @@ class Spending:
 
     def end(self, row: Row, cancelled_at: int | None = None) -> float | None:
         """Add an assignment whose update has come, or that is cancelled. Returns its joules."""
+        if self._costs is None and not self.records_jobs:
+            return None
+        activity = self._roster.activity(row, cancelled_at)
+        done = activity.computing_ns / max(self._roster.work_ns(row), 1)
+        self._open_passes.end(row)
+        if cancelled_at is None and done > 1:
+            self._repeated_passes += round((done - 1) * row.passes)
         if self._costs is None:
             return None
-        planned, activity = self.planned(row), self._roster.activity(row, cancelled_at)
-        done = activity.computing_ns / max(self._roster.work_ns(row), 1)
+        self._open_flops.end(row)
+        planned = self.planned(row)
         peak_bytes = (planned.peak_bytes or 0) if done else 0
         rest = activity.since(self._counted.pop(row.id, IDLE))
         self._add(row.node, done * (planned.flops or 0.0), peak_bytes, rest)
         return self._joules_of(row.node, activity) if self._has_watts else None
 
-    def poll(self, node: str, samples: int, activity: Activity) -> None:
-        """Add the loss on so many samples that a selector has asked a client for."""
-        if self._costs is not None:
-            counts = self._costs.evaluation(node, samples)
-            self._add(node, counts.flops, counts.peak_bytes, activity)
+    def wait(self, row: Row, stamp: int) -> None:
+        """Let a client wait whose update was accepted at `stamp`."""
+        if self.records_jobs or (self._has_watts and not self._is_legacy):
+            self.waiting.begin(row, stamp)
 
-    def close(self, cohort: Iterable[Upload], stamp: int) -> Spent:
-        """Return what a cycle has cost whose result exists at `stamp`."""
+    def poll(self, node: str, samples: int, activity: Activity) -> float | None:
+        """Add the loss on so many samples that a selector has asked for. Returns its FLOPs."""
         if self._costs is None:
-            return Spent()
-        for upload in cohort:
+            return None
+        counts = self._costs.evaluation(node, samples)
+        self._add(node, counts.flops, counts.peak_bytes, activity)
+        return float(counts.flops)
+
+    def close(self, record: AggRound, cohort: Sequence[Upload], stamp: int) -> None:
+        """Write into its record what a cycle has cost whose result exists at `stamp`."""
+        waits = self.close_waits(cohort, stamp)
+        if self.records_jobs:
+            under_way = self._open_passes.change(stamp, lambda row: row.passes)
+            record.unreported_passes, self._repeated_passes = under_way + self._repeated_passes, 0
+            record.ready_ns, record.waits = stamp, waits
+        if self._has_watts:
+            if self._counts_open_jobs:
+                self._add_open_jobs(stamp)
+            record.joules, record.client_joules = self._joules, self._client_joules
+            self._joules, self._client_joules = 0.0, {}
+        if self._costs is not None:
+            record.flops = self._close_flops(stamp)
+            record.peak_bytes, self._peak_bytes = round(self._peak_bytes), 0.0
+
+    def close_waits(self, cohort: Sequence[Upload], stamp: int) -> list[Wait] | None:
+        """Add the waiting until `stamp`. Returns it, if records have it."""
+        waits = self.waiting.close((upload.row.id for upload in cohort), stamp)
+        for row, wait in waits if self._has_watts else ():
+            if wait.phase == "waiting":
+                self._add(row.node, 0, 0, IDLE, wait.end_ns - wait.begin_ns)
+        return [wait for _, wait in waits] if self.records_jobs else None
+
+    def add_legacy_waits(self, cohort: Sequence[Upload], stamp: int) -> None:
+        """By the old rule, only those who keep their rows wait, and also while they are away."""
+        for upload in cohort if self._is_legacy else ():
             row = upload.row
             if self._roster.members[row.node].row is row:
                 waiting_ns = max(0, stamp - upload.stamp) + row.queued_ns
                 self._add(row.node, 0, 0, IDLE, waiting_ns)
-        if self._has_watts and self._counts_open_jobs:
-            self._add_open_jobs(stamp)
-        energy = (self._joules, self._client_joules) if self._has_watts else (None, None)
-        spent = Spent(float(round(self._flops)), round(self._peak_bytes), *energy)
-        self._flops = self._peak_bytes = self._joules = 0.0
-        self._client_joules = {}
-        return spent
+
+    def _close_flops(self, stamp: int) -> float:
+        """An open job may later turn out to have done less. That is taken off later cycles."""
+        flops = round(self._flops)
+        if not self._is_legacy:
+            flops += self._open_flops.change(stamp, lambda row: self.planned(row).flops or 0.0)
+        self._flops = min(flops, 0)
+        return float(max(flops, 0))
 
     def _add_open_jobs(self, stamp: int) -> None:
         for row in self._roster.open.values():
@@ -119,7 +179,10 @@ class Spending:
         self._roster.members[node].joules += joules
 
     def _joules_of(self, node: str, activity: Activity, waiting_ns: int = 0) -> float:
+        return self._watts_of(node).joules(*map(in_seconds, (*activity, waiting_ns)))
+
+    def _watts_of(self, node: str) -> Watts:
         device = self._costs.device(node) if self._costs else None
         assert device is not None
         assert device.watts is not None
-        return device.watts.joules(*map(in_seconds, (*activity, waiting_ns)))
+        return device.watts
