@@ -1,8 +1,8 @@
 """How trainers and server spent their time, in stamps, from 0 to the end of the run.
 
-- computing: the modelled duration of its assignments; a trainer's busy share. With `offline_work:
-  continue` this counts even if the trace says away, as a phone finishes its work and sends the
-  update later.
+- computing: that phase of its jobs (`flame.telemetry.jobs`); a trainer's busy share. With
+  `offline_work: continue` this counts even if the trace says away, as a phone finishes its work
+  and sends the update later.
 - waiting: engaged (`flame.analysis.engagements`) and available, but not computing: its messages
   travel, or its update waits for the close of a cycle.
 - idle: available, and not engaged.
@@ -12,6 +12,7 @@ The four shares of a trainer add up to 1.
 """
 
 from collections import Counter, defaultdict
+from collections.abc import Iterable
 from dataclasses import dataclass
 
 import orjson
@@ -21,11 +22,11 @@ from flame.analysis.distribution import Distribution
 from flame.analysis.engagements import engagements
 from flame.analysis.presence import Stretch, available, clip, common, length
 from flame.core.time import SECOND, seconds
+from flame.telemetry.jobs import TimedJob, jobs_of
 from flame.telemetry.rundir import RunDir
 
 SHARES = ("computing", "waiting", "idle", "away")
 SCHEMA = {"trainer": pl.String(), "assigns": pl.Int64()} | {name: pl.Float64() for name in SHARES}
-SETTLED_TIMES = ("due_ns", "delay_ns", "up_ns", "work_ns")
 FEW = 24
 """Up to so many trainers are kept one by one, and fit into a figure."""
 
@@ -56,8 +57,9 @@ class Activity:
 
 def activity(run: RunDir, end: int) -> Activity:
     """Sum up the time until the stamp `end`. Needs telemetry `full`."""
-    engaged = engagements(run, end)
-    table = time_shares(run, end, engaged)
+    jobs = jobs_of(run).all
+    engaged = engagements(run.condition, jobs, end)
+    table = time_shares(run, jobs, end, engaged)
     few = table.select("trainer", *SHARES).to_dicts() if table.height <= FEW else []
     lengths = (engaged["end_ns"] - engaged["begin_ns"]) / SECOND
     return Activity(
@@ -72,17 +74,25 @@ def activity(run: RunDir, end: int) -> Activity:
     )
 
 
-def time_shares(run: RunDir, end: int, engaged: pl.DataFrame) -> pl.DataFrame:
+def time_shares(
+    run: RunDir, jobs: Iterable[TimedJob], end: int, engaged: pl.DataFrame
+) -> pl.DataFrame:
     """Return a row per trainer: number of assignments, and the shares of its time."""
-    work, tied = _work(run), defaultdict[str, list[Stretch]](list)
+    work, tied = defaultdict[str, list[Stretch]](list), defaultdict[str, list[Stretch]](list)
+    assigned = Counter[str]()
     for trainer, begin, stop in engaged.select("trainer", "begin_ns", "end_ns").iter_rows():
         tied[trainer].append((begin, stop))
-    may_pause = run.condition.availability.offline_work != "continue"
+    for job in jobs:
+        computing = (span for span in job.spans if span.phase == "computing")
+        work[job.client] += [(span.begin_ns, span.end_ns) for span in computing]
+        if job.ending == "asked":
+            tied[job.client] += [(span.begin_ns, span.end_ns) for span in job.spans]
+        elif job.sent < end:
+            assigned[job.client] += 1
     rows = []
     for node, there in available(run, end).items() if end else ():
-        jobs = work.get(node, [])
-        computing = [part for job in jobs for part in clip(there, *job)] if may_pause else jobs
-        rows.append((node, len(jobs), *_shares([*clip(computing, 0, end)], tied[node], there, end)))
+        shares = _shares([*clip(work[node], 0, end)], tied[node], there, end)
+        rows.append((node, assigned[node], *shares))
     return pl.DataFrame(rows, schema=SCHEMA, orient="row")
 
 
@@ -93,32 +103,6 @@ def _shares(
     busy_there, in_use = common(computing, there), common([*computing, *engaged], there)
     spent = busy, in_use - busy_there, present - in_use, end - present - (busy - busy_there)
     return [each / end for each in spent]
-
-
-def _work(run: RunDir) -> dict[str, list[Stretch]]:
-    """Return when each trainer was computing. For unfinished work, the duration of its other work
-    is assumed.
-    """
-    jobs = (
-        run.telemetry.frame("trainer_round")
-        .select("id", "trainer", modelled="delay_ns")
-        .unique("id")
-    )
-    usual = jobs.group_by("trainer").agg(usual=pl.col("modelled").max())
-    assigns = (
-        run.telemetry.frame("dispatch")
-        .update(run.telemetry.frame("settled").select("id", *SETTLED_TIMES), on="id")
-        .join(jobs.drop("trainer"), on="id", how="left")
-        .join(usual, on="trainer", how="left")
-    )
-    done = pl.col("stamp_ns") + pl.col("delay_ns") - pl.col("up_ns")
-    taken = pl.coalesce("work_ns", "modelled", "usual", pl.col("delay_ns") - pl.col("up_ns"))
-    found: dict[str, list[Stretch]] = {}
-    may_pause = run.condition.availability.offline_work != "continue"
-    ends = pl.col("due_ns") - pl.col("up_ns") if may_pause else done
-    for trainer, begin, end in assigns.select("trainer", begin=done - taken, end=ends).iter_rows():
-        found.setdefault(trainer, []).append((begin, end))
-    return found
 
 
 def overall(table: pl.DataFrame) -> dict[str, float]:

@@ -1,28 +1,30 @@
 """Engagements: how long a selected trainer is tied up, in stamps.
 
-An engagement begins when the trainer is selected. It ends when the server is done with its work: at
-the close of the cycle that has its update, or earlier if that is rejected, dropped or frees its
-slot at once. A selector that keeps its cohort (`select.every`) gives a trainer one assignment after
-another, and these are one engagement. The time for which a trainer is online is a session
-(`flame.analysis.sessions`).
+An engagement begins when the trainer is selected. It ends when the trainer is free again
+(`flame.telemetry.jobs`). A selector that keeps its cohort (`select.every`) gives a trainer one
+assignment after another, and these are one engagement. The time for which a trainer is online is a
+session (`flame.analysis.sessions`).
 """
+
+from collections.abc import Iterable
 
 import polars as pl
 
 from flame.config.condition import Condition
-from flame.telemetry.rundir import RunDir
+from flame.config.rounds import frees_slot_at_arrival
+from flame.telemetry.jobs import TimedJob
 
 
-def engagements(run: RunDir, end: int) -> pl.DataFrame:
+def engagements(condition: Condition, jobs: Iterable[TimedJob], end: int) -> pl.DataFrame:
     """Return a row per engagement: trainer, begin_ns, end_ns, and whether it was `unfinished` at
-    the stamp `end`. Needs telemetry `full`.
+    the stamp `end`.
     """
     continues = (pl.col("turn") == pl.col("turn").shift()) & (
         pl.col("cycle") <= pl.col("last_cycle").shift() + 1
     )
     is_same_trainer = pl.col("trainer") == pl.col("trainer").shift()
     is_new = ~(is_same_trainer & continues).fill_null(False)
-    assignments = _assignments(run).sort("trainer", "id")
+    assignments = _assignments(condition, jobs).sort("trainer", "id")
     joined = assignments.group_by(engagement=is_new.cum_sum(), maintain_order=True).agg(
         pl.col("trainer").first(),
         begin_ns=pl.col("stamp_ns").first(),
@@ -36,34 +38,22 @@ def engagements(run: RunDir, end: int) -> pl.DataFrame:
     )
 
 
-def _assignments(run: RunDir) -> pl.DataFrame:
-    """Return each dispatch with its `turn`, `end_ns` and `last_cycle`. The end is null if its
-    update still waits for a close.
-    """
-    frame = run.telemetry.frame
-    in_cohort = pl.col("cohort").list.eval(pl.element().struct.field("id"))
-    closed = frame("agg_round", "cohort", "stamp_ns", "cycle").select(
-        id=in_cohort, closed_ns="stamp_ns", closed_cycle="cycle"
-    )
-    is_kept = pl.col("accepted") & ~pl.col("slot_freed").fill_null(False)
-    released = frame("accepted", "id", "accepted", "slot_freed", "interval_ns", "cycle").select(
-        "id", is_kept=is_kept, came_ns=pl.col("interval_ns").list.last(), came_cycle="cycle"
-    )
-    dropped = frame("straggler").filter("dropped").select("id", dropped_ns="stamp_ns")
-    found = frame("dispatch")
-    for part in (closed.explode("id"), released, dropped):
-        found = found.join(part.unique("id", keep="first"), "id", "left")
-    # An update that never came counts until it was due.
-    let_go = pl.coalesce("dropped_ns", "came_ns", "due_ns")
-    return found.select(
-        "id",
-        "trainer",
-        "stamp_ns",
-        "cycle",
-        turn=_turn(run.condition),
-        end_ns=pl.when("is_kept").then("closed_ns").otherwise(let_go),
-        last_cycle=pl.coalesce("closed_cycle", "came_cycle", "cycle"),
-    )
+def _assignments(condition: Condition, jobs: Iterable[TimedJob]) -> pl.DataFrame:
+    """Return each assignment with its `turn`. Its `end_ns` is null if its trainer still waits."""
+    rows = []
+    for job in jobs:
+        if job.ending != "asked":
+            place = job.at.round, job.at.model_version, job.at.cycle, job.last_cycle
+            rows.append((job.client, job.id, job.sent, _end_of(condition, job), *place))
+    numbers = "id", "stamp_ns", "end_ns", "round", "model_version", "cycle", "last_cycle"
+    schema = [("trainer", pl.String()), *((name, pl.Int64()) for name in numbers)]
+    return pl.DataFrame(rows, schema, orient="row").with_columns(turn=_turn(condition))
+
+
+def _end_of(condition: Condition, job: TimedJob) -> int | None:
+    if condition.accounting == "legacy" and job.ending == "accepted":
+        return job.ended if frees_slot_at_arrival(condition) else job.closed
+    return job.freed
 
 
 def _turn(condition: Condition) -> pl.Expr:

@@ -24,6 +24,7 @@ from flame.tasks.task import TaskWarning
 from flame.telemetry.checksums import intact
 from flame.telemetry.columns import KINDS
 from flame.telemetry.flame_code import FlameCode
+from flame.telemetry.job_table import job_table
 from flame.telemetry.reader import Telemetry
 from flame.telemetry.rundir import RunDir
 
@@ -67,12 +68,16 @@ class Run:
     def frame(self, kind: str) -> pl.DataFrame:
         """Return the telemetry records of one kind, such as `agg_round`, as a polars frame.
 
-        kind: one of those in docs/reference/telemetry.md.
+        kind: one of those in docs/reference/telemetry.md, or `job` for the table of jobs
+            (docs/results.md#the-table-of-jobs).
 
         Raises KeyError for an unknown kind.
         """
+        if kind == "job":
+            return job_table(RunDir(self.path))
         if kind not in KINDS:
-            raise KeyError(f"no records are `{kind}`. {unknown('kind', kind, [*KINDS], '').hint}")
+            hint = unknown("kind", kind, [*KINDS, "job"], "").hint
+            raise KeyError(f"no records are `{kind}`. {hint}")
         frame, condition = self._telemetry.frame(kind), RunDir(self.path).condition
         is_old = existed_in_first_release(condition.task.type, condition.method.type)
         return with_old_columns(frame) if is_old else frame

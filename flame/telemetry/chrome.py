@@ -2,8 +2,8 @@
 
 Each run is a process. All runs share one time axis, the stamps. A process has:
 
-- a row per trainer with its work (`train`, and `withheld` while it was away); overlapping work gets
-  an extra row;
+- a row per trainer with the phases of its jobs (`SLICES`), where `withheld` is a pause; overlapping
+  jobs get an extra row;
 - rows of the aggregator: `cycles`, `dispatches`, `commits`; what takes no logical time is drawn a
   microsecond long;
 - async slices `in flight`, one per assignment, until its slot is free;
@@ -21,6 +21,7 @@ from typing import Any
 
 import orjson
 
+from flame.telemetry.jobs import TimedJob, jobs_of
 from flame.telemetry.rundir import RunDir
 from flame.telemetry.slots import Slot, last_stamp, slots_of
 
@@ -30,17 +31,24 @@ CYCLES, DISPATCHES, COMMITS, FIRST_TRAINER = 1, 2, 3, 10
 """Thread numbers. 0 has the counters."""
 INSTANT = 1_000
 """Drawn length of something that takes no time, in ns."""
+SLICES = {
+    "receiving": "download",
+    "computing": "train v{version}",
+    "paused": "withheld",
+    "sending": "upload",
+    "waiting": "wait",
+}
 ORDER = "MXbestfC"
 """Order of event types with the same time: outer ones come first."""
 
 
 @dataclass(frozen=True, slots=True)
 class Lane:
-    """One thread: its number, name and slots."""
+    """One thread: its number, name and jobs."""
 
     tid: int
     name: str
-    slots: tuple[Slot, ...]
+    jobs: tuple[TimedJob, ...]
 
 
 def trace(runs: Sequence[RunDir]) -> str:
@@ -71,7 +79,7 @@ def events(run: RunDir, pid: int) -> list[Event]:
     """Return the events of one run, in order."""
     slots = slots_of(run)
     rounds = run.telemetry.frame("agg_round").sort("cycle", maintain_order=True).rows(named=True)
-    lanes = _lanes(slots, run.condition.nodes)
+    lanes = _lanes(jobs_of(run).all, run.condition.nodes)
     found = [
         *_work(lanes),
         *_cycles(rounds),
@@ -93,16 +101,17 @@ def events(run: RunDir, pid: int) -> list[Event]:
     return [{"pid": pid} | event for event in (*names, *found)]
 
 
-def _lanes(slots: Sequence[Slot], nodes: Sequence[str]) -> list[Lane]:
+def _lanes(jobs: Iterable[TimedJob], nodes: Sequence[str]) -> list[Lane]:
     """Return a lane per trainer, and further ones for overlapping work."""
-    own: dict[str, list[list[Slot]]] = {node: [[]] for node in nodes}
-    for slot in slots:
-        levels = own.setdefault(slot.trainer, [[]])
-        free = next((level for level in levels if not level or level[-1].due <= slot.start), None)
+    own: dict[str, list[list[TimedJob]]] = {node: [[]] for node in nodes}
+    for job in (job for job in jobs if job.spans):
+        levels = own.setdefault(job.client, [[]])
+        ended = (level for level in levels if not level or level[-1].spans[-1].end_ns <= job.sent)
+        free = next(ended, None)
         if free is None:
             free = []
             levels.append(free)
-        free.append(slot)
+        free.append(job)
     named = [
         (f"{node} (overlap)" if depth else node, level)
         for node, levels in own.items()
@@ -141,16 +150,18 @@ def _slice(tid: int, name: str, start: int, end: int, **args: Any) -> Event:
 
 def _work(lanes: Sequence[Lane]) -> Iterator[Event]:
     for lane in lanes:
-        for slot in lane.slots:
+        for job in lane.jobs:
             place = {
-                "id": slot.id,
-                "version": slot.version,
-                "bin": slot.bin,
-                "iteration": slot.iteration,
+                "id": job.id,
+                "version": job.at.model_version,
+                "bin": job.at.bin,
+                "iteration": job.at.iteration,
+                "ending": job.ending,
             }
-            yield _slice(lane.tid, f"train v{slot.version}", slot.start, slot.done, **place)
-            if slot.due > slot.done:
-                yield _slice(lane.tid, "withheld", slot.done, slot.due, id=slot.id)
+            for span in job.spans:
+                is_answer = job.ending == "asked" and span.phase == "computing"
+                name = "loss" if is_answer else SLICES[span.phase].format(**place)
+                yield _slice(lane.tid, name, span.begin_ns, span.end_ns, **place)
 
 
 def _cycles(rounds: Sequence[Event]) -> Iterator[Event]:
@@ -216,14 +227,14 @@ def _flows(lanes: Sequence[Lane], pid: int) -> Iterator[Event]:
     the training.
     """
     for lane in lanes:
-        for slot in lane.slots:
-            common = {"cat": "assign", "id": f"{pid}.{slot.id}", "name": "assign"}
-            yield common | {"ph": "s", "tid": DISPATCHES, "ts": slot.start / 1000}
-            if slot.closed is None:
-                yield common | {"ph": "f", "bp": "e", "tid": lane.tid, "ts": slot.start / 1000}
+        for job in (job for job in lane.jobs if job.ending != "asked"):
+            common = {"cat": "assign", "id": f"{pid}.{job.id}", "name": "assign"}
+            yield common | {"ph": "s", "tid": DISPATCHES, "ts": job.sent / 1000}
+            if job.closed is None:
+                yield common | {"ph": "f", "bp": "e", "tid": lane.tid, "ts": job.sent / 1000}
             else:
-                yield common | {"ph": "t", "tid": lane.tid, "ts": slot.start / 1000}
-                yield common | {"ph": "f", "bp": "e", "tid": COMMITS, "ts": slot.closed / 1000}
+                yield common | {"ph": "t", "tid": lane.tid, "ts": job.sent / 1000}
+                yield common | {"ph": "f", "bp": "e", "tid": COMMITS, "ts": job.closed / 1000}
 
 
 def _counter(name: str, stamp: int, value: float) -> Event:

@@ -39,7 +39,6 @@ class Slot:
     done: the end of its work and network delays, or when it was dropped.
     due: when its update counts; later than `done` if its trainer was away.
     end: when the slot became free; 0 while it is in use in a run that is still being read.
-    closed: the close of the cycle that used its update; None if none did.
     is_taken: whether its update was accepted.
     work: start and end of its training, if pauses are put before that, with the download.
     """
@@ -56,7 +55,6 @@ class Slot:
     due: int
     end: int = 0
     ending: Ending = "open"
-    closed: int | None = None
     is_taken: bool = False
     work: tuple[int, int] = (0, 0)
 
@@ -142,10 +140,7 @@ def slots_of(run: RunDir) -> list[Slot]:
     rows = [zip(repeat(kind), frame(kind).iter_rows(named=True)) for kind in READ]
     for kind, row in merge(*rows, key=lambda each: each[1]["_seq"]):
         slots.read(kind, row, row["_stamp_ns"] or 0)
-    rounds = frame("agg_round", "cohort", "stamp_ns").iter_rows()
-    closes = {member["id"]: stamp for cohort, stamp in rounds for member in cohort}
     for slot in slots.all:
-        slot.closed = closes.get(slot.id)  # an update may count after its slot was given up
         if slot.ending == "open":
             slot.end = max(slot.start, last)
     return sorted(slots.all, key=lambda slot: (slot.start, slot.id))
