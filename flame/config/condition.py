@@ -375,7 +375,7 @@ class Condition(AcceptsOldSettings):
     server_opt: the server's optimizer, with its learning rate.
     payload: what is sent to the clients, and how their updates are compressed.
     delays: the seconds that each client needs for a unit of work, if there is no `hardware`.
-    speed_variation: lets the speed of each client vary from round to round.
+    speed_variation: lets the speed of each client vary from job to job.
     availability: when clients are online; by default always.
     population: the clients that join or leave during the run.
     streaming: lets the samples of each client arrive over time.
