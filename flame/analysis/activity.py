@@ -12,7 +12,6 @@ The four shares of a trainer add up to 1.
 """
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable
 from dataclasses import dataclass
 
 import orjson
@@ -22,7 +21,7 @@ from flame.analysis.distribution import Distribution
 from flame.analysis.engagements import engagements
 from flame.analysis.presence import Stretch, available, clip, common, length
 from flame.core.time import SECOND, seconds
-from flame.telemetry.jobs import TimedJob, jobs_of
+from flame.telemetry.jobs import jobs_of
 from flame.telemetry.rundir import RunDir
 
 SHARES = ("computing", "waiting", "idle", "away")
@@ -57,9 +56,7 @@ class Activity:
 
 def activity(run: RunDir, end: int) -> Activity:
     """Sum up the time until the stamp `end`. Needs telemetry `full`."""
-    jobs = jobs_of(run).all
-    engaged = engagements(run.condition, jobs, end)
-    table = time_shares(run, jobs, end, engaged)
+    table, engaged = time_shares(run, end)
     few = table.select("trainer", *SHARES).to_dicts() if table.height <= FEW else []
     lengths = (engaged["end_ns"] - engaged["begin_ns"]) / SECOND
     return Activity(
@@ -74,10 +71,10 @@ def activity(run: RunDir, end: int) -> Activity:
     )
 
 
-def time_shares(
-    run: RunDir, jobs: Iterable[TimedJob], end: int, engaged: pl.DataFrame
-) -> pl.DataFrame:
-    """Return a row per trainer: number of assignments, and the shares of its time."""
+def time_shares(run: RunDir, end: int) -> tuple[pl.DataFrame, pl.DataFrame]:
+    """Return a row per trainer with its assignments and its shares, and the `engagements`."""
+    jobs = jobs_of(run).all
+    engaged = engagements(run.condition, jobs, end)
     work, tied = defaultdict[str, list[Stretch]](list), defaultdict[str, list[Stretch]](list)
     assigned = Counter[str]()
     for trainer, begin, stop in engaged.select("trainer", "begin_ns", "end_ns").iter_rows():
@@ -93,7 +90,7 @@ def time_shares(
     for node, there in available(run, end).items() if end else ():
         shares = _shares([*clip(work[node], 0, end)], tied[node], there, end)
         rows.append((node, assigned[node], *shares))
-    return pl.DataFrame(rows, schema=SCHEMA, orient="row")
+    return pl.DataFrame(rows, schema=SCHEMA, orient="row"), engaged
 
 
 def _shares(

@@ -10,6 +10,7 @@ from flame.analysis.engagements import engagements
 from flame.analysis.learned import LearningRun, loss_drop_note
 from flame.analysis.measures import MEASURES
 from flame.analysis.results import read_results
+from flame.telemetry.jobs import jobs_of
 from tests.analysis.conftest import records
 
 ROUNDS = {
@@ -35,7 +36,7 @@ def measured(run, *names):
 
 
 def lengths(run):
-    table = engagements(run.run, run.end)
+    table = engagements(run.run.condition, jobs_of(run.run).all, run.end)
     return sorted((table["end_ns"] - table["begin_ns"]) / 1e9)
 
 

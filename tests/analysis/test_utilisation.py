@@ -5,7 +5,6 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from flame.analysis.activity import SHARES, overall, time_shares
-from flame.analysis.engagements import engagements
 from flame.analysis.learned import LearningRun
 from flame.analysis.presence import Stretch, available, clip, common, length, merge
 from flame.analysis.sessions import sessions
@@ -49,7 +48,7 @@ def test_shares_agree_with_sampled_instants(away: LearningRun) -> None:
             done = each["stamp_ns"] + each["delay_ns"] - each["up_ns"]
             work.setdefault(each["trainer"], []).append((done - modelled[each["id"]], done))
     looked = range(STEP // 2, away.end, STEP)
-    table = time_shares(away.run, away.end, engagements(away.run, away.end))
+    table = time_shares(away.run, away.end)[0]
     assert table["trainer"].to_list() == list(away.run.condition.nodes)
     for row in table.iter_rows(named=True):
         busy = [
@@ -65,7 +64,7 @@ def test_shares_agree_with_sampled_instants(away: LearningRun) -> None:
 
 
 def test_without_absences_no_time_is_spent_away(plain: LearningRun) -> None:
-    table = time_shares(plain.run, plain.end, engagements(plain.run, plain.end))
+    table = time_shares(plain.run, plain.end)[0]
     assert table["away"].to_list() == [0.0] * 6
     assert table["assigns"].sum() == len(records(plain.run.path, "dispatch"))
     assert overall(table)["computing"] == pytest.approx(table["computing"].sum() / 6)

@@ -10,7 +10,6 @@ import pytest
 from matplotlib.patches import Rectangle
 
 from flame.analysis.activity import time_shares
-from flame.analysis.engagements import engagements
 from flame.analysis.learned import LearningRun
 from flame.analysis.seeds import band
 from flame.figures.canvas import panel, whiskers
@@ -160,10 +159,7 @@ def test_shares_are_those_of_the_trainers(figs: Callable[..., Path], home: Path)
         for patch in figure.axes[0].patches
         if isinstance(patch, Rectangle) and round(patch.get_y() + 0.35) == 0
     ]
-    tables = [
-        time_shares(each.run, each.end, engagements(each.run, each.end))
-        for each in runs(home, "fwdllm")
-    ]
+    tables = [time_shares(each.run, each.end)[0] for each in runs(home, "fwdllm")]
     expected = [
         100 * sum(float(table[name].mean()) for table in tables) / 3
         for name in ("computing", "waiting", "idle", "away")

@@ -88,18 +88,20 @@ def _evaluations(condition: Condition, history: RunHistory) -> Iterator[Fault]:
 
 
 def _work(condition: Condition, history: RunHistory) -> Iterator[Fault]:
-    """A cycle costs the FLOPs of the updates that came in it. Work that is cut short adds some."""
+    """A run has cost the FLOPs of the updates that have come. Unfinished work adds some."""
     if not condition.counts_work:
         return
     kinds = history.by_kind
     planned = {job["id"]: job["flops"] for job in kinds["dispatch"]}
     is_disturbed = condition.faults or condition.availability.trace != "syn_0"
     is_exact = not (is_disturbed or kinds["straggler"] or kinds["poll"] or kinds["peer"])
+    spent = least = open_jobs = 0
     for close in kinds["agg_round"]:
-        came = (each["id"] for each in kinds["accepted"] if each["at"] == close["at"])
-        least = sum(planned[key] for key in came)
-        if close["flops"] < least or (is_exact and close["flops"] != least):
-            yield "flops", f"{close['flops']} in cycle {close['at']['cycle']} for work of {least}"
+        came = [each["id"] for each in kinds["accepted"] if each["at"] == close["at"]]
+        open_jobs += sum(job["at"] == close["at"] for job in kinds["dispatch"]) - len(came)
+        spent, least = spent + close["flops"], least + sum(planned[key] for key in came)
+        if spent < least or (is_exact and not open_jobs and spent != least):
+            yield "flops", f"{spent} until cycle {close['at']['cycle']} for work of {least}"
 
 
 def wrong_curve(history: RunHistory, curve: list[dict[str, Any]]) -> Iterator[Fault]:
@@ -128,9 +130,7 @@ def _traffic_until(history: RunHistory, version: int) -> dict[str, int]:
         if record["kind"] == "accepted":
             totals["up_bytes"] += sizes["up", record["id"]]
         for name in totals:
-            totals[name] += record.get(name, 0)  # of questions, and of dropped assignments
-    if any(not peer["up"] for peer in history.by_kind["peer"]):
-        del totals["up_bytes"]  # the server never sees the last upload of one who has left
+            totals[name] += record.get(name, 0)  # of questions, and of jobs that were given up
     return totals
 
 

@@ -17,6 +17,7 @@ from random import Random
 from typing import Any
 
 import flame
+from bench.faults.swarm.conservation import broken_balances
 from bench.faults.swarm.drawing import ConditionDrawer, Plain
 from bench.faults.swarm.invariants import Fault, broken_invariants, differing_rows, wrong_curve
 from bench.faults.swarm.outcomes import Jitter, RunHistory, run_in_memory, stored_history
@@ -169,6 +170,7 @@ def _promises(plain: Plain, straight: RunHistory, folder: Path, did: list[str]) 
             yield "replay", why
     yield from _wrong_slots(straight, whole.path)
     yield from _wrong_results(straight, short, whole)
+    yield from broken_balances(whole)
 
 
 def _jittered(condition: Condition, straight: RunHistory, did: list[str]) -> Iterator[Fault]:

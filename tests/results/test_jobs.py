@@ -1,0 +1,201 @@
+"""The table of jobs and all costs, against values by hand and against laws of conservation."""
+
+from dataclasses import replace
+from random import Random
+
+import pytest
+from polars.testing import assert_frame_equal
+
+import flame
+from bench.faults.swarm.conservation import balances, broken_balances
+from flame.analysis.learned import LearningRun
+from flame.core.spans import JOB_PHASES
+from flame.telemetry.rundir import RunDir
+from tests.counting.small import WATTS, WEIGHT_BYTES
+from tests.results.jobs_by_hand import (
+    JOB_FLOPS,
+    JOB_PASSES,
+    WORK_S,
+    EveryHalfMinute,
+    Fleet,
+    HalfTheSteps,
+    SlowServer,
+)
+
+BUFFERED = {"loop": "async", "buffer_size": 2, "concurrency": 4}
+DROPOUTS = {"dropouts": "drop", "deadline_s": 100}
+NEEDS_ALL = "needs all `trainers`"
+GAP = {3: range(12, 32)}
+ENDINGS = {
+    "accepted": (Fleet(), "accepted"),
+    "stale": (Fleet(BUFFERED | {"staleness": "same_bin"}), "rejected"),
+    "late in its work": (Fleet({"deadline_s": 32}), "dropped"),
+    "late in its upload": (Fleet({"deadline_s": 44}), "dropped"),
+    "surplus": (Fleet({"clients_per_round": 2, "over_select": 2}), "dropped"),
+    "carried": (Fleet({"deadline_s": 30, "stragglers": "carry"}), "accepted"),
+    "cancelled": (Fleet(method=EveryHalfMinute), "dropped"),
+    "withheld": (Fleet(away={3: range(12, 60)}), "accepted"),
+    "paused": (Fleet(away=GAP, offline="pause"), "accepted"),
+    "lost offline": (Fleet(away=GAP, offline="lose"), "accepted"),
+    "dropout": (Fleet(DROPOUTS, away=GAP, offline="pause"), "dropped"),
+    "upload cut": (Fleet(DROPOUTS, away={3: range(44, 46)}), "dropped"),
+    "abandoned": (Fleet(BUFFERED | {"availability": {"abandon_s": 30}}), "accepted"),
+    "left": (Fleet({"deadline_s": 30}, leaves={3: 12}), "left"),
+    "crashed": (Fleet(crash=range(32, 36)), "accepted"),
+    "crashed and late": (Fleet({"deadline_s": 30}, crash=range(22, 42)), "dropped"),
+    "cut off and late": (Fleet({"deadline_s": 58}, cut_off=range(40, 60)), "dropped"),
+    "under way": (Fleet(BUFFERED | {"refill": "at_arrival", "stop": {"rounds": 2}}), "open"),
+    "did less": (Fleet(method=HalfTheSteps), "accepted"),
+    "waits offline": (Fleet(away={0: range(20, 30)}), "accepted"),
+    "leaves waiting": (
+        Fleet({"stop": {"rounds": 1}}, SlowServer, leaves={0: 20, 1: 48}),
+        "accepted",
+    ),
+}
+"""With the ending of the slowest client's first job."""
+
+
+def costs_of(by_hand):
+    jobs_done = sum(phases["computing"] / WORK_S[client] for client, phases in by_hand)
+    joules = sum(WATTS[phase] * phases[phase] for _, phases in by_hand for phase in WATTS)
+    return jobs_done * JOB_FLOPS, jobs_done * JOB_PASSES, joules
+
+
+def assert_as_by_hand(fleet, run):
+    by_hand, table, last = fleet.jobs(run), run.frame("job"), run.curve().row(-1, named=True)
+    for phase in JOB_PHASES:
+        expected = [phases[phase] for _, phases in by_hand]
+        assert table[f"{phase}_s"].to_list() == pytest.approx(expected, abs=1e-6), phase
+    assert (last["work"], last["passes"], last["energy"]) == pytest.approx(costs_of(by_hand))
+    shares = LearningRun(RunDir(run.path)).activity.shares
+    if not fleet.away:
+        engaged_s = 4 * last["time"] * (shares["computing"] + shares["waiting"])
+        assert engaged_s == pytest.approx(sum(phases.total() for _, phases in by_hand))
+    assert "energy of jobs = curve" in [each.law for each in balances(run)]
+    assert [*broken_balances(run)] == []
+
+
+@pytest.mark.slow_except("left")
+@pytest.mark.warns(NEEDS_ALL, name="withheld")
+@pytest.mark.warns(NEEDS_ALL, name="paused")
+@pytest.mark.warns(NEEDS_ALL, name="lost offline")
+@pytest.mark.warns(NEEDS_ALL, name="waits offline")
+@pytest.mark.warns("stay to the end", name="leaves waiting")
+@pytest.mark.parametrize("name", ENDINGS)
+def test_each_ending_costs_what_it_does_by_hand(name, tmp_path):
+    fleet, ending = ENDINGS[name]
+    run = flame.run(fleet.condition(tmp_path), runs=tmp_path)
+    assert_as_by_hand(fleet, run)
+    jobs = run.frame("job")
+    assert jobs.filter(client="t3")["ending"][0] == ending
+    ended = jobs.drop_nulls("ended_s")
+    assert ended["uplink"].to_list() == (ended["sending_s"] / 4 * WEIGHT_BYTES).round().to_list()
+
+
+def random_fleet(seed):
+    random = Random(seed)
+
+    def stretch():
+        begin = random.randrange(4, 60, 2)
+        return range(begin, begin + random.randrange(2, 30, 2))
+
+    refill = random.choice(["at_close", "at_arrival", "at_arrival_distinct"])
+    deadline = {"deadline_s": random.randrange(18, 46, 2)}
+    loops = (
+        deadline | {"stragglers": random.choice(["drop", "carry"])},
+        BUFFERED | {"refill": refill, "staleness": random.choice(["accept", "same_bin"])},
+    )
+    fleet = Fleet(random.choice(loops) | {"seed": seed}, random.choice([flame.FedAvg, SlowServer]))
+    away = {client: stretch() for client in random.sample(range(4), 2)}
+    troubles = (
+        {"away": away, "offline": random.choice(["continue", "pause", "lose"])},
+        {random.choice(["crash", "cut_off"]): stretch()},
+    )
+    leaves = {random.randrange(4): stretch().start} if random.random() < 0.5 else {}
+    return replace(fleet, leaves=leaves, **random.choice(troubles))
+
+
+@pytest.mark.slow_except("0")
+@pytest.mark.parametrize("seed", range(12))
+def test_random_conditions_conserve_their_costs(seed, tmp_path):
+    fleet = random_fleet(seed)
+    assert_as_by_hand(fleet, flame.run(fleet.condition(tmp_path), runs=tmp_path))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", ["under way", "cancelled", "left", "waits offline", "crashed"])
+@pytest.mark.warns(NEEDS_ALL, name="waits offline")
+def test_the_old_rules_break_the_values_by_hand(name, tmp_path):
+    fleet = ENDINGS[name][0]
+    old = replace(fleet, settings=fleet.settings | {"accounting": "legacy"})
+    run = flame.run(old.condition(tmp_path), runs=tmp_path)
+    costs = run.curve()["work", "passes", "energy"].row(-1)
+    assert costs != pytest.approx(costs_of(fleet.jobs(run)))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", ["late in its upload", "lost offline", "left", "did less"])
+@pytest.mark.warns(NEEDS_ALL, name="lost offline")
+def test_old_records_give_the_same_phases(name, tmp_path):
+    condition = ENDINGS[name][0].condition(tmp_path)
+    old = condition.model_copy(update={"accounting": "legacy"})
+    tables = [flame.run(each, runs=tmp_path).frame("job") for each in (condition, old)]
+    assert_frame_equal(*(table.select("client", "ending", "work", "^.*_s$") for table in tables))
+
+
+@pytest.mark.slow
+def test_a_selectors_questions_are_jobs_too(tmp_path):
+    select = {"type": "power_of_choice", "candidates": 4}
+    fleet = Fleet({"select": select, "clients_per_round": 2})
+    run = flame.run(fleet.condition(tmp_path), runs=tmp_path)
+    assert run.frame("job").filter(ending="asked").height == 3 * 4
+    assert [*broken_balances(run)] == []
+
+
+class HoldsForTenSeconds(flame.Scheduler):
+    def schedule(self, server):
+        if len(server.waiting) == 4:
+            server.combine(server.waiting)
+        server.held = {0} if 0 < server.time_s < 26 else {1} if server.time_s else set()
+
+
+@pytest.mark.slow
+def test_a_held_client_waits_until_it_is_released(tmp_path):
+    fleet = Fleet({"stop": {"rounds": 1}}, HoldsForTenSeconds)
+    run = flame.run(fleet.condition(tmp_path), runs=tmp_path)
+    first = run.frame("job").head(4).sort("client")
+    assert first["waiting_s"].to_list() == pytest.approx([10, 0, 0, 0])
+    assert [*broken_balances(run)] == []
+
+
+@pytest.mark.slow
+def test_real_and_extended_runs_have_the_jobs_of_a_straight_simulation(tmp_path):
+    fleet = Fleet(
+        BUFFERED | {"speed_variation": {"sd": 1}, "staleness": "same_bin"},
+        away=GAP,
+        offline="pause",
+        leaves={2: 20},
+    )
+    condition = fleet.condition(tmp_path)
+    pair = flame.pair(condition, wait=False, runs=tmp_path / "pair")
+    assert pair.verdict == "EQUAL"
+    fleet.settings["stop"] = {"rounds": 1}
+    short = flame.run(fleet.condition(tmp_path), runs=tmp_path / "short")
+    extended = flame.run(condition, runs=tmp_path / "short", resume=True)
+    assert short.commits == 1
+    for run in (pair.real, extended):
+        assert_frame_equal(run.frame("job"), pair.sim.frame("job"), check_exact=True)
+
+
+@pytest.mark.slow
+def test_further_jobs_of_a_round_get_new_speeds_and_first_jobs_keep_theirs(tmp_path):
+    settings = {"baseline": "fedbuff", "speed_variation": {"sd": 1}, "stop": {"rounds": 2}}
+    new, old = (
+        flame.run(flame.Condition(**settings, accounting=rule), runs=tmp_path)
+        for rule in ("corrected", "legacy")
+    )
+    times = [run.frame("dispatch")["work_ns"] for run in (new, old)]
+    assert times[0][:10].to_list() == times[1][:10].to_list()
+    assert [each.is_unique().all() for each in times] == [True, False]
+    both = new.frame("trainer_round").join(new.frame("dispatch"), "id")
+    assert both["delay_ns"].to_list() == both["work_ns"].to_list()
