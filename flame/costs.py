@@ -150,7 +150,7 @@ COSTS = (
         ("agg_round.joules",),
         axis="joules",
         in_tables="energy",
-        needs="`hardware` with the watts of all devices",
+        needs="`hardware` with the watts of all devices, or a `system_model` with `watts`",
     ),
 )
 

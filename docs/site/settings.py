@@ -41,7 +41,8 @@ SUBJECTS = {
     " dropouts refill sizes",
     "The server": "select aggregate server_opt rate staleness staleness_unit commit payload"
     " start_from changes",
-    "Devices and absences": "delays speed_variation availability awareness population streaming"
+    "Devices and absences": "delays speed_variation system_model availability awareness"
+    " population streaming"
     " faults",
     "Computing and records": "threads kernels tf32 replay_steps count_work record_norms",
     "Real runs": "commit_order pacing limits",

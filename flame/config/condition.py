@@ -33,6 +33,7 @@ from flame.config.fleet.faults import Faults
 from flame.config.fleet.offline import OfflineWork
 from flame.config.fleet.speed import SpeedVariation
 from flame.config.fleet.streaming import Streaming
+from flame.config.fleet.system_model import SystemModelChoice
 from flame.config.fleet.wan import Wan
 from flame.config.layers import OF_FILE
 from flame.config.stops import StopRules
@@ -376,6 +377,7 @@ class Condition(AcceptsOldSettings):
     payload: what is sent to the clients, and how their updates are compressed.
     delays: the seconds that each client needs for a unit of work, if there is no `hardware`.
     speed_variation: lets the speed of each client vary from job to job.
+    system_model: your own model of the time, links and power of each job, a `flame.SystemModel`.
     availability: when clients are online; by default always.
     population: the clients that join or leave during the run.
     streaming: lets the samples of each client arrive over time.
@@ -408,6 +410,7 @@ class Condition(AcceptsOldSettings):
     hardware: DpSafe[Hardware | None] = None
     delays: DpSafe[Delays] = Field(default_factory=_default_delays, validate_default=True)
     speed_variation: DpSafe[SpeedVariation | None] = None
+    system_model: DpSafe[SystemModelChoice | None] = None
     count_work: DpSafe[bool] = False
     record_norms: DpSafe[bool] = False
     wan: DpSafe[Wan] = Wan()

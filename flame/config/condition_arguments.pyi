@@ -44,6 +44,7 @@ class ConditionArguments(TypedDict, total=False):
     changes: Sequence[Options]
     delays: Options
     speed_variation: Options | None
+    system_model: Any
     availability: Options
     awareness: Literal["none", "oracular", "notified"]
     population: Options

@@ -33,6 +33,7 @@ SHARED = (
     "delays",
     "hardware",
     "speed_variation",
+    "system_model",
     "wan",
     "faults",
     "streaming",

@@ -15,6 +15,7 @@ FREE: dict[str, Any] = {
     "pacing": "relative",
     "delays": {"values": [INSTANT_S], "factor": 1.0, "reuse": False},
     "speed_variation": None,
+    "system_model": None,
     "wan": Wan().model_dump(),
     "hardware": None,
     "eval": {"seconds": 0.0, "blocks": False},
@@ -26,7 +27,8 @@ def is_free(condition: Condition) -> bool:
     """Whether a condition models no delays, so that simulating it by itself predicts nothing."""
     delays = condition.delays
     is_instant = delays.values is not None and max(delays.values) / delays.factor <= INSTANT_S
-    return condition.tier == "fidelity" and is_instant and not condition.hardware
+    is_modelled = condition.hardware or condition.system_model
+    return condition.tier == "fidelity" and is_instant and not is_modelled
 
 
 def free_patches(flag: str) -> list[Patch]:

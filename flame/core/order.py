@@ -1,6 +1,7 @@
 """What the aggregator assigns to one trainer."""
 
 from dataclasses import dataclass
+from typing import Any
 
 from flame.core.messages import Payload
 from flame.core.profile import Profile
@@ -29,6 +30,7 @@ class Order:
     scales_flops: bool = True
     loop: LoopKey | None = None
     states_reply: bool = False
+    controls: dict[str, Any] | None = None
 
     def extra_ns(self, device: Profile) -> int:
         """Return by how much its work is longer than the device's usual work, or shorter."""

@@ -163,6 +163,7 @@ class Aggregator:
         self._spending = Spending(
             workloads,
             self.roster,
+            condition.system_model.watts if condition.system_model else None,
             counts_open_jobs=facts.corrected_costs,
             is_legacy=is_legacy,
             detailed=self._detailed,

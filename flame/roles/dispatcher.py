@@ -20,6 +20,7 @@ for the notice that the trainer has gone away, if that comes earlier.
 
 from collections import Counter
 from collections.abc import Mapping
+from dataclasses import replace
 
 from flame.config.condition import Condition
 from flame.core.compute import Ask, AskArrived, Asked, ClientLoss
@@ -36,6 +37,7 @@ from flame.roles.roster import Row
 from flame.roles.round_state import RoundState
 from flame.roles.timing.costs import Costs
 from flame.roles.timing.legs import Legs, Trip
+from flame.roles.timing.modelled_system import ModelledSystem
 from flame.roles.timing.timetable import Timetable
 from flame.telemetry.records import Dispatch, Selection, Withheld
 
@@ -67,6 +69,11 @@ class Dispatcher:
         self._frees_absent = condition.dropouts == "free"
         self._orders, self._costs = orders, costs
         self._timetable = timetable
+        self._system: ModelledSystem | None = None
+        if (model := condition.system_model) is not None:
+            self._system = ModelledSystem(condition, model, costs.spending.watts, timetable.ready)
+        self._retimed: set[str] = set()
+        """The trainers whose times the system model has ever changed."""
         self._selections = 0
         self._wake: Key | None = None
         self._wakes = 0
@@ -117,6 +124,7 @@ class Dispatcher:
         def samples_used(node: str) -> int:
             return self._costs.samples_used(self._orders.device_at(roster.devices[node], stamp))
 
+        times_vary = self._timetable.varies or bool(self._retimed)
         return SelectView(
             roster.free,
             self._cycle.progress,
@@ -131,7 +139,7 @@ class Dispatcher:
             roster.missed,
             round_trip if self._as_published else None,
             samples_used if self._as_published else None,
-            self._orders.vary or self._timetable.varies or self._costs.has_settled_times,
+            self._orders.vary or times_vary or self._costs.has_settled_times,
             _has_absences=self._condition.availability.trace != "syn_0",
             _old_forecasts=self._condition.participation == "legacy",
         )
@@ -147,13 +155,16 @@ class Dispatcher:
                 Trip(node, payload.nbytes, device.evaluation(question.rows), 0)
                 for node, device in devices.items()
             ]
+            version = self._cycle.progress.model_version
+            if self._system is not None:
+                trips = self._system.apply(trips, None, version, stamp)
             took = self._timetable.poll_ns(trips, stamp)
             answers = [
-                self._costs.charge_poll(device, question.rows, payload.nbytes, stamp)
-                for device in devices.values()
+                self._costs.charge_poll(devices[trip.node], question.rows, trip, stamp)
+                for trip in trips
             ]
             if self._as_published:
-                self._poll = OpenPoll(answers, stamp, self._cycle.progress.model_version)
+                self._poll = OpenPoll(answers, stamp, version)
         self._asking = True
         samples = {node: device.samples for node, device in devices.items()}
         self._questions += 1
@@ -217,6 +228,8 @@ class Dispatcher:
             has_payload = was_asked and self._orders.is_whole_model(order)
             orders.append((order, has_payload))
             trips.append(self._timetable.trip(node, order, at, has_payload=has_payload))
+        if self._system is not None:
+            trips = self._modelled(self._system, trips, [order for order, _ in orders], stamp)
         found: list[tuple[str, Order, Legs]] = []
         timed = zip(trips, orders, self._timetable.legs(trips, stamp), strict=True)
         for trip, (order, has_payload), legs in timed:
@@ -228,6 +241,19 @@ class Dispatcher:
                 poll.reuse(trip.node)
         return found
 
+    def _modelled(
+        self, system: ModelledSystem, trips: list[Trip], orders: list[Order], stamp: int
+    ) -> list[Trip]:
+        """Return the trips under the system model. Their orders get the new times of the work."""
+        controls = [order.controls or {} for order in orders]
+        changed = system.apply(trips, controls, self._cycle.progress.model_version, stamp)
+        for usual, trip, order in zip(trips, changed, orders, strict=True):
+            if trip.work_ns != usual.work_ns:
+                order.payload = replace(order.payload, work_ns=trip.work_ns)
+            if trip.work_ns != usual.work_ns or trip.terms._replace(watts=None) != usual.terms:
+                self._retimed.add(trip.node)
+        return changed
+
     def _dispatch(
         self, node: str, now: int, stamp: int, order: Order, legs: Legs, effects: list[Effect]
     ) -> None:
@@ -237,7 +263,7 @@ class Dispatcher:
         if not order.is_model:
             row.order = order
             self._costs.note(node, order)
-        if self._timetable.varies:
+        if self._timetable.varies or node in self._retimed:
             self._costs.note_round_trip(node, self._roster.on_time(row) - stamp)
         self._inbox.expect((row.due, UPDATE, node, row.id))
         taken = self._roster.members[node].taken
@@ -288,7 +314,8 @@ class Dispatcher:
         if spending.records_jobs:
             device = self._roster.members[row.node].profile
             record.passes = row.passes = float(self._costs.passes(device, row.plan))
-            record.spans, record.watts = self._roster.spans(row), spending.recorded_watts(row.node)
+            record.spans = self._roster.spans(row)
+            record.watts = spending.recorded_watts(row.node, row.legs.terms)
         effects.append(Emit(record))
         if row.due > row.stamp + delay:
             effects.append(Emit(Withheld(at, row.id, row.node, row.stamp + delay, row.due)))

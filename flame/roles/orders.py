@@ -156,6 +156,7 @@ class AlgorithmOrders(Orders):
         """Whether `send` has ever looked at the server's weights."""
         self.vary = self.vary or self._has_own_send
         self._spending, self._too_large = spending, 0
+        self._has_controls = False
         self._networks, self._needs_changes = networks(condition), _needs_changes(condition)
 
     def __getstate__(self) -> dict[str, Any]:
@@ -204,6 +205,8 @@ class AlgorithmOrders(Orders):
             self._too_large += len(workloads.counted.too_small({node: now.samples}))
         order = Order(payload, int(reply_bytes), False, offer.work, steps, offer.scales_flops, loop)
         order.states_reply = packed.declared.reply_bytes is not None
+        order.controls = dict(packed.declared.controls or {})
+        self._has_controls |= bool(order.controls)
         return order
 
     def is_whole_model(self, order: Order) -> bool:
@@ -230,7 +233,7 @@ class AlgorithmOrders(Orders):
                 f"a reply counts with {size} bytes, although its `reply_bytes` is {planned};"
                 f" {STATE_CODED_SIZE if reply.coded_bytes is None else 'raise that'}"
             )
-        if network.up(size) > network.up(planned) and not row.is_settled:
+        if row.legs.terms.takes_longer(size, planned, network) and not row.is_settled:
             return (
                 f"the reply of `{row.node}` has {size} bytes, but its upload is timed for"
                 f" {planned}; let `send` of {method} return a `flame.Message` whose `reply_bytes`"
@@ -240,6 +243,8 @@ class AlgorithmOrders(Orders):
 
     def doubts(self) -> Iterator[str | None]:
         yield self._clients.take_doubt()
+        if self._has_controls and self._condition.system_model is None:
+            yield "the `controls` of messages had no effect; give a `system_model` that reads them"
         if self._too_large:
             yield (
                 f"{self._too_large} jobs needed more memory than their devices have, and ran all"

@@ -382,6 +382,9 @@ class Roster:
             return start + work_ns
         return ready_to_send(self._offline, trace, start, work_ns)
 
+    def next_online(self, node: str, stamp: int) -> int | None:
+        return self._traces.get(node, ALWAYS).next_available(stamp)
+
     def work_ns(self, row: Row) -> int:
         """Return how long the work of a row takes if nothing interrupts it."""
         return self.members[row.node].duration + row.legs.extra
@@ -402,7 +405,7 @@ class Roster:
         """
         spans = self.spans(row)
         ns = ns_by_phase(spans if until is None else cut_at(spans, until))
-        return Activity(ns["receiving"], ns["computing"], ns["sending"])
+        return Activity(ns["receiving"], ns["computing"], ns["sending"], ns["waiting"])
 
     def spans(self, row: Row) -> list[Span]:
         """Return what a row's trainer does until its update arrives, unless it is cancelled."""
@@ -414,6 +417,8 @@ class Roster:
             busy = [Span("receiving", receiving.start, receiving.stop)]
             for attempt in (*crashed, range(start, self._work_ends(row, start))):
                 busy += while_online(trace, "computing", attempt)
+            if legs.turn:
+                busy += while_online(self._traces.get(row.node), "waiting", legs.turn)
             busy.append(Span("sending", sending.start, sending.stop))
             row.spans = self._until_gone(row.node, with_pauses(busy, row.stamp, row.due))
         return row.spans

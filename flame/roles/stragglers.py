@@ -225,7 +225,7 @@ class Stragglers:
         duration, passes = self._roster.work_ns(row), self._costs.passes(device, row.plan)
         up_bytes = self._costs.up_bytes if row.order is None else row.order.reply_bytes
         worked = self._share_worked(row, duration, stamp)
-        up_ns = row.legs.up if self._is_legacy else row.legs.sending_ns
+        up_ns = row.legs.up - len(row.legs.turn) if self._is_legacy else row.legs.sending_ns
         uploaded = self._roster.sent_ns(row, up_ns, stamp) / up_ns if up_ns else stamp >= row.due
         passes *= worked * row.flops_share
         return round(worked * duration), round(passes), round(uploaded * up_bytes)

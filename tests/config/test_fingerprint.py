@@ -233,6 +233,10 @@ OTHERS: dict[str, list[Any]] = {
     "tf32": ["on"],
     "replay_steps": [False],
     "speed_variation": [{"sd": 0.1}, {"sd": 0.2}],
+    "system_model": [
+        "plain",
+        {"type": "plain", "watts": {"computing": 1, "sending": 1, "receiving": 1, "waiting": 1}},
+    ],
     "limits": [{"max_rejects": 70}],
 }
 """Other values of each field, all of them different."""

@@ -118,7 +118,8 @@ class Tune:
         if not condition.eval.every:
             what = f"`{self.where}` needs scores, but `{condition.name}` has `eval.every: 0`"
             raise ConfigError(what, "remove that")
-        is_counted = condition.hardware if column == "joules" else condition.counts_work
+        has_watts = condition.hardware or getattr(condition.system_model, "watts", None)
+        is_counted = has_watts if column == "joules" else condition.counts_work
         if column in OPTIONAL and not is_counted:
             what = f"`{self.where}.by` is `{self.by}`, which needs {OPTIONAL[column]}"
             raise ConfigError(what, "set that, or tune by `time`")

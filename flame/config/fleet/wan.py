@@ -93,4 +93,8 @@ class Wan(Frozen):
         return self._leg(size, self.mbit("up"))
 
     def _leg(self, size: int, mbit: float | None) -> int:
-        return seconds(self.seconds) + (0 if mbit is None else round(size * 8_000 / mbit))
+        return seconds(self.seconds) + (0 if mbit is None else transfer_ns(size, mbit))
+
+
+def transfer_ns(size: int, mbit: float) -> int:
+    return round(size * 8_000 / mbit)

@@ -22,6 +22,7 @@ class Message:
     scales_flops: whether the counted FLOPs grow with `work`, as its time does.
     coded_bytes: the size that a coder would give `tensors`, by which they are timed. `fit` can
         return a message with this too.
+    controls: choices that the `system_model` reads, such as a frequency. They don't travel.
     """
 
     tensors: Named
@@ -30,6 +31,7 @@ class Message:
     reply_bytes: int | None = None
     scales_flops: bool = True
     coded_bytes: int | None = None
+    controls: Mapping[str, Any] | None = None
 
     def __post_init__(self) -> None:
         if not (isfinite(self.work) and self.work > 0):
@@ -40,6 +42,9 @@ class Message:
                 raise ConfigError(
                     f"a message has `{name}={value}`", f"give a whole number of at least {least}"
                 )
+        if not isinstance(self.controls, Mapping | None):
+            what = f"a message has `controls={self.controls}`"
+            raise ConfigError(what, 'give a dict, such as `{"power": 0.5}`')
         if self.coded_bytes is not None:  # it may be a tensor
             object.__setattr__(self, "coded_bytes", int(self.coded_bytes))
 

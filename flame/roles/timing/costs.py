@@ -9,11 +9,12 @@ from typing import NamedTuple
 
 from flame.config.condition import Condition
 from flame.config.fleet.devices import Workloads, networks
+from flame.config.fleet.wan import transfer_ns
 from flame.core.order import Order
 from flame.core.plan import Plan
 from flame.core.profile import Profile
 from flame.methods.cost import Cost
-from flame.roles.timing.legs import Activity
+from flame.roles.timing.legs import Activity, Trip
 from flame.roles.timing.spending import Spending
 from flame.telemetry.records import PollAnswer
 
@@ -94,14 +95,15 @@ class Costs:
         batch_size = getattr(self._method, "batch_size", None) or max(samples, 1)
         return ceil(min(samples, rows or samples) / batch_size)
 
-    def charge_poll(self, device: Profile, rows: int | None, size: int, stamp: int) -> PollAnswer:
-        """Let a candidate spend what it takes to download `size` bytes, and to evaluate them."""
+    def charge_poll(self, device: Profile, rows: int | None, trip: Trip, stamp: int) -> PollAnswer:
+        """Let a candidate spend what it takes to download the model, and to evaluate it."""
         node, samples = device.node, min(device.samples, rows or device.samples)
-        network = self.networks[node]
-        activity = Activity(network.down(size), device.evaluation(rows), network.up(0))
-        flops = self.spending.poll(node, samples, activity)
+        network, size, mbit = self.networks[node], trip.down_bytes, trip.terms.down_mbit
+        down_ns = network.down(0) + transfer_ns(size, mbit) if mbit else network.down(size)
+        activity = Activity(down_ns, trip.work_ns, network.up(0))
+        flops = self.spending.poll(trip, samples, activity)
         passes = self.evaluation_passes(device.samples, rows)
-        watts = self.spending.recorded_watts(node)
+        watts = self.spending.recorded_watts(node, trip.terms)
         return PollAnswer(node, activity.spans_from(stamp), passes, flops, watts, size)
 
     def _units(self, node: str, samples: int, steps: int | None) -> float:

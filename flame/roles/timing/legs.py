@@ -1,7 +1,7 @@
 """The parts of an assignment's time, and what its trainer does in them.
 
-    stamp | held | receiving | crashed work | work | away | held | sending | due
-          '------------- down --------------'             '----- up -------'
+    stamp | held | receiving | crashed work | work | away | turn | held | sending | due
+          '------------- down --------------'             '-------- up -----------'
 
 Only planned faults hold a message or crash work. `Roster.spans` is the one place that says when a
 trainer receives, computes and sends for an assignment.
@@ -9,7 +9,25 @@ trainer receives, computes and sends for an assignment.
 
 from typing import NamedTuple
 
+from flame.config.fleet.wan import Wan
 from flame.core.spans import Span, with_pauses
+from flame.hardware.device import Watts
+
+
+class JobTerms(NamedTuple):
+    """What a system model has set for one job; None for the usual. send_at: a stamp."""
+
+    down_mbit: float | None = None
+    up_mbit: float | None = None
+    send_at: int = 0
+    watts: Watts | None = None
+
+    def takes_longer(self, size: int, other: int, usual: Wan) -> bool:
+        """Whether an upload of `size` bytes takes longer than one of `other`."""
+        return size > other if self.up_mbit else usual.up(size) > usual.up(other)
+
+
+USUAL_TERMS = JobTerms()
 
 
 class Trip(NamedTuple):
@@ -19,6 +37,7 @@ class Trip(NamedTuple):
     down_bytes: int
     work_ns: int
     up_bytes: int
+    terms: JobTerms = USUAL_TERMS
 
 
 class Legs(NamedTuple):
@@ -27,16 +46,19 @@ class Legs(NamedTuple):
     down: from its stamp until its work starts for the last time.
     up: from when its trainer is ready to send until the update has arrived.
     extra: by how much its work is longer than the device's usual work, or shorter.
+    turn: the stamps in which its trainer is ready, but waits for its turn to send.
     """
 
     down: int
     up: int
     extra: int = 0
     faulted: "Faulted | None" = None
+    terms: JobTerms = USUAL_TERMS
+    turn: range = range(0)
 
     @property
     def sending_ns(self) -> int:
-        return self.faulted.sending_ns if self.faulted else self.up
+        return self.faulted.sending_ns if self.faulted else self.up - len(self.turn)
 
 
 class Faulted(NamedTuple):
@@ -59,11 +81,13 @@ class Activity(NamedTuple):
     """How long a trainer was busy with an assignment, in ns.
 
     computing_ns: without pauses, and with work that was lost.
+    waiting_ns: for its turn to send, or after its update has arrived.
     """
 
     receiving_ns: int
     computing_ns: int
     sending_ns: int
+    waiting_ns: int = 0
 
     def spans_from(self, stamp: int) -> list[Span]:
         """Return its parts one after another."""

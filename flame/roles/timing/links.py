@@ -3,7 +3,9 @@
 from flame.config.condition import Condition
 from flame.config.fleet.devices import own_networks, traces_of_links
 from flame.config.fleet.faults import Direction
+from flame.config.fleet.wan import transfer_ns
 from flame.core.time import seconds
+from flame.roles.timing.legs import Trip
 
 
 class OwnLinks:
@@ -18,8 +20,11 @@ class OwnLinks:
         self._traces = traces_of_links(condition.wan)
         self._offset = seconds(condition.wan.trace_offset_s)
 
-    def duration(self, direction: Direction, node: str, start: int, size: int) -> int:
+    def duration(self, direction: Direction, trip: Trip, start: int, size: int) -> int:
         """Return the ns for which `size` bytes occupy the link, which is without the latency."""
+        node, terms = trip.node, trip.terms
+        if mbit := terms.down_mbit if direction == "down" else terms.up_mbit:
+            return transfer_ns(size, mbit)
         if traces := self._traces[direction]:
             number = self._nodes.index(node)
             return traces[number % len(traces)].duration(start + number * self._offset, size)

@@ -136,7 +136,7 @@ class Outlook:
     def _start(self, way: Direction, flight: _Flight) -> None:
         trip = flight.trip
         size = trip.down_bytes if way == "down" else trip.up_bytes
-        alone = self._own.duration(way, trip.node, seconds(self._now), size)
+        alone = self._own.duration(way, trip, seconds(self._now), size)
         if way not in self._links or not size:
             self._pass_on(way, flight, self._now + in_seconds(alone))
             return

@@ -114,7 +114,8 @@ class Settlement:
             self._mischarged[LESS] += min(share) < 1 - TOLERATED
             self._mischarged[MORE] += max(share) > 1 + TOLERATED
             is_smaller = size < (1 - TOLERATED) * declared
-            self._mischarged[SMALLER] += is_smaller and link.up(size) < link.up(declared)
+            saves_time = row.legs.terms.takes_longer(declared, size, link)
+            self._mischarged[SMALLER] += is_smaller and saves_time
         return False
 
     def doubt(self) -> str | None:
@@ -143,7 +144,8 @@ class Settlement:
         elif order and order.work < 1 and effort and not (effort.is_old or self._has_meter):
             self._saved_twice += share.time < 1 or effort.passes < order.steps
         work_ns = round(share.time * self._roster.work_ns(row))
-        legs = self._timetable.retimed(row, Trip(row.node, 0, work_ns, update.payload.timed_bytes))
+        trip = Trip(row.node, 0, work_ns, update.payload.timed_bytes, row.legs.terms)
+        legs = self._timetable.retimed(row, trip)
         if legs is not None and (due := self._roster.due(row.node, row.stamp, legs)) is not None:
             declared_ns = self._roster.on_time(row) - row.stamp
             row.legs, row.due, row.flops_share = legs, due, share.flops

@@ -16,7 +16,7 @@ from flame.core.time import in_seconds
 from flame.hardware.device import Watts
 from flame.roles.cycle import Upload
 from flame.roles.roster import Roster, Row
-from flame.roles.timing.legs import IDLE, Activity
+from flame.roles.timing.legs import IDLE, USUAL_TERMS, Activity, JobTerms, Trip
 from flame.roles.timing.under_way import WorkUnderWay
 from flame.roles.timing.waiting import WaitingClients
 from flame.telemetry.records import AggRound, Wait
@@ -32,6 +32,7 @@ class PlannedSpending(NamedTuple):
 class Spending:
     """What the clients have spent since the last close.
 
+    watts: of all devices, if a system model has them.
     counts_open_jobs: False for a run of a release up to 0.7.
     is_legacy: whether the condition has `accounting: legacy`.
     records_jobs: whether records have what the table of jobs needs (`flame.telemetry.jobs`).
@@ -41,6 +42,7 @@ class Spending:
         self,
         workloads: Workloads,
         roster: Roster,
+        watts: Watts | None,
         *,
         counts_open_jobs: bool,
         is_legacy: bool,
@@ -53,7 +55,8 @@ class Spending:
         self._repeated_passes = 0
         self._costs: ClientCosts | None = workloads.counted
         groups = self._costs.work.devices if self._costs else ()
-        self._has_watts = bool(groups) and all(each.watts for group in groups for each in group)
+        all_have_watts = bool(groups) and all(each.watts for group in groups for each in group)
+        self._watts, self._has_watts = watts, all_have_watts or watts is not None
         self._flops = self._peak_bytes = self._joules = 0.0
         self._client_joules: dict[str, float] = {}
         self._counts_open_jobs = counts_open_jobs
@@ -75,13 +78,17 @@ class Spending:
 
     def joules(self, row: Row) -> float | None:
         """Return what an assignment takes, from its download to the end of its upload."""
-        return self._joules_of(row.node, self._roster.activity(row)) if self._has_watts else None
+        return self._joules_of(row, self._roster.activity(row)) if self._has_watts else None
 
-    def recorded_watts(self, node: str) -> list[float] | None:
-        """Return a client's power as records have it."""
-        if not self._has_watts:
+    def watts(self, node: str, terms: JobTerms = USUAL_TERMS) -> Watts | None:
+        """Return a client's power in a job; None if the run has no joules."""
+        device = self._costs.device(node) if self._costs and self._has_watts else None
+        return terms.watts or self._watts or (device.watts if device else None)
+
+    def recorded_watts(self, node: str, terms: JobTerms) -> list[float] | None:
+        """Return that power as records have it."""
+        if (watts := self.watts(node, terms)) is None:
             return None
-        watts = self._watts_of(node)
         return [watts.receiving, watts.computing, watts.sending, watts.waiting]
 
     def so_far(self, node: str) -> float | None:
@@ -91,33 +98,35 @@ class Spending:
 
     def end(self, row: Row, cancelled_at: int | None = None) -> float | None:
         """Add an assignment whose update has come, or that is cancelled. Returns its joules."""
-        if self._costs is None and not self.records_jobs:
+        if not (self._costs or self._has_watts or self.records_jobs):
             return None
         activity = self._roster.activity(row, cancelled_at)
         done = activity.computing_ns / max(self._roster.work_ns(row), 1)
         self._open_passes.end(row)
         if cancelled_at is None and done > 1:
             self._repeated_passes += round((done - 1) * row.passes)
-        if self._costs is None:
+        if self._costs is not None:
+            self._open_flops.end(row)
+            planned = self.planned(row)
+            self._add_work(done * (planned.flops or 0.0), (planned.peak_bytes or 0) if done else 0)
+        if not self._has_watts:
             return None
-        self._open_flops.end(row)
-        planned = self.planned(row)
-        peak_bytes = (planned.peak_bytes or 0) if done else 0
-        rest = activity.since(self._counted.pop(row.id, IDLE))
-        self._add(row.node, done * (planned.flops or 0.0), peak_bytes, rest)
-        return self._joules_of(row.node, activity) if self._has_watts else None
+        self._add_activity(row, activity.since(self._counted.pop(row.id, IDLE)))
+        return self._joules_of(row, activity)
 
     def wait(self, row: Row, stamp: int) -> None:
         """Let a client wait whose update was accepted at `stamp`."""
         if self.records_jobs or (self._has_watts and not self._is_legacy):
             self.waiting.begin(row, stamp)
 
-    def poll(self, node: str, samples: int, activity: Activity) -> float | None:
+    def poll(self, trip: Trip, samples: int, activity: Activity) -> float | None:
         """Add the loss on so many samples that a selector has asked for. Returns its FLOPs."""
+        if watts := self.watts(trip.node, trip.terms):
+            self._add_joules(trip.node, watts.joules(*map(in_seconds, activity)))
         if self._costs is None:
             return None
-        counts = self._costs.evaluation(node, samples)
-        self._add(node, counts.flops, counts.peak_bytes, activity)
+        counts = self._costs.evaluation(trip.node, samples)
+        self._add_work(counts.flops, counts.peak_bytes)
         return float(counts.flops)
 
     def close(self, record: AggRound, cohort: Sequence[Upload], stamp: int) -> None:
@@ -141,16 +150,16 @@ class Spending:
         waits = self.waiting.close((upload.row.id for upload in cohort), stamp)
         for row, wait in waits if self._has_watts else ():
             if wait.phase == "waiting":
-                self._add(row.node, 0, 0, IDLE, wait.end_ns - wait.begin_ns)
+                self._add_activity(row, Activity(0, 0, 0, wait.end_ns - wait.begin_ns))
         return [wait for _, wait in waits] if self.records_jobs else None
 
     def add_legacy_waits(self, cohort: Sequence[Upload], stamp: int) -> None:
         """By the old rule, only those who keep their rows wait, and also while they are away."""
-        for upload in cohort if self._is_legacy else ():
+        for upload in cohort if self._is_legacy and self._has_watts else ():
             row = upload.row
             if self._roster.members[row.node].row is row:
                 waiting_ns = max(0, stamp - upload.stamp) + row.queued_ns
-                self._add(row.node, 0, 0, IDLE, waiting_ns)
+                self._add_activity(row, Activity(0, 0, 0, waiting_ns))
 
     def _close_flops(self, stamp: int) -> float:
         """An open job may later turn out to have done less. That is taken off later cycles."""
@@ -163,26 +172,22 @@ class Spending:
     def _add_open_jobs(self, stamp: int) -> None:
         for row in self._roster.open.values():
             so_far = self._roster.activity(row, stamp)
-            self._add(row.node, 0, 0, so_far.since(self._counted.get(row.id, IDLE)))
+            self._add_activity(row, so_far.since(self._counted.get(row.id, IDLE)))
             self._counted[row.id] = so_far
 
-    def _add(
-        self, node: str, flops: float, peak_bytes: float, activity: Activity, waiting_ns: int = 0
-    ) -> None:
+    def _add_work(self, flops: float, peak_bytes: float) -> None:
         self._flops += flops
         self._peak_bytes = max(self._peak_bytes, peak_bytes)
-        if not self._has_watts:
-            return
-        joules = self._joules_of(node, activity, waiting_ns)
+
+    def _add_activity(self, row: Row, activity: Activity) -> None:
+        self._add_joules(row.node, self._joules_of(row, activity))
+
+    def _add_joules(self, node: str, joules: float) -> None:
         self._joules += joules
         self._client_joules[node] = self._client_joules.get(node, 0.0) + joules
         self._roster.members[node].joules += joules
 
-    def _joules_of(self, node: str, activity: Activity, waiting_ns: int = 0) -> float:
-        return self._watts_of(node).joules(*map(in_seconds, (*activity, waiting_ns)))
-
-    def _watts_of(self, node: str) -> Watts:
-        device = self._costs.device(node) if self._costs else None
-        assert device is not None
-        assert device.watts is not None
-        return device.watts
+    def _joules_of(self, row: Row, activity: Activity) -> float:
+        watts = self.watts(row.node, row.legs.terms)
+        assert watts is not None
+        return watts.joules(*map(in_seconds, activity))

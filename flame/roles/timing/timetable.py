@@ -83,6 +83,11 @@ class Timetable:
         downloads = (self._transfer("down", trip, stamp) + trip.work_ns for trip in trips)
         return max(downloads) + self._own.latency
 
+    def ready(self, trip: Trip, stamp: int) -> int:
+        """Return when a trip's upload could begin, apart from faults and the server's link."""
+        start = stamp + self._transfer("down", trip, stamp, is_sent=False)
+        return self._roster.ready(trip.node, start, trip.work_ns) or start + trip.work_ns
+
     def retimed(self, row: Row, trip: Trip) -> Legs | None:
         """Return the legs of a row whose work and upload have turned out to be those of `trip`."""
         return self._legs_after(row.receiving, trip, row.id, row.stamp, books=False)
@@ -102,13 +107,19 @@ class Timetable:
         if faults is not None:
             crashed, start = faults.attempts(node, start, trip.work_ns)
         ready = self._roster.ready(node, start, trip.work_ns)
-        if ready is None:
+        if ready is None or (turn := self._turn(trip, ready)) is None:
             return None
-        leaves = ready if faults is None else faults.arrival("up", node, assign, ready)
+        leaves = turn if faults is None else faults.arrival("up", node, assign, turn)
         is_sent = books and not self._drops(trip, start, ready)
         sending = self._transfer("up", trip, leaves, is_sent=is_sent)
         faulted = None if faults is None else Faulted(receiving, crashed, sending)
-        return Legs(start - stamp, leaves - ready + sending, extra, faulted)
+        up = leaves - ready + sending
+        return Legs(start - stamp, up, extra, faulted, trip.terms, range(ready, turn))
+
+    def _turn(self, trip: Trip, ready: int) -> int | None:
+        """Return when a trainer may send and is online; None if that never happens."""
+        send_at = trip.terms.send_at
+        return ready if send_at <= ready else self._roster.next_online(trip.node, send_at)
 
     def _drops(self, trip: Trip, start: int, ready: int) -> bool:
         """Whether a trainer will be dropped because it is away."""
@@ -117,7 +128,7 @@ class Timetable:
     def _transfer(self, way: Direction, trip: Trip, start: int, *, is_sent: bool = True) -> int:
         """Return the ns of a transfer, with the latency. One that is sent books the server."""
         size = trip.down_bytes if way == "down" else trip.up_bytes
-        duration = self._own.duration(way, trip.node, start, size)
+        duration = self._own.duration(way, trip, start, size)
         if self._server is not None and is_sent:
             duration = self._server.duration(way, trip, start, size, duration)
         return duration + self._own.latency
@@ -138,7 +149,9 @@ class Timetable:
 
     def _upload_start(self, trip: Trip, arrives: int) -> int | None:
         ready = self._roster.ready(trip.node, arrives, trip.work_ns)
-        return None if ready is None or self._drops(trip, arrives, ready) else ready
+        if ready is None or self._drops(trip, arrives, ready):
+            return None
+        return self._turn(trip, ready)
 
     def _refill(self) -> Refill:
         if self._server is None or straggler_rule(self._condition) == "drop":

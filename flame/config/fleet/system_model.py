@@ -1,0 +1,80 @@
+"""A user's model of devices and links, job by job (docs/devices.md#your-own-system-model)."""
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Annotated, Any, Literal
+
+import numpy as np
+
+from flame.hardware.device import Watts
+from flame.policies.plugins import slot
+from flame.policies.policy import Policy
+
+
+@dataclass(slots=True)
+class PlannedJob:
+    """A job that is about to be sent. A system model may change the fields from `work_s` on.
+
+    client: the number of its client, from 0.
+    number: how many jobs this client has had before. Questions are counted apart.
+    seed: of the run.
+    version: of the model that is sent.
+    time_s: the simulated time at which it is sent.
+    down_bytes, up_bytes: the sizes of its message, and of its largest possible reply.
+    is_question: whether a selector only asks for a loss. The answer has no bytes, and needs no
+        turn to send.
+    controls: what the algorithm has chosen in its `flame.Message`, such as a transmit power.
+    rng: a NumPy generator that depends only on the seed, the client and `number`. So all
+        algorithms meet the same draws.
+    notes: a dict of this client, which is kept from job to job, and in checkpoints.
+    shared: such a dict that all jobs share, as for the bookings of a channel.
+    work_s: the seconds of its work, at first those of `delays` or `hardware`.
+    watts: its power while `receiving`, `computing`, `sending` and `waiting`; None if neither the
+        system model nor `hardware` has watts.
+    down_mbit, up_mbit: the rates of its links in Mbit/s; None leaves a link as `network` has it.
+    send_at_s: its turn to send. Until this simulated time, a client that is ready waits.
+    """
+
+    client: int
+    number: int
+    seed: int
+    version: int
+    time_s: float
+    down_bytes: int
+    up_bytes: int
+    is_question: bool
+    controls: Mapping[str, Any]
+    rng: np.random.Generator = field(compare=False, repr=False)
+    notes: dict[Any, Any]
+    shared: dict[Any, Any]
+    _ready_s: "Callable[[PlannedJob], float]" = field(compare=False, repr=False)
+    work_s: float
+    watts: dict[str, float] | None
+    down_mbit: float | None = None
+    up_mbit: float | None = None
+    send_at_s: float = 0.0
+
+    @property
+    def ready_s(self) -> float:
+        """The simulated time at which the client could send, by the fields as they are now.
+
+        That is after its download, its work and its absences. Planned faults and a limit on the
+        server's link may make it later.
+        """
+        return self._ready_s(self)
+
+
+class SystemModel(Policy):
+    """A model of what devices and links do to each job. All compared algorithms meet it.
+
+    watts: of all devices, in place of those of `hardware`. With them, `delays` give joules too.
+    """
+
+    type: Literal["plain"] = "plain"
+    watts: Watts | None = None
+
+    def apply(self, jobs: Sequence[PlannedJob]) -> None:
+        """Change the time, links, watts and turns of jobs that are sent together."""
+
+
+SystemModelChoice = Annotated[SystemModel, *slot("system model", SystemModel, "flame.SystemModel")]

@@ -1,0 +1,154 @@
+"""Lets the condition's `system_model` change each job, before its due time is promised.
+
+Its notes live here, and so in each checkpoint. A trainer learns only the time of its work.
+"""
+
+from collections import Counter, defaultdict
+from collections.abc import Callable, Mapping, Sequence
+from copy import copy
+from functools import partial
+from math import nan
+from typing import Any
+
+import numpy as np
+
+from flame.config.condition import Condition
+from flame.config.fleet.system_model import PlannedJob, SystemModel
+from flame.core.rng import derive
+from flame.core.time import in_seconds, seconds
+from flame.errors import ConfigError
+from flame.hardware.device import Watts
+from flame.roles.timing.legs import JobTerms, Trip
+
+GIVEN = ("client", "number", "seed", "version", "time_s", "down_bytes", "up_bytes", "is_question")
+"""The fields of a job that a model can only read."""
+MOST = 1e9
+"""The largest number of seconds or watts. Stamps hold nine times as much."""
+
+
+class ModelledSystem:
+    """A system model with its state.
+
+    watts: returns a trainer's usual power; None if the run has no joules.
+    ready: returns when the upload of a trip that is sent at a stamp could begin.
+    """
+
+    def __init__(
+        self,
+        condition: Condition,
+        model: SystemModel,
+        watts: Callable[[str], Watts | None],
+        ready: Callable[[Trip, int], int],
+    ) -> None:
+        self._model, self._nodes, self._seed = model, condition.nodes, condition.seed
+        self._watts, self._ready = watts, ready
+        self._numbers = Counter[tuple[str, bool]]()
+        self._notes = defaultdict[str, dict[Any, Any]](dict)
+        self._shared: dict[Any, Any] = {}
+
+    def apply(
+        self,
+        trips: Sequence[Trip],
+        controls: Sequence[Mapping[str, Any]] | None,
+        version: int,
+        stamp: int,
+    ) -> list[Trip]:
+        """Return the trips as the model leaves them. Raises ConfigError for an invalid value.
+
+        controls: of each trip; None for a selector's questions.
+        """
+        jobs = [self._job(trip, version, stamp, is_question=controls is None) for trip in trips]
+        for job, chosen in zip(jobs, controls or (), strict=False):
+            job.controls = chosen
+        before = [*map(copy, jobs)]
+        if jobs:
+            self._model.apply([*jobs])  # it may sort its list
+        for job, given in zip(jobs, before, strict=True):
+            _check_unchanged(job, given)
+        return [*map(self._changed, trips, jobs)]
+
+    def _job(self, trip: Trip, version: int, stamp: int, *, is_question: bool) -> PlannedJob:
+        node, watts = trip.node, self._watts(trip.node)
+        number = self._numbers[node, is_question]
+        self._numbers[node, is_question] += 1
+        purpose = "modelled question" if is_question else "modelled job"
+        return PlannedJob(
+            client=self._nodes.index(node),
+            number=number,
+            seed=self._seed,
+            version=version,
+            time_s=in_seconds(stamp),
+            down_bytes=trip.down_bytes,
+            up_bytes=trip.up_bytes,
+            is_question=is_question,
+            controls={},
+            rng=np.random.default_rng(derive(self._seed, purpose, node, number)),
+            notes=self._notes[node],
+            shared=self._shared,
+            _ready_s=partial(self._ready_s, trip, stamp),
+            work_s=in_seconds(trip.work_ns),
+            watts=None if watts is None else dict(watts),
+        )
+
+    def _ready_s(self, trip: Trip, stamp: int, job: PlannedJob) -> float:
+        return in_seconds(self._ready(self._changed(trip, job), stamp))
+
+    def _changed(self, trip: Trip, job: PlannedJob) -> Trip:
+        work_s = _amount(job, "work_s", job.work_s)
+        work_ns = trip.work_ns if work_s == in_seconds(trip.work_ns) else max(1, seconds(work_s))
+        terms = JobTerms(
+            _rate(job, "down_mbit", job.down_mbit, trip.down_bytes),
+            _rate(job, "up_mbit", job.up_mbit, trip.up_bytes),
+            seconds(_amount(job, "send_at_s", job.send_at_s)),
+            _watts_of(job, self._watts(trip.node)),
+        )
+        return trip._replace(work_ns=work_ns, terms=terms)
+
+
+def _check_unchanged(job: PlannedJob, given: PlannedJob) -> None:
+    for name in GIVEN:
+        if (value := getattr(job, name)) != getattr(given, name):
+            remedy = "change only `work_s`, `watts`, `down_mbit`, `up_mbit` and `send_at_s`"
+            raise _invalid(given, name, value, remedy)
+    for name in ("notes", "shared"):
+        if (value := getattr(job, name)) is not getattr(given, name):
+            raise _invalid(given, name, value, "a new dict isn't kept, so change its items")
+
+
+def _as_float(value: Any) -> float:
+    try:
+        return float(value)
+    except (TypeError, ValueError, RuntimeError):
+        return nan
+
+
+def _amount(job: PlannedJob, name: str, value: Any) -> float:
+    if not 0 <= (number := _as_float(value)) <= MOST:
+        raise _invalid(job, name, value, f"give a number from 0 to {MOST:g}")
+    return number
+
+
+def _rate(job: PlannedJob, name: str, value: Any, size: int) -> float | None:
+    if value is None:
+        return None
+    if not (mbit := _as_float(value)) > 8e-6 * size / MOST:
+        remedy = "give a positive rate at which the transfer ends, or None for that of `network`"
+        raise _invalid(job, name, value, remedy)
+    return mbit
+
+
+def _watts_of(job: PlannedJob, usual: Watts | None) -> Watts | None:
+    if job.watts == (usual and dict(usual)):
+        return None
+    if usual is None:
+        remedy = "the run counts no joules; give the system model its setting `watts`"
+        raise _invalid(job, "watts", job.watts, remedy)
+    if not isinstance(job.watts, Mapping) or job.watts.keys() != Watts.model_fields.keys():
+        remedy = f"give a dict with exactly the keys {', '.join(Watts.model_fields)}"
+        raise _invalid(job, "watts", job.watts, remedy)
+    return Watts(**{key: _amount(job, f"watts[{key!r}]", each) for key, each in job.watts.items()})
+
+
+def _invalid(job: PlannedJob, name: str, value: Any, remedy: str) -> ConfigError:
+    what = f"`system_model` sets `{name}` to {value} in job {job.number} of client {job.client}"
+    return ConfigError(what, remedy)
