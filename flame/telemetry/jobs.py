@@ -91,10 +91,13 @@ class JobReader:
         self.all = deque[TimedJob](maxlen=most)
         self.active: dict[int, TimedJob] = {}
         self.end = 0
-        self._legacy = LegacyJobRecords(condition) if condition.accounting == "legacy" else None
+        self._condition = condition
+        self._legacy: LegacyJobRecords | None = None
 
     def read(self, kind: str, record: Plain, stamp: int) -> None:
         """Take the aggregator's next record, as a line has it or as a row of a frame."""
+        if kind == "dispatch" and record.get("spans") is None:
+            self._legacy = self._legacy or LegacyJobRecords(self._condition)
         if self._legacy is None:
             self._read(kind, record)
             return
@@ -151,7 +154,7 @@ class JobReader:
                     job.spans.append(Span(wait["phase"], wait["begin_ns"], wait["end_ns"]))
 
     def _close(self, record: Plain) -> None:
-        self.end = max(self.end, record["ready_ns"] or record["stamp_ns"])
+        self.end = max(self.end, record.get("ready_ns") or record["stamp_ns"])
         for member in record["cohort"]:
             if job := self.active.pop(member["id"], None):
                 job.closed, job.last_cycle = record["stamp_ns"], record.get("at", record)["cycle"]
