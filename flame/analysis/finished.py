@@ -28,6 +28,7 @@ from flame.telemetry.experiment import (
 )
 from flame.telemetry.reported import SWEPT, ListedRun, is_in_scope, list_run, report
 from flame.telemetry.rundir import RunDir, named_like_runs
+from flame.telemetry.same_code import SameCode
 from flame.telemetry.winners import Winners
 
 World = Literal["real", "sim"]
@@ -50,7 +51,8 @@ def _finished_or_saved(folder: Path, world: World) -> list[RunDir]:
     with reading_runs("export that run's curve again, or remove the file"):
         saved = [*map(CurveFile, curve_files_in(folder))]
         ended = [run for run in saved if run.world.kind == world and is_finished(run)]
-    return sorted([*finished_runs(folder, world), *ended], key=lambda run: run.last_wanted)
+    runs = map(SameCode([folder]).joined, [*finished_runs(folder, world), *ended])
+    return sorted(runs, key=lambda run: run.last_wanted)
 
 
 def by_fingerprint(folder: Path, world: World = "sim") -> dict[str, RunDir]:

@@ -36,6 +36,7 @@ from flame.telemetry.reported import (
     report,
 )
 from flame.telemetry.rundir import RunDir, is_run
+from flame.telemetry.same_code import SameCode
 from flame.telemetry.shown import Shown, compare_shown, of_earlier_code
 from flame.telemetry.user_values import other_values
 from flame.telemetry.winners import Winners
@@ -161,15 +162,15 @@ def read_runs(paths: Iterable[Path], run_set: str | None) -> tuple[list[OpenedRu
     """
     runs: dict[Path, OpenedRun] = {}
     unreadable: list[str] = []
-    winners_in = cache(Winners)
+    winners_in, same_code = cache(Winners), SameCode(paths := [*paths])
     for path in paths:
         if is_run(path) or is_curve_file(path):
-            run, winners = run_at(path), winners_in(path.resolve().parent)
+            run, winners = same_code.joined(run_at(path)), winners_in(path.resolve().parent)
             runs[path.resolve()] = open_run(run, winners)
             continue
         for inner in runs_in(path):
             try:
-                run, winners = run_at(inner), winners_in(path.resolve())
+                run, winners = same_code.joined(run_at(inner)), winners_in(path.resolve())
                 if is_in_scope(run, run_set, winners):
                     runs.setdefault(inner.resolve(), open_run(run, winners, is_named=False))
             except TelemetryError as error:

@@ -152,13 +152,21 @@ def as_released(condition: Condition, code: Code | None = None) -> Condition:
 def _with_sources(
     condition: Condition, code: Code | None, source_of: Callable[[str, Code], str | None]
 ) -> Condition:
-    text = stored = condition.model_dump_json()
+    digests = dict[str, str]()
     for policy in outside(condition):
         kept = code or _kept(policy)
         if kept is not None:
             # The condition's own digest lacks what a script has changed since, and its seeds.
             other = source_of(policy.type, kept) or kept.sources.get(policy.type, policy.source)
-            text = text.replace(f'"source":"{policy.source}"', f'"source":"{other}"')
+            digests.setdefault(policy.source, other)
+    return with_digests(condition, digests)
+
+
+def with_digests(condition: Condition, digests: dict[str, str]) -> Condition:
+    """Return the condition with another `source` in place of each one that `digests` has."""
+    text = stored = condition.model_dump_json()
+    for source, other in digests.items():
+        text = text.replace(f'"source":"{source}"', f'"source":"{other}"')
     return condition if text == stored else Condition.stored(json.loads(text))
 
 

@@ -21,6 +21,7 @@ from flame.system.quoting import shell_word
 from flame.system.warning import warn_user
 from flame.telemetry.curve_file import run_at
 from flame.telemetry.rundir import RunDir
+from flame.telemetry.same_code import SameCode
 from flame.telemetry.sweep_mark import swept_seeds_note
 
 Given = Mapping[str, Sequence[Path]]
@@ -230,7 +231,7 @@ def _open(key: str, path: Path) -> LearningRun:
     with reading_runs(
         "use run directories, as listed by `flame runs`, or curve files", prefix=f"arm `{key}`: "
     ):
-        run = run_at(path)
+        run = SameCode([path]).joined(run_at(path))
         run.condition, run.world  # noqa: B018
     return _read(key, run)
 

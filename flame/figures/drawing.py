@@ -21,6 +21,7 @@ from flame.figures.page import with_looks
 from flame.figures.scene import Scene
 from flame.figures.units import QUANTITIES
 from flame.telemetry.curve_file import run_at
+from flame.telemetry.same_code import SameCode
 
 SCREEN_PIXELS = 560
 """Width in a notebook."""
@@ -75,7 +76,11 @@ def draw_curves(
             raise unknown("arm", name, list(arms), " in `labels`")
     if x is not None and x not in QUANTITIES:
         raise unknown("axis", x, list(QUANTITIES), "")
-    runs = {name: [read_learning(run_at(path)) for path in paths] for name, paths in arms.items()}
+    joined = SameCode(path for paths in arms.values() for path in paths).joined
+    runs = {
+        name: [read_learning(joined(run_at(path))) for path in paths]
+        for name, paths in arms.items()
+    }
     ends = {name: f" ({', '.join(words)})" for name, words in caveats.items()}
     styled = [
         replace(arm, name=labels.get(arm.key, arm.name + ends.get(arm.key, "")))

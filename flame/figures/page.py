@@ -32,6 +32,7 @@ from flame.policies.usual_names import usual_path
 from flame.telemetry.curve_file import run_at
 from flame.telemetry.reported import list_runs, old_tunings
 from flame.telemetry.rundir import RunDir, is_run
+from flame.telemetry.same_code import SameCode
 from flame.telemetry.shown import Shown, notes_on_code
 
 EXPERIMENTS: Mapping[str, Family] = {
@@ -58,10 +59,11 @@ def runs_by_name(items: Sequence[str]) -> dict[str, list[LearningRun]]:
     forks. Those with flags such as `--latency` count only if their condition has no others.
     """
     found: dict[str, list[LearningRun]] = {}
+    same_code = SameCode(Path(split_name(item)[1]) for item in items)
     for item in items:
         name, path = split_name(item)
         with reading_runs("use run directories, as listed by `flame runs`, or name=DIR"):
-            for run in _runs(Path(path)):
+            for run in map(same_code.joined, _runs(Path(path))):
                 baseline = run.condition.name
                 found.setdefault(name or baseline, []).append(read_learning(run))
     stored = [each.run for arm in found.values() for each in arm]

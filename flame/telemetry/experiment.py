@@ -96,7 +96,8 @@ def repeat_of(run: RunDir) -> Hashable:
     """Return what repeats share besides their identity. Raises TelemetryError."""
     world = run.world
     bits = orjson.dumps(_of_the_bits(world, run.condition.tier))
-    return bits, world.level, world.device, world.twin_of, run.parent
+    stored = world.level, world.journal, world.blob_space, world.checkpoint, world.client_models_gb
+    return bits, stored, world.device, world.twin_of, run.parent
 
 
 def warn_of_other_worlds(runs: Iterable[RunDir]) -> None:

@@ -95,9 +95,9 @@ def compare(
         )
     if _differ(one.frozen, other.frozen):
         if same_draws:
-            found.inputs.append("other frozen weights")
+            found.inputs.append("another model")
         else:
-            found.remarks.append("other frozen weights, as when they are drawn from the seed")
+            found.remarks.append("other models, as when frozen weights are drawn from the seed")
     if same_draws and _differ(one.init, other.init) and not found.inputs:
         if found.remarks:
             found.remarks.append("other first weights, as when hosts round their draws otherwise")

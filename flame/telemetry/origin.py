@@ -48,6 +48,7 @@ class Origin:
     baseline: of what flame's baseline of its name said; None if flame has none.
     script_values: the texts of the script's variables that its classes read.
     sites: as `OpenTask.site_digests` returns them. Releases up to 0.9 have none.
+    same_sources: those of `Code`. Releases up to 0.10 have none.
     """
 
     data: str | None = None
@@ -62,6 +63,7 @@ class Origin:
     baseline: str | None = None
     script_values: Mapping[str, str] = field(default_factory=dict)
     sites: Mapping[str, str] = field(default_factory=dict)
+    same_sources: Mapping[str, str] = field(default_factory=dict)
 
     def write(self, run: Path) -> None:
         write_durably(run / NAME, orjson.dumps(self, option=orjson.OPT_INDENT_2))
@@ -73,7 +75,12 @@ _ORIGIN = TypeAdapter(Origin)
 def origin_of_code(code: Code) -> Origin:
     """Return the part of an origin that the user's code and values make up."""
     values = code.values.record if code.values else None
-    return Origin(modules=code.digests, values=values, script_values=code.script_values)
+    return Origin(
+        modules=code.digests,
+        values=values,
+        script_values=code.script_values,
+        same_sources=code.same_sources,
+    )
 
 
 def origin_of(run: RunDir) -> Origin:

@@ -173,6 +173,11 @@ class RunDir:
     @cached_property
     def condition(self) -> Condition:
         """The condition, without importing external code."""
+        return self.own_condition
+
+    @cached_property
+    def own_condition(self) -> Condition:
+        """The condition as it is stored, also after `count_as`."""
         return _valid(self._settings_file, lambda: Condition.stored(self._settings()))
 
     def _settings(self) -> Any:
@@ -336,7 +341,7 @@ class RunDir:
         return f"{names} is missing, or has changed since it started"
 
     def count_as(self, condition: Condition) -> None:
-        """Take a run of version 0.3 for one of this condition, whose plug-ins have its files."""
+        """Take the run for one of this condition, which has other digests of the same code."""
         self.condition = Condition.stored(
             condition.model_dump(mode="json") | {"seed": self.condition.seed}
         )

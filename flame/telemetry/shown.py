@@ -1,10 +1,12 @@
 """What a reader must know of the identities of runs that are shown together."""
 
+import re
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from itertools import product
+from os.path import isfile, normpath
 from pathlib import Path
 from typing import NamedTuple
 
@@ -12,6 +14,7 @@ from flame.config.baselines import UNNAMED, shipped_baselines
 from flame.config.condition import Condition
 from flame.config.errors import POLICIES
 from flame.errors import TelemetryError
+from flame.policies.plugins import outside
 from flame.system.quoting import shell_word
 from flame.telemetry.curve_file import CurveFile
 from flame.telemetry.flame_code import CodeEdits, FlameCode, code_edits
@@ -31,10 +34,13 @@ from flame.telemetry.user_values import ValuesInRow, notes_on_values, other_valu
 from flame.user_code.cell_digests import names_a_copy
 from flame.user_code.code import module_of
 from flame.user_code.modules import short_digest
+from flame.user_code.stored import seen_from_runs
 
 OTHER_CODE = "made with other code than today's"
 RERUN = "`--rerun-outdated` (`rerun_outdated=True`) makes such runs again"
 EARLIER_CODE = "earlier code"
+CELL = re.compile(r"ipykernel_\d|ipython-input-|xpython_\d|__marimo__|(?<!\.py)$")
+"""The file names that notebooks make up for their cells."""
 LONGEST_HOST = 40
 """A note names only what differs between hosts whose descriptions are longer."""
 
@@ -47,21 +53,33 @@ def edits_of_user(run: RunDir) -> list[str]:
 
 
 class ScriptVersion(NamedTuple):
-    """The script or the cells of a run. role: equal for runs that an edit could tell apart."""
+    """A class of a script, or all of a notebook. role: equal for those that an edit tells apart."""
 
     role: tuple[str, ...]
     sources: frozenset[str]
     text: str
     last_wanted: str
+    files: Sequence[str]
 
     @classmethod
-    def of(cls, run: RunDir) -> "ScriptVersion | None":
+    def all_of(cls, run: RunDir) -> Iterator["ScriptVersion"]:
         with suppress(TelemetryError):  # whatever needs a damaged copy says so
-            if (code := run.code) and code.cells:
-                role = run.name.run_set if run.name else "", *sorted(code.sources)
-                text = short_digest("".join(code.cells.texts.values()).encode())
-                return cls(role, frozenset(code.sources.values()), text, run.last_wanted)
-        return None
+            if not (code := run.code) or not code.cells:
+                return
+            sources = {**code.sources} | {each.type: each.source for each in outside(run.condition)}
+            files = [normpath(file) for file in code.cells.texts if not CELL.search(file)]
+            places = [seen_from_runs(file, run.path) for file in files]
+            text = short_digest("".join(code.cells.texts.values()).encode())
+            for names in [[name] for name in sources] if files else [sorted(sources)]:
+                role = run.name.run_set if run.name else "", *places, *names
+                its = frozenset(sources[name] for name in names)
+                yield cls(role, its, text, run.last_wanted, files)
+
+    def is_on_disk(self) -> bool:
+        with suppress(OSError, ValueError):
+            texts = (Path(file).read_text("utf-8") for file in filter(isfile, self.files))
+            return self.text == short_digest("".join(texts).encode())
+        return False
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,7 +103,7 @@ class Shown:
     """Its version, if the fingerprint has the bytecode of a script."""
     mere_label: str = field(default="", kw_only=True)
     """Its name, if that is no baseline's, and nothing else has chosen an algorithm."""
-    script: ScriptVersion | None = field(default=None, kw_only=True)
+    scripts: Sequence[ScriptVersion] = field(default=(), kw_only=True)
 
     @classmethod
     def of(cls, run: RunDir) -> "Shown":
@@ -110,7 +128,7 @@ class Shown:
             if any(names_a_copy(module_of(each), each) for each in condition.external)
             else "",
             mere_label=condition.baseline if _is_mere_label(condition) else "",
-            script=ScriptVersion.of(run),
+            scripts=(*ScriptVersion.all_of(run),),
         )
 
 
@@ -202,16 +220,17 @@ def _current_files(runs: Sequence[Shown]) -> set[str]:
 def of_earlier_code(runs: Sequence[Shown]) -> set[str]:
     """Return the labels of the runs whose code was edited, where the new code has a run too.
 
-    Today's modules are on the disk. Today's script or notebook is the last that asked for a run.
+    Today's modules are on the disk. Today's text of a script is the last that asked for a run.
     """
     current = _current_files(runs)
-    scripts = [(run, run.script) for run in runs if run.script]
+    scripts = [(run, script) for run in runs for script in run.scripts]
     scripts.sort(key=lambda each: each[1].last_wanted)
     todays_text = {script.role: script.text for _, script in scripts}
     todays = {
         (its.role, its.sources): run for run, its in scripts if its.text == todays_text[its.role]
     }
     others = [(run, its) for run, its in scripts if (its.role, its.sources) not in todays]
+    others = [(run, its) for run, its in others if not its.is_on_disk()]
     # Other arguments give other sources too, so only equal ones show that an edit has done that.
     replaced = {
         (its.role, its.text)

@@ -19,6 +19,7 @@ from pydantic import TypeAdapter, ValidationError
 
 from flame.config.checks.differences import flatten, is_below
 from flame.config.files.tune import SUFFIX
+from flame.config.fingerprint import condition_fp, seedless_fp
 from flame.errors import ConfigError, TelemetryError
 from flame.policies.usual_names import implied_by, stored_path
 from flame.system.durable import write_durably
@@ -28,6 +29,7 @@ from flame.telemetry.experiment import is_whole
 from flame.telemetry.flame_code import FlameCode
 from flame.telemetry.identity import compare_runs
 from flame.telemetry.rundir import RunDir
+from flame.telemetry.same_code import SameCode
 from flame.telemetry.sweep_mark import mark
 from flame.user_code.modules import short_digest
 
@@ -89,7 +91,7 @@ class Winners:
 
     def __init__(self, runs: Path) -> None:
         self.all = sorted(map(_read, (runs / FOLDER).glob(NAMES)), key=lambda each: each.time)
-        self._runs = runs
+        self._runs, self._same_code = runs, SameCode([runs])
         begun = [file.name.removesuffix(BEGUN) for file in (runs / FOLDER).glob(f"*{BEGUN}")]
         self._tuned = {name + SUFFIX: name for name in (*begun, *(w.run_set for w in self.all))}
 
@@ -110,7 +112,7 @@ class Winners:
         if winner.is_one_job and last.is_one_job:
             winner = replace(winner, seeds=sorted({*last.seeds, *asked}))
         for run in self._stored(winner.run_set):
-            if run.path.is_dir() and run.seedless_fp == winner.chosen:
+            if run.path.is_dir() and winner.chosen in self._fingerprints(run):
                 is_taken_out = run.condition.seed in {*last.seeds} - {*winner.seeds}
                 seeds = run.condition.seed, *asked[:1]  # today's script may hold the latter
                 if run.condition.seed in asked:
@@ -149,9 +151,14 @@ class Winners:
     def _won_by(self, run: RunDir) -> list[Winner]:
         if not self.all or run.name is None:
             return []
-        arm = run.name.run_set, run.seedless_fp
-        won = (each for each in reversed(self.all) if (each.run_set, each.chosen) == arm)
-        return [each for each in won if each.shared in ("", run.condition_fp)]
+        run_set, its = run.name.run_set, self._fingerprints(run)
+        won = (each for each in self.all[::-1] if each.run_set == run_set and each.chosen in its)
+        return [each for each in won if each.shared in ("", its[each.chosen])]
+
+    def _fingerprints(self, run: RunDir) -> dict[str, str]:
+        """Return its `condition_fp` by its `seedless_fp`, for each digest of its code."""
+        found = {seedless_fp(each): condition_fp(each) for each in self._same_code.versions(run)}
+        return found | {run.seedless_fp: run.condition_fp}
 
     @cached_property
     def _successors(self) -> dict[int, Winner]:

@@ -53,6 +53,7 @@ class Code:
     own_seeds: a script's settings `seed` that could be the condition's, but aren't.
     script_values: the texts of the script's variables that its classes read.
     values: those in its modules; None if they are left as they are.
+    same_sources: for a digest with paths into the project, the one with the whole paths.
     """
 
     sources: Mapping[str, str] = field(default_factory=dict)
@@ -62,18 +63,20 @@ class Code:
     own_seeds: Mapping[str, int] = field(default_factory=dict, compare=False)
     script_values: Mapping[str, str] = field(default_factory=dict, compare=False)
     values: ModuleValues | None = field(default=None, compare=False)
+    same_sources: Mapping[str, str] = field(default_factory=dict, compare=False)
 
     @classmethod
     def joined(cls, parts: Iterable["Code"]) -> "Code":
         """Raises ValueError if they have two versions of something."""
         sources, modules, cells = dict[str, str](), dict[str, Module](), None
         former_sources, own_seeds = dict[tuple[str, str], str](), dict[str, int]()
-        script_values = dict[str, str]()
+        script_values, same = dict[str, str](), dict[str, str]()
         for part in parts:
             sources |= part.sources
             former_sources |= part.former_sources
             own_seeds |= part.own_seeds
             script_values |= part.script_values
+            same |= part.same_sources
             for name, module in part.modules.items():
                 if modules.setdefault(name, module).digest != module.digest:
                     raise ValueError(
@@ -86,7 +89,7 @@ class Code:
                     " run, or all from the notebook"
                 )
             cells = cells or part.cells
-        return cls(sources, modules, cells, former_sources, own_seeds, script_values)
+        return cls(sources, modules, cells, former_sources, own_seeds, script_values, None, same)
 
     @property
     def digests(self) -> dict[str, str]:
@@ -236,13 +239,16 @@ def _code_of_script(where: str, kind: type, seed: int | None) -> Code:
     def with_secrets(*, whole: bool) -> str:
         return taken_once((kind, whole), lambda: CellDigest(kind, whole=whole).digest)
 
-    former = {}
+    source, former, same = digest_of(modules, found.digest + seeds), {}, {}
     with suppress(NotCopied):
         if found.differs_from_0_9:
             old = taken_once(
                 (kind, "0.9"), lambda: CellDigest(kind, secrets=Secrets(as_in_0_9=True))
             )
             former["0.9", where] = digest_of(modules, old.digest + seeds)
+            if old.is_masked:  # that digest is the same for all values of a `MODEL_KEY`
+                old = taken_once((kind, "paths"), lambda: CellDigest(kind, secrets=Secrets()))
+            same[source] = digest_of(modules, old.digest + seeds)
         if found.is_masked:
             former["0.8", where] = digest_of(modules, with_secrets(whole=False) + seeds)
         if (home := module_of(where)) not in SCRIPTS:
@@ -250,9 +256,7 @@ def _code_of_script(where: str, kind: type, seed: int | None) -> Code:
         elif found.is_narrowed or found.is_masked:
             former["0.4", where] = digest_of(modules, with_secrets(whole=True))
     texts = taken_once(found, lambda: script_texts(found, script_secrets()))
-    return Code(
-        {where: digest_of(modules, found.digest + seeds)}, modules, None, former, own_seeds, texts
-    )
+    return Code({where: source}, modules, None, former, own_seeds, texts, same_sources=same)
 
 
 def source_now(where: str) -> str:

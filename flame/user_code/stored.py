@@ -97,6 +97,13 @@ def read_code(run: Path) -> Code | None:
     raise ValueError(f"{what}; use a good copy of the run")
 
 
+def seen_from_runs(file: str, run: Path) -> str:
+    """Return the way to a file from where a run was made, which a move of the project keeps."""
+    with suppress(OSError, ValueError, LookupError, TypeError):  # as when it is on another drive
+        return os.path.relpath(file, orjson.loads((run / FOLDER / INDEX).read_bytes())["run"])
+    return file
+
+
 def _read_module(run: Path, name: str, index: dict[str, Any]) -> Module:
     if Path(name).name != name or not all(name.split(".")):
         raise KeyError(name)

@@ -76,7 +76,7 @@ CHANGES = {
     "config file": ("config.json", "1", "CONFIG.factor"),
     "training data": ("train", "1", "other data"),
     "a site's data": ("site1", "1", "other data in `client_test`"),
-    "frozen weights": ("frozen", "1", "other frozen weights"),
+    "frozen weights": ("frozen", "1", "another model"),
 }
 """The file, the text in which a 1 becomes a 2, and the words that name the difference."""
 TRIED = {"run", "table", "figs", "portal", "runs prune", "resume", "repeat", "twin", "export model"}

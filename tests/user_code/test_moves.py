@@ -3,12 +3,14 @@
 import errno
 import linecache
 import os
+import sys
 from importlib import import_module
 from pathlib import Path
 
 import pytest
 
 import flame as library
+from flame.analysis.finished import own
 from flame.errors import ConfigError
 from flame.telemetry import winners
 from flame.telemetry.rundir import RunDir
@@ -147,3 +149,52 @@ def test_a_row_of_earlier_code_says_so_and_never_wins(scaled, kernel, monkeypatc
     [earlier] = [line for line in lines if line.startswith("|") and "earlier code" in line]
     assert "**" not in earlier
     assert results.best().paths == [worse]
+
+
+def run_script(kernel, file, text):
+    (path := Path(file).absolute()).parent.mkdir(exist_ok=True)
+    path.write_text(text)
+    linecache.checkcache()
+    kernel()(f"__file__ = {str(path)!r}")
+    exec(compile(text, path, "exec", dont_inherit=True), vars(main := sys.modules["__main__"]))
+    return go_on(main).path
+
+
+@pytest.mark.slow
+@pytest.mark.warns("chosen on the test set")
+def test_only_an_edit_of_its_own_script_makes_a_row_earlier_code(kernel):
+    first = run_script(kernel, "a/train.py", SCALED)
+    other = run_script(kernel, "b/train.py", SCALED.replace("+gradient", "-gradient"))
+    assert "earlier code" not in library.open_runs().table().markdown()
+    assert library.open_runs().best().paths == [first]
+    run_script(kernel, "a/train.py", SCALED.replace("+gradient", "0 * gradient"))
+    assert library.open_runs().table().markdown().count("| earlier code") == 1
+    assert first not in library.open_runs().best().paths
+    assert run_script(kernel, "train.py", Path("b/train.py").read_text()) == other
+
+
+@pytest.mark.slow
+@pytest.mark.warns("chosen on the test set")
+def test_a_new_seed_joins_a_tuned_row_whose_fingerprint_has_the_whole_path(kernel, monkeypatch):
+    def study(seed):
+        tune = {"grid": {"method.lr": [0.1, 0.01]}}
+        return library.experiment(kernel()(SCALED).Scaled, seeds=[seed], tune=tune, **SETTINGS)
+
+    monkeypatch.setenv("FLAME_CORES", "1")
+    with monkeypatch.context() as as_in_0_9:
+        as_in_0_9.setattr(code, "script_folder", lambda: None)
+        study(1)
+    new = RunDir(study(2).paths[0])
+    titles, row = library.open_runs().table().cells()
+    assert row[titles.index("seeds")] == "2"
+    drawn = own(Path("runs"), new.name.run_set).runs.values()
+    assert [run.seedless_fp for run in drawn] == [new.seedless_fp] * 2
+
+
+@pytest.mark.slow
+def test_values_that_release_0_9_took_for_keys_keep_their_own_rows(kernel, monkeypatch):
+    script = SCALED.replace("* SCALE", "* len(MODEL)") + "MODEL = os.environ.get('MODEL_KEY')"
+    for model in ("mlp_tanh_32", "mlp_tanh_128"):
+        monkeypatch.setenv("MODEL_KEY", model)
+        go_on(kernel()(script))
+    assert len(library.open_runs().table().cells()[1:]) == 2

@@ -7,7 +7,8 @@ from functools import cached_property
 from pathlib import Path
 
 from flame.config.condition import Condition
-from flame.config.plug_in_code import code_with_values, run_fps
+from flame.config.fingerprint import run_fp
+from flame.config.plug_in_code import code_with_values, run_fps, with_digests
 from flame.config.stops import Stall, StopRules
 from flame.config.world import World
 from flame.errors import TelemetryError
@@ -15,7 +16,7 @@ from flame.launch.earlier import EXTENDABLE, stops_later, with_stop
 from flame.launch.reuse.stored import StoredRun, StoredRuns
 from flame.system.one_call import taken_once
 from flame.system.quoting import name_part
-from flame.telemetry.experiment import can_serve
+from flame.telemetry.experiment import can_serve, is_finished
 from flame.telemetry.identity import settings_without_code
 from flame.telemetry.origin import Origin, origin_of_code
 from flame.user_code.code import Code
@@ -57,9 +58,7 @@ class RunRequest:
 
     def equal_runs(self) -> list[StoredRun]:
         """Return the runs with its settings and its code, the last wanted one first."""
-        return self._runs_that(
-            lambda run: run.run_fp in self.fingerprints or self._is_guarded(run), self.any_run_set
-        )
+        return self._runs_that(self._is_equal, self.any_run_set)
 
     def shorter_runs(self) -> list[StoredRun]:
         """Return the runs that only stopped sooner, the longest one first."""
@@ -90,6 +89,18 @@ class RunRequest:
                 if (any_run_set or run.run_set == own) and fits(run) and can_serve(run, self.world):
                     found.append(run)
         return sorted(found, key=lambda run: run.last_wanted, reverse=True)
+
+    def _is_equal(self, run: StoredRun) -> bool:
+        return run.run_fp in self.fingerprints or self._is_guarded(run) or self._has_moved(run)
+
+    def _has_moved(self, run: StoredRun) -> bool:
+        """Whether only the script's folder differs. A run that went on would get wrong paths."""
+        todays = {whole: source for source, whole in self.code.same_sources.items()}
+        same = run.same_sources.items() if todays else ()
+        moved = {its: todays[whole] for its, whole in same if todays.get(whole, its) != its}
+        if not moved or run_fp(with_digests(run.condition, moved)) != self.fingerprints[0]:
+            return False
+        return is_finished(run) and not run.changed_files()
 
     def _is_shorter(self, run: StoredRun) -> bool:
         stop = run.condition.stop

@@ -11,6 +11,7 @@ from flame.errors import ConfigError, TelemetryError
 from flame.system.one_call import taken_once
 from flame.system.quoting import name_part
 from flame.telemetry.identity import settings_without_code
+from flame.telemetry.origin import origin_of
 from flame.telemetry.rundir import RunDir, RunName
 
 
@@ -25,6 +26,10 @@ class StoredRun(RunDir):
     def settings(self) -> str:
         """Its settings without the user's code. Raises TelemetryError."""
         return settings_without_code(self.condition)
+
+    @cached_property
+    def same_sources(self) -> dict[str, str]:
+        return {**origin_of(self).same_sources}
 
 
 class StoredRuns:
