@@ -12,7 +12,7 @@ from typing import Any
 import polars as pl
 
 from flame.analysis import curve as curves
-from flame.analysis.learned import LearningRun, main_metric
+from flame.analysis.learned import Cost, LearningRun, main_metric
 from flame.analysis.measures import MEASURES
 from flame.analysis.productivity import productivity
 from flame.analysis.seeds import OverSeeds
@@ -141,7 +141,7 @@ def _row(
     name: str, group: Sequence[LearningRun], targets: Sequence[float], metric: str
 ) -> dict[str, Any]:
     gains = [productivity(learned) for learned in group]
-    whole = [learned.last_cost for learned in group]
+    whole = [Cost.of(run.final_row) if run.final_row else run.last_cost for run in group]
     lasting = [learned.sustained() for learned in group]
     row: dict[str, Any] = {
         "baseline": name,
@@ -155,8 +155,8 @@ def _row(
             if None not in lasting
             else None
         ),
-        "last": _mean([curves.last(learned.evaluations) for learned in group]),
-        "time_s": _mean([_last_time_s(learned) for learned in group]),
+        "last": _mean([_last_row(learned).get("score") for learned in group]),
+        "time_s": _mean([_last_row(run).get("time_s", run.end / 1e9) for run in group]),
         "passes": _mean([spent.passes for spent in whole]),
         "down_bytes": _mean([spent.down for spent in whole]),
         "up_bytes": _mean([spent.up for spent in whole]),
@@ -170,15 +170,16 @@ def _row(
     for measure in ("busy_median", "server_busy", "engagement_median"):
         row[measure] = _mean([*map(MEASURES[measure].value, group)])
     if metric != "score":
-        row[metric] = _mean([run.curve[metric][-1] if run.curve.height else None for run in group])
+        row[metric] = _mean([_last_row(run).get(metric) for run in group])
         row["targets_of"] = metric
     for target in targets:
         row |= _to(target, group, metric)
     return row
 
 
-def _last_time_s(learned: LearningRun) -> float:
-    return float(learned.curve["time_s"][-1]) if learned.curve.height else learned.end / 1e9
+def _last_row(learned: LearningRun) -> Mapping[str, Any]:
+    curve = curves.trained(learned.curve)
+    return learned.final_row or (curve.row(-1, named=True) if curve.height else {})
 
 
 def _to(target: float, group: Sequence[LearningRun], metric: str) -> dict[str, Any]:

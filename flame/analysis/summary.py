@@ -29,7 +29,7 @@ def summary(learned: LearningRun, targets: tuple[float, ...] = ()) -> dict[str, 
         "score": {
             "peak": learned.peak(),
             "sustained": learned.sustained(),
-            "last": curves.last(learned.evaluations),
+            "last": learned.final_row.get("score", curves.last(learned.evaluations)),
             "sustained_over_commits": curves.window(learned.evaluations),
             "evaluations": learned.evaluations.height,
         },

@@ -100,10 +100,9 @@ class Run:
         """Return the final mean score of the trainers' models on the samples that they keep
         aside.
         """
-        curve = self.curve()
-        return (
-            cast("float | None", curve["held_out"].last()) if "held_out" in curve.columns else None
-        )
+        learned = LearningRun(RunDir(self.path))
+        last = learned.curve["held_out"].last() if "held_out" in learned.curve else None
+        return cast("float | None", learned.final_row.get("held_out", last))
 
     def client_scores(self) -> pl.DataFrame:
         """Return the score of each client on its own test set, as a polars frame with the columns

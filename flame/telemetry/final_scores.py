@@ -4,6 +4,7 @@ It is no record, since a run that is extended takes all records over.
 """
 
 from pathlib import Path
+from typing import Any
 
 import orjson
 import polars as pl
@@ -12,6 +13,7 @@ from flame.core.compute import Evaluated
 from flame.errors import TelemetryError
 from flame.system.durable import write_durably
 from flame.telemetry.checksums import intact
+from flame.telemetry.reader import quick_frame
 from flame.telemetry.rundir import RunDir
 
 NAME = "final.json"
@@ -31,3 +33,15 @@ def with_final(run: RunDir, evaluations: pl.DataFrame) -> pl.DataFrame:
             raise TelemetryError(f"`{file}` can't be read; use a good copy of the run") from None
         return pl.concat([evaluations.filter(pl.col("version") < final["version"][0]), final])
     return evaluations
+
+
+def last_evaluation(run: RunDir) -> dict[str, Any]:
+    """Return the evaluation that tables show, quickly; empty if none came after a round.
+
+    Raises TelemetryError.
+    """
+    evaluations = with_final(run, quick_frame(run.path, "agg_eval").sort("_seq"))
+    if not evaluations["version"].last():
+        return {}
+    last = evaluations.row(-1, named=True)
+    return last | {"metrics": orjson.loads(last["metrics"] or "{}")}

@@ -78,7 +78,8 @@ class Outcome:
         if shown is not None:
             self.score, self.score_name = shown.state.score, shown.state.score_name
         may_be_early = self.condition.eval.every > 1 or self.condition.eval.final
-        if self.well and (may_be_early or (may_be_kept and self.score is None)):
+        has_records = self.verdict not in ("CRASH", "INTERRUPTED") and not self.broke
+        if has_records and (may_be_early or (may_be_kept and self.score is None)):
             opened = open_run(RunDir(run.path))
             self.score, self.score_name = opened.final("score"), opened.score_name
             self.scored_round = opened.unscored_rounds and run.commits - opened.unscored_rounds

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from flame.errors import ConfigError, TelemetryError
 from flame.launch.folder.clean import trace
-from flame.telemetry.reader import quick_frame
+from flame.telemetry.final_scores import last_evaluation
 from flame.telemetry.rundir import RunDir, RunDirError, named_like_runs
 
 VERDICTS = (
@@ -85,10 +85,9 @@ def why_unreadable(path: Path) -> str | None:
 def last_score(path: Path) -> float | None:
     """Return the last score of a run that has ended; None if it has none, or can't be read."""
     try:
-        scores = quick_frame(path, "agg_eval").sort("_seq")["score"]
+        return last_evaluation(RunDir(path)).get("score")
     except TelemetryError:
         return None
-    return scores[-1] if scores.len() else None
 
 
 def was_killed(path: Path) -> bool:

@@ -13,6 +13,7 @@ from flame.config.wording.words import is_in_rounds
 from flame.errors import TelemetryError
 from flame.launch.results.progress import Applies, State, Stateful, columns, span
 from flame.launch.ui import Ui
+from flame.telemetry.final_scores import last_evaluation
 from flame.telemetry.rundir import GOOD, RunDir
 
 if TYPE_CHECKING:
@@ -131,8 +132,8 @@ def run_as_html(path: Path) -> str:
         facts["time"] = f"{span(verdict.virtual_s)} modelled, {span(verdict.wall_s)} on the clock"
     try:
         learned = LearningRun(run)
-        for score, loss in learned.evaluations.select("score", "loss").tail(1).iter_rows():
-            facts |= {learned.score: _number(score), "loss": _number(loss)}
+        if last := last_evaluation(run):
+            facts |= {learned.score: _number(last["score"]), "loss": _number(last["loss"])}
         facts |= {"rests on": str(learned.basis)} if learned.basis else {}
     except TelemetryError:
         pass  # it crashed before it recorded anything, as its verdict says
