@@ -1,12 +1,11 @@
 """`flame portal save`: runs as one HTML file, which needs no server and no network.
 
-Its size is bounded. In a long run one point stands for several cycles. If the trainers' rows don't
-fit, only the newest ones are kept. The page says so.
+Its size is bounded. In a long run one point stands for several cycles. The trainers' rows are
+thinned until they fit.
 
-The aim is 2 MB and 800 points, but no client, run or new best score is left out for that.
+The aim is 2 MB, but no client, run or new best score is left out for that.
 """
 
-from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
@@ -15,24 +14,23 @@ import orjson
 
 from flame.portal.choices import choices_of
 from flame.portal.code_notes import CodeNotes
-from flame.portal.history import History, ranking
+from flame.portal.history import MOST_POINTS, History, ranking
 from flame.portal.page import Theme, render
-from flame.portal.records import ROOT, Record
+from flame.portal.records import ROOT, SUMMED, Record
 from flame.portal.targets import costs_to_targets
-from flame.telemetry.metrics import Metrics, Total
+from flame.portal.thinning import SERIES, thinned
+from flame.telemetry.metrics import Metrics
 from flame.telemetry.rundir import RunDir
 
 MOST_BYTES = 1_600_000
 """Of data; the page itself has about 0.15 MB."""
-ROW_BYTES = 25
-"""The least size of a trainer's row."""
-MOST_POINTS = 800
-"""Rows of a node. In a longer run, one row stands for several cycles."""
 MOST_LAPS, MOST_EVENTS = 200, 300
+GROUP_POINTS = 128
+"""The rows of a group of trainers are thinned no further."""
 SHOWN_BEFORE = 5
 """Cycles before the parting of two runs that the timeline shows."""
-TIMES = ("cycle", "version", "vt", "wall")
-"""Of trainers only the cycle is stored: the rest is that of the root."""
+PLACES = ("cycle", "version", "round", "vt", "wall", "merged", *SUMMED)
+"""What is stored of a row besides its metrics."""
 
 
 def save(
@@ -73,40 +71,29 @@ def pack(history: History, most_bytes: int, parting: int | None = None) -> Recor
     """
     inner = [ROOT, *history.children(ROOT)]
     trainers = [child for path in inner[1:] for child in history.children(path)]
-    closes = {row["cycle"]: row for row in history.rows(ROOT) if "cycle" in row}
-    shown = closes.get(max(0, parting - SHOWN_BEFORE)) if parting is not None else None
-    first = shown["vt"] if shown else None
-    cycles = max(closes, default=0) + 1
-    span = -(-cycles // MOST_POINTS)
+    first = None
+    if parting is not None:
+        before = (row for row in history.rows(ROOT) if row["cycle"] <= parting - SHOWN_BEFORE)
+        first = max((row["vt"] for row in before), default=0.0)
+    lanes = history.lanes(ROOT, first, len(trainers))
+    del lanes["bars"]  # the page draws `jobs`
     packed: Record = {
         "meta": history.meta() | ranking(history.run),
         "nodes": {path: history.node(path) for path in inner},
         "targets": costs_to_targets(history.run),
         "events": _events(history.since(ROOT)),
-        "lanes": history.lanes(ROOT, first, len(trainers)),
-        "rows": {path: _node(history, path, span) for path in inner},
+        "lanes": lanes,
+        "rows": {ROOT: _node(history, ROOT, MOST_POINTS)},
     }
-    room = most_bytes - len(orjson.dumps(packed))
-    rows = sum(len(history.rows(path)) for path in trainers)
-    kept = min(cycles, int(cycles * room * span / (rows * ROW_BYTES + 1)))
+    room, points = most_bytes - len(orjson.dumps(packed)), MOST_POINTS
     while True:
-        begin = cycles - max(1, kept)
-        since = closes[begin]["seq"] if begin and begin in closes else 0
-        made = {path: _node(history, path, span, since) for path in trainers}
-        note = {"note": _note(span, begin)}
-        size = len(orjson.dumps(made | note))
-        if size <= room or kept <= 1:
+        made = {path: _node(history, path, max(points, GROUP_POINTS)) for path in inner[1:]}
+        made |= {path: _node(history, path, points) for path in trainers}
+        size = len(orjson.dumps(made))
+        if size <= room or points == 1:
             packed["rows"] |= made
-            return packed | note
-        kept = int(kept * min(0.9, room / size))
-
-
-def _note(span: int, begin: int) -> str:
-    """Say what was left out."""
-    merged = f"a point stands for {span} cycles" if span > 1 else ""
-    cut = f"trainers are shown from cycle {begin} on" if begin > 1 else ""
-    said = ", and ".join(filter(None, (merged, cut)))
-    return said and f"To keep this file small, {said}."
+            return packed
+        points = max(1, int(points * min(0.5, room / size)))
 
 
 def _events(records: Sequence[Record]) -> list[Record]:
@@ -117,40 +104,24 @@ def _events(records: Sequence[Record]) -> list[Record]:
     return [chosen[seq] for seq in sorted(chosen)]
 
 
-def _node(history: History, path: str, span: int, since: int = 0) -> Record:
-    """Return the rows of one node by column, from record `since` on.
-
-    span: how many cycles are one row, which is named by the last of them.
-    """
-    cycles: dict[int, Total] = defaultdict(Total)
-    last: dict[int, Record] = {}
-    laps: list[Record] = []
-    for row in history.rows(path):
-        if row["seq"] < since:
-            continue
-        if "cycle" in row:
-            name = (row["cycle"] // span + 1) * span - 1
-            cycles[name].add(row["metrics"])
-            if row["cycle"] > last.get(name, {"cycle": -1})["cycle"]:  # an evaluation comes later
-                last[name] = row
-        else:
-            laps.append(row)
-    merged = [last[name] | {"cycle": name, "metrics": cycles[name].value()} for name in cycles]
-    all_times = (*TIMES, *history.derivation.spent)
-    times, digits = (("cycle",), 4) if path.count("/") > 1 else (all_times, 6)
+def _node(history: History, path: str, points: int) -> Record:
+    """Return each series of one node by column, thinned to so many rows."""
+    digits = 4 if path.count("/") > 1 else 6
     return {
-        "cycles": _table(merged, times, digits),
-        "laps": _table(laps[-MOST_LAPS:], ("round", "vt", "wall"), digits),
+        name: _table(thinned(rows, min(points, MOST_LAPS) if name == "laps" else points), digits)
+        for name in SERIES
+        if (rows := history.rows(path, name))
     }
 
 
-def _table(rows: Sequence[Record], times: Sequence[str], digits: int) -> Record:
+def _table(rows: Sequence[Record], digits: int) -> Record:
     """Return columns. One with equal values is stored as a single value."""
     metrics: list[Metrics] = [row["metrics"] for row in rows]
     keys = dict.fromkeys(key for row in metrics for key in row)
+    places = [name for name in PLACES if any(name in row for row in rows)]
     return {
         "n": len(rows),
-        **{name: _short([row.get(name) for row in rows], digits) for name in times},
+        **{name: _short([row.get(name) for row in rows], 6) for name in places},
         "m": {
             key: _short([row[key][0] if key in row else None for row in metrics], digits)
             for key in keys

@@ -2,7 +2,7 @@
 
 `concerns` decides which records a subscriber of a node sees: those of the node and of its children,
 and every alert below it. So the root of 30 000 trainers costs what the root of three does. Stream
-and history use the same rule.
+and history use the same rule. The rows of a long run are thinned (`flame.portal.thinning`).
 """
 
 from collections import defaultdict, deque
@@ -11,7 +11,8 @@ from contextlib import suppress
 from datetime import datetime
 from functools import cached_property
 from hashlib import sha1
-from heapq import merge, nlargest
+from heapq import nlargest
+from itertools import product
 from pathlib import Path
 from typing import Any
 
@@ -29,33 +30,29 @@ from flame.errors import TelemetryError
 from flame.policies.plugins import is_external
 from flame.portal.records import ROOT, VERSION, Derivation, Record
 from flame.portal.tail import RewoundError, Tail
+from flame.portal.thinning import SERIES, series_of, thinned
+from flame.portal.timeline import bars_of, drawn_job
 from flame.telemetry.counted_work import read_work
 from flame.telemetry.experiment import arm_of, is_whole, world_settings
+from flame.telemetry.final_scores import last_evaluation
 from flame.telemetry.metrics import KEYS, PER_CLASS, Metrics, key_of
 from flame.telemetry.reader import COMPACTED
 from flame.telemetry.rundir import RunDir
 from flame.telemetry.slots import Slot
 
 MOST_ROWS = 8_192
-"""Rows that are kept of each node, and the most that one request returns."""
-MOST_LEAF_ROWS = 400_000
-"""Rows that are kept of all trainers together."""
+"""Alerts and other events that are kept, and rows of a series that are sent of all children."""
+MOST_POINTS = 1_024
+"""Rows to which a series of a node is thinned. It may grow to twice as many."""
+FEWEST_POINTS = 16
+MOST_LEAF_ROWS = 40_000
+"""The same for all trainers together."""
 MOST_CHILDREN = 500
 MOST_LANES = 40
 MOST_ITEMS = 100
 """Items of a list in the condition that are sent."""
-ENDINGS = {
-    "close": "close",
-    "reject": "refused",
-    "abandon": "given up",
-    "void": "lost",
-    "arrival": "arrived",
-    "drop": "dropped",
-    "carry": "carried over",
-}
-"""How a slot became free, in the words of the page."""
 MOST_BARS = 1_500
-"""Bars of a timeline that are sent for one run."""
+"""Jobs of a timeline that are sent for one run."""
 
 
 def parent_of(path: str) -> str:
@@ -87,16 +84,11 @@ class History:
 
     def _begin(self) -> None:
         self._tail = Tail(self.run.path / "telemetry")
-        self.derivation = Derivation(
-            self.condition.nodes,
-            _start_of(self.run),
-            may_leave=self.condition.availability.trace != "syn_0",
-            waits=self.run.world.wait,
-        )
-        most = min(MOST_ROWS, max(64, MOST_LEAF_ROWS // len(self.condition.nodes)))
-        self._rows: defaultdict[str, deque[Record]] = defaultdict(lambda: deque(maxlen=most))
-        self._rows[ROOT] = deque(maxlen=MOST_ROWS)
+        self.derivation = Derivation(self.condition, _start_of(self.run), waits=self.run.world.wait)
+        self._leaf_points = _share(MOST_LEAF_ROWS, len(self.condition.nodes))
+        self._rows = defaultdict[tuple[str, str], list[Record]](list)
         self._events: deque[Record] = deque(maxlen=MOST_ROWS)
+        self._alerts: deque[Record] = deque(maxlen=MOST_ROWS)
         self._tiers: dict[str, str] = {}
         self._groups: dict[str, list[str]] = {ROOT: []}
         self.last = 0
@@ -118,10 +110,20 @@ class History:
             what = f"its telemetry has no `{error.args[0]}`, so an earlier version wrote it"
             raise TelemetryError(f"`{self.run.label}` can't be shown: {what}") from None
         for record in found:
-            kept = self._events if record["kind"] == "event" else self._rows[record["path"]]
-            kept.append(record)
+            self._keep(record)
             self.last = record["seq"]
         return found if found or not lines else self.advance()
+
+    def _keep(self, record: Record) -> None:
+        if record["kind"] == "event":
+            (self._events if record["severity"] == "info" else self._alerts).append(record)
+            return
+        rows = self._rows[record["path"], series_of(record)]
+        rows.append(record)
+        most = self._leaf_points if record["path"].count("/") > 1 else MOST_POINTS
+        if len(rows) > 2 * most:
+            older = len(rows) - most // 2  # a stream that reconnects needs the newest as they are
+            rows[:older] = thinned(rows[:older], most)
 
     def load(self) -> "History":
         """Read everything that is there."""
@@ -129,25 +131,25 @@ class History:
             pass
         return self
 
-    def since(self, path: str, after: int = 0, most: int = MOST_ROWS) -> list[Record]:
-        """Return the newest records that a subscriber of `path` has seen after number `after`.
+    def since(self, path: str, after: int = 0, most: int | None = None) -> list[Record]:
+        """Return what a subscriber of `path` has seen after number `after`, thinned.
+
+        most: asks for only so many of the newest records, which are thinned no more than is kept.
 
         Raises UnknownNodeError.
         """
-        children = [self._rows[child] for child in self.children(path) if child in self._rows]
-        found = merge(
-            *(
-                (row for row in rows if row["seq"] > after)
-                for rows in (self._rows.get(path, deque[Record]()), *children)
-            ),
-            (event for event in self._events if event["seq"] > after and concerns(event, path)),
-            key=lambda record: record["seq"],
-        )
-        return list(deque(found, maxlen=most))
+        children = self.children(path)
+        points = dict.fromkeys(children, _share(MOST_ROWS, len(children))) | {path: MOST_POINTS}
+        events = (*self._events, *self._alerts)
+        found = [event for event in events if event["seq"] > after and concerns(event, path)]
+        for node, series in product(points, SERIES):
+            rows = [row for row in self.rows(node, series) if row["seq"] > after]
+            found += thinned(rows, points[node]) if most is None else rows
+        return list(deque(sorted(found, key=lambda record: record["seq"]), maxlen=most))
 
-    def rows(self, path: str) -> Sequence[Record]:
-        """Return the rows of one node."""
-        return self._rows.get(path, ())
+    def rows(self, path: str, series: str = "cycles") -> Sequence[Record]:
+        """Return the rows of one node. series: one of `SERIES`."""
+        return self._rows.get((path, series), ())
 
     # ---- the tree
 
@@ -183,22 +185,28 @@ class History:
         found = [f"{path}/{node}" for node in groups[path]]
         if len(found) <= MOST_CHILDREN:
             return found
-        newest = {each: self._rows[each][-1]["seq"] for each in found if each in self._rows}
+        newest = {each: rows[-1]["seq"] for each in found if (rows := self.rows(each))}
         return nlargest(MOST_CHILDREN, found, key=lambda each: newest.get(each, 0))
 
     def node(self, path: str) -> Record:
         """Return what is known about a node and its children now. Raises UnknownNodeError."""
-        children = self.children(path)
+        children, final = self.children(path), self._final() if path == ROOT else None
         return self._counts(path) | {
             "path": path,
             "children": [self._child(child) for child in children],
             "state": None if children else self.explain(path.rpartition("/")[2]),
             "device": self._device(path),
-            "total": self._total(path),
+            "total": self._total(path) | _values(final["metrics"] if final else {}),
+            "final": final,
             "spent": self.derivation.spent,
             "processes": self.derivation.processes if path == ROOT else {},
             "seq": self.last,
         }
+
+    def _final(self) -> Record | None:
+        """Return the row of `eval.final`, which no record has."""
+        last = last_evaluation(self.run) if self.condition.eval.final and self.run.ended else {}
+        return self.derivation.evaluation(last) if last else None
 
     def _counts(self, path: str) -> dict[str, int]:
         """Return how many trainers are below a path, and how many of them are there."""
@@ -233,7 +241,10 @@ class History:
 
     def _total(self, path: str) -> dict[str, float]:
         state = self.derivation.states.get(path)
-        return _values(state.total.value() if state else {})
+        total = _values(state.total.value() if state else {})
+        if computed := self.derivation.costs.under_way[path.rpartition("/")[2]]:
+            total["work_s"] = total.get("work_s", 0.0) + computed / 1e9
+        return total
 
     def _trainers(self, path: str) -> list[str]:
         """Return the names of the trainers at or below a path. Raises UnknownNodeError."""
@@ -267,28 +278,34 @@ class History:
     # ---- the timeline
 
     def lanes(self, path: str, begin: float | None = None, most: int = MOST_LANES) -> Record:
-        """Return the assignments of `most` trainers below a path, from stamp `begin` on.
+        """Return the jobs of `most` trainers below a path, from stamp `begin` on.
 
-        Without `begin`, these are the newest. A bar is id, cycle, start, done, due, end, how it
-        ended, and `Slot.work`. If there are more trainers, these are the first that have worked.
+        Without `begin`, these are the newest. If there are more trainers, these are the first that
+        have worked. `flame.portal.timeline` explains `jobs` and `bars`.
         """
-        below, jobs = self._trainers(path), self.derivation.slots.all
+        below, jobs = self._trainers(path), self.derivation.costs.jobs.all
+        now = round(self.derivation.now * 1e9)
         if len(below) > most:
-            busy = {job.trainer for job in jobs}
+            busy = {job.client for job in jobs}
             below = [node for node in below if node in busy][:most]
         wanted = set(below)
-        found = [job for job in jobs if job.trainer in wanted]
+        found = [job for job in jobs if job.client in wanted]
         if begin is None or len(found) <= MOST_BARS:
             part = found[-MOST_BARS:]
         else:
-            part = [job for job in found if (job.end or job.due) / 1e9 >= begin][:MOST_BARS]
+            part = [job for job in found if (job.freed or now) / 1e9 >= begin][:MOST_BARS]
         bars: dict[str, list[list[Any]]] = {node: [] for node in below}
+        drawn: dict[str, list[list[Any]]] = {node: [] for node in below}
+        slots: dict[int | None, Slot] = {slot.id: slot for slot in self.derivation.slots.all}
         for job in part:
-            bars[job.trainer].append(_bar(job))
+            slot = slots.get(job.id)
+            bars[job.client] += bars_of(job, slot, now) if slot else ()
+            drawn[job.client].append(drawn_job(job, slot, now))
         return {
             "bars": bars,
+            "jobs": drawn,
             "trainers": len(self._trainers(path)),
-            "whole": len(part) == len(self.derivation.slots.all) or len(part) == len(found),
+            "whole": len(part) == len(found) and len(jobs) != jobs.maxlen,
             "end": self.derivation.now,
         }
 
@@ -313,6 +330,7 @@ class History:
             "trainers": self.condition.trainers,
             "about": describe_parts(self.condition),
             "in_rounds": is_in_rounds(self.condition),
+            "is_async": self.condition.loop == "async",
             "run_fp": self.run.run_fp,
             "group": sha1(" ".join(arm_of(self.run)).encode()).hexdigest()[:12],
             "is_fork": self.run.parent is not None,
@@ -337,8 +355,7 @@ def summarize(path: Path, verdict: str) -> Record:
         run = RunDir(path)
         meta = History(run).meta()
         is_fast = (path / "telemetry" / COMPACTED).is_dir()
-        scores = run.telemetry.frame("agg_eval", "score")["score"].to_list() if is_fast else []
-        meta |= ranking(run) if is_fast else {}
+        meta |= ranking(run) if is_fast else {"score": None}
     except TelemetryError as error:
         return {"run": path.name, "verdict": [verdict, str(error)]}
     for long in ("keys", "libraries"):
@@ -347,19 +364,18 @@ def summarize(path: Path, verdict: str) -> Record:
     pairs = orjson.loads(compared.read_bytes())["pairs"] if compared.is_file() else []
     return meta | {
         "verdict": meta["verdict"] or [verdict, ""],
-        "score": scores[-1] if scores else None,
         "outcome": pairs[0]["outcome"] if pairs else None,
     }
 
 
 def ranking(run: RunDir) -> Record:
-    """Return what a run's rivals share with it, the value that ranks them, and its costs.
+    """Return what a run's rivals share with it, the value that ranks them, score and costs.
 
     Raises TelemetryError.
     """
-    last = run.telemetry.frame("agg_eval", "score", "loss", "metrics", "stamp_ns").tail(1).rows()
-    score, loss, metrics, stamp = last[0] if last else (None,) * 4
-    found, method, arm = orjson.loads(metrics or "{}"), run.condition.method, arm_of(run)
+    last = last_evaluation(run)
+    score, loss, stamp = map(last.get, ("score", "loss", "stamp_ns"))
+    found, method, arm = last.get("metrics", {}), run.condition.method, arm_of(run)
     metric = "validation_score" if "validation_score" in found else "score"
     value = found.get("validation_score", score)
     costs = {"time": stamp and stamp / SECOND}
@@ -375,6 +391,7 @@ def ranking(run: RunDir) -> Record:
     return {
         "rivalry": " ".join(rivalry),
         "tuned": {"value": value, "sign": sign, "loss": loss, "by": by},
+        "score": score,
         **costs,
     }
 
@@ -395,15 +412,8 @@ def _values(metrics: Metrics) -> dict[str, float]:
     return {key: value for key, (value, _) in metrics.items()}
 
 
-def _bar(job: Slot) -> list[Any]:
-    times = (job.start, job.done, job.due, None if job.ending == "open" else job.end)
-    return [
-        job.id,
-        job.cycle,
-        *(None if time is None else round(time / 1e9, 4) for time in times),
-        ENDINGS.get(job.ending, "taken" if job.is_taken else "open"),
-        *(round(time / 1e9, 4) for time in job.work if job.work != (job.start, job.done)),
-    ]
+def _share(rows: int, nodes: int) -> int:
+    return min(MOST_POINTS, max(FEWEST_POINTS, rows // max(1, nodes)))
 
 
 def _start_of(run: RunDir) -> float:

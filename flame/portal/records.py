@@ -2,7 +2,8 @@
 
 There are three kinds of records, which are plain values:
 
-- `node`: the metrics of a node in one cycle, or with `complete` in one round (a lap over the bins);
+- `node`: the metrics of a node in one cycle, or with `complete` in one round (a lap over the bins).
+  With `evaluated` it has the scores of a model, beside the time and the costs of the curve's row;
 - `event`: something that happened, at its place, with a severity;
 - `meta`: what is run, and how keys are reduced. It isn't numbered.
 
@@ -13,18 +14,21 @@ same telemetry again gives the same records with the same numbers.
 """
 
 import re
-from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
+from flame.config.condition import Condition
 from flame.portal.alerts import Alerts, Counted, Event
+from flame.portal.cycle_costs import NO_CLIENT, CycleCosts
+from flame.telemetry.jobs import JOB_RECORDS
 from flame.telemetry.metrics import (
+    COST_KEYS,
     CYCLE_AXES,
-    CYCLE_COSTS,
     PER_CLASS,
-    WORK_COSTS,
     Metrics,
     Total,
+    amounts_of,
     roll_up,
     tiers_of,
 )
@@ -37,7 +41,9 @@ UNKNOWN = "other"
 LOST = re.compile(r"lost `(?P<node>.+?)`: (?P<why>.*)", re.DOTALL)
 """How an intrusion says that a trainer is lost for good."""
 MOST_BARS = 20_000
-"""How many assignments are kept for the timeline."""
+"""How many jobs are kept for the timeline."""
+SUMMED = ("samples", *(key for key, cost in COST_KEYS.items() if cost.total == "sum"))
+"""The keys whose sums so far an evaluation has."""
 
 Record = dict[str, Any]
 
@@ -53,14 +59,14 @@ class NodeState:
 class Derivation:
     """Turns telemetry into records.
 
-    nodes: the trainers of the condition.
     start: Unix time at which the run began, in seconds.
-    may_leave: trainers are away as the condition wants it, so it is no alert.
     waits: the run waits for its modelled delays, so an early update is an alert.
     """
 
-    def __init__(self, nodes: Sequence[str], start: float, *, may_leave: bool, waits: bool) -> None:
-        self.nodes, self.start, self._may_leave, self._waits = list(nodes), start, may_leave, waits
+    def __init__(self, condition: Condition, start: float, *, waits: bool) -> None:
+        self.nodes, self.start, self._waits = list(condition.nodes), start, waits
+        self._may_leave = condition.availability.trace != "syn_0"
+        self.costs = CycleCosts(condition, MOST_BARS)
         self.alerts = Alerts()
         self.slots = Slots(MOST_BARS)
         self.states: dict[str, NodeState] = {}
@@ -84,7 +90,11 @@ class Derivation:
         self._seq, self._round = 0, 0
         self._window: dict[str, list[Metrics]] = defaultdict(list)
         self._laps: dict[str, Total] = defaultdict(Total)
-        self._work: dict[int, Metrics] = defaultdict(dict)
+        self._sums: dict[str, float] = {}
+        self._commits: dict[int, Record] = {0: {"cycle": 0, "wall": 0.0}}
+        """By version, the place of each model that may still be evaluated."""
+        self._under_way = Counter[str]()
+        self._ready_ns = 0
         self.detailed = False
         """Whether there is a record of each update, and not only of each cycle."""
         self._has_closed = False
@@ -118,11 +128,20 @@ class Derivation:
             else:
                 self._trainer_line(line)
         for line in own:
-            handle = _HANDLERS.get(line["record"]["kind"])
-            if handle is not None:
-                yield from handle(self, line, line["record"])
-                stamp = line.get("stamp_ns") or round(self.now * 1e9)
-                self.slots.read(line["record"]["kind"], line["record"], stamp)
+            record, stamp = line["record"], line.get("stamp_ns") or round(self.now * 1e9)
+            kind = record["kind"]
+            if kind == "dispatch" and record.get("work_ns") is None:
+                record["work_ns"] = self._reported_work_ns(record)
+            for client, amounts in self.costs.read(kind, record, stamp):
+                self._window[client].append(amounts)
+            if kind in _HANDLERS:
+                yield from _HANDLERS[kind](self, line, record)
+            self.slots.read(kind, record, stamp)
+
+    def _reported_work_ns(self, dispatch: Record) -> float | None:
+        """Up to release 0.4, only trainers recorded how long their work is."""
+        own = self.costs.reported[dispatch["id"]].get("work_ns")
+        return own[0] if own else self._delays.get(dispatch["trainer"])
 
     def _trainer_line(self, line: Record) -> None:
         record = line["record"]
@@ -130,10 +149,10 @@ class Derivation:
             case "run_meta":
                 self._learn(record)
                 self._hosts[line["node"]] = f"worker of {', '.join(record['nodes'][:3])}, …"
-            case "comm":
-                self._work[record["id"]]["bytes_up"] = (record["message_bytes"], 1)
-            case "trainer_round":
-                self._work[record["id"]] |= _work_of(record)
+            case "comm" | "trainer_round" as kind:
+                found = amounts_of("upload", record) if kind == "comm" else _work_of(record)
+                reported = self.costs.reported  # a restarted trainer may repeat a record
+                reported[record["id"]] = found | reported[record["id"]]
             case "resource":
                 self.processes[self._hosts.get(line["node"]) or line["node"]] = record
             case "fault":
@@ -152,10 +171,6 @@ class Derivation:
                 self._delays[node] = delay
         if not self._has_closed:
             self._tiers = None
-
-    def _comm(self, line: Record, record: Record) -> Iterator[Record]:
-        self._window[record["peer"]].append({"bytes_down": (record["message_bytes"], 1)})
-        yield from ()
 
     def _selection(self, line: Record, record: Record) -> Iterator[Record]:
         self.selection = record
@@ -185,16 +200,10 @@ class Derivation:
             f"its slot was given up after {record['age_ns'] / 1e9:.3g} s",
         )
 
-    def _straggler(self, line: Record, record: Record) -> Iterator[Record]:
-        if record["dropped"]:
-            self._work.pop(record["id"], None)
-            wasted = {"bytes_up": (record["up_bytes"], 1.0), "passes": (record["passes"], 1.0)}
-            self._window[record["trainer"]].append(wasted)
-        yield from ()
-
     def _accepted(self, line: Record, record: Record) -> Iterator[Record]:
         self.detailed = True
-        trainer, work = record["trainer"], self._work.pop(record["id"], {})
+        trainer, work = record["trainer"], self.costs.take(record["id"])
+        work.pop("work_ns", None)
         samples = work.pop("samples", (1.0, 1.0))[0] or 1.0
         made = {key: (value, samples) for key, (value, _) in work.items()}
         if not record["accepted"]:
@@ -206,11 +215,11 @@ class Derivation:
         self.alerts.accepted(self.path_of(trainer))
         given = {
             "loss": record["loss"],
-            "staleness": record["staleness"],
             "rate": record["rate"],
             "cosine": (record["parts"] or {}).get("cos"),
         }
         made |= {key: (value, samples) for key, value in given.items() if value is not None}
+        made["staleness"] = record["staleness"], 1
         self._window[trainer].append(made | {"accepts": (1, 1), "samples": (samples, 1)})
 
     def _lateness(self, line: Record, record: Record) -> Iterator[Record]:
@@ -225,7 +234,9 @@ class Derivation:
     def _agg_round(self, line: Record, record: Record) -> Iterator[Record]:
         self._has_closed = True
         at, stamp = record["at"], record["stamp_ns"]
-        self.now, self.wall = stamp / 1e9, record["wall_s"]
+        charged = max(self._ready_ns, stamp) + (record.get("server_ns") or 0)
+        self._ready_ns = record.get("ready_ns") or charged
+        self.now, self.wall = self._ready_ns / 1e9, record["wall_s"]
         for member in record["cohort"]:
             if not self.detailed:  # telemetry of level `summary` has only the cohort
                 self._window[member["trainer"]].append(
@@ -234,23 +245,40 @@ class Derivation:
         if at["round"] != self._round:
             yield from self._close_lap(line, at)
         self._round = at["round"]
-        own = _own(record)
-        for name in (cost.column for cost in CYCLE_AXES if cost.column in own):
-            self.spent[name] = self.spent.get(name, 0.0) + own[name][0]
+        nodes = self._close_window()
+        root = nodes[ROOT] = nodes[ROOT] | _own(record)
+        self._sums |= {key: self._sums.get(key, 0) + root[key][0] for key in SUMMED if key in root}
+        self.spent |= {
+            cost.column: self._sums[cost.column] for cost in CYCLE_AXES if cost.column in root
+        }
         version = at["model_version"] + record["committed"]
-        time = {"cycle": at["cycle"], "version": version, **self.spent}
+        if record["committed"]:
+            self._commits[version] = {"cycle": at["cycle"], "wall": self.wall, **self._sums}
+        time = {"cycle": at["cycle"], "version": version, "vt": self.now, **self.spent}
+        for path, metrics in nodes.items():
+            self._remember(path, metrics)
+            yield self._row(line, path, metrics, time)
+        yield from self._due_events(line["t_ns"])
+        yield from self._told(line, self.alerts.closed(ROOT, line, record))
+
+    def _close_window(self) -> dict[str, Metrics]:
+        """Return the metrics of a cycle by path. Work under way makes no row of a trainer."""
+        of_no_client = self._window.pop(NO_CLIENT)
         leaves = {self.path_of(node): roll_up(parts) for node, parts in self._window.items()}
         self._window.clear()
         groups: dict[str, list[Metrics]] = defaultdict(list)
         for path, metrics in leaves.items():
             groups[path.rpartition("/")[0]].append(metrics)
+        before, self._under_way = self._under_way, Counter()
+        for node, computed in self.costs.under_way.items():
+            self._under_way[self.path_of(node).rpartition("/")[0]] += computed
+        for path in before | self._under_way:
+            groups[path].append({"work_s": ((self._under_way[path] - before[path]) / 1e9, 1)})
         tiers = {path: roll_up(parts) for path, parts in groups.items()}
-        root = roll_up(tiers.values()) | own
-        for path, metrics in ({ROOT: root} | tiers | leaves).items():
-            self._remember(path, metrics)
-            yield self._row(line, path, metrics, time)
-        yield from self._due_events(line["t_ns"])
-        yield from self._told(line, self.alerts.closed(ROOT, line, record))
+        root = roll_up([*tiers.values(), *of_no_client])
+        if "passes" in root:
+            root["passes"] = self.costs.never_negative(root["passes"][0]), root["passes"][1]
+        return {ROOT: root} | tiers | leaves
 
     def _close_lap(self, line: Record, at: Record) -> Iterator[Record]:
         for path, lap in self._laps.items():
@@ -260,14 +288,22 @@ class Derivation:
     def _agg_eval(self, line: Record, record: Record) -> Iterator[Record]:
         if self.score in record["metrics"]:  # an algorithm's own score has taken its place
             self.score = "score"
+        row = self.evaluation(record)
+        while (oldest := next(iter(self._commits), None)) is not None and oldest < row["version"]:
+            del self._commits[oldest]
+        self.now = max(self.now, row["vt"])
+        self._remember(ROOT, row["metrics"])
+        yield self._numbered("node", line, ROOT, row)
+        yield from self._told(line, self.alerts.evaluated(ROOT, record))
+
+    def evaluation(self, record: Record) -> Record:
+        """Return the row of a record `agg_eval`, at the commit that made its model."""
         found = {"score": record["score"], "eval_loss": record["loss"]}
         found |= {PER_CLASS + name: value for name, value in record["metrics"].items()}
         samples = record["samples"]
         metrics = {key: (value, samples) for key, value in found.items() if value is not None}
-        self._remember(ROOT, metrics)
-        cycle = max(0, record["at"]["cycle"] - 1)  # of the commit that made this version
-        yield self._row(line, ROOT, metrics, {"cycle": cycle, "version": record["version"]})
-        yield from self._told(line, self.alerts.evaluated(ROOT, record))
+        place = {"version": record["version"], "vt": record["stamp_ns"] / 1e9, "evaluated": True}
+        return self._commits.get(record["version"], {}) | place | {"metrics": metrics}
 
     def _remember(self, path: str, metrics: Metrics) -> None:
         self._laps[path].add(metrics)
@@ -349,14 +385,13 @@ def _work_of(record: Record) -> Metrics:
         "samples": record["samples"],
         "update_norm": record["delta_norm"],
         "held_out": record.get("held_out"),
-        "passes": record["passes"],
-        "work_s": record["delay_ns"] / 1e9,
+        "work_ns": record["delay_ns"],
         "compute_s": phases.get("compute"),
         "compute_max_s": phases.get("compute"),
         "wait_s": sum(waited) if waited else None,
     }
-    found |= {cost.column: record.get(cost.field_of("trainer_round") or "") for cost in WORK_COSTS}
-    return {key: (value, 1) for key, value in found.items() if value is not None}
+    known = {key: (value, 1.0) for key, value in found.items() if value is not None}
+    return known | amounts_of("trainer_round", record)
 
 
 def _own(record: Record) -> Metrics:
@@ -373,7 +408,6 @@ def _own(record: Record) -> Metrics:
         "fold_s": phases.get("work"),
         "sim_rate": clock / 1e9 / wall if clock is not None and wall else None,
     }
-    found |= {cost.column: record.get(cost.field_of("agg_round") or "") for cost in CYCLE_COSTS}
     return {key: (value, 1) for key, value in found.items() if value is not None}
 
 
@@ -395,12 +429,10 @@ def _fault_event(record: Record) -> Event:
 Handler = Callable[[Derivation, Record, Record], Iterator[Record]]
 _HANDLERS: dict[str, Handler] = {
     "run_meta": Derivation._meta,
-    "comm": Derivation._comm,
     "selection": Derivation._selection,
     "resource": Derivation._resource,
     "dispatch": Derivation._dispatch,
     "abandoned": Derivation._abandoned,
-    "straggler": Derivation._straggler,
     "accepted": Derivation._accepted,
     "lateness": Derivation._lateness,
     "agg_round": Derivation._agg_round,
@@ -410,5 +442,5 @@ _HANDLERS: dict[str, Handler] = {
     "fault": Derivation._fault,
     "run_end": Derivation._run_end,
 }
-USED = frozenset({*_HANDLERS, "trainer_round"})
+USED = frozenset({*_HANDLERS, *JOB_RECORDS, "comm", "trainer_round"})
 """Kinds of telemetry that are read."""

@@ -37,6 +37,7 @@ from flame.portal.page import Theme, render
 from flame.portal.prometheus import exposition
 from flame.portal.records import ROOT, Record
 from flame.portal.targets import costs_to_targets
+from flame.telemetry.final_scores import NAME as FINAL
 from flame.telemetry.rundir import RunDir
 
 PAUSE_S = 0.5
@@ -102,14 +103,15 @@ class Observed:
         self._is_going = is_going
         self._reading: asyncio.Task[None] | None = None
         self._ready = asyncio.Event()
-        self._targets: tuple[int, Record] | None = None
+        self._targets: tuple[tuple[int, bool], Record] | None = None
 
     async def targets(self) -> Record:
         """Return the costs to targets. They take a while, so they have a thread, and are kept."""
         history = await self.ready()
-        if self._targets is None or self._targets[0] != history.last:
-            last, run = history.last, RunDir(history.run.path)
-            self._targets = last, await asyncio.to_thread(costs_to_targets, run)
+        state = history.last, (history.run.path / FINAL).exists()
+        if self._targets is None or self._targets[0] != state:
+            run = RunDir(history.run.path)
+            self._targets = state, await asyncio.to_thread(costs_to_targets, run)
         return self._targets[1]
 
     async def ready(self) -> History:
@@ -165,7 +167,7 @@ class Portal:
         self._sources, self._shown, self._theme = sources, shown, theme
         self._observed: dict[str, Observed] = {}
         self._compared: dict[tuple[str, str], bytes] = {}
-        self._listed: dict[str, tuple[str, Record]] = {}
+        self._listed: dict[str, tuple[tuple[str, bool], Record]] = {}
         self._code_notes = CodeNotes()
 
     def routes(self) -> list[Route]:
@@ -201,8 +203,9 @@ class Portal:
         """Return what the list shows of a run. Finished ones are read once."""
         verdict = self._sources.verdict(path)
         known = self._listed.get(name)
-        if known is None or known[0] != verdict:
-            known = self._listed[name] = verdict, summarize(path, verdict)
+        state = verdict, (path / FINAL).exists()  # that is written after the verdict
+        if known is None or known[0] != state:
+            known = self._listed[name] = state, summarize(path, verdict)
         return known[1]
 
     async def meta(self, request: Request) -> Response:
@@ -220,8 +223,8 @@ class Portal:
 
     async def records(self, request: Request) -> Response:
         history = await self._open(request)
-        after, most = _number(request, "after", 0), _number(request, "n", MOST_ROWS)
-        return _json(history.since(_path(request), after, min(most, MOST_ROWS)))
+        most = _number(request, "n", MOST_ROWS) if "n" in request.query_params else None
+        return _json(history.since(_path(request), _number(request, "after", 0), most))
 
     async def lanes(self, request: Request) -> Response:
         history, begin = await self._open(request), request.query_params.get("begin")

@@ -8,8 +8,9 @@ over all trainers, also if some of them didn't report the key. What nobody repor
 from collections import ChainMap, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from functools import cache
 from math import fsum
-from typing import Literal
+from typing import Any, Literal
 
 from flame.costs import COSTS
 
@@ -56,7 +57,7 @@ KEYS: dict[str, Key] = {
     "rate": Key("mean", UPDATES, "weight of an update"),
     "late_s": Key("max", UPDATES, "lateness", "s"),
     "samples": Key("sum", COST, "samples"),
-    "passes": Key("sum", COST, "forward passes"),
+    "passes": Key("sum", COST, "passes"),
     "bytes_up": Key("sum", COST, "bytes up", "B"),
     "bytes_down": Key("sum", COST, "bytes down", "B"),
     "work_s": Key("sum", COST, "training time on the device", "s"),
@@ -66,24 +67,41 @@ KEYS: dict[str, Key] = {
     "version": Key("last", SERVER, "model version"),
     "variance": Key("own", SERVER, "variance of the updates"),
     "pool": Key("own", SERVER, "pooled updates"),
-    "in_flight": Key("own", SERVER, "trainers at work"),
+    "in_flight": Key("own", SERVER, "clients at work"),
     "n_eff": Key("own", SERVER, "effective updates"),
     "epsilon": Key("own", SERVER, "privacy spent"),
     "fold_s": Key("own", SERVER, "aggregating", "s"),
-    "sim_rate": Key("own", SERVER, "virtual seconds per second"),
+    "sim_rate": Key("own", SERVER, "simulated seconds per second"),
 }
 """Every key must be declared here, except for those that begin with `eval.`."""
 
 WORK_COSTS = [cost for cost in COSTS if cost.field_of("trainer_round") and cost.column not in KEYS]
 """The other costs of a piece of work. Each is a key, and an axis of the portal if it is a sum."""
-CYCLE_COSTS = [cost for cost in COSTS if cost.axis and not cost.needs_full]
-"""The costs that the server adds up for each cycle. They are keys of the root only."""
-CYCLE_AXES = [cost for cost in CYCLE_COSTS if cost.total == "sum"]
-"""A row has their sums so far beside its time, so they are axes at every node."""
-KEYS |= {
-    cost.column: Key(cost.total, COST, cost.words, cost.scales[0][1])
-    for cost in (*WORK_COSTS, *CYCLE_COSTS)
+CYCLE_AXES = [cost for cost in COSTS if cost.axis and not cost.needs_full and cost.total == "sum"]
+"""Costs that the server adds up. A row has their sums so far, so they are axes at every node."""
+_KEPT_NAMES = {"down_bytes": "bytes_down", "up_bytes": "bytes_up"}
+COST_KEYS = {
+    _KEPT_NAMES.get(cost.column, cost.column): cost
+    for cost in COSTS
+    if not cost.on_request and cost.column != "bytes"
 }
+"""The costs by their keys. The page adds up the traffic from its parts."""
+KEYS |= {
+    key: Key(cost.total, COST, cost.in_tables or cost.words, cost.scales[0][1])
+    for key, cost in COST_KEYS.items()
+    if key not in KEYS
+}
+
+
+def amounts_of(source: str, record: Mapping[str, Any]) -> Metrics:
+    """Return the costs that a record has. source: as in `flame.costs`."""
+    amounts = {key: record.get(field) for key, field in _fields_of(source).items()}
+    return {key: (amount, 1) for key, amount in amounts.items() if amount is not None}
+
+
+@cache
+def _fields_of(source: str) -> dict[str, str]:
+    return {key: field for key, cost in COST_KEYS.items() if (field := cost.field_of(source))}
 
 
 def key_of(name: str) -> Key:

@@ -40,15 +40,10 @@ class Slot:
     due: when its update counts; later than `done` if its trainer was away.
     end: when the slot became free; 0 while it is in use in a run that is still being read.
     is_taken: whether its update was accepted.
-    work: start and end of its training, if pauses are put before that, with the download.
     """
 
     id: int
     trainer: str
-    cycle: int
-    version: int
-    bin: int
-    iteration: int
     payload: str
     start: int
     done: int
@@ -56,11 +51,6 @@ class Slot:
     end: int = 0
     ending: Ending = "open"
     is_taken: bool = False
-    work: tuple[int, int] = (0, 0)
-
-    def place_work(self, record: Mapping[str, Any]) -> None:
-        end, length = self.done - (record.get("up_ns") or 0), record.get("work_ns")
-        self.work = self.start if length is None else max(self.start, end - length), end
 
 
 class Slots:
@@ -77,16 +67,13 @@ class Slots:
         """Take the next record, as a line has it or as a row of a frame."""
         match kind:
             case "dispatch":
-                at, start = record.get("at", record), record["stamp_ns"]
-                place = (at["cycle"], at["model_version"], at["bin"], at["iteration"])
+                start = record["stamp_ns"]
                 times = (start, start + record["delay_ns"], record["due_ns"])
-                slot = Slot(record["id"], record["trainer"], *place, record["payload"], *times)
-                slot.place_work(record)
+                slot = Slot(record["id"], record["trainer"], record["payload"], *times)
                 self.open[slot.trainer][slot.id] = slot
                 self.all.append(slot)
             case "settled" if own := self.open[record["trainer"]].get(record["id"]):
                 own.done, own.due = own.start + record["delay_ns"], record["due_ns"]
-                own.place_work(record)
             case "accepted":
                 self._read_update(record)
             case "straggler":

@@ -25,6 +25,7 @@ from flame.config.fleet.availability import traces
 from flame.config.fleet.devices import profiles
 from flame.core.progress import Progress
 from flame.core.rng import derive
+from flame.core.spans import Span, with_pauses
 from flame.core.time import SECOND
 from flame.policies.select import SelectView
 from flame.policies.select.random import uniform
@@ -287,10 +288,9 @@ class Model:
             ),
         )
         times = row.stamp, row.due, delay, 0
-        self.writer.agg(
-            self.now,
-            Dispatch(self.at, row.id, node, *times, payload, draw, self.in_flight, work_ns=delay),
-        )
+        sent = Dispatch(self.at, row.id, node, *times, payload, draw, self.in_flight, work_ns=delay)
+        sent.spans = with_pauses([Span("computing", row.stamp, done)], row.stamp, due)
+        self.writer.agg(self.now, sent)
         if due > done:
             self.writer.agg(self.now, Withheld(self.at, row.id, node, done, due))
         self.train(row, delay)

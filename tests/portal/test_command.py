@@ -154,7 +154,10 @@ def test_an_archive_of_a_long_run_is_small_and_its_sums_are_whole(tmp_path: Path
     packed = pack(History(run).load(), 400_000)
     assert len(orjson.dumps(packed)) <= 400_000
     rows = packed["rows"]["root"]["cycles"]
-    assert ("3 cycles" in packed["note"], rows["n"]) == (True, 567)
+    assert rows["cycle"] == [0, *range(1, 1700, 2)]
+    leaves = [each["cycles"]["m"] for path, each in packed["rows"].items() if path.count("/") > 1]
+    accepts = [count or 0 for each in leaves for count in each["accepts"]]
+    assert sum(accepts) == 3 * 1700
     assert sum(rows["m"]["accepts"]) == run.telemetry.frame("accepted").filter("accepted").height
 
 

@@ -66,6 +66,13 @@ def test_a_growing_run_gives_the_same_records(
     assert [each | {"ts": 0} for each in found] == [each | {"ts": 0} for each in whole]
 
 
+def test_staleness_is_not_weighted_by_samples(tmp_path: Path) -> None:
+    run = write_run(tmp_path, asynchronous(), "sim")
+    Edit(run).each("trainer_round", lambda record: record.update(samples=record["id"]))
+    mean = run.telemetry.frame("accepted").filter("accepted")["staleness"].mean()
+    assert History(run).load().node(ROOT)["total"]["staleness"] == pytest.approx(mean)
+
+
 def test_a_resumed_run_is_read_again(tmp_path: Path) -> None:
     run = write_run(tmp_path, condition(), "sim")
     history = History(run).load()

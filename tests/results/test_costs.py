@@ -26,7 +26,7 @@ from tests.refusals import assert_refused
 pytestmark = pytest.mark.slow
 
 COSTS = ("flops", "peak_bytes", "joules")
-LABELS = ("work of the clients (sum)", "energy of the clients (sum)", "peak memory (max)")
+LABELS = ("work (sum)", "energy (sum)", "memory (max)")
 ROUNDS = 6
 USUAL = ["rounds to 0", "time to 0", "traffic to 0"]
 
@@ -240,5 +240,5 @@ def test_the_page_shows_them_only_where_they_were_recorded(runs, tmp_path, reade
     assert f"traffic\n{traffic}" in reader.text(".tiles")
     assert page.evaluate("document.querySelector('.first').getBoundingClientRect().bottom") < 800
     assert show("plain")[0] == ["seeds", "rounds", "time", "traffic"]
-    assert "of the clients" not in reader.text("#metrics select")
+    assert not any(name in reader.text("#metrics select") for name in ("work", "energy"))
     assert not any(words in page.text_content("#metrics") for words in LABELS)

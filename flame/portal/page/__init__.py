@@ -13,6 +13,7 @@ from typing import Any, Literal
 import orjson
 
 from flame.config.fingerprint import SHARED
+from flame.policies.usual_names import STORED_NAMES, usual_path
 from flame.telemetry.metrics import CYCLE_AXES, WORK_COSTS
 
 Theme = Literal["auto", "light", "dark"]
@@ -32,7 +33,15 @@ COST_AXES = {
     for cost in WORK_COSTS
     if cost.axis and cost.total == "sum"
 }
-SPENT_AXES = {cost.column: (cost.words, cost.scales[0][1]) for cost in CYCLE_AXES}
+SPENT_AXES = {
+    cost.column: (cost.in_tables or cost.words, cost.scales[0][1], cost.words)
+    for cost in CYCLE_AXES
+}
+USUAL_NAMES = {
+    name: (usual_path(name), usual_path(name, is_async=True))
+    for name in (*STORED_NAMES.values(), "stop.commits")
+}
+"""What tables call a setting, in a synchronous and an asynchronous loop."""
 
 
 def render(title: str, blocks: Mapping[str, Any], theme: Theme = "auto") -> str:
@@ -40,7 +49,12 @@ def render(title: str, blocks: Mapping[str, Any], theme: Theme = "auto") -> str:
 
     blocks: JSON data by the id of its element. Without any, the page asks its server.
     """
-    declared = {"shared": (*SHARED, "world"), "costs": COST_AXES, "spent": SPENT_AXES}
+    declared: dict[str, Any] = {
+        "shared": (*SHARED, "world"),
+        "costs": COST_AXES,
+        "spent": SPENT_AXES,
+    }
+    declared["usual"] = USUAL_NAMES
     data = "\n".join(
         f'<script type="application/json" id="{escape(name)}">{_json(value)}</script>'
         for name, value in {**blocks, **declared}.items()

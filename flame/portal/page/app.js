@@ -65,8 +65,8 @@ async function showNode(view) {
   const title = [...new Set(runs.map((run) => run.meta.baseline))].join(", ");
   const common = runs[0].meta.about.filter((part) => runs.every((run) => run.meta.about.includes(part))).join(" · ");
   const devices = [...new Set(runs.map((run) => run.nodes[path].device).filter(Boolean))].join(" or ");
-  const about = isRoot ? common : isTrainer(path) ? `a ${memberOf(view)} of the group “${tier}”${devices && `, on the device ${devices}`}`
-    : `${memberOf(view)}s with a similar modelled time of work`;
+  const about = isRoot ? common : isTrainer(path) ? `a client of the group “${nameOf(tier)}”${devices && `, on the device ${devices}`}`
+    : "clients with a similar modelled time of work";
   const kinds = isRoot
     ? [scoreCard, targetsCard, alertsCard, metricsCard, childrenCard, timelineCard, processesCard, logCard, conditionCard]
     : [isTrainer(path) ? stateCard : childrenCard, alertsCard, metricsCard, timelineCard, logCard];
@@ -78,7 +78,7 @@ async function showNode(view) {
   const update = () => { fill(); cards.forEach((each) => each.update()); };
   header(title, path);
   const elements = cards.map((each) => each.element), first = h("div", { class: "first" }, elements.splice(0, isRoot ? 2 : 0));
-  main.replaceChildren(top, first, ...elements, quiet(runs.find((run) => run.note)?.note));
+  main.replaceChildren(top, first, ...elements);
   closing = cards.map((each) => each.close);
   update();
   if (source.live) follow(view, update);
@@ -91,18 +91,21 @@ async function showNode(view) {
 
 /** Look again every two seconds if there is anything new. */
 function follow({ runs, path }, update) {
-  let isNew = false;
+  let isNew = false, isBusy = false;
   const tell = (ended) => {
     isNew = true;
     if (ended) setTimeout(() => location.reload(), 2500); // by then its twin may have begun
   };
-  const look = async (run) => { run.nodes[path] = await source.get("node", { run: run.id, path }); };
-  const timer = setInterval(() => {
-    if (isNew) Promise.all(runs.map(look)).then(update, () => {}); // the server may have ended
-    isNew = false;
+  const streams = runs.filter((run) => !run.meta.verdict).map((run) => source.follow(run, path, tell));
+  const timer = setInterval(async () => {
+    if (!isNew || isBusy) return;
+    [isNew, isBusy] = [false, true];
+    const results = await Promise.allSettled(streams.map((each) => each.refresh()));
+    isBusy = false;
+    if (results.some(({ reason }) => reason)) isNew = true; // the server may come back
+    else update();
   }, 2000);
-  const going = runs.filter((run) => !run.meta.verdict);
-  closing.push(...going.map((run) => source.follow(run, path, tell)), () => clearInterval(timer));
+  closing.push(...streams.map((each) => each.close), () => clearInterval(timer));
 }
 
 const isGoing = (verdict) => !verdict || verdict[0] === "GOING";
@@ -118,7 +121,7 @@ function ending(stored) {
 /** One run: its line, and how it ended or how far it is. */
 function badge(run) {
   const { verdict, condition } = run.meta,
-    { cycle = -1, version = 0, vt = 0, wall = 0 } = run.at("root").sorted().at(-1) || {};
+    { cycle = -1, version = 0, vt = 0, wall = 0 } = run.at("root").cycles.at(-1) || {};
   const limits = { cycles: cycle + 1, commits: version, runtime_s: vt };
   const done = Math.max(...Object.entries(limits).map(([name, now]) => now / (condition[`stop.${name}`] || Infinity)));
   const left = !verdict && [h("progress", { value: done, "aria-label": "progress" }),
@@ -128,7 +131,7 @@ function badge(run) {
 
 function header(title, path) {
   const parts = path.split("/").filter(Boolean), all = h("a", { href: address({ runs: "all", path: null }) }, "runs");
-  const crumbs = parts.map((part, place) => link(parts.slice(0, place + 1).join("/"), place ? part : title));
+  const crumbs = parts.map((part, place) => link(parts.slice(0, place + 1).join("/"), place ? nameOf(part) : title));
   const isDark = (root.dataset.theme === "auto" ? dark.matches : root.dataset.theme === "dark"),
     change = () => go({ theme: isDark ? "light" : "dark" });
   document.title = `${title || "Runs"} · flame`;

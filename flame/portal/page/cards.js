@@ -1,9 +1,8 @@
 // The cards of a node. A card has an element, `update`, and `close` where something has to end.
 // A view has its runs, `groups` of those that share a line, the path of the node, and `look`: how it is drawn.
 
-const nameOf = (path) => path.split("/").at(-1);
+const nameOf = (path) => path.split("/").at(-1).replace(/^trainers$/, "clients");
 const isTrainer = (path) => path.split("/").length > 2;
-const memberOf = (view) => (view.inRounds ? "client" : "trainer");
 const plural = (count, word) => `${fmt(count)} ${word}${count === 1 ? "" : "s"}`;
 const keysOf = (view) => Object.assign({}, ...view.runs.map((run) => run.meta.keys));
 const link = (path, text, rest) => h("a", { href: address({ path, t: null, mark: null, ...rest }) }, text);
@@ -25,15 +24,17 @@ function runningTiles(view) {
   const rows = (run) => run.at(view.path), total = (run, key) => run.nodes[view.path].total[key];
   const label = (key) => keysOf(view)[key].label;
   return [...["score", "eval_loss", "loss"].map((key) => [label(key), (run) => rows(run).latest(key)]),
-    [label("accepts"), (run) => total(run, "accepts")], [view.inRounds ? "rounds" : "cycles", (run) => rows(run).cycles.size],
-    ["time", (run) => rows(run).sorted().at(-1)?.vt, "s"],
-    ["traffic", (run) => total(run, "bytes_up") + total(run, "bytes_down"), "B"],
+    [label("accepts"), (run) => total(run, "accepts")],
+    [view.inRounds ? "rounds" : "cycles", (run) => rows(run).cycles.reduce((sum, row) => sum + (row.merged ?? 1), 0)],
+    ["time", (run) => rows(run).cycles.at(-1)?.vt, "s"],
+    ["traffic", (run) => total(run, "bytes_up") + total(run, "bytes_down") + (total(run, "server_bytes") ?? 0), "B"],
+    ["work", (run) => total(run, "flops"), "FLOP"],
     ["memory", (run) => total(run, "peak_bytes"), "B"], ["energy", (run) => total(run, "joules"), "J"]];
 }
 
 function tiles(view) {
   const isFinal = view.path === "root" && view.runs.every((run) => run.meta.verdict && run.targets?.scores.length);
-  const wall = (run) => (isFinal ? run.meta.wall_s : run.at(view.path).sorted().at(-1)?.wall);
+  const wall = (run) => (isFinal ? run.meta.wall_s : run.at(view.path).cycles.at(-1)?.wall);
   const values = [...(isFinal ? finalTiles(view) : runningTiles(view)), ["wall time", wall, "s"]];
   const columns = values.map(([name, value, unit]) => {
     const known = view.groups.map((group) => group.runs.map(value).filter(Number.isFinite));
@@ -56,12 +57,14 @@ function basisNotes({ runs, path }) {
 
 // ---- metrics
 
-function linesOf({ groups, path }, name, axis, isSparse) {
+/** A mean over seeds ends with the shortest run, but its legend has the mean of the last scores, as tables do. */
+function linesOf({ groups, path }, name, axis, isSparse, isSum) {
   return groups.map((group) => {
-    const tables = group.runs.map((run) => run.at(path).points(name, axis, isSparse));
-    if (tables.length === 1) return { ...group, points: tables[0] };
+    const tables = group.runs.map((run) => run.at(path).points(name, axis, isSparse, isSum));
+    const last = isEvaluated(name) ? mean(group.runs.map((run) => run.at(path).latest(name))) : null;
+    if (tables.length === 1) return { ...group, points: tables[0], last };
     const [xs, means, low, high] = meanOf(tables);
-    return { ...group, points: [xs, means], low, high };
+    return { ...group, points: [xs, means], low, high, last };
   });
 }
 
@@ -76,7 +79,7 @@ function scoreCard(view) {
 const unfolded = {};
 
 function metricsCard(view) {
-  const charts = new Map(), body = h("div"), { look, path } = view;
+  const charts = new Map(), body = h("div"), note = quiet(), { look, path } = view;
 
   /** `training loss (mean)`, `accuracy (server)`; at a trainer the bare name. */
   function titleOf({ label, reduction }) {
@@ -85,9 +88,11 @@ function metricsCard(view) {
   }
 
   function update() {
-    const groups = {};
+    const groups = {}, merged = Math.max(...view.runs.map((run) => Math.max(1, ...run.at(path).cycles.map((row) => row.merged ?? 1))));
+    const unit = view.inRounds ? "round" : "cycle";
+    note.textContent = merged > 1 ? `A point stands for up to ${plural(merged, unit)}. Sums are shown per ${unit}.` : "";
     for (const [name, key] of Object.entries(keysOf(view))) {
-      const made = linesOf(view, name, look.axis, key.reduction === "own"), title = titleOf(key);
+      const made = linesOf(view, name, look.axis, key.reduction === "own", key.reduction === "sum"), title = titleOf(key);
       const values = made.flatMap((line) => line.points[1]).filter((value) => value != null);
       if (!values.length || (isTrainer(path) && key.reduction === "max" && name !== "late_s")) continue;
       const group = (groups[key.group] ||= { charts: [], constant: [] });
@@ -107,7 +112,7 @@ function metricsCard(view) {
     if (body.shape !== shape) body.replaceChildren(...Object.entries(groups).map(section));
     body.shape = shape;
   }
-  return card("metrics", "Charts", [toolbar(view), body], update, () => charts.forEach((chart) => chart.close()));
+  return card("metrics", "Charts", [toolbar(view), body, note], update, () => charts.forEach((chart) => chart.close()));
 }
 
 function toolbar({ look, runs, go }) {
@@ -130,14 +135,14 @@ const COLUMNS = ["accepts", "loss", "staleness", "bytes_up", "work_s", "late_s"]
 
 /** A table of the children. The column that was clicked on last sorts it, and is drawn beside it. */
 function childrenCard(view) {
-  const body = h("div"), member = memberOf(view), kind = view.path === "root" ? "group" : member;
+  const body = h("div"), kind = view.path === "root" ? "group" : "client";
   let run = view.runs[0], sort = null, chart = null;
   const button = (text, isPressed, change) =>
     h("button", { "aria-pressed": `${isPressed}`, onclick: () => { change(); update(); } }, text);
   const choose = (each) => button(named(each), each === run, () => { run = each; });
   const gone = (child) => (child.alive < child.trainers ? `, ${child.trainers - child.alive} gone` : "");
   const doing = ([state, why]) => h("span", { class: `is ${state.replace(" ", "-")}`, title: why }, state);
-  const now = (child) => (child.state ? doing(child.state) : plural(child.trainers, member) + gone(child));
+  const now = (child) => (child.state ? doing(child.state) : plural(child.trainers, "client") + gone(child));
 
   function update() {
     const { children, trainers } = run.nodes[view.path], { keys } = run.meta, metric = sort || "loss";
@@ -158,14 +163,14 @@ function childrenCard(view) {
     body.replaceChildren(
       h("div", { class: "row" }, view.runs.length > 1 && view.runs.map(choose)),
       h("div", { class: "beside" }, table([kind, "now", ...heads], rows), chart.element),
-      children.length < trainers && kind === member
+      children.length < trainers && kind === "client"
         ? quiet(`The newest ${children.length} of ${trainers} are listed.`) : "");
-    chart.draw(ordered.filter((child) => run.at(child.path).cycles.size).slice(0, HUES).map((child, hue) => {
-      const points = run.at(child.path).points(metric, look.axis, true);
+    chart.draw(ordered.filter((child) => run.at(child.path).cycles.length).slice(0, HUES).map((child, hue) => {
+      const points = run.at(child.path).points(metric, look.axis, true, keys[metric].reduction === "sum");
       return { label: nameOf(child.path), hue, dash: hue % 2 ? [6, 3] : null, points };
     }));
   }
-  const title = kind === "group" ? `Groups of ${member}s` : `${member[0].toUpperCase()}${member.slice(1)}s`;
+  const title = kind === "group" ? "Groups of clients" : "Clients";
   const made = card("children", title, body, update,
     () => chart?.close());
   return made;
@@ -193,8 +198,8 @@ function timelineCard(view) {
     shown?.close();
     shown = new Timeline(runs, lanes, range, pointed,
       (ends) => view.keep({ t: ends.map((end) => end.toPrecision(6)).join("_") }));
-    const isPart = lanes.some((each) => !each.whole || Object.keys(each.bars).length < each.trainers);
-    body.replaceChildren(shown.element, isPart ? quiet(`This is a part. Open a ${memberOf(view)} to see all of it.`) : "");
+    const isPart = lanes.some((each) => !each.whole || Object.keys(each.jobs).length < each.trainers);
+    body.replaceChildren(shown.element, isPart ? quiet('This is a part of the jobs. In Python, run.frame("job") has them all.') : "");
   }
   return card("timeline", "Timeline", body, update, () => shown?.close());
 }
@@ -284,7 +289,7 @@ function conditionCard({ runs }) {
   const settings = runs.map((run) => run.meta.condition), names = (each) => [...new Set(each.flatMap(Object.keys))];
   const rows = [facts, settings].flatMap((each) => names(each).map((name) => {
     const values = each.map((one) => said(one[name]));
-    return row(name, values, each === settings && new Set(values).size > 1 && "apart");
+    return row(usualName(name, runs.map((run) => run.meta)), values, each === settings && new Set(values).size > 1 && "apart");
   }));
   return card("condition", "Condition", [h("div", { class: "row" }, filterOf("condition", rows)),
     table(["", ...runs.map(named)], rows, "log")]);

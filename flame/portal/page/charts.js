@@ -103,7 +103,7 @@ class Chart extends Plot {
     this.element = h("figure", { class: "chart" }, caption, this.values, this.place);
   }
 
-  /** lines: [{label, points, hue, dash}], and `low` and `high` for a band. */
+  /** lines: [{label, points, hue, dash}], `low` and `high` for a band, and `last` for the legend. */
   draw(lines = this.lines) {
     this.lines = lines;
     if (!lines || !this.width) return;
@@ -148,14 +148,14 @@ class Chart extends Plot {
     const at = (column) => column.slice(0, (place ?? column.length) + 1).findLast((value) => value != null);
     const isNamed = shown.length > 2 || this.look.named || shown.some((each) => each.line.low);
     const value = (each) => h("span", {}, marker(each.line), isNamed && `${each.label} `,
-      h("b", {}, fmt(at(data[series.indexOf(each)]), this.unit)));
+      h("b", {}, fmt((place == null ? each.line.last : null) ?? at(data[series.indexOf(each)]), this.unit)));
     this.values.replaceChildren(...shown.map(value),
       place == null ? "" : quiet(`at ${name} ${fmt(data[0][place], unit)}`));
   }
 
   csv() {
     const { data, series } = this.plot, quote = (cell) => `"${cell.replaceAll('"', '""')}"`;
-    const axis = this.axis[0].replace("simulated", "virtual"); // programs read this column by its name
+    const axis = this.axis[2] ?? this.axis[0];
     const head = [axis, ...series.slice(1).map((each) => each.label)].map(quote);
     return [head, ...data[0].map((_, place) => data.map((column) => column[place] ?? ""))].join("\n") + "\n";
   }

@@ -2,56 +2,67 @@
 
 const data = (id) => JSON.parse(document.getElementById(id)?.textContent || "null");
 
+/** Label, unit, and the name by which programs read the column of a CSV file, if that is another. */
 const AXES = {
-  cycle: ["cycle", ""], version: ["model version", ""], round: ["lap", ""], vt: ["simulated time", "s"],
-  wall: ["wall time", "s"], samples: ["samples", ""], bytes: ["traffic", "B"], passes: ["forward passes", ""],
+  cycle: ["cycle", ""], version: ["model version", ""], round: ["lap", ""], vt: ["simulated time", "s", "virtual time"],
+  wall: ["wall time", "s"], samples: ["samples", ""], bytes: ["traffic", "B"], passes: ["passes", "", "forward passes"],
   hours: ["compute hours", "h"], ...data("costs"),
 };
 /** For FedAvg and its relatives, a cycle, a version and a lap are all a round. */
-const ROUND_AXES = { version: ["round", ""],
+const ROUND_AXES = { version: ["rounds", "", "round"],
   ...Object.fromEntries(Object.entries(AXES).filter(([name]) => !["cycle", "version", "round"].includes(name))) };
-const SUMMED = { samples: ["samples"], bytes: ["bytes_up", "bytes_down"], passes: ["passes"], hours: ["compute_s"],
+const SUMMED = { samples: ["samples"], bytes: ["bytes_up", "bytes_down", "server_bytes"], passes: ["passes"], hours: ["compute_s"],
   ...Object.fromEntries(Object.keys(data("costs")).map((name) => [name, [name]])) };
 /** Axes that only some runs have. A row has their sum so far, as it has its time. */
 const SPENT = data("spent");
-const TIMES = ["cycle", "version", "round", "vt", "wall", ...Object.keys(SPENT)];
+/** After so many records of a stream, the page takes the server's thinned rows in place of its own. */
+const MOST_STREAMED = 5000;
 
 function axesOf(runs, inRounds, path) {
-  const isRecorded = ([name]) => runs.some((run) => name in (run.nodes.root || run.nodes[path]).spent);
-  return { ...(inRounds ? ROUND_AXES : AXES), ...Object.fromEntries(Object.entries(SPENT).filter(isRecorded)) };
+  const isRecorded = ([name]) => runs.some(({ nodes }) => (name in SPENT ? name in (nodes.root || nodes[path]).spent
+    : !SUMMED[name] || !nodes[path].total.accepts || SUMMED[name][0] in nodes[path].total));
+  return Object.fromEntries(Object.entries({ ...(inRounds ? ROUND_AXES : AXES), ...SPENT }).filter(isRecorded));
 }
 
-/** The rows of one node. Those of one cycle are one row, in whatever order they arrive. */
-class Rows {
-  constructor() { Object.assign(this, { cycles: new Map(), laps: new Map() }); }
+const isEvaluated = (key) => ["score", "eval_loss"].includes(key) || key.startsWith("eval.");
+const withValues = ({ metrics, ...row }) =>
+  ({ ...row, m: Object.fromEntries(Object.entries(metrics).map(([key, [value]]) => [key, value])) });
 
-  add(row) {
-    const [rows, key] = row.complete ? [this.laps, row.round] : [this.cycles, row.cycle];
-    if (rows.has(key)) Object.assign(rows.get(key).m, row.m);
-    else rows.set(key, row);
+/** The rows of one node, in order. In a long run, each stands for `merged` many (`flame.portal.thinning`). */
+class Rows {
+  constructor() { Object.assign(this, { cycles: [], laps: [], evaluations: [] }); }
+
+  add(row) { this[row.complete ? "laps" : row.evaluated ? "evaluations" : "cycles"].push(row); }
+
+  rowsOf(key) { return isEvaluated(key) ? this.evaluations : this.cycles; }
+
+  /** The place of each row on an axis. An evaluation has the sums so far, and the first model has cost nothing. */
+  places(rows, axis) {
+    const parts = SUMMED[axis];
+    if (!this.cycles.concat(this.laps).some((row) => (parts ? row.m[parts[0]] : row[axis]) != null)) return [];
+    if (!parts) return rows.map((row) => row[axis] ?? (row.version === 0 ? 0 : null));
+    const amount = (values) => parts.reduce((sum, part) => sum + (values[part] || 0), 0) / (axis === "hours" ? 3600 : 1);
+    let sum = 0;
+    return rows.map((row) => (rows === this.evaluations ? amount(row) : (sum += amount(row.m))));
   }
 
-  sorted(name = "cycles", by = "cycle") { return [...this[name].values()].sort((a, b) => a[by] - b[by]); }
-
   /** [xs, ys] of a metric. An absent value is a gap, but what is measured now and then (sparse) is a line. */
-  points(key, axis, sparse) {
-    const xs = [], ys = [];
-    let sum = 0;
-    for (const row of axis === "round" ? this.sorted("laps", "round") : this.sorted()) {
-      for (const part of SUMMED[axis] || []) sum += (row.m[part] || 0) / (axis === "hours" ? 3600 : 1);
-      const x = SUMMED[axis] ? sum : row[axis], y = row.m[key] ?? null;
-      if (x == null || (y === null && sparse)) continue;
+  points(key, axis, sparse, isSum) {
+    const xs = [], ys = [], rows = axis === "round" ? this.laps : this.rowsOf(key);
+    this.places(rows, axis).forEach((x, place) => {
+      const { m, merged } = rows[place], y = m[key] ?? null;
+      if (x == null || (y === null && sparse)) return;
       if (xs.length && x <= xs.at(-1)) xs.pop(), ys.pop();
       xs.push(x);
-      ys.push(y);
-    }
+      ys.push(y && isSum && merged ? y / merged : y);
+    });
     return [xs, ys];
   }
 
   /** When a cycle closed, or the one before it that has a row. */
-  timeOf(cycle) { return this.sorted().findLast((row) => row.cycle <= cycle)?.vt ?? 0; }
+  timeOf(cycle) { return this.cycles.findLast((row) => row.cycle <= cycle)?.vt ?? 0; }
 
-  latest(key) { return this.sorted().findLast((row) => row.m[key] != null)?.m[key]; }
+  latest(key) { return this.final?.m[key] ?? this.rowsOf(key).findLast((row) => row.m[key] != null)?.m[key]; }
 }
 
 class Run {
@@ -67,8 +78,15 @@ class Run {
 
   add(record) {
     if (record.kind === "event") return this.addEvent(record);
-    const m = Object.fromEntries(Object.entries(record.metrics).map(([key, [value]]) => [key, value]));
-    this.at(record.path).add({ ...record, m });
+    this.at(record.path).add(withValues(record));
+  }
+
+  /** The scores of `eval.final` are the last ones. The curve has them only if it has all test rows too. */
+  addFinal({ final }) {
+    if (!final) return;
+    const rows = this.at("root");
+    rows.final = withValues(final);
+    if (!this.meta.condition["eval.rows"] && final.version !== rows.evaluations.at(-1)?.version) rows.add(rows.final);
   }
 
   /** What happened again soon after counts to the first event. */
@@ -92,31 +110,26 @@ class Archive {
   }
 
   unpack({ meta, events, ...packed }) {
-    const run = Object.assign(new Run(meta), { nodes: packed.nodes, note: packed.note, packed });
+    const run = Object.assign(new Run(meta), { nodes: packed.nodes, packed });
     events.forEach((event) => run.addEvent(event));
     this.unpackRows(run, "root");
+    run.addFinal(run.nodes.root);
     return run;
   }
 
-  /** Columns become rows. A trainer's rows have the times of the root's. */
+  /** Columns become rows. */
   unpackRows(run, path) {
-    const root = run.at("root").cycles, tables = Object.entries(run.packed.rows[path] || {});
-    const cell = (column, place) => (Array.isArray(column) ? column[place] : column);
-    for (const [name, columns] of tables) {
-      for (let place = 0; place < columns.n; place++) {
-        const row = { complete: name === "laps", m: {} };
-        for (const time of TIMES) row[time] = cell(columns[time], place) ?? root.get(row.cycle)?.[time];
-        for (const key in columns.m) row.m[key] = cell(columns.m[key], place);
-        run.at(path).add(row);
-      }
+    const cells = (columns, place) => Object.fromEntries(Object.entries(columns)
+      .map(([name, column]) => [name, Array.isArray(column) ? column[place] : column]));
+    for (const [series, { n, m, ...places }] of Object.entries(run.packed.rows[path] || {})) {
+      run.at(path)[series] = Array.from({ length: n }, (_, place) => ({ ...cells(places, place), m: cells(m, place) }));
     }
     delete run.packed.rows[path];
   }
 
   async index() {
     const outcome = (run) => this.pairs.find(({ runs }) => runs.includes(run.id))?.outcome.text;
-    return [...this.runs.values()].map((run) =>
-      ({ ...run.meta, score: run.at("root").latest("score"), outcome: outcome(run) }));
+    return [...this.runs.values()].map((run) => ({ ...run.meta, outcome: outcome(run) }));
   }
 
   async open(id) { return this.runs.get(id); }
@@ -125,8 +138,8 @@ class Archive {
     const { children } = run.nodes[path], { lanes } = run.packed;
     if (path === "root") return lanes;
     const below = children.length ? children.map((child) => nameOf(child.path)) : [nameOf(path)];
-    const bars = Object.fromEntries(below.map((node) => [node, lanes.bars[node]]));
-    return { ...lanes, trainers: below.length, bars };
+    const jobs = Object.fromEntries(below.map((node) => [node, lanes.jobs[node] || []]));
+    return { ...lanes, trainers: below.length, jobs };
   }
 
   async targets(run) { return run.packed.targets; }
@@ -170,21 +183,42 @@ class Server {
 
   async look(run, path) {
     const [node, records] = await Promise.all(["node", "history"].map((what) => this.get(what, { run: run.id, path })));
+    new Set(records.filter(({ kind }) => kind === "node").map((row) => row.path)).forEach((each) => run.rows.delete(each));
+    run.events.clear();
+    run.counted.clear();
     records.forEach((record) => run.add(record));
+    run.addFinal(node);
     run.last = records.at(-1)?.seq || 0;
     return node;
   }
 
-  /** Call `tell` after each new record, and with true when the run has ended. Returns how to stop. */
+  /** Call `tell` after each new record, and with true when the run has ended. `refresh` reads the node again. */
   follow(run, path, tell) {
-    const query = new URLSearchParams({ run: run.id, path, after: run.last, ...this.token });
-    const stream = new EventSource(`stream?${query}`), finish = ({ data }) => {
-      run.meta = JSON.parse(data);
-      stream.close();
-      tell(true);
+    let stream, room, isClosed = false;
+    const open = () => {
+      room = MOST_STREAMED;
+      stream = new EventSource(`stream?${new URLSearchParams({ run: run.id, path, after: run.last, ...this.token })}`);
+      stream.onmessage = ({ data }) => {
+        const record = JSON.parse(data);
+        // A merged row may overlap those that are here, and a resumed run is numbered again.
+        room = record.merged || record.seq <= run.last ? 0 : room - 1;
+        run.last = record.seq;
+        if (room > 0) run.add(record);
+        else stream.close();
+        tell(false);
+      };
+      stream.addEventListener("complete", ({ data }) => {
+        run.meta = JSON.parse(data);
+        stream.close();
+        tell(true);
+      });
     };
-    stream.onmessage = ({ data }) => { run.add(JSON.parse(data)); tell(false); };
-    stream.addEventListener("complete", finish);
-    return () => stream.close();
+    const refresh = async () => {
+      const isFull = room <= 0;
+      run.nodes[path] = await (isFull ? this.look(run, path) : this.get("node", { run: run.id, path }));
+      if (isFull && !isClosed) open();
+    };
+    open();
+    return { refresh, close: () => { isClosed = true; stream.close(); } };
   }
 }

@@ -31,8 +31,12 @@ function differingSettings(metas) {
   return names.filter((name) => found.has(name));
 }
 
+const USUAL_NAMES = data("usual");
+const usualName = (name, metas) => name.replace(/^(stop\.)?\w+/,
+  (stored) => USUAL_NAMES[stored]?.[Number(metas.every((meta) => meta.is_async))] ?? stored);
+
 const describeSettings = (meta, names) => names.filter((name) => name in (meta.condition || {}))
-  .map((name) => `${name}=${settingText(meta.condition[name])}`).join(" ");
+  .map((name) => `${usualName(name, [meta])}=${settingText(meta.condition[name])}`).join(" ");
 
 /** An entry for each condition: the mean over its reported runs (`flame.portal.choices`). */
 function armsOf(index) {
@@ -97,9 +101,10 @@ function codeLines(runs) {
     .map((note) => h("p", { class: "note other-code" }, h("b", {}, `${alike[0].run_set || "Code"}: `), note)));
 }
 
-/** A column has a name, the value by which it sorts and filters, and what it shows. */
+/** A column has a name, a title, the value by which it sorts and filters, and what it shows. */
 function columnsOf(index, settings, isByArm) {
-  const column = (name, value, show = (entry) => settingText(value(entry))) => ({ name, value, show });
+  const column = (name, value, show = (entry) => settingText(value(entry))) =>
+    ({ name, title: name === "world" ? "mode" : usualName(name, index), value, show });
   const measured = (name, value, unit) => {
     const text = inOneUnit(index.map(value), unit);
     return column(name, value, (entry) => text(value(entry)));
@@ -137,7 +142,8 @@ function fits(entry, word, columns) {
   if (!name) {
     return [entry.run, entry.run_fp, ...columns.map(({ value }) => value(entry))].some((value) => text(value).includes(word));
   }
-  const named = columns.filter((column) => `.${column.name.toLowerCase()}`.endsWith(`.${name}`));
+  const named = columns.filter((column) =>
+    [column.name, column.title].some((each) => `.${each.toLowerCase()}`.endsWith(`.${name}`)));
   return wanted === "" || named.some((column) => {
     const value = column.value(entry);
     if (typeof value !== "number") return sign === "=" && text(value) === wanted;
@@ -174,10 +180,10 @@ function listCard(index) {
     const found = (entries, columns) => entries.filter((entry) => words.every((word) => fits(entry, word, columns)));
     const columns = columnsOf(index, settings, arms), [first, ...others] = columns;
     const entries = found(arms ? armsOf(index) : index.map((run) => ({ ...run, runs: [run.run] })), columns);
-    const head = ({ name }) => h("button", {
+    const head = ({ name, title }) => h("button", {
       "aria-pressed": `${sort === name}`, class: rising && "rising",
       onclick: () => keep({ sort: name, rising: sort === name && !rising ? 1 : null }),
-    }, name);
+    }, title);
     const rows = sortedBy(entries, columns.find(({ name }) => name === sort), rising).slice(0, MOST_LISTED)
       .map((entry) => row([box(entry), first.show(entry)], others.map((column) => column.show(entry))));
     const rivals = found(armsOf(index), columnsOf(index, settings, true));

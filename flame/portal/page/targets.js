@@ -66,7 +66,7 @@ function targetsCard(view) {
 
   /** The server reads the whole run for this, so it is asked again only after a new extreme, and at the end. */
   async function load(run) {
-    const scores = run.at("root").sorted().map(({ m }) => m.score).filter((score) => score != null);
+    const scores = run.at("root").evaluations.map(({ m }) => m.score).filter((score) => score != null);
     const seen = [Math.min, Math.max].map((pick) => scores.reduce((a, b) => pick(a, b), scores[0])) + Boolean(run.meta.verdict);
     if (asked.get(run) === seen) return;
     asked.set(run, seen);

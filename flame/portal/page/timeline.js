@@ -1,16 +1,20 @@
-// The timeline: a lane for each trainer, with a bar for each run, on virtual time.
+// The timeline: a lane for each client, with the jobs of each run, on simulated time.
 
 const BAR = 9, GAP = 7, FOOT = 32, MOST = 40;
-const STATES = { down: "download and pauses", work: "training", up: "upload", away: "away", held: "waits for its cycle to close" };
+const PHASES = { receiving: "download", computing: "training", paused: "paused", sending: "upload", waiting: "waiting" };
+/** The top and the height of a phase, as shares of a bar. The others fill it. */
+const SHAPES = { receiving: [0.6, 0.4], sending: [0, 0.4] };
+const ENDINGS = { open: "still open", left: "its client left", asked: "a selector's question" };
+const UNUSED = ["dropped", "rejected", "left"];
 
 class Timeline extends Plot {
   /** lanes: of each run. range: [from, to], or null. mark: a moment to point at. show: called when it moves. */
   constructor(runs, lanes, range, mark, show) {
-    const trainers = [...new Set(lanes.flatMap((each) => Object.keys(each.bars)))].slice(0, MOST);
-    const lane = BAR * runs.length + GAP, bars = lanes.flatMap((each) => Object.values(each.bars).flat());
+    const trainers = [...new Set(lanes.flatMap((each) => Object.keys(each.jobs)))].slice(0, MOST);
+    const lane = BAR * runs.length + GAP, bars = lanes.flatMap((each) => Object.values(each.jobs).flat());
     super(lane * trainers.length + FOOT, { runs, lanes, trainers, lane, mark, show, hits: [] });
     const end = Math.max(...lanes.map((each) => each.end));
-    const first = bars.reduce((least, bar) => Math.min(least, bar[2]), end);
+    const first = bars.reduce((least, [, , , , spans]) => Math.min(least, spans[0]?.[1] ?? end), end);
     const part = Math.min(1, 400 / (bars.length || 1)); // more bars can't be told apart
     this.all = [first, Math.max(end, first + 1e-3)];
     this.range = range || [end - (end - first) * part, this.all[1]];
@@ -20,7 +24,8 @@ class Timeline extends Plot {
       all: ["Show everything", () => this.move(0, Infinity)],
     };
     const button = ([text, [title, onclick]]) => h("button", { title, "aria-label": title, onclick }, text);
-    const states = Object.entries(STATES).map(([kind, said]) => quiet(h("i", { class: `state ${kind}` }), said));
+    const states = Object.entries({ ...PHASES, unused: "dropped, rejected or left" })
+      .map(([kind, said]) => quiet(h("i", { class: `state ${kind}` }), said));
     const tools = [Object.entries(acts).map(button), runs.map((run) => quiet(named(run))), states];
     this.tip = h("div", { class: "tip", hidden: true });
     this.element = h("div", {}, h("div", { class: "row" }, tools), h("div", { class: "lanes" }, this.place, this.tip));
@@ -56,22 +61,26 @@ class Timeline extends Plot {
     const tall = (BAR - 1.5) * ratio;
     const x = (time) => Math.min(Math.max(this.plot.valToPos(time, "x", true), left), left + width);
     this.hits = [];
-    const bar = (run, trainer, now, all, y) => {
-      const [, , start, done, due, ended, , received = start, trained = done] = all, end = ended ?? Math.max(start, now), colour = hue(run.line.hue);
-      const box = (from, to, paint) => (x(to) > x(from)) && paint(x(from), Math.max(0.7, x(to) - x(from) - 0.7));
-      pen.strokeStyle = pen.fillStyle = colour;
-      box(start, Math.min(received, end), (at, wide) => pen.fillRect(at, y + 0.6 * tall, wide, 0.4 * tall));
-      box(received, Math.min(trained, end), (at, wide) => pen.fillRect(at, y, wide, tall));
-      box(trained, Math.min(done, end), (at, wide) => pen.fillRect(at, y, wide, 0.4 * tall));
-      box(done, Math.min(due, end), (at, wide) => pen.strokeRect(at + 0.5, y + 0.5, wide - 1, tall - 1));
-      pen.fillStyle = `${colour}40`;
-      box(Math.min(due, end), end, (at, wide) => pen.fillRect(at, y, wide, tall));
+    const bar = (run, trainer, all, y) => {
+      const [, , ending, , spans] = all, colour = hue(run.line.hue);
+      if (!spans.length) return;
+      for (const [phase, from, to] of spans.filter(([, from, to]) => x(to) > x(from))) {
+        const wide = Math.max(0.7, x(to) - x(from) - 0.7), [above, share] = SHAPES[phase] || [0, 1];
+        pen.strokeStyle = pen.fillStyle = phase === "waiting" ? `${colour}40` : colour;
+        if (phase === "paused") pen.strokeRect(x(from) + 0.5, y + 0.5, wide - 1, tall - 1);
+        else pen.fillRect(x(from), y + above * tall, wide, share * tall);
+      }
+      const start = spans[0][1], end = spans.at(-1)[2];
+      pen.fillStyle = css("--bad");
+      if (UNUSED.includes(ending) && end > this.range[0] && end <= this.range[1]) {
+        pen.fillRect(x(end) - 3 * ratio, y - 2 * ratio, 3 * ratio, tall + 4 * ratio);
+      }
       const place = [x(start) - left, x(end) - left, y - top].map((each) => each / ratio);
       if (place[1] > place[0]) this.hits.push([...place, run, trainer, all]);
     };
     this.trainers.forEach((trainer, place) => this.runs.forEach((run, row) => {
-      const y = top + (place * this.lane + GAP / 2 + row * BAR) * ratio, { bars, end } = this.lanes[row];
-      (bars[trainer] || []).forEach((each) => bar(run, trainer, end, each, y));
+      const y = top + (place * this.lane + GAP / 2 + row * BAR) * ratio;
+      (this.lanes[row].jobs[trainer] || []).forEach((each) => bar(run, trainer, each, y));
     }));
     if (!(this.mark >= this.range[0] && this.mark <= this.range[1])) return;
     pen.fillStyle = css("--bad");
@@ -84,10 +93,11 @@ class Timeline extends Plot {
     const hit = this.hits.find(([left, right, top]) => x >= left - 1 && x <= right + 1 && y >= top && y <= top + BAR);
     this.tip.hidden = !hit;
     if (!hit) return;
-    const [, , , run, trainer, [id, cycle, start, done, due, end, ending]] = hit, at = (time) => `${time.toFixed(2)} s`;
-    const ended = end === null ? "still open" : `${ending === "close" ? "its cycle closed" : ending} at ${at(end)}`;
-    const lines = [`assignment ${id}, cycle ${cycle}`, `at work ${at(start)} to ${at(done)}`,
-      due > done && `away until ${at(due)}`, ended];
+    const [, , , run, trainer, [id, cycle, ending, slot, spans]] = hit, at = (time) => `${time.toFixed(2)} s`;
+    const sent = run.meta.in_rounds ? `round ${cycle + 1}` : `cycle ${cycle}`;
+    const lines = [id === null ? sent : `job ${id}, ${sent}`,
+      ...spans.map(([phase, from, to]) => `${PHASES[phase]} ${at(from)} to ${at(to)}`),
+      { "carried over": slot, "given up": "its slot was given up" }[slot], ENDINGS[ending] ?? ending];
     this.tip.replaceChildren(h("b", {}, `${trainer}, ${run.line.label}`),
       ...lines.filter(Boolean).map((line) => h("div", {}, line)));
     this.tip.style = `left:${Math.min(x + 76, this.width - 230)}px;top:${y + 24}px`;

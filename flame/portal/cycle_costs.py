@@ -1,0 +1,89 @@
+"""The costs of each cycle while a run is read, by the rules of `flame.analysis.ledger`."""
+
+from collections import Counter, defaultdict
+from collections.abc import Iterator
+from itertools import islice
+
+from flame.config.condition import Condition
+from flame.core.spans import cut_at, ns_by_phase
+from flame.core.time import seconds
+from flame.telemetry.jobs import JobReader, Plain, TimedJob
+from flame.telemetry.metrics import COST_KEYS, Metrics, amounts_of
+
+NO_CLIENT = ""
+"""Stands for the root, in costs that aren't recorded by client."""
+
+
+class CycleCosts:
+    """Follows the aggregator's records, and says what each client has spent.
+
+    reported: by id, what clients have recorded of the jobs that don't count yet.
+    under_way: the ns that each client had computed for unfinished jobs at the last close.
+    """
+
+    def __init__(self, condition: Condition, most_jobs: int) -> None:
+        self.jobs = JobReader(condition, most_jobs)
+        self.reported: dict[int, Metrics] = defaultdict(dict)
+        self.under_way = Counter[str]()
+        self._condition = condition
+        self._uncounted: list[TimedJob] = []
+        self._downloads: dict[int, Metrics] = {}
+        self._legacy_dues: dict[int, tuple[TimedJob, int]] = {}
+        self._excess_passes = 0.0
+
+    def read(self, kind: str, record: Plain, stamp: int) -> Iterator[tuple[str, Metrics]]:
+        """Take the next record, and yield clients with amounts of the open cycle."""
+        self.jobs.read(kind, record, stamp)
+        match kind:
+            case "dispatch":
+                self._uncounted.append(job := self.jobs.all[-1])
+                yield job.client, self._downloads.pop(record["id"], {})
+                if self._condition.accounting == "legacy":
+                    self._legacy_dues[record["id"]] = job, record["due_ns"]
+            case "comm":  # it comes before its dispatch; what is sent again has none
+                self._downloads[record["id"]] = amounts_of("download", record)
+            case "straggler" | "voided" if record.get("dropped", True):
+                self.take(record["id"])
+                yield record["trainer"], amounts_of(kind, record)
+            case "poll":
+                answers = record.get("answers") or []
+                self._uncounted += islice(reversed(self.jobs.all), len(answers))
+                for answer in answers or [record]:
+                    yield answer.get("trainer", NO_CLIENT), amounts_of(kind, answer)
+            case "agg_round":
+                amounts = amounts_of(kind, record)
+                if not record.get("server_bytes"):  # most runs have a single server
+                    amounts.pop("server_bytes", None)
+                yield NO_CLIENT, amounts
+                yield from self._given_up(record["stamp_ns"])
+                yield from self._computed(self.jobs.end)
+
+    def take(self, number: int) -> Metrics:
+        """Return what the client has recorded of a job that ends."""
+        self._legacy_dues.pop(number, None)
+        return self.reported.pop(number, {})
+
+    def never_negative(self, passes: float) -> float:
+        """An open job counts with its planned passes. Any excess is taken off later cycles."""
+        passes -= self._excess_passes
+        self._excess_passes = max(0.0, -passes)
+        return max(0.0, passes)
+
+    def _given_up(self, stamp: int) -> Iterator[tuple[str, Metrics]]:
+        """By the old rule, the whole job of a client that has left counts when it was due."""
+        leaves = self._condition.population.leaves
+        for number, (job, due) in [*self._legacy_dues.items()]:
+            is_leaving = job.client in leaves or job.ending == "left"
+            if is_leaving and max(due, seconds(leaves.get(job.client, 0.0))) < stamp:
+                work = self.take(number)
+                yield job.client, {key: work[key] for key in work if key in COST_KEYS}
+
+    def _computed(self, stamp: int) -> Iterator[tuple[str, Metrics]]:
+        jobs, self._uncounted, self.under_way = self._uncounted, [], Counter()
+        for job in jobs:
+            computed = ns_by_phase(cut_at(job.spans, stamp))["computing"]
+            if job.ended is None or job.ended > stamp:
+                self._uncounted.append(job)
+                self.under_way[job.client] += computed
+            else:
+                yield job.client, {"work_s": (computed / 1e9, 1)}
