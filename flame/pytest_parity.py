@@ -102,8 +102,9 @@ def parity_measures(request: pytest.FixtureRequest) -> Callable[..., None]:
         from flame.launch.pinning import renew_numbers, why_numbers_differ
 
         pin = request.path.parent / pinned
-        numbers = figure_numbers([run.path for run in runs], target, window)
-        if changed := why_numbers_differ(pin, numbers, rounding):
+        paths = [run.path for run in runs]
+        numbers = figure_numbers(paths, target, window)
+        if changed := why_numbers_differ(pin, numbers, rounding, paths):
             if not request.config.getoption("--parity-pin"):
                 pytest.fail(changed, pytrace=False)
             renew_numbers(pin, numbers)

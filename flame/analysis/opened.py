@@ -13,6 +13,7 @@ import polars as pl
 
 from flame.analysis import curve as curves
 from flame.analysis.basis import Basis
+from flame.analysis.cost_rules import CostRule, have_one_rule
 from flame.analysis.learned import NORMS, LearningRun, apart_from_costs
 from flame.analysis.meaning import ScoreMeaning
 from flame.analysis.measures import COLUMN_TITLES, LOSS_DROPS, MEASURES
@@ -58,8 +59,9 @@ class OpenedRun(ListedRun):
         the scores of its written answers.
     baseline: as its condition has it; in `settings` it is the condition's `name`.
     is_personal: its clients have models of their own.
-    audit, task_score, sign, basis, meaning, final_row: those of `LearningRun`.
+    audit, task_score, sign, basis, meaning, final_row, cost_rule: those of `LearningRun`.
     has_earlier_code: another of the opened runs has today's version of its code.
+    shown_rule: names its part of an arm, in a table that has runs of several rules.
     """
 
     settings: Settings
@@ -80,6 +82,8 @@ class OpenedRun(ListedRun):
     meaning: ScoreMeaning = field(default_factory=ScoreMeaning)
     has_earlier_code: bool = False
     final_row: Mapping[str, float | None] = field(default_factory=dict)
+    cost_rule: CostRule = field(default_factory=CostRule)
+    shown_rule: str = ""
 
     @property
     def unscored_rounds(self) -> int:
@@ -203,7 +207,7 @@ def open_run(run: RunDir, winners: Winners | None = None, *, is_named: bool = Tr
     verdict = ending.verdict if ending else UNFINISHED
     curve, score_name, measures, costs = pl.DataFrame(), "", {}, frozenset[str]()
     is_personal, audit, task_score, sign, basis = False, None, "", 1, None
-    meaning, final_row = ScoreMeaning(), {}
+    meaning, final_row, cost_rule = ScoreMeaning(), {}, CostRule()
     has_records = isinstance(run, CurveFile) or any(run.path.glob("telemetry/*"))
     if verdict not in ("CRASH", UNFINISHED) or has_records:
         learned = read_learning(run)
@@ -217,7 +221,7 @@ def open_run(run: RunDir, winners: Winners | None = None, *, is_named: bool = Tr
                 if not measure.on_demand
             }
         measures |= learned.answer_scores
-        final_row = learned.final_row
+        final_row, cost_rule = learned.final_row, learned.cost_rule
     return OpenedRun(
         **vars(list_run(run, winners, is_named=is_named)),
         settings=settings_of(run),
@@ -237,6 +241,7 @@ def open_run(run: RunDir, winners: Winners | None = None, *, is_named: bool = Tr
         basis=basis,
         meaning=meaning,
         final_row=final_row,
+        cost_rule=cost_rule,
     )
 
 
@@ -251,6 +256,24 @@ def into_arms(runs: Sequence[OpenedRun]) -> tuple[list[list[OpenedRun]], list[st
         doubted = [run for run in arm if run.audit]
         notes += [f"{run.settings['baseline']}: {run.audit}" for run in doubted[:1]]
     return reported.arms, notes
+
+
+def counterparts(
+    arm: Sequence[OpenedRun], runs: Sequence[OpenedRun], measures: Sequence[str]
+) -> Iterator[OpenedRun]:
+    """Yield the runs that repeat its seeds under the other `accounting`, with other measures.
+
+    A corrected run replaces that of an earlier release for good.
+    """
+    alike = [run for run in runs if (run.run_set, run.arm) == (arm[0].run_set, arm[0].arm)]
+    for shown in (run for run in arm if run.is_whole):
+        of_seed = (run for run in alike if run.seed == shown.seed and run.is_whole)
+        others = [run for run in of_seed if run.cost_rule.name != shown.cost_rule.name]
+        if others and not any(run.cost_rule.is_inherited for run in others):
+            other = max(others, key=lambda run: run.last_wanted)
+            has_same_inputs = not compare(other.shown.origin, shown.shown.origin).inputs
+            if has_same_inputs and not have_one_rule([[shown, other]], measures):
+                yield other
 
 
 def _hidden_inputs(reported: ReportedRuns[OpenedRun]) -> Iterator[str]:

@@ -88,6 +88,12 @@ def reference_of(
     named: those by which the user has chosen the candidates.
     """
     own, free = arm[0].settings, [name for name in differing if name not in named]
+    # Of an arm that is parted by `accounting`, the part with the same rule counts.
+    same_last = sorted(candidates, key=lambda each: each[0].shown_rule == arm[0].shown_rule)
+    rules = {(run.run_set, run.arm): run.shown_rule for run, *_ in same_last}
+    candidates = [
+        each for each in candidates if each[0].shown_rule == rules[each[0].run_set, each[0].arm]
+    ]
     shared = [name for name in free if is_below(name, COMMON)]
     for names in ([], shared, free):
         left = [each for each in candidates if not apart(arm, each, names)]

@@ -3,7 +3,7 @@
 import re
 import sys
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from html import escape
 from itertools import groupby, zip_longest
@@ -15,6 +15,7 @@ from typing import Any
 import polars as pl
 
 from flame.analysis.cost_notes import notes_on_bytes
+from flame.analysis.cost_rules import have_one_rule, notes_on_rules
 from flame.analysis.learned import loss_drop_note, main_metric, not_recorded
 from flame.analysis.meaning import meaning_notes
 from flame.analysis.measures import COLUMN_TITLES, LOSS_DROPS, MEASURES
@@ -334,8 +335,7 @@ def make_table(
     """
     runs = [run for arm in arms for run in arm]
     metrics = usual_metrics(runs) if metrics is None else metrics
-    chosen = _chosen_costs(metrics, target, runs)
-    finals = {name: metric_column(name, runs) for name in metrics if name not in chosen}
+    finals, wanted = _finals_and_costs(runs, metrics, target)
 
     def measure(key: str, name: str, value: Value, suffix: str = "") -> Measure:
         def by_seed(arm: Sequence[OpenedRun]) -> dict[int, float | None]:
@@ -343,7 +343,9 @@ def make_table(
 
         title, units = heading(name, runs)
         differences = [
-            None if arm is reference else paired_difference(by_seed(arm), by_seed(reference))
+            paired_difference(by_seed(arm), by_seed(reference))
+            if _is_compared(arm, reference, name)
+            else None
             for arm, reference in zip(arms, references, strict=False)
         ]
         values = [[*map(value, arm)] for arm in arms]
@@ -386,8 +388,6 @@ def make_table(
     if LOSS_DROPS.keys() & metrics:
         notes += filter(None, [loss_drop_note(run.reopened() for run in runs if run.curve.height)])
     if target is not None:
-        asked = [each for each in TARGET_COLUMNS.values() if each in metrics and each not in TITLES]
-        wanted = chosen or {column: column for column in (*target_costs(runs), *asked)}
         missing = _missing_costs(runs)
         if any(_starts_at(run, target, reaching) for run in runs):
             notes.append("an untrained model already has the target, but only trained ones count")
@@ -401,9 +401,9 @@ def make_table(
                 spent = methodcaller("cost_to", target, column, reaching, window)
                 key = f"{name.removesuffix('_to')}_to_target"
                 factors = [
-                    None
-                    if arm is reference
-                    else speed_up(arm, reference, target, column, window, reaching)
+                    speed_up(arm, reference, target, column, window, reaching)
+                    if _is_compared(arm, reference, column)
+                    else None
                     for arm, reference in zip(arms, references if speedup else (), strict=False)
                 ]
                 measures.append(
@@ -413,7 +413,38 @@ def make_table(
                 notes.append(missing[column])
     rows = [{**label, "seeds": len(arm)} for label, arm in zip(labels, arms, strict=True)]
     is_async = all(run.settings.get("loop") == "async" for run in runs)
-    return Table(rows, measures, [*notes, *notes_on_bytes(runs, shown)], is_async)
+    notes += [*notes_on_bytes(runs, shown), *notes_on_rules(arms, shown)]
+    return Table(rows, measures, notes, is_async)
+
+
+def shown_columns(
+    arms: Iterable[Sequence[OpenedRun]], metrics: Sequence[str] | None, target: float | None
+) -> list[str]:
+    """Return the columns and measures that `make_table` would show."""
+    runs = [run for arm in arms for run in arm]
+    finals, costs = _finals_and_costs(
+        runs, usual_metrics(runs) if metrics is None else metrics, target
+    )
+    missing = _missing_costs(runs).keys() - ON_REQUEST if costs else set()
+    return [*finals.values(), *(column for column in costs.values() if column not in missing)]
+
+
+def _finals_and_costs(
+    runs: Sequence[OpenedRun], metrics: Sequence[str], target: float | None
+) -> tuple[dict[str, str], dict[str, str]]:
+    """Return the columns of the last values and of the costs to the target, by their names."""
+    chosen = _chosen_costs(metrics, target, runs)
+    finals = {name: metric_column(name, runs) for name in metrics if name not in chosen}
+    if chosen or target is None:
+        return finals, chosen
+    asked = [each for each in TARGET_COLUMNS.values() if each in metrics and each not in TITLES]
+    return finals, {column: column for column in (*target_costs(runs), *asked)}
+
+
+def _is_compared(arm: Sequence[OpenedRun], reference: Sequence[OpenedRun], column: str) -> bool:
+    """Between two parts of one arm, the rules themselves are what the user compares."""
+    is_fair = arm[0].arm == reference[0].arm or have_one_rule([arm, reference], [column])
+    return arm is not reference and is_fair
 
 
 def _of_baselines(runs: Sequence[OpenedRun]) -> list[str]:

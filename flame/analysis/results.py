@@ -5,6 +5,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from functools import cached_property
+from itertools import chain
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal, Protocol, overload
 from warnings import warn
@@ -12,11 +13,13 @@ from warnings import warn
 import polars as pl
 
 from flame.analysis.columns import CODE_COLUMN, in_columns
+from flame.analysis.cost_rules import SETTING, by_rule, have_one_rule, notes_on_rules, with_rule
 from flame.analysis.curve import with_plain_names
 from flame.analysis.learned import main_metric
 from flame.analysis.opened import (
     MIXED,
     OpenedRun,
+    counterparts,
     into_arms,
     read_runs,
     with_one_meaning,
@@ -28,6 +31,7 @@ from flame.analysis.paper_table import (
     frame_of,
     make_table,
     metric_column,
+    shown_columns,
     target_costs,
 )
 from flame.analysis.settings import (
@@ -213,7 +217,7 @@ class Results:
         for arm in self._arms:
             by_name[arm[0].settings["run_set"], arm[0].settings["baseline"]].append(arm)
         winners: list[OpenedRun] = []
-        is_parted = False
+        is_parted, ranked = False, [metric or "score"]
         # The winners alone wouldn't show that other arms had other data.
         notes = [*self._notes, *(note for note in self._grouped[1] if LEFT_OUT not in note)]
         for (_, baseline), arms in by_name.items():
@@ -221,7 +225,10 @@ class Results:
             notes += [f"left out: `{baseline}` with {EARLIER_CODE}"] * (todays != arms)
             groups = into_rivals(todays, over)
             is_parted |= len(groups) > 1
-            for rivals in groups:
+            for group in groups:
+                if not have_one_rule(group, ranked):
+                    notes += notes_on_rules(group, ranked, ", so they have their own best arm")
+            for rivals in (each for group in groups for each in _of_each_rule(group, ranked)):
                 runs = [run for arm in rivals for run in arm]
                 by = metric or tuning_metric(runs)
                 if lowest is None and len(rivals) > 1 and not any(r.direction_of(by) for r in runs):
@@ -344,17 +351,18 @@ class Results:
         if across and metrics is None:
             score = main_metric([run for arm in self._arms for run in arm])
             metrics = [score] if target is None else [score, "time"]
-        notes, references = [*self._notes, *self._grouped[1]], list[Seeds]()
-        if others := self._with_other_inputs():
+        parted = self._by_rule(shown_columns(self._arms, metrics, target))
+        notes, references = [*self._notes, *parted._grouped[1]], list[Seeds]()
+        if others := parted._with_other_inputs():
             notes.append(f"rows with other inputs than your latest run: {', '.join(others)}")
         if versus is not None:
             wanted = {"baseline": versus} if isinstance(versus, str) else versus
-            references, more = self._references(wanted)
+            references, more = parted._references(wanted)
             notes += [*more, *[SPEED_UPS] * speedup]
         notes = list(dict.fromkeys(notes))
         table = make_table(
-            self._arms,
-            self._labels,
+            parted._arms,
+            parted._labels,
             metrics,
             target,
             notes,
@@ -362,7 +370,22 @@ class Results:
             speedup=speedup,
             window=window,
         )
-        return in_columns(table, self._arms, across) if across else table
+        return in_columns(table, parted._arms, across) if across else table
+
+    def _by_rule(self, measures: Sequence[str]) -> "Results":
+        """Return these results with their arms parted by `accounting`, if that matters."""
+        if have_one_rule([self._runs], measures):
+            return self
+        others = [[*counterparts(arm, self._runs, measures)] for arm in self._arms]
+        whole = [arm + more for arm, more in zip(self._arms, others, strict=True)]
+        arms = [
+            [replace(run, shown_rule=rule) for run in runs]
+            for parts in by_rule(whole, measures)
+            for rule, runs in sorted(parts.items())
+        ]
+        parted, added = Results(self._as_opened, self._notes, self.differing), {*chain(*others)}
+        parted._grouped = arms, into_arms([run for run in self._runs if run not in added])[1]
+        return parted
 
     def tuned(self) -> Table:
         """Return the values that tuning has chosen, and those that it has tried, for an appendix.
@@ -393,6 +416,7 @@ class Results:
         if not candidates:
             raise ConfigError(f"no finished run has `{words}`", "see `flame runs`")
         differing = list(dict.fromkeys(name for label in self._labels for name in label))
+        differing = [name for name in differing if name != SETTING]
         references = [
             arm if arm in candidates else reference_of(arm, candidates, differing, named)
             for arm in self._arms
@@ -454,7 +478,8 @@ class Results:
             if not note.startswith((LEFT_OUT, MIXED)):  # `open_runs` has warned of mixed runs
                 warn(note, ComparisonWarning, stacklevel=2)
         options = {"x_label": x_label, "y_label": y_label, "published": dict(published or {})}
-        return draw_curves(self.named_arms(), x, y, target, labels, self._caveats(), **options)
+        shown = self if labels else self._by_rule([x or "time", y or "score"])
+        return draw_curves(shown.named_arms(), x, y, target, labels, shown._caveats(), **options)
 
     def _caveats(self) -> dict[str, list[str]]:
         """Return what a legend has to say after the names of arms."""
@@ -487,7 +512,7 @@ class Results:
         for arm, label in zip(self._arms, self._labels, strict=True):
             words = [label[name] for name in (*NAMES, *LAST_RESORTS) if name in label]
             words += [f"{short[name]}={as_text(label[name])}" for name in needed if name in label]
-            named[" ".join(words)] = [run.path for run in arm]
+            named[with_rule(" ".join(words), arm[0].shown_rule)] = [run.path for run in arm]
         return named
 
     def __repr__(self) -> str:
@@ -531,6 +556,7 @@ class Results:
         names += [name for name in self.differing if name not in of_former]
         labels = [
             {name: _setting_of(arm, name) for name in names if name in arm[0].settings}
+            | ({SETTING: arm[0].shown_rule} if arm[0].shown_rule else {})
             for arm in self._arms
         ]
         alike = Counter(map(as_text, labels))
@@ -581,6 +607,12 @@ class Results:
         return pl.DataFrame(
             [*settings.select(front), *values.rename(taken), *settings.select(rest)]
         )
+
+
+def _of_each_rule(arms: Sequence[Seeds], measures: Sequence[str]) -> list[list[Seeds]]:
+    parted = by_rule(arms, measures)
+    rules = dict.fromkeys(chain(*parted))
+    return [[parts[rule] for parts in parted if rule in parts] for rule in rules]
 
 
 def _of_seeds(runs: Sequence[OpenedRun], wanted: Any) -> list[OpenedRun]:

@@ -20,6 +20,7 @@ from pydantic import TypeAdapter
 
 from flame.analysis.activity import Activity
 from flame.analysis.basis import Basis
+from flame.analysis.cost_rules import CostRule
 from flame.analysis.learned import Cost, FirstLoss, LearningRun
 from flame.analysis.meaning import ScoreMeaning
 from flame.analysis.measures import COLUMN_TITLES
@@ -27,6 +28,7 @@ from flame.config.world import OWN_BROKERS
 from flame.core.time import SECOND
 from flame.costs import ON_REQUEST
 from flame.tasks.task import PLAIN
+from flame.telemetry.accounting import uncut_measures
 from flame.telemetry.cpu import cpu_seconds
 from flame.telemetry.curve_file import FORMAT, MARK, UNFINISHED, CurveFile
 from flame.telemetry.origin import origin_of
@@ -89,6 +91,7 @@ class SavedValues:
     answer_scores: dict[str, float] = field(default_factory=dict)
     meaning: ScoreMeaning | None = None
     final_row: dict[str, int | float | None] = field(default_factory=dict)
+    cost_rule: CostRule | None = None
 
 
 _TABLE, _VALUES = TypeAdapter(SavedTable), TypeAdapter(SavedValues)
@@ -107,6 +110,7 @@ class SavedRun(LearningRun):
             None if run.condition.kernels == PLAIN else f"{run.condition.kernels} or a fallback"
         )
         self.meaning = saved.meaning or ScoreMeaning(kernels=unknown)
+        self.cost_rule = saved.cost_rule or replace(self.cost_rule, uncut=uncut_measures(run))
         self.is_personal, self.has_bins = saved.is_personal, saved.has_bins
         self.first_loss, self.whole_cost = saved.first_loss, saved.whole_cost
         self.traffic, self.activity, self.audit = saved.traffic, saved.activity, saved.audit
@@ -202,6 +206,7 @@ def _values(learned: LearningRun) -> SavedValues:
         learned.answer_scores,
         replace(learned.meaning, caveats=[*map(_without_quoted_places, learned.meaning.caveats)]),
         learned.final_row,
+        learned.cost_rule,
     )
 
 
@@ -252,6 +257,6 @@ def _layout(value: Any, depth: int = 0) -> str:
     elif isinstance(value, list) and value and isinstance(value[0], tuple):
         lines, (opening, closing) = [*map(_layout, value)], "[]"
     else:
-        return orjson.dumps(value).decode()
+        return orjson.dumps(value, default=sorted).decode()
     indent = "\n" + " " * (depth + 1)
     return f"{opening}{indent}{f',{indent}'.join(lines)}{indent[:-1]}{closing}"

@@ -4,13 +4,16 @@ An axis is any field of the condition, such as `partition.alpha`, `commit.varian
 (entries of lists by their `type`) or `server_opt.type`.
 """
 
+from collections import defaultdict
 from collections.abc import Sequence
+from itertools import chain
 from pathlib import Path
 from typing import Any
 from warnings import warn
 
 import polars as pl
 
+from flame.analysis.cost_rules import notes_on_rules, under_one_rule
 from flame.analysis.finished import by_fingerprint
 from flame.analysis.learned import main_metric, not_recorded
 from flame.analysis.opened import OpenedRun, open_run
@@ -26,6 +29,7 @@ from flame.migrations.settings import (
 )
 from flame.policies.usual_names import stored_path
 from flame.system.quoting import shell_word
+from flame.telemetry.experiment import ArmKey
 from flame.telemetry.rundir import RunDir
 from flame.telemetry.shown import notes_on_code
 
@@ -50,7 +54,15 @@ def swept(
     )
     runs = [None if run is None else _read(run, name) for run in stored]
     rows, metric = list[dict[str, Any]](), main_metric([*filter(None, runs)])
+    points = defaultdict[ArmKey, list[OpenedRun]](list)
+    for found in filter(None, runs):
+        points[found.arm].append(found)
+    shown = [measure.removesuffix("_to")]
+    kept, notes = under_one_rule([*points.values()], shown)
+    counted = {None, *chain(*kept)}
     for condition, run in zip(conditions, runs, strict=True):
+        if run not in counted:
+            continue
         value = None if run is None else _value(run, measure, target, metric)
         place = {axis: field(condition, axis) for axis in axes}
         rows.append(
@@ -70,7 +82,8 @@ def swept(
             f"none of the {table.height} simulations of sweep `{name}` is in `{folder}`",
             f"run it: `flame sweep {shell_word(name)}`",
         )
-    for note in notes_on_code([run.shown for run in runs if run]):
+    notes = notes or notes_on_rules(kept, shown)
+    for note in (*notes_on_code([run.shown for run in runs if run]), *notes):
         warn(f"sweep `{name}`: {note}", ComparisonWarning, stacklevel=2)
     return table
 

@@ -176,6 +176,11 @@ def best_arm(
     return next((rivals[at] for at in ranks([[*map(standing, arm)] for arm in rivals])), None)
 
 
+def ranked_by(metric: str, tune: Tune | None) -> list[str]:
+    """Return the columns that `best_arm` compares."""
+    return [metric] if tune is None or tune.by == "score" else [metric, COST_COLUMNS[tune.by]]
+
+
 def edges(best: Point, points: Sequence[Point]) -> list[str]:
     """Return the numeric settings in which a better value may lie outside of those tried.
 

@@ -111,7 +111,7 @@ def _draw(name: str, figs: Figs, cast: ArmSet, scene: Scene) -> Picture:
     arms = cast.of(name, figure) if figure.of_arms else []
     try:
         with reading_runs("give the directories of its runs, or leave this figure out"):
-            picture = figure.draw(
+            picture = figure.picture(
                 replace(scene, arms=arms, target=figs.target(figure), home=figs.folder)
             )
     except ConfigError as error:

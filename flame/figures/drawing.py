@@ -93,6 +93,6 @@ def draw_curves(
     with explaining(Learning, fields):
         family = Learning.model_validate(fields)
     with mpl.rc_context():
-        picture = family.draw(scene)
+        picture = family.picture(scene)
         keep_dollars(picture.figure)
-    return Drawing(picture.figure, picture.caption)
+    return Drawing(picture.figure, "; ".join(filter(None, [picture.caption, picture.warning])))

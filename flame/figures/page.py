@@ -126,7 +126,7 @@ def draw(pictures: Mapping[str, Family], scene: Scene, out: Path) -> Iterator[Pa
         if (full or not family.needs_full) and not (
             isinstance(family, Learning) and family.x in FULL_AXES and not full
         ):
-            picture = family.draw(scene)
+            picture = family.picture(scene)
             if picture.warning:
                 warn(picture.warning, ComparisonWarning, stacklevel=2)
             yield from save(picture.figure, out, name)

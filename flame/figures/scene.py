@@ -1,19 +1,21 @@
 """The input of a figure: its arms and style."""
 
-from collections.abc import Sequence
-from dataclasses import dataclass, field
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field, replace
+from itertools import chain, cycle
 from pathlib import Path
 from typing import Literal
 
 from matplotlib.figure import Figure
 
 from flame.analysis.activity import Activity
+from flame.analysis.cost_rules import by_rule, with_rule
 from flame.analysis.learned import LearningRun, main_metric
 from flame.analysis.measures import COLUMN_TITLES
 from flame.config.experiments import Experiments
 from flame.config.wording.words import is_in_rounds
 from flame.errors import ConfigError
-from flame.figures.looks import Look
+from flame.figures.looks import SPARE, Look
 from flame.telemetry.experiment import is_finished
 
 CutoffMode = Literal["none", "peak_acc", "last_improvement"]
@@ -135,6 +137,18 @@ class Picture:
     figure: Figure
     caption: str
     warning: str | None = None
+
+
+def parts_by_rule(arms: Sequence[StyledArm], measures: Sequence[str]) -> Iterator[list[StyledArm]]:
+    """Yield the parts of each arm (`flame.analysis.cost_rules`). The first keeps its look."""
+    colours = {arm.look.colour for arm in arms}
+    spare = cycle(sorted(SPARE, key=lambda look: look.colour in colours))
+    for arm, parts in zip(arms, by_rule([arm.runs for arm in arms], measures), strict=True):
+        styled = []
+        for rule, look in zip(sorted(parts), chain([arm.look], spare), strict=False):
+            key, name = with_rule(arm.key, rule), with_rule(arm.name, rule)
+            styled.append(replace(arm, key=key, name=name, look=look, runs=parts[rule]))
+        yield styled
 
 
 def describe_seeds(arms: Sequence[StyledArm]) -> str:

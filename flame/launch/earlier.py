@@ -3,6 +3,7 @@
 from flame.config.condition import Condition
 from flame.config.stops import StopRules
 from flame.config.world import World
+from flame.telemetry.accounting import acting_legacy_settings
 from flame.telemetry.origin import corrections_between, legacy_settings
 from flame.telemetry.rundir import RunDir
 
@@ -40,7 +41,9 @@ def not_taken_over(continued: World, asked: World) -> str:
 
 def corrected_since(run: RunDir, condition: Condition) -> str | None:
     """Say if a run is from before a correction that a new run of the condition would have."""
-    found = corrections_between(legacy_settings(run.condition), legacy_settings(condition))
+    is_same = run.condition.accounting == condition.accounting
+    had = legacy_settings(run.condition) if is_same else acting_legacy_settings(run)
+    found = corrections_between(had, legacy_settings(condition))
     return None if found is None else f"and a new one have {found}"
 
 

@@ -11,6 +11,7 @@ from flame.analysis.figure_numbers import Numbers
 from flame.config.files.yaml_files import read_file
 from flame.errors import ConfigError
 from flame.system.durable import write_durably
+from flame.telemetry.accounting import hints_for_pin
 from flame.telemetry.rundir import RunDir
 from parity.evidence import BY_RULES, Pair, Run, window_of
 from parity.exercised import exercised_by, unmet
@@ -39,6 +40,7 @@ def why_pin_fails(pin: Path, simulation: Path, rounding: float) -> str | None:
             f"The result differs from `{pin}`, first at cycle {found.cycle}.",
             f"✗ {what}",
             *(f"  {line}" for line in why),
+            *hints_for_pin([RunDir(simulation)], found.quantity),
             AFTER_UPGRADE,
             IF_MEANT,
         ]
@@ -50,7 +52,9 @@ def renew_pin(pin: Path, simulation: Path) -> None:
     write_pin(pin, lines_of(_opened(simulation)))
 
 
-def why_numbers_differ(pin: Path, numbers: Numbers, rounding: float) -> str | None:
+def why_numbers_differ(
+    pin: Path, numbers: Numbers, rounding: float, runs: Sequence[Path] = ()
+) -> str | None:
     """Name the pinned numbers of figures that have changed; None if the pin holds.
 
     Numbers that the pin doesn't have are left out, since a later flame may derive more.
@@ -74,7 +78,8 @@ def why_numbers_differ(pin: Path, numbers: Numbers, rounding: float) -> str | No
             changes.append(f"✗ {name}: {shortened(name, before)} in the pin, but now {now}")
     if not changes:
         return None
-    return "\n".join([f"The result differs from `{pin}`.", *changes, IF_MEANT])
+    hints = hints_for_pin(map(RunDir, runs))
+    return "\n".join([f"The result differs from `{pin}`.", *changes, *hints, IF_MEANT])
 
 
 def renew_numbers(pin: Path, numbers: Numbers) -> None:

@@ -142,7 +142,10 @@ def host_kind(name: str, value: str) -> str:
 
 
 def legacy_settings(condition: Condition) -> frozenset[str]:
-    """Return the settings in which a condition does what flame did before a correction."""
+    """Return the settings in which a condition does what flame did before a correction.
+
+    All stored runs have that of `accounting`, so `flame.telemetry.accounting` says where it acts.
+    """
 
     def found_in(plain: object) -> Iterator[str]:
         if isinstance(plain, dict):
@@ -151,7 +154,7 @@ def legacy_settings(condition: Condition) -> frozenset[str]:
         for inner in plain if isinstance(plain, list) else ():
             yield from found_in(inner)
 
-    return frozenset(found_in(condition.model_dump(mode="json")))
+    return frozenset(found_in(condition.model_dump(mode="json", exclude={"accounting"})))
 
 
 def corrections_between(one: frozenset[str], other: frozenset[str]) -> str | None:

@@ -13,9 +13,10 @@ import typer
 import yaml
 
 from flame.analysis.comparison import same_condition
+from flame.analysis.cost_rules import named_by_rule
 from flame.analysis.finished import Own, finished_runs, own
 from flame.analysis.opened import read_runs
-from flame.analysis.paper_table import Table, make_table
+from flame.analysis.paper_table import Table, make_table, shown_columns
 from flame.analysis.results import Results, read_results
 from flame.analysis.tables import check_into
 from flame.cli import consoles
@@ -172,11 +173,15 @@ def show_plot(
         named = runs_by_name(selection.paths)
         same_condition([learned.run for runs in named.values() for learned in runs])
         arms = {name: [learned.run.path for learned in runs] for name, runs in named.items()}
-        opened = [read_runs(paths, None)[0] for paths in arms.values()]
-        table_of = partial(make_table, opened, [{"name": name} for name in arms], notes=[])
+        rows = {name: read_runs(paths, None)[0] for name, paths in arms.items()}
+        rows = named_by_rule(rows, shown_columns(rows.values(), metrics, target))
+        table_of = partial(
+            make_table, [*rows.values()], [{"name": name} for name in rows], notes=[]
+        )
     else:
         results = selection.narrowed(_to_plot(selection, experiments))
-        arms, caveats, table_of = results.named_arms(), results._caveats(), partial(results.table)
+        drawn = results._by_rule([x or "time"])
+        arms, caveats, table_of = drawn.named_arms(), drawn._caveats(), partial(results.table)
     table, usual = table_of(metrics=metrics, target=target), table_of(metrics=None, target=None)
     shown = [y for y in ("held_out", "score", "loss") if f"{y}_mean" in usual.frame.columns]
     if shown[0] == "held_out" and usual.frame["held_out_mean"].null_count():

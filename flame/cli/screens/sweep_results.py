@@ -5,6 +5,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from statistics import fmean
 
+from flame.analysis.cost_rules import have_one_rule, under_one_rule
 from flame.analysis.opened import OpenedRun, open_run
 from flame.analysis.paper_table import heading
 from flame.analysis.seeds import OverSeeds
@@ -15,6 +16,7 @@ from flame.analysis.tuning import (
     edges,
     into_rivals,
     is_on_test_set,
+    ranked_by,
     tuning_metric,
 )
 from flame.config.files.tune import Tune
@@ -71,7 +73,7 @@ def best_points(arms: Sequence[Arm], scored: Scored, tune: Tune | None) -> Itera
     """
     points, doubts = {arm.place: arm.point for arm in arms}, []
     for baseline, by_place in scored.items():
-        places = {runs[0].path: place for place, runs in by_place.items()}
+        places = {run.path: place for place, runs in by_place.items() for run in runs}
         arms_of_baseline: list[Seeds] = [*by_place.values()]
         groups = [arms_of_baseline] if tune else into_rivals(arms_of_baseline)
         for rivals in groups:
@@ -79,7 +81,9 @@ def best_points(arms: Sequence[Arm], scored: Scored, tune: Tune | None) -> Itera
                 continue
             compared = [run for runs in rivals for run in runs]
             metric = tuning_metric(compared, tune.metric if tune else "score")
-            winner = best_arm(rivals, metric, tune=tune)
+            kept, notes = under_one_rule(rivals, ranked_by(metric, tune))
+            doubts += notes
+            winner = best_arm(kept, metric, tune=tune)
             if winner is None:
                 among = f" among `{places[rivals[0][0].path]}` and its rivals" * (len(groups) > 1)
                 yield f"best of {baseline}: none{among}, as no point has a score and ended well"
@@ -98,6 +102,6 @@ def best_points(arms: Sequence[Arm], scored: Scored, tune: Tune | None) -> Itera
 
 def _mean(runs: Sequence[OpenedRun], metric: str) -> str:
     seeds = OverSeeds(run.final(metric) for run in runs)
-    if seeds.mean is None:
+    if seeds.mean is None or not have_one_rule([runs], [metric]):
         return "-"
     return f"{seeds.mean:.3f}" + ("" if seeds.deviation is None else f" ± {seeds.deviation:.3f}")

@@ -4,6 +4,7 @@ dark (both).
 The order of the arms is: neither, only the first, only the second, both.
 """
 
+from collections.abc import Sequence
 from statistics import fmean
 from typing import TYPE_CHECKING, Any, Literal
 
@@ -18,7 +19,7 @@ from flame.errors import ConfigError
 from flame.figures.canvas import BACKING, annotate, panel
 from flame.figures.families.bars import MISSED, describe_bars, draw_missed, missed, whisker
 from flame.figures.families.family import Family
-from flame.figures.scene import Picture, Scene
+from flame.figures.scene import Picture, Scene, StyledArm, parts_by_rule
 from flame.figures.units import QUANTITIES, number
 
 RAMP = (0.2, 0.45, 0.7, 0.95)
@@ -46,6 +47,15 @@ class Ablation(Family):
     @property
     def needs_full(self) -> bool:
         return self.measure in (*FULL_AXES, "per_passes")
+
+    @property
+    def measures(self) -> list[str]:
+        return ["loss_drop_per_passes" if self.measure == "per_passes" else self.measure]
+
+    def _parted(self, arms: Sequence[StyledArm]) -> list[StyledArm]:
+        """It has room for four bars, so each arm shows its largest part."""
+        parted = parts_by_rule(arms, self.measures)
+        return [max(parts, key=lambda part: len(part.runs)) for parts in parted]
 
     def draw(self, scene: Scene) -> Picture:
         if len(scene.arms) != 4:

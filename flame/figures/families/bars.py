@@ -151,6 +151,10 @@ class Bars(Family):
     def needs_full(self) -> bool:
         return self.cost in FULL_AXES
 
+    @property
+    def measures(self) -> list[str]:
+        return [self.cost]
+
     def draw(self, scene: Scene) -> Picture:
         target, metric = scene.target or 0.0, scene.usual_metric
         values = [
@@ -203,6 +207,10 @@ class ProductivityBars(Family):
     @property
     def needs_full(self) -> bool:
         return True
+
+    @property
+    def measures(self) -> list[str]:
+        return [f"loss_drop_per_{self.per}"]
 
     def draw(self, scene: Scene) -> Picture:
         field = {"passes": "per_million_passes", "gb": "per_gb", "compute_h": "per_compute_h"}[

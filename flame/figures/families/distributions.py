@@ -38,6 +38,10 @@ class Busy(Family):
     def needs_full(self) -> bool:
         return True
 
+    @property
+    def measures(self) -> list[str]:
+        return ["busy_median"]
+
     def draw(self, scene: Scene) -> Picture:
         is_real = all(run.run.world.kind == "real" for arm in scene.arms for run in arm.runs)
         name = "server_busy_measured" if is_real else "server_busy"
@@ -79,8 +83,8 @@ def _draw_servers(axes: Axes, arms: Sequence[StyledArm], shares: Sequence[float 
 
 
 class Engagements(Family):
-    """How long a selected trainer is engaged: until the server is done with its update, or with
-    its last one if the selector keeps the cohort.
+    """How long a selected trainer is engaged: until it is free after its update, or after its
+    last one if the selector keeps the cohort.
     """
 
     family: Literal["engagements"] = "engagements"
@@ -88,6 +92,10 @@ class Engagements(Family):
     @property
     def needs_full(self) -> bool:
         return True
+
+    @property
+    def measures(self) -> list[str]:
+        return ["engagement_median"]
 
     def draw(self, scene: Scene) -> Picture:
         seeds = [[activity.engagement_s for activity in arm.activities] for arm in scene.arms]
@@ -106,7 +114,7 @@ class Engagements(Family):
         axes.set_ylabel("share of engagements (fraction)")
         legend_above(figure, axes, 1)
         unfinished, count = sum(s.unfinished for s in every), sum(s.count for s in every)
-        told = "time from the selection of a client until the server is done with it"
+        told = "time from the selection of a client until it is free again"
         if unfinished:
             told += (
                 f"; {unfinished} of {count} engagements outlasted their run, and count as lower"
@@ -123,6 +131,10 @@ class ClientEnergy(Family):
     @property
     def needs_full(self) -> bool:
         return True
+
+    @property
+    def measures(self) -> list[str]:
+        return ["energy"]
 
     def draw(self, scene: Scene) -> Picture:
         seeds = [[each.joules for each in arm.activities if each.joules] for arm in scene.arms]
@@ -152,6 +164,10 @@ class Participation(Family):
     @property
     def needs_full(self) -> bool:
         return True
+
+    @property
+    def measures(self) -> list[str]:
+        return ["participation"]
 
     def draw(self, scene: Scene) -> Picture:
         figure, axes = panel(2.3)

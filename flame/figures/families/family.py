@@ -1,10 +1,13 @@
 """The base class of figures, with the fields that all have in figs.yaml."""
 
 from abc import ABC, abstractmethod
+from collections.abc import Sequence
+from dataclasses import replace
 
 from pydantic import Field
 
-from flame.figures.scene import Picture, Scene
+from flame.analysis.cost_rules import notes_on_rules
+from flame.figures.scene import Picture, Scene, StyledArm, parts_by_rule
 from flame.policies.policy import Frozen
 
 
@@ -36,6 +39,20 @@ class Family(Frozen, ABC):
     def needs_full(self) -> bool:
         """Whether it needs telemetry `full`."""
         return False
+
+    @property
+    def measures(self) -> list[str]:
+        """What it shows, as `flame.telemetry.accounting` names it."""
+        return ["results"]
+
+    def picture(self, scene: Scene) -> Picture:
+        """Draw the figure, with runs apart that have counted its measures by different rules."""
+        picture = self.draw(replace(scene, arms=self._parted(scene.arms)))
+        notes = notes_on_rules([arm.runs for arm in scene.arms], self.measures)
+        return replace(picture, warning="; ".join(filter(None, [picture.warning, *notes])) or None)
+
+    def _parted(self, arms: Sequence[StyledArm]) -> list[StyledArm]:
+        return [part for parts in parts_by_rule(arms, self.measures) for part in parts]
 
     @abstractmethod
     def draw(self, scene: Scene) -> Picture:

@@ -72,6 +72,10 @@ class Learning(Family):
     published: dict[str, Published] = {}
     below: str | None = None
 
+    @property
+    def measures(self) -> list[str]:
+        return [self.x, "score" if self.y == USUAL else self.y, *filter(None, [self.below])]
+
     def draw(self, scene: Scene) -> Picture:
         if self.y == USUAL:
             return self.model_copy(update={"y": scene.usual_metric}).draw(scene)

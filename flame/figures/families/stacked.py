@@ -77,6 +77,10 @@ class Utilisation(Family):
     def needs_full(self) -> bool:
         return True
 
+    @property
+    def measures(self) -> list[str]:
+        return ["utilisation"]
+
     def draw(self, scene: Scene) -> Picture:
         trainers = _per_trainer(scene.arms[0]) if len(scene.arms) == 1 else []
         rows = trainers or [
@@ -136,6 +140,10 @@ class Bytes(Family):
     @property
     def needs_full(self) -> bool:
         return True
+
+    @property
+    def measures(self) -> list[str]:
+        return ["traffic"]
 
     def draw(self, scene: Scene) -> Picture:
         rows = [(arm.label, _means([run.traffic for run in arm.runs])) for arm in scene.arms]

@@ -21,9 +21,10 @@ from flame.launch.repeating import judge, simulate_again, world_for
 from flame.launch.sweeping.crew import Crew, End, Job, describe_failure
 from flame.launch.sweeping.places import Processes
 from flame.launch.ui import Ui
+from flame.telemetry.accounting import acting_legacy_settings
 from flame.telemetry.experiment import arm_of, is_finished, is_whole
 from flame.telemetry.flame_code import task_kinds, todays_code
-from flame.telemetry.origin import flame_edits, legacy_settings, origin_of
+from flame.telemetry.origin import flame_edits, origin_of
 from flame.telemetry.repeated import RepeatedArm, repeated_arm
 from flame.telemetry.reported import list_run, report
 from flame.telemetry.rundir import RunDir
@@ -121,7 +122,7 @@ def _conclude(outdated: Sequence[Path], end: End) -> ArmFinding:
     is_same, why = judge(run, again)
     if is_same and any(file.startswith("flame/real/") for file in flame_edits(run).files):
         return ArmFinding(name, "unknown", "only a real run shows what an edit of flame/real does")
-    if is_same and (old_rules := legacy_settings(run.condition)):
+    if is_same and (old_rules := acting_legacy_settings(run)):
         kept = ", ".join(f"`{setting}: legacy`" for setting in sorted(old_rules))
         return ArmFinding(name, "unknown", f"its repeat keeps {kept}, unlike a new run; {RERUN}")
     codes = [*origin_of(again).flame, todays_code(run.world.kind, task_kinds(run.runnable))]

@@ -1,0 +1,107 @@
+"""Keeps runs apart whose shown measures were counted by different rules (`accounting`).
+
+Runs whose measures are the same under both rules go with the corrected ones.
+"""
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Protocol, TypeVar
+
+from flame.costs import PLAIN_NAMES, TARGET_COLUMNS
+from flame.telemetry.accounting import EVERYTHING
+from flame.telemetry.shown import RERUN
+
+SETTING, CORRECTED, OLD_CURVE = "accounting", "corrected", "legacy curve"
+
+
+@dataclass(frozen=True, slots=True)
+class CostRule:
+    """How a run has counted. See `flame.telemetry.accounting`.
+
+    outdated: its measures that may not be the corrected ones.
+    uncut: the `uncut_measures` of an old curve file; else empty.
+    """
+
+    name: str = CORRECTED
+    outdated: frozenset[str] = frozenset()
+    uncut: frozenset[str] = frozenset()
+    is_inherited: bool = False
+
+    def outdated_among(self, measures: Iterable[str]) -> list[str]:
+        old, columns = self.outdated | self.uncut, PLAIN_NAMES | TARGET_COLUMNS
+        return [name for name in measures if old & {EVERYTHING, columns.get(name, name)}]
+
+
+class RunWithRule(Protocol):
+    @property
+    def cost_rule(self) -> CostRule: ...
+
+
+R = TypeVar("R", bound=RunWithRule)
+
+
+def by_rule(arms: Sequence[Sequence[R]], measures: Collection[str]) -> list[dict[str, list[R]]]:
+    """Return the parts of each arm by the name of their rule, which is empty if all agree."""
+    rules = [run.cost_rule for arm in arms for run in arm]
+    has_uncut = any(rule.uncut.intersection(measures) for rule in rules)
+
+    def name_of(rule: CostRule) -> str:
+        return OLD_CURVE if has_uncut and rule.uncut else rule.name
+
+    if len({*map(name_of, rules)}) < 2 or not any(each.outdated_among(measures) for each in rules):
+        return [{"": [*arm]} for arm in arms]
+    parted: list[dict[str, list[R]]] = [{} for _ in arms]
+    for arm, parts in zip(arms, parted, strict=True):
+        # Old seeds stay together, or chance events would choose the seeds of a mean.
+        old = {name_of(run.cost_rule) for run in arm if run.cost_rule.outdated_among(measures)}
+        for run in arm:
+            name = name_of(run.cost_rule)
+            parts.setdefault(name if name in old else CORRECTED, []).append(run)
+    return parted
+
+
+def have_one_rule(arms: Sequence[Sequence[R]], measures: Collection[str]) -> bool:
+    return all("" in parts for parts in by_rule(arms, measures))
+
+
+def with_rule(name: str, rule: str) -> str:
+    """Return the name for a part of an arm."""
+    return (
+        name if rule in ("", CORRECTED) or f"[{rule}]" in name else f"{name} [{rule}]"
+    )
+
+
+def named_by_rule(arms: Mapping[str, Sequence[R]], measures: Collection[str]) -> dict[str, list[R]]:
+    """Part named arms."""
+    named = zip(arms, by_rule([*arms.values()], measures), strict=True)
+    return {with_rule(name, rule): runs for name, parts in named for rule, runs in parts.items()}
+
+
+def under_one_rule(
+    arms: Sequence[Sequence[R]], measures: Collection[str]
+) -> tuple[list[list[R]], list[str]]:
+    """Keep the runs of the rule that most arms have, where none can stand apart. Adds a note."""
+    if have_one_rule(arms, measures):
+        return [[*arm] for arm in arms], []
+    corrected = [parts.get(CORRECTED, []) for parts in by_rule(arms, measures)]
+    legacy = [[run for run in arm if run.cost_rule.name != CORRECTED] for arm in arms]
+    kept = max(corrected, legacy, key=lambda its: (sum(map(bool, its)), sum(map(len, its))))
+    others = sum(map(len, arms)) - sum(map(len, kept))
+    outcome = f", which leaves out {others} of {'the newer runs' if kept is legacy else 'them'}"
+    return kept, notes_on_rules(arms, measures, outcome)
+
+
+def notes_on_rules(
+    arms: Sequence[Sequence[R]], measures: Collection[str], outcome: str = ", so they stand apart"
+) -> list[str]:
+    """Say which measures follow the old rule. outcome: what is done if others follow the new."""
+    old = [
+        names for arm in arms for run in arm if (names := run.cost_rule.outdated_among(measures))
+    ]
+    if not old:
+        return []
+    plain = {column: name for name, column in PLAIN_NAMES.items()}
+    names = ", ".join(dict.fromkeys(plain.get(name, name) for each in old for name in each))
+    if have_one_rule(arms, measures):
+        return [f"{names}: counted as up to release 0.10 (`accounting: legacy`, docs/upgrading.md)"]
+    return [f"{names} may differ in runs with `accounting: legacy`{outcome}; {RERUN}"]
