@@ -167,7 +167,7 @@ def test_a_lower_level_changes_no_decision_and_writes_fewer_records() -> None:
     full, summary = run("full"), run("summary")
     assert acts(full) == acts(summary)
     assert kinds(summary) == {"agg_round", "agg_eval", "intrusion"}
-    assert kinds(full) == kinds(summary) | {"selection", "dispatch", "accepted"}
+    assert kinds(full) == kinds(summary) | {"selection", "dispatch", "accepted", "voided"}
 
 
 def table(stage: Stage) -> list[str]:

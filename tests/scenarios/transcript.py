@@ -35,6 +35,7 @@ from flame.telemetry.records import (
     Peer,
     RunEnd,
     Selection,
+    Voided,
 )
 from tests.stage import Stage, StepEffects, condition
 
@@ -167,6 +168,7 @@ RECORDS: dict[type, Callable[[Any], Iterator[str]]] = {
     Peer: lambda record: iter(
         [f"{record.node} {'joins' if record.up else 'leaves'}, {record.why}"]
     ),
+    Voided: lambda record: iter([f"void {record.trainer} #{record.id}"]),
     Intrusion: lambda record: iter([f"INTRUSION {record.what}; voided {record.voided}"]),
     RunEnd: lambda record: iter(
         [f"end: {record.accepts} accepts, {record.rejects} rejects, {record.voids} voids"]
