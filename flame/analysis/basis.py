@@ -67,7 +67,7 @@ class Basis:
 
 def basis_of(run: RunDir) -> Basis | None:
     """Return what a run rests on; None before its first round. Raises TelemetryError."""
-    rounds = in_sequence(run.telemetry.frame("agg_round"))
+    rounds = in_sequence(run.telemetry.frame("agg_round", "_seq", "stamp_ns", "cohort"))
     if not rounds.height:
         return None
     updates = _updates(rounds)

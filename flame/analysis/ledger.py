@@ -20,6 +20,7 @@ from numpy.typing import NDArray
 
 from flame.core.time import seconds
 from flame.costs import BYTES, COSTS, CumulativeCost
+from flame.telemetry.columns import schema
 from flame.telemetry.rundir import RunDir
 
 RESEND = "resend"
@@ -127,7 +128,8 @@ class Ledger:
         down, up = (is_new & (messages["direction"] == way) for way in ("down", "up"))
         compute_s = pl.col("phases").str.json_path_match("$.compute").cast(pl.Float64)
         dropped = _in_own_cycles(stragglers, stragglers["dropped"])
-        sent = self._frame("dispatch")
+        flat = (name for name, dtype in schema("dispatch").items() if not dtype.is_nested())
+        sent = self._frame("dispatch", *flat)
         handled = self._handled(sent, dropped.amounts("id").to_numpy())
         closes = self._closes.with_columns(pl.col("server_bytes", "unreported_passes").fill_null(0))
         return {
@@ -143,7 +145,7 @@ class Ledger:
 
     def _handled(self, sent: pl.DataFrame, dropped: Numbers) -> Numbers:
         """Return id and cycle (n, 2) of the assignments whose trainers' records count."""
-        released = _ids_and_cycles(self._frame("accepted"))
+        released = _ids_and_cycles(self._frame("accepted", "id", "cycle"))
         if self._run.condition.accounting != "legacy":
             return released
         has_ended = np.isin(sent["id"].to_numpy(), np.concatenate([released[:, 0], dropped]))
