@@ -6,6 +6,7 @@ from dataclasses import asdict, replace
 
 import polars as pl
 import pytest
+import torch
 
 import flame
 from flame.config import World
@@ -84,6 +85,26 @@ def test_an_old_classifier_has_null_macro_metrics_and_a_note(tmp_path, monkeypat
     assert pl.concat([run(2).curve(), new])["macro_f1"].to_list() == [None, None, *new["macro_f1"]]
     table = flame.open_runs(tmp_path).table(metrics=["macro_f1"])
     assert "some runs lack `macro_f1`" in str(table.notes)
+
+
+class SeveralLabels(flame.Task):
+    def model(self):
+        return torch.nn.Linear(3, 3)
+
+    def train(self):
+        return (x := torch.randn(40, 3)), (x > 0).long()
+
+    def test(self):
+        return (x := torch.rand(20, 3) - 0.5), (x > 0).long()
+
+
+@pytest.mark.slow
+def test_old_and_new_curves_join_with_several_labels(tmp_path, monkeypatch):
+    settings = {"task": SeveralLabels(), "baseline": "fedavg", "clients": 2, "stop": {"rounds": 1}}
+    run = flame.run(flame.Condition(**settings), runs=tmp_path)
+    new = run.curve()
+    monkeypatch.setattr(RunDir, "flame_version", "0.9.0+0")
+    assert pl.concat([run.curve(), new])["macro_f1"].to_list() == [None, None]
 
 
 def leaves(value):
