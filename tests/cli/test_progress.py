@@ -151,6 +151,23 @@ def test_runs_side_by_side_share_the_screen_until_the_last_ends():
     assert "\x1b[?25h" in out.getvalue()
 
 
+@pytest.mark.parametrize(
+    "finding", ["epsilon 14.3 at delta 0.1 (one note; another)", "3 of 9 assignments dropped"]
+)
+def test_a_terminal_shows_what_a_run_has_spent(finding):
+    console, out = terminal(80)
+    Live(CYCLES, console).ended("COMPLETED", f"4 cycles; {finding}; 9 of 9 clients trained")
+    assert out.getvalue().splitlines()[1:] == [f"  {finding}"]
+
+
+def test_a_bar_leaves_redirected_output_alone(capsys):
+    ui = Live(CYCLES, terminal()[0])
+    ui.started("run", "sim")
+    print("mine")
+    ui.close()
+    assert capsys.readouterr().out == "mine\n"
+
+
 def test_a_failed_run_restores_the_terminal() -> None:
     console, out = terminal()
     ui = Live(CYCLES, console)

@@ -6,6 +6,7 @@ rule determines it, and the clients at work. On a narrow terminal, columns are d
 right.
 """
 
+import sys
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import cache
@@ -138,7 +139,9 @@ class LiveBars:
 
         with self._lock:
             self._bars = {key: each for key, each in (self._bars | {run: bar}).items() if each}
-            self._region = self._region or Region(console=self._console, transient=True)
+            self._region = self._region or Region(
+                console=self._console, transient=True, redirect_stdout=sys.stdout.isatty()
+            )
             self._region.update(Group(*self._bars.values()))
             if self._bars:
                 self._region.start(refresh=True)
@@ -151,7 +154,7 @@ _bars_on = cache(LiveBars)
 
 
 class Live(Screen):
-    """Redraws a bar on a terminal, below any notes, and leaves one line. console: rich's."""
+    """Redraws a bar on a terminal, below any notes, and leaves the result. console: rich's."""
 
     _pause = LIVE_PAUSE_S
 
@@ -176,6 +179,10 @@ class Live(Screen):
         if verdict in GOOD or reason in ("SIGINT", "SIGTERM"):
             parts = columns(self.state, self._rules, replace(self.applies, in_flight=False))
             line.append(fit_parts(parts, max(len(parts[0]), self._console.width - len(line))))
+            # Every run says how many clients have trained, which isn't worth a second line.
+            findings = [each for each in reason.split("; ") if not each.endswith("clients trained")]
+            if findings[1:]:
+                line.append(f"\n  {self.applies.worded('; '.join(findings[1:]))}")
         else:
             line.append(f"{self.applies.worded(reason)} (`{self.state.name}`)")
         self._console.print(line)
