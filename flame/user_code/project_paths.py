@@ -17,8 +17,9 @@ def relative_text(path: str | PurePath, project: Path) -> str:
     text = path.as_posix() if isinstance(path, PurePath) else str(path)
     for folder, short in ((project, "<project>"), (project.parent, "<project>/..")):
         slashed = text.replace("\\", "/")
-        if f"{slashed}/".startswith(f"{folder.as_posix()}/"):
-            return short + slashed.removeprefix(folder.as_posix())
+        start = f"{slashed}/"[: len(folder.as_posix()) + 1]
+        if os.path.normcase(start) == os.path.normcase(f"{folder.as_posix()}/"):  # `c:` is `C:`
+            return short + slashed[len(start) - 1 :]
     return text
 
 
