@@ -87,13 +87,26 @@ def _by_torch(x: Tensor, weight: Tensor, bias: Tensor, dy: Tensor, padding: int)
     return [y, dx, dweight, dy.sum((0, 2, 3))]
 
 
+def _present(copy: Tensor, weight: Tensor, version: int | None) -> Tensor:
+    """Return a weight as torch's backward pass reads it, with any change made through `.data`."""
+    return (copy if version is None or version != weight._version else weight).data.contiguous()
+
+
+def plain_conv(x: Tensor, copy: Tensor, bias: Tensor | None, padding: int, origin: Any) -> Tensor:
+    """Convolve with torch. origin: the weight that was copied, and its version at that time."""
+    y = conv2d(x, saved := copy.clone(), bias, padding=padding)
+    if y.grad_fn:
+        y.grad_fn.register_prehook(lambda _: setattr(saved, "data", _present(copy, *origin)))
+    return y
+
+
 class ConvPool(torch.autograd.Function):
-    """Takes a kernel, pictures, and a contiguous weight and bias, all in float32."""
+    """Takes a kernel, pictures, and a contiguous weight (with `origin`) and bias, in float32."""
 
     @staticmethod
     def forward(ctx: Any, kernel: ConvPoolKernel, *operands: Any) -> Tensor:
         y, starts = kernel.forward(*operands)
-        ctx.kernel = kernel
+        ctx.kernel, ctx.origin = kernel, operands[1].origin
         ctx.save_for_backward(*operands, starts)
         return y
 
@@ -103,9 +116,10 @@ class ConvPool(torch.autograd.Function):
         is_recorded = torch.is_grad_enabled()  # for a second derivative
         if is_recorded or not torch._C._has_storage(dy):  # batched gradients have none
             with torch.enable_grad():
-                y = max_pool2d(conv2d(x, weight, bias, padding=ctx.kernel.padding), 2)
+                y = max_pool2d(plain_conv(x, weight, bias, ctx.kernel.padding, ctx.origin), 2)
             wanted = [*compress((x, weight, bias), needed)]
             found = iter(torch.autograd.grad(y, wanted, dy, create_graph=is_recorded))
         else:
+            weight = _present(weight, *ctx.origin).view(weight.shape).to(weight)  # C checks nothing
             found = compress(ctx.kernel.backward(x, weight, starts, dy, needed[0]), needed)
         return None, *(next(found) if each else None for each in needed)

@@ -1,7 +1,7 @@
 """Lets the frozen linear maps of a module compute with another product.
 
 Only the `forward` of such a layer is replaced. Its class and its parameters stay, so names, hooks,
-saved models and peft's wrappers are as before. A deep copy is a plain layer again.
+saved models and peft's wrappers are as before. A copy is a plain layer again.
 """
 
 from functools import cached_property
@@ -12,6 +12,7 @@ from typing import Any
 import torch
 from torch import Tensor, nn
 
+from flame.tasks.kernels.attributes import LayerKernel, keep_kernel_from_copies
 from flame.tasks.kernels.products import Product
 
 SMALLEST = 1 << 14
@@ -24,6 +25,7 @@ def accelerate(module: nn.Module, product: Product) -> int:
     """Let all frozen linear maps use the product, and return how many there are."""
     layers = [layer for layer in module.modules() if _is_frozen_map(layer)]
     for layer in layers:
+        keep_kernel_from_copies(layer)
         layer.forward = FastForward(layer, product)
     return len(layers)
 
@@ -74,7 +76,7 @@ class Matrix:
         return self._product.multiply(x, self._prepared, bias)
 
 
-class FastForward:
+class FastForward(LayerKernel):
     """The `forward` of one layer. Where the product doesn't apply, it calls the layer's own."""
 
     def __init__(self, layer: Any, product: Product) -> None:
@@ -93,7 +95,7 @@ class FastForward:
         return _multiply(input, self._matrix, None) + bias  # type: ignore[no-any-return]
 
     def __reduce__(self) -> tuple[Any, ...]:
-        """Copies and pickles get the plain `forward`: packed weights can't be copied."""
+        """The copy of a wrapper gets the plain `forward`: packed weights can't be copied."""
         return _plain_forward, (type(self._layer), self._layer)
 
     def _applies_to(self, x: Tensor) -> bool:

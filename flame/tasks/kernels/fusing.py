@@ -7,6 +7,7 @@ operands, so a change in place meanwhile can't reach it. No choice depends on a 
 
 from collections.abc import Callable, Sequence
 from functools import cached_property
+from operator import attrgetter
 from typing import Any, NoReturn
 
 import torch
@@ -15,13 +16,14 @@ from torch.autograd import forward_ad
 from torch.nn import functional
 
 from flame.errors import ConfigError
-from flame.tasks.kernels.conv_pool import ConvPool, kernel_for
-from flame.tasks.kernels.frozen import _plain_forward
+from flame.tasks.kernels.attributes import LayerKernel, keep_kernel_from_copies
+from flame.tasks.kernels.conv_pool import ConvPool, kernel_for, plain_conv
 from flame.tasks.pytorch.nested import map_tensors
 
 NAME = "fused pooling"
 LARGEST_TRAINED, LARGEST_EVALUATED = 1 << 16, 1 << 13
 """The values of a weight up to which torch's kernels are slower, with and without gradients."""
+GEOMETRY = attrgetter("__class__", "stride", "padding", "dilation", "groups", "padding_mode")
 RELUS = functional.relu, torch.relu, Tensor.relu
 POOLINGS = functional.max_pool2d, torch.max_pool2d
 ON_GRADIENT = (
@@ -35,7 +37,8 @@ def fuse(module: nn.Module, forward: Callable[[], object]) -> int:
     parts = [*module.modules()]
     tried = {layer: FusedForward(layer, parts[1:]) for layer in parts if _suits(layer)}
     for layer, fused in tried.items():
-        layer.forward = fused
+        keep_kernel_from_copies(layer)
+        vars(layer)["_conv_forward"] = fused
     try:
         with torch.no_grad():
             forward()
@@ -45,12 +48,12 @@ def fuse(module: nn.Module, forward: Callable[[], object]) -> int:
     for layer, fused in tried.items():
         fused.is_for_training = fused.layer.weight.numel() > LARGEST_EVALUATED
         if layer not in kept:
-            del layer.forward
+            del layer._conv_forward
     return len(kept)
 
 
 def _suits(layer: nn.Module) -> bool:
-    if type(layer) is not nn.Conv2d or "forward" in vars(layer):
+    if type(layer) is not nn.Conv2d or "forward" in vars(layer) or "_conv_forward" in vars(layer):
         return False
     (side, other_side), (padding, *others) = layer.kernel_size, _paddings(layer)
     is_square = side == other_side > 1 and {*others} == {padding}
@@ -83,25 +86,23 @@ def _is_in_own_function() -> bool:
     return not (torch._C._is_fwd_grad_enabled() or torch.is_inference_mode_enabled())
 
 
-class FusedForward:
-    """The `forward` of one convolution. parts: the modules whose hooks could see its result."""
+class FusedForward(LayerKernel):
+    """The `_conv_forward` of one layer. parts: the modules whose hooks could see its result."""
 
     def __init__(self, layer: Any, parts: Sequence[nn.Module]) -> None:
         self.layer, self.padding, self._parts = layer, _paddings(layer)[0], parts
         self.uses, self.is_for_training, self._shape = set[str](), False, layer.weight.shape
+        self._geometry = GEOMETRY(layer)
 
-    def __reduce__(self) -> tuple[Any, ...]:
-        """Copies, such as the one whose work is counted, get the plain `forward`."""
-        return _plain_forward, (nn.Conv2d, self.layer)
-
-    def __call__(self, input: Tensor) -> Tensor:  # callers may pass it by this name
+    def __call__(self, input: Tensor, weight: Tensor, bias: Tensor | None) -> Tensor:
         x = input._used_by(self) if type(input) is PendingConv else input
-        weight, bias = self.layer.weight, self.layer.bias
         is_special = _is_transformed() or _is_in_own_function() or self._has_hooks()
-        if is_special or not self._fits(x, weight, bias):
-            return nn.Conv2d.forward(self.layer, x)
-        weight = weight.clone(memory_format=torch.contiguous_format)
-        operands = x.clone(), weight, None if bias is None else bias.clone()
+        if is_special or GEOMETRY(self.layer) != self._geometry or not self._fits(x, weight, bias):
+            kind: type[nn.Conv2d] = type(self.layer)
+            return kind._conv_forward(self.layer, x, weight, bias)
+        copy: Any = weight.clone(memory_format=torch.contiguous_format)
+        copy.origin = weight, None if weight.is_inference() else weight._version
+        operands = x.clone(), copy, None if bias is None else bias.clone()
         return PendingConv(self, operands, has_relu=False)
 
     def _has_hooks(self) -> bool:
@@ -146,7 +147,7 @@ class PendingConv(Tensor):
         return Tensor._make_wrapper_subclass(cls, (1,))
 
     def __init__(
-        self, owner: FusedForward, operands: tuple[Tensor, Tensor, Any], has_relu: bool
+        self, owner: FusedForward, operands: tuple[Tensor, Any, Any], has_relu: bool
     ) -> None:
         self.owner, self.operands, self.has_relu = owner, operands, has_relu
         self.has_graph, self.is_bypassed = torch.is_grad_enabled(), False
@@ -199,7 +200,7 @@ class PendingConv(Tensor):
     @cached_property
     def _computed(self) -> Tensor:
         with torch.inference_mode(False), torch.autocast("cpu", enabled=False):
-            y = functional.conv2d(*self.operands, padding=self.owner.padding)
+            y = plain_conv(*self.operands, self.owner.padding, self.operands[1].origin)
             return y.relu() if self.has_relu else y
 
 

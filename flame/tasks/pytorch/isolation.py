@@ -76,7 +76,7 @@ class _Layer:
 
     def __init__(self, layer: nn.Module) -> None:
         self._layer, self._class = layer, type(layer)
-        self._attributes = dict(vars(layer))
+        self._attributes = dict(dict.items(vars(layer)))  # with a kernel, which isn't listed
         self._dicts = [
             (value, dict(value)) for value in self._attributes.values() if isinstance(value, dict)
         ]

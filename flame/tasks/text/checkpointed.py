@@ -26,7 +26,8 @@ def recomputing(model: nn.Module) -> nn.Module:
 
 def _with_checkpoints(module: nn.Module) -> nn.Module:
     change = _checkpointed if isinstance(module, nn.ModuleList) else _with_checkpoints
-    return replace_children(module, {name: change(each) for name, each in module.named_children()})
+    children = {name: change(each) for name, each in module.named_children()}
+    return replace_children(module, children) if children else module  # a copy has no kernel
 
 
 def _checkpointed(layer: nn.Module) -> nn.Module:

@@ -1,7 +1,7 @@
 """Accelerated layers against torch's own, in every way of differentiating."""
 
 import pickle
-from copy import deepcopy
+from copy import copy, deepcopy
 
 import pytest
 import torch
@@ -14,6 +14,7 @@ from flame.tasks.kernels import choose_kernels
 from flame.tasks.kernels.frozen import accelerate, is_accelerated
 from flame.tasks.kernels.products import UNPACKED_BFLOAT16, padded_rows
 from flame.tasks.task import Setting
+from flame.tasks.text.checkpointed import _with_checkpoints
 
 PUBLIC = UNPACKED_BFLOAT16
 
@@ -83,8 +84,8 @@ def test_copies_are_plain_and_have_their_own_weights():
     assert not torch.equal(fast(inputs()), network()(inputs()))
     copies = [deepcopy(fast), pickle.loads(pickle.dumps(fast))]
     fast[1].weight.zero_()
-    for copy in copies:
-        assert torch.equal(copy(inputs()), network()(inputs()))
+    for each in copies:
+        assert torch.equal(each(inputs()), network()(inputs()))
 
 
 @pytest.mark.parametrize(
@@ -103,6 +104,22 @@ def test_a_frozen_weight_that_changes_is_followed(change):
     change(fast[1])
     change(plain[1])
     assert (fast(inputs()) - plain(inputs())).norm() < 0.02 * plain(inputs()).norm()
+
+
+@pytest.mark.parametrize(
+    "listed", [lambda layer: vars(copy(layer)), vars, lambda layer: vars(layer).items()]
+)
+def test_a_shallow_copy_computes_with_its_own_weights(listed):
+    fast, other, x = network(), nn.Linear(1, 1), torch.ones(2, 128)
+    accelerate(fast, PUBLIC)
+    vars(other).update(listed(fast[1]))
+    other._parameters = {name: -each for name, each in other._parameters.items()}
+    torch.testing.assert_close(other(x), -network()[1](x))
+
+
+def test_a_checkpointed_model_keeps_its_kernels():
+    accelerate(fast := network(), PUBLIC)
+    assert is_accelerated(_with_checkpoints(fast)[1])
 
 
 def test_a_weight_that_is_unfrozen_gets_its_gradient():

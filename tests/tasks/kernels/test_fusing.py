@@ -3,7 +3,8 @@
 import platform
 import random
 import shutil
-from copy import deepcopy
+from copy import copy, deepcopy
+from functools import partial
 
 import pytest
 import torch
@@ -99,7 +100,31 @@ def with_backward_hook(net, x):
     return net(x)
 
 
+def adapted(net, x):
+    layer = copy(net[0])
+    layer._parameters = {name: each.sin() for name, each in layer._parameters.items()}
+    layer.padding = (1, 1)
+    return pool(layer(x))
+
+
+def dilated(net, x):
+    net[0].dilation = (2, 2)
+    return net(x)
+
+
+def changed_before_backward(net, x, layers=3, create_graph=False):
+    y = net[:layers](x).sin()
+    net[0].weight.data.neg_()
+    return torch.autograd.grad(y.sum(), x, create_graph=True)[0] if create_graph else y
+
+
 USES = {
+    "shallow copy": adapted,
+    "shallow copy of a deep one": lambda net, x: adapted(deepcopy(net), x),
+    "dilated": dilated,
+    "data before backward": changed_before_backward,
+    "data before backward, unpooled": partial(changed_before_backward, layers=2),
+    "data before a second derivative": partial(changed_before_backward, create_graph=True),
     "usual": nn.Module.__call__,
     "relu in place": lambda net, x: pool(relu(net[0](x), inplace=True)),
     "scaled in place": lambda net, x: pool(net[0](x).mul_(-2)),
@@ -169,6 +194,19 @@ class OwnLoop(flame.Algorithm):
     def fit(self, client):
         for x, y in client.batches():
             client.step(client.loss(client.model(x), y))
+
+
+@pytest.mark.slow
+def test_each_job_of_an_own_loop_is_fused(tmp_path, monkeypatch):
+    passes, backward = [], conv_pool.ConvPoolKernel.backward
+
+    def counted(*given):
+        passes.append(1)
+        return backward(*given)
+
+    monkeypatch.setattr(conv_pool.ConvPoolKernel, "backward", counted)
+    flame.run(condition(10, method=OwnLoop(steps=2)), runs=tmp_path)
+    assert len(passes) >= 10 * 2 * 2
 
 
 def condition(rounds=3, **more):
