@@ -13,15 +13,17 @@ from flame.errors import ConfigError
 from flame.system.warning import ScoreCaveat
 from flame.tasks.device import Device
 from flame.tasks.generators import seeded
+from flame.tasks.inherited import inherited_among
 from flame.tasks.kernels import choose_kernels
+from flame.tasks.kernels.attributes import keep_kernel_from_copies
 from flame.tasks.pytorch.data.datasets import TRAIN, VALIDATION
 from flame.tasks.pytorch.data.overlap import is_by_chance, shared_rows
-from flame.tasks.pytorch.data.tables import Conversion, conversion_for
+from flame.tasks.pytorch.data.tables import Conversion, conversions_for, in_turn, with_int64
 from flame.tasks.pytorch.descents import Descents, may_pad
 from flame.tasks.pytorch.inference.last_layer import last_layer
 from flame.tasks.pytorch.inference.summary import summary_of
 from flame.tasks.pytorch.inference.trial import Trial
-from flame.tasks.pytorch.nested import digest, tensors
+from flame.tasks.pytorch.nested import attribute, digest, tensors
 from flame.tasks.pytorch.objective import Batch
 from flame.tasks.pytorch.replay.replayed import Passes, ReplayableBatch, can_replay
 from flame.tasks.pytorch.task import TorchTask
@@ -43,6 +45,8 @@ class OpenModule(TorchTask):
         trial = self._trial
         super().__init__(trial.model, trial.data, trial.frozen(), setting.eval_batch)
         sent = {*self.facts.layout.names, *self.model.shared_buffers}
+        if "theta" in self.facts.init:  # a model that is only priced has no values
+            self.inherited = inherited_among({at: attribute(self.model.module, at) for at in sent})
         rest = rest_of_state(self.model.module, sent)
         summary = summary_of(self.model, self.facts.layout.size, score)
         summary += "; reads the data as float32" * is_converted
@@ -68,16 +72,18 @@ class OpenModule(TorchTask):
 
     def _try_types(self, task: UserTask, setting: Setting) -> tuple[str, bool]:
         """Return the score's name, and whether the data become float32. Only refused ones do."""
-        try:
-            return self._try(task, setting, None), False
-        except ConfigError as refusal:
-            if (conversion := conversion_for(refusal)) is None:
-                raise
+        used, refusals = list[Conversion](), list[Exception]()
+        while True:
             try:
-                return self._try(task, setting, conversion), True
-            except ConfigError as error:
-                telling = refusal if conversion_for(error) else error
-                raise telling from telling.__cause__
+                score = self._try(task, setting, partial(in_turn, used) if used else None)
+                refusals.clear()  # their tracebacks hold models and data
+                return score, bool({*used} - {with_int64})
+            except (ConfigError, NotImplementedError) as error:  # torch can do little with uint32
+                refusals.append(error)
+            possible = conversions_for(refusals[-1])
+            if not (untried := [each for each in possible if each not in used]):
+                raise refusals[0 if possible and isinstance(refusals[0], ConfigError) else -1]
+            used.append(untried[0])
 
     def _try(self, task: UserTask, setting: Setting, conversion: Conversion | None) -> str:
         device, seed = Device(setting.device, is_timed=False), derive(setting.seed, "init")
@@ -86,6 +92,9 @@ class OpenModule(TorchTask):
         with seeded(seed):
             device.seed(seed)
             self._trial = Trial(task, setting, device, conversion)
+            for layer in self._trial.model.module.modules() if setting.kernels != "plain" else ():
+                if "weight" in layer._parameters:  # now, since the trial holds on to its `vars`
+                    keep_kernel_from_copies(layer)
             score = self._trial.run()
             self.stacks = self._trial.stacks()
         return score
@@ -142,7 +151,14 @@ class OpenModule(TorchTask):
 
     def warnings(self) -> Sequence[str]:
         with seeded(0):
-            return [*self._trial.data.notes(), *self._trial.notes(), *self._validation_notes()]
+            notes = [*self._trial.data.notes(), *self._trial.notes(), *self._validation_notes()]
+        if changed := [name for name, has_changed in self.inherited.items() if has_changed]:
+            notes.append(
+                f"the model shares `{min(changed)}` with an earlier run or trial in this process,"
+                " and unless you reset it, begins with what that has trained; let `model` return"
+                " new layers, or a `copy.deepcopy` of cached ones"
+            )
+        return notes
 
     def _validation_notes(self) -> Iterator[str]:
         yield from self._unused

@@ -182,3 +182,43 @@ def test_a_setting_called_source_is_explained():
 
     with pytest.raises(ConfigError, match="has a setting `source`"):
         flame.Condition(task=FromFile(), baseline="fedavg", stop={"rounds": 1})
+
+
+FIRST_LAYERS = {
+    "linear": nn.Identity,
+    "no bias": lambda: nn.Linear(2, 2, bias=False),
+    "norm": lambda: nn.LayerNorm(2),
+    "ids": lambda: nn.Sequential(nn.Embedding(9, 1), nn.Flatten()),
+}
+
+
+class Counts(Patients):
+    first: str
+
+    def model(self):
+        return nn.Sequential(FIRST_LAYERS[self.first](), nn.Linear(2, 3))
+
+    def train(self):
+        return X.astype(self.form), Y.astype(self.form), OWNER
+
+    test = train
+
+    def loss(self, outputs, y):
+        return nn.functional.cross_entropy(outputs, y)
+
+
+@pytest.mark.parametrize("first", FIRST_LAYERS)
+@pytest.mark.parametrize("form", ["int8", "uint8", "int32", "uint32"])
+def test_tables_and_labels_may_have_any_integer_type(form, first):
+    found, expected = (evaluated(Counts(form=each, first=first))[0] for each in (form, "int64"))
+    assert found == expected
+
+
+class Dated(Patients):
+    def train(self):
+        return pl.DataFrame({"seen": pl.Series(range(60)).cast(pl.Date), "age": X[:, 0]}), Y
+
+
+def test_a_date_in_polars_gets_a_warning():
+    condition = flame.Condition(task=Dated(), method="fedavg", stop={"rounds": 1})
+    assert "`seen` of `train` has dates" in " ".join(Learner(condition).task.warnings())

@@ -21,6 +21,7 @@ from flame.tasks.pytorch.data.tables import (
     Conversion,
     as_array,
     is_data_frame,
+    notes_on_dates,
 )
 from flame.tasks.pytorch.model import Arguments
 from flame.tasks.pytorch.nested import map_tensors, size_of, tensors, tensors_by_path
@@ -329,7 +330,11 @@ def _tensors_of(data: Any) -> tuple[Tensor, ...] | None:
 
 
 def _of_arrays(data: Any, name: str) -> Source:
+    notes: list[str] = []
+
     def convert(values: Any, key: Any = None) -> Any:
+        if is_data_frame(values):
+            notes.extend(notes_on_dates(values, name))
         if isinstance(values, Mapping):
             return {key: convert(each, key) for key, each in values.items()}
         if _is_dataset(values):
@@ -355,7 +360,9 @@ def _of_arrays(data: Any, name: str) -> Source:
     _check_lengths(lengths, name)
     frames = filter(is_data_frame, data[:-1] if isinstance(data, tuple | list) else ())
     headers = tuple(str(header) for frame in frames for header in frame.columns)
-    return Source(name, lengths[0], (x, y), gaps=_gaps((x, y), lengths[0]), headers=headers)
+    return Source(
+        name, lengths[0], (x, y), notes=(*notes,), gaps=_gaps((x, y), lengths[0]), headers=headers
+    )
 
 
 def _of_loader(loader: Any, name: str, collate: Callable[[list[Any]], Any] | None) -> Source:
@@ -445,7 +452,7 @@ def _with_tensors(sample: Any) -> Any:
         return torch.tensor(sample)
     if isinstance(sample, np.ndarray) and sample.dtype.kind in "biuf":
         return torch.from_numpy(sample.copy())
-    return sample
+    return int(sample) if isinstance(sample, np.uint64) else sample  # torch can't stack those
 
 
 def _gaps(batch: Any, size: int) -> list[int]:

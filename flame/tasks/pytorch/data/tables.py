@@ -1,7 +1,7 @@
 """Tables as pandas and scikit-learn give them."""
 
 import re
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import islice, pairwise, zip_longest
 from numbers import Real
 from typing import Any
@@ -46,11 +46,35 @@ def as_array(values: Any, key: Any = None) -> NDArray[Any]:
     return np.array(array.tolist()) if array.ndim == 1 else array.astype(np.float64)
 
 
-def conversion_for(error: ConfigError) -> Conversion | None:
-    """Return what may mend an error of a model or a loss; None if it isn't about types."""
-    if re.search(r"(Long|Int|Short|Bool) and Float", error.what):
-        return _with_float_inputs
-    return _without_float64 if re.search(r"float64|\b[Dd]ouble", error.what) else None
+def conversions_for(error: Exception) -> list[Conversion]:
+    """Return what may mend an error of a model or a loss; nothing if it isn't about types."""
+    signs: dict[str, Conversion] = {
+        r"(Long|Int\d*|Short|Char|Byte|Bool) and Float": _with_float_inputs,
+        r"float64|\b[Dd]ouble": _without_float64,
+        r"(int|long|short|char) != float|norm\" not implemented|mixed dtype": _with_float_inputs,
+        r"(types?:?|to be) Long|not implemented for 'UInt": with_int64,
+    }
+    what = error.what if isinstance(error, ConfigError) else str(error)
+    return [conversion for sign, conversion in signs.items() if re.search(sign, what)]
+
+
+def in_turn(conversions: Sequence[Conversion], x: Any, y: Any) -> tuple[Any, Any]:
+    for conversion in conversions:
+        x, y = conversion(x, y)
+    return x, y
+
+
+def with_int64(x: Any, y: Any) -> tuple[Any, Any]:
+    def widen(each: torch.Tensor) -> torch.Tensor:
+        return each.long() if "int" in str(each.dtype) else each
+
+    inputs = map_tensors(lambda each: each if _are_pixels(each) else widen(each), x)
+    return inputs, map_tensors(widen, y)
+
+
+def _are_pixels(x: torch.Tensor) -> bool:
+    """Such bytes need scaling, which another type would keep from them."""
+    return x.dtype == torch.uint8 and x.dim() > 2
 
 
 def _without_float64(x: Any, y: Any) -> tuple[Any, Any]:
@@ -60,7 +84,19 @@ def _without_float64(x: Any, y: Any) -> tuple[Any, Any]:
 
 def _with_float_inputs(x: Any, y: Any) -> tuple[Any, Any]:
     """One of several inputs may hold the ids of an embedding, so only a single one is changed."""
-    return _without_float64(x.float() if isinstance(x, torch.Tensor) else x, y)
+    return _without_float64(
+        x.float() if isinstance(x, torch.Tensor) and not _are_pixels(x) else x, y
+    )
+
+
+def notes_on_dates(frame: Any, name: str) -> Iterator[str]:
+    """Yield a warning for each column of dates or times, which polars turns into numbers."""
+    for column, kind in zip(frame.columns, getattr(frame, "dtypes", ()), strict=False):
+        if hasattr(kind, "is_temporal") and kind.is_temporal():
+            yield (
+                f"the column `{column}` of `{name}` has dates or times, which the model gets as"
+                " large numbers, such as days since 1970; drop it, or convert and scale it yourself"
+            )
 
 
 def unlike_headers(datasets: Mapping[tuple[str, ...], str]) -> Iterator[str]:
