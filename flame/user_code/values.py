@@ -316,9 +316,10 @@ def _as_before_runs(module: ModuleType, now: Texts) -> Texts:
     return {name: text for name, text in counted.items() if text is not None}
 
 
-def changed_by_runs(modules: Collection[str]) -> bool:
-    """Whether a run or a trial in this process has changed a value of these modules."""
-    return any(changed for module, changed in _FILLED.items() if module.__name__ in modules)
+def changed_by_runs(modules: Collection[str]) -> set[tuple[str, str | None]]:
+    """Return the values of these modules that runs or trials have changed, with their last text."""
+    own = [(module.__name__, its) for module, its in _FILLED.items() if module.__name__ in modules]
+    return {(f"{module}.{name}", now) for module, its in own for name, (_, now) in its.items()}
 
 
 def _note_filled(modules: Modules, texts: Mapping[str, Texts]) -> None:

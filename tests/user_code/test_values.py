@@ -333,6 +333,7 @@ def test_a_moved_project_keeps_its_runs_and_they_hold_no_secret(
 
 @pytest.mark.slow
 @pytest.mark.warns("stay in one process: `options.ORDER`", name="ORDER")
+@pytest.mark.warns("had left in `options.CACHE`", name="ORDER")
 @pytest.mark.parametrize(
     ("name", "value"), [("FIRST", 2), ("ORDER", lambda free: sorted(free)[2:])]
 )
@@ -377,11 +378,19 @@ class Counting(flame.FedAvg):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("lr", "pools"), [(0.1, [0, 0]), (0.2, [0, "auto"])])
-def test_a_short_study_stays_here_until_a_run_has_changed_a_global(project, monkeypatch, lr, pools):
+def test_a_short_study_with_a_users_module_gets_fresh_processes(project, monkeypatch):
     monkeypatch.setattr(findings, "room_for_runs", lambda *_: 2)
     monkeypatch.setattr(findings, "is_sooner_here", lambda *_: True)
     Path("counting.py").write_text(COUNTING)
-    method = {"method": {"type": "counting:Counting", "lr": lr}}
+    method = {"method": {"type": "counting:Counting", "lr": 0.1}}
     results = library.experiment([method], seeds=[1, 2], **SETTINGS)
-    assert [RunDir(path).world.pool for path in results.paths] == pools
+    assert [RunDir(path).world.pool for path in results.paths] == ["auto", "auto"]
+
+
+@pytest.mark.slow
+def test_runs_in_one_process_name_the_variable_that_they_share(project, monkeypatch):
+    monkeypatch.setattr(findings, "room_for_runs", lambda *_: 1)
+    Path("counting.py").write_text(COUNTING)
+    method = {"method": {"type": "counting:Counting", "lr": 0.2}}
+    with pytest.warns(UserWarning, match="had left in `counting.CALLS"):
+        library.experiment([method], seeds=[1, 2], **SETTINGS)

@@ -3,7 +3,7 @@
 The user's modules are forgotten, so the next run executes them anew. Libraries can't be, so they
 are compared: torch's switches and global hooks, and the public names of `WATCHED` and of each
 library that a user's module has imported as a whole. If one differs, the process isn't used again.
-State that lies deeper in a library isn't seen.
+Nor is it if a trained tensor has outlived its run. Other state deep in a library isn't seen.
 """
 
 import gc
@@ -12,6 +12,7 @@ import sys
 from types import ModuleType
 from typing import Any
 
+from flame.tasks.inherited import FIRST_NORMS
 from flame.tasks.torch_mode import chosen_precision
 from flame.user_code.code import Code, keep_running
 from flame.user_code.modules import is_users
@@ -25,6 +26,7 @@ class Leftovers:
 
     def __init__(self) -> None:
         self._imported, self._switches = {*sys.modules}, _switches()
+        self._trained = {*FIRST_NORMS}
         self._libraries = {name: _contents(name) for name in WATCHED if name in sys.modules}
 
     def watch_imports(self) -> None:
@@ -41,6 +43,8 @@ class Leftovers:
         for name in self._users_modules():
             del sys.modules[name]
         gc.collect()  # the modules may hold a data set
+        if FIRST_NORMS.keys() - self._trained:
+            return False
         return self._switches == _switches() and all(
             _is_unchanged(before, _contents(name)) for name, before in self._libraries.items()
         )

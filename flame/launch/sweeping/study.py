@@ -12,7 +12,7 @@ does. Only pairs are made elsewhere (`flame.launch.pair`).
 import os
 from collections import Counter, defaultdict
 from collections.abc import Callable, Generator, Iterable, Sequence
-from contextlib import closing
+from contextlib import closing, suppress
 from dataclasses import replace
 from itertools import chain, takewhile
 from pathlib import Path
@@ -30,19 +30,21 @@ from flame.launch.preflight.findings import Findings, examine
 from flame.launch.preflight.preparing import sharing_trials
 from flame.launch.results.live.following import VARIABLE as LOG_VARIABLE
 from flame.launch.reuse.deciding import decide, with_uncompared
+from flame.launch.run import launching
 from flame.launch.sweeping.arms import IN_ONE_PROCESS, Arm, RunBatch, trial_arms
 from flame.launch.sweeping.crew import Crew, End, Job, Place, describe_failure
 from flame.launch.sweeping.places import MakeUi, Processes, ValuesRefused
 from flame.launch.sweeping.relay import Relay
 from flame.launch.sweeping.turns import ArmTurns
 from flame.launch.ui import Ui
+from flame.policies.plugins import is_external
 from flame.runtime.compute.learner import device_for
 from flame.system.one_call import one_call
 from flame.telemetry.caveats import add_caveat
 from flame.telemetry.shown import Shown, notes_on_code
 from flame.telemetry.sweep_mark import mark
 from flame.telemetry.winners import Winner, Winners
-from flame.user_code.values import changed_by_runs
+from flame.user_code.values import changed_by_runs, named
 
 OTHER_INPUTS = (
     "a host of Ray had other data or weights than the launcher; copy them there, and repeat the"
@@ -192,18 +194,30 @@ def _on_this_host(
     if at_once < 2 and not batch.is_sweep:
         yield from _here(batch, waiting, ui)
         return
-    # A run must not begin with what another has left in a policy or in a global variable.
-    has_policies = any(own_policies(arm.condition) for arm in waiting)
-    if found.is_short and not (batch.is_sweep or batch.jobs or has_policies):
-        modules = {name for arm in waiting for name in batch.request_for(arm).code.modules}
-        yield from _here(batch, waiting, ui, until=lambda: changed_by_runs(modules))
-        if ui.keeps_signals and any(arm.is_interrupted for arm in waiting):
-            return
-    if rest := [arm for arm in waiting if not arm.end]:
+    if found.is_short and not (batch.is_sweep or batch.jobs or _may_inherit(batch, close_task)):
+        yield from _here(batch, waiting, ui)
+    elif rest := [arm for arm in waiting if not arm.end]:
         close_task()
         yield from _elsewhere(
             batch, rest, Processes(at_once, ui.relay(), found.gpus, len(rest)), ui
         )
+
+
+def _modules(batch: RunBatch) -> set[str]:
+    return {name for arm in batch.waiting for name in batch.request_for(arm).code.modules}
+
+
+def _may_inherit(batch: RunBatch, close_task: Callable[[], None]) -> bool:
+    """Whether a run could begin with what another has left in a module, a policy or a model."""
+    if _modules(batch) or any(own_policies(arm.condition) for arm in batch.waiting):
+        return True
+    own = [batch.job_for(arm) for arm in batch.waiting if is_external(arm.condition.task)]
+    for job in {repr(each.condition.task): each for each in own}.values():
+        close_task()  # a second model shows what it shares with that of the pre-flight
+        with suppress(ConfigError), launching(job.condition, job.world, Ui()) as launch:
+            if launch.learner.task.inherited:
+                return True
+    return False
 
 
 def _with_cluster(
@@ -245,22 +259,25 @@ def _adopt(arm: Arm) -> Arm:
     return arm
 
 
-def _here(
-    batch: RunBatch, arms: Sequence[Arm], ui: StudyUi, until: Callable[[], bool] = lambda: False
-) -> Generator[Arm, None, None]:
+def _here(batch: RunBatch, arms: Sequence[Arm], ui: StudyUi) -> Generator[Arm, None, None]:
+    modules = _modules(batch) if len(arms) > 1 and batch.world.kind == "sim" else set()
+    before = changed_by_runs(modules)
     with closing(ArmTurns(batch, arms, ui.informed)) as turns:
         for arm in turns:
             if arm is None:
                 sleep(LOOK_S)
                 continue
             if not arm.end:
-                if until():
-                    return
                 _make_here(batch.job_for(arm), arm, ui)
             turns.release(arm)
             yield arm
             if arm.is_interrupted and ui.keeps_signals:
                 return
+    if names := sorted({name for name, _ in changed_by_runs(modules) - before}):
+        ui.warned(
+            f"the runs have shared one process, so each began with what the last had left in"
+            f" {named(names)}; unless that is only a log or a cache of data, make it in your class"
+        )
 
 
 def _make_here(job: Job, arm: Arm, ui: StudyUi) -> None:

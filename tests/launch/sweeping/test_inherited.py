@@ -1,0 +1,70 @@
+"""No run silently trains on with a layer that a library has cached."""
+
+from functools import cache
+
+import pytest
+import torch
+from torch import nn
+
+import flame
+from flame.launch.preflight import findings
+from flame.launch.sweeping import study
+from flame.launch.sweeping.leftovers import Leftovers
+from flame.telemetry.rundir import RunDir
+
+pytestmark = pytest.mark.slow
+SETTINGS = {"clients": 2, "stop": {"rounds": 2}}
+
+
+@cache
+def backbone():
+    return nn.Linear(4, 4)
+
+
+class Points(flame.Task):
+    is_cached: bool = True
+
+    def model(self):
+        return nn.Sequential(backbone() if self.is_cached else nn.Linear(4, 4), nn.Linear(4, 2))
+
+    def train(self):
+        return torch.randn(40, 4), torch.arange(40) % 2
+
+    def test(self):
+        return torch.rand(10, 4), torch.arange(10) % 2
+
+
+@pytest.fixture(autouse=True)
+def anew(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    backbone.cache_clear()
+
+
+def run(**task):
+    return flame.run(flame.Condition(baseline="fedavg", task=Points(**task), **SETTINGS))
+
+
+def test_a_short_study_leaves_its_process_when_a_layer_is_shared(monkeypatch):
+    monkeypatch.setattr(findings, "room_for_runs", lambda *_: 2)
+    monkeypatch.setattr(findings, "is_sooner_here", lambda *_: True)
+    monkeypatch.setattr(study, "_modules", lambda _: set())  # as if this file were a library
+    fresh, cached = (
+        flame.experiment("fedavg", task=Points(is_cached=each), seeds=[1, 2], **SETTINGS)
+        for each in (False, True)
+    )
+    assert [RunDir(path).world.pool for path in fresh.paths] == [0, 0]
+    assert cached.finals()["loss"].to_list() == fresh.finals()["loss"].to_list()
+
+
+def test_a_second_run_names_the_shared_parameter():
+    run()
+    with pytest.warns(UserWarning, match="shares `0.bias` with an earlier run"):
+        run()
+
+
+@pytest.mark.parametrize("is_cached", [False, True])
+def test_a_process_with_a_trained_layer_is_not_used_again(is_cached):
+    run(is_cached=False)  # its imports add names to torch
+    leftovers = Leftovers()
+    run(is_cached=is_cached)
+    assert leftovers.clear() != is_cached
