@@ -49,8 +49,8 @@ MethodChoice = Annotated[
     | Scaffold,
     *slot("method", Method, "flame.Method"),
 ]
-BUILT_IN = {kind.model_fields["type"].default for kind in get_args(get_args(MethodChoice)[0])}
-"""The names of these methods."""
+BUILT_IN = {kind.model_fields["type"].default: kind for kind in get_args(get_args(MethodChoice)[0])}
+"""These methods by their names."""
 
 keep_first_names(__name__)
 

@@ -50,7 +50,7 @@ def collector():
     gc.enable()
 
 
-METHODS = [{"type": name} for name in sorted(BUILT_IN - {"algorithm"})]
+METHODS = [{"type": name} for name in sorted(BUILT_IN.keys() - {"algorithm"})]
 OPTIMIZERS = ["Adam", {"type": "SGD", "momentum": 0.9}]
 
 
