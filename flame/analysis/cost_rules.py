@@ -66,9 +66,7 @@ def have_one_rule(arms: Sequence[Sequence[R]], measures: Collection[str]) -> boo
 
 def with_rule(name: str, rule: str) -> str:
     """Return the name for a part of an arm."""
-    return (
-        name if rule in ("", CORRECTED) or f"[{rule}]" in name else f"{name} [{rule}]"
-    )
+    return name if rule in ("", CORRECTED) or f"[{rule}]" in name else f"{name} [{rule}]"
 
 
 def named_by_rule(arms: Mapping[str, Sequence[R]], measures: Collection[str]) -> dict[str, list[R]]:

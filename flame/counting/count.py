@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import replace
+from math import isclose
 
 from flame.config.condition import Condition
 from flame.config.fleet.hardware import read_hardware
@@ -57,7 +58,21 @@ class WorkCounter:
         """Count any method. The other arguments are those of `OwnLoops.count`."""
         with self._copy.counting():
             work = OwnLoops(self._copy, self.grid, learner).count(plain, assignment, vary)
-            return replace(work, notes=(*self._notes(),))
+            return replace(work, notes=(*self._notes(), *self._ignored_work(work, plain)))
+
+    def _ignored_work(self, work: CountedWork, plain: CountedWork) -> Iterator[str]:
+        """A `work` for a plain step can't stand for operations, so it was meant as a speed."""
+        size = self.grid.sizes[-1]
+        usual = plain.loops[0].step.at(size, None).flops
+        for loop in work.loops if self._condition.hardware else ():
+            is_plain = isclose(loop.step.at(size, None).flops, usual, rel_tol=0.01)
+            if is_plain and not isclose(loop.declared_work, 1, rel_tol=0.01):
+                yield (
+                    f"`work={loop.declared_work:.3g}` of a message has no effect, since `hardware`"
+                    " times the counted operations; to change a device's speed, pass `controls` to"
+                    " a `system_model`"
+                )
+                return
 
     def loop_of(self, counted: CountedWork, learner: Learner, work: Work) -> LoopCounts:
         """Count one more job of a user's method."""

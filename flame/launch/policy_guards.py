@@ -37,6 +37,7 @@ def draw_guard(condition: Condition, warn: Callable[[str], None]) -> Iterator[No
             warn(
                 f"{drawn}, and which other threads share in a real run; make a generator from"
                 " a seed and the round, as in `np.random.default_rng([view.seed, view.ordinal])`"
+                + (", or use `job.rng` in a system model" if condition.system_model else "")
             )
             return
         yield
@@ -50,7 +51,8 @@ def state_guard(condition: Condition, warn: Callable[[str], None]) -> Iterator[N
         for name, _ in sorted(digests & _LEFT.setdefault(type(policy), set())):
             warn(
                 f"`{policy.type}` begins with what an earlier run has left in `self.{name}`; if"
-                " results depend on that, return it as `state`, or give each run a new policy"
+                " results depend on that, keep it in `state` or `job.notes`, or give each run a new"
+                " policy"
             )
     try:
         yield

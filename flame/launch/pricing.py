@@ -12,6 +12,7 @@ import polars as pl
 from flame.config.condition import Condition
 from flame.config.fleet.counted import ClientCosts
 from flame.config.fleet.devices import Workloads, networks
+from flame.config.fleet.system_model import usual_watts
 from flame.config.plug_in_code import with_its_code
 from flame.config.uploads import padding_for, uploads_of
 from flame.core.order import Order
@@ -25,6 +26,7 @@ from flame.launch.preflight.checks.doubts import idle_checkpointing
 from flame.launch.preflight.trial.counting import doubts_on_counts
 from flame.launch.preflight.trial.running import make_trial
 from flame.methods.algorithm import Algorithm
+from flame.policies.plugins import is_external
 from flame.roles.aggregator import Aggregator
 from flame.runtime.compute.evaluating import keep_aside
 from flame.runtime.compute.learner import Learner, setting_of
@@ -77,6 +79,8 @@ def price_work(condition: Condition) -> PricedWork:
         costs, samples = workloads.counted, facts.samples[median]
         assert costs is not None
         notes = [*doubts_on_counts(costs, facts.samples), *idle_checkpointing(copied)]
+        if is_external(copied.system_model):
+            notes.append("these costs are nominal: they lack what `system_model` does to each job")
         owners = _owners(costs, facts.samples) if work.plain else {}
         jobs = {
             node: _job(workloads, node, samples, preview)
@@ -88,7 +92,8 @@ def price_work(condition: Condition) -> PricedWork:
         node = owners.get(device.name, median)
         counts, (down, up) = jobs[node][0], sizes[node]
         receiving_s, sending_s = in_seconds(network.down(down)), in_seconds(network.up(up))
-        seconds, watts = device.seconds(counts) / condition.delays.factor, device.watts
+        seconds = device.seconds(counts) / condition.delays.factor
+        watts = usual_watts(condition.system_model) or device.watts
         row: dict[str, Any] = {
             "device": device.name,
             "samples": samples,

@@ -31,6 +31,7 @@ from flame.config.fleet.availability import unfolding_traces
 from flame.config.fleet.devices import Workloads, profiles
 from flame.config.fleet.message_prices import FormCounter
 from flame.config.fleet.offline import cuts_uploads, offline_rule
+from flame.config.fleet.system_model import usual_watts
 from flame.config.rounds import frees_slot_at_arrival, frees_trainer_at_arrival, straggler_rule
 from flame.config.uploads import uploads_of
 from flame.core.compute import Asked, Combined, Evaluated
@@ -163,7 +164,7 @@ class Aggregator:
         self._spending = Spending(
             workloads,
             self.roster,
-            condition.system_model.watts if condition.system_model else None,
+            usual_watts(condition.system_model),
             counts_open_jobs=facts.corrected_costs,
             is_legacy=is_legacy,
             detailed=self._detailed,
@@ -373,6 +374,7 @@ class Aggregator:
             why = why or why_stuck(self._since_close if starved else None)
             if self._scheduling is not None:
                 why += "; `schedule` must call `server.combine`, and let go of those that it holds"
+                why += ". If it needs more replies, raise `limits.max_rejects`" if starved else ""
             table = stuck_table(self.condition.nodes, self.roster, self.cycle)
             self._stop("STARVED", f"{why}\n{table}")
 

@@ -248,6 +248,7 @@ class Dispatcher:
         controls = [order.controls or {} for order in orders]
         changed = system.apply(trips, controls, self._cycle.progress.model_version, stamp)
         for usual, trip, order in zip(trips, changed, orders, strict=True):
+            order.controls = None  # checkpoints needn't keep them
             if trip.work_ns != usual.work_ns:
                 order.payload = replace(order.payload, work_ns=trip.work_ns)
             if trip.work_ns != usual.work_ns or trip.terms._replace(watts=None) != usual.terms:

@@ -27,6 +27,7 @@ from flame.methods.bins import OnBins
 from flame.methods.local_sgd import LocalSgd
 from flame.methods.uploads import Uploads
 from flame.policies.commit import NEff, Plateau, Variance
+from flame.policies.plugins import is_external
 from flame.policies.rate import CohortRate
 from flame.roles.model import Model
 from flame.roles.roster import Row
@@ -156,7 +157,7 @@ class AlgorithmOrders(Orders):
         """Whether `send` has ever looked at the server's weights."""
         self.vary = self.vary or self._has_own_send
         self._spending, self._too_large = spending, 0
-        self._has_controls = False
+        self.has_controls = False
         self._networks, self._needs_changes = networks(condition), _needs_changes(condition)
 
     def __getstate__(self) -> dict[str, Any]:
@@ -206,7 +207,7 @@ class AlgorithmOrders(Orders):
         order = Order(payload, int(reply_bytes), False, offer.work, steps, offer.scales_flops, loop)
         order.states_reply = packed.declared.reply_bytes is not None
         order.controls = dict(packed.declared.controls or {})
-        self._has_controls |= bool(order.controls)
+        self.has_controls |= bool(order.controls)
         return order
 
     def is_whole_model(self, order: Order) -> bool:
@@ -243,7 +244,7 @@ class AlgorithmOrders(Orders):
 
     def doubts(self) -> Iterator[str | None]:
         yield self._clients.take_doubt()
-        if self._has_controls and self._condition.system_model is None:
+        if self.has_controls and not is_external(self._condition.system_model):
             yield "the `controls` of messages had no effect; give a `system_model` that reads them"
         if self._too_large:
             yield (

@@ -105,6 +105,8 @@ class CallLog:
             if event == "return":
                 has_times = frame.f_code.co_qualname == DELIVERING
                 call["makes"] = {} if has_times else self._values.of("result", result)
+                if frame.f_code.co_name == "apply":  # a system model changes its argument
+                    call["makes"] |= self._variables(frame, [*frame.f_code.co_varnames[1:2]])
                 thread.call = None
                 self._write(call)
             return trace

@@ -25,6 +25,7 @@ from numpy.typing import NDArray
 from flame.config.fleet.devices import device_delays
 from flame.core.time import seconds
 from flame.errors import ConfigError
+from flame.policies.plugins import is_external
 from flame.telemetry.rundir import RunDir
 
 STEPS = 200
@@ -101,6 +102,9 @@ def _check(runs: Sequence[RunDir]) -> None:
                 f"`{run.label}` has `hardware`, so it has no `delays` to calibrate",
                 "calibrate with a free run (`--free`), or fit devices: `flame hardware measure`",
             )
+        if is_external(run.condition.system_model):
+            what = f"`{run.label}` has a `system_model`, so its times aren't those of its `delays`"
+            raise ConfigError(what, "calibrate with a free run (`--free`)")
         if run.run_fp != runs[0].run_fp:
             raise ConfigError(
                 f"`{run.label}` and `{runs[0].label}` have different conditions ({run.run_fp},"

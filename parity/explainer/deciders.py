@@ -33,7 +33,7 @@ REFUSAL = Decider("the acceptance", "staleness", AGGREGATOR)
 RESULT = Decider("the client's result", "method seed task", TRAINER)
 COMMIT = Decider("the decision to commit", "commit", COMMITS)
 DOWNLOAD = Decider("the download", "payload.down", ORDERS)
-DUE = Decider("the due time", "delays hardware wan availability.trace", DISPATCHER)
+DUE = Decider("the due time", "delays hardware wan availability.trace system_model", DISPATCHER)
 STAMP = Decider("the time of the dispatch", "eval.blocks", DISPATCHER)
 SEED = Decider("the draw that seeds the work", "seed", ROSTER)
 SIZES = ("goal concurrency sizes", "roles/active_policies")
@@ -55,12 +55,17 @@ DECIDERS: dict[str, Decider] = {
     "dispatch": Decider("assigns work", "select concurrency", DISPATCHER),
     "dispatch.stamp_ns": STAMP,
     "dispatch.payload": DOWNLOAD,
-    "dispatch.work_ns": Decider("the modelled work", "delays hardware speed_variation", TIMETABLE),
-    "dispatch.up_ns": Decider("the modelled time of the upload", "wan payload.up", LINKS),
+    "dispatch.work_ns": Decider(
+        "the modelled work", "delays hardware speed_variation system_model", TIMETABLE
+    ),
+    "dispatch.up_ns": Decider(
+        "the modelled time of the upload", "wan payload.up system_model", LINKS
+    ),
     "dispatch.delay_ns": Decider(
-        "the modelled duration", "delays hardware wan speed_variation", DISPATCHER
+        "the modelled duration", "delays hardware wan speed_variation system_model", DISPATCHER
     ),
     "dispatch.due_ns": DUE,
+    "dispatch.watts": Decider("the modelled power", "hardware system_model", DISPATCHER),
     "dispatch.draw": SEED,
     "dispatch.in_flight": SLOTS,
     "assign": Decider("assigns work", "select concurrency", DISPATCHER),

@@ -309,7 +309,8 @@ def _cells(end: Outcome) -> dict[str, Text | str]:
 
 
 def _joules(end: Outcome) -> float | None:
-    if end.run is None or not (end.condition.hardware and end.well):
+    is_modelled = end.condition.hardware or end.condition.system_model
+    if end.run is None or not (is_modelled and end.well):
         return None
     joules = end.run.frame("agg_round")["joules"]
     return None if joules.has_nulls() else float(joules.sum())

@@ -35,6 +35,7 @@ from flame.launch.preflight.issue import Issue
 from flame.launch.preflight.placement import report
 from flame.launch.preflight.plan import Plan
 from flame.migrations.added import LEGACY
+from flame.policies.plugins import is_external
 from flame.tasks.device import visible
 
 KNOBS = ("concurrency", *POLICIES)
@@ -336,6 +337,8 @@ def _fitting(condition: Condition, measured: LearnerFacts, plan: Plan, here: Mac
         return "; not compared with D (fidelity tier)"
     if not plan.real.wait:
         return "; the real run doesn't wait for D"
+    if is_external(condition.system_model):
+        return "; not compared with D, which `system_model` changes"
     found = fit(condition, measured, plan.real.workers, here.cores, plan.real.remote)
     return f"; {found}" if found.ok else "; too slow, see below"
 

@@ -27,6 +27,7 @@ from flame.launch.preflight.estimates.measure import LearnerFacts
 from flame.launch.preflight.findings import Findings
 from flame.launch.preflight.plan import Plan
 from flame.methods.local_sgd import LocalSgd
+from flame.policies.plugins import is_external
 
 NOTABLE_BYTES = 10**9
 MOST_DEVICES = 4
@@ -164,6 +165,8 @@ def _as_read(condition: Condition, measured: LearnerFacts) -> Iterator[tuple[str
         ends = dict.fromkeys(f"{end(delays):g}" for end in (min, max))
         unit = "a step" if isinstance(condition.method, LocalSgd) else "an update"
         yield "delays", f"{' to '.join(ends)} s {'a pass' if condition.delays.per_pass else unit}"
+    if (model := condition.system_model) and is_external(model):
+        yield "system", f"{model.type} changes each job; the times and estimates here are nominal"
     for way, paths in condition.wan.traces.items():
         rates = [trace.mean_mbit for trace in read_traces(paths, f"wan.{way}_trace")]
         spread = f" ({len(rates)} traces, {min(rates):.4g} to {max(rates):.4g})" * (len(rates) > 1)

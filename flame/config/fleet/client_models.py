@@ -5,6 +5,7 @@ from collections.abc import Mapping
 from flame.config.condition import Condition
 from flame.config.fleet.devices import Workloads, networks
 from flame.config.fleet.message_prices import FormCounter, MessagePrices
+from flame.config.fleet.system_model import usual_watts
 from flame.core.order import LoopKey
 from flame.core.profile import Profile
 from flame.core.time import in_seconds
@@ -28,6 +29,7 @@ class ModelledClients:
         self._plain = Workloads(condition, counted.work.in_plain_steps()) if counted else workloads
         has_forms = counted is not None and counted.work.forms is not None
         self._prices = MessagePrices(workloads) if has_forms else None
+        self._watts = usual_watts(condition.system_model)
 
     def count_with(self, counter: FormCounter | None) -> None:
         if self._prices is not None:
@@ -67,13 +69,12 @@ class ModelledClients:
         legs = link.down(sizes[0]), work_ns, link.up(sizes[1])
         down_s, work_s, up_s = map(in_seconds, legs)
         times = down_s, work_s, up_s, in_seconds(sum(legs))
+        device = workloads.counted.device(node) if workloads.counted else None
+        watts = self._watts or (device.watts if device else None)
+        joules = watts.joules(down_s, work_s, up_s) if watts else None
         if workloads.counted is None:
-            return MessageCost(*times)
-        device, counts = (
-            workloads.counted.device(node),
-            workloads.counts(node, usual.samples, offer.steps),
-        )
-        joules = device.watts.joules(down_s, work_s, up_s) if device and device.watts else None
+            return MessageCost(*times, joules)
+        counts = workloads.counts(node, usual.samples, offer.steps)
         flops = counts.flops * (workloads.times(node, offer.work) if offer.scales_flops else 1)
         fits = device is None or device.holds(counts)
         return MessageCost(*times, joules, flops, round(counts.peak_bytes), fits)

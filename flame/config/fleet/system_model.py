@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from typing import Annotated, Any, Literal
 
 import numpy as np
+from pydantic import BeforeValidator
 
 from flame.hardware.device import Watts
 from flame.policies.plugins import slot
@@ -77,4 +78,18 @@ class SystemModel(Policy):
         """Change the time, links, watts and turns of jobs that are sent together."""
 
 
-SystemModelChoice = Annotated[SystemModel, *slot("system model", SystemModel, "flame.SystemModel")]
+def usual_watts(model: SystemModel | None) -> Watts | None:
+    """Return the watts of a model. A subclass may have a plain dict as their default."""
+    watts = getattr(model, "watts", None)
+    return None if watts is None else Watts(**dict(watts))
+
+
+def _with_type(value: Any) -> Any:
+    return {"type": "plain", **value} if isinstance(value, Mapping) else value
+
+
+SystemModelChoice = Annotated[
+    SystemModel,
+    *slot("system model", SystemModel, "flame.SystemModel"),
+    BeforeValidator(_with_type),
+]

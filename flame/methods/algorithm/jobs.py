@@ -35,7 +35,7 @@ class ClientProfile:
 class MessageCost:
     """The seconds that a message would take on a client: download, work, upload, and all three.
 
-    joules: what the client spends in that time; None unless its `hardware` has watts.
+    joules: what the client spends in that time; None without watts.
     flops, peak_bytes: of its work, and the memory that this needs; None unless the run counts them.
     fits: whether the client's device has that memory.
     down_s: the seconds of the download.

@@ -5,6 +5,8 @@ from dataclasses import dataclass, replace
 from math import isfinite
 from typing import Any
 
+import numpy as np
+
 from flame.errors import ConfigError
 
 Named = Mapping[str, Any]
@@ -16,13 +18,15 @@ class Message:
     """What one client is sent, with the cost of its answer.
 
     tensors: by name. Those with the name and shape of a weight are loaded into the client's model.
-    work: time of its work, as a multiple of what these steps take with the whole model.
+    work: time of its work, as a multiple of what these steps take with the whole model. With
+        `hardware`, the counted operations take the place of the `work` of the first rounds.
     steps: number of its local steps; None for what `epochs` or `steps` of the method give.
     reply_bytes: size of its reply; None if that is as large as the message.
     scales_flops: whether the counted FLOPs grow with `work`, as its time does.
     coded_bytes: the size that a coder would give `tensors`, by which they are timed. `fit` can
         return a message with this too.
     controls: choices that the `system_model` reads, such as a frequency. They don't travel.
+        Tensors become NumPy arrays, or numbers.
     """
 
     tensors: Named
@@ -45,8 +49,18 @@ class Message:
         if not isinstance(self.controls, Mapping | None):
             what = f"a message has `controls={self.controls}`"
             raise ConfigError(what, 'give a dict, such as `{"power": 0.5}`')
+        if self.controls:
+            copied = {name: _as_control(value) for name, value in self.controls.items()}
+            object.__setattr__(self, "controls", copied)
         if self.coded_bytes is not None:  # it may be a tensor
             object.__setattr__(self, "coded_bytes", int(self.coded_bytes))
+
+
+def _as_control(value: Any) -> Any:
+    """Copy an array, which the next `send` may change. In float32, times would be rounded."""
+    if not hasattr(value, "tolist"):
+        return value
+    return np.array(value.tolist()) if np.ndim(value) else value.tolist()
 
 
 def unwrapped(reply: Any) -> tuple[Any, int | None]:

@@ -138,7 +138,7 @@ def _rate(job: PlannedJob, name: str, value: Any, size: int) -> float | None:
 
 
 def _watts_of(job: PlannedJob, usual: Watts | None) -> Watts | None:
-    if job.watts == (usual and dict(usual)):
+    if job.watts is None and usual is None:
         return None
     if usual is None:
         remedy = "the run counts no joules; give the system model its setting `watts`"
@@ -146,7 +146,8 @@ def _watts_of(job: PlannedJob, usual: Watts | None) -> Watts | None:
     if not isinstance(job.watts, Mapping) or job.watts.keys() != Watts.model_fields.keys():
         remedy = f"give a dict with exactly the keys {', '.join(Watts.model_fields)}"
         raise _invalid(job, "watts", job.watts, remedy)
-    return Watts(**{key: _amount(job, f"watts[{key!r}]", each) for key, each in job.watts.items()})
+    watts = {key: _amount(job, f"watts[{key!r}]", each) for key, each in job.watts.items()}
+    return None if watts == vars(usual) else Watts(**watts)
 
 
 def _invalid(job: PlannedJob, name: str, value: Any, remedy: str) -> ConfigError:

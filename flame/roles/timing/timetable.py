@@ -11,6 +11,7 @@ from dataclasses import replace
 
 from flame.config.condition import Condition
 from flame.config.fleet.faults import Direction, FaultModel
+from flame.config.fleet.offline import cuts_uploads
 from flame.config.rounds import frees_slot_at_arrival, straggler_rule
 from flame.core.order import Order
 from flame.core.progress import Progress
@@ -119,7 +120,9 @@ class Timetable:
     def _turn(self, trip: Trip, ready: int) -> int | None:
         """Return when a trainer may send and is online; None if that never happens."""
         send_at = trip.terms.send_at
-        return ready if send_at <= ready else self._roster.next_online(trip.node, send_at)
+        if send_at <= ready or cuts_uploads(self._condition):  # nobody waits for a dropout
+            return max(ready, send_at)
+        return self._roster.next_online(trip.node, send_at)
 
     def _drops(self, trip: Trip, start: int, ready: int) -> bool:
         """Whether a trainer will be dropped because it is away."""

@@ -1,8 +1,10 @@
 """The warnings and refusals that follow from the notes of a trial. Nothing here computes."""
 
 from collections.abc import Iterator
+from inspect import isfunction
 
 from flame.config.condition import Condition
+from flame.config.fleet.system_model import SystemModel
 from flame.core.direction import declared_directions, is_error
 from flame.errors import ConfigError, unknown
 from flame.launch.preflight.checks.hooks import hidden_functions, uncalled_functions
@@ -14,6 +16,8 @@ from flame.methods.backprop import Backprop
 from flame.methods.bins import OnBins
 from flame.methods.flower import Flower
 from flame.policies.partition import Uniform
+from flame.policies.plugins import is_external
+from flame.policies.select.oort import Scored
 from flame.roles.model import TAKE_ALL
 from flame.system.warning import ScoreCaveat
 from flame.tasks.own import Task
@@ -33,6 +37,7 @@ def judge(condition: Condition, facts: Facts, notes: TrialNotes) -> list[str]:
         raise unknown("metric", metric, notes.metrics, " in `stop.target`")
     warnings = [*notes.warnings, *_wrong_steps(condition, notes), *idle_checkpointing(condition)]
     warnings += [*_undeclared_error(condition, facts), *_unused_samples(condition, facts)]
+    warnings += [*_doubts_on_system_model(condition), *_shared_traces(condition)]
     if misfit := condition.compression_misfit(facts.layout):
         warnings.append(misfit)
     if condition.has_users_method:
@@ -68,6 +73,31 @@ def _unused_samples(condition: Condition, facts: Facts) -> Iterator[str]:
                 f"{unused} of {total} training samples are never used, since each client gets only"
                 " as many bins as the smallest; use equal sizes, as with `partition: niid_label`"
             )
+
+
+def _doubts_on_system_model(condition: Condition) -> Iterator[str]:
+    if (model := condition.system_model) is None or not is_external(model):
+        return
+    if type(model).apply is SystemModel.apply:
+        for name, value in vars(type(model)).items():
+            if isfunction(value) and not name.startswith(("_", "model_")):
+                yield f"`{name}` of `{model.type}` is never called by flame; did you mean `apply`?"
+    elif isinstance(condition.select, Scored):
+        is_blind = condition.selectors == "simplified"
+        when = "with `selectors: simplified`" if is_blind else "until it has had a job"
+        yield (
+            f"`select: {condition.select.type}` knows only a client's nominal speed {when}; put"
+            " lasting differences into `delays` or `hardware`, and not into `system_model`"
+        )
+
+
+def _shared_traces(condition: Condition) -> Iterator[str]:
+    for way in sorted(condition.wan.traces.keys() & condition.wan.server_mbits.keys()):
+        yield (
+            f"the server's link sees only each transfer's mean rate on `network.{way}_trace`, so"
+            " times may be too short, and far too short with long outages; give those as"
+            " `availability`"
+        )
 
 
 def _doubts_on_class(condition: Condition) -> Iterator[str]:

@@ -17,6 +17,7 @@ from flame.launch.preflight.estimates.holding import versions_held
 from flame.launch.preflight.estimates.measure import LearnerFacts
 from flame.launch.preflight.issue import Issue, cannot, unwise
 from flame.launch.preflight.plan import Plan
+from flame.policies.plugins import is_external
 from flame.runtime.books.blobs import FEWEST
 from flame.runtime.books.checkpoint import EVERY
 from flame.runtime.books.spill import VERSIONS, ram_for_memory
@@ -48,8 +49,9 @@ def _of_run(
     ceiling, seconds = condition.stop.wall_s or inf, wall_time(condition, measured, world, 1)[0]
     share, model = min(1.0, ceiling / seconds), measured.vector
     records = RECORDS[world.kind] * (world.journal + (world.level == "full")) / 2
+    has_unknown_pace = condition.stop.runtime_s and is_external(condition.system_model)
     for each in extents(condition, measured):
-        if each.updates == inf:  # only a target or the user ends it
+        if each.updates == inf or has_unknown_pace:  # nothing says how far it gets
             updates, commits = condition.expected_uploads, 1.0
         else:
             updates, commits = share * each.updates, share * each.commits

@@ -148,7 +148,7 @@ def doubts_on_counts(costs: ClientCosts, samples: Mapping[str, int]) -> Iterator
         )
     without = [name for name, group in firsts.items() if not all(each.watts for each in group)]
     if 0 < len(without) < len(firsts):
-        yield f"the run has no joules, since `{without[0]}` has no `watts`"
+        yield f"`hardware` gives no joules, since `{without[0]}` has no `watts`"
 
 
 def _memory_of(clients: Mapping[str, Counts]) -> str:

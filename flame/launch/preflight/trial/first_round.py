@@ -33,6 +33,7 @@ from flame.errors import ConfigError
 from flame.launch.preflight.checks.doubts import ignored_rows
 from flame.launch.preflight.trial.like_fedavg import acting_settings, fedavg_agrees
 from flame.launch.preflight.trial.notes import JobNote, SavingJob, TrialNotes
+from flame.launch.preflight.trial.system_model import with_checked_model
 from flame.methods import Flower
 from flame.methods.algorithm import Algorithm, Scheduler
 from flame.methods.torch_method import TorchMethod
@@ -91,6 +92,7 @@ def try_first_rounds(condition: Condition, learner: Learner, notes: TrialNotes) 
     orders = aggregator.orders
     assert isinstance(orders, AlgorithmOrders)
     notes.sends_weights = orders.sends_weights
+    notes.is_fedavg &= not orders.has_controls
     notes.sent_sparse |= orders.sent_sparse
     return aggregator
 
@@ -141,7 +143,7 @@ def _first_rounds(condition: Condition) -> Condition:
         changes["commit"] = (AggGoal(),)
     else:
         changes["stop"] = StopRules(commits=min(MOST_ROUNDS, condition.stop.commits or MOST_ROUNDS))
-    return condition.model_copy(update=changes)
+    return with_checked_model(condition).model_copy(update=changes)
 
 
 @dataclass

@@ -1,11 +1,16 @@
 """The one trial before a run. It computes and takes notes; `doubts` draws the conclusions."""
 
+from dataclasses import replace
+
 from flame.config.condition import Condition
 from flame.core.compute import Evaluate, Evaluated
+from flame.core.events import Started
 from flame.launch.preflight.trial.counting import TrialCounter, verify_passes, verify_saving
 from flame.launch.preflight.trial.first_round import needs_rounds, try_first_rounds
 from flame.launch.preflight.trial.notes import TrialNotes
+from flame.launch.preflight.trial.system_model import with_checked_model
 from flame.methods.algorithm.scratch import scratch_settings
+from flame.policies.plugins import is_external
 from flame.roles.aggregator import Aggregator
 from flame.roles.stop_rules import metrics_of
 from flame.runtime.compute.learner import Learner
@@ -31,6 +36,10 @@ def make_trial(condition: Condition, learner: Learner) -> tuple[TrialNotes, Aggr
         if counter is not None:
             is_repeatable = learner.task.is_repeatable and not notes.has_differed
             notes.work = counter.for_run(aggregator, is_repeatable)
+        if aggregator is None and is_external(condition.system_model):
+            counted = replace(learner.facts, work=notes.work)
+            server = Aggregator(with_checked_model(condition), counted, "summary")
+            server.step(0, Started())  # sends the first jobs, which nobody computes
         if not condition.hardware:
             notes.warnings += _verify_delays(condition, learner, aggregator, notes)
     target, facts = condition.stop.target, learner.facts

@@ -1,0 +1,91 @@
+"""Tries a user's system model on the run's first jobs.
+
+It is applied to copies of the jobs too, which must come out the same. The copies note which line
+has set each field, since a value is judged only after `apply` has returned.
+"""
+
+import pickle
+import sys
+from collections.abc import Sequence
+from contextlib import suppress
+from copy import deepcopy
+from dataclasses import fields
+from pathlib import Path
+from traceback import extract_stack
+from typing import Any
+
+from flame.config.condition import Condition
+from flame.config.fleet.system_model import PlannedJob, SystemModel, usual_watts
+from flame.errors import ConfigError
+from flame.policies.plugins import is_external
+from flame.system.tracebacks import user_line
+from flame.tasks.generators import GeneratorWatch
+
+CHANGEABLE = ("work_s", "watts", "down_mbit", "up_mbit", "send_at_s")
+REPEATABLE = "draw from `job.rng`, and keep state in `job.notes` or `job.shared`"
+
+
+def with_checked_model(condition: Condition) -> Condition:
+    """Return a condition whose system model raises ConfigError for each fault of the user's."""
+    if not is_external(model := condition.system_model):
+        return condition
+    select = condition.select
+    with suppress(TypeError):  # of an open file. Otherwise the trial leaves no state in them.
+        model, select = deepcopy((model, select))
+    checked = CheckedModel(watts=usual_watts(model), model=model)
+    return condition.model_copy(update={"system_model": checked, "select": select})
+
+
+class CopiedJob(PlannedJob):
+    """A job that knows which line has last set each field."""
+
+    def __init__(self, job: PlannedJob, copies: dict[int, Any]) -> None:
+        self.lines: dict[str, str]
+        object.__setattr__(self, "lines", {})
+        for name in (each.name for each in fields(job)):
+            value, is_read_only = getattr(job, name), name in ("controls", "_ready_s")
+            object.__setattr__(self, name, value if is_read_only else deepcopy(value, copies))
+
+    def __setattr__(self, name: str, value: Any) -> None:
+        super().__setattr__(name, value)
+        line = extract_stack(sys._getframe(1), limit=1)[0]
+        self.lines[name] = f" (line {line.lineno} of `{Path(line.filename).name}`: {line.line})"
+
+
+class CheckedModel(SystemModel):
+    """Stands for a user's `model` in the trial."""
+
+    model: Any
+
+    def apply(self, jobs: Sequence[PlannedJob]) -> None:
+        who, watch = f"`apply` of `system_model: {self.model.type}`", GeneratorWatch()
+        copies: dict[int, Any] = {}
+        copied = [CopiedJob(job, copies) for job in jobs]
+        try:
+            self.model.apply([*copied])
+            self.model.apply([*jobs])
+            for job in copied:
+                _ = job.ready_s  # which checks all values
+        except ConfigError as error:
+            lines = (
+                line
+                for job in copied
+                for name, line in job.lines.items()
+                if f"`{name}`" in error.what and error.what.endswith(f" {job.client}")
+            )
+            raise ConfigError(error.what + next(lines, ""), error.hint) from error
+        except Exception as error:  # user code may raise anything
+            what = f"{who} fails: {type(error).__name__}: {error}"
+            raise ConfigError(what, f"fix {user_line(error, [self.model]) or 'it'}") from error
+        for first, second in zip(copied, jobs, strict=True):
+            for name in CHANGEABLE:
+                if getattr(first, name) != getattr(second, name):
+                    what = f"{who} gives the same job another `{name}` each time"
+                    raise ConfigError(what + first.lines.get(name, ""), REPEATABLE)
+        if drawn := watch.finding(who):
+            raise ConfigError(drawn, REPEATABLE)
+        try:
+            pickle.dumps([(job.notes, job.shared) for job in jobs])
+        except (pickle.PicklingError, AttributeError, TypeError) as error:
+            what = f"{who} keeps notes that no checkpoint can hold: {error}"
+            raise ConfigError(what, "keep numbers and arrays, also in lists and dicts") from None
