@@ -76,6 +76,7 @@ nav:
       - examples/papers/README.md
       - examples/algorithms/README.md
       - examples/recipes/README.md
+      - examples/systems/README.md
       - examples/async_cifar10/README.md
       - examples/fwdllm/README.md
       - examples/phones/README.md

@@ -70,6 +70,7 @@ INTERFACES = {
         "methods.torch_client.Client",
         "Flower",
     ],
+    "System models": ["SystemModel", "config.fleet.system_model.PlannedJob"],
     "Methods on flat vectors": [
         "Method",
         "Given",

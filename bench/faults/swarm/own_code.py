@@ -88,6 +88,21 @@ class LongestWaiting(flame.Policy):
         return None
 
 
+class Erratic(flame.SystemModel):
+    """Draws all that a system model may change, and keeps both kinds of notes."""
+
+    def apply(self, jobs):
+        for job in jobs:
+            job.notes["load"] = 0.5 * job.notes.get("load", 1) + job.rng.random()
+            job.work_s *= job.notes["load"] * job.rng.exponential()
+            job.down_mbit, job.up_mbit = job.rng.choice([None, 0.02, 0.1], 2)
+            for phase in job.watts or ():
+                job.watts[phase] *= job.rng.uniform(0.5, 2)
+            if job.rng.random() < 0.5:
+                job.send_at_s = job.ready_s + job.shared.get("pause_s", 0)
+                job.shared["pause_s"] = job.work_s
+
+
 class Halving(flame.Policy):
     """A rate that halves with each step of staleness."""
 

@@ -12,6 +12,7 @@ from pathlib import Path
 
 DRAW = ...
 OWN = f"{Path(__file__).with_name('own_code.py')}:"
+WATTS = {"computing": 2.0, "sending": 1.0, "receiving": 0.5, "waiting": 0.1}
 
 OUTAGES = ["t0", "t3", "w1", "broker", "aggregator"]
 
@@ -92,6 +93,12 @@ VALUES = {
     "HardwareEntry.device": ["raspberry_pi_5", "phones", "./slow.yaml", "./slow.yaml"],
     "HardwareEntry.share": [1.0, 3.0],
     "HardwareEntry.memory_gb": [1e-7, 1.0],
+    "Condition.system_model": [
+        {"type": "plain"},
+        f"{OWN}Erratic",
+        *2 * [{"type": f"{OWN}Erratic", "watts": WATTS}],
+    ],
+    **{f"Watts.{phase}": [watts] for phase, watts in WATTS.items()},
     "SpeedVariation.sd": [0.3, 1.0],
     "Wan.seconds": [0.01, 0.05],
     "Wan.down_mbit": [0.02, 0.1],
