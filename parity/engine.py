@@ -23,6 +23,7 @@ from flame.config.checks.differences import differences as differing_fields
 from flame.errors import ConfigError, TelemetryError
 from flame.system.long_loops import track
 from flame.system.quoting import shell_word
+from flame.telemetry.accounting import acting_legacy_settings
 from flame.telemetry.identity import edited_modules
 from flame.telemetry.origin import corrections_between, legacy_settings, origin_of
 from flame.telemetry.rundir import RunDir, RunPair
@@ -235,7 +236,12 @@ def statistical(rung: Rung, pair: Pair) -> bool:
 def _admit(pair: Pair, options: Options) -> list[str]:
     """Return notes on the pair. Raises RefusedError when it can't be compared."""
     notes: list[str] = []
-    if corrections := corrections_between(*(legacy_settings(run.condition) for run in pair.runs)):
+    is_same = pair.real.condition.accounting == pair.sim.condition.accounting
+    legacy = (
+        legacy_settings(run.condition) if is_same else acting_legacy_settings(run.dir)
+        for run in pair.runs
+    )
+    if corrections := corrections_between(*legacy):
         notes.append(f"the runs have {corrections}")
     if not pair.real.dir.pairs_with(pair.sim.dir):
         where = _differing(pair)
