@@ -90,7 +90,9 @@ def under_one_rule(
 
 
 def notes_on_rules(
-    arms: Sequence[Sequence[R]], measures: Collection[str], outcome: str = ", so they stand apart"
+    arms: Sequence[Sequence[R]],
+    measures: Collection[str],
+    outcome: str = ", so no mean mixes them with others",
 ) -> list[str]:
     """Say which measures follow the old rule. outcome: what is done if others follow the new."""
     old = [
