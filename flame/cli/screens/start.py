@@ -165,8 +165,8 @@ def _as_read(condition: Condition, measured: LearnerFacts) -> Iterator[tuple[str
         ends = dict.fromkeys(f"{end(delays):g}" for end in (min, max))
         unit = "a step" if isinstance(condition.method, LocalSgd) else "an update"
         yield "delays", f"{' to '.join(ends)} s {'a pass' if condition.delays.per_pass else unit}"
-    if (model := condition.system_model) and is_external(model):
-        yield "system", f"{model.type} changes each job; the times and estimates here are nominal"
+    if is_external(condition.system_model):
+        yield "times", "nominal on this screen, since `system_model` changes each job"
     for way, paths in condition.wan.traces.items():
         rates = [trace.mean_mbit for trace in read_traces(paths, f"wan.{way}_trace")]
         spread = f" ({len(rates)} traces, {min(rates):.4g} to {max(rates):.4g})" * (len(rates) > 1)
