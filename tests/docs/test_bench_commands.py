@@ -26,6 +26,7 @@ SMALLEST = {
     "peers": ("rounds --entries torch flame:bare --turns 2", "Each had 2 turns"),
     "references.forward_costs": ("traffic", "23.6 MB sent, 5.3 MB"),
     "references.links": ("cost", "1000 at work, async"),
+    "references.system_models": ("", "Little's law"),
     "speed.surrogate_scale": ("--clients 2000 --accepts 300", "2000 .* MB"),
 }
 """The arguments of each command, and a pattern of what it prints."""

@@ -12,6 +12,7 @@ import traceback
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
+from operator import itemgetter
 from pathlib import Path
 from random import Random
 from typing import Any
@@ -278,10 +279,14 @@ def _wrong_results(straight: RunHistory, short: flame.Run, whole: flame.Run) -> 
     if short is not whole:
         yield from differing_rows(short.curve().to_dicts(), curve)
     trained = [row for row in curve if row["commits"]]  # the first model reaches no target
-    best = max((row for row in trained if row["score"] is not None), key=_score, default=None)
+    is_personal = RunDir(whole.path).runnable.method.has_personal_models
+    metric = "held_out" if is_personal and "held_out" in curve[0] else "score"
+    best = max(
+        (row for row in trained if row[metric] is not None), key=itemgetter(metric), default=None
+    )
     if best is None:
         return
-    table = flame.open_runs(whole.path).table(target=best["score"])
+    table = flame.open_runs(whole.path).table(target=best[metric])
     table.latex()
     row = table.frame.row(0, named=True)
     wanted = {f"{name}_to_target_mean": best[name] for name in ("commits", "time_s", "bytes")}
@@ -290,7 +295,3 @@ def _wrong_results(straight: RunHistory, short: flame.Run, whole: flame.Run) -> 
     for name, value in (wanted | {"score_mean": last["score"]}).items():
         if row[name] != value:
             yield "table", f"{name} is {row[name]}, but the curve has {value}"
-
-
-def _score(row: dict[str, Any]) -> float:
-    return row["score"]
