@@ -49,10 +49,7 @@ from flame.methods.compression import Full, Int8, TopK, UpRule
 from flame.methods.forward_gradient.replay import Replay
 from flame.methods.uploads import ANY_MODEL
 from flame.migrations.condition import AcceptsOldSettings
-from flame.migrations.settings import (
-    modern,
-    stored_condition,
-)
+from flame.migrations.settings import stored_condition
 from flame.policies.aggregate import Aggregate, Mean
 from flame.policies.commit import Commit, Variance
 from flame.policies.partition import Partition, Uniform
@@ -467,7 +464,7 @@ class Condition(AcceptsOldSettings):
 
         def __init__(self, **fields: Any) -> None:
             """Raises ConfigError for what can't be a condition."""
-            fields = with_baseline(modern(as_stored(plain_values(fields))))
+            fields = with_baseline(as_stored(plain_values(fields)))
             with without_flags(), explaining(type(self), fields):
                 super().__init__(**fields)
             if note := concurrency_note(fields, self.loop):
