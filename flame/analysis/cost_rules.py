@@ -4,11 +4,11 @@ Runs whose measures are the same under both rules go with the corrected ones.
 """
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Protocol, TypeVar
 
 from flame.costs import PLAIN_NAMES, TARGET_COLUMNS
-from flame.telemetry.accounting import EVERYTHING
+from flame.telemetry.accounting import EVERYTHING, IF_JOULES_READ
 from flame.telemetry.shown import RERUN
 
 SETTING, CORRECTED, OLD_CURVE = "accounting", "corrected", "legacy curve"
@@ -20,16 +20,19 @@ class CostRule:
 
     outdated: its measures that may not be the corrected ones.
     uncut: the `uncut_measures` of an old curve file; else empty.
+    ignores_joules: whether it has recorded that its method never read the clients' joules.
     """
 
     name: str = CORRECTED
     outdated: frozenset[str] = frozenset()
     uncut: frozenset[str] = frozenset()
     is_inherited: bool = False
+    ignores_joules: bool = False
 
     def outdated_among(self, measures: Iterable[str]) -> list[str]:
         old, columns = self.outdated | self.uncut, PLAIN_NAMES | TARGET_COLUMNS
-        return [name for name in measures if old & {EVERYTHING, columns.get(name, name)}]
+        is_all = not old.isdisjoint({EVERYTHING, IF_JOULES_READ})
+        return [name for name in measures if is_all or columns.get(name, name) in old]
 
 
 class RunWithRule(Protocol):
@@ -40,9 +43,17 @@ class RunWithRule(Protocol):
 R = TypeVar("R", bound=RunWithRule)
 
 
+def _rules_of(arm: Sequence[RunWithRule]) -> list[CostRule]:
+    """Old runs haven't recorded whether their method reads joules, but new seeds of it have."""
+    rules = [run.cost_rule for run in arm]
+    if {rule.ignores_joules for rule in rules if rule.name == CORRECTED} != {True}:
+        return rules
+    return [replace(rule, outdated=rule.outdated - {IF_JOULES_READ}) for rule in rules]
+
+
 def by_rule(arms: Sequence[Sequence[R]], measures: Collection[str]) -> list[dict[str, list[R]]]:
     """Return the parts of each arm by the name of their rule, which is empty if all agree."""
-    rules = [run.cost_rule for arm in arms for run in arm]
+    rules = [rule for arm in arms for rule in _rules_of(arm)]
     has_uncut = any(rule.uncut.intersection(measures) for rule in rules)
 
     def name_of(rule: CostRule) -> str:
@@ -53,7 +64,7 @@ def by_rule(arms: Sequence[Sequence[R]], measures: Collection[str]) -> list[dict
     parted: list[dict[str, list[R]]] = [{} for _ in arms]
     for arm, parts in zip(arms, parted, strict=True):
         # Old seeds stay together, or chance events would choose the seeds of a mean.
-        old = {name_of(run.cost_rule) for run in arm if run.cost_rule.outdated_among(measures)}
+        old = {name_of(rule) for rule in _rules_of(arm) if rule.outdated_among(measures)}
         for run in arm:
             name = name_of(run.cost_rule)
             parts.setdefault(name if name in old else CORRECTED, []).append(run)
@@ -96,7 +107,7 @@ def notes_on_rules(
 ) -> list[str]:
     """Say which measures follow the old rule. outcome: what is done if others follow the new."""
     old = [
-        names for arm in arms for run in arm if (names := run.cost_rule.outdated_among(measures))
+        names for arm in arms for rule in _rules_of(arm) if (names := rule.outdated_among(measures))
     ]
     if not old:
         return []

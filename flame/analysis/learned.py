@@ -174,7 +174,8 @@ class LearningRun:
     def cost_rule(self) -> CostRule:
         """By which rule it has counted, and for which measures that matters."""
         if self.run.condition.accounting != "legacy":
-            return CostRule()
+            reads_joules = self.run.telemetry.frame("run_end")["reads_joules"].last()
+            return CostRule(ignores_joules=reads_joules is False)
         outdated = changed_measures(self.run)
         return CostRule("legacy", outdated, is_inherited=has_inherited_rule(self.run))
 

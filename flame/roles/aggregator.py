@@ -678,6 +678,7 @@ class Aggregator:
         end.sent_sparse, end.has_coded_sizes = self.orders.sent_sparse, self.orders.has_coded_sizes
         end.oversized_reply = self.orders.oversized_reply
         end.waits = self._spending.close_waits((), self.inbox.frontier)
+        end.reads_joules = self._spending.was_read
         self._emit(end)
         self._effects.append(Stop(verdict, reason))
 

@@ -107,6 +107,8 @@ class RunEnd:
     """The warning on the first reply that exceeded a stated `reply_bytes`."""
     waits: list[Wait] | None = None
     """Since the last close, as in `agg_round`."""
+    reads_joules: bool | None = None
+    """Whether an algorithm has called `server.joules`."""
 
 
 @dataclass

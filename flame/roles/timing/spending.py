@@ -53,6 +53,7 @@ class Spending:
         self.waiting = WaitingClients(roster)
         self._open_flops, self._open_passes = WorkUnderWay(roster), WorkUnderWay(roster)
         self._repeated_passes = 0
+        self.was_read = False
         self._costs: ClientCosts | None = workloads.counted
         groups = self._costs.work.devices if self._costs else ()
         all_have_watts = bool(groups) and all(each.watts for group in groups for each in group)
@@ -93,6 +94,7 @@ class Spending:
 
     def so_far(self, node: str) -> float | None:
         """Return the joules that a client has spent."""
+        self.was_read = True
         member = self._roster.members.made(node)
         return (member.joules if member else 0.0) if self._has_watts else None
 
