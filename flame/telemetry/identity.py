@@ -122,7 +122,7 @@ def proof_of(run: RunDir) -> Hashable:
     if run.condition.external and is_finished(run):
         results += run.telemetry.frame("agg_round").select("model").tail(1).rows()
         results += run.telemetry.frame("agg_eval").select("loss", "score").tail(1).rows()
-    data = origin.data, origin.contents, *origin.sites.values()
+    data = origin.data, origin.contents, *filter(None, origin.sites.values())
     settings = run.run_fp, legacy_settings(run.condition)
     return settings, frozenset(values), data, origin.frozen, origin.init, repr(results)
 

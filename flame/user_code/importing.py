@@ -13,6 +13,7 @@ import sys
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
+from contextvars import Context
 from importlib import import_module, invalidate_caches
 from importlib.abc import Loader, MetaPathFinder
 from importlib.machinery import ModuleSpec, NamespaceLoader, PathFinder, SourceFileLoader
@@ -26,9 +27,15 @@ from weakref import WeakKeyDictionary
 import psutil
 
 from flame.system import first_import
-from flame.system.warning import warn_user
+from flame.system.one_call import taken_once
+from flame.user_code.detached import (
+    held_by_notebook,
+    warn_of_detached,
+    warn_of_lost_values,
+    watch_detached,
+)
 from flame.user_code.modules import Module, Modules, file_of, read_modules, with_parents
-from flame.user_code.values import Texts, ValuesWarning, changed_names, named, texts_of
+from flame.user_code.values import values_now
 
 TICK_S = 0.02
 """The time of a file may lag behind the clock by this much."""
@@ -150,6 +157,7 @@ def import_current(names: Iterable[str], plug_in: str = "") -> dict[str, Module]
 
     Raises what the import raises.
     """
+    taken_once(warn_of_detached, warn_of_detached)
     names = [*names]
     if not all(name in sys.modules for name in names):
         invalidate_caches()
@@ -158,21 +166,16 @@ def import_current(names: Iterable[str], plug_in: str = "") -> dict[str, Module]
         outdated = _outdated(modules)
         if not outdated and all(name in sys.modules for name in names):
             return modules
-        early = (
-            name for name in outdated & first_import.MODULES if name not in _FINDER.imported_at
-        )
-        unsure = {
-            name: texts_of(modules[name])
-            for name in early
-            if sys.modules[name] not in _FINDER.sources
-        }
+        # In this call's context, a run would take these texts for those after the import.
+        before = Context().run(values_now, {name: modules[name] for name in outdated}).texts
+        held = held_by_notebook(outdated)
         for name in outdated:
             _retire(name)
         with _serving(modules, may_reuse=True):
             for name in names:
                 import_module(name)
-        for name, before in unsure.items():
-            _warn_of_lost_values(modules[name], before)
+        warn_of_lost_values(modules, before)
+        watch_detached(held, outdated)
         modules = read_modules(names, plug_in)  # an import may have added to `sys.path`
     raise ImportError(f"{', '.join(sorted(_outdated(modules)))} changed with every import")
 
@@ -185,15 +188,6 @@ def imported_as(modules: Modules) -> Modules:
         for name, each in modules.items()
         if sys.modules.get(name) and name not in outdated
     }
-
-
-def _warn_of_lost_values(module: Module, before: Texts) -> None:
-    if lost := [f"{module.name}.{name}" for name in changed_names(before, texts_of(module))]:
-        warn_user(
-            f"`{module.file}` was imported again, since it may have been edited, and that has"
-            f" changed {named(lost)}; to keep what you set, import flame before `{module.name}`",
-            ValuesWarning,
-        )
 
 
 def _retire(name: str) -> None:

@@ -5,7 +5,8 @@ withholds addresses with a password, unless they are data, and what `FLAME_IGNOR
 that is a number or a path. A pickle has only references to all these (`withheld`).
 
 A withheld text is still compared, by its digest. The exceptions are what is listed, what comes from
-the environment, the password of an address, and a script's variable with a clear name.
+the environment, the password of an address, and a script's variable with a clear name. What only
+`_may_be_key` is compared too, since it may be a setting.
 """
 
 import os
@@ -34,6 +35,9 @@ SHORTEST_SECRET, SHORTEST_KEY = 8, 16
 KEY_SHAPE = re.compile(f"[A-Za-z0-9]{{{SHORTEST_KEY}}}")
 UNCOMPARED_IN_0_9 = re.compile("KEY|TOKEN(?!IZ)|SECRET|PASS")
 """Variables of the environment whose values are in no fingerprint of that release."""
+PASSWORD_NAME = re.compile("(DB|SQL|SMTP|MAIL)_?PASS|PASSW|PASSPHRASE|SECRET")
+PLAIN_WORDS = re.compile("[a-z_-]+")
+UUID = re.compile("(?i)[0-9a-f]{8}(-[0-9a-f]{4}){4}")
 MOST_SETTINGS = 16
 """A longer list is data."""
 LOGIN = re.compile(r"(://[^\s:/@]*:)[^\s/]+@")
@@ -46,6 +50,13 @@ def is_named_as_secret(name: Any, value: Any) -> bool:
     if not (isinstance(name, str) and isinstance(value, str) and value):
         return False
     return bool(CLEAR_NAME.search(name) or (VAGUE_NAME.search(name) and KEY_SHAPE.search(value)))
+
+
+def _may_be_key(name: str, text: str) -> bool:
+    """Whether a variable of the environment is more like `DB_PASS` than like `MODEL_KEY`."""
+    has_shape = "PASS" in name or UUID.search(text) or KEY_SHAPE.search(text)
+    is_likely = PASSWORD_NAME.search(name) or (has_shape and not PLAIN_WORDS.fullmatch(text))
+    return bool(is_likely) and not os.path.exists(text)
 
 
 def _is_address(value: Any) -> bool:
@@ -66,7 +77,7 @@ class Secrets:
 
     listed: what `listed_names` has returned, if the caller has it already.
     as_in_0_9: mask what that release did, to find its fingerprints.
-    former_keys: the texts that only it masked.
+    former_keys: the texts that only it masked. likely_keys: those of them that are withheld.
     held: pickles of those that `persistent_id` has met, for the other processes of a run.
     """
 
@@ -85,6 +96,11 @@ class Secrets:
         keys = [text for text in marked if not LOGIN.search(text)]
         self._keys = [text for text in keys if as_in_0_9 or text in self._by_text]
         self.former_keys = [text for text in keys if text not in self._keys]
+        self.likely_keys = {
+            text: Withheld(text, variable=name)
+            for name, text in variables
+            if text in self.former_keys and _may_be_key(name, text)
+        }
         self._data: set[str] = set()
         self._stand_ins: dict[int, tuple[Any, Any]] = {}
         self._words: set[str] = set()
@@ -98,6 +114,9 @@ class Secrets:
         return f"{name}.".startswith(self._listed) or f"{module}.{name}.".startswith(self._listed)
 
     def are_in(self, text: str) -> bool:
+        return self.are_surely_in(text) or any(key in text for key in self.likely_keys)
+
+    def are_surely_in(self, text: str) -> bool:
         return any(secret in text for secret in self._by_text) or bool(LOGIN.search(text))
 
     def masked(self, text: str) -> str | None:
@@ -172,9 +191,10 @@ class Secrets:
         return self._stand_ins[id(value)][1] if id(value) in self._stand_ins else None
 
     def _split(self, text: str) -> list[str | Withheld]:
-        if found := [secret for secret in self._by_text if secret in text]:
+        known = self.likely_keys | self._by_text
+        if found := [secret for secret in known if secret in text]:
             before, secret, after = text.partition(max(found, key=len))
-            return [*self._split(before), self._by_text[secret], *self._split(after)]
+            return [*self._split(before), known[secret], *self._split(after)]
         if LOGIN.search(text):
             self._refer([address := Withheld(text, f":{self.masked(text)}")])  # for runs of 0.9
             if _is_address(text) and text not in self._data:

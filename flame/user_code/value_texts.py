@@ -8,6 +8,7 @@ these outlines, so they must stay as they are. Unless the outline says all, the 
 import sys
 from collections.abc import Iterator
 from contextlib import suppress
+from copy import copy
 from enum import Enum
 from functools import partial
 from itertools import islice
@@ -39,15 +40,19 @@ _OF_TORCH = ("_modules", "_parameters", "_buffers")
 
 
 class ValueText(NamedTuple):
-    """The parts of a text. rest: what costs no run: SECRET, UNKNOWN, or a digest of its times."""
+    """The parts of a text. rest: what costs no run: SECRET, UNKNOWN, or a digest of its times.
+
+    former: a digest of release 0.9's outline and digest, if that took more of the value for keys.
+    """
 
     outline: str
     digest: str = ""
     rest: str = ""
+    former: str = ""
 
     @classmethod
     def parse(cls, text: str | None) -> "ValueText":
-        return cls(*(text or "unset").split("\t", 2))
+        return cls(*(text or "unset").split("\t", 3))
 
     def __str__(self) -> str:
         return "\t".join(self).rstrip("\t")
@@ -60,7 +65,10 @@ class ValueText(NamedTuple):
         """Whether the two values are known to differ in what counts."""
         if self._covers(other) or other._covers(self):
             return False
-        return self.outline != other.outline or len({self.digest, other.digest} - {""}) > 1
+        return (
+            _hashed(self.outline) != _hashed(other.outline)
+            or len({self.digest, other.digest} - {""}) > 1
+        )
 
     def may_differ_from(self, other: "ValueText") -> bool:
         """Whether the user should know that parts which cost no run aren't known to be equal."""
@@ -71,7 +79,17 @@ class ValueText(NamedTuple):
         """A key stands for any other. Release 0.8 hashed a value together with its keys."""
         is_old_hash = other.outline.startswith("#") and not other.digest
         is_key = self.rest == SECRET and (self.outline == "None" or is_old_hash)
-        return is_key or self.outline == IGNORED
+        return is_key or self.outline == IGNORED or other.former == self.as_former
+
+    @property
+    def as_former(self) -> str | None:
+        return (
+            short_digest(f"{self.outline} {self.digest}".encode()) if self.rest == SECRET else None
+        )
+
+
+def _hashed(outline: str) -> str:
+    return outline if outline.startswith("#") else f"#{short_digest(outline.encode())}"
 
 
 def script_texts(found: CellDigest, secrets: Secrets) -> dict[str, str]:
@@ -98,6 +116,7 @@ class ValueTexts:
     def __init__(self, module: str, name: str, value: Any, project: Path, secrets: Secrets) -> None:
         self._project, self._secrets, self._visited = project, secrets, 0
         self._named_secrets: list[str] = []
+        self._is_withheld = False
         self.can_travel, self._has_objects, self._has_key = True, False, False
         try:
             secrets.hide(module, name, value)
@@ -115,7 +134,18 @@ class ValueTexts:
             for key, entry in entries.items():
                 yield from self._named(f"{name}.{key}", entry, depth + 1)
         else:
-            yield name, str(self._described(value, depth))
+            yield name, str(self._without_former_keys(value, depth))
+
+    def _without_former_keys(self, value: Any, depth: int) -> ValueText:
+        """Only the whole outline is hashed, so that it still equals that of release 0.10."""
+        self._is_withheld = False
+        text = self._described(value, depth)
+        if not (self._is_withheld or self._secrets.are_in(text.outline)):
+            return text
+        old = copy(self)
+        old._secrets = Secrets(as_in_0_9=True)
+        former = old._described(value, depth).as_former or ""
+        return text._replace(outline=_hashed(text.outline), former=former)
 
     def _described(self, value: Any, depth: int) -> ValueText:
         self._has_objects = self._has_key = False
@@ -144,7 +174,8 @@ class ValueTexts:
         text = self._whole_text(value, depth + 1)
         self._visited += len(text) // 1000
         is_shown = len(text) <= LONGEST_TEXT and not (
-            self._secrets.are_in(text) or any(secret in text for secret in self._named_secrets)
+            self._secrets.are_surely_in(text)
+            or any(secret in text for secret in self._named_secrets)
         )
         return text if is_shown else f"#{short_digest(text.encode())}"
 
@@ -156,6 +187,7 @@ class ValueTexts:
             text = "" if kind is MissingSecret else relative_text(value, self._project)
             masked = None if kind is MissingSecret else self._secrets.masked(text)
             self._has_key |= masked != text
+            self._is_withheld |= any(key in text for key in self._secrets.likely_keys)
             return repr(masked)
         if is_array(value):
             return self._of_array(value)

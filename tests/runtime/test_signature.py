@@ -46,6 +46,14 @@ def test_a_checkpoint_is_read_as_it_was_written(home: Path) -> None:
     assert (home / "state/flame/key").stat().st_mode & 0o777 == 0o600
 
 
+def test_the_key_lasts_without_hard_links(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def refuse(*_: object) -> None:
+        raise OSError
+
+    monkeypatch.setattr(os, "link", refuse)
+    test_a_checkpoint_is_read_as_it_was_written(home)
+
+
 def test_nothing_of_a_foreign_checkpoint_is_unpickled(home: Path) -> None:
     written(home)
     signed = (home / NAME).read_bytes()[: signature.SIGNATURE_BYTES]

@@ -286,6 +286,7 @@ def test_a_run_with_the_digests_of_the_last_release_still_counts(project, flame)
     assert not RunDir(old.path).pairs_with(new)
 
 
+@pytest.mark.warns("has changed `outer.RATE`")
 def test_a_package_is_edited_whose_subfolder_has_no_init(tmp_path, monkeypatch):
     (tmp_path / "outer" / "inner").mkdir(parents=True)
     (tmp_path / "outer" / "__init__.py").write_text("RATE = 0.25\n")

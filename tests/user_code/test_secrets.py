@@ -10,6 +10,8 @@ import flame as library
 from flame.launch.reuse import deciding
 from flame.telemetry.origin import origin_of
 from flame.telemetry.rundir import RunDir
+from flame.user_code.secrets import Secrets
+from flame.user_code.value_texts import ValueText, ValueTexts
 from tests.user_code.conftest import files_with, forget_modules, model_of
 
 ENVIRONMENT = {
@@ -226,7 +228,8 @@ def test_one_rule_withholds_and_a_changed_text_is_noticed(
     is_kept = run_with(text) == run_with(text + "2")
     assert is_kept == (is_withheld and place == "environment")
     assert name in " ".join([*caplog.messages, *(str(each.message) for each in recwarn)])
-    assert bool(files_with(text)) != is_withheld
+    may_be_key = place == "environment" and KEY in text
+    assert bool(files_with(text)) != (is_withheld or may_be_key)
 
 
 @pytest.mark.slow
@@ -245,3 +248,36 @@ def test_data_and_ignored_paths_and_numbers_are_stored(kernel, flame, definition
     run = library.run(library.Condition(method=main.Mine(), stop={"rounds": 1}))
     kernel()
     assert flame("repeat", str(run.path)).exit_code == 0
+
+
+@pytest.mark.parametrize(
+    ("name", "text", "is_withheld"),
+    [
+        ("DB_PASS", "made-up-word", True),
+        ("PGPASS", "made-up-4711", True),
+        ("SECRET_OF_APP", "made-up-4711", True),
+        ("HF_TOKEN_WRITE", "hf_madeUp0123456789", True),
+        ("SERVICE_KEY", "00000000-1111-2222-3333-444444444444", True),
+        ("MODEL_KEY", "mlp_tanh_32", False),
+        ("BYPASS", "never-at-all", False),
+    ],
+)
+def test_what_may_be_a_key_is_in_no_pickle(name, text, is_withheld, monkeypatch):
+    monkeypatch.setenv(name, text)
+    assert (Secrets().persistent_id(f"login {text}") is not None) == is_withheld
+
+
+@pytest.mark.parametrize("shape", [str, lambda key: ("me", key), lambda key: [[key], "a" * 20]])
+def test_such_a_key_is_compared_unseen_also_with_earlier_releases(shape, monkeypatch):
+    def text(key, **more):
+        texts = ValueTexts("db", "DB", {"login": shape(key)}, Path.cwd(), Secrets(**more)).texts
+        return ValueText.parse(texts["DB.login"])
+
+    key = "made\\up-1"
+    as_in_0_10 = text(key)
+    monkeypatch.setenv("DB_PASS", key)
+    assert "made" not in str(today := text(key))
+    assert not today.differs_from(as_in_0_10)
+    assert not today.differs_from(text(key, as_in_0_9=True))
+    monkeypatch.setenv("DB_PASS", "made-up-2")
+    assert today.differs_from(text("made-up-2"))

@@ -36,6 +36,13 @@ class Ours(flame.Algorithm):
         for name, change in server.mean_change(replies).items():
             server.weights[name] += factor("combine") * change
 
+class Lazy(task.Mine):
+    def test(self): return Rows()
+
+class Rows(torch.utils.data.Dataset):
+    def __len__(self): return 40
+    def __getitem__(self, row): return torch.full([4], row / 40), row % 2
+
 class Many(flame.Task):
     def model(self): return task.net(4)
     def test(self): return task.rows(1000)
@@ -106,3 +113,18 @@ def test_a_bounded_number_of_sites_is_compared(caplog):
     replace(origin_of(RunDir(as_of_0_9)), sites={}).write(as_of_0_9)
     assert go_on(1, **many) == as_of_0_9
     assert "perhaps changed: `client_train`, " in caplog.messages[-1]
+
+
+def test_a_kept_run_names_the_dataset_of_which_only_some_rows_were_compared(caplog):
+    assert go_on(1, task="readers:Lazy") == go_on(1, task="readers:Lazy")
+    assert caplog.messages[-1].endswith("perhaps changed: `test (all but 32 rows)`")
+
+
+def test_pruning_keeps_a_run_that_has_stored_more_than_its_repeats(flame):
+    condition = library.Condition(baseline="fedavg", stop={"rounds": 1})
+    worlds = {}, {}, {"journal": False}, {"checkpoint": 0}, {"blobs": "none"}
+    runs = [library.run(condition, library.World(**world)).path for world in worlds]
+    for run in runs:
+        (run / "launcher.json").unlink()
+    flame("runs", "prune", "--keep", "1", "--yes")
+    assert sorted(Path("runs").iterdir()) == runs[1:]

@@ -114,7 +114,7 @@ def decide(request: RunRequest, open_task: OpenTask | None = opening_task) -> De
             lacks_values = request.origin.values and had.values is None
             if refused and run.ended and (lacks_values or (has_sites and not had.sites)):
                 continue
-            has_sites |= bool(had.sites) and offer.action != "compute"
+            has_sites |= any(had.sites.values()) and offer.action != "compute"
             if (decision := judge(run, offer, request, open_task)).action != "compute":
                 return decision
             refused.append(decision)

@@ -6,7 +6,7 @@ first needed. A signature is a keyed BLAKE3 of everything after it.
 
 import os
 from contextlib import suppress
-from functools import cache
+from functools import cache, partial
 from hmac import compare_digest
 from pathlib import Path
 from secrets import token_bytes
@@ -80,5 +80,8 @@ def _key() -> bytes:
             with NamedTemporaryFile(dir=path.parent, buffering=0) as aside:
                 aside.write(new)
                 os.fsync(aside.fileno())
-                os.link(aside.name, path)  # fails if another process was first
+                with suppress(OSError):  # another process was first, or the drive has no links
+                    os.link(aside.name, path)
+            with open(path, "xb", opener=partial(os.open, mode=0o600)) as file:
+                file.write(new)
     return _read_key() or new

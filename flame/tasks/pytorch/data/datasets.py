@@ -73,6 +73,7 @@ class UserData(Data):
         self._conversion, self._owner = conversion, getattr(setting.partition, "by", None)
         self._surveyed: dict[tuple[int, int, int], str] = {}
         self._unrepeatable: str | None = None
+        self._sampled: set[str] = set()
         self._by_headers: dict[tuple[str, ...], str] = {}
         self._kept: dict[int, Source] = {}
         self._room = KEPT_BYTES
@@ -166,6 +167,8 @@ class UserData(Data):
         if source.arrays is not None:
             yield source.arrays
             return
+        if source.size > SURVEYED:
+            self._sampled.add(source.name.partition("(")[0])
         rows, step = source.distinct(SURVEYED), 1 if source.is_ragged else 8
         # Surveys are compared with each other, since further reads would shift a user's generator.
         states = hash(pickle.dumps(generator_states()))
@@ -237,6 +240,8 @@ class UserData(Data):
             found[name] = blake2b(" ".join(of_each).encode(), digest_size=16).hexdigest()
             if read < count:
                 found[f"{name}({read} to {count - 1})"] = ""
+        if self._setting.hosted is None:
+            found |= {f"{name} (all but {SURVEYED} rows)": "" for name in sorted(self._sampled)}
         return found
 
     def _digest_of(self, number: int) -> str:
