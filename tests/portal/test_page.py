@@ -122,6 +122,18 @@ def test_a_chart_is_saved_with_its_data(file: Path, reader: Reader) -> None:
     assert saved["SVG"].count("<polyline") == 2
 
 
+def test_the_legend_follows_a_line_that_grows(file: Path, reader: Reader) -> None:
+    reader.open(file)
+    legends = reader.page.evaluate("""() => {
+      const chart = Object.assign(new Chart("score", "", {}), { width: 300 });
+      return [0.25, 0.75].map((last) => {
+        chart.draw([{ label: "sim", hue: 0, points: [[1, 2], [0, last]], last }]);
+        return Number(chart.values.textContent);
+      });
+    }""")
+    assert legends == [0.25, 0.75]
+
+
 def test_on_paper_there_are_all_charts(file: Path, reader: Reader) -> None:
     reader.open(file)
     reader.page.click("#metrics summary >> text=Cost")

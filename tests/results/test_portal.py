@@ -54,6 +54,6 @@ def test_the_list_names_sorts_and_filters_by_settings(page, project, reader):  #
     assert "method.lr=0.013 seed 1" in reader.text("main")
     assert "method.lr=0.27 seed 2" in reader.text("main")
     axes = reader.page.locator("#metrics select option").all_inner_texts()
-    assert axes[0] == "round"
+    assert axes[0] == "rounds"
     assert not {"cycle", "lap"} & {*axes}
     assert "6 clients" in reader.text("main")

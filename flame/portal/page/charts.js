@@ -147,8 +147,8 @@ class Chart extends Plot {
     const { data, series } = this.plot, shown = series.filter((each) => each.line), [name, unit] = this.axis;
     const at = (column) => column.slice(0, (place ?? column.length) + 1).findLast((value) => value != null);
     const isNamed = shown.length > 2 || this.look.named || shown.some((each) => each.line.low);
-    const value = (each) => h("span", {}, marker(each.line), isNamed && `${each.label} `,
-      h("b", {}, fmt((place == null ? each.line.last : null) ?? at(data[series.indexOf(each)]), this.unit)));
+    const value = (each, number) => h("span", {}, marker(each.line), isNamed && `${each.label} `,
+      h("b", {}, fmt((place == null ? this.lines[number].last : null) ?? at(data[series.indexOf(each)]), this.unit)));
     this.values.replaceChildren(...shown.map(value),
       place == null ? "" : quiet(`at ${name} ${fmt(data[0][place], unit)}`));
   }
