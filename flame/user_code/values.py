@@ -316,10 +316,14 @@ def _as_before_runs(module: ModuleType, now: Texts) -> Texts:
     return {name: text for name, text in counted.items() if text is not None}
 
 
-def changed_by_runs(modules: Collection[str]) -> set[tuple[str, str | None]]:
-    """Return the values of these modules that runs or trials have changed, with their last text."""
-    own = [(module.__name__, its) for module, its in _FILLED.items() if module.__name__ in modules]
-    return {(f"{module}.{name}", now) for module, its in own for name, (_, now) in its.items()}
+def changed_by_runs(modules: Collection[str]) -> set[tuple[str, object]]:
+    """Return the values of these modules that runs or trials have changed, each with its state."""
+    return {
+        (f"{module.__name__}.{name}", (module, now))  # an earlier import may have the same name
+        for module, filled in _FILLED.items()
+        if module.__name__ in modules
+        for name, (_, now) in filled.items()
+    }
 
 
 def _note_filled(modules: Modules, texts: Mapping[str, Texts]) -> None:

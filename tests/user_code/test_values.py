@@ -333,7 +333,7 @@ def test_a_moved_project_keeps_its_runs_and_they_hold_no_secret(
 
 @pytest.mark.slow
 @pytest.mark.warns("stay in one process: `options.ORDER`", name="ORDER")
-@pytest.mark.warns("had left in `options.CACHE`", name="ORDER")
+@pytest.mark.warns("had left in `options.CACHE`")
 @pytest.mark.parametrize(
     ("name", "value"), [("FIRST", 2), ("ORDER", lambda free: sorted(free)[2:])]
 )
