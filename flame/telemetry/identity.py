@@ -19,8 +19,9 @@ import orjson
 
 from flame.config.condition import Condition
 from flame.policies.plugins import outside
+from flame.telemetry.accounting import acting_legacy_settings
 from flame.telemetry.experiment import is_finished
-from flame.telemetry.origin import Origin, host_differences, legacy_settings, origin_of
+from flame.telemetry.origin import Origin, host_differences, origin_of
 from flame.telemetry.rundir import RunDir
 from flame.telemetry.user_values import other_values, uncompared_values
 from flame.user_code.value_texts import ValueText
@@ -28,7 +29,7 @@ from flame.user_code.value_texts import ValueText
 
 def settings_without_code(condition: Condition) -> str:
     """Return all settings that decide as text, without the digests of plug-ins."""
-    plain = condition.model_dump(mode="json", exclude={"limits"})
+    plain = condition.model_dump(mode="json", exclude={"limits", "accounting"})
     text = orjson.dumps(plain, option=orjson.OPT_SORT_KEYS).decode()
     for policy in outside(condition):
         text = text.replace(f'"source":"{policy.source}"', "")
@@ -123,7 +124,7 @@ def proof_of(run: RunDir) -> Hashable:
         results += run.telemetry.frame("agg_round").select("model").tail(1).rows()
         results += run.telemetry.frame("agg_eval").select("loss", "score").tail(1).rows()
     data = origin.data, origin.contents, *filter(None, origin.sites.values())
-    settings = run.run_fp, legacy_settings(run.condition)
+    settings = run.run_fp, acting_legacy_settings(run)
     return settings, frozenset(values), data, origin.frozen, origin.init, repr(results)
 
 

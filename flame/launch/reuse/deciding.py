@@ -23,6 +23,7 @@ from flame.launch.reuse.request import RunRequest
 from flame.launch.reuse.stored import StoredRuns
 from flame.runtime.books.checkpoint import NAME as CHECKPOINT
 from flame.system.one_call import one_call, taken_once
+from flame.telemetry.accounting import changed_measures, has_inherited_rule
 from flame.telemetry.experiment import is_finished
 from flame.telemetry.identity import Differences, compare, draws_of, edited_modules
 from flame.telemetry.origin import baseline_digest, flame_edits, not_recorded, origin_of, python_of
@@ -128,12 +129,17 @@ def _offers(request: RunRequest) -> Iterator[tuple[RunDir, Decision]]:
         with suppress(TelemetryError):
             offers.append((run, _offer(run)))
 
-    def rank(offered: tuple[RunDir, Decision]) -> tuple[int, int]:
+    def rank(offered: tuple[RunDir, Decision]) -> tuple[int, int, bool]:
         run, offer = offered
         unsure = []
         with suppress(TelemetryError):
             unsure = compare(origin_of(run), request.origin).uncompared
-        return ("keep", "wait", "resume", "compute").index(offer.action), len(unsure)
+        has_other_rule = run.condition.accounting != request.condition.accounting
+        return (
+            ("keep", "wait", "resume", "compute").index(offer.action),
+            len(unsure),
+            has_other_rule,
+        )
 
     yield from sorted(offers, key=rank) if len(offers) > 1 else offers
     for run in request.shorter_runs():
@@ -167,6 +173,8 @@ def judge(
         return Decision.to_replace(run, f"was {OTHER_CODE}")
     if offer.action != "resume" and run.condition.forward_mode != request.condition.forward_mode:
         return Decision.to_replace(run, "had other costs of forward mode; see docs/upgrading.md")
+    if _has_unwanted_rule(run, offer, request):
+        return Decision.to_replace(run, f"had `accounting: {run.condition.accounting}`")
     precision = other_precision(run, with_scripts_precision(request.world))
     if precision and offer.action != "keep":
         return Decision.to_replace(run, precision, is_unexpected=True)
@@ -181,6 +189,14 @@ def judge(
         remarks=found.remarks if offer.action == "keep" else (),  # a run that goes on says them
         uncompared=[*values.uncompared, *found.uncompared],
     )
+
+
+def _has_unwanted_rule(run: RunDir, offer: Decision, request: RunRequest) -> bool:
+    """Only the run of an earlier release may stand for one that would count otherwise."""
+    is_same = run.condition.accounting == request.condition.accounting
+    if is_same or (has_inherited_rule(run) and not request.rerun_outdated):
+        return False
+    return offer.action != "keep" or bool(changed_measures(run))
 
 
 def _needs_trust(run: RunDir) -> bool:
