@@ -23,6 +23,7 @@ from flame.tasks.generators import keep_generators
 from flame.tasks.task import TaskWarning
 from flame.telemetry.checksums import intact
 from flame.telemetry.columns import KINDS
+from flame.telemetry.flame_code import FlameCode
 from flame.telemetry.job_table import job_table
 from flame.telemetry.reader import Telemetry
 from flame.telemetry.rundir import RunDir
@@ -90,10 +91,13 @@ class Run:
         learned = LearningRun(RunDir(self.path))
         curve = with_plain_names(learned.curve, learned.optional_costs)
         # `pl.concat` of a classifier's old and new runs needs the same columns in the same order.
-        # An old run doesn't say if it had several labels per sample, so new ones get nulls too.
+        # An old run doesn't say if it had several labels per sample, so new ones get them too:
+        # as NaN, or `drop_nulls()` would empty their curves.
         if "recall_0" in curve:
+            is_old = FlameCode(learned.run.flame_version).is_before("0.10")
+            unknown_value = pl.lit(None if is_old else float("nan"), pl.Float64)
             lacking = [name for name in MACRO if name not in curve]
-            curve = curve.with_columns(**dict.fromkeys(lacking, pl.lit(None, pl.Float64)))
+            curve = curve.with_columns(**dict.fromkeys(lacking, unknown_value))
         return curve.select(pl.exclude(MACRO), *(name for name in MACRO if name in curve))
 
     def held_out(self) -> float | None:

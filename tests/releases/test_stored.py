@@ -104,7 +104,8 @@ def test_old_and_new_curves_join_with_several_labels(tmp_path, monkeypatch):
     run = flame.run(flame.Condition(**settings), runs=tmp_path)
     new = run.curve()
     monkeypatch.setattr(RunDir, "flame_version", "0.9.0+0")
-    assert pl.concat([run.curve(), new])["macro_f1"].to_list() == [None, None]
+    assert pl.concat([run.curve(), new])["macro_f1"].is_nan().to_list() == [None, True]
+    assert new.drop_nulls().height == 1
 
 
 def leaves(value):
