@@ -6,7 +6,6 @@ from flame.portal.history import History
 from flame.portal.records import ROOT
 from flame.portal.thinning import SERIES, series_of, thinned
 from tests.parity.fixtures import asynchronous, write_run
-from tests.portal.test_records import all_of
 
 
 def test_thinning_in_steps_keeps_the_ends_the_sums_and_the_means():
@@ -25,7 +24,8 @@ def test_thinning_in_steps_keeps_the_ends_the_sums_and_the_means():
 def test_every_node_of_a_long_run_has_few_rows_and_whole_sums(tmp_path, monkeypatch):
     monkeypatch.setattr("flame.portal.history.MOST_POINTS", 8)
     run = write_run(tmp_path, asynchronous(stop={"cycles": 100}), "sim")
-    history = History(run).load()
+    history = History(run)
+    records = {record["seq"]: record for part in iter(history.advance, []) for record in part}
     for path in history.paths():
         assert all(len(history.rows(path, series)) <= 16 for series in SERIES)
         own = [row for row in history.since(path) if row["path"] == path and "metrics" in row]
@@ -33,7 +33,6 @@ def test_every_node_of_a_long_run_has_few_rows_and_whole_sums(tmp_path, monkeypa
             row["metrics"].get("bytes_down", [0])[0] for row in own if series_of(row) == "cycles"
         ]
         assert sum(sent) == history.node(path)["total"]["bytes_down"]
-    records = {record["seq"]: record for record in all_of(run)}
     for row in history.rows(ROOT, "evaluations"):  # a score stays beside its own costs
         assert row | {"merged": 1} == records[row["seq"]] | {"merged": 1}
     newest = history.since(ROOT, history.rows(ROOT)[-3]["seq"])
