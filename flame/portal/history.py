@@ -32,6 +32,7 @@ from flame.portal.records import ROOT, VERSION, Derivation, Record
 from flame.portal.tail import RewoundError, Tail
 from flame.portal.thinning import SERIES, series_of, thinned
 from flame.portal.timeline import bars_of, drawn_job
+from flame.telemetry.accounting import changed_measures
 from flame.telemetry.counted_work import read_work
 from flame.telemetry.experiment import arm_of, is_whole, world_settings
 from flame.telemetry.final_scores import last_evaluation
@@ -311,6 +312,12 @@ class History:
 
     # ---- what is run
 
+    @cached_property
+    def _old_rule(self) -> list[str]:
+        """Keeps a run out of the mean of corrected seeds, if the rules differ for it."""
+        is_apart = self.condition.accounting == "legacy" and changed_measures(RunDir(self.run.path))
+        return ["legacy"] if is_apart else []
+
     def meta(self) -> Record:
         """Return what a reader needs before any record."""
         stored, verdict = self.condition.model_dump(mode="json"), self.run.verdict
@@ -318,7 +325,7 @@ class History:
         score = self.derivation.score
         declared = {name: _declaration(name, score) for name in names}
         name = self.run.name
-        of_world = world_settings(self.run)
+        of_world, group = world_settings(self.run), [*arm_of(self.run), *self._old_rule]
         return {
             "v": VERSION,
             "kind": "meta",
@@ -332,7 +339,7 @@ class History:
             "in_rounds": is_in_rounds(self.condition),
             "is_async": self.condition.loop == "async",
             "run_fp": self.run.run_fp,
-            "group": sha1(" ".join(arm_of(self.run)).encode()).hexdigest()[:12],
+            "group": sha1(" ".join(group).encode()).hexdigest()[:12],
             "is_fork": self.run.parent is not None,
             "is_whole": is_whole(self.run),
             "keys": declared,

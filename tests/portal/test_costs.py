@@ -116,6 +116,14 @@ def test_the_axes_of_the_page_are_those_of_the_curve(tmp_path, reader):
         assert reader.page.evaluate(points, axis) == pytest.approx([*column], rel=1e-5)
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize(("settings", "groups"), [({}, 1), (BUFFERED, 2)])
+def test_seeds_are_apart_if_their_rules_give_other_costs(settings, groups, tmp_path):
+    fleets = Fleet(settings), Fleet(settings | {"accounting": "legacy", "seed": 2})
+    runs = [flame.run(fleet.condition(tmp_path), runs=tmp_path) for fleet in fleets]
+    assert len({summarize(run.path, "")["group"] for run in runs}) == groups
+
+
 def run_toy(folder, evaluation, seed=1):
     settings = {"clients": 4, "clients_per_round": 2, "delays": {"values": [1, 2, 3, 9]}}
     settings |= {"eval": evaluation, "seed": seed, "stop": {"rounds": 3}}
