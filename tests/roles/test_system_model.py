@@ -143,9 +143,9 @@ class Faulty(flame.SystemModel):
 @pytest.mark.parametrize(
     ("fault", "said"),
     [
-        ("global", r"another `work_s`.*np.random.rand"),
-        ("unseeded", r"another `up_mbit`.*default_rng"),
-        ("-1", r"`work_s` to -1.0 in job 0 of client 2 \(line.*self.fault"),
+        ("global", r"another `work_s`"),
+        ("unseeded", r"another `up_mbit`"),
+        ("-1", r"`work_s` to -1.0 in job 0 of client 2"),
         ("function", "no checkpoint can hold"),
         ("inf", r"`work_s` to inf in job 0 of client 2"),
         ("text", r"(?s)`apply`.*ValueError.*self.fault"),

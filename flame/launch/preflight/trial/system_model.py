@@ -1,17 +1,13 @@
 """Tries a user's system model on the run's first jobs.
 
-It is applied to copies of the jobs too, which must come out the same. The copies note which line
-has set each field, since a value is judged only after `apply` has returned.
+It is applied to copies of the jobs too, which must come out the same.
 """
 
 import pickle
-import sys
 from collections.abc import Sequence
 from contextlib import suppress
 from copy import deepcopy
-from dataclasses import fields
-from pathlib import Path
-from traceback import extract_stack
+from dataclasses import replace
 from typing import Any
 
 from flame.config.condition import Condition
@@ -36,20 +32,10 @@ def with_checked_model(condition: Condition) -> Condition:
     return condition.model_copy(update={"system_model": checked, "select": select})
 
 
-class CopiedJob(PlannedJob):
-    """A job that knows which line has last set each field."""
-
-    def __init__(self, job: PlannedJob, copies: dict[int, Any]) -> None:
-        self.lines: dict[str, str]
-        object.__setattr__(self, "lines", {})
-        for name in (each.name for each in fields(job)):
-            value, is_read_only = getattr(job, name), name in ("controls", "_ready_s")
-            object.__setattr__(self, name, value if is_read_only else deepcopy(value, copies))
-
-    def __setattr__(self, name: str, value: Any) -> None:
-        super().__setattr__(name, value)
-        line = extract_stack(sys._getframe(1), limit=1)[0]
-        self.lines[name] = f" (line {line.lineno} of `{Path(line.filename).name}`: {line.line})"
+def _copies_of(jobs: Sequence[PlannedJob]) -> list[PlannedJob]:
+    mutable = "rng", "notes", "shared", "watts"
+    parts = deepcopy([{name: getattr(job, name) for name in mutable} for job in jobs])
+    return [replace(job, **own) for job, own in zip(jobs, parts, strict=True)]
 
 
 class CheckedModel(SystemModel):
@@ -59,21 +45,14 @@ class CheckedModel(SystemModel):
 
     def apply(self, jobs: Sequence[PlannedJob]) -> None:
         who, watch = f"`apply` of `system_model: {self.model.type}`", GeneratorWatch()
-        copies: dict[int, Any] = {}
-        copied = [CopiedJob(job, copies) for job in jobs]
+        copied = _copies_of(jobs)
         try:
             self.model.apply([*copied])
             self.model.apply([*jobs])
             for job in copied:
                 _ = job.ready_s  # which checks all values
-        except ConfigError as error:
-            lines = (
-                line
-                for job in copied
-                for name, line in job.lines.items()
-                if f"`{name}`" in error.what and error.what.endswith(f" {job.client}")
-            )
-            raise ConfigError(error.what + next(lines, ""), error.hint) from error
+        except ConfigError:
+            raise
         except Exception as error:  # user code may raise anything
             what = f"{who} fails: {type(error).__name__}: {error}"
             raise ConfigError(what, f"fix {user_line(error, [self.model]) or 'it'}") from error
@@ -81,7 +60,7 @@ class CheckedModel(SystemModel):
             for name in CHANGEABLE:
                 if getattr(first, name) != getattr(second, name):
                     what = f"{who} gives the same job another `{name}` each time"
-                    raise ConfigError(what + first.lines.get(name, ""), REPEATABLE)
+                    raise ConfigError(what, REPEATABLE)
         if drawn := watch.finding(who):
             raise ConfigError(drawn, REPEATABLE)
         try:
