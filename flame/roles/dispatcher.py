@@ -245,8 +245,12 @@ class Dispatcher:
         self, system: ModelledSystem, trips: list[Trip], orders: list[Order], stamp: int
     ) -> list[Trip]:
         """Return the trips under the system model. Their orders get the new times of the work."""
-        controls = [order.controls or {} for order in orders]
-        changed = system.apply(trips, controls, self._cycle.progress.model_version, stamp)
+        devices = self._roster.devices
+        assigned = [
+            (self._costs.steps(devices[trip.node], order.payload.plan), order.controls or {})
+            for trip, order in zip(trips, orders, strict=True)
+        ]
+        changed = system.apply(trips, assigned, self._cycle.progress.model_version, stamp)
         for usual, trip, order in zip(trips, changed, orders, strict=True):
             order.controls = None  # checkpoints needn't keep them
             if trip.work_ns != usual.work_ns:

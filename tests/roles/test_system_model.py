@@ -122,6 +122,17 @@ def test_controls_may_be_tensors_and_arrays():
     assert {*flame.run(condition).frame("job")["computing_s"]} == {2}
 
 
+class BySteps(flame.SystemModel):
+    def apply(self, jobs):
+        for job in jobs:
+            job.work_s = job.steps**2
+
+
+def test_a_job_has_its_steps():
+    run = flame.run(small(BySteps(), method={"steps": 3}))
+    assert {*run.frame("job")["computing_s"]} == {9}
+
+
 class Faulty(flame.SystemModel):
     fault: str
 

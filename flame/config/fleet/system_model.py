@@ -22,6 +22,7 @@ class PlannedJob:
     version: of the model that is sent.
     time_s: the simulated time at which it is sent.
     down_bytes, up_bytes: the sizes of its message, and of its largest possible reply.
+    steps: its local steps; 1 for a method that takes none, and 0 for a question.
     is_question: whether a selector only asks for a loss. The answer has no bytes, and needs no
         turn to send.
     controls: what the algorithm has chosen in its `flame.Message`, such as a transmit power.
@@ -43,6 +44,7 @@ class PlannedJob:
     time_s: float
     down_bytes: int
     up_bytes: int
+    steps: float
     is_question: bool
     controls: Mapping[str, Any]
     rng: np.random.Generator = field(compare=False, repr=False)

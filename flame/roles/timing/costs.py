@@ -83,10 +83,13 @@ class Costs:
         batch_size = getattr(self._method, "batch_size", None) or samples
         return min(samples, round(units * batch_size))
 
+    def steps(self, device: Profile, plan: Plan | None) -> float:
+        """Return the units of work in an assignment."""
+        return self._units(device.node, _samples(device, plan), plan.steps if plan else None)
+
     def passes(self, device: Profile, plan: Plan | None) -> float:
         """Return the passes of an assignment. A unit of work of unknown cost counts as one."""
-        samples = device.samples if plan is None or plan.samples is None else plan.samples
-        units = self._units(device.node, samples, plan.steps if plan else None)
+        samples, units = _samples(device, plan), self.steps(device, plan)
         unit = self._method.unit_cost(samples) or Cost(samples, forward=1)
         return units * _count(unit) + _count(self._method.extra_cost(samples))
 
@@ -108,6 +111,10 @@ class Costs:
 
     def _units(self, node: str, samples: int, steps: int | None) -> float:
         return steps or self._method.units(samples, self._workloads.unit_s(node, samples))
+
+
+def _samples(device: Profile, plan: Plan | None) -> int:
+    return device.samples if plan is None or plan.samples is None else plan.samples
 
 
 def _count(cost: Cost) -> float:

@@ -20,7 +20,17 @@ from flame.errors import ConfigError
 from flame.hardware.device import Watts
 from flame.roles.timing.legs import JobTerms, Trip
 
-GIVEN = ("client", "number", "seed", "version", "time_s", "down_bytes", "up_bytes", "is_question")
+GIVEN = (
+    "client",
+    "number",
+    "seed",
+    "version",
+    "time_s",
+    "down_bytes",
+    "up_bytes",
+    "steps",
+    "is_question",
+)
 """The fields of a job that a model can only read."""
 MOST = 1e9
 """The largest number of seconds or watts. Stamps hold nine times as much."""
@@ -49,17 +59,17 @@ class ModelledSystem:
     def apply(
         self,
         trips: Sequence[Trip],
-        controls: Sequence[Mapping[str, Any]] | None,
+        assigned: Sequence[tuple[float, Mapping[str, Any]]] | None,
         version: int,
         stamp: int,
     ) -> list[Trip]:
         """Return the trips as the model leaves them. Raises ConfigError for an invalid value.
 
-        controls: of each trip; None for a selector's questions.
+        assigned: the steps and controls of each trip; None for a selector's questions.
         """
-        jobs = [self._job(trip, version, stamp, is_question=controls is None) for trip in trips]
-        for job, chosen in zip(jobs, controls or (), strict=False):
-            job.controls = chosen
+        jobs = [self._job(trip, version, stamp, is_question=assigned is None) for trip in trips]
+        for job, (steps, controls) in zip(jobs, assigned or (), strict=False):
+            job.steps, job.controls = steps, controls
         before = [*map(copy, jobs)]
         if jobs:
             self._model.apply([*jobs])  # it may sort its list
@@ -80,6 +90,7 @@ class ModelledSystem:
             time_s=in_seconds(stamp),
             down_bytes=trip.down_bytes,
             up_bytes=trip.up_bytes,
+            steps=0,
             is_question=is_question,
             controls={},
             rng=np.random.default_rng(derive(self._seed, purpose, node, number)),

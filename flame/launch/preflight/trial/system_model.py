@@ -14,10 +14,15 @@ from flame.config.condition import Condition
 from flame.config.fleet.system_model import PlannedJob, SystemModel, usual_watts
 from flame.errors import ConfigError
 from flame.policies.plugins import is_external
+from flame.roles.timing.modelled_system import GIVEN
 from flame.system.tracebacks import user_line
 from flame.tasks.generators import GeneratorWatch
 
 CHANGEABLE = ("work_s", "watts", "down_mbit", "up_mbit", "send_at_s")
+FIELDS = (
+    f"A job has {', '.join(GIVEN)}, controls and ready_s, and you may set {', '.join(CHANGEABLE)}."
+    " Its rates begin as None, and so do its watts unless the model or `hardware` has `watts`"
+)
 REPEATABLE = "draw from `job.rng`, and keep state in `job.notes` or `job.shared`"
 
 
@@ -55,7 +60,9 @@ class CheckedModel(SystemModel):
             raise
         except Exception as error:  # user code may raise anything
             what = f"{who} fails: {type(error).__name__}: {error}"
-            raise ConfigError(what, f"fix {user_line(error, [self.model]) or 'it'}") from error
+            remedy = f"fix {user_line(error, [self.model]) or 'it'}"
+            may_mistake_job = isinstance(error, AttributeError | TypeError)
+            raise ConfigError(what, f"{remedy}. {FIELDS}" if may_mistake_job else remedy) from error
         for first, second in zip(copied, jobs, strict=True):
             for name in CHANGEABLE:
                 if getattr(first, name) != getattr(second, name):
