@@ -124,7 +124,8 @@ def _conclude(outdated: Sequence[Path], end: End) -> ArmFinding:
         return ArmFinding(name, "unknown", "only a real run shows what an edit of flame/real does")
     if is_same and (old_rules := acting_legacy_settings(run)):
         kept = ", ".join(f"`{setting}: legacy`" for setting in sorted(old_rules))
-        return ArmFinding(name, "unknown", f"its repeat keeps {kept}, unlike a new run; {RERUN}")
+        why = f"its repeat keeps {kept} and has the same results, but a new run may not; {RERUN}"
+        return ArmFinding(name, "unknown", why)
     codes = [*origin_of(again).flame, todays_code(run.world.kind, task_kinds(run.runnable))]
     try:
         for path in outdated:

@@ -92,7 +92,10 @@ class DecidingServer(Server):
         return self._desk.cohort
 
     def joules(self, client: int) -> float | None:
-        """Return what a client has spent on the jobs that have ended; None without watts."""
+        """Return what a client has spent until the last model, and on jobs that have ended since.
+
+        None without watts.
+        """
         return self._desk.joules(self.checked_client(client))
 
     @property
