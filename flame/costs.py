@@ -171,6 +171,14 @@ COSTS_TO = {f"{cost}_to": cost for cost in TARGET_COLUMNS}
 """The measures that are costs to a target."""
 
 
+def share_of_passes(reported: float, planned: float | None) -> float:
+    """Return the factor on planned passes that no client reports, as those of open jobs.
+
+    A user's loop may make fewer or more than planned. The updates that have arrived show that.
+    """
+    return reported / planned if planned else 1.0
+
+
 def column_of(name: str, columns: Container[str]) -> str:
     """Return the column that a name means. A task's own metric `energy` keeps its name."""
     return name if name in columns else PLAIN_NAMES.get(name, name)

@@ -19,7 +19,7 @@ import polars as pl
 from numpy.typing import NDArray
 
 from flame.core.time import seconds
-from flame.costs import BYTES, COSTS, CumulativeCost
+from flame.costs import BYTES, COSTS, CumulativeCost, share_of_passes
 from flame.telemetry.columns import schema
 from flame.telemetry.rundir import RunDir
 
@@ -118,7 +118,7 @@ class Ledger:
         closed, combine = self._sources["agg_round"].cycles, COMBINING[cost.total]
         by_cycle = np.zeros(1 + max(cycles.max(initial=0), closed.max(initial=0)), amounts.dtype)
         combine.at(by_cycle, cycles, amounts)
-        # An open job counts with its planned passes, and may then report fewer.
+        # The passes of open jobs are estimates, and these may then report fewer.
         return pl.Series(cost.column, np.maximum.accumulate(combine.accumulate(by_cycle[closed])))
 
     @cached_property
@@ -132,14 +132,15 @@ class Ledger:
         sent = self._frame("dispatch", *flat)
         handled = self._handled(sent, dropped.amounts("id").to_numpy())
         closes = self._closes.with_columns(pl.col("server_bytes", "unreported_passes").fill_null(0))
+        arrived = _in_cycles(work.with_columns(compute_s=compute_s), handled)
         return {
-            "agg_round": _in_own_cycles(closes),
+            "agg_round": _in_own_cycles(_with_likely_passes(closes, arrived)),
             "dispatch": _in_own_cycles(sent),
             "download": _in_cycles(messages, _ids_and_cycles(sent), down),
             "poll": _in_own_cycles(self._frame("poll")),
             "straggler": dropped,
             "voided": _in_own_cycles(self._frame("voided")),
-            "trainer_round": _in_cycles(work.with_columns(compute_s=compute_s), handled),
+            "trainer_round": arrived,
             "upload": _in_cycles(messages, handled, up),
         }
 
@@ -165,6 +166,17 @@ class Ledger:
                 later = cycles.filter(stamps > given_up)
                 rows += [(number, later[0])] if later.len() else []
         return np.array(rows, np.int64).reshape(-1, 2)
+
+
+def _with_likely_passes(closes: pl.DataFrame, arrived: CountedRecords) -> pl.DataFrame:
+    """Correct `unreported_passes` by the `share_of_passes` at each close."""
+    planned, cycles = closes["unreported_passes"].to_numpy().cumsum(), closes["cycle"].to_numpy()
+    if not planned.any():
+        return closes
+    by_cycle = np.bincount(arrived.cycles, arrived.amounts("passes").to_numpy(), cycles.max() + 1)
+    shares = [*map(share_of_passes, by_cycle.cumsum()[cycles], closes["arrived_passes"])]
+    likely = np.rint(planned * shares).astype(np.int64)
+    return closes.with_columns(unreported_passes=pl.Series(np.diff(likely, prepend=0)))
 
 
 def _ids_and_cycles(records: pl.DataFrame) -> Numbers:

@@ -74,11 +74,16 @@ class Run:
         Raises KeyError for an unknown kind.
         """
         if kind == "job":
-            return job_table(RunDir(self.path))
+            run = RunDir(self.path)
+            if run.world.level != "full":
+                what = f"a run at the recording level `{run.world.level}` has no table of jobs"
+                raise ConfigError(what, "run it again at the level `full`")
+            return job_table(run)
         if kind not in KINDS:
             hint = unknown("kind", kind, [*KINDS, "job"], "").hint
             raise KeyError(f"no records are `{kind}`. {hint}")
         frame, condition = self._telemetry.frame(kind), RunDir(self.path).condition
+        frame = frame.drop("spans", "watts", strict=False)  # `write_csv` refuses lists
         is_old = existed_in_first_release(condition.task.type, condition.method.type)
         return with_old_columns(frame) if is_old else frame
 

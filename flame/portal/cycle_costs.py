@@ -7,6 +7,7 @@ from itertools import islice
 from flame.config.condition import Condition
 from flame.core.spans import cut_at, ns_by_phase
 from flame.core.time import seconds
+from flame.costs import share_of_passes
 from flame.telemetry.jobs import JobReader, Plain, TimedJob
 from flame.telemetry.metrics import COST_KEYS, Metrics, amounts_of
 
@@ -29,7 +30,8 @@ class CycleCosts:
         self._uncounted: list[TimedJob] = []
         self._downloads: dict[int, Metrics] = {}
         self._legacy_dues: dict[int, tuple[TimedJob, int]] = {}
-        self._excess_passes = 0.0
+        self._excess_passes = self._reported_passes = 0.0
+        self._unreported_passes = self._likely_passes = 0
 
     def read(self, kind: str, record: Plain, stamp: int) -> Iterator[tuple[str, Metrics]]:
         """Take the next record, and yield clients with amounts of the open cycle."""
@@ -50,8 +52,10 @@ class CycleCosts:
                 self._uncounted += islice(reversed(self.jobs.all), len(answers))
                 for answer in answers or [record]:
                     yield answer.get("trainer", NO_CLIENT), amounts_of(kind, answer)
+            case "accepted":
+                self._reported_passes += self.reported[record["id"]].get("passes", (0, 1))[0]
             case "agg_round":
-                amounts = amounts_of(kind, record)
+                amounts = amounts_of(kind, self._with_likely_passes(record))
                 if not record.get("server_bytes"):  # most runs have a single server
                     amounts.pop("server_bytes", None)
                 yield NO_CLIENT, amounts
@@ -64,10 +68,18 @@ class CycleCosts:
         return self.reported.pop(number, {})
 
     def never_negative(self, passes: float) -> float:
-        """An open job counts with its planned passes. Any excess is taken off later cycles."""
+        """The passes of open jobs are estimates. Any excess is taken off later cycles."""
         passes -= self._excess_passes
         self._excess_passes = max(0.0, -passes)
         return max(0.0, passes)
+
+    def _with_likely_passes(self, close: Plain) -> Plain:
+        if close.get("unreported_passes") is None:
+            return close
+        self._unreported_passes += close["unreported_passes"]
+        share = share_of_passes(self._reported_passes, close.get("arrived_passes"))
+        before, self._likely_passes = self._likely_passes, round(self._unreported_passes * share)
+        return {**close, "unreported_passes": self._likely_passes - before}
 
     def _given_up(self, stamp: int) -> Iterator[tuple[str, Metrics]]:
         """By the old rule, the whole job of a client that has left counts when it was due."""

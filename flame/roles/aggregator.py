@@ -523,7 +523,7 @@ class Aggregator:
             flops = self._spending.planned(row).flops
             record = records.settled_record(self.cycle.progress, self.roster, row, flops)
             if self._spending.records_jobs:
-                record.spans, record.passes = self.roster.spans(row), row.passes
+                record.spans, record.planned_passes = self.roster.spans(row), row.passes
             self._emit(record)
 
     def _emit_accepted(

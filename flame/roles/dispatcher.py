@@ -318,7 +318,7 @@ class Dispatcher:
         )
         if spending.records_jobs:
             device = self._roster.members[row.node].profile
-            record.passes = row.passes = float(self._costs.passes(device, row.plan))
+            record.planned_passes = row.passes = float(self._costs.passes(device, row.plan))
             record.spans = self._roster.spans(row)
             record.watts = spending.recorded_watts(row.node, row.legs.terms)
         effects.append(Emit(record))

@@ -10,6 +10,7 @@ import polars as pl
 
 from flame.core.spans import JOB_PHASES, cut_at, ns_by_phase
 from flame.core.time import in_seconds
+from flame.costs import share_of_passes
 from flame.telemetry.jobs import TimedJob, jobs_of
 from flame.telemetry.rundir import RunDir
 
@@ -34,9 +35,13 @@ def job_table(run: RunDir, only: pl.Series | None = None) -> pl.DataFrame:
         first = part.unique("id", keep="first").rename({"id": "job"})
         table = table.join(first, "job", "left", maintain_order="left")
     arrived = pl.when(pl.col("ending").is_in(_ARRIVED))
-    all_passes = pl.col("reported") + pl.col("repeated_passes").fill_null(0)
+    planned = sum(job.passes or 0 for job in jobs.all if job.ending in _ARRIVED)
+    share = share_of_passes(table.select(arrived.then("reported").sum()).item(), planned)
+    repeated = share * pl.col("repeated_passes")
+    of_others = pl.when(ending="open").then(share * pl.col("passes")).otherwise("passes")
     return table.with_columns(
-        passes=arrived.then(all_passes).otherwise("passes"),
+        passes=arrived.then(pl.col("reported") + repeated.fill_null(0)).otherwise(of_others),
+        repeated_passes=repeated,
         down_bytes=pl.coalesce("down_message", "down_bytes"),
         up_bytes=arrived.then("up_message").otherwise("up_bytes"),
         downlink=pl.coalesce("down_timed", "down_bytes"),

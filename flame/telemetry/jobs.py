@@ -19,6 +19,7 @@ import polars as pl
 from flame.config.condition import Condition
 from flame.core.progress import Progress
 from flame.core.spans import Span, cut_at
+from flame.core.time import seconds
 from flame.migrations.jobs import LegacyJobRecords, with_work_ns
 from flame.telemetry.columns import ORDINALS
 from flame.telemetry.rundir import RunDir
@@ -26,7 +27,7 @@ from flame.telemetry.rundir import RunDir
 JobEnding = Literal["accepted", "rejected", "dropped", "left", "open", "asked"]
 Plain = Mapping[str, Any]
 
-_TIMES = "id trainer due_ns delay_ns up_ns work_ns flops spans passes"
+_TIMES = "id trainer due_ns delay_ns up_ns work_ns flops spans planned_passes"
 JOB_RECORDS = {
     "dispatch": f"{_TIMES} stamp_ns watts {' '.join(ORDINALS)}",
     "settled": _TIMES,
@@ -84,7 +85,7 @@ class JobReader:
 
     all: the newest `most` jobs, as they were sent.
     active: by id, those that are open, or whose updates are in no cycle yet.
-    end: the last stamp at which a job ended, or the result of a cycle was there.
+    end: the last stamp at which a job ended, a cycle had its result, or the time was up.
     """
 
     def __init__(self, condition: Condition, most: int | None = None) -> None:
@@ -98,6 +99,9 @@ class JobReader:
         """Take the aggregator's next record, as a line has it or as a row of a frame."""
         if kind == "dispatch" and record.get("spans") is None:
             self._legacy = self._legacy or LegacyJobRecords(self._condition)
+        limit_s = self._condition.stop.runtime_s
+        if kind == "run_end" and limit_s is not None and stamp > seconds(limit_s):
+            self.end = max(self.end, seconds(limit_s))
         if self._legacy is None:
             self._read(kind, record)
             return
@@ -111,7 +115,7 @@ class JobReader:
                 self.active[record["id"]] = self._add(record)
             case "settled" if job:
                 job.spans, job.work_ns = _spans_of(record), record["work_ns"]
-                job.passes, job.flops = record.get("passes"), record["flops"]
+                job.passes, job.flops = record.get("planned_passes"), record["flops"]
             case "accepted" if job:
                 ending: JobEnding = "accepted" if record["accepted"] else "rejected"
                 self._end(record["id"], ending, record["interval_ns"][1])
@@ -134,8 +138,8 @@ class JobReader:
         ordinals = record.get("at", record)
         at = Progress(*[ordinals[name] for name in ORDINALS])
         sent = record["id"], record["trainer"], at, record["stamp_ns"], _spans_of(record)
-        work = record["work_ns"], record.get("passes"), record.get("flops"), record.get("watts")
-        self.all.append(job := TimedJob(*sent, *work, at.cycle))
+        work = record["work_ns"], record.get("planned_passes"), record.get("flops")
+        self.all.append(job := TimedJob(*sent, *work, record.get("watts"), at.cycle))
         return job
 
     def _end(self, number: int, ending: JobEnding, stamp: int) -> None:

@@ -166,6 +166,8 @@ class Dispatch:
 
     delay_ns: modelled duration, network delays and faults; up_ns: the part for the upload.
     in_flight: slots in use, including this one.
+
+    `Run.frame` leaves out `spans` and `watts`, also of `settled`. The table of jobs sums them up.
     """
 
     level: ClassVar[Level] = "full"
@@ -192,8 +194,7 @@ class Dispatch:
     """That its download, work and upload are planned to take, if the watts of all are known."""
     spans: list[Span] | None = None
     """What its trainer does until the update arrives, or until it leaves as planned."""
-    passes: float | None = None
-    """That its work is planned to make."""
+    planned_passes: float | None = None
     watts: list[float] | None = None
     """While its trainer is receiving, computing, sending and waiting."""
 
@@ -217,7 +218,7 @@ class Settled:
     flops: float | None
     kind: Literal["settled"] = "settled"
     spans: list[Span] | None = None
-    passes: float | None = None
+    planned_passes: float | None = None
 
 
 @dataclass
@@ -561,8 +562,10 @@ class AggRound:
     """The trainers' waiting in this cycle; None below the level `full`."""
     unreported_passes: int | None = None
     """Passes that no other record has: those of repeated work, and the change in what open jobs
-    have made so far. That is negative when such jobs end.
+    have made so far. That is negative when such jobs end. They are counted as planned.
     """
+    arrived_passes: float | None = None
+    """The planned passes of all updates that have arrived so far."""
 
 
 @dataclass

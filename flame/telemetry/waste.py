@@ -23,7 +23,7 @@ def wasted(run: RunDir, only: pl.Series | None = None) -> dict[str, float]:
         dropped=ending == "dropped",
         rejected=ending == "rejected",
         work_s=lost.then("computing_s").otherwise("repeated_s"),
-        passes=lost.then("passes").otherwise("repeated_passes").cast(pl.Int64),
+        passes=lost.then("passes").otherwise("repeated_passes").round().cast(pl.Int64),
         bytes=lost.then(pl.sum_horizontal("down_bytes", "up_bytes")),
     )
     return amounts.sum().with_columns(pl.col("work_s").round(9)).row(0, named=True)

@@ -152,6 +152,24 @@ def test_a_selectors_questions_are_jobs_too(tmp_path):
     assert [*broken_balances(run)] == []
 
 
+@pytest.mark.slow
+def test_open_jobs_work_until_the_time_is_up_and_records_stay_flat(tmp_path):
+    run = flame.run(Fleet({"stop": {"runtime_s": 57}}).condition(tmp_path), runs=tmp_path)
+    assert run.frame("job")["computing_s"][4:].to_list() == pytest.approx([9] * 4)
+    assert run.frame("dispatch").write_csv().count("\n") == 1 + 8
+    assert "passes_right" not in run.frame("dispatch").join(run.frame("trainer_round"), "id")
+
+
+@pytest.mark.slow
+@pytest.mark.warns("upper bounds")
+def test_open_jobs_make_the_share_of_their_passes_that_arrived_ones_have_made(tmp_path):
+    fleet = Fleet(BUFFERED | {"buffer_size": 1, "stop": {"rounds": 2}}, HalfTheSteps)
+    run = flame.run(fleet.condition(tmp_path), runs=tmp_path)
+    by_hand = JOB_PASSES / 2 * (2 + 14 / 20 + 14 / 40)
+    assert run.curve()["passes"].to_list() == pytest.approx([by_hand] * 2, abs=0.5)
+    assert [*broken_balances(run)] == []
+
+
 class HoldsForTenSeconds(flame.Scheduler):
     def schedule(self, server):
         if len(server.waiting) == 4:

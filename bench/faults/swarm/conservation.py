@@ -4,7 +4,7 @@ They need no expected values, so they hold for any condition.
 """
 
 from collections.abc import Iterator
-from math import isclose
+from math import inf, isclose
 from typing import NamedTuple
 
 import polars as pl
@@ -58,9 +58,9 @@ def balances(run: flame.Run) -> Iterator[Balance]:
     last, portal = curve.row(-1, named=True), History(learned.run).load().node("root")["total"]
     yield Balance("kinds of traffic = traffic", sum(learned.traffic.values()), last["traffic"])
     for name in costs:
-        rounding = {"passes": 1.0, "work": run.cycles + 1.0}.get(name, 1e-6)
-        # Open jobs count with their declared passes, and a curve takes none back.
-        if name != "passes" or not _has_fewer_passes_than_declared(run):
+        rounding = {"passes": 2.0, "work": run.cycles + 1.0}.get(name, 1e-6)
+        # The passes of open jobs may be overestimated, and a curve takes none back.
+        if name != "passes" or not _may_owe_passes(run):
             yield Balance(f"{name} of jobs = curve", jobs[name].sum(), last[name], rounding)
         if name in IN_PORTAL:
             yield Balance(f"{name} of portal = curve", portal.get(IN_PORTAL[name], 0), last[name])
@@ -84,10 +84,12 @@ def _ends_with_its_last_model(run: flame.Run, curve: pl.DataFrame) -> bool:
         return False
     kinds = "dispatch", "accepted", "straggler", "voided", "poll"
     goes_on = any((run.frame(kind)["cycle"] > closes["cycle"][-1]).any() for kind in kinds)
+    goes_on |= run.virtual_s > (RunDir(run.path).condition.stop.runtime_s or inf)
     return curve["commits"][-1] == run.commits and not goes_on
 
 
-def _has_fewer_passes_than_declared(run: flame.Run) -> bool:
-    both = run.frame("trainer_round").join(run.frame("dispatch"), "id", suffix="_declared")
-    has_open_jobs = (run.frame("agg_round")["unreported_passes"] < 0).any()
-    return has_open_jobs and (both["passes"] < both["passes_declared"]).any()
+def _may_owe_passes(run: flame.Run) -> bool:
+    """Whether jobs were open at a close, and have made different shares of their planned passes."""
+    both = run.frame("trainer_round").join(run.frame("dispatch"), "id")
+    shares = (both["passes"] / both["planned_passes"]).round(9)
+    return (run.frame("agg_round")["unreported_passes"] > 0).any() and shares.n_unique() > 1

@@ -53,6 +53,7 @@ class Spending:
         self.waiting = WaitingClients(roster)
         self._open_flops, self._open_passes = WorkUnderWay(roster), WorkUnderWay(roster)
         self._repeated_passes = 0
+        self._arrived_passes = 0.0
         self.was_read = False
         self._costs: ClientCosts | None = workloads.counted
         groups = self._costs.work.devices if self._costs else ()
@@ -105,8 +106,9 @@ class Spending:
         activity = self._roster.activity(row, cancelled_at)
         done = activity.computing_ns / max(self._roster.work_ns(row), 1)
         self._open_passes.end(row)
-        if cancelled_at is None and done > 1:
-            self._repeated_passes += round((done - 1) * row.passes)
+        if cancelled_at is None:
+            self._arrived_passes += row.passes
+            self._repeated_passes += round(max(0, done - 1) * row.passes)
         if self._costs is not None:
             self._open_flops.end(row)
             planned = self.planned(row)
@@ -138,6 +140,7 @@ class Spending:
             under_way = self._open_passes.change(stamp, lambda row: row.passes)
             record.unreported_passes, self._repeated_passes = under_way + self._repeated_passes, 0
             record.ready_ns, record.waits = stamp, waits
+            record.arrived_passes = self._arrived_passes
         if self._has_watts:
             if self._counts_open_jobs:
                 self._add_open_jobs(stamp)
