@@ -133,6 +133,16 @@ def test_a_job_has_its_steps():
     assert {*run.frame("job")["computing_s"]} == {9}
 
 
+class Yields(flame.SystemModel):
+    def apply(self, jobs):
+        yield from jobs
+
+
+def test_a_model_that_yields_its_jobs_is_refused():
+    with pytest.raises(ConfigError, match="in place"):
+        flame.run(small(Yields()))
+
+
 class Faulty(flame.SystemModel):
     fault: str
 

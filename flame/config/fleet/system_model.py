@@ -7,6 +7,7 @@ from typing import Annotated, Any, Literal
 import numpy as np
 from pydantic import BeforeValidator
 
+from flame.errors import ConfigError
 from flame.hardware.device import Watts
 from flame.policies.plugins import slot
 from flame.policies.policy import Policy
@@ -83,6 +84,9 @@ class SystemModel(Policy):
 def usual_watts(model: SystemModel | None) -> Watts | None:
     """Return the watts of a model. A subclass may have a plain dict as their default."""
     watts = getattr(model, "watts", None)
+    if not isinstance(watts, Watts | Mapping | None):
+        remedy = f"give a dict with {', '.join(Watts.model_fields)}, or rename your setting"
+        raise ConfigError(f"`system_model.watts` is {watts!r}", remedy)
     return None if watts is None else Watts(**dict(watts))
 
 

@@ -72,7 +72,7 @@ class ModelledSystem:
             job.steps, job.controls = steps, controls
         before = [*map(copy, jobs)]
         if jobs:
-            self._model.apply([*jobs])  # it may sort its list
+            apply_in_place(self._model, jobs)
         for job, given in zip(jobs, before, strict=True):
             _check_unchanged(job, given)
         return [*map(self._changed, trips, jobs)]
@@ -116,6 +116,15 @@ class ModelledSystem:
         return trip._replace(work_ns=work_ns, terms=terms)
 
 
+def apply_in_place(model: SystemModel, jobs: Sequence[PlannedJob]) -> None:
+    """Raises ConfigError if the model returns its changes, which would be lost."""
+    apply: Callable[[list[PlannedJob]], object] = model.apply
+    own = [*jobs]  # it may sort its list
+    if (result := apply(own)) is not None and result is not own:
+        what = "`apply` of the `system_model` returns or yields something, which has no effect"
+        raise ConfigError(what, "change the jobs in place, and return nothing")
+
+
 def _check_unchanged(job: PlannedJob, given: PlannedJob) -> None:
     for name in GIVEN:
         if (value := getattr(job, name)) != getattr(given, name):
@@ -140,7 +149,7 @@ def _amount(job: PlannedJob, name: str, value: Any) -> float:
 
 
 def _rate(job: PlannedJob, name: str, value: Any, size: int) -> float | None:
-    if value is None:
+    if value is None or _as_float(value) == size == 0:  # a rate may be made from the size
         return None
     if not (mbit := _as_float(value)) > 8e-6 * size / MOST:
         remedy = "give a positive rate at which the transfer ends, or None for that of `network`"

@@ -14,7 +14,7 @@ from flame.config.condition import Condition
 from flame.config.fleet.system_model import PlannedJob, SystemModel, usual_watts
 from flame.errors import ConfigError
 from flame.policies.plugins import is_external
-from flame.roles.timing.modelled_system import GIVEN
+from flame.roles.timing.modelled_system import GIVEN, apply_in_place
 from flame.system.tracebacks import user_line
 from flame.tasks.generators import GeneratorWatch
 
@@ -52,8 +52,8 @@ class CheckedModel(SystemModel):
         who, watch = f"`apply` of `system_model: {self.model.type}`", GeneratorWatch()
         copied = _copies_of(jobs)
         try:
-            self.model.apply([*copied])
-            self.model.apply([*jobs])
+            apply_in_place(self.model, copied)
+            apply_in_place(self.model, jobs)
             for job in copied:
                 _ = job.ready_s  # which checks all values
         except ConfigError:
