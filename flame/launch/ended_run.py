@@ -12,7 +12,7 @@ from flame.analysis.curve import with_plain_names
 from flame.analysis.learned import LearningRun
 from flame.config.baselines import AlgorithmWarning
 from flame.core.direction import MACRO
-from flame.errors import unknown
+from flame.errors import ConfigError, unknown
 from flame.launch.results.exporting import open_trained, server_model_caveat
 from flame.launch.results.generated import answers, score_answers
 from flame.launch.results.notebook import run_as_html

@@ -165,8 +165,8 @@ def test_open_jobs_work_until_the_time_is_up_and_records_stay_flat(tmp_path):
 def test_open_jobs_make_the_share_of_their_passes_that_arrived_ones_have_made(tmp_path):
     fleet = Fleet(BUFFERED | {"buffer_size": 1, "stop": {"rounds": 2}}, HalfTheSteps)
     run = flame.run(fleet.condition(tmp_path), runs=tmp_path)
-    by_hand = JOB_PASSES / 2 * (2 + 14 / 20 + 14 / 40)
-    assert run.curve()["passes"].to_list() == pytest.approx([by_hand] * 2, abs=0.5)
+    # Two jobs of ten passes are done, and the others have had 14 of their 20 and 40 seconds.
+    assert run.curve()["passes"].to_list() == [round(20 + 7 + 3.5)] * 2
     assert [*broken_balances(run)] == []
 
 
