@@ -112,7 +112,7 @@ def notes_on_rules(
     if not old:
         return []
     plain = {column: name for name, column in PLAIN_NAMES.items()}
-    names = ", ".join(dict.fromkeys(plain.get(name, name) for each in old for name in each))
+    listed = ", ".join(dict.fromkeys(plain.get(name, name) for each in old for name in each))
     if have_one_rule(arms, measures):
-        return [f"{names}: counted as up to release 0.10 (`accounting: legacy`, docs/upgrading.md)"]
-    return [f"{names} may differ in runs with `accounting: legacy`{outcome}; {RERUN}"]
+        return [f"{listed}: counted as up to release 0.10 (`accounting: legacy`, docs/upgrading.md)"]
+    return [f"{listed} may differ in runs with `accounting: legacy`{outcome}; {RERUN}"]

@@ -99,7 +99,8 @@ class FusedForward(LayerKernel):
         is_special = _is_transformed() or _is_in_own_function() or self._has_hooks()
         if is_special or GEOMETRY(self.layer) != self._geometry or not self._fits(x, weight, bias):
             kind: type[nn.Conv2d] = type(self.layer)
-            return kind._conv_forward(self.layer, x, weight, bias)
+            plain: Tensor = kind._conv_forward(self.layer, x, weight, bias)
+            return plain
         copy: Any = weight.clone(memory_format=torch.contiguous_format)
         copy.origin = weight, None if weight.is_inference() else weight._version
         operands = x.clone(), copy, None if bias is None else bias.clone()
