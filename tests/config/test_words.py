@@ -176,6 +176,7 @@ def test_a_condition_stored_by_an_earlier_version_is_read_unchanged() -> None:
         "up": "seeds",
     }
     assert Condition.stored(OLD) == Condition(
+        accounting="legacy",
         task={
             "type": "text",
             "data": "r8",
