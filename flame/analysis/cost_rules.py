@@ -114,5 +114,7 @@ def notes_on_rules(
     plain = {column: name for name, column in PLAIN_NAMES.items()}
     listed = ", ".join(dict.fromkeys(plain.get(name, name) for each in old for name in each))
     if have_one_rule(arms, measures):
-        return [f"{listed}: counted as up to release 0.10 (`accounting: legacy`, docs/upgrading.md)"]
+        return [
+            f"{listed}: counted as up to release 0.10 (`accounting: legacy`, docs/upgrading.md)"
+        ]
     return [f"{listed} may differ in runs with `accounting: legacy`{outcome}; {RERUN}"]

@@ -330,6 +330,10 @@ class OpenTask(ABC):
         """Return the model as a separate `torch.nn.Module` with these weights."""
         raise NotImplementedError
 
+    def rewind(self) -> None:
+        """Give the model its first weights again, since a cache may hand it out once more."""
+        return
+
     def isolated(self, who: str) -> AbstractContextManager[None]:
         """Keep what a user's code does to the model from later requests. who: names that code."""
         return nullcontext()

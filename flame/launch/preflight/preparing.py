@@ -152,8 +152,13 @@ class PreparedRun:
         if shared is not None and task.is_repeatable and task.facts.device == "cpu":
             shared.left_open = self
 
-    def close(self) -> None:
-        """Free the memory of model and data, until they are needed again."""
+    def close(self, *, rewinds: bool = False) -> None:
+        """Free the memory of model and data, until they are needed again.
+
+        rewinds: undo what the checks have trained, if the same run will open its task again.
+        """
+        if rewinds and "learner" in vars(self):
+            self.learner.task.rewind()
         if vars(self).pop("learner", None) is not None:
             gc.collect()  # models and tasks have cycles
         gc.unfreeze()

@@ -213,6 +213,9 @@ class TorchTask(OpenTask):
             self._copies.append((copy, buffers))
         return copy
 
+    def rewind(self) -> None:
+        self._load(self.facts.init)
+
     def set_buffers(self, values: Vector) -> None:
         self._buffers.load(values)
         self._copies.clear()

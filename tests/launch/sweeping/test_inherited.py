@@ -56,6 +56,16 @@ def test_a_short_study_leaves_its_process_when_a_layer_is_shared(monkeypatch):
     assert cached.finals()["loss"].to_list() == fresh.finals()["loss"].to_list()
 
 
+def test_a_run_with_a_cached_layer_is_extended_as_in_a_fresh_process():
+    run()
+    longer = flame.Condition(baseline="fedavg", task=Points(), clients=2, stop={"rounds": 3})
+    losses = []
+    for runs in ("runs", "empty"):
+        backbone.cache_clear()
+        losses.append(flame.run(longer, runs=runs, resume=True).curve()["loss"].to_list())
+    assert losses[0] == losses[1]
+
+
 def test_a_second_run_names_the_shared_parameter():
     run()
     with pytest.warns(UserWarning, match="shares `0.bias` with an earlier run"):
