@@ -14,10 +14,10 @@ from tests.analysis.conftest import AWAY, PLAIN, records
 
 @pytest.mark.slow
 @pytest.mark.parametrize("changes", [{}, AWAY])
-def test_costs_at_each_evaluation_are_sums_of_the_records(
+def test_legacy_costs_at_each_evaluation_are_sums_of_the_records(
     simulate: Callable[..., RunDir], changes: dict[str, object]
 ) -> None:
-    run = simulate(**changes)
+    run = simulate(**changes, accounting="legacy")
     assigns = {each["id"]: each for each in records(run.path, "dispatch")}
     jobs, comm = records(run.path, "trainer_round"), records(run.path, "comm")
     closes = {
@@ -115,6 +115,8 @@ def test_productivity_is_the_drop_over_the_cost_of_the_last_evaluation(plain: Le
         for kind in ("accepted", "dispatch")
     )
     passes = sum(job["passes"] for job in jobs if job["id"] in within)
+    closes = plain.rounds.filter(plain.rounds["model_version"] < version)
+    passes += closes["unreported_passes"].sum()
     hours = sum(job["phases"]["compute"] for job in jobs if job["id"] in within) / 3600
     counted = {"up": within, "down": sent}
     total = sum(each["message_bytes"] for each in comm if each["id"] in counted[each["direction"]])
