@@ -178,7 +178,7 @@ def best_arm(
 
 def ranked_by(metric: str, tune: Tune | None) -> list[str]:
     """Return the columns that `best_arm` compares."""
-    return [metric] if tune is None or tune.by == "score" else [metric, COST_COLUMNS[tune.by]]
+    return [metric, COST_COLUMNS[tune.by]] if tune and tune.by in COST_COLUMNS else [metric]
 
 
 def edges(best: Point, points: Sequence[Point]) -> list[str]:
