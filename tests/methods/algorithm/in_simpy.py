@@ -89,6 +89,7 @@ class World:
         self._speed, self._end = sd and SpeedVariation(sd=sd), self.env.event()
         self.weights = [weight.data for weight in network().parameters()]
         self.models, self.events = [], defaultdict(int)
+        self._jobs = defaultdict(int)
 
     @property
     def version(self):
@@ -97,7 +98,9 @@ class World:
     def trip(self, client, steps, *, share=1.0, down=None, up=None, varies=True):
         work = round(STEP_S[client] * 1e9 * steps * share)
         if self._speed and varies:
-            work = self._speed.vary(work, SEED, f"t{client}", self.version, 0)
+            earlier = self._jobs[client, self.version]
+            self._jobs[client, self.version] += 1
+            work = self._speed.vary(work, SEED, f"t{client}", self.version, 0, earlier)
         whole = size(self.weights)
         return transfer(down or whole, DOWN_MBIT) + work + transfer(up or whole, UP_MBIT)
 
