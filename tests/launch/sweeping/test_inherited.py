@@ -56,9 +56,15 @@ def test_a_short_study_leaves_its_process_when_a_layer_is_shared(monkeypatch):
     assert cached.finals()["loss"].to_list() == fresh.finals()["loss"].to_list()
 
 
+class OnlyBackbone(Points):
+    def model(self):
+        return backbone()
+
+
 def test_a_run_with_a_cached_layer_is_extended_as_in_a_fresh_process():
-    run()
-    longer = flame.Condition(baseline="fedavg", task=Points(), clients=2, stop={"rounds": 3})
+    settings = {"baseline": "fedavg", "task": OnlyBackbone(), "clients": 2}
+    flame.run(flame.Condition(**settings, stop={"rounds": 2}))
+    longer = flame.Condition(**settings, stop={"rounds": 3})
     losses = []
     for runs in ("runs", "empty"):
         backbone.cache_clear()
