@@ -157,7 +157,7 @@ def test_runs_side_by_side_share_the_screen_until_the_last_ends():
 def test_a_terminal_shows_what_a_run_has_spent(finding):
     console, out = terminal(80)
     Live(CYCLES, console).ended("COMPLETED", f"4 cycles; {finding}; 9 of 9 clients trained")
-    assert out.getvalue().splitlines()[1:] == [f"  {finding}"]
+    assert out.getvalue().splitlines()[1:] == [f"  {finding}; 9 of 9 clients trained"]
 
 
 def test_a_bar_leaves_redirected_output_alone(capsys):

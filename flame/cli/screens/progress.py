@@ -179,10 +179,10 @@ class Live(Screen):
         if verdict in GOOD or reason in ("SIGINT", "SIGTERM"):
             parts = columns(self.state, self._rules, replace(self.applies, in_flight=False))
             line.append(fit_parts(parts, max(len(parts[0]), self._console.width - len(line))))
-            # Every run says how many clients have trained, which isn't worth a second line.
-            findings = [each for each in reason.split("; ") if not each.endswith("clients trained")]
-            if findings[1:]:
-                line.append(f"\n  {self.applies.worded('; '.join(findings[1:]))}")
+            # Every run says how many clients have trained, which alone isn't worth a second line.
+            findings = reason.split("; ")[1:]
+            if not all(each.endswith("clients trained") for each in findings):
+                line.append(f"\n  {self.applies.worded('; '.join(findings))}")
         else:
             line.append(f"{self.applies.worded(reason)} (`{self.state.name}`)")
         self._console.print(line)
