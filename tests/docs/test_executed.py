@@ -37,6 +37,8 @@ PARSED_ONLY = {
     "python pair.py": "makes a pair of its own, as tests/pairs do",
     "python defences.py": "trains for minutes; tests/methods/algorithm/test_defences.py",
     "python sites.py": "tests/tasks/pytorch/test_tables.py runs it",
+    "python wireless.py": "tests/roles/test_system_model.py runs it",
+    "python ringmaster.py": "tests/roles/test_system_model.py runs it",
     "python compare.py": "tests/methods/test_flower.py, tests/docs/test_papers.py",
     "flame data prepare": "downloads; tests/cli/test_origins.py",
     "flame run pictures --set task.data=": "needs pictures; tests/tasks/test_pictures.py",

@@ -2,6 +2,8 @@
 
 import json
 import os
+import subprocess
+import sys
 from itertools import pairwise
 
 import numpy as np
@@ -141,6 +143,11 @@ class Yields(flame.SystemModel):
 def test_a_model_that_yields_its_jobs_is_refused():
     with pytest.raises(ConfigError, match="in place"):
         flame.run(small(Yields()))
+
+
+@pytest.mark.parametrize(("example", "printed"), [(wireless, "22.6 J"), (ringmaster, "31")])
+def test_an_example_prints_the_figure_of_its_page(example, printed):
+    assert printed in subprocess.check_output([sys.executable, example.__file__], text=True)
 
 
 class Faulty(flame.SystemModel):
