@@ -40,7 +40,12 @@ class OperationPrice(Frozen):
 
 
 class Watts(Frozen):
-    """The power of the whole device in each of its states."""
+    """The power of the whole device in each of its states.
+
+    computing: while it trains or evaluates.
+    sending, receiving: during an upload, and during a download.
+    waiting: while it waits for its turn to send, or for its update to be combined.
+    """
 
     computing: NonNegativeFloat
     sending: NonNegativeFloat
