@@ -172,9 +172,9 @@ class Model:
                 self.release(row)
             else:
                 self.timer(key)
-        self.writer.agg(
-            self.now, RunEnd(self.at, "COMPLETED", f"{self.at.cycle} cycles", self.accepts, 0, 0)
-        )
+        end = RunEnd(self.at, "COMPLETED", f"{self.at.cycle} cycles", self.accepts, 0, 0)
+        end.waits, end.reads_joules = [], False
+        self.writer.agg(self.now, end)
 
     @property
     def exact(self) -> bool:
@@ -289,6 +289,7 @@ class Model:
         )
         times = row.stamp, row.due, delay, 0
         sent = Dispatch(self.at, row.id, node, *times, payload, draw, self.in_flight, work_ns=delay)
+        sent.planned_passes = 2.0
         sent.spans = with_pauses([Span("computing", row.stamp, done)], row.stamp, due)
         self.writer.agg(self.now, sent)
         if due > done:
@@ -436,6 +437,10 @@ class Model:
                 self.accepts,
                 0,
                 sent="uploads",
+                ready_ns=self.now,
+                waits=[],
+                unreported_passes=0,
+                arrived_passes=2.0 * self.accepts,
                 spot=(1.0, 0.0, -self.condition.server_opt.lr) if commits else None,
                 memory="control" if self.condition.method.type == "scaffold" else None,
                 step_norm=self.condition.server_opt.lr if has_norms else None,
