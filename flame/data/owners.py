@@ -5,8 +5,10 @@ one owner. If all owners are numbers they are sorted by value, otherwise as text
 """
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from decimal import Decimal
+from os.path import commonpath
+from pathlib import Path
 from typing import Any, NamedTuple
 from unicodedata import normalize
 
@@ -19,6 +21,8 @@ NUMBER = re.compile(r"-?(0|[1-9][0-9]*)(\.[0-9]+)?")
 WHOLE = re.compile(r"(-?(?:0|[1-9][0-9]*))\.0")
 POINTED_OUT = 5
 """Doubtful names that get a line of their own."""
+BY_FILE = "file"
+"""The column of owners that tables get from `file_owners`, unless they have it."""
 
 
 class Owners(NamedTuple):
@@ -86,6 +90,18 @@ def number_owners(values: NDArray[Any]) -> Owners:
     number_of = {name: number for number, name in enumerate(names)}
     of_text = {text: number_of[name] for text, name in name_of.items()}
     return Owners(names, np.fromiter(map(of_text.__getitem__, written), np.int64, len(written)))
+
+
+def file_owners(files: Sequence[Path]) -> list[str]:
+    """Return an owner for each file, such as `02: site2.csv`.
+
+    Numbers in paths are sorted by value. The place in front keeps that order wherever it is stored.
+    """
+    folder = commonpath([file.parent for file in files])
+    names = [file.relative_to(folder).as_posix() for file in files]
+    in_order = sorted(names, key=lambda name: re.sub("[0-9]+", lambda n: n[0].zfill(40), name))
+    places = {name: place for place, name in enumerate(in_order)}
+    return [f"{places[name]:0{len(str(len(names)))}}: {name}" for name in names]
 
 
 def owner_name(value: object) -> str:

@@ -7,7 +7,7 @@ A column whose title is empty or taken gets its place added: `column_3`, or `nam
 """
 
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import cached_property, partial
 from math import isfinite
 from pathlib import Path
@@ -27,6 +27,7 @@ from flame.data.files import (
     read_bytes,
     silent,
 )
+from flame.data.owners import BY_FILE, file_owners
 from flame.data.records import Record, column_of, nested_value, records_of
 from flame.data.splits import (
     by_split,
@@ -41,6 +42,10 @@ from flame.errors import ConfigError, nearest, shown
 from flame.system.warning import ScoreCaveat
 
 ZSTANDARD = b"\x28\xb5\x2f\xfd"
+FOR_OWNERS = ("partition.by", "--client-col", "columns=")
+"""The options that may ask for a row's file. As a text or a label, it would be a mistake."""
+REPEATED = 0.9
+"""A file with this share of the other files' rows is taken for their pooled copy."""
 
 Wanted = Mapping[str, str]
 """Names of columns, each with the option or setting that gave it, for messages."""
@@ -93,6 +98,13 @@ class Table:
         columns = [column_of(name, self.values(name), converts=True) for name in self.columns]
         return Table(pl.DataFrame(columns), self.where, self.places)
 
+    def with_value(self, column: str, value: str) -> "Table":
+        """Return the table with one more column, which has the same value in all rows."""
+        if self.records is None:
+            frame = self.frame.with_columns(pl.lit(value).alias(column))
+            return Table(frame, self.where, self.places)
+        return Table([row | {column: value} for row in self.records], self.where, self.places)
+
     def place(self, row: int) -> str:
         """Say where a row of the frame is in its file."""
         return self.places[row] if self.places else f"row {row + 1}"
@@ -141,7 +153,8 @@ def read_columns(
 
     path: a file, a folder of files, or a pattern such as `news/train-*.parquet`.
     columns: those that it must have. Letter case, spaces, `_` and `-` needn't match. A name such
-        as `answers.text` reaches into nested records.
+        as `answers.text` reaches into nested records. Unless the table has a column `file`, that
+        is the number and name of each row's file.
     say: takes a line about anything that is left out, such as a title; by default a warning.
     encoding: of text that isn't Unicode, such as `cp1252`.
     split: of a folder with splits: `train`, `validation`, `test`, or `all`.
@@ -250,10 +263,12 @@ def read_files(
     has_header: bool = True,
 ) -> Table:
     """Read files as one table, which messages call `name`. Raises ConfigError."""
+    read = partial(_read, say=say, encoding=encoding, has_header=has_header)
     try:
-        tables = [_read(file, wanted, say, encoding, has_header) for file in files]
+        tables = _read_each(files, wanted, read)
         if len(tables) == 1:
             return tables[0]
+        _point_out_copy(tables, wanted, say)
         rows: pl.DataFrame | list[Record]
         if all(table.records is not None for table in tables):
             rows = [record for table in tables for record in table.records or ()]
@@ -268,6 +283,44 @@ def read_files(
         f"{table.place(row)} of {table.where}" for table in tables for row in range(table.size)
     ]
     return Table(rows, f"`{name}`", places)
+
+
+def _read_each(
+    files: Sequence[Path], wanted: Wanted, read: Callable[[Path, Wanted], Table]
+) -> list[Table]:
+    """Read the files. If `BY_FILE` is wanted and none of them has it, it names the file."""
+    try:
+        return [read(file, wanted) for file in files]
+    except ConfigError as error:
+        if wanted.get(BY_FILE) not in FOR_OWNERS or "has no column" not in error.what:
+            raise
+        others = {name: option for name, option in wanted.items() if name != BY_FILE}
+        tables = [read(file, others) for file in files]
+        if any(BY_FILE in map(plain_name, table.columns) for table in tables):
+            raise
+    owned = zip(tables, file_owners(files), strict=True)
+    return [table.with_value(BY_FILE, owner) for table, owner in owned]
+
+
+def _point_out_copy(tables: Sequence[Table], wanted: Wanted, say: Say) -> None:
+    """Say if the largest table repeats the others, as a pooled file beside its parts does."""
+    *parts, largest = sorted(tables, key=lambda table: table.size)
+    if largest.size < REPEATED * sum(part.size for part in parts):
+        return
+    columns = ({*wanted} - {BY_FILE}) or ({*largest.columns} - {BY_FILE})
+    columns = columns.intersection(*(part.columns for part in parts))
+    pooled = [*zip(*map(largest.values, columns), strict=True)]
+    rows = [row for part in parts for row in zip(*map(part.values, columns), strict=True)]
+    if not any(row in pooled for row in rows[:10]):  # this spares shards the slow count
+        return
+    both = Counter(map(repr, rows)) & Counter(map(repr, pooled))
+    is_exact = both.total() == len(rows) == len(pooled)
+    are_varied = 2 * len(both) > both.total()  # a column of labels repeats by itself
+    if is_exact or (are_varied and both.total() >= REPEATED * len(rows)):
+        say(
+            f"{largest.where} repeats {both.total()} of the {len(rows)} rows of the other"
+            " files, so these count twice; move it away, or give a pattern with `*` for the others"
+        )
 
 
 def match_columns(names: Sequence[str], wanted: Wanted, where: str) -> dict[str, str]:

@@ -1,7 +1,8 @@
 """Finds the images and the labels of a data set, without decoding them."""
 
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -22,6 +23,7 @@ from flame.data.images.columns import (
     splits_in,
 )
 from flame.data.images.file_table import FILE, METADATA, SPLIT
+from flame.data.owners import BY_FILE, file_owners
 from flame.data.splits import split_named
 from flame.errors import ConfigError, nearest
 
@@ -234,6 +236,11 @@ def _of_library(
     image = choose(name, "image", image, having(Image), having(Image))
     label = choose(name, "label", label, likely, scalars)
     found = ImageSource(f"`{name}`", {}, getattr(features[label], "names", ()))
+    has_parquet = Path(name).is_dir() and any(Path(name).rglob("*.parquet"))
+    lacks_files = has_parquet and not spelled_as(BY_FILE, [*features])
+    owners = _files_of_rows(name, splits) if lacks_files else {}
+    if owners:
+        splits = {part: rows.add_column(BY_FILE, owners[part]) for part, rows in splits.items()}
     if split or len(splits) == 1:
         whole, say = concatenate_datasets([*splits.values()]), found.doubts.append
         others = whole.select_columns(scalars).to_polars().drop(label)
@@ -241,11 +248,25 @@ def _of_library(
             parts = rows_by_split(name, column, say)
             splits = {part: whole.select(rows) for part, rows in parts.items()}
     for part, rows in splits.items():
-        columns = rows.select_columns(scalars).to_polars()
+        columns = rows.select_columns([*scalars, BY_FILE] if owners else scalars).to_polars()
         labels = _class_names(columns[label], rows.features[label])
         files = rows.select_columns(image).cast_column(image, Image(decode=False))
         found.splits[str(part)] = ImageSplit(_contents(files, image), labels, columns)
     return found
+
+
+def _files_of_rows(folder: str, splits: Mapping[str, Any]) -> dict[str, list[str]]:
+    """Return the file of each row by split; nothing unless the rows are those of Parquet files."""
+    from datasets import load_dataset_builder
+
+    found: dict[str, list[str]] = {}
+    with suppress(ValueError, OSError, pl.exceptions.PolarsError):
+        for part, names in load_dataset_builder(folder).config.data_files.items():
+            sizes = (pl.scan_parquet(name, glob=False).select(pl.len()).collect() for name in names)
+            owned = zip(file_owners([*map(Path, names)]), sizes, strict=True)
+            found[str(part)] = [owner for owner, size in owned for _ in range(size.item())]
+    is_whole = all(len(found.get(part, ())) == len(rows) for part, rows in splits.items())
+    return found if is_whole else {}
 
 
 def _class_names(column: pl.Series, feature: Any) -> list[str | None]:

@@ -71,6 +71,6 @@ def _column(name: str, columns: Mapping[str, NDArray[Any]]) -> NDArray[Any]:
         raise ConfigError(
             f"`partition.by: {name}`: the data have {known}",
             f'return it from `train` of the task, as in `return x, y, {{"{name}": values}}`;'
-            " prepare texts with `--client-col`; or use another `partition`",
+            f" prepare texts with `--client-col {name}`; or use another `partition`",
         )
     return columns[name]

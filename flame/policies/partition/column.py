@@ -13,7 +13,8 @@ from flame.policies.policy import Policy
 
 
 class Column(Policy):
-    """by: the column that names the owner of each sample.
+    """by: the column that names the owner of each sample. Unless the tables have a column
+        `file`, that name makes each file an owner, with `site2.csv` before `site10.csv`.
     reading: `legacy` takes names exactly as they are, and sorts those from text files as text. Runs
         that were stored without this setting have it.
 

@@ -1,0 +1,77 @@
+"""A file for each client, and a pooled copy beside such files."""
+
+from pathlib import Path
+
+import numpy as np
+import polars as pl
+import pytest
+
+from flame.data import read_columns
+from flame.data.texts import from_files
+from flame.errors import ConfigError
+from flame.policies.partition import Column
+
+
+@pytest.fixture(autouse=True)
+def own_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
+def write(name, numbers, **further):
+    file = Path("rows", name)
+    file.parent.mkdir(parents=True, exist_ok=True)
+    rows = pl.DataFrame([{"text": f"w{n}", "label": n % 2, **further} for n in numbers])
+    getattr(rows, f"write_{file.suffix[1:]}")(file)
+
+
+def sizes(owners):
+    return [*map(len, Column(by="file").deal(np.array(owners), len({*owners}), 0))]
+
+
+@pytest.mark.parametrize("name", ["site*.csv", "*.json", "s_*.ndjson", "site*/train.parquet"])
+def test_files_are_clients_in_the_order_of_their_numbers(name):
+    for site in range(1, 13):
+        write(name.replace("*", str(site)), range(100 * site, 101 * site))
+    owners = from_files(Path("rows", name), "text", "label", client="file").owners["file"]
+    assert sizes(owners) == [*range(1, 13)]
+    assert max(owners) == f"11: {name.replace('*', '12')}"
+
+
+def test_a_real_column_comes_first_and_is_sorted_as_text():
+    write("a.csv", range(2), File="site2.csv")
+    write("b.csv", range(2, 12), File="site10.csv")
+    assert sizes(read_columns("rows", ["file"]).values("file")) == [10, 2]
+    write("c.csv", range(12, 15))
+    with pytest.raises(ConfigError, match=r"c\.csv` has no column `file`"):
+        read_columns("rows", ["file"])
+
+
+def test_files_without_a_header_are_clients():
+    Path("1.csv").write_text("good,1\nbad,0\n")
+    Path("2.csv").write_text("fine,1\n")
+    assert sizes(from_files(Path(), "1", "2", client="file").owners["file"]) == [2, 1]
+
+
+def test_a_file_is_no_text():
+    write("a.csv", range(4))
+    with pytest.raises(ConfigError, match="has no column `file`"):
+        from_files(Path("rows"), "file", "label")
+
+
+@pytest.mark.parametrize("columns", [(), ("file",), ("text", "file")])
+@pytest.mark.parametrize("pooled", [range(19, -1, -1), range(30), range(1, 20)])
+def test_a_pooled_copy_is_pointed_out(columns, pooled):
+    write("a.json", range(5))
+    write("b.json", range(5, 20))
+    write("all.json", pooled, more=1)
+    with pytest.warns(UserWarning, match=rf"all\.json` repeats {min(len(pooled), 20)} of the 20"):
+        read_columns("rows", columns)
+
+
+@pytest.mark.parametrize("columns", [(), ("label",)])
+def test_a_large_client_is_no_copy(columns):
+    write("a.csv", range(10))
+    write("b.csv", range(9, 40))
+    said = []
+    read_columns("rows", columns, said.append)
+    assert not said
