@@ -17,7 +17,7 @@ def split(site):  # each site scales its columns by its own training rows
     x = pd.read_csv(FILES[site])
     y = x.pop("target")
     x_train, x_test, y_train, y_test = train_test_split(x, y, stratify=y, random_state=0)
-    scaler = StandardScaler().fit(x_train)
+    scaler = StandardScaler().set_output(transform="pandas").fit(x_train)  # keeps the names
     return (scaler.transform(x_train), y_train), (scaler.transform(x_test), y_test)
 
 

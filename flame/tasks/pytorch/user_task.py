@@ -31,7 +31,7 @@ class UserTask:
         if part in ("model", "train", "test") and not self.own(part):
             about = str(getattr(self._base, part).__doc__).partition("\n")[0]
             raise self.wrong(f"has no `{part}`", f"add `def {part}(self)`: {about}")
-        with self.blame(f"`{part}`"):
+        with self.blame(f"`{part}({args[0]})`" if part.startswith("client_") else f"`{part}`"):
             return getattr(self.task, part)(*args)
 
     def wrong(self, what: str, remedy: str) -> ConfigError:

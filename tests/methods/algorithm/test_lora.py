@@ -112,3 +112,37 @@ def test_flexlora_joins_adapters_of_different_ranks():
 def test_a_model_without_such_an_adapter_is_refused(baseline, task, message):
     with pytest.raises(ConfigError, match=message):
         flame.run(condition(LOCAL, baseline=baseline, task=task))
+
+
+BASE, A, B = (
+    f"base_model.model.4.{part}.weight"
+    for part in ("base_layer", "lora_A.default", "lora_B.default")
+)
+
+
+class Merging(flame.Algorithm):
+    """FLoRA for one layer: the adapters go into the frozen weight, and start anew."""
+
+    scale: float = 2.0
+
+    def start(self, server):
+        server.state = {BASE: server.model().state_dict()[BASE].clone()}
+
+    def send(self, server, client):
+        return server.weights | server.state
+
+    def combine(self, server, replies):
+        server.state[BASE] += self.scale * sum(each[B] @ each[A] for each in replies) / len(replies)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("rounds", [1, 2])
+def test_merged_adapters_are_not_called_untrained(rounds):
+    run = flame.run(condition(Merging(**LOCAL), task=Adapted(), stop={"rounds": rounds}))
+    assert "untrained" not in str(flame.open_runs(run.path).table())
+
+
+@pytest.mark.slow
+def test_a_frozen_weight_that_stays_is_untrained():
+    with pytest.warns(UserWarning, match="scores the untrained model"):
+        flame.run(condition(Merging(scale=0, **LOCAL), task=Adapted()))
