@@ -50,7 +50,8 @@ def parity_ladder(request: pytest.FixtureRequest, tmp_path: Path) -> Ladder:
 
     Any other keyword is one of the ladder's options (`lenient`, ...). With `require=["plateau"]` or
     `require="all"`, the test also fails unless these mechanisms have acted. `rounding` is also the
-    share by which numbers may differ from the pin.
+    share by which numbers may differ from the pin. `rungs` lists checks of your own; with
+    `real=False` they get the simulation as both runs.
     """
     runs: Path = request.config.getoption("--parity-runs") or tmp_path / "runs"
     may_renew: bool = request.config.getoption("--parity-pin")
@@ -131,7 +132,7 @@ def _judge(
     rules, runner = Options(**options), Runner(runs, "pytest")
     if real is False:
         alone = runner.run(chosen, simulated)
-        return alone.path, alone, why_simulation_fails(alone.path, rules.require)
+        return alone.path, alone, why_simulation_fails(alone.path, rules)
     for_real = World.model_validate({"kind": "real", **(real or {})})
     sim_run, real_run = run_both(chosen, simulated, for_real, runner)
     report = compare(real_run.path, sim_run.path, rules)

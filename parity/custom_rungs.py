@@ -6,7 +6,7 @@ on the custom rungs before it.
 
 from collections.abc import Sequence
 
-from flame.errors import nearest
+from flame.errors import ConfigError, nearest
 from flame.policies.plugins import import_from
 from parity.ladder import Ladder
 from parity.rung import Rung
@@ -44,6 +44,17 @@ def with_custom_rungs(ladder: Ladder, named: Sequence[str]) -> Ladder:
             f"--rung {' '.join(named)}: {error}\nhint: docs/reference/rungs.md lists the rungs,"
             " with their ids"
         ) from None
+
+
+def with_rungs(ladder: Ladder, rungs: Sequence[Rung]) -> Ladder:
+    """Return `ladder` with those of the argument `rungs` appended. Raises ConfigError."""
+    if not isinstance(rungs, Sequence) or not all(isinstance(each, Rung) for each in rungs):
+        remedy = "decorate each function with `parity.rung.rung`, and write `rungs=[my_check]`"
+        raise ConfigError("`rungs` isn't a list of rungs", remedy)
+    try:
+        return Ladder([*ladder.rungs, *rungs]) if rungs else ladder
+    except ValueError as error:
+        raise ConfigError(f"`rungs`: {error}", "docs/reference/rungs.md lists flame's") from None
 
 
 def _import_rung(where: str) -> Rung:

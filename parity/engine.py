@@ -27,6 +27,7 @@ from flame.telemetry.accounting import acting_legacy_settings
 from flame.telemetry.identity import edited_modules
 from flame.telemetry.origin import corrections_between, legacy_settings, origin_of
 from flame.telemetry.rundir import RunDir, RunPair
+from parity.custom_rungs import with_rungs
 from parity.derived.code import changed_code
 from parity.derived.replayed import allow_training
 from parity.evidence import Pair, Run, Window, kinds_of, window_of
@@ -53,6 +54,7 @@ from parity.rung import (
     not_applicable,
     skipped,
 )
+from parity.rungs import LADDER
 from parity.verdict import PairVerdict, differences, verdict_of
 from parity.verdict import Result as Result  # noqa: PLC0414 (reports import it from here)
 
@@ -73,6 +75,7 @@ class Options:
     force: compare runs with different fingerprints.
     rounding: the relative gap up to which different hosts agree (`parity.rounding`); 0 for none.
     require: the mechanisms that must have acted (`parity.exercised`), or `all`.
+    rungs: the user's own checks, which run after the ladder's.
     """
 
     max_bin: int | None = None
@@ -81,9 +84,11 @@ class Options:
     force: bool = False
     rounding: float = TOLERANCE
     require: str | Sequence[str] = ()
+    rungs: Sequence[Rung] = ()
 
     def __post_init__(self) -> None:
         parse_required(self.require)
+        with_rungs(LADDER, self.rungs)
         if not 0 <= self.rounding < 1:
             raise ConfigError(
                 f"the tolerance for rounding is {self.rounding}, but must be a share below 1",
@@ -160,6 +165,7 @@ def check(
     Raises RefusedError when the runs can't be compared, and TelemetryError when they can't be read.
     """
     start, options = perf_counter(), options or Options()
+    ladder = with_rungs(ladder, options.rungs)
     evidence = Pair(Run("real", pair.real), Run("sim", pair.sim))
     notes = _admit(evidence, options)
     gather(evidence, ladder)
@@ -200,6 +206,14 @@ def check_all(
         except (RefusedError, TelemetryError) as error:
             refused.append(str(error))
     return reports, refused
+
+
+def failing_own_rungs(pair: Pair, window: Window, options: Options) -> list[Result]:
+    """Run only the user's rungs, and return those that fail or raise an error."""
+    report = Report(pair, window, [attempt(rung, pair, window) for rung in options.rungs], [])
+    _judge_measures(report)
+    _enforce(report, options)
+    return differences(report)
 
 
 def _twin_notes(pair: Pair) -> list[str]:

@@ -1,7 +1,7 @@
 """The one way to run a pair, for `flame.pair`, `flame run --mode both` and the pytest fixture."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -10,6 +10,7 @@ from flame.config.free import freed, is_free
 from flame.config.plug_in_code import with_its_code
 from flame.config.world import World
 from flame.errors import ConfigError, TelemetryError
+from flame.launch.policy_guards import PolicySnapshot
 from flame.launch.preflight.checks.before_run import check_possible
 from flame.launch.preflight.preparing import sharing_trials
 from flame.launch.results.notebook import pair_as_html
@@ -22,6 +23,7 @@ from flame.user_code.modules import file_of, is_users
 
 if TYPE_CHECKING:
     from parity.engine import Options, Report
+    from parity.rung import Rung
     from parity.verdict import PairVerdict
 
 
@@ -37,6 +39,7 @@ class Pair:
     sim: Run
     real: Run
     report: "Report"
+    _given: PolicySnapshot | None = field(default=None, compare=False, kw_only=True)
 
     @property
     def verdict(self) -> "PairVerdict":
@@ -78,7 +81,7 @@ class Pair:
         """Run the pair again up to its first difference, and name the argument or your line."""
         from flame.launch.tracing import trace
 
-        return trace(self.report)
+        return trace(self.report, self._given)
 
 
 @dataclass
@@ -102,6 +105,7 @@ def pair(
     free: bool = False,
     rounding: float | None = None,
     require: str | Sequence[str] = (),
+    rungs: "Sequence[Rung]" = (),
     **real: Any,
 ) -> Pair:
     """Run `condition` simulated and for real, and compare the runs.
@@ -111,6 +115,8 @@ def pair(
     free: run for real without modelled delays, in the order of arrival.
     rounding: the gap up to which hosts that round differently agree; 0 demands equal bits.
     require: mechanisms that must act for the pair to pass, such as `["plateau"]`, or `"all"`.
+        `"server_<name>"` demands that `flame.log` gets a value other than zero.
+    rungs: checks of your own, made with `parity.rung.rung`.
     real: fields of the real `World`, such as `workers=4` or `wait=False`.
     condition: the settings of both runs.
     runs: the folder for run directories.
@@ -123,12 +129,14 @@ def pair(
     from parity.engine import Options
     from parity.rounding import TOLERANCE
 
-    options = Options(rounding=TOLERANCE if rounding is None else rounding, require=require)
+    tolerance = TOLERANCE if rounding is None else rounding
+    options = Options(rounding=tolerance, require=require, rungs=rungs)
     world = World(kind="real", **real)
     with with_its_code(condition) as copied:
         chosen = freed(copied) if free else copied
+        given = PolicySnapshot(chosen)
         simulated, done = run_both(chosen, World(device=world.device), world, Runner(runs))
-        return Pair(simulated, done, compare(done.path, simulated.path, options))
+        return Pair(simulated, done, compare(done.path, simulated.path, options), _given=given)
 
 
 @sharing_trials()
@@ -139,11 +147,12 @@ def run_both(condition: Condition, sim: World, real: World, runner: Runner) -> t
     """
     check_possible(condition, real)
     has_model_of_time = not is_free(condition) or sim.latency is not None
-    of_script = script_globals()
+    of_script, given = script_globals(), PolicySnapshot(condition)
     simulated = runner.run(condition, sim) if has_model_of_time else None
     if simulated is not None:
         note_changed_globals(RunDir(simulated.path), of_script)
-    done = runner.run(condition, real)
+    with given.restored():
+        done = runner.run(condition, real)
     if done.verdict == "CRASH" and not any(done.path.glob("telemetry/*")):
         raise TelemetryError(f"the real run crashed before it recorded anything: {done.reason}")
     if simulated is None or needs_twin(done):

@@ -13,6 +13,7 @@ from flame.errors import ConfigError
 from flame.system.durable import write_durably
 from flame.telemetry.accounting import hints_for_pin
 from flame.telemetry.rundir import RunDir
+from parity.engine import Options, failing_own_rungs
 from parity.evidence import BY_RULES, Pair, Run, window_of
 from parity.exercised import exercised_by, unmet
 from parity.explainer.pinned import pin_difference
@@ -89,7 +90,7 @@ def renew_numbers(pin: Path, numbers: Numbers) -> None:
     write_durably(pin, f"# Pinned measures of flame. {RENEW} renews them.\n{text}".encode())
 
 
-def why_simulation_fails(simulation: Path, require: str | Sequence[str]) -> str | None:
+def why_simulation_fails(simulation: Path, options: Options) -> str | None:
     """Apply those checks of a pair that need only one run; None if it passes them."""
     run = _opened(simulation)
     if run.verdict is not None and run.verdict.verdict not in BY_RULES:
@@ -97,9 +98,14 @@ def why_simulation_fails(simulation: Path, require: str | Sequence[str]) -> str 
     if faults := check_laws(run, LAWS).faults:
         return f"The simulation breaks the invariant {faults[0]}\n`flame check` shows all."
     alone = Pair(Run("real", run.dir), run)
-    if untested := unmet(require, exercised_by(alone, window_of(alone))):
-        return f"These are required, but never acted (UNTESTED): {', '.join(untested)}."
-    return None
+    window = window_of(alone)
+    lines = [
+        f"The simulation fails the check {result.rung.name}: {result.reason}"
+        for result in failing_own_rungs(alone, window, options)
+    ]
+    if untested := unmet(options.require, exercised_by(alone, window)):
+        lines.append(f"These are required, but never acted (UNTESTED): {', '.join(untested)}.")
+    return "\n".join(lines) or None
 
 
 def _opened(simulation: Path) -> Run:

@@ -25,6 +25,7 @@ from xxhash import xxh3_64_hexdigest
 
 from flame.core.compute import Worked
 from flame.core.tensor import Tensor
+from flame.policies.plugins import is_external
 from flame.tasks.generators import generator_states
 from flame.user_code.code import running_code
 from flame.user_code.module_digests import is_array, sampled_rows
@@ -33,7 +34,7 @@ from flame.user_code.secrets import SHORTEST_KEY, Secrets, is_named_as_secret
 
 DEPTH, LISTED, HASHED = 4, 32, 1024
 """How deep a value is described; how many items get a text each, and how many count at all."""
-MEASURED = {"sent_now", "overrun", "source", "_model", "used"}
+MEASURED = {"sent_now", "overrun", "source", "_model", "used", "server_log"}
 """Fields of flame's classes that differ between the worlds of an equal pair."""
 GENERATORS = ("random", "np.random", "torch.default_generator")
 _LITERAL = re.compile(r"""(["']).*?\1""")
@@ -137,11 +138,14 @@ def _of_generator(value: Any) -> str | None:
 
 def _attributes(value: Any) -> Mapping[str, Any]:
     """Return the parts of settings, records, models and the user's own objects."""
-    if isinstance(value, BaseModel):
+    if is_external(value):  # its other attributes count only in the lines that name them
+        parts = {name: vars(value).get(name) for name in type(value).model_fields}
+    elif isinstance(value, BaseModel):
         parts = vars(value) | (value.__pydantic_private__ or {})
     elif (torch := sys.modules.get("torch")) and isinstance(value, torch.nn.Module):
         trained = [_of_array(each) for each in value.parameters() if each.requires_grad]
-        return {"parameters()": np.frombuffer(ascii(trained).encode(), np.uint8)}
+        parameters = np.frombuffer(ascii(trained).encode(), np.uint8)
+        return {"training": value.training, "parameters()": parameters}
     elif is_dataclass(value) and not isinstance(value, type):
         parts = {each.name: getattr(value, each.name, None) for each in fields(value)}
     else:

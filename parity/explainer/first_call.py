@@ -2,7 +2,7 @@
 
 Within that call, a difference *arises* at a step that reads values which no earlier step has made,
 or that makes other values from equal ones. It *matters* once it reaches a tensor, a branch or the
-result, which that of a mere timer never does. There is no rule for any cause.
+result, which that of a mere timer or counter never does. There is no rule for any cause.
 """
 
 import re
@@ -20,6 +20,7 @@ Both = tuple[str, str]
 LINES = 3
 OF_SELF = re.compile(r"(len\()?self\b")
 WORLDS = ("the real run", "the simulation")
+NO_CALL = "The runs differ again, but none of the calls that both make does"
 JOBS = {"work": "the job", "evaluate": "the evaluation", "combine": "`combine`", "ask": "the poll"}
 
 
@@ -31,35 +32,34 @@ class ArisingDifference:
     verb: str
     name: str
     values: Both
+    sides: Both
     matters: bool = False
 
     def __str__(self) -> str:
         variable = f" (`{self.name}`)" * bool(self.name)
-        return f"{_place(self.step)} {self.verb} {_in_both(self.values)}{variable}"
+        return f"{_place(self.step)} {self.verb} {_in_both(self.values, self.sides)}{variable}"
 
 
-def first_call(real: Path, sim: Path) -> list[str]:
-    """Return the lines of the report on two folders of logs."""
+def first_call(real: Path, sim: Path, sides: Both = WORLDS) -> list[str]:
+    """Return the lines of the report on two folders of logs. sides: what it calls them."""
     (mine, is_cut), (theirs, is_also_cut) = _read(real), _read(sim)
     earlier: list[ArisingDifference] = []
     for one, two in _paired(mine, theirs):
         arguments, results = (_differing(one[part], two[part]) for part in ("reads", "makes"))
-        arising, head = _arising(one, two), f"The first call that differs is {_title(two)}."
+        arising, head = _arising(one, two, sides), f"The first call that differs is {_title(two)}."
         # A user's `self` may hold a timer, and otherwise a line shows what is read of it.
         if any("source" in step for step in two["steps"]):
             arguments = {name: arguments[name] for name in arguments if not OF_SELF.match(name)}
         for name, values in [*arguments.items()][:1]:
-            head += f" Its argument `{name}` is {_in_both(values)}."
-            return [head, *_first_seen(values, (mine, theirs), (one, two)), *map(str, earlier)]
+            head += f" Its argument `{name}` is {_in_both(values, sides)}."
+            elsewhere = _first_seen(values, (mine, theirs), (one, two), sides)
+            return [head, *elsewhere, *map(str, earlier)]
         for name, values in [*results.items()][:1]:
-            head += f" Its `{name}` is {_in_both(values)}."
+            head += f" Its `{name}` is {_in_both(values, sides)}."
             return [head, *_explained(arising or earlier, theirs[: theirs.index(two)])]
         earlier = [each for each in arising if each.matters][:LINES] or earlier
     reach = ", up to where the log is full" * (is_cut or is_also_cut)
-    return [
-        f"The runs differ again, but none of the calls that both make does{reach}.",
-        *map(str, earlier),
-    ]
+    return [f"{NO_CALL}{reach}.", *map(str, earlier)]
 
 
 def _read(folder: Path) -> tuple[list[Entry], bool]:
@@ -101,7 +101,7 @@ def _differing(one: Mapping[str, str], two: Mapping[str, str]) -> dict[str, Both
     return {name: (one[name], text) for name, text in two.items() if one.get(name, text) != text}
 
 
-def _arising(real: Entry, sim: Entry) -> list[ArisingDifference]:
+def _arising(real: Entry, sim: Entry, sides: Both) -> list[ArisingDifference]:
     steps = {(step["place"], step["visit"]): step for step in real["steps"]}
     found: list[ArisingDifference] = []
     sources: dict[Both, set[ArisingDifference]] = {}
@@ -118,9 +118,11 @@ def _arising(real: Entry, sim: Entry) -> list[ArisingDifference]:
             new += [("makes", name, both) for name, both in makes.items()]
             new += [("goes on to", "", (one["next"], two["next"]))] if branches else []
         if new:
-            found.append(ArisingDifference(two, *new[0]))
+            found.append(ArisingDifference(two, *new[0], sides))
             causes.add(found[-1])
-        texts = (*two["reads"].values(), *two["makes"].values())
+        # A line such as `count += len(x)` reads a tensor, but only its counter carries on.
+        is_counting = not reads.keys().isdisjoint(two["makes"])
+        texts = (two["makes"] if is_counting else two["reads"] | two["makes"]).values()
         has_tensors = any(text.startswith(("tensor", "state")) for text in texts)
         is_returned = any(name.startswith(("result", "len(result")) for name in makes)
         for cause in causes:
@@ -138,7 +140,7 @@ def _explained(arising: Sequence[ArisingDifference], before: Sequence[Entry]) ->
     first = next((each for each in lines if each.matters), lines[-1])
     at, found = lines.index(first), {first.step["place"]: str(first)}
     if first.verb == "reads" and (writer := _last_writer(first, before)):
-        found.setdefault(writer["place"], f"{_place(writer)} has set that in {WORLDS[1]}")
+        found.setdefault(writer["place"], f"{_place(writer)} has set that in {first.sides[1]}")
     # Later tensors differ anyway, through the state of the model.
     later = (each for each in lines[at:] if each.matters and "tensor" not in each.values[1])
     is_unexplained = first.values[1].startswith("tensor") or not first.matters
@@ -158,10 +160,10 @@ def _last_writer(read: ArisingDifference, calls: Sequence[Entry]) -> Entry | Non
 
 
 def _first_seen(
-    values: Both, logs: Sequence[Sequence[Entry]], calls: Sequence[Entry]
+    values: Both, logs: Sequence[Sequence[Entry]], calls: Sequence[Entry], sides: Both
 ) -> Iterator[str]:
     """Say which other call has had each of two tensors, such as the weights of another version."""
-    for world, value, log, call in zip(WORLDS, values, logs, calls, strict=True):
+    for world, value, log, call in zip(sides, values, logs, calls, strict=True):
         others = (each for each in log if each is not call and "request.kind" in each["reads"])
         having = (each for each in others if value in (each["reads"] | each["makes"]).values())
         if value.startswith("tensor") and (other := next(having, None)):
@@ -172,5 +174,5 @@ def _place(step: Entry) -> str:
     return f"{step['place']}  `{step['source']}`" if step.get("source") else str(step["place"])
 
 
-def _in_both(values: Both) -> str:
-    return f"{values[0]} in {WORLDS[0]} and {values[1]} in {WORLDS[1]}"
+def _in_both(values: Both, sides: Both) -> str:
+    return f"{values[0]} in {sides[0]} and {values[1]} in {sides[1]}"

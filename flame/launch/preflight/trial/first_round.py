@@ -9,6 +9,7 @@ is still out, it has more, until a stale reply has been combined.
 """
 
 from collections import Counter
+from contextlib import suppress
 from copy import copy
 from dataclasses import dataclass, field
 from functools import partial
@@ -185,7 +186,7 @@ class _Computer:
         result, seconds = self._timed(request)
         if self._calls[call] == 1 and not isinstance(request, Evaluate):
             again, seconds = self._timed(request)  # the first time has also filled caches
-            self._check_repeat(result, again)
+            self._check_repeat(request, result, again)
         finished = Finished(result, None, seconds, self.learner.moved())
         is_sampled = self._calls[call] <= COMPARED_JOBS and isinstance(request, Work | Combine)
         if notes.is_fedavg and is_sampled:
@@ -205,13 +206,17 @@ class _Computer:
         started = perf_counter()
         return self.learner.run(request), perf_counter() - started
 
-    def _check_repeat(self, first: Result, second: Result) -> None:
+    def _check_repeat(self, request: Request, first: Result, second: Result) -> None:
         if (part := first_difference(first, second)) is None:
             return
         what = f"{self.running} isn't a function of its arguments: computed twice, {part} differs"
         # Older methods ran that way in earlier releases, and some kernels of GPUs round at random.
         is_strict = self.learner.facts.device == "cpu" and not self.notes.rounds
         if isinstance(self.condition.method, Algorithm) and is_strict:
+            with suppress(Exception):  # a further call may fail, and the refusal stands anyway
+                from flame.launch.preflight.trial.differing_lines import differing_lines
+
+                what = "\n  ".join([what, *differing_lines(partial(self._timed, request))])
             raise ConfigError(what, PURE)
         self.notes.warnings.append(f"{what}, so this run can't be repeated; {PURE}")
         self.notes.has_differed = True

@@ -5,6 +5,7 @@ from dataclasses import replace
 from flame.config.condition import Condition
 from flame.core.compute import Evaluate, Evaluated
 from flame.core.events import Started
+from flame.launch.policy_guards import PolicySnapshot
 from flame.launch.preflight.trial.counting import TrialCounter, verify_passes, verify_saving
 from flame.launch.preflight.trial.first_round import needs_rounds, try_first_rounds
 from flame.launch.preflight.trial.notes import TrialNotes
@@ -24,7 +25,7 @@ def make_trial(condition: Condition, learner: Learner) -> tuple[TrialNotes, Aggr
     Raises ConfigError if the user's code fails.
     """
     notes, aggregator = TrialNotes(), None
-    with scratch_settings(condition.method):
+    with scratch_settings(condition.method), PolicySnapshot(condition).restored():
         counter = TrialCounter(condition, learner) if condition.counts_work else None
         if counter is not None and condition.hardware:
             # A method's own work is counted with the messages of the rounds. So their devices take
