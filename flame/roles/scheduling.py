@@ -75,7 +75,7 @@ class Scheduling:
 
         arrived = self._take_arrivals()
         # The order of a set depends on its history, which a checkpoint doesn't keep.
-        agenda = Agenda(self._working, self._waiting, arrived, set(self._held))
+        agenda = Agenda(self._working, self._job_of, self._waiting, arrived, set(self._held))
         self._calls += 1
         self._orders.schedule(agenda, self._cycle.goal, stamp, self._calls)
         effects: list[Effect] = []
@@ -106,6 +106,12 @@ class Scheduling:
 
     def _working(self) -> list[Job]:
         return [Job(*self._assigned(row), id=row.id) for row in self._roster.open.values()]
+
+    def _job_of(self, client: int) -> Job | None:
+        member = self._roster.members.get(self._nodes[client])
+        if member is None or member.row is None or member.row.id not in self._roster.open:
+            return None
+        return Job(*self._assigned(member.row), id=member.row.id)
 
     def _answered(self, upload: Upload) -> Job:
         row, update = upload.row, upload.update

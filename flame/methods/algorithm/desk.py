@@ -31,10 +31,12 @@ class Agenda:
     """What one call of `schedule` is told, and what it decides.
 
     working: returns the jobs without a reply. waiting: those whose reply is in no model, by id.
+    job_of: returns the one that a client works on, if any.
     combined: the ids of the replies of each new model. wakes: stamps.
     """
 
     working: Callable[[], list[Job]] = field(compare=False)
+    job_of: Callable[[int], Job | None] = field(compare=False)
     waiting: dict[int, Job]
     arrived: tuple[Job, ...]
     held: set[int]
@@ -55,8 +57,9 @@ class Desk:
 
     def scratch_copy(self) -> Self:
         """Return a copy for a call that is repeated, and whose decisions don't count."""
-        agenda = self.agenda and Agenda(
-            self.agenda.working, dict(self.agenda.waiting), self.agenda.arrived, {*self.agenda.held}
+        told = self.agenda
+        agenda = told and Agenda(
+            told.working, told.job_of, dict(told.waiting), told.arrived, {*told.held}
         )
         return replace(self, notes=deepcopy(self.notes), agenda=agenda)
 
@@ -137,7 +140,7 @@ class DecidingServer(Server):
     def cancel(self, client: int) -> None:
         """Stop the work of a client. It sends no reply, and is free at once."""
         agenda, number = self._agenda_for("cancel"), self.checked_client(client)
-        job = next((job for job in agenda.working() if job.client == number), None)
+        job = agenda.job_of(number)
         if job is None or number in agenda.cancelled:
             raise ValueError(f"`server.cancel` got client {number}, which isn't working")
         agenda.cancelled[number] = job
