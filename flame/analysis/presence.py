@@ -22,7 +22,7 @@ def available(run: RunDir, end: int) -> dict[str, list[Stretch]]:
     Raises ConfigError if the file of traces is missing.
     """
     condition = run.condition
-    held = traces(condition)
+    held = traces(condition, until=end)
     if condition.availability.path is not None and (changed := run.changed_files()):
         warn_user(
             f"a run's times away may be wrong, because {changed}; restore the file",

@@ -15,9 +15,10 @@ import numpy as np
 import polars as pl
 from numpy.typing import NDArray
 
+from flame.config.fleet.availability import traces
 from flame.config.rounds import frees_trainer_at_arrival
 from parity.derived.ledger import ledger_of
-from parity.derived.presence import available_at, traces_of
+from parity.derived.presence import available_at
 from parity.derived.schedule import holds
 from parity.evidence import Run, Window
 
@@ -78,15 +79,16 @@ def all_pools(run: Run) -> Pools:
         "cycle", "candidates", "eligible", stamp_ns=pl.col("at").cum_max(), written="eligible_fp"
     )
     free = np.empty((table.height, len(nodes)), np.bool_)
+    noticed = np.maximum(0, table["stamp_ns"].to_numpy() - run.condition.notice_ns)
     believed = (
         {}
         if run.condition.awareness == "none" or run.condition.availability.trace == "syn_0"
-        else run.derived(traces_of)
+        else traces(run.condition, until=int(noticed.max(initial=0)))
     )
-    noticed = np.maximum(0, table["stamp_ns"].to_numpy() - run.condition.notice_ns)
-    for place, node in enumerate(nodes):
+    selected_at = stamped["_seq"].to_numpy()
+    for place, node in enumerate(nodes if table.height else ()):
         at_first = node in run.condition.nodes and node not in run.condition.population.joins
-        free[:, place] = _free(moves.get((node,)), stamped["_seq"].to_numpy(), at_first)
+        free[:, place] = _free(moves.get((node,)), selected_at, at_first)
         if node in believed:
             free[:, place] &= available_at(believed[node], noticed)
     marks = np.array([_mark(node) for node in nodes], np.uint64)

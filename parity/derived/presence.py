@@ -54,7 +54,7 @@ def known_traces(run: Run) -> Mapping[str, Trace] | None:
     if run.condition.availability.trace == "syn_0":
         return None
     try:
-        return traces(run.condition)
+        return run.derived(traces_of)
     except ConfigError:
         return None
 

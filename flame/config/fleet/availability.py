@@ -17,6 +17,8 @@ read at once, so errors are reported before the run.
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import lru_cache, partial
+from itertools import takewhile
+from math import inf
 from typing import Any
 
 from flame.config.condition import Availability, Condition
@@ -49,9 +51,10 @@ Events = Iterable[tuple[float, State]]
 """Times in seconds, and the state that begins there."""
 
 
-def traces(condition: Condition) -> Mapping[str, Trace]:
+def traces(condition: Condition, until: float = inf) -> Mapping[str, Trace]:
     """Return the trace of each trainer, by name.
 
+    until: the last stamp at which they must be right. Nothing later is generated.
     Raises ConfigError for an invalid file.
     """
     given, nodes = condition.availability, condition.nodes
@@ -60,7 +63,7 @@ def traces(condition: Condition) -> Mapping[str, Trace]:
     if given.path is not None:
         has_one_end = condition.participation != "legacy"
         return InTurn(nodes, _recorded_traces(given.path, nodes, given, has_one_end))
-    return Derived(nodes, partial(_make_trace, given))
+    return Derived(nodes, partial(_make_trace, given, until))
 
 
 def unfolding_traces(condition: Condition) -> Mapping[str, AnyTrace]:
@@ -92,12 +95,14 @@ def third_state_note(condition: Condition) -> str | None:
 
 def _unfolding(given: Availability, node: str) -> UnfoldingTrace:
     events, period = _in_run(_generate(given.trace, node), given), HORIZON / given.time_scale
-    return UnfoldingTrace(events, seconds(period), partial(_make_trace, given, node))
+    return UnfoldingTrace(events, seconds(period), partial(_make_trace, given, inf, node))
 
 
 @lru_cache(256)  # the checks before a run, the run and its replay all ask for the same traces
-def _make_trace(given: Availability, node: str) -> Trace:
-    return _scale(_generate(given.trace, node), HORIZON, given)
+def _make_trace(given: Availability, until: float, node: str) -> Trace:
+    events = _generate(given.trace, node)
+    needed = takewhile(lambda event: seconds(event[0] / given.time_scale) <= until, events)
+    return _scale(needed, HORIZON, given)
 
 
 def _scale(events: Events, end: float, given: Availability) -> Trace:
