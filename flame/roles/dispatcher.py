@@ -142,6 +142,7 @@ class Dispatcher:
             self._orders.vary or times_vary or self._costs.has_settled_times,
             _has_absences=self._condition.availability.trace != "syn_0",
             _old_forecasts=self._condition.participation == "legacy",
+            _change_with_jobs=() if self._orders.streaming else (round_trip, samples_used),
         )
 
     def _ask(self, question: Question, stamp: int, payload: Payload, effects: list[Effect]) -> None:

@@ -246,8 +246,7 @@ class Roster:
                 if not believed:
                     self.free.remove(node)
                 self._offer(node, believed)
-            if self._table is not None:
-                self._changed[node] = None
+            self.mark_changed(node)
 
     def count_free(self, stamp: int) -> int:
         """Return how many trainers would be free after `advance`, which would reorder them."""
@@ -407,6 +406,13 @@ class Roster:
         ns = ns_by_phase(spans if until is None else cut_at(spans, until))
         return Activity(ns["receiving"], ns["computing"], ns["sending"], ns["waiting"])
 
+    def share_done(self, row: Row, until: int | None = None) -> float:
+        """Return how much of its work a row's trainer does; above 1 if it must repeat some."""
+        work_ns = computing_ns = self.work_ns(row)
+        if until is not None or row.legs.faulted or self._traces or self._leaves:
+            computing_ns = self.activity(row, until).computing_ns
+        return computing_ns / max(work_ns, 1)
+
     def spans(self, row: Row) -> list[Span]:
         """Return what a row's trainer does until its update arrives, unless it is cancelled."""
         if row.spans is None:
@@ -433,7 +439,8 @@ class Roster:
         return cut_at(spans, self._leaves[node]) if node in self._leaves else spans
 
     def _work_ends(self, row: Row, start: int) -> int:
-        trace = self._traces.get(row.node, ALWAYS)
+        if (trace := self._traces.get(row.node)) is None:
+            return start + self.work_ns(row)
         end = work_ends(self._offline, trace, start, self.work_ns(row))
         assert end is not None  # or the row would have no due
         return end
@@ -576,5 +583,9 @@ class Roster:
 
     def _note(self, what: str, node: str) -> None:
         self.ledger = blake2b(self.ledger + (what + node).encode(), digest_size=8).digest()
+        self.mark_changed(node)
+
+    def mark_changed(self, node: str) -> None:
+        """Have the selectors' table read a trainer's entries again."""
         if self._table is not None:
             self._changed[node] = None

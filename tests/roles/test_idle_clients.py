@@ -2,6 +2,7 @@
 
 import pickle
 import sys
+from functools import partialmethod
 from random import Random
 from tempfile import TemporaryDirectory
 
@@ -19,7 +20,7 @@ from flame.core.progress import Progress
 from flame.core.time import seconds
 from flame.policies.select.best import best
 from flame.policies.select.feddance import FedDance, utility
-from flame.policies.select.view import SelectView
+from flame.policies.select.view import SelectView, Table
 from flame.roles.candidates.belief import Belief
 from flame.roles.candidates.free_nodes import FreeNodes
 from flame.roles.roster import Member, Profile, Roster
@@ -86,6 +87,36 @@ def test_a_selection_makes_no_call_for_an_idle_client(select, monkeypatch):
     toy = {"task": {"type": "toy", "features": 2, "classes": 2, "samples": 8}, "select": select}
     few, many = (calls(crowd(count, **toy), monkeypatch) for count in (400, 4_000))
     assert many < 1.5 * few
+
+
+VARYING = {"select": "async_oort", "speed_variation": {"sd": 0.5}}
+
+
+def test_oort_prices_no_idle_client_again_when_speeds_vary(monkeypatch):
+    monkeypatch.setattr(draws, "MANY", 1)
+    few, many = (calls(crowd(count, **VARYING), monkeypatch) for count in (100, 1_000))
+    assert many < 1.5 * few
+
+
+@pytest.mark.parametrize("more", [{}, {"population": {"joins": {"t03": 20}}}], ids=str)
+def test_oort_decides_as_if_it_priced_everyone(more, monkeypatch, tmp_path):
+    def selections():
+        run = flame.run(crowd(12, 120, **VARYING, **more), runs=tmp_path)
+        return run.frame("selection").select("chosen", "scores").rows()
+
+    quick = selections()
+    monkeypatch.setattr(Table, "updated_column", partialmethod(Table.column, varies=True))
+    assert selections() == quick
+
+
+@pytest.mark.parametrize("trace", ["syn_50", "phone_3st_50"])
+def test_a_short_trace_is_right_until_its_end(trace):
+    given = crowd(10, availability={"trace": trace, "time_scale": 7})
+    for node, whole in traces(given).items():
+        for place, end in enumerate(whole.instants[:5], 1):
+            short = traces(given, until=end)[node]
+            assert (short.instants, short.states) == (whole.instants[:place], whole.states[:place])
+        assert traces(given, until=seconds(HORIZON))[node] == whole
 
 
 def test_an_update_scans_nobody_when_phones_are_scarce(phones, monkeypatch):
@@ -227,4 +258,8 @@ def test_feddance_skips_only_trainers_that_cant_win(seed):
     here = {node: random.random() < seed / 7 for node in nodes}
     view = SelectView(nodes, Progress(), seed, 0, members, stays=lambda node, *_: here[node])
     scores = {node: utility(here[node], loss, 0.0, 0, 0) for node in nodes}
+    assert FedDance().choose(view, 5, None)[1].scores == best(scores, 5, view)
+    for member in members.values():
+        member.count, member.loss = 1, random.randint(-2, 6)
+    scores = {node: utility(here[node], members[node].loss, 0.0, 0, 0) for node in nodes}
     assert FedDance().choose(view, 5, None)[1].scores == best(scores, 5, view)

@@ -19,7 +19,8 @@ The paper is "FedDance: Efficient Participant Selection for Federated Learning i
 Environments". The original FluxTune has this selector too.
 """
 
-from collections.abc import Collection
+from bisect import bisect_right, insort
+from collections.abc import Callable, Collection
 from math import exp, log10
 from typing import ClassVar, Literal, NamedTuple
 
@@ -65,7 +66,10 @@ class FedDance(Policy):
         )
 
         def score(node: str) -> float:
-            each, present = view.nodes[node], sum(view.stays(node, at, at) for at in rounds)
+            return score_if(node, sum(view.stays(node, at, at) for at in rounds))
+
+        def score_if(node: str, present: int) -> float:
+            each = view.nodes[node]
             own = accuracy_gain(each)
             return utility(
                 present,
@@ -75,7 +79,9 @@ class FedDance(Policy):
                 each.last,
             )
 
-        scores = {node: score(node) for node in answered if node in view.free}
+        free = (node for node in answered if node in view.free)
+        bounds = {node: max(0.0, score_if(node, len(rounds))) for node in free}
+        scores = _scores_that_may_win(bounds, score, want)
         # The others differ only in their presence. When enough of them have the highest possible
         # score, none that would lose a tie against these can be selected.
         highest = max(utility(n, loss, gain, view.progress.cycle, 0) for n in (0, len(rounds)))
@@ -91,6 +97,19 @@ class FedDance(Policy):
 
     def scores(self, state: State) -> list[Score]:
         return list(state.scores)
+
+
+def _scores_that_may_win(
+    bounds: dict[str, float], score: Callable[[str], float], want: int
+) -> dict[str, float]:
+    """Score trainers until `want` of them beat the upper bounds of all the others."""
+    scores, ascending = dict[str, float](), list[float]()
+    for node in sorted(bounds, key=bounds.__getitem__, reverse=True):
+        if len(ascending) - bisect_right(ascending, bounds[node]) >= want:
+            break
+        scores[node] = score(node)
+        insort(ascending, scores[node])
+    return scores
 
 
 def utility(present: int, loss: float, gain: float, cycle: int, last: int) -> float:

@@ -53,6 +53,7 @@ from flame.policies.select.draw import draw_places, nth_largest
 from flame.policies.select.pacer import Pacer, Pacing, advance_pacer, after_selection
 from flame.policies.select.view import Feedback, SelectView, Table, TrainerHistory, feedback_of
 from flame.telemetry.records import Score
+from flame.tensors.draws import as_texts
 from flame.vectors import Vector
 
 Rounding = Literal["down", "up", "fair", "explore_first"]
@@ -183,13 +184,11 @@ class Scored(Policy):
         self, view: SelectView, percentile: float, last: PreferredDuration
     ) -> PreferredDuration:
         if self.percentile_of == "free" and percentile < 100 and view.free:
-            table = view.table()
-            durations = np.sort(_durations(view, table)[table.free])
-            return PreferredDuration(
-                duration=float(durations[_place(len(durations), percentile / 100)])
-            )
-        if view.costs_vary and view.round_trip is not None:
-            last = PreferredDuration()
+            durations = _durations(view)[view.table().free]
+            return PreferredDuration(duration=_percentile_of(durations, percentile))
+        if view.costs_vary and view.round_trip is not None and percentile < 100:
+            duration = _percentile_of(_durations(view), percentile)
+            return PreferredDuration(len(view.nodes), percentile, duration)
         return preferred_duration(view.nodes, percentile, last, view.round_trip)
 
     def rate_nodes(self, view: SelectView, preferred: float) -> tuple[Rated, Rated]:
@@ -201,12 +200,12 @@ class Scored(Policy):
         free = table.free.copy()
         free[barred_places(table, self.blacklist, self.blacklist_share)] = False
         known, fresh = (np.flatnonzero(free & each) for each in (table.count > 0, table.count == 0))
-        duration = _durations(view, table)
+        duration = _durations(view)
         slow, penalty = np.flatnonzero(duration > preferred), np.ones(len(free))
         penalty[slow] = (preferred / duration[slow]) ** self.penalty
         reward = penalty[fresh]
         if view.samples_used is not None:
-            samples = table.column("samples_used", view.samples_used, varies=view.costs_vary)
+            samples = view.cost_column("samples_used", view.samples_used)
             reward = reward * (samples[fresh] / samples.max(initial=1))
         reported = table.utility[known]
         bounds = bounds_of(reported[reported > 0], self.clip)
@@ -267,8 +266,8 @@ class Scored(Policy):
     ) -> list[Score]:
         if not want:
             return []
-        taken = frozenset(score.trainer for score in exploited)
-        pool = np.array([node not in taken for node in known.table.names[known.places]], np.bool_)
+        taken = as_texts([score.trainer for score in exploited])
+        pool = ~np.isin(known.table.texts[known.places], taken)
         return known.draw(pool, np.ones(len(pool)), want, view, "fill")
 
 
@@ -279,10 +278,15 @@ class Oort(Scored):
     rounding: Rounding = "down"
 
 
-def _durations(view: SelectView, table: Table) -> NDArray[np.int64]:
+def _durations(view: SelectView) -> NDArray[np.int64]:
     if view.round_trip is None:
-        return table.duration
-    return table.column("round_trip", view.round_trip, varies=view.costs_vary)
+        return view.table().duration
+    return view.cost_column("round_trip", view.round_trip)
+
+
+def _percentile_of(durations: NDArray[np.int64], percentile: float) -> float:
+    place = _place(len(durations), percentile / 100)
+    return float(np.partition(durations, place)[place])
 
 
 def _feedback(view: SelectView, nodes: Iterable[str]) -> dict[str, TrainerHistory | Feedback]:

@@ -106,6 +106,8 @@ class Table:
     ) -> None:
         self._nodes, self._free, self._missed = nodes, free, {} if missed is None else missed
         self._columns: dict[str, NDArray[np.int64]] = {}
+        self._stale: dict[str, dict[str, None]] = {}
+        """For each `updated_column`, the trainers that have changed since it was last read."""
         self._places = {node: place for place, node in enumerate(nodes)}
         self.names = np.array([*self._places], object)
         self.texts = as_texts(self._places)
@@ -125,6 +127,8 @@ class Table:
             place, each = self._places[node], feedback_of(self._nodes[node], self._missed.get(node))
             self.free[place], self.utility[place] = node in self._free, each.utility
             self.last[place], self.count[place] = each.last, each.count
+            for stale in self._stale.values():
+                stale[node] = None
 
     def column(
         self, name: str, value_of: Callable[[str], int], *, varies: bool = False
@@ -132,7 +136,16 @@ class Table:
         """Return a further column. Unless it varies, it is computed once, and kept by name."""
         if varies or name not in self._columns:
             self._columns[name] = np.array([value_of(node) for node in self._places], np.int64)
+            self._stale.pop(name, None)
         return self._columns[name]
+
+    def updated_column(self, name: str, value_of: Callable[[str], int]) -> NDArray[np.int64]:
+        """Return a further column, whose entry for a trainer changes only with its own jobs."""
+        column = self.column(name, value_of, varies=name not in self._stale)
+        for node in self._stale.get(name, ()):
+            column[self._places[node]] = value_of(node)
+        self._stale[name] = {}
+        return column
 
 
 class FreeColumns(Sequence[str]):
@@ -193,12 +206,20 @@ class SelectView:
     _has_absences: bool = True
     """False if no trainer has a trace, so that all stay."""
     _old_forecasts: bool = False
+    _change_with_jobs: Container[Callable[[str], int]] = ()
+    """Those of the two costs that change for a trainer only with its own jobs."""
 
     def table(self) -> Table:
         """Return `nodes` and `free` as columns, for a selector that looks at every trainer."""
         if self.kept_table is not None:
             return self.kept_table()
         return Table(self.nodes, frozenset(self.free), self.missed)
+
+    def cost_column(self, name: str, cost: Callable[[str], int]) -> NDArray[np.int64]:
+        """Return `round_trip` or `samples_used` of all trainers, as a column of the table."""
+        if self.costs_vary and cost in self._change_with_jobs:
+            return self.table().updated_column(name, cost)
+        return self.table().column(name, cost, varies=self.costs_vary)
 
     def free_texts(self) -> Texts:
         """Return `free` as an array (n,) of bytes."""

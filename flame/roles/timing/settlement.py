@@ -153,6 +153,7 @@ class Settlement:
             if self._is_corrected and declared_ns:
                 true_ns = self._roster.on_time(row) - row.stamp
                 self._costs.note_settled(row.node, true_ns / declared_ns)
+                self._roster.mark_changed(row.node)
 
     def _done(self, row: Row, update: Update) -> WorkShare:
         workloads = self._workloads.of_loop(row.order.loop if row.order else None)
