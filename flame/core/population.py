@@ -3,6 +3,7 @@ most are never selected.
 """
 
 from collections.abc import Callable, Collection, ItemsView, Iterator, Mapping, Sequence, ValuesView
+from functools import lru_cache
 from itertools import chain, cycle, islice
 from typing import Any, TypeVar, overload
 
@@ -32,16 +33,14 @@ class Names(Sequence[str]):
         return map(self._form.__mod__, self._numbers)
 
     def __contains__(self, name: object) -> bool:
-        if not isinstance(name, str) or len(name) != len(self._last):
-            return False
-        return "t" < name <= self._last and name.isascii() and name[1:].isdecimal()
+        return isinstance(name, str) and _number_of(name, self._last) is not None
 
     def index(self, name: str, start: int = 0, stop: int | None = None) -> int:
         """Return the place of a name, in O(1)."""
-        if name in self:
-            place = int(name[1:])
-            if (start == 0 and stop is None) or place in self._numbers[start:stop]:
-                return place
+        place = _number_of(name, self._last) if isinstance(name, str) else None
+        is_whole = start == 0 and stop is None
+        if place is not None and (is_whole or place in self._numbers[start:stop]):
+            return place
         raise ValueError(f"`{name}` isn't one of {len(self)} names")
 
     def __eq__(self, other: object) -> bool:
@@ -49,6 +48,12 @@ class Names(Sequence[str]):
 
     def __hash__(self) -> int:
         return len(self)
+
+
+@lru_cache(1024)  # each job asks about ten times
+def _number_of(name: str, last: str) -> int | None:
+    is_within = len(name) == len(last) and "t" < name <= last
+    return int(name[1:]) if is_within and name.isascii() and name[1:].isdecimal() else None
 
 
 class Lazy(Mapping[str, T]):

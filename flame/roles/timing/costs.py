@@ -42,6 +42,7 @@ class Costs:
         self._declared: dict[str, _Declared] = {}
         self._last_round_trips: dict[str, int] = {}
         self._settled_shares: dict[str, float] = {}
+        self._usual_passes: dict[str, float] = {}
 
     def note(self, node: str, order: Order) -> None:
         """Expect a trainer's next assignments to cost what this message of an algorithm does."""
@@ -89,6 +90,13 @@ class Costs:
 
     def passes(self, device: Profile, plan: Plan | None) -> float:
         """Return the passes of an assignment. A unit of work of unknown cost counts as one."""
+        if plan is not None:
+            return self._passes(device, plan)
+        if device.node not in self._usual_passes:
+            self._usual_passes[device.node] = self._passes(device, None)
+        return self._usual_passes[device.node]
+
+    def _passes(self, device: Profile, plan: Plan | None) -> float:
         samples, units = _samples(device, plan), self.steps(device, plan)
         unit = self._method.unit_cost(samples) or Cost(samples, forward=1)
         return units * _count(unit) + _count(self._method.extra_cost(samples))

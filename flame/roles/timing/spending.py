@@ -103,8 +103,7 @@ class Spending:
         """Add an assignment whose update has come, or that is cancelled. Returns its joules."""
         if not (self._costs or self._has_watts or self.records_jobs):
             return None
-        activity = self._roster.activity(row, cancelled_at)
-        done = activity.computing_ns / max(self._roster.work_ns(row), 1)
+        done = self._roster.share_done(row, cancelled_at)
         self._open_passes.end(row)
         if cancelled_at is None:
             self._arrived_passes += row.passes
@@ -115,6 +114,7 @@ class Spending:
             self._add_work(done * (planned.flops or 0.0), (planned.peak_bytes or 0) if done else 0)
         if not self._has_watts:
             return None
+        activity = self._roster.activity(row, cancelled_at)
         self._add_activity(row, activity.since(self._counted.pop(row.id, IDLE)))
         return self._joules_of(row, activity)
 
