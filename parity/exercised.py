@@ -8,12 +8,15 @@ Stale updates, resends and absences need the telemetry level `full`.
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
+from operator import attrgetter
 
 import numpy as np
+import orjson
 import polars as pl
 
 from flame.config import Condition
 from flame.errors import unknown
+from flame.policies.server_log import PREFIX, TAKEN
 from parity.adherence.commits import REASONS
 from parity.adherence.findings import is_users
 from parity.derived.changes import condition_in, conditions_of
@@ -24,7 +27,7 @@ Exercised = Mapping[str, int | None]
 """How often each mechanism acted, by its name. None if the telemetry level doesn't record that."""
 
 ALL = "all"
-"""Requires every mechanism that the condition has."""
+"""Requires every mechanism that the condition has, but no number of `flame.log`."""
 OWN_RULE = "own_rule"
 RULES = ("variance", "plateau", "cap", "pool_size", "n_eff", "agg_goal", OWN_RULE)
 """The commit rules. Each acts when it is the reason of a commit."""
@@ -57,7 +60,30 @@ def exercised_by(pair: Pair, window: Window) -> Exercised:
     for rule in (rule for condition in conditions for rule in condition.commit):
         name = OWN_RULE if is_users(rule) else rule.type
         found[name] = min(real[name], sim[name])
-    return found
+    real, sim = (_nonzero_logged(run, window) for run in pair.runs)
+    return found | {name: min(real[name], sim[name]) for name in sorted({*real, *sim})}
+
+
+def is_logged(name: str) -> bool:
+    """Whether `flame.log` can make a column of this name."""
+    return name.startswith(PREFIX) and name not in TAKEN
+
+
+def unseen_plug_ins(run: Run, window: Window) -> list[str]:
+    """Name the user's plug-ins that may stay idle, and of which no record shows an effect."""
+    names = []
+    for condition in run.derived(conditions_of).values():
+        for setting, count in EFFECTS.items():
+            policy = attrgetter(setting)(condition)
+            if is_users(policy) and not count(run, window):
+                names.append(policy.type)
+        # A record has the reason of a commit, but not the rule that gave it.
+        own = dict.fromkeys(rule.type for rule in condition.commit if is_users(rule))
+        reasons = {*window.in_cycles(run.rounds).filter("committed")["reason"]}
+        reasons -= {REASONS.get(rule.type, rule.type) for rule in condition.commit}
+        if len(reasons) < len(own):
+            names += [" or ".join(own)] if reasons else [*own]
+    return [*dict.fromkeys(names)]
 
 
 def parse_required(names: str | Iterable[str]) -> tuple[str, ...]:
@@ -66,15 +92,16 @@ def parse_required(names: str | Iterable[str]) -> tuple[str, ...]:
     required = tuple(name.strip() for text in texts for name in text.split(","))
     known = [ALL, *MECHANISMS, *RULES]
     for name in required:
-        if name not in known:
-            raise unknown("mechanism", name, known, " in `require`")
+        if name not in known and not is_logged(name):
+            raise unknown("mechanism", name, [*known, f"{PREFIX}<a logged name>"], " in `require`")
     return required
 
 
 def unmet(required: str | Iterable[str], exercised: Exercised) -> list[str]:
     """Return the required mechanisms that aren't known to have acted, also if they were off."""
     names = parse_required(required)
-    wanted = dict.fromkeys([*exercised, *names] if ALL in names else names)
+    mechanisms = (name for name in exercised if not is_logged(name))
+    wanted = dict.fromkeys([*mechanisms, *names] if ALL in names else names)
     return [name for name in wanted if name != ALL and not exercised.get(name)]
 
 
@@ -83,6 +110,13 @@ def _commits_by_rule(run: Run, window: Window) -> Counter[str]:
     for cycle, reason in commits.select("cycle", "reason").iter_rows():
         rules = (rule.type for rule in condition_in(run, cycle).commit)
         found[next((rule for rule in rules if REASONS.get(rule, rule) == reason), OWN_RULE)] += 1
+    return found
+
+
+def _nonzero_logged(run: Run, window: Window) -> Counter[str]:
+    found = Counter[str]()
+    for text in window.in_cycles(run.rounds)["server_log"].drop_nulls():
+        found.update({name: nonzero for name, (_, _, nonzero) in orjson.loads(text).items()})
     return found
 
 
@@ -149,6 +183,21 @@ def _size_changes(run: Run, window: Window) -> int:
     return window.in_cycles(run.rounds).filter(has_changed).height
 
 
+def _smaller_downloads(run: Run, window: Window) -> int:
+    return int((_records(run, window, "dispatch", "payload")["payload"] != "full").sum())
+
+
+def _rejected(run: Run, window: Window) -> int:
+    return int(max(window.in_cycles(run.rounds)["rejects"], default=0))
+
+
+EFFECTS = {
+    "rate": _weighed_down,
+    "payload.down": _smaller_downloads,
+    "staleness": _rejected,
+    "sizes": _size_changes,
+}
+"""What shows that a plug-in has acted, by its setting. Selectors and the like always act."""
 MECHANISMS = {
     "commits": Mechanism("commit{s}", lambda condition: True, _commits),
     "evaluations": Mechanism(

@@ -67,6 +67,17 @@ print(table.latex())
 results.plot(x="time", y="loss").save("loss.pdf")
 
 
+# %% flame.log
+class Counting(flame.Policy):
+    def reason(self, view, state):
+        flame.log(uploads=view.uploads)
+        return "always", state
+
+
+counting = flame.Condition(task="toy", baseline="fwdllm", commit=[Counting()], stop={"cycles": 3})
+print(flame.run(counting).curve()["server_uploads"])
+
+
 # %% flame.Callback
 class PrintScores(flame.Callback):
     def on_evaluation(self, round, metrics):

@@ -50,6 +50,7 @@ API = {
         "Results",
         "analysis.paper_table.Table",
         "figures.drawing.Drawing",
+        "log",
         "Callback",
     ],
 }

@@ -16,12 +16,14 @@ from flame.analysis.cost_rules import CostRule
 from flame.analysis.held_out import last_scores, over_trainers
 from flame.analysis.ledger import KINDS, Ledger
 from flame.analysis.meaning import ScoreMeaning, meaning_of
+from flame.analysis.server_columns import built_in_columns, logged_columns
 from flame.analysis.variance import drawn_decay
 from flame.core.direction import is_error, sign_of
 from flame.core.time import SECOND
 from flame.costs import OPTIONAL, TARGET_COLUMNS
 from flame.errors import ConfigError
 from flame.policies.plugins import is_external
+from flame.policies.server_log import BUILT_IN
 from flame.telemetry.accounting import changed_measures, has_inherited_rule
 from flame.telemetry.answer_scores import read_answer_scores
 from flame.telemetry.audited import doubts_on_costs
@@ -192,6 +194,7 @@ class LearningRun:
         """
         others = self._recorded_metrics
         own = self.evaluations["score", "loss"]
+        of_server = logged_columns(self.rounds, self.evaluations["version"])
         found = own.hstack(
             [
                 pl.Series(name, values, pl.Float64)
@@ -201,7 +204,7 @@ class LearningRun:
             + ([] if "held_out" in others else self._held_out)
             + [
                 each
-                for each in (*self._personal_validation, *self._logged)
+                for each in (*self._personal_validation, *self._logged, *of_server)
                 if each.name not in others
             ]
             + ([] if self.score in (*own.columns, *others) else [own["score"].alias(self.score)])
@@ -346,6 +349,16 @@ class LearningRun:
         if not epsilon.count():
             return curve
         return apart_from_costs(curve, ["epsilon"]).hstack([epsilon])
+
+    @cached_property
+    def server_columns(self) -> pl.DataFrame:
+        """The columns `BUILT_IN`, for each row of `curve`."""
+        return built_in_columns(self.rounds, self.evaluations["version"])
+
+    def curve_with(self, column: str) -> pl.DataFrame:
+        """Return `curve`, with this column added if it is one of `BUILT_IN` and no metric."""
+        is_added = column in BUILT_IN and column not in self.curve
+        return self.curve.hstack([self.server_columns[column]]) if is_added else self.curve
 
     def _at_commits(self, by_round: pl.DataFrame) -> pl.DataFrame:
         """Return for each evaluation the row of the round that made its model, or nulls."""

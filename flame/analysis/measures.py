@@ -13,6 +13,7 @@ from flame.analysis.curve import cost_to_peak
 from flame.analysis.learned import LearningRun
 from flame.analysis.productivity import productivity
 from flame.costs import BYTES, SECONDS, Scale
+from flame.policies.server_log import BUILT_IN
 
 Value = Callable[[LearningRun], float | None]
 
@@ -58,6 +59,10 @@ def _loss_drop(per: str, value: Value) -> RunMeasure:
     return RunMeasure(f"loss drop {per}".strip(), value, "nats", on_demand=True)
 
 
+def _last_value(column: str) -> RunMeasure:
+    return RunMeasure(column, lambda run: run.curve_with(column)[column][-1], on_demand=True)
+
+
 LOSS_DROPS = {
     "loss_drop": _loss_drop("", LearningRun.loss_drop),
     "loss_drop_per_passes": _loss_drop(
@@ -89,6 +94,7 @@ MEASURES = {
     "engagement_p90": _of_activity(
         "engagement, 90 % quantile", lambda its: its.engagement_s.at(90), SECONDS
     ),
+    **{column: _last_value(column) for column in BUILT_IN},
 }
 
 COLUMN_TITLES = {

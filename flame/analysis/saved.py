@@ -27,6 +27,7 @@ from flame.analysis.measures import COLUMN_TITLES
 from flame.config.world import OWN_BROKERS
 from flame.core.time import SECOND
 from flame.costs import ON_REQUEST
+from flame.policies.server_log import BUILT_IN, PREFIX
 from flame.tasks.task import PLAIN
 from flame.telemetry.accounting import uncut_measures
 from flame.telemetry.cpu import cpu_seconds
@@ -42,6 +43,7 @@ NEEDED = {
     "curve": "commits uploads time_s wall_s score loss passes down_bytes up_bytes bytes compute_s",
     "laps": "lap commits uploads time_s wall_s",
     "variance": "iteration bins n low median high",
+    "server": " ".join(BUILT_IN),
 }
 """The columns that each table of the file must have."""
 
@@ -127,6 +129,10 @@ class SavedRun(LearningRun):
         self.curve = curve.select(version="commits", stamp_ns=stamp_ns).hstack(curve)
         self.evaluations = self.curve.select("version", "stamp_ns", "score", "loss")
         self.metrics = curve.select(saved.metrics)
+        if run.has("server"):  # files up to release 0.10 lack it
+            self.server_columns = _table(run, "server")
+            if self.server_columns.height != curve.height:
+                raise RunDirError(f"`{run.path}`: `server` hasn't as many rows as `curve`")
 
 
 def _table(run: CurveFile, name: str, *more_columns: str) -> pl.DataFrame:
@@ -150,6 +156,7 @@ def curve_text(run: RunDir) -> str:
         "curve": learned.curve.drop("version", "stamp_ns").with_columns(_shortened(learned)),
         "laps": learned.laps,
         "variance": learned.variance,
+        "server": learned.server_columns,
     }
     content = {
         MARK: FORMAT,
@@ -170,6 +177,7 @@ def curve_text(run: RunDir) -> str:
 def _shortened(learned: LearningRun) -> pl.Expr:
     """A task's further metrics, such as the recall of each class, would make most of the file."""
     exact = {"score", "loss", "epsilon", learned.score, *COLUMN_TITLES}
+    exact |= {name for name in learned.metrics.columns if name.startswith(PREFIX)}
     further = (set(learned.metrics.columns) & set(learned.curve.columns)) - exact
     return pl.col(sorted(further - set(NEEDED["curve"].split()))).round_sig_figs(4)
 

@@ -207,6 +207,12 @@ class Combine:
     kind: Literal["combine"] = "combine"
 
 
+ServerLog = dict[str, tuple[float | None, int, int]]
+"""For each column of `flame.log`: the sum of its values, or None if that isn't finite, their
+number, and how many weren't zero.
+"""
+
+
 @dataclass
 class Combined:
     """The server after its step.
@@ -221,6 +227,7 @@ class Combined:
     charged_bytes: int
     used: list[str]
     kind: Literal["combined"] = "combined"
+    server_log: ServerLog | None = None
 
 
 Request = Work | Evaluate | Ask | Combine

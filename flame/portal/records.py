@@ -19,6 +19,8 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
 from flame.config.condition import Condition
+from flame.core.compute import ServerLog
+from flame.policies.server_log import means_of
 from flame.portal.alerts import Alerts, Counted, Event
 from flame.portal.cycle_costs import NO_CLIENT, CycleCosts
 from flame.telemetry.jobs import JOB_RECORDS
@@ -93,6 +95,8 @@ class Derivation:
         self._sums: dict[str, float] = {}
         self._commits: dict[int, Record] = {0: {"cycle": 0, "wall": 0.0}}
         """By version, the place of each model that may still be evaluated."""
+        self._logs: list[tuple[int, ServerLog]] = []
+        """What was logged since the last evaluated model, with the version of its cycle."""
         self._under_way = Counter[str]()
         self._ready_ns = 0
         self.detailed = False
@@ -234,6 +238,8 @@ class Derivation:
     def _agg_round(self, line: Record, record: Record) -> Iterator[Record]:
         self._has_closed = True
         at, stamp = record["at"], record["stamp_ns"]
+        if logged := record.get("server_log"):
+            self._logs.append((at["model_version"], logged))
         charged = max(self._ready_ns, stamp) + (record.get("server_ns") or 0)
         self._ready_ns = record.get("ready_ns") or charged
         self.now, self.wall = self._ready_ns / 1e9, record["wall_s"]
@@ -289,6 +295,7 @@ class Derivation:
         if self.score in record["metrics"]:  # an algorithm's own score has taken its place
             self.score = "score"
         row = self.evaluation(record)
+        self._logs = [(at, logged) for at, logged in self._logs if at >= record["version"]]
         while (oldest := next(iter(self._commits), None)) is not None and oldest < row["version"]:
             del self._commits[oldest]
         self.now = max(self.now, row["vt"])
@@ -299,7 +306,8 @@ class Derivation:
     def evaluation(self, record: Record) -> Record:
         """Return the row of a record `agg_eval`, at the commit that made its model."""
         found = {"score": record["score"], "eval_loss": record["loss"]}
-        found |= {PER_CLASS + name: value for name, value in record["metrics"].items()}
+        means = means_of(logged for at, logged in self._logs if at < record["version"])
+        found |= {PER_CLASS + name: value for name, value in (means | record["metrics"]).items()}
         samples = record["samples"]
         metrics = {key: (value, samples) for key, value in found.items() if value is not None}
         place = {"version": record["version"], "vt": record["stamp_ns"] / 1e9, "evaluated": True}

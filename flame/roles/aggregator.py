@@ -34,7 +34,7 @@ from flame.config.fleet.offline import cuts_uploads, offline_rule
 from flame.config.fleet.system_model import usual_watts
 from flame.config.rounds import frees_slot_at_arrival, frees_trainer_at_arrival, straggler_rule
 from flame.config.uploads import uploads_of
-from flame.core.compute import Asked, Combined, Evaluated
+from flame.core.compute import Asked, Combined, Evaluated, ServerLog
 from flame.core.direction import declared_directions, sign_of
 from flame.core.effects import CancelTimer, Compute, Effect, Emit, SetTimer, Stop
 from flame.core.events import (
@@ -55,6 +55,7 @@ from flame.core.time import seconds
 from flame.methods.algorithm import Scheduler
 from flame.methods.method import Bag
 from flame.policies.rate import RateView, Weight
+from flame.policies.server_log import LoggingTo, add_log, name_taken
 from flame.policies.sizes import SizesView
 from flame.roles import records
 from flame.roles.accountant import accountant_of
@@ -97,7 +98,7 @@ from flame.roles.timing.settlement import Settlement
 from flame.roles.timing.spending import Spending
 from flame.roles.timing.timetable import Timetable
 from flame.roles.updates.digests import upload_digest
-from flame.roles.updates.intake import Intake
+from flame.roles.updates.intake import Intake, further_arrays
 from flame.roles.updates.sums import sums_for
 from flame.tasks.task import Facts
 from flame.telemetry.records import (
@@ -195,6 +196,8 @@ class Aggregator:
         self._postponed = deque[Event]()
         self._history = EvalHistory(score_name=facts.score)
         self._ending = ("COMPLETED", "")
+        self._log: ServerLog = {}
+        self._logged_names: set[str] = set()
         self._now = 0
         self._effects: list[Effect] = []
 
@@ -221,8 +224,9 @@ class Aggregator:
         if self._commits.is_combining and isinstance(event, PeerDown | PeerUp):
             self._postponed.append(event)
         elif self.phase != STOPPED:
-            handle(self, event)
-            self._drain()
+            with LoggingTo(self._log):
+                handle(self, event)
+                self._drain()
         return self._effects
 
     # ---- events
@@ -509,7 +513,8 @@ class Aggregator:
         rate = self._policies.rate
         running = self.cycle.running() if rate.wants_running else None
         utility = self.roster.members[row.node].utility
-        weight = rate.weigh(RateView(staleness, utility, delta, running))
+        view = RateView(staleness, utility, delta, running, row.node, further_arrays(sent))
+        weight = rate.weigh(view)
         self._emit_accepted(row, key[0], update, "accepted", weight, delta)
         upload = Upload(
             row, key[0], delta, weight.value, staleness, update.samples, sent, weight.gated
@@ -581,6 +586,7 @@ class Aggregator:
         if combined.charged_ns and self.condition.commit_order == "stamp":
             begun = max(self.inbox.frontier, self._blocked_until)
             self._blocked_until = begun + combined.charged_ns
+        add_log(self._log, combined.server_log or {})
         close = self._commits.adopt(combined)
         if close is not None:
             self._after_close(close, max(close.stamp, self._blocked_until))
@@ -597,6 +603,9 @@ class Aggregator:
         counts = self.accepts, self.rejects
         record = self._commits.record(close, self.roster, *counts, detailed=self._detailed)
         self._spending.close(record, close.cohort, ready)
+        record.server_log = dict(self._log) or None
+        self._logged_names.update(self._log)
+        self._log.clear()
         self._emit(record)
         if self.model.fault:
             self._stop("DIVERGED", self.model.fault)
@@ -653,6 +662,8 @@ class Aggregator:
             self._effects.append(Compute(0, self.model.evaluation(0, 0), self.inbox.frontier))
 
     def _release_eval(self, key: Key, result: Evaluated) -> None:
+        if taken := self._logged_names.intersection(result.metrics):
+            raise name_taken(min(taken), "a metric of your evaluation")
         self._emit(records.eval_record(self.cycle.progress, key, result))
         if key[1:] == FIRST_EVALUATION:
             return

@@ -11,7 +11,7 @@ record reports. Measured values, which differ from run to run, are filled in by 
 from dataclasses import dataclass, field
 from typing import ClassVar, Literal
 
-from flame.core.compute import Scored
+from flame.core.compute import Scored, ServerLog
 from flame.core.effort import Effort
 from flame.core.events import PeerChange
 from flame.core.progress import Progress
@@ -566,6 +566,10 @@ class AggRound:
     """
     arrived_passes: float | None = None
     """The planned passes of all updates that have arrived so far."""
+    server_log: ServerLog | None = None
+    """For each column of `flame.log`: the sum of this cycle's values, their number, and how many
+    weren't zero.
+    """
 
 
 @dataclass

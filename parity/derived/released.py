@@ -47,7 +47,7 @@ RANKS = {
 Key = tuple[int, int, str, int]
 """(stamp, rank, node, id)."""
 
-ALWAYS_OUT = frozenset({"sent_now"})
+ALWAYS_OUT = frozenset({"sent_now", "server_log"})
 CLOCK = frozenset(
     {"stamp", "due", "not_before", "state", "spans", "waits", "flops", "unreported_passes"}
 )

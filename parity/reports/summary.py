@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from parity.derived.endings import why_incomplete
 from parity.engine import Report, Result, statistical
 from parity.evidence import BY_RULES
-from parity.exercised import MECHANISMS, RULES
+from parity.exercised import MECHANISMS, RULES, is_logged, unseen_plug_ins
 from parity.explainer.difference import place_of
 from parity.reports.lag import PARTS
 from parity.rung import LOGICAL, VerdictName
@@ -67,14 +67,21 @@ def coverage(report: Report) -> Sentence:
     }
     if reasons := [f"{counts[rule]} by {rule}" for rule in RULES if counts.get(rule)]:
         acted["commits"] += f" ({', '.join(reasons)})"
+    logged = [f"{name} ({count})" for name, count in counts.items() if count and is_logged(name)]
+    unseen = unseen_plug_ins(report.pair.sim, report.window)
+    absent = [name for name in report.unmet if name not in counts]
     parts = {
         "Exercised": [*acted.values()],
+        "Logged other than zero": logged,
+        "Not seen to act" + ", apart from logged numbers" * bool(logged): unseen,
         "Untested": [name for name, count in counts.items() if count == 0],
         "Only `--level full` records": [name for name, count in counts.items() if count is None],
-        "Required, but not switched on": [name for name in report.unmet if name not in counts],
+        "Required, but not switched on": [name for name in absent if not is_logged(name)],
+        "Required, but never logged": [*filter(is_logged, absent)],
     }
     text = " ".join(f"{title}: {', '.join(items)}." for title, items in parts.items() if items)
-    return Sentence(text, False if report.unmet else all(counts.values()) or None)
+    have_all_acted = all(counts.values()) and not unseen
+    return Sentence(text, False if report.unmet else have_all_acted or None)
 
 
 def mark_of(report: Report) -> VerdictName:

@@ -29,6 +29,7 @@ from flame.figures.looks import Look
 from flame.figures.published import Published
 from flame.figures.scene import CutoffMode, Picture, Scene, StyledArm, describe_seeds
 from flame.figures.units import QUANTITIES
+from flame.policies.server_log import BUILT_IN
 
 CUT = {"peak_acc": "its best score", "last_improvement": "its last improvement of score or loss"}
 MOST_LAPS = 12
@@ -160,7 +161,7 @@ class Learning(Family):
         for learned in arm.runs:
             learned.check_recorded(column)
         is_peak = self.x in COST_AXES and COST_AXES[self.x].total == "max"
-        seeds = [cut_curve(learned.curve, cutoff, learned.sign) for learned in arm.runs]
+        seeds = [cut_curve(run.curve_with(self.y), cutoff, run.sign) for run in arm.runs]
         return (band_over_peak if is_peak else band)(seeds, column, self.y)
 
     def _arm(
@@ -322,12 +323,13 @@ class Learning(Family):
 
 def _check_has(learned: LearningRun, metric: str) -> None:
     """Raise ConfigError if a run's curve lacks a metric."""
-    if metric in learned.curve.columns:
+    if metric in learned.curve_with(metric):
         return
     if metric in NORMS:
         what = f"`{learned.run.label}` hasn't recorded `{metric}`"
         raise ConfigError(what, "run it again with `record_norms: true`")
-    raise unknown("metric", metric, learned.metrics.columns, f" of `{learned.run.label}`")
+    known = [*learned.metrics.columns, *BUILT_IN]
+    raise unknown("metric", metric, known, f" of `{learned.run.label}`")
 
 
 def cut_curve(curve: pl.DataFrame, at: CutoffMode, sign: int = 1) -> pl.DataFrame:

@@ -1,9 +1,11 @@
 """The interface of a rate."""
 
 from abc import ABC, abstractmethod
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Protocol
+
+from numpy.typing import NDArray
 
 from flame.vectors import Vector
 
@@ -17,12 +19,16 @@ class RateView:
     delta: the upload (p,).
     running: (p,) rate-weighted sum of this cycle's earlier updates, in canonical order; None before
         the first one, and if `wants_running` is false.
+    client: the name of the client that has uploaded it, such as `t3`.
+    sent: the upload's arrays besides `delta`, by name. They are read-only.
     """
 
     staleness: float
     utility: float
     delta: Vector
     running: Vector | None = None
+    client: str = ""
+    sent: Mapping[str, NDArray[Any]] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)

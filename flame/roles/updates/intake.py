@@ -1,11 +1,24 @@
 """Checks and unpacks the updates that trainers send."""
 
+import numpy as np
+
 from flame.config.condition import Condition
 from flame.core.messages import Update
+from flame.methods.algorithm.wire import OWN
 from flame.methods.method import Bag, Key
 from flame.methods.uploads import Uploads
+from flame.policies.server_log import LoggingTo
 from flame.roles.roster import Row
 from flame.vectors import Vector, finite
+
+
+def further_arrays(sent: Bag) -> Bag:
+    """Return the arrays of an upload besides `delta`, read-only and under the user's names."""
+    return {
+        name.removeprefix(OWN): np.broadcast_to(array, array.shape)
+        for name, array in sent.items()
+        if name != "delta"
+    }
 
 
 class Intake:
@@ -31,7 +44,8 @@ class Intake:
             return f"has (version, bin, iteration, due) {echo}, but its assignment has {asked}"
         if update.samples < 0 or update.utility < 0:
             return f"has {update.samples} samples and a utility of {update.utility:g}"
-        return self._uploads.fault(update.payload.tensors, self.seed(row))
+        with LoggingTo(None):  # it decodes at arrival, which may fall into any cycle
+            return self._uploads.fault(update.payload.tensors, self.seed(row))
 
     def take(self, row: Row, update: Update, theta: Vector) -> tuple[Vector, Bag]:
         """Return the pseudo-gradient (p,) at theta, and all arrays of the upload."""

@@ -43,10 +43,11 @@ def function_of(request: Request, method: Method) -> str:
 def first_difference(one: Result, other: Result) -> str | None:
     """Name the first part in which two results differ; None if they are the same.
 
-    Logged metrics of clients don't count: they decide nothing, and may be measured times.
+    Logged numbers don't count: they decide nothing, and may be measured times. Nor does `used`,
+    which only the trial reads.
     """
     names = ("sent", "kept", "loss") if one.kind == "worked" else [f.name for f in fields(one)]
-    for name in (each for each in names if each != "used"):  # which only the trial reads
+    for name in (each for each in names if each not in ("used", "server_log")):
         mine, theirs = getattr(one, name), getattr(other, name)
         if not isinstance(mine, dict):
             if not _same(mine, theirs):

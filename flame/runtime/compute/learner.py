@@ -58,6 +58,7 @@ from flame.methods.uploads import UNSENT
 from flame.policies.aggregate import DpMean
 from flame.policies.payload.wire import travelling
 from flame.policies.plugins import outside
+from flame.policies.server_log import IN_EVALUATION, ON_CLIENT, LoggingTo
 from flame.policies.utility_readers import possible_readers
 from flame.runtime.books.spent import spent_before
 from flame.runtime.books.trained import read_weights, unloaded_weights
@@ -258,7 +259,8 @@ class Learner:
         self._trimmer.trim_if_grown()
         if isinstance(request, Evaluate):
             self.task.start_request(derive(self._condition.seed, "evaluate"))
-            return self._evaluate(request)
+            with LoggingTo(IN_EVALUATION):
+                return self._evaluate(request)
         if isinstance(request, Combine):
             return self._serving.combine(request)
         if isinstance(request, Ask):
@@ -444,7 +446,8 @@ class Learner:
                 method = method.with_steps(work.plan.steps, samples)
         if isinstance(method, Algorithm):
             given.frozen = self.facts.frozen
-        answer = method.at_version(work.version).work(task, given)
+        with LoggingTo(ON_CLIENT):
+            answer = method.at_version(work.version).work(task, given)
         if self._is_users_method:
             check_form(answer, method)
         buffers = task.buffers()

@@ -32,7 +32,7 @@ from flame.telemetry.records import LEVELS, AggEval, AggRound, Level, Record
 from flame.telemetry.replays import CorruptFile, Divergence
 from flame.telemetry.writer import Line
 
-MEASURED = ("phases", "wall_s")
+MEASURED = ("phases", "wall_s", "server_log")
 """Fields that differ from run to run."""
 OF_LAUNCHER = ("run_meta", "step_timing", "resource")
 """Kinds of records that don't come from the simulation."""

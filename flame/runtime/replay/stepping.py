@@ -123,6 +123,8 @@ def _difference(
     if mine == orjson.dumps(step["effects"]):
         return None
     then = step["effects"]
+    for effect in then:
+        effect.get("record", {}).pop("server_log", None)  # it may have measured times
     now = without_added_fields(effects, orjson.loads(mine), then)
     for one, recorded in zip(now, then, strict=False):
         if one != recorded:
