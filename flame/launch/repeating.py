@@ -12,7 +12,7 @@ from flame.launch.preflight.preparing import prepare
 from flame.launch.resuming import with_resources
 from flame.launch.run import start
 from flame.launch.twin import unplanned
-from flame.launch.ui import Ui
+from flame.launch.ui import Ui, shown_by
 from flame.runtime.run_device import device_of
 from flame.tasks.generators import keep_generators
 from flame.tasks.grad_mode import with_gradients
@@ -49,7 +49,7 @@ def repeat(run: RunDir, runs: Path, ui: Ui, device: str | None = None) -> tuple[
 @with_gradients()
 def simulate_again(run: RunDir, world: World, runs: Path, ui: Ui) -> Run:
     """Make the new run, after checking that it has the inputs of the old one."""
-    with prepare(run.runnable, world) as prepared:
+    with shown_by(ui), prepare(run.runnable, world) as prepared:
         if run_fp(prepared.condition) != run.run_fp:
             raise ConfigError(
                 f"`{run.label}` can't be repeated: a file that its condition names is missing or"

@@ -10,7 +10,7 @@ from typing import Any
 
 from pydantic import BaseModel
 
-from flame.system.warning import warn_user
+from flame.system.warning import Notice, tell_python
 
 NAMES = {
     "flame.analysis.variance:compared": "flame.analysis.variance:compare_rules",
@@ -53,17 +53,17 @@ class FlameDeprecationWarning(FutureWarning):
 
 def deprecated(old: str, new: str) -> None:
     """Warn about an old spelling, at the line of the user's code that led here."""
-    warn_user(f"`{old}` is deprecated; use `{new}`", FlameDeprecationWarning)
+    tell_python(Notice(f"`{old}` is deprecated; use `{new}`", FlameDeprecationWarning))
 
 
 def print_as_lines(*others: type[Warning]) -> None:
-    """For the command line: print each deprecation, and each warning of these other kinds, once
+    """For the command line: print each warning of flame's classes, or of these others, once
     and without a file and line of Python.
     """
     usual, seen = warnings.showwarning, set[str]()
 
     def show(message: Any, category: type[Warning], *place: Any, **more: Any) -> None:
-        if category not in (FlameDeprecationWarning, *others):
+        if category not in others and not category.__module__.startswith("flame."):
             usual(message, category, *place, **more)
         elif str(message) not in seen:
             seen.add(str(message))

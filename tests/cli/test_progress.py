@@ -10,6 +10,7 @@ from flame.config.condition import Condition
 from flame.config.stops import StopRules
 from flame.core.progress import Progress
 from flame.launch.results import progress as module
+from flame.system.warning import Notice
 from flame.telemetry.records import AggEval
 
 CYCLES = StopRules(cycles=10)
@@ -27,7 +28,7 @@ def play_run(ui: Live | Plain, cycles: int = 4) -> None:
             10,
         )
     ui.scored(0.625, 1.98)
-    ui.noted("`w1` ended with exit code -9; started again (1 of 3)")
+    ui.on_notice(Notice("`w1` ended with exit code -9; started again (1 of 3)"))
     ui.ended("COMPLETED", "4 cycles")
     ui.close()
 
@@ -114,10 +115,10 @@ def test_runs_repeat_only_notes_and_warnings_about_another_result():
         ui.subject, ui.printed = subject, printed
         ui.started("run", world)
         ui.described("trains a model")
-        ui.noted("warning: few rows")
-        ui.noted("`w1` is restarted")
+        ui.on_notice(Notice("few rows", UserWarning))
+        ui.on_notice(Notice("`w1` is restarted"))
         ui.closed(SECOND, 1.0, Progress(cycle=1), 2)
-        ui.noted("warning: the model never changed")
+        ui.on_notice(Notice("the model never changed", UserWarning))
     texts = ("trains a model", "] warning: few rows", "restarted", "never changed")
     assert [out.getvalue().count(text) for text in texts] == [1, 1, 3, 2]
 

@@ -5,6 +5,7 @@ from contextlib import nullcontext
 from dataclasses import dataclass, field
 from enum import Enum, auto
 from io import StringIO
+from logging import INFO
 
 from rich.console import Console
 
@@ -17,6 +18,7 @@ from flame.cli.screens.start import show_briefly
 from flame.launch.preflight.findings import Findings, examine
 from flame.launch.preflight.issue import is_refused
 from flame.launch.preflight.plan import Plan
+from flame.system.warning import Notice, kind_of
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -43,6 +45,13 @@ class MakingFlags:
     going_on: str = ""
     rerun_outdated: bool = False
     printed: Printed = field(default_factory=set)
+
+    def print_notice(self, notice: Notice) -> None:
+        """Print what concerns no single run. The runs then don't repeat a warning."""
+        if notice.level > INFO and ("", notice.text) not in self.printed:
+            say(str(notice))
+        if notice.category:
+            self.printed.update([("", notice.text), ("", kind_of(notice.text))])
 
 
 class Made(Enum):

@@ -4,6 +4,7 @@ import sys
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from html import escape
+from logging import ERROR
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar, TypeVar
 
@@ -13,6 +14,7 @@ from flame.config.wording.words import is_in_rounds
 from flame.errors import TelemetryError
 from flame.launch.results.progress import Applies, State, Stateful, columns, span
 from flame.launch.ui import Ui
+from flame.system.warning import Notice, tell
 from flame.telemetry.final_scores import last_evaluation
 from flame.telemetry.rundir import GOOD, RunDir
 
@@ -69,8 +71,11 @@ class NotebookProgress(Stateful):
         self._summary = f"<small>{escape(summary)}</small>"
         self._show()
 
-    def noted(self, text: str) -> None:
-        self._keep(_coloured(text, AMBER))
+    def on_notice(self, notice: Notice) -> None:
+        if notice.category or notice.topic == "key":
+            tell(notice)
+        elif notice.level < ERROR:  # `ended` shows a crash
+            self._keep(_coloured(str(notice), AMBER))
 
     def ended(self, verdict: str, reason: str) -> None:
         self._verdict, self.state.has_ended = verdict, True

@@ -20,6 +20,7 @@ from flame.real.processes.channel import Channel
 from flame.real.processes.hosting import Spec
 from flame.runtime.books.blobs import Blobs
 from flame.system.durable import move
+from flame.system.warning import detail, inform
 from flame.telemetry.checksums import checksums_of, write_checksums_of
 from flame.telemetry.replays import CorruptFile
 
@@ -85,9 +86,7 @@ def send_records(spec: Spec, worker: str) -> str | None:
     return None
 
 
-def collect_records(
-    spec: Spec, there: Sequence[str], note: Callable[[str], None], gives_up: Callable[[], bool]
-) -> None:
+def collect_records(spec: Spec, there: Sequence[str], gives_up: Callable[[], bool]) -> None:
     """Fetch the records of the remote workers that are `there`, and say whose are missing."""
     missing = {w: "it wasn't there at the end" for w in spec.remote() if w not in there}
     limits, has_blobs, copies = spec.condition.limits, spec.world.blobs != "none", dict[str, Copy]()
@@ -101,7 +100,7 @@ def collect_records(
             raise TimeoutError("they didn't come in time")
         if monotonic() - noted > NOTE_S:
             noted, megabytes = monotonic(), sum(copy.received for copy in copies.values()) / 1e6
-            note(f"fetching the records of {', '.join(left[:8])}: {megabytes:.1f} MB so far")
+            detail(f"fetching the records of {', '.join(left[:8])}: {megabytes:.1f} MB so far")
 
     try:
         with TemporaryDirectory(dir=spec.run) as folder:
@@ -115,7 +114,7 @@ def collect_records(
     except FAILURES as error:
         missing |= {w: str(error).splitlines()[0] for w in copies if not copies[w].is_done}
     for worker, why in missing.items():
-        note(
+        inform(
             f"`{worker}` didn't send its records ({why}); unless the hosts share the folder, copy"
             f" `runs/{spec.run.name}` from its host, without condition.json"
         )

@@ -20,6 +20,7 @@ from flame.runtime.compute.executors import Finished, Scheduled
 from flame.runtime.compute.learner import Learner
 from flame.runtime.compute.pool_process import END_S, Make, PoolProcess, identity
 from flame.runtime.compute.shares import EvaluateShare, Sharing, join_shares
+from flame.system.warning import tell
 
 BATCH_S = 0.005
 """Short tasks are sent to a process together, as many as take about this long."""
@@ -193,6 +194,9 @@ class Pool:
                 raise self._failure
             self._ahead -= claim.nbytes
             self._changed.notify_all()
+        for process in self._threads:
+            while process.notices:
+                tell(process.notices.pop(0))
 
     def withdraw(self, claim: Claim) -> None:
         """Forget a task whose result nobody will read."""

@@ -38,6 +38,7 @@ from flame.system.allocation import peak_memory
 from flame.system.heap import keep_freed_memory
 from flame.system.processes import start_context
 from flame.system.tracebacks import describe_error
+from flame.system.warning import Notice, heard_by
 from flame.user_code.values import LostValues
 
 Make = Callable[[], Learner]
@@ -72,6 +73,7 @@ class PoolProcess:
             self._process.start()
         self._held: dict[str, Tensor] = {}
         self.counts: dict[str, int] = {}
+        self.notices: list[Notice] = []
         self.peak, self.loaded, self._is_fork = 0, "", isinstance(source, Learner)
 
     def run(self, tasks: Sequence[Request]) -> list[Finished]:
@@ -94,7 +96,8 @@ class PoolProcess:
             raise PoolLacksValues(str(answer))
         if isinstance(answer, str):
             raise BrokenExecutor(f"a process of the pool can't load the task: {answer}")
-        finished, self.counts, self.peak, self.loaded = answer
+        finished, self.counts, self.peak, self.loaded, notices = answer
+        self.notices += notices
         return list(finished)
 
     def _wait_while_busy(self) -> None:
@@ -139,8 +142,8 @@ def _serve(sent: Learner | bytes, link: socket.socket, environment: dict[str, st
     signal.signal(signal.SIGTERM, lambda number, frame: None)
     sys.stdout, sys.stderr = sys.__stdout__, sys.__stderr__  # not those of a progress display
     keep_freed_memory(of_any_size=True)  # each assignment allocates the same gradients
-    shared = peak_memory()
-    with suppress(EOFError, ConnectionError):
+    shared, notices = peak_memory(), list[Notice]()
+    with suppress(EOFError, ConnectionError), heard_by(notices.append):
         try:
             learner: Learner = sent if isinstance(sent, Learner) else load_with_code(sent)()
         except Exception as error:  # user code may raise anything
@@ -155,7 +158,8 @@ def _serve(sent: Learner | bytes, link: socket.socket, environment: dict[str, st
                 held = {name: each or held[name] for name, each in weights_of(task).items()}
                 finished.append(_answer(learner, with_weights(task, held)))
             counts = {name: n - inherited.get(name, 0) for name, n in learner.counts().items()}
-            _send(link, (finished, counts, peak_memory() - shared, identity(learner)))
+            _send(link, (finished, counts, peak_memory() - shared, identity(learner), notices))
+            notices.clear()
 
 
 def _answer(learner: Learner, task: Request) -> Finished:

@@ -17,7 +17,7 @@ from flame.config.experiments import load
 from flame.errors import ComparisonWarning
 from flame.figures.page import runs_by_name
 from flame.launch.preflight import findings
-from flame.system.warning import each_kind_once, warn_user
+from flame.system.warning import heard_by, kind_of, tell, warn_user
 from tests.refusals import assert_refused
 
 SHARED = {
@@ -230,7 +230,7 @@ def test_settings_go_across_with_the_best_in_bold():
 
 def test_a_study_gives_each_kind_of_warning_once():
     texts = ["`fc.1` has 40 % zeros", "`fc.1` has 2.5 % zeros", "`fc.2` has 40 % zeros"]
-    with warnings.catch_warnings(record=True, action="always") as caught, each_kind_once():
+    with warnings.catch_warnings(record=True, action="always") as caught, heard_by(tell, kind_of):
         for text in texts:
             warn_user(text)
     assert [str(each.message) for each in caught] == texts[::2]

@@ -1,7 +1,5 @@
 """Warnings of what flame does otherwise than a user's own loop would."""
 
-from importlib import import_module
-
 import numpy as np
 import pytest
 import torch
@@ -75,7 +73,7 @@ def test_a_large_frozen_body_is_compared_with_the_file(monkeypatch, change):
 
 @pytest.mark.filterwarnings("error::UserWarning")
 def test_an_idle_gpu_is_named_unless_the_cpu_was_chosen(monkeypatch):
-    monkeypatch.setattr(import_module("flame.launch.run"), "has_gpu", lambda: True)
+    monkeypatch.setattr("flame.launch.preflight.checks.before_run.has_gpu", lambda: True)
     flame.run(condition("fedavg", 1), flame.World(device="cpu"))
     assert warnings_with('device="auto"') == 1
 

@@ -4,24 +4,33 @@ An error makes the run impossible, so both refuse it. An objection leaves it pos
 or endless: the command line refuses it, and `flame.run` warns.
 """
 
+import sys
 from collections.abc import Callable, Iterator, Mapping, Sequence
 
+from flame.config.baselines import AlgorithmWarning
 from flame.config.condition import Condition
-from flame.config.fleet.availability import traces
+from flame.config.fleet.availability import third_state_note, traces
 from flame.config.fleet.devices import device_delays
 from flame.config.fleet.hardware import read_hardware
 from flame.config.plug_in_code import code_of
 from flame.config.world import World
-from flame.errors import ConfigError
+from flame.errors import ComparisonWarning, ConfigError
+from flame.launch.preflight.checks.absences import long_waits
 from flame.launch.preflight.checks.goals import growing, waiting
 from flame.launch.preflight.faults import plan_of
 from flame.launch.preflight.issue import Issue, cannot, unwise
 from flame.launch.preflight.pacing import check_pacing
 from flame.policies.select import CohortRule
+from flame.runtime.books.signature import key_for_children
 from flame.runtime.compute.external import executor_class
 from flame.runtime.compute.latency import latency_of
-from flame.runtime.compute.learner import device_for
+from flame.runtime.compute.learner import Learner, device_for
+from flame.system.tracebacks import USE_GPU
+from flame.system.warning import Notice, inform, tell, warn_user
+from flame.tasks.device import has_gpu
+from flame.tasks.task import TaskWarning
 from flame.user_code.code import running_code
+from flame.user_code.secrets import Secrets
 
 
 def check_possible(condition: Condition, world: World) -> None:
@@ -29,6 +38,28 @@ def check_possible(condition: Condition, world: World) -> None:
     for errors in (errors_of_world, errors_of_condition):
         for error in errors(condition, world):
             raise error
+
+
+def warn_before_run(condition: Condition, world: World, learner: Learner) -> None:
+    """Say what may be a mistake in a run that can start."""
+    refused = [f"{issue.what}; {issue.remedy}" for issue in objections(condition)]
+    for text in (*refused, *learner.collapses()):
+        tell(Notice(text, AlgorithmWarning, topic="settings"))
+    for text in long_waits({condition.name: condition}):
+        tell(Notice(text, ComparisonWarning, topic="settings"))
+    if note := third_state_note(condition):
+        tell(Notice(note, topic="settings"))
+    if Secrets().are_in(condition.model_dump_json()):
+        what = "a setting has a key or a password, and a run stores all its settings"
+        warn_user(f"{what}; read that from the environment where you use it", TaskWarning)
+    uses_torch = "torch" in sys.modules and device_for(condition, "auto") != "cpu"
+    if "device" not in world.model_fields_set and uses_torch and has_gpu():
+        warn_user(f'this host\'s GPU stays idle; {USE_GPU}, or choose `device="cpu"`', TaskWarning)
+    if world.checkpoint != 0 and key_for_children():
+        inform(
+            "the key for checkpoints can't be stored, so `flame resume` would have to rebuild"
+            " the state; set XDG_STATE_HOME to a folder that you can write"
+        )
 
 
 def errors_of_world(condition: Condition, world: World) -> Iterator[ConfigError]:
