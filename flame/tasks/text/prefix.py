@@ -35,6 +35,8 @@ BLOCK = 32
 """Rows that are computed together where batches are shuffled."""
 SPARE_BYTES = 1 << 30
 """Disk space that warming leaves free."""
+SMALL_BYTES, HELD_BYTES = 1 << 17, 1 << 26
+"""A small batch takes longer to open than to use, so such batches stay in memory up to a total."""
 
 
 class PrefixCache:
@@ -60,6 +62,8 @@ class PrefixCache:
         self.folder = parent / blake2b(text.encode(), digest_size=10).hexdigest()
         self.hits, self.misses, self.note = 0, 0, note
         self._compute, self._text = compute, text
+        self._held: dict[bytes, NDArray[Any]] = {}
+        self._held_bytes = 0
         blocks = [
             rows[start : start + BLOCK]
             for rows in clients or ()
@@ -82,18 +86,17 @@ class PrefixCache:
 
     def get(self, rows: Rows) -> NDArray[Any]:
         """The activations of the batch `rows`, read from disk or computed and kept."""
-        path = self._path(rows)
         if self.note is None:
             with suppress(
                 OSError, ValueError, EOFError
             ):  # missing, unreadable or torn: it is computed again
-                found = np.load(path, mmap_mode="r")
+                found = self._read(rows)
                 self.hits += 1
-                return found  # type: ignore[no-any-return]
+                return found
         self.misses += 1
         values = self._compute(rows)
         if self.note is None:
-            self._keep(path, values)
+            self._keep(self._path(rows), values)
         return values
 
     def missing(self, batches: Sequence[Rows]) -> list[Rows]:
@@ -112,6 +115,17 @@ class PrefixCache:
                 f"prefix cache off: it needs {nbytes >> 20} MiB under `{self.folder.parent}`,"
                 f" {free >> 20} MiB are free"
             )
+
+    def _read(self, rows: Rows) -> NDArray[Any]:
+        key = np.asarray(rows, np.int64).tobytes()
+        if key in self._held:
+            return self._held[key]
+        found: NDArray[Any] = np.load(self._path(rows), mmap_mode="r")
+        if found.nbytes <= min(SMALL_BYTES, HELD_BYTES - self._held_bytes):
+            found = self._held[key] = np.array(found)
+            found.flags.writeable = False
+            self._held_bytes += found.nbytes
+        return found
 
     def _keep(self, path: Path, values: NDArray[Any]) -> None:
         try:

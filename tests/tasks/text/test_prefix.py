@@ -1,6 +1,7 @@
 """The cache for the output of frozen layers, and what happens if it can't be written."""
 
 import numpy as np
+import pytest
 
 from flame.tasks.text import prefix
 from flame.tasks.text.prefix import PrefixCache
@@ -13,13 +14,21 @@ def doubled(rows: np.ndarray) -> np.ndarray:
     return np.stack([rows * 2.0, rows * 3.0]).astype(np.float32)
 
 
+@pytest.mark.parametrize("limit", ["SMALL_BYTES", "HELD_BYTES"])
+def test_a_batch_beyond_a_limit_is_mapped(limit, tmp_path, monkeypatch):
+    monkeypatch.setattr(f"flame.tasks.text.prefix.{limit}", 8)
+    cache = PrefixCache(tmp_path, KEY, doubled)
+    cache.get(ROWS)
+    assert isinstance(cache.get(ROWS), np.memmap)
+
+
 def test_a_batch_is_computed_once_and_read_by_later_processes(tmp_path):
     first, later = (PrefixCache(tmp_path, KEY, doubled) for _ in range(2))
     computed, read = first.get(ROWS), later.get(ROWS)
     assert np.array_equal(computed, read)
     assert computed.dtype == read.dtype
     assert ((first.hits, first.misses), (later.hits, later.misses)) == ((0, 1), (1, 0))
-    assert isinstance(read, np.memmap)
+    assert later.get(ROWS) is read
     assert not read.flags.writeable
 
 
