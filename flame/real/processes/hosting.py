@@ -23,6 +23,7 @@ from flame.runtime.books.client_models import ClientModelFiles
 from flame.runtime.books.process_books import Books, open_books, presence
 from flame.runtime.compute.executors import ComputeThread
 from flame.runtime.compute.learner import Learner
+from flame.system.file_digests import FileDigests, known_digests
 from flame.telemetry.records import StepTiming
 
 
@@ -38,6 +39,7 @@ class Spec:
     lives: number of incarnations that workers already had, if the run is resumed.
     seats: place of each process, by name.
     fingerprints: of run and condition, if this host can't compute them.
+    digests: of the large files that the launcher has hashed.
     """
 
     run: Path
@@ -52,6 +54,7 @@ class Spec:
     lives: int = 0
     seats: Mapping[str, Seat] = field(default_factory=dict)
     fingerprints: tuple[str, str] | None = None
+    digests: FileDigests = field(default_factory=known_digests)
 
     def seat(self, name: str) -> Seat:
         return self.seats.get(name, Seat(self.world.device))

@@ -13,7 +13,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from functools import cached_property
-from hashlib import blake2b, file_digest
+from hashlib import blake2b
 from inspect import signature
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal
@@ -24,6 +24,7 @@ from numpy.typing import NDArray
 from flame.data.downloads import FILES, NAME, VOCABULARY, cached_model, download_model
 from flame.errors import ConfigError
 from flame.folders import in_order
+from flame.system.file_digests import sha256_of
 from flame.tasks.text.blocks import tokenize_in_blocks
 from flame.tasks.text.data.token_ids import stored_ids
 
@@ -332,8 +333,7 @@ def downloaded(name: str, needs: Sequence[str] = VOCABULARY) -> Pretrained | Non
 
 def _sha256(path: Path) -> str:
     try:
-        with path.open("rb") as file:
-            return file_digest(file, "sha256").hexdigest()
+        return sha256_of(path)
     except OSError as error:
         raise ConfigError(
             f"`{path}` can't be read: {error}", "install or copy the model again"
