@@ -7,8 +7,10 @@ from contextlib import contextmanager
 from difflib import get_close_matches
 from typing import Any
 
-MOST_LISTED, NEAREST = 12, 5
+MOST_LISTED, NEAREST = 24, 5
 """Of more known names than the first, an error lists only so many."""
+ALIKE = 0.75
+"""From this likeness on, a name is probably another one, misspelt."""
 
 
 class ConfigError(Exception):
@@ -73,10 +75,10 @@ def _plural(word: str) -> str:
     return f"{word}es" if word.endswith("s") else f"{word}s"
 
 
-def nearest(name: str, known: Sequence[str]) -> str:
+def nearest(name: str, known: Sequence[str], cutoff: float = 0.5) -> str:
     """Return `did you mean ...? ` with the closest known name, or an empty string."""
     small = {each.lower(): each for each in known}
-    near = get_close_matches(name.lower(), list(small), n=1, cutoff=0.5)
+    near = get_close_matches(name.lower(), list(small), n=1, cutoff=cutoff)
     return f"did you mean `{small[near[0]]}`? " if near else ""
 
 

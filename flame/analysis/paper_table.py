@@ -39,6 +39,7 @@ from flame.costs import (
 )
 from flame.errors import ConfigError, unknown
 from flame.policies.usual_names import usual_path
+from flame.system.members import ListsMembers
 from flame.system.quoting import markdown_cell
 from flame.telemetry.answer_scores import ANSWER_SCORES
 from flame.telemetry.rundir import GOOD
@@ -162,7 +163,7 @@ def _difference_cell(difference: Difference, text: Callable[[float, str], str]) 
     return text(difference.mean, "+") + (f" ({', '.join(ends)})" if ends else "")
 
 
-class Table:
+class Table(ListsMembers):
     """Mean and sample standard deviation over seeds. It prints as text, and displays in Jupyter."""
 
     def __init__(

@@ -3,9 +3,10 @@
 import os
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import replace
+from dataclasses import asdict, replace
 from functools import cached_property
 from itertools import chain
+from math import nan
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal, Protocol, overload
 from warnings import warn
@@ -59,14 +60,17 @@ from flame.core.direction import how_to_declare
 from flame.costs import ON_REQUEST, Axis
 from flame.errors import ComparisonWarning, ConfigError, nearest
 from flame.policies.usual_names import stored_path
+from flame.system.members import ListsMembers
 from flame.telemetry.curve_file import is_curve_file
 from flame.telemetry.reported import LEFT_OUT
+from flame.telemetry.rundir import RunDir, Verdict
 from flame.telemetry.shown import EARLIER_CODE, other_inputs
 from flame.telemetry.winners import FOLDER as TUNING
 from flame.telemetry.winners import is_revision
 
 if TYPE_CHECKING:
     from flame.figures.drawing import Drawing
+    from flame.launch.ended_run import Run
 
 
 class RunLike(Protocol):
@@ -134,8 +138,11 @@ def _setting_of(arm: Sequence[OpenedRun], name: str) -> Any:
     return "mixed" if len(is_legacy) > 1 else arm[0].settings[name]
 
 
-class Results:
-    """Some runs, as `flame.open_runs` returns them.
+class Results(ListsMembers, Sequence["Run"]):
+    """A sequence of runs, as `flame.experiment` and `flame.open_runs` return it.
+
+    `results[0]` is a `Run`, and a slice is a `Results`. The order is that of `finals`: for an
+    experiment, all seeds of its first algorithm come first.
 
     `finals` and `curves` have every run. `table`, `best` and `plot` work on arms. An arm is one
     condition with the newest finished run of each seed.
@@ -152,6 +159,26 @@ class Results:
 
     def __len__(self) -> int:
         return len(self._runs)
+
+    @overload
+    def __getitem__(self, place: int) -> "Run": ...
+    @overload
+    def __getitem__(self, place: slice) -> "Results": ...
+    def __getitem__(self, place: int | slice) -> "Run | Results":
+        from flame.launch.ended_run import Run
+
+        if isinstance(place, slice):
+            return Results(self._as_opened[place], self._notes)
+        if not hasattr(place, "__index__"):
+            remedy = 'choose some with `where(baseline="...")`, or take a column of `finals()`'
+            raise TypeError(f"results are a sequence of runs, without a key {place!r}; {remedy}")
+        run = self._runs[place]
+        if is_curve_file(run.path):
+            raise ConfigError(f"`{run.path}` is only the curve of a run", "use `curves()`")
+        so_far = Verdict(
+            run.verdict, "it hasn't ended", commits=run.commits, wall_s=nan, virtual_s=nan
+        )
+        return Run(run.path, **asdict(RunDir(run.path).verdict or so_far))
 
     @property
     def paths(self) -> list[Path]:

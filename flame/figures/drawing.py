@@ -20,6 +20,7 @@ from flame.figures.literal import keep_dollars
 from flame.figures.page import with_looks
 from flame.figures.scene import Scene
 from flame.figures.units import QUANTITIES
+from flame.system.members import ListsMembers
 from flame.telemetry.curve_file import run_at
 from flame.telemetry.same_code import SameCode
 
@@ -28,7 +29,7 @@ SCREEN_PIXELS = 560
 
 
 @dataclass(frozen=True)
-class Drawing:
+class Drawing(ListsMembers):
     """A figure as wide as a paper's column, with its caption. It displays in Jupyter.
 
     figure: matplotlib's figure, which you may change.

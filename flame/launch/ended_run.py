@@ -18,6 +18,7 @@ from flame.launch.results.generated import answers, score_answers
 from flame.launch.results.notebook import run_as_html
 from flame.migrations.telemetry import existed_in_first_release, with_old_columns
 from flame.runtime.books.trained import SERVER_STATE
+from flame.system.members import ListsMembers
 from flame.system.warning import warn_user
 from flame.tasks.generators import keep_generators
 from flame.tasks.task import TaskWarning
@@ -33,7 +34,7 @@ if TYPE_CHECKING:
 
 
 @dataclass(frozen=True)
-class Run:
+class Run(ListsMembers):
     """A finished run: its directory, and how it ended.
 
     path: its directory.

@@ -22,6 +22,7 @@ from flame.methods.old_efforts import LossCalls
 from flame.methods.single_pass import SinglePass
 from flame.methods.steps.resident import clip_gradients
 from flame.methods.steps.torch_steps import BareSgd, create_optimizer
+from flame.system.members import ListsMembers
 from flame.tasks.pytorch.model import as_pictures
 from flame.tasks.pytorch.objective import Batch
 from flame.tasks.pytorch.snapshot import copy_module
@@ -49,7 +50,7 @@ def _mean_of(value: Tensor | float) -> Tensor:
     return torch.as_tensor(value).detach().float().mean()
 
 
-class Client:
+class Client(ListsMembers):
     """One client during one assignment.
 
     model: the task's module with the weights that were sent, on its device, in training mode.
@@ -57,6 +58,8 @@ class Client:
         arrays, numbers and strings, also in dicts and lists, such as a `state_dict`.
     given: its name (`given.client`), the model version, and what else the server sent.
     """
+
+    _unlisted = "answer effort lost results"
 
     def __init__(self, method: LocalSgd, task: OpenTask, given: Given) -> None:
         if not isinstance(task, TorchTask):

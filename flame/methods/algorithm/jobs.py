@@ -6,10 +6,11 @@ from typing import Protocol
 
 from flame.core.tensor import Tensor
 from flame.hardware.forms import MessageForm
+from flame.system.members import ListsMembers
 
 
 @dataclass(frozen=True, slots=True)
-class ClientProfile:
+class ClientProfile(ListsMembers):
     """One client, as the condition models it. Speeds and links that vary have their usual values.
 
     samples: the number of its training samples that have arrived.
@@ -32,7 +33,7 @@ class ClientProfile:
 
 
 @dataclass(frozen=True, slots=True)
-class MessageCost:
+class MessageCost(ListsMembers):
     """The seconds that a message would take on a client: download, work, upload, and all three.
 
     joules: what the client spends in that time; None without watts.
