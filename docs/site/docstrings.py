@@ -6,20 +6,11 @@ from collections.abc import Iterable, Sequence
 from textwrap import dedent
 from typing import NamedTuple
 
-ARGUMENT = re.compile(r"(?:\A|(?<=\.\s))([a-z_][a-z_\d]*(?:, [a-z_][a-z_\d]*)*):\s")
+from flame.policies.setting_index import ARGUMENT
+from flame.policies.usual_names import in_usual_words
+
 PAGE = re.compile(r"docs/([\w/-]+\.md(?:#[\w-]+)?)")
 PYTHON = re.compile(r"\bflame\.\w+[()]")
-MANUAL_WORDS = {
-    "a run-set": "an experiment",
-    "run-set": "experiment",
-    "trainer": "client",
-    "Trainer": "Client",
-    "he aggregator": "he server",
-    "stamp time": "simulated time",
-    "virtual time": "simulated time",
-}
-"""The manual's words for those of the code. Names in backticks stay as they are."""
-CODE_WORD = re.compile(rf"`[^`]*`|(?:{'|'.join(MANUAL_WORDS)})(?=s?\b)")
 
 
 class Docstring(NamedTuple):
@@ -51,7 +42,7 @@ def parse(text: str | None) -> Docstring:
 
 def prose(text: str) -> str:
     text = PAGE.sub(r"[\1](../\1)", " ".join(text.split()))
-    return CODE_WORD.sub(lambda word: MANUAL_WORDS.get(word[0], word[0]), text)
+    return in_usual_words(text)
 
 
 def capitalized(text: str) -> str:

@@ -37,7 +37,15 @@ from flame.config.inheriting import EXTENDS, extended, under
 from flame.config.layers import NOTHING, Layer, Patch, stack, stored_patches, writer
 from flame.config.stops import cut_short
 from flame.core.limits import MAX_RUNS
-from flame.errors import ComparisonWarning, ConfigError, check_mapping, shown, unknown
+from flame.errors import (
+    ALIKE,
+    ComparisonWarning,
+    ConfigError,
+    check_mapping,
+    nearest,
+    shown,
+    unknown,
+)
 from flame.migrations.settings import new_path
 from flame.policies.usual_names import as_stored, concurrency_note, renamed, stored_path
 from flame.system.warning import warn_user
@@ -132,7 +140,16 @@ class Experiments:
         """Return a run-set. `demo_all` means `demo-all`. Raises ConfigError for an unknown one."""
         found = self.run_sets.get(name.replace("_", "-"))
         if found is None:
-            raise unknown("experiment", name, list(self.run_sets), self._searched)
+            of_flame = (self.below or self).run_sets
+            own = [key for key, each in self.run_sets.items() if each is not of_flame.get(key)]
+            main = [key for key in of_flame if key.partition("-")[0] not in of_flame.keys() - {key}]
+            raise ConfigError(
+                f"unknown experiment `{name}`{self._searched}",
+                f"{nearest(name, [*self.run_sets], ALIKE)}flame has {', '.join(sorted(main))},"
+                " and variants that `flame run` lists"
+                f"\n  Yours: {', '.join(own) or f'none, since this folder has no {FILE} with any'}"
+                "\n  `--only NAME` chooses a baseline, and `--set A.B=VALUE` changes a setting",
+            )
         return found
 
     def resolve(

@@ -47,7 +47,7 @@ MethodChoice = Annotated[
     | LocalSgd
     | QFedAvg
     | Scaffold,
-    *slot("method", Method, "flame.Method"),
+    *slot("method", Method, "flame.Algorithm` or `flame.Method"),
 ]
 BUILT_IN = {kind.model_fields["type"].default: kind for kind in get_args(get_args(MethodChoice)[0])}
 """These methods by their names."""

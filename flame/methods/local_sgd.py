@@ -64,7 +64,8 @@ class LocalSgd(Method):
     """Local training; with the defaults, FedAvg.
 
     lr: learning rate of the local steps.
-    optimizer: optimizer of the local steps. Its state starts afresh each round.
+    optimizer: optimizer of the local steps, by its name in `torch.optim`, such as `{type: Adam}`.
+        Its state starts afresh each round.
     partial_work: draws a part of that work for each trainer and round, such as `{chance: 0.9}`.
     batch_size: samples per step, or `full` for all of a trainer. The last batch of an epoch may be
         smaller.
@@ -121,7 +122,8 @@ class LocalSgd(Method):
         if isinstance(value, str):
             return {"type": value}
         if isinstance(value, dict) and "type" not in value:
-            return cls.model_fields["optimizer"].default.model_dump() | value
+            default = cls.model_fields["optimizer"].default  # a subclass may give a name or a dict
+            return ({"type": default} if isinstance(default, str) else dict(default)) | value
         return value
 
     @model_validator(mode="after")

@@ -35,10 +35,10 @@ from pydantic import (
     WrapValidator,
 )
 
-from flame.errors import nearest
+from flame.errors import ConfigError, nearest
 from flame.migrations.added import without_unused_settings
 from flame.policies.policy import Policy
-from flame.policies.validation import hint_for_unknown
+from flame.policies.validation import explain
 from flame.user_code.cell_digests import NotCopied, is_importable, is_of_script, names_a_copy
 from flame.user_code.code import (
     add_to_path,
@@ -161,7 +161,7 @@ def _load(kind: str, base: type, parent: str, written: Mapping[str, Any]) -> Pol
     try:
         policy = found.model_validate_json(json.dumps(numbers), strict=True)
     except ValidationError as error:
-        raise ValueError(_fault(found, where, error)) from None
+        raise ValueError(_fault(found, where, error, numbers)) from None
     return _with_origin(policy, where, written.get("source") or _source_of(where, found))
 
 
@@ -213,6 +213,8 @@ def _importing(where: str) -> Iterator[None]:
         yield
     except NotCopied:
         raise
+    except ConfigError as error:
+        raise ValueError(f"`{where}`: {error.what}; {error.hint}") from None
     except ModuleNotFoundError as error:
         raise ValueError(
             f"`{where}`: module `{error.name}` not found; install it, or run in its folder"
@@ -301,21 +303,10 @@ def _check_method(
         ) from None
 
 
-def _fault(found: type[Policy], where: str, error: ValidationError) -> str:
-    first = error.errors()[0]
-    key = ".".join(map(str, first["loc"]))
-    known = [name for name in found.model_fields if name != "type"]
-    match first["type"]:
-        case "extra_forbidden":
-            listed = f"{nearest(key, known)}Known settings: {', '.join(sorted(known)) or 'none'}"
-            hint = hint_for_unknown(key, known, found) or listed
-            return f"`{where}` has no setting `{key}`; {hint}"
-        case "value_error":
-            return (
-                f"`{where}`:"
-                f" {f'`{key}`: ' if key else ''}{str(first['msg']).removeprefix('Value error, ')}"
-            )
-    return f"`{where}`: `{key}`: {first['msg']}; correct the value"
+def _fault(found: type[Policy], where: str, error: ValidationError, given: Any) -> str:
+    told = explain(error, found, given)
+    what = f"`{where}`: {told.what}".replace(": unknown key", " has no setting", 1)
+    return f"{what}; {told.hint}"
 
 
 def _name(kind: type) -> str:

@@ -6,6 +6,7 @@ from pydantic import BaseModel, BeforeValidator, ConfigDict, ValidationError
 
 from flame.errors import ConfigError
 from flame.migrations.deprecation import old_names
+from flame.policies.unannotated import settle_unannotated
 from flame.policies.validation import explain
 
 T = TypeVar("T")
@@ -57,6 +58,12 @@ class Frozen(BaseModel):
 
         __init__.__pydantic_base_init__ = True  # so `model_validate` doesn't call it
 
+        def __setattr__(self, name: str, value: Any) -> None:
+            try:
+                super().__setattr__(name, value)
+            except ValidationError as error:
+                raise _explained(error, type(self), {}) from None
+
 
 class Policy(Frozen):
     """A choice with its settings, such as a selector or a method. `type` is its name.
@@ -65,6 +72,19 @@ class Policy(Frozen):
     or from the base class of its kind, and is written as `type: my_pkg.module:Name`
     (`flame.policies.plugins`).
     """
+
+    def __init_subclass__(cls, **options: Any) -> None:
+        # What another base has just added to the class needs no annotation.
+        if not any(
+            "__init_subclass__" in vars(base) for base in cls.__mro__[1 : cls.__mro__.index(Policy)]
+        ):
+            settle_unannotated(cls)
+        super().__init_subclass__(**options)
+
+    @classmethod
+    def _functions_to_write(cls) -> tuple[str, ...]:
+        """Return the names of the functions that users write in a class of this kind."""
+        return ()
 
 
 def name_of(policy: Policy) -> str:

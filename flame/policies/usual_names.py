@@ -12,6 +12,17 @@ from flame.errors import ConfigError
 
 PER_ROUND = "clients_per_round"
 STORED_NAMES = {"clients": "trainers", PER_ROUND: "goal", "buffer_size": "goal", "network": "wan"}
+MANUAL_WORDS = {
+    "a run-set": "an experiment",
+    "run-set": "experiment",
+    "trainer": "client",
+    "Trainer": "Client",
+    "he aggregator": "he server",
+    "stamp time": "simulated time",
+    "virtual time": "simulated time",
+}
+"""The manual's words for those of the code. Names in backticks stay as they are."""
+CODE_WORD = re.compile(rf"`[^`]*`|(?:{'|'.join(MANUAL_WORDS)})(?=s?\b)")
 
 
 class ImpliedConcurrency(int):
@@ -31,6 +42,11 @@ def usual_path(text: str, *, is_async: bool = False) -> str:
     usual = {"trainers": "clients", "goal": "buffer_size" if is_async else PER_ROUND}
     usual |= {"wan": "network", "stop.commits": "stop.rounds"}
     return re.sub(r"^(stop\.)?\w+", lambda name: usual.get(name[0], name[0]), text)
+
+
+def in_usual_words(text: str) -> str:
+    """Return a docstring's text in the words of the manual."""
+    return CODE_WORD.sub(lambda word: MANUAL_WORDS.get(word[0], word[0]), text)
 
 
 def check_spellings(paths: Iterable[str], where: str = "") -> None:

@@ -5,13 +5,26 @@ keys that the user wrote (`commit.0.cap.max`), so these are removed by following
 models.
 """
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+import json
+import re
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from pydantic import BaseModel, ValidationError
 
-from flame.errors import ConfigError, nearest, shown, unknown
-from flame.policies.usual_names import STORED_NAMES
+from flame.errors import ALIKE, ConfigError, nearest, shown, unknown
+from flame.migrations.added import LEGACY
+from flame.policies.setting_examples import examples_of
+from flame.policies.setting_index import (
+    candidates,
+    index,
+    line_on,
+    meanings_of,
+    models_in,
+    section_of,
+    tags_of,
+)
+from flame.policies.usual_names import usual_path
 from flame.policies.usual_words import hint_among
 
 Place = tuple[str, ...]
@@ -19,6 +32,10 @@ Place = tuple[str, ...]
 
 WANTED = {"int": "a whole number", "float": "a number", "bool": "true or false"}
 """Expected kinds of values, by the first word of pydantic's error type."""
+WHERE_VALUES_BELONG = (
+    "declare a setting in the class, with an annotation such as `{name}: float = 0.5` and without"
+    " `__init__`. Load data in a `functools.cached_property`"
+)
 
 
 def unknown_key(
@@ -28,16 +45,23 @@ def unknown_key(
 
     owner: the class that lacks it. Its `_hint_for_unknown` may know where the key belongs.
     """
-    if {"goal", "loop"} <= {*known}:  # the top level of a condition
-        known = [*known, *(usual for usual, name in STORED_NAMES.items() if name in known)]
-    error = unknown("key", key, known, where)
-    return ConfigError(error.what, hint_for_unknown(key, known, owner) or error.hint)
-
-
-def hint_for_unknown(key: str, known: Sequence[str], owner: type[BaseModel] | None) -> str | None:
-    """Return where the setting is that an unknown key means; None if that isn't known."""
+    *outer, word = key.split(".")
+    section = "" if {"loop", "select"} <= {*known} else owner and section_of(owner)
+    error = unknown("key", usual_path(key) if outer else key, known, where)
     own_hint = getattr(owner, "_hint_for_unknown", lambda word: None)
-    return hint_among(key, known) or own_hint(key.rpartition(".")[2])
+    if section is None and not hasattr(owner, "_functions_to_write"):  # no part of a condition
+        return ConfigError(error.what, hint_among(key, known) or error.hint)
+    section = section or ""
+    names = {usual_path(section + name).removeprefix(section) for name in known}
+    if "goal" in known:
+        names.add("buffer_size")
+    listed = sorted(name for name in names if name not in LEGACY)
+    hint = hint_among(key, listed) or own_hint(word)
+    if re.search("[:=]", word):
+        hint = f"write a colon and a space after a key: `{re.sub('[:=]', ': ', word, count=1)}`"
+    near = nearest(word, [*known, *listed], ALIKE)
+    hint = hint or f"{near}Known keys: {', '.join(listed) or 'none'}"
+    return ConfigError(error.what, hint + candidates(word, section))
 
 
 def explain(
@@ -58,6 +82,13 @@ def explain(
             owners = _walk(model, fault["loc"][:-1])
             keys = sorted({name for owner in owners for name in owner.model_fields})
             return unknown_key(key, keys, where(place), owners[0] if len(owners) == 1 else None)
+        case "frozen_instance":
+            name = fault["loc"][-1]
+            return ConfigError(
+                f"`self.{name}` can't be assigned, since an object with settings is constant",
+                f"{WHERE_VALUES_BELONG.format(name=name)}. Keep what changes in `client.state`,"
+                " `server.state` or `server.notes`, or in the `state` of a policy",
+            )
         case "value_error":
             what, _, hint = str(fault["msg"]).removeprefix("Value error, ").partition("; ")
             return ConfigError(
@@ -65,7 +96,10 @@ def explain(
             )
         case "union_tag_invalid":
             known = [tag.strip(" '") for tag in str(context["expected_tags"]).split(",")]
-            return _unknown_type(str(context["tag"]), known, place, where(place))
+            found = _unknown_type(str(context["tag"]), known, place, where(place))
+            if hasattr(_walk(model, fault["loc"])[0], "_functions_to_write"):
+                return ConfigError(found.what, f"{found.hint}; or yours, as `my_module:MyClass`")
+            return found
         case "missing" if isinstance(fault["loc"][-1], int):
             lacking = sum(
                 other["type"] == "missing" and other["loc"][:-1] == fault["loc"][:-1]
@@ -76,16 +110,51 @@ def explain(
                 f"list {lacking} more",
             )
         case "missing":
-            return _missing(fault, faults, data, where)
+            found = _missing(fault, faults, data, where)
+            return ConfigError(found.what, found.hint + _about(model, fault, place))
         case "union_tag_not_found":
-            return ConfigError(f"`{key}.type` is missing{where(place)}", "add `type: ...`")
+            hint = "add `type: ...`" + _about(model, fault, place)
+            return ConfigError(f"`{key}.type` is missing{where(place)}", hint)
     if fault["type"] == "literal_error" and fault["loc"][-1] == "type" and len(fault["loc"]) > 1:
         return _unknown_type(str(fault["input"]), _choices(context), place, where(place))
     same = [other for other in faults if _place(other["loc"], data) == place]
     return ConfigError(
         f"`{key}` is {shown(fault['input'])}{where(place)}",
-        ", or ".join(_remedy(other, place) for other in same),
+        ", or ".join(dict.fromkeys(_remedy(other, place) for other in same))
+        + _about(model, fault, place),
     )
+
+
+def _about(model: type[BaseModel], fault: Any, place: Place) -> str:
+    """Return lines on a wrongly given setting: an example, its meaning, and what it takes."""
+    loc, value = fault["loc"], fault["input"]
+    on_the_way = [
+        (owner, name)
+        for depth, name in enumerate(loc)
+        for owner in _walk(model, loc[:depth])
+        if name in owner.model_fields and name != "type" and name in (*place, "commits")
+    ]
+    if not on_the_way:
+        return ""
+    owner, name = on_the_way[-1]
+    section = section_of(owner)
+    path = name if section is None else usual_path(section + name)
+    usual, lines = path.rpartition(".")[2], [""]
+    if examples := [*map(json.dumps, examples_of(owner, name))]:
+        example = next((each for each in examples if shown(value)[1:-1] in each), examples[0])
+        lines.append(f"For example: `{usual}: {example}`")
+    if meaning := meanings_of(owner).get(usual):
+        lines.append(f"`{path}`: {meaning}")
+    inner = [*models_in(owner.model_fields[name].annotation)]
+    keys = [usual_path(f"{path}.{key}").split(".")[-1] for it in inner for key in it.model_fields]
+    if tags_of(*inner):
+        lines.append(f"Its types: {', '.join(tags_of(*inner))}")
+    elif len(keys) > 1:
+        lines.append(f"Its keys: {', '.join(key for key in keys if key not in LEGACY)}")
+    elif isinstance(value, list) and section is not None and fault["type"].endswith("_type"):
+        lines.append(f"To try several values: `tune: {{grid: {{{path}: [...]}}}}`")
+    related = (other for other in index() if re.fullmatch(rf"{path}_\w+", other))
+    return "\n  ".join(lines) + "".join(map(line_on, related))
 
 
 def _missing(
@@ -160,9 +229,9 @@ def _remedy(fault: Any, place: Place) -> str:
         case "none_required":
             return "or leave it out"
         case "tuple_type" | "list_type":
-            return f"write it as a list: `{place[-1]}: [...]`"
+            return "write it as a list"
         case "model_type" | "model_attributes_type" | "dataclass_type" | "dict_type":
-            return f"write it as `{place[-1]}: {{key: value}}`"
+            return "write it as a dict"
     return "give a value of another kind"
 
 
@@ -220,19 +289,7 @@ def _walk(model: type[BaseModel], loc: Sequence[int | str]) -> list[type[BaseMod
             kind
             for inner in here
             if part in inner.model_fields
-            for kind in _models(inner.model_fields[part].annotation)
+            for kind in models_in(inner.model_fields[part].annotation)
         ]
-        here = deeper or [inner for inner in here if part in _tags(inner)] or here
+        here = deeper or [inner for inner in here if part in tags_of(inner)] or here
     return here
-
-
-def _models(annotation: Any) -> Iterator[type[BaseModel]]:
-    if isinstance(annotation, type) and issubclass(annotation, BaseModel):
-        yield annotation
-    for part in getattr(annotation, "__args__", ()):
-        yield from _models(part)
-
-
-def _tags(model: type[BaseModel]) -> Sequence[str]:
-    field = model.model_fields.get("type")
-    return getattr(field.annotation, "__args__", ()) if field else ()

@@ -1,6 +1,7 @@
 """`flame.Task`: the base class for a user's own model and data."""
 
 from collections.abc import Mapping, Sequence
+from inspect import isfunction
 from typing import Any, ClassVar, Literal
 
 from flame.policies.policy import Policy
@@ -145,6 +146,11 @@ class Task(Policy):
         They are updated a batch at a time, so the outputs aren't kept.
         """
         raise NotImplementedError
+
+    @classmethod
+    def _functions_to_write(cls) -> tuple[str, ...]:
+        own = (name for name, value in vars(Task).items() if isfunction(value))
+        return (*(name for name in own if name[0] != "_" and name != "open"), "validation")
 
     def open(self, setting: Setting) -> OpenTask:
         """Load data and model. Raises ConfigError if something is missing or doesn't match."""

@@ -350,7 +350,7 @@ PATCHES = [
     ("delays.values=[1, 0]", "delays.values.1", "`0`"),
     ("delays.values=[]", "`values`"),
     ("delays.factor=-1", "delays.factor", "`-1`"),
-    ("delays.ai_benchmark=3", "delays.ai_benchmark", "{key: value}"),
+    ("delays.ai_benchmark=3", "delays.ai_benchmark", "Its keys: path"),
     ("delays={values: [1], reuse: true}", "reuse: true", "`registry`"),
     (
         "availability.trace=phone_2ts",
@@ -392,7 +392,7 @@ PATCHES = [
     ("start_from=2020-01-01", "2020-01-01"),
     ("payload.up=sparse", "`sparse`", "full, int8, top_k"),
     ("start_from=3", "`start_from`", 'start_from: "3"'),
-    ("stop=3", "`stop`", "{key: value}"),
+    ("stop=3", "`stop`", '{"rounds": 50}'),
 ]
 
 

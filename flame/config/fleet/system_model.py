@@ -80,6 +80,10 @@ class SystemModel(Policy):
     def apply(self, jobs: Sequence[PlannedJob]) -> None:
         """Change the time, links, watts and turns of jobs that are sent together."""
 
+    @classmethod
+    def _functions_to_write(cls) -> tuple[str, ...]:
+        return ("apply",)
+
 
 def usual_watts(model: SystemModel | None) -> Watts | None:
     """Return the watts of a model. A subclass may have a plain dict as their default."""

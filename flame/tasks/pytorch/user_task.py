@@ -6,6 +6,7 @@ from typing import Any
 
 from flame.core.rng import derive
 from flame.errors import ConfigError
+from flame.policies.policy import SettingError
 from flame.system.tracebacks import hint_on_devices, user_line
 from flame.tasks.pytorch.data.samples import Unreadable
 
@@ -45,6 +46,9 @@ class UserTask:
             yield
         except Unreadable as error:
             raise self.wrong(error.what, error.hint) from None
+        except SettingError as error:
+            hint = f"{error.hint}. See {user_line(error, [self.task])}"
+            raise self.wrong(f"fails in {where}: {error.what}", hint) from error
         except ConfigError:
             raise
         except Exception as error:  # user code may raise anything
@@ -52,7 +56,4 @@ class UserTask:
             hint = f"see {line}" if line else remedy or "see docs/tasks.md for what it may return"
             said = f"{type(error).__name__}: {error}"
             hint += hint_on_devices(error)
-            if "frozen_instance" in said:
-                said = "a task can't be changed"
-                hint += "; keep such a value with `functools.cached_property`"
             raise self.wrong(f"fails in {where}: {said}", hint) from error
