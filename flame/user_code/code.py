@@ -335,12 +335,19 @@ def running(code: Code) -> Iterator[None]:
 
 
 _RECEIVED = ExitStack()
+_SENT: list[Code] = []
 
 
 def keep_running(code: Code) -> None:
     """Run the code that this process was sent, until it is sent other code."""
     _RECEIVED.close()
     _RECEIVED.enter_context(running(code))
+    _SENT[:] = [code]
+
+
+def was_sent() -> bool:
+    """Whether this process runs code that another one has sent to it."""
+    return any(code.sources for code in _SENT)
 
 
 class _Call:

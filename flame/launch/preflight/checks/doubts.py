@@ -1,7 +1,6 @@
 """The warnings and refusals that follow from the notes of a trial. Nothing here computes."""
 
 from collections.abc import Iterator
-from inspect import isfunction
 
 from flame.config.condition import Condition
 from flame.config.fleet.system_model import SystemModel
@@ -78,11 +77,7 @@ def _unused_samples(condition: Condition, facts: Facts) -> Iterator[str]:
 def _doubts_on_system_model(condition: Condition) -> Iterator[str]:
     if (model := condition.system_model) is None or not is_external(model):
         return
-    if type(model).apply is SystemModel.apply:
-        for name, value in vars(type(model)).items():
-            if isfunction(value) and not name.startswith(("_", "model_")):
-                yield f"`{name}` of `{model.type}` is never called by flame; did you mean `apply`?"
-    elif isinstance(condition.select, Scored):
+    if type(model).apply is not SystemModel.apply and isinstance(condition.select, Scored):
         is_blind = condition.selectors == "simplified"
         when = "with `selectors: simplified`" if is_blind else "until it has had a job"
         yield (

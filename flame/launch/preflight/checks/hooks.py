@@ -23,16 +23,20 @@ BASES: dict[str, type] = {
 """For each function, a class whose subclasses may override it."""
 CALLED = {
     Scheduler: (*FUNCTIONS, "schedule"),
-    Algorithm: (*FUNCTIONS, "schedule"),  # `report_misspelt` warns of the last one
+    Algorithm: (*FUNCTIONS, "schedule"),  # the audit warns of the last one
     TorchMethod: ("fit", *FLAT_SERVER),
     LocalSgd: (*LOCAL_STEPS, *FLAT_SERVER),
     Method: FLAT_SERVER,
 }
 
 
+def family_of(kind: type[Method]) -> type[Method]:
+    return next(each for each in FAMILIES if issubclass(kind, each))
+
+
 def uncalled_functions(kind: type[Method]) -> Iterator[str]:
     """Yield a warning for each function of the class that belongs to another family."""
-    family = next(each for each in FAMILIES if issubclass(kind, each))
+    family = family_of(kind)
     owners = {
         name: base
         for base in reversed(kind.__mro__)

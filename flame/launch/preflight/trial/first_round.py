@@ -76,13 +76,11 @@ def try_first_rounds(condition: Condition, learner: Learner, notes: TrialNotes) 
         notes.results.discard()
     if not isinstance(condition.method, TorchMethod):
         return _simulate(condition, learner, notes)
-    from flame.methods.algorithm.misspelt import report_misspelt
     from flame.methods.algorithm.watch import on_trial
 
     with on_trial(condition.method) as guards:
         if isinstance(condition.method, Algorithm):
             notes.is_fedavg = bool(acting_settings(condition.method))
-            report_misspelt(condition.method)
         aggregator = _simulate(condition, learner, notes)
     if guards.has_side_effects:  # then the run's own calls must have them too
         notes.results.discard()

@@ -1,0 +1,67 @@
+"""The audit warns of unused members, wrong signatures and reserved names, and of nothing else."""
+
+import runpy
+from textwrap import indent
+
+import pytest
+
+SCRIPT = """
+from typing import Literal
+import pydantic
+import flame
+from flame.launch.preflight.checks.audit import audit_classes
+
+class Mine(flame.{base}):
+{body}
+    def _own(self): ...
+said = [*audit_classes(Mine)]
+"""
+
+
+def said_of(folder, base, body):
+    (file := folder / "mine.py").write_text(SCRIPT.format(base=base, body=indent(body, "    ")))
+    return runpy.run_path(str(file))["said"]
+
+
+@pytest.mark.parametrize(
+    ("base", "body", "said"),
+    [
+        ("Algorithm", "def blend(self, server, updates): ...  # self.blend", "`combine`"),
+        ("Algorithm", "def send(self, client): ...", "def send(self, server, client)"),
+        ("Algorithm", "def send(self, client, server): ...", "wrong signature"),
+        ("Algorithm", "type: str = 'soft'", "reserved"),
+        ("Algorithm", "def personal(self): ...", "reserved"),
+        ("FedProx", "mue: float = 1", "did you mean `mu`"),
+        ("Task", "learning_rate: float = 1", "`method.lr`"),
+        ("Task", "def configure_optimizers(self): ...", "`method.optimizer`"),
+        ("Task", "def loss(outputs, y): ...", "def loss(self, outputs, y)"),
+        ("Policy", "def after_each_round(self): ...", "never called"),
+    ],
+)
+def test_a_mistake_gets_one_warning(base, body, said, tmp_path):
+    (warning,) = said_of(tmp_path, base, body)
+    assert said in warning
+
+
+@pytest.mark.parametrize(
+    ("base", "body"),
+    [
+        ("Algorithm", "def blend(self): ...\ndef fit(self, c, more=1): self.blend()"),
+        ("Algorithm", "def blend(self, client): ...\nfit = blend"),
+        ("Algorithm", "def blend(self): ...\ndef fit(self, c): getattr(self, c.rule)()"),
+        ("Algorithm", "def by_size(self): ...\ndef fit(self, c): getattr(self, f'by_{c}')()"),
+        ("Algorithm", "def schedule(self, t): ...\ndef fit(self, c): self.schedule(1)"),
+        ("Algorithm", "type: Literal['mine'] = 'mine'\nlr: float = 1\npersonal = True"),
+        ("Algorithm", "@pydantic.model_validator(mode='after')\ndef blend(self): ..."),
+        ("Task", "breadth: int = 1\ndef model(self): return dict(**self.model_dump())"),
+        ("Task", "def validation(self): ...\n@staticmethod\ndef loss(a, b): ..."),
+        ("Policy", "wants_accuracy: bool = True\ndef choose(self, view, want, state): ..."),
+    ],
+)
+def test_a_right_class_gets_none(base, body, tmp_path):
+    assert said_of(tmp_path, base, body) == []
+
+
+def test_a_name_that_another_file_reads_is_used(tmp_path):
+    (tmp_path / "other.py").write_text("def start(server): server.task.unlabelled()")
+    assert said_of(tmp_path, "Task", "def unlabelled(self): ...") == []
