@@ -59,6 +59,14 @@ def _check_length(folder: Path) -> None:
         )
 
 
+def weights_file(start_from: str) -> Path:
+    """Return the file that `start_from` means: of a folder, the one that peft has saved there."""
+    if not (path := Path(start_from)).is_dir():
+        return path
+    files = [path / f"adapter_model.{ending}" for ending in ("safetensors", "bin")]
+    return next(filter(Path.is_file, files), path)
+
+
 def in_order(paths: Iterable[Path]) -> list[Path]:
     """Sort paths alike on all systems. By themselves, those of Windows ignore case."""
     return sorted(paths, key=lambda path: path.parts)

@@ -21,6 +21,7 @@ from flame.config.condition import Condition
 from flame.config.fleet.hardware import file_of
 from flame.config.fleet.link_traces import trace_files
 from flame.data.files import read_once
+from flame.folders import weights_file
 from flame.migrations.added import DEVICE_DIGESTS, without_unused_settings
 from flame.policies.plugins import outside
 from flame.user_code.code import source_now
@@ -98,7 +99,7 @@ def named_files(condition: Condition) -> dict[str, str]:
         "delays.registry": delays.registry,
         "delays.ai_benchmark.path": scores,
         "availability.path": condition.availability.path,
-        "start_from": condition.start_from,
+        "start_from": condition.start_from and str(weights_file(condition.start_from)),
     }
     for way, paths in condition.wan.traces.items():
         files = enumerate(trace_files(paths))

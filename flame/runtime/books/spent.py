@@ -8,6 +8,7 @@ from safetensors import SafetensorError, safe_open
 
 from flame.config.checks.privacy import commit_divergence, fewest_candidates, summary
 from flame.config.condition import Condition
+from flame.folders import weights_file
 from flame.policies.aggregate.dp import ORDERS, DpMean
 from flame.roles.accountant import Accountant
 from flame.tasks.task import Facts
@@ -30,7 +31,7 @@ def spent_before(condition: Condition) -> tuple[float, ...]:
     """
     if condition.start_from is None:
         return ()
-    path = Path(condition.start_from)
+    path = weights_file(condition.start_from)
     recorded = None
     with suppress(SafetensorError), safe_open(path, "numpy") as file:  # it may be of `torch.save`
         recorded = (file.metadata() or {}).get(KEY)

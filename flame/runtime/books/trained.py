@@ -1,6 +1,6 @@
 """The trained model of a run, `model.safetensors`, with the tensor names of the module."""
 
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -10,15 +10,16 @@ import orjson
 
 from flame.core.tensor import Tensor
 from flame.errors import ConfigError
+from flame.folders import weights_file
 from flame.methods.algorithm.state import whole
 from flame.methods.algorithm.wire import frozen_among
 from flame.roles.accountant import Accountant
 from flame.runtime.books.spent import spent_metadata
 from flame.system.durable import replacing_durably
-from flame.tasks.task import FROZEN, Facts
+from flame.tasks.task import FROZEN, Facts, OpenTask
 from flame.telemetry.rundir import MOVED
 from flame.tensors import bags
-from flame.vectors import Vector, from_bfloat16, norm, vector
+from flame.vectors import Layout, Vector, from_bfloat16, norm, vector
 
 if TYPE_CHECKING:
     from flame.tasks.pytorch.frozen import FrozenWeights
@@ -49,19 +50,60 @@ def write_model(
         bags.write(aside, named, spent_metadata(facts, accountant))
 
 
+def read_start(
+    start_from: str, facts: Facts, task: OpenTask, warn: Callable[[str], None]
+) -> dict[str, Tensor]:
+    """Read the first weights, under the model's names or those of peft. Raises ConfigError."""
+    file = weights_file(start_from)
+    if file != Path(start_from) and (weights := _read_adapter(file, facts, task, warn)):
+        return weights
+    try:
+        weights = read_weights(file, facts)
+    except ConfigError:
+        with suppress(OSError):
+            if file.is_file() and (weights := _read_adapter(file, facts, task, warn)):
+                return weights
+        raise
+    frozen = getattr(task, "frozen", None) if facts.frozen else None
+    for text in unloaded_weights(file, facts, frozen):
+        warn(text)
+    return weights
+
+
+def _read_adapter(
+    file: Path, facts: Facts, task: OpenTask, warn: Callable[[str], None]
+) -> dict[str, Tensor]:
+    from flame.tasks.pytorch.adapters import read_adapter
+
+    layouts, first = _layouts(facts), dict[str, Tensor]()
+    for part, layout in layouts.items():
+        first |= layout.split(facts.init[part])
+    if not (named := read_adapter(file, task, first, warn)):
+        return {}
+    if rest := [name for name in first if name not in named]:
+        warn(
+            f"`{file}` has only the adapter, so {len(rest)} tensors such as `{rest[0]}` begin anew"
+        )
+    return {part: layout.join(first | named) for part, layout in layouts.items()}
+
+
+def _layouts(facts: Facts) -> dict[str, Layout]:
+    return {"theta": facts.layout} | ({"buffers": facts.buffers} if facts.buffers else {})
+
+
 def read_weights(path: Path, facts: Facts) -> dict[str, Tensor]:
     """Read the weights for a model from a file.
 
     Raises ConfigError if it can't be read, or belongs to another model.
     """
-    layouts = {"theta": facts.layout} | ({"buffers": facts.buffers} if facts.buffers else {})
+    layouts = _layouts(facts)
     try:
         named = _read_tensors(path, {name for layout in layouts.values() for name in layout.names})
         return {part: layout.join(named) for part, layout in layouts.items()}
     except OSError as error:
         raise ConfigError(
             f"`{path}` can't be read: {error.strerror}",
-            "use the path of a safetensors file, or of a `state_dict` from `torch.save`",
+            "give a safetensors file, a `state_dict` from `torch.save`, or an adapter's folder",
         ) from None
     except ValueError as error:
         raise ConfigError(

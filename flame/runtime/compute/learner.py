@@ -61,7 +61,7 @@ from flame.policies.plugins import outside
 from flame.policies.server_log import IN_EVALUATION, ON_CLIENT, LoggingTo
 from flame.policies.utility_readers import possible_readers
 from flame.runtime.books.spent import spent_before
-from flame.runtime.books.trained import read_weights, unloaded_weights
+from flame.runtime.books.trained import read_start
 from flame.runtime.compute import evaluating
 from flame.runtime.compute.answers import check_arrays, check_form, check_specs, timed_steps
 from flame.runtime.compute.asking import client_losses
@@ -133,10 +133,8 @@ class Learner:
         if condition.frozen_weights != "loaded":
             facts = replace(facts, frozen={})
         if condition.start_from is not None:
-            file = Path(condition.start_from)
-            facts = replace(facts, init=read_weights(file, facts), spent=spent_before(condition))
-            frozen = getattr(self.task, "frozen", None) if facts.frozen else None
-            self.trial_warnings += unloaded_weights(file, facts, frozen)
+            init = read_start(condition.start_from, facts, opened, self.trial_warnings.append)
+            facts = replace(facts, init=init, spent=spent_before(condition))
         self.facts: Facts = replace(facts, bins=method.bins(min(facts.samples.values())))
         self._first = self._arrays(facts.init)
         self.use_work(work)

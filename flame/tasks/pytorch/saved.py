@@ -23,7 +23,7 @@ def read_state(
     In a checkpoint of several parts, such as `{"model": ..., "epoch": 3}`, they are taken from the
     one part that has them. also: more names to take from there.
     """
-    saved = _load(path)
+    saved = load_saved(path)
     parts = {"": saved, **saved} if isinstance(saved, Mapping) else {}
     found = {key: part for key, part in parts.items() if _among(part, wanted)}
     found = found or dict(inner for part in parts.values() for inner in _submodules(part, wanted))
@@ -38,10 +38,10 @@ def read_state(
             "save one of them as a file of its own",
         )
     state = _among(next(iter(found.values()), {}), {*wanted, *also})
-    return {name: _converted(each) for name, each in state.items()}
+    return {name: converted(each) for name, each in state.items()}
 
 
-def _load(path: Path) -> Any:
+def load_saved(path: Path) -> Any:
     with path.open("rb") as file:
         is_safetensors = file.read(9)[8:] == b"{"
     try:
@@ -78,7 +78,7 @@ def _submodules(part: Any, wanted: Collection[str]) -> Iterator[tuple[str, dict[
             yield module, state
 
 
-def _converted(values: torch.Tensor) -> Tensor:
+def converted(values: torch.Tensor) -> Tensor:
     """NumPy lacks some of the narrow floats."""
     is_narrow = values.is_floating_point() and values.element_size() < 4
     return tensor((values.float() if is_narrow else values).detach().numpy())

@@ -262,3 +262,18 @@ def test_a_table_of_files_with_labels_and_owners(hub, digits):
     assert np.array_equal(task.data.images.pixels, x[1:])
     assert np.array_equal(task.data.images.labels, y[1:])
     assert task.warnings() == ("1 images of `clinic` have no label, and are left out",)
+
+
+@pytest.mark.slow
+def test_each_parquet_file_is_a_client(hub, digits):
+    x, y = digits["train"]
+    parts = {1: range(8), 2: range(8, 28), 10: range(28, 40)}
+    for site, rows in parts.items():
+        write_parquet(Path(), "one", "image", x[rows], label=y[rows])
+        Path("sites").mkdir(exist_ok=True)
+        next(Path("data").glob("one-*")).rename(f"sites/site{site}.parquet")
+    task = opened("sites", 3, {"type": "column", "by": "file"})
+    for client, rows in zip(task.facts.samples, parts.values(), strict=True):
+        own = {image.numpy().tobytes() for image in task.data.read(task.rows(client)).x}
+        assert len(rows) - 4 <= len(own)  # a tenth is tested on
+        assert own <= {image.tobytes() for image in x[rows]}

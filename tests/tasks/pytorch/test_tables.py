@@ -31,6 +31,8 @@ FORMS = {
     "integers": lambda: (X.astype(int), Y, OWNER),
     "booleans": lambda: (FRAME, pd.Series(Y), OWNER),
     "nullable": lambda: (FRAME.convert_dtypes(), pd.Series(Y, dtype=object), OWNER),
+    "bytes": lambda: (pl.DataFrame(X).cast(pl.UInt8), pl.Series(Y, dtype=pl.UInt8), OWNER),
+    "unsigned": lambda: (X, pl.Series(Y, dtype=pl.UInt32), OWNER),
     "sparse": lambda: (csr_matrix(X), Y, OWNER),
     "one frame": lambda: FRAME.assign(label=Y, site=SITE),
     "polars": lambda: pl.DataFrame({"age": X[:, 0], "smokes": X[:, 1] > 0, "y": Y, **OWNER}),
@@ -174,6 +176,21 @@ def test_columns_in_another_order_are_named():
     )
     said = " ".join(Learner(condition).task.warnings())
     assert "`test` has the column `smokes` where `train` has the column `age`" in said
+
+
+@pytest.mark.slow
+def test_the_recipe_names_the_site_whose_file_differs(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    frame = sites.load_breast_cancer(as_frame=True).frame
+    for site, file in enumerate(sites.FILES):
+        (frame.sort_index(axis=1) if site == 1 else frame)[site::4].to_csv(file, index=False)
+    condition = flame.Condition(
+        task=sites.Hospitals(), baseline="fedavg", clients=4, stop={"rounds": 1}
+    )
+    assert "`client_train(1)` has the column" in " ".join(Learner(condition).task.warnings())
+    frame.drop(columns="target").to_csv(sites.FILES[2])
+    with pytest.raises(ConfigError, match=r"fails in `client_train\(2\)`: KeyError"):
+        Learner(condition)
 
 
 def test_a_setting_called_source_is_explained():

@@ -1,0 +1,143 @@
+"""Reads an adapter as peft saves it. peft drops the adapter's name from its keys, and keeps its
+scale in another file, so weights of the right shapes may still mean another model.
+"""
+
+import json
+from collections.abc import Callable, Collection, Mapping
+from math import isclose, sqrt
+from pathlib import Path
+from typing import Any
+
+import torch
+
+from flame.core.tensor import Tensor
+from flame.errors import ConfigError
+from flame.tasks.pytorch.saved import converted, load_saved
+
+PREFIX = "base_model.model."
+SCALE = ("r", "rank_pattern", "lora_alpha", "alpha_pattern", "use_rslora", "alpha", "scaling")
+KIND = ("peft_type", "use_dora", "alora_invocation_tokens", "trainable_token_indices")
+CHANGE_THE_BASE = ("pissa", "olora", "corda", "loftq", "lora_ga")
+"""How the values of `init_lora_weights` begin that also change the frozen weights."""
+WHERE = "in `task.trainable`, or in the peft config of your model"
+
+
+def read_adapter(
+    file: Path, task: Any, wanted: Collection[str], warn: Callable[[str], None]
+) -> dict[str, Tensor]:
+    """Return the wanted tensors that peft's file has; nothing if it is of another kind.
+
+    Raises ConfigError unless the task's model then computes what the saved one did.
+    """
+    module = task.model.module if hasattr(task, "model") else torch.nn.Module()
+    adapted: Any = next((each for each in module.modules() if hasattr(each, "peft_config")), None)
+    is_named_so = file.stem == "adapter_model"
+    if adapted is None and is_named_so:
+        what = f"`{file}` is an adapter of peft, but the model has none"
+        raise ConfigError(what, "set `task.trainable: peft_lora`, or use `get_peft_model`")
+    if adapted is None or not isinstance(saved := load_saved(file), Mapping):
+        return {}
+    saved = _without_prefix(saved)
+    name_of = {
+        id(v): name for name, v in module.state_dict(keep_vars=True).items() if name in wanted
+    }
+    config, whole, adapter = _parts_of(getattr(adapted, "_orig_mod", adapted), name_of)
+    if not is_named_so and saved.keys().isdisjoint(adapter.keys() - whole.keys()):
+        return {}
+    _check_config(file, config, adapter, warn)
+    for key, values in saved.items():
+        _check_tensor(f"`{key}` of `{file}`", values, adapter.get(key, whole.get(key)), name_of)
+    given = {id(adapter.get(key, whole.get(key))): values for key, values in saved.items()}
+    if lacking := [
+        key for key, own in adapter.items() if id(own) not in given and own.requires_grad
+    ]:
+        remedy = f"give its `target_modules` and `modules_to_save` {WHERE}"
+        raise ConfigError(f"`{file}` lacks `{lacking[0]}`, which the model trains", remedy)
+    return {name: converted(given[own]) for own, name in name_of.items() if own in given}
+
+
+def _without_prefix(state: Mapping[Any, Any]) -> dict[str, Any]:
+    return {str(key).removeprefix(PREFIX): each for key, each in state.items()}
+
+
+def _parts_of(adapted: Any, trained: Collection[int]) -> tuple[Any, dict[str, Any], dict[str, Any]]:
+    """Return the config of the adapter that trains, all tensors, and those that peft would save."""
+    from peft import get_peft_model_state_dict
+
+    whole, configs = adapted.state_dict(keep_vars=True), adapted.peft_config
+    words = {word for key, each in whole.items() if id(each) in trained for word in key.split(".")}
+    name = max(configs, key=words.__contains__)
+    adapter = get_peft_model_state_dict(adapted, dict(whole), name, save_embedding_layers=False)
+    if "prompt_embeddings" in adapter:  # peft saves the encoder's output, and not its parameters
+        adapter |= adapted.prompt_encoder[name].state_dict(keep_vars=True)
+        adapter["prompt_embeddings"] = adapter.pop("embedding.weight")
+    return configs[name], _without_prefix(whole), _without_prefix(adapter)
+
+
+def _check_tensor(what: str, saved: Any, own: Any, trained: Collection[int]) -> None:
+    if own is None:
+        remedy = f"give the adapter's `target_modules` and `modules_to_save` {WHERE}"
+        raise ConfigError(f"{what} would be unused: the model has no such tensor", remedy)
+    if saved.shape != own.shape:
+        raise ConfigError(
+            f"{what} is {[*saved.shape]}, but the model's is {[*own.shape]}",
+            f"use the adapter's base model, and give its rank `r` {WHERE}",
+        )
+    # peft also saves frozen embeddings, perhaps in 16 bits.
+    if id(own) not in trained and not torch.allclose(saved.float(), own.cpu().float(), 2**-7, 1e-6):
+        raise ConfigError(
+            f"{what} would be unused: it is frozen in the model, with other values",
+            "train it in a task of your own, with peft's `modules_to_save` or `bias`",
+        )
+
+
+def _check_config(
+    file: Path, config: Any, keys: Collection[str], warn: Callable[[str], None]
+) -> None:
+    own, path = _settings(vars(config)), file.with_name("adapter_config.json")
+    try:
+        saved = _settings({**vars(type(config)), **json.loads(path.read_bytes())})
+    except FileNotFoundError:
+        if scale := _listed(own, [name for name in SCALE if own[name]]):
+            warn(f"`{file}` has no `{path.name}` beside it, so its scale is assumed: {scale}")
+        return
+    except (OSError, ValueError, TypeError) as error:
+        raise ConfigError(f"`{path}` can't be read: {error}", "save the adapter again") from None
+    others = [name for name in own if own[name] != saved[name]]
+    layers = {key.partition(".lora_")[0] for key in keys if ".lora_" in key}
+    if own["peft_type"] == "LORA" and all(_are_alike(saved, own, layer) for layer in layers):
+        others = [name for name in others if name not in SCALE]
+    if others:
+        raise ConfigError(
+            f"`{path}` has {_listed(saved, others)}, but the model has {_listed(own, others)}",
+            "give the adapter's values in the peft config of your model, or as `task.trainable.r`"
+            " and `task.trainable.alpha`; there `use_rslora` is an `alpha` sqrt(r) times as large",
+        )
+
+
+def _settings(config: Mapping[str, Any]) -> dict[str, Any]:
+    """Return what decides the meaning of the weights, with False for what is unset."""
+    init = str(config.get("init_lora_weights"))
+    found = {name: config.get(name) or False for name in (*KIND, *SCALE)}
+    return found | {"init_lora_weights": init if init.startswith(CHANGE_THE_BASE) else True}
+
+
+def _listed(settings: Mapping[str, Any], names: list[str]) -> str:
+    return ", ".join(f"`{name}: {json.dumps(settings[name])}`" for name in names)
+
+
+def _are_alike(one: Mapping[str, Any], other: Mapping[str, Any], layer: str) -> bool:
+    """Whether two configs of LoRA give a layer the same rank and scale."""
+    from peft.utils.other import get_pattern_key
+
+    def rank_and_scale(config: Mapping[str, Any]) -> tuple[float, float]:
+        ranks, alphas = config["rank_pattern"] or {}, config["alpha_pattern"] or {}
+        rank = ranks.get(get_pattern_key([*ranks], layer), config["r"])
+        alpha = alphas.get(get_pattern_key([*alphas], layer), config["lora_alpha"])
+        return rank, alpha / (sqrt(rank) if config["use_rslora"] else rank)
+
+    try:
+        pairs = zip(rank_and_scale(one), rank_and_scale(other), strict=True)
+    except (ArithmeticError, AttributeError, TypeError, ValueError):  # a config edited by hand
+        return False
+    return all(isclose(*pair, rel_tol=1e-6) for pair in pairs)

@@ -1,0 +1,104 @@
+"""A run starts from an adapter as peft saves it, or says why that would be another model."""
+
+from pathlib import Path
+
+import pytest
+import torch
+from peft import LoraConfig, get_peft_model
+from torch import nn
+
+from flame.config.fingerprint import run_fp
+from tests.refusals import assert_refused
+from tests.tasks.pytorch.tasks import X, condition, first_model, learner, task
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture(autouse=True)
+def own_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
+def adapted(name="default", **changes):
+    torch.manual_seed(0)
+    network = nn.Sequential(nn.Linear(4, 6), nn.Linear(6, 6), nn.Linear(6, 2))
+    config = {"r": 4, "lora_alpha": 8, "target_modules": ["0", "1"]} | changes
+    return get_peft_model(network, LoraConfig(**config), name)
+
+
+def saved(is_safe=True, **changes):
+    model = adapted(**changes)
+    for each in model.parameters():
+        if each.requires_grad:
+            nn.init.normal_(each)
+    model.save_pretrained("adapter", safe_serialization=is_safe)
+    return model
+
+
+def started(path="adapter", **changes):
+    return learner(task(model=lambda: adapted(**changes)), start_from=path)
+
+
+@pytest.mark.parametrize(
+    ("then", "now"),
+    [
+        ({}, {"path": "adapter/adapter_model.safetensors"}),
+        ({"is_safe": False}, {"name": "mine", "lora_dropout": 0.1}),
+        ({"use_rslora": True}, {"lora_alpha": 16}),
+        [{"use_dora": True, "modules_to_save": ["2"]}] * 2,
+        [{"bias": "all", "rank_pattern": {"1": 2}, "alpha_pattern": {"0": 3}}] * 2,
+    ],
+)
+def test_the_model_computes_what_the_saved_one_did(then, now):
+    model, begun = saved(**then), started(**now)
+    torch.testing.assert_close(first_model(begun).eval()(X), model(X))
+    assert begun.trial_warnings == []
+
+
+@pytest.mark.parametrize(
+    ("then", "says"),
+    [
+        ({"r": 2}, "`r: 2`, but the model has `r: 4`"),
+        ({"lora_alpha": 4}, "`lora_alpha: 4`, but the model has `lora_alpha: 8`"),
+        ({"use_rslora": True}, "`use_rslora: true`"),
+        ({"alpha_pattern": {"1": 3}}, "alpha_pattern"),
+        ({"rank_pattern": {"1": 3}}, "rank_pattern"),
+        ({"use_dora": True}, "`use_dora: true`"),
+        ({"init_lora_weights": "olora"}, "init_lora_weights"),
+        ({"target_modules": ["0", "1", "2"]}, "unused: the model has no such tensor"),
+        ({"modules_to_save": ["2"]}, "unused: it is frozen"),
+        ({"target_modules": ["0"]}, "lacks `1.lora_A.weight`"),
+    ],
+)
+def test_another_adapter_is_refused_by_its_setting(then, says):
+    saved(**then)
+    assert_refused(started, says)
+    assert_refused(lambda: started("adapter/adapter_model.safetensors"), says)
+
+
+def test_without_a_config_the_assumed_scale_is_named():
+    saved()
+    Path("adapter/adapter_model.safetensors").rename("alone.safetensors")
+    (warning,) = started("alone.safetensors").trial_warnings
+    assert "assumed: `r: 4`, `lora_alpha: 8`" in warning
+    assert_refused(lambda: started("alone.safetensors", r=2), "its rank `r`")
+
+
+def test_a_state_dict_loads_whatever_lies_beside_it():
+    torch.save(saved(lora_alpha=1).state_dict() | {"more": X}, "adapter/adapter_model.bin")
+    assert started("adapter/adapter_model.bin").trial_warnings == []
+
+
+def test_what_trains_beside_the_adapter_is_named():
+    saved()
+    with_head = task(model=lambda: nn.Sequential(adapted(), nn.Linear(2, 2)))
+    (warning,) = learner(with_head, start_from="adapter").trial_warnings
+    assert "2 tensors such as `1.weight` begin anew" in warning
+    assert_refused(lambda: learner(task(), start_from="adapter"), "the model has none")
+
+
+def test_other_weights_in_the_folder_make_another_run():
+    saved()
+    before = run_fp(begun := condition("toy", start_from="adapter"))
+    saved(r=2)
+    assert run_fp(begun) != before
