@@ -48,7 +48,7 @@ SUBJECTS = {
     "Real runs": "commit_order pacing limits",
     "Stored names": "trainers goal wan",
     "Settings for old runs": "selectors buffers local_step merging inference last_layer"
-    " frozen_weights timing participation forward_mode accounting",
+    " frozen_weights timing participation forward_mode accounting departures",
 }
 """The settings of a condition, in the order of the page."""
 MOST_REPEATED = 3

@@ -82,6 +82,8 @@ def _best_point(search: Search, ends: Sequence[RunDir | str]) -> tuple[Point, st
                 # A copy is read, or the study would keep the records of all runs in memory.
                 arms[id(point)].append(open_run(copy(end)))
     runs = [run for arm in arms.values() for run in arm]
+    accidents = filter(None, (run.meaning.accident for run in runs))
+    doubts += [f"{name}: in its tuning, a run {accident}" for accident in accidents]
 
     metric = tuning_metric(runs, tune.metric)
     if any(run.curve.height for run in runs):

@@ -72,6 +72,7 @@ def in_columns(table: Table, arms: Sequence[Seeds], names: Sequence[str]) -> Tab
 def _contests(arms: Mapping[int, Seeds]) -> tuple[list[list[int]], list[str]]:
     """Group the rows of a column by data, devices and stop rules. Also returns what parts them."""
     arms = {row: arm for row, arm in arms.items() if not arm[0].has_earlier_code}
+    arms = {row: arm for row, arm in arms.items() if not any(run.meaning.accident for run in arm)}
     runs = [arm[0] for arm in arms.values()]
     free = [*OF_AN_ALGORITHM, *(name for run in runs if run.winner for name in run.winner.tuned)]
     varying = _varying([run.settings for run in runs], [None] * len(runs))

@@ -9,7 +9,7 @@ import orjson
 from flame.system.warning import kind_of
 from flame.tasks.task import PLAIN
 from flame.telemetry.answer_scores import ANSWER_SCORES, read_answer_scores
-from flame.telemetry.caveats import read_caveats
+from flame.telemetry.caveats import accident_of, read_caveats
 from flame.telemetry.rundir import RunDir
 
 
@@ -19,6 +19,7 @@ class ScoreMeaning:
     kernels: those that the run has used; None if it has asked for no fast ones.
     caveats, answer_caveats: its warnings about all scores, and about those of written answers.
     has_coded_sizes: whether its algorithm has declared the sizes of messages.
+    accident: how it went on without clients that it had lost; None if it didn't.
     """
 
     directions: Mapping[str, bool] = field(default_factory=dict)
@@ -26,6 +27,7 @@ class ScoreMeaning:
     caveats: Sequence[str] = ()
     answer_caveats: Sequence[str] = ()
     has_coded_sizes: bool = False
+    accident: str | None = None
 
 
 def meaning_of(run: RunDir) -> ScoreMeaning:
@@ -38,6 +40,7 @@ def meaning_of(run: RunDir) -> ScoreMeaning:
         read_caveats(run.path),
         read_answer_scores(run).doubts,
         run.telemetry.frame("run_end")["has_coded_sizes"].any(),
+        accident_of(run),
     )
 
 
@@ -52,6 +55,8 @@ def meaning_notes(
         by_kernels[meaning.kernels or PLAIN].append(row)
         for text in (*meaning.caveats, *(meaning.answer_caveats if shows_answers else ())):
             by_caveat[first_of_kind.setdefault(kind_of(text), text)].append(row)
+        if meaning.accident:
+            by_caveat[f"a run {meaning.accident}"].append(row)
 
     def where(rows: Sequence[str]) -> str:
         is_everywhere = {*rows} == {row for row, _ in runs}

@@ -147,12 +147,13 @@ def ranks(arms: Sequence[Sequence[Standing]]) -> list[int]:
 def standing_of(
     run: OpenedRun, metric: str, *, lowest: bool | None = None, tune: Tune | None = None
 ) -> Standing:
-    """Return what ranks a run. One that diverged or starved has nothing.
+    """Return what ranks a run. One that diverged, starved or lacked lost clients has nothing.
 
     lowest: whether less of the metric is better; by default as the run says.
     tune: may ask for the lowest cost until the metric first reached a target.
     """
-    if not run.is_whole or run.verdict in FAILED or (value := run.final(metric)) is None:
+    has_failed = run.verdict in FAILED or run.meaning.accident
+    if not run.is_whole or has_failed or (value := run.final(metric)) is None:
         return Standing()
     cost = None
     if tune is not None and tune.by != "score" and tune.target is not None:

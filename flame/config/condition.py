@@ -303,8 +303,8 @@ class Condition(AcceptsOldSettings):
     stop: when the run ends, such as `{"rounds": 50}`.
     eval: how often the model is evaluated, and on which samples.
     seed: the source of all randomness: initial weights, partition, selection and training.
-    start_from: file with the initial weights: safetensors (`flame export model`), or a `state_dict`
-        from `torch.save`. None for the task's own.
+    start_from: the initial weights: safetensors (`flame export model`), a `state_dict` from
+        `torch.save`, or the folder or file of an adapter of peft. None for the task's own.
     changes: policies that change during the run.
     kernels: faster products with frozen weights on the CPU, where a trial finds them right and
         faster. `float32` changes the last digits, `int16` the fourth, and `bfloat16` the third.
@@ -330,6 +330,8 @@ class Condition(AcceptsOldSettings):
         for waiting, and all jobs of a client in one round have the same `speed_variation`.
     forward_mode: runs stored up to release 0.9 have `legacy` where a device was charged for all
         perturbations in one pass, although no `chunk` was given.
+    departures: runs stored up to release 0.10 have `legacy` where a synchronous round may have
+        starved because trainers were gone for good. Today it closes with those who are left.
     participation: runs stored up to release 0.8 have `legacy` where they may have had another
         utility of Oort, forecast of REFL, dropout or end of a trace file.
     loop: whether free slots are filled when a cycle opens (`sync`), or at once (`async`).
@@ -451,6 +453,7 @@ class Condition(AcceptsOldSettings):
     replay_steps: DpSafe[bool] = True
     frozen_weights: DpSafe[Literal["loaded", "ignored", "legacy"]] = "loaded"
     timing: DpSafe[Literal["corrected", "legacy"]] = "corrected"
+    departures: DpSafe[Literal["corrected", "legacy"]] = "corrected"
     participation: DpSafe[Literal["corrected", "legacy"]] = "corrected"
     forward_mode: DpSafe[Literal["corrected", "legacy"]] = "corrected"
     accounting: DpSafe[Literal["corrected", "legacy"]] = "corrected"

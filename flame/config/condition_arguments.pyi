@@ -70,6 +70,7 @@ class ConditionArguments(TypedDict, total=False):
     last_layer: Literal["applied", "listed", "legacy"]
     frozen_weights: Literal["loaded", "ignored", "legacy"]
     timing: Literal["corrected", "legacy"]
+    departures: Literal["corrected", "legacy"]
     participation: Literal["corrected", "legacy"]
     accounting: Literal["corrected", "legacy"]
     forward_mode: Literal["corrected", "legacy"]

@@ -103,6 +103,14 @@ def may_close_short(condition: Any) -> bool:
     return straggler_rule(condition) != "keep" and (has_deadline or loses_trainers)
 
 
+def goes_on_with_fewer(condition: Any) -> bool:
+    """Whether a round closes short of K once all trainers that are left have answered."""
+    has_rounds = condition.loop == "sync" and not isinstance(condition.method, Scheduler)
+    return bool(
+        has_rounds and condition.aggregate.type != "dp" and condition.departures != "legacy"
+    )
+
+
 def scheduler_misfit(condition: Any) -> str | None:
     """Return what a scheduler can't run with, as `reason; remedy`; None if there is nothing."""
     if not isinstance(condition.method, Scheduler):

@@ -124,6 +124,7 @@ LEGACY = (
     "participation",
     "forward_mode",
     "accounting",
+    "departures",
 )
 """Settings whose default is a correction. Stored runs get the value `legacy`, which does what they
 did and is in no fingerprint (`flame.migrations.corrections`, `flame.migrations.partitions`).

@@ -109,6 +109,19 @@ def with_stored_tf32(plain: dict[str, Any], device: str) -> dict[str, Any]:
     return {"tf32": "legacy"} | plain
 
 
+def with_stored_departures(plain: dict[str, Any], has_starved: bool) -> dict[str, Any]:
+    """Return a stored condition whose rounds wait for trainers that are gone, if they did.
+
+    Such a run may also have ended otherwise, while it waited for a further trainer to leave.
+    """
+    leaving = len(_part(_part(plain, "population"), "leaves"))
+    are_too_few = leaving and plain.get("trainers", 0) - leaving < plain.get("goal", 0)
+    may_have_waited = has_starved or (are_too_few and not plain.get("deadline_s"))
+    if plain.get("loop") == "sync" and may_have_waited:
+        return {"departures": "legacy"} | plain
+    return plain
+
+
 def _has_default_head(method: Any) -> bool:
     """Whether it is FedRep, or a subclass, without a `head`."""
     return isinstance(method, dict) and "head_epochs" in method and not method.get("head")

@@ -33,6 +33,7 @@ from flame.portal.tail import RewoundError, Tail
 from flame.portal.thinning import SERIES, series_of, thinned
 from flame.portal.timeline import bars_of, drawn_job
 from flame.telemetry.accounting import changed_measures
+from flame.telemetry.caveats import accident_of
 from flame.telemetry.counted_work import read_work
 from flame.telemetry.experiment import arm_of, is_whole, world_settings
 from flame.telemetry.final_scores import last_evaluation
@@ -397,7 +398,12 @@ def ranking(run: RunDir) -> Record:
     rivalry = [arm.condition_fp, arm.kind, arm.world, method.type]
     return {
         "rivalry": " ".join(rivalry),
-        "tuned": {"value": value, "sign": sign, "loss": loss, "by": by},
+        "tuned": {
+            "value": None if accident_of(run) else value,
+            "sign": sign,
+            "loss": loss,
+            "by": by,
+        },
         "score": score,
         **costs,
     }

@@ -63,6 +63,7 @@ from flame.roles.active_policies import ActivePolicies
 from flame.roles.candidates.belief import Belief
 from flame.roles.commits import Close, Commits
 from flame.roles.cycle import Cycle, Upload
+from flame.roles.departures import Departures
 from flame.roles.dispatcher import Dispatcher
 from flame.roles.inbox import (
     ANSWER,
@@ -182,6 +183,7 @@ class Aggregator:
         self._stragglers = Stragglers(
             condition, state, self._dispatcher, costs, detailed=self._detailed
         )
+        self._departures = Departures(condition, state)
         self._scheduling: Scheduling | None = None
         if isinstance(condition.method, Scheduler) and isinstance(self.orders, AlgorithmOrders):
             parts = self.orders, self._dispatcher, self._stragglers, self._spending.waiting
@@ -304,6 +306,7 @@ class Aggregator:
 
     def _on_peer_down(self, event: PeerDown) -> None:
         """Void the open row of a lost trainer, and its join if that was still planned."""
+        self._departures.lose(event.node)
         row = self._leave(event.node) if self.phase == RUNNING else None
         change = PeerChange(self._releases, event.node, False, event.why)
         self._intrude(f"lost `{event.node}`: {event.why}", [row.id] if row else [], change)
@@ -322,6 +325,7 @@ class Aggregator:
         if self.phase != RUNNING or (node in leaves and self.inbox.key((FAULT, node, 0)) is None):
             return
         if node not in self._too_small and self.roster.come_back(node, self.inbox.frontier):
+            self._departures.come_back(node)
             self._intrude(f"`{node}` is back", [], PeerChange(self._releases, node, True, ""))
             self._decide()
 
@@ -372,6 +376,12 @@ class Aggregator:
             self._refill()
         elif not self._follow(self._scheduling):
             return
+        is_short = self._departures.have_all_answered(max(self.inbox.frontier, self._blocked_until))
+        if is_short and self._stragglers.has_enough:
+            self._departures.note_short_round()
+            self._close(self.inbox.frontier)
+            self._go_on()
+            return
         most = self.condition.max_rejects(self.cycle.slots)
         starved, why = self._since_close >= most, self._stragglers.why_starved(most)
         if starved or why or not self.inbox.can_advance():
@@ -379,6 +389,8 @@ class Aggregator:
             if self._scheduling is not None:
                 why += "; `schedule` must call `server.combine`, and let go of those that it holds"
                 why += ". If it needs more replies, raise `limits.max_rejects`" if starved else ""
+            if is_short and self.cycle.accepted:
+                why += f"; too few are left for `aggregate: {self.condition.aggregate.type}`"
             table = stuck_table(self.condition.nodes, self.roster, self.cycle)
             self._stop("STARVED", f"{why}\n{table}")
 
@@ -409,6 +421,7 @@ class Aggregator:
 
     def _release_leave(self, key: Key, content: None) -> None:
         row = self._leave(key[2])
+        self._departures.lost.discard(key[2])
         self._emit(Peer(key[2], up=False, why="planned", planned=True))
         self._emit_voided(row)
 
@@ -482,7 +495,8 @@ class Aggregator:
             self._emit_settled(row)
         delta, sent = self._intake.take(row, update, vector(self.model.weights["theta"]))
         broken = self._intake.not_finite
-        if broken and len(broken) >= min(self.cycle.slots, self.condition.trainers):
+        most = min(self.cycle.slots, self.condition.trainers, self._departures.staying)
+        if broken and len(broken) >= most:
             who, last = ", ".join(sorted(broken)), f"the last is assign {update.id}, {at}"
             self._stop("DIVERGED", f"no update of {who} was finite; {last}")
             return
@@ -690,6 +704,7 @@ class Aggregator:
         end.oversized_reply = self.orders.oversized_reply
         end.waits = self._spending.close_waits((), self.inbox.frontier)
         end.reads_joules = self._spending.was_read
+        end.with_fewer, end.by_accident = self._departures.warning(), bool(self._departures.missed)
         self._emit(end)
         self._effects.append(Stop(verdict, reason))
 

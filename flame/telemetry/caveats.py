@@ -3,6 +3,7 @@
 from pathlib import Path
 
 from flame.system.durable import write_durably
+from flame.telemetry.rundir import RunDir
 
 NAME = "caveats.txt"
 
@@ -15,3 +16,11 @@ def add_caveat(run: Path, text: str) -> None:
 def read_caveats(run: Path) -> list[str]:
     path = run / NAME
     return path.read_text("utf-8", "replace").splitlines() if path.is_file() else []
+
+
+def accident_of(run: RunDir) -> str | None:
+    """Say, without a subject, if a run's rounds have lacked clients that nobody planned to lose."""
+    if run.world.kind != "real" and not run.world.unplanned:  # this spares reading its records
+        return None
+    end = run.telemetry.frame("run_end", "with_fewer", "by_accident")
+    return next(iter(end.filter("by_accident")["with_fewer"]), None)

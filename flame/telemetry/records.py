@@ -109,6 +109,10 @@ class RunEnd:
     """Since the last close, as in `agg_round`."""
     reads_joules: bool | None = None
     """Whether an algorithm has called `server.joules`."""
+    with_fewer: str | None = None
+    """The warning on rounds that closed short of K, because clients were gone for good."""
+    by_accident: bool = False
+    """Whether such a round has lacked a client that was lost, and hadn't left as planned."""
 
 
 @dataclass

@@ -41,7 +41,7 @@ from flame.core.messages import AGGREGATOR
 from flame.errors import ConfigError, TelemetryError
 from flame.folders import in_order
 from flame.migrations import fingerprints
-from flame.migrations.corrections import with_stored_tf32
+from flame.migrations.corrections import with_stored_departures, with_stored_tf32
 from flame.migrations.settings import stored_condition
 from flame.system.durable import write_durably
 from flame.system.machine import is_anothers
@@ -182,6 +182,10 @@ class RunDir:
 
     def _settings(self) -> Any:
         plain, world = self._field("condition"), self._stored.get("world")
+        if isinstance(plain, dict) and "departures" not in plain:
+            with suppress(RunDirError):  # the condition doesn't need a whole verdict
+                end = self.verdict
+                plain = with_stored_departures(plain, end is not None and end.verdict == "STARVED")
         if isinstance(plain, dict) and isinstance(world, dict):
             return with_stored_tf32(plain, world.get("device", "cpu"))
         return plain

@@ -34,10 +34,26 @@ def wrong_cohorts(run: Run) -> Iterator[str]:
         yield from (f"cycle {cycle} counts {n} dropped stragglers" for cycle, n in late.items())
     may_be_short = rounds.may_close_short(condition)
     sizes = run.rounds.select("cycle", "goal", pl.col("cohort").list.len())
-    for cycle, goal, size in sizes.iter_rows():
-        least = 1 if may_be_short else goal
+    for place, (cycle, goal, size) in enumerate(sizes.iter_rows()):
+        least = 1 if may_be_short or (size < goal and _has_all_who_stay(run, place)) else goal
         if not least <= size <= goal + late[cycle]:
             yield f"cycle {cycle} closed with {size} updates, K = {goal}"
+
+
+def _has_all_who_stay(run: Run, place: int) -> bool:
+    """Whether a round may be short, because all trainers outside its cohort were gone for good."""
+    condition, close = run.condition, run.rounds.row(place, named=True)
+    if not rounds.goes_on_with_fewer(condition) or close["in_flight"]:
+        return False
+    lost = run.frame("intrusion", "_seq", "change").unnest("change")
+    planned = run.frame("peer").filter("planned")
+    changes = pl.concat(each.select("_seq", "node", "up") for each in (lost, planned)).sort("_seq")
+    is_up = dict(changes.filter(pl.col("_seq") < close["_seq"]).drop("_seq").iter_rows())
+    staying = {node for node in condition.nodes if is_up.get(node, True)}
+    if condition.availability.trace != "syn_0":  # no record says that a trace has ended
+        later = run.frame("dispatch", "_seq", "trainer").filter(pl.col("_seq") > close["_seq"])
+        staying &= {*later["trainer"].unique()}
+    return staying <= {each["trainer"] for each in close["cohort"]}
 
 
 def wrong_refills(run: Run) -> Iterator[str]:

@@ -240,7 +240,15 @@ OTHERS: dict[str, list[Any]] = {
     "limits": [{"max_rejects": 70}],
 }
 """Other values of each field, all of them different."""
-ONE_VALUE = {"commit_order", "pacing", "timing", "participation", "forward_mode", "accounting"}
+ONE_VALUE = {
+    "commit_order",
+    "pacing",
+    "timing",
+    "participation",
+    "forward_mode",
+    "accounting",
+    "departures",
+}
 """Fields that have one value only, or change together."""
 IN_NO_FINGERPRINT = {
     "grace_s": 3,

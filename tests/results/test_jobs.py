@@ -80,7 +80,6 @@ def assert_as_by_hand(fleet, run):
 @pytest.mark.warns(NEEDS_ALL, name="paused")
 @pytest.mark.warns(NEEDS_ALL, name="lost offline")
 @pytest.mark.warns(NEEDS_ALL, name="waits offline")
-@pytest.mark.warns("stay to the end", name="leaves waiting")
 @pytest.mark.parametrize("name", ENDINGS)
 def test_each_ending_costs_what_it_does_by_hand(name, tmp_path):
     fleet, ending = ENDINGS[name]

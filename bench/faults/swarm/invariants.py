@@ -62,11 +62,27 @@ def _cohorts(condition: Condition, history: RunHistory) -> Iterator[Fault]:
         yield "cohorts", "they aren't the accepted updates in their order"
     may_vary = condition.deadline_s or condition.dropouts == "drop"
     for close in () if may_vary or condition.stragglers == "carry" else kinds["agg_round"]:
-        if len(close["cohort"]) != close["goal"]:
+        if len(close["cohort"]) != close["goal"] and not _has_all_who_stay(
+            condition, history, close
+        ):
             yield "cohort-size", f"{len(close['cohort'])} updates for a goal of {close['goal']}"
     downloads = [each["id"] for each in kinds["comm"] if each["direction"] == "down"]
     if sorted(downloads) != [job["id"] for job in kinds["dispatch"]]:
         yield "downloads", "they aren't one for each job"
+
+
+def _has_all_who_stay(condition: Condition, history: RunHistory, close: dict[str, Any]) -> bool:
+    """Whether a round is short only by clients that have left, or whose trace has ended."""
+    kinds, now = history.by_kind, close["stamp_ns"]
+    gone = {who for who, when in condition.population.leaves.items() if seconds(when) <= now}
+    gone |= {each["node"] for each in kinds["peer"] if each["why"] == "memory"}
+    if condition.availability.trace != "syn_0":
+        gone |= {*condition.nodes} - {
+            job["trainer"] for job in kinds["dispatch"] if job["due_ns"] > now
+        }
+    has_all = gone.union(each["trainer"] for each in close["cohort"]) == {*condition.nodes}
+    may_go_on = condition.loop == "sync" and condition.aggregate.type != "dp"
+    return may_go_on and has_all and len(close["cohort"]) < close["goal"]
 
 
 def _limits(condition: Condition, history: RunHistory) -> Iterator[Fault]:

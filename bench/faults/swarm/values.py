@@ -309,6 +309,7 @@ NOT_DRAWN = {
     "Algorithm": "is drawn through its subclasses in `own_code`",
     "Condition.accounting": "`legacy` repeats rules that break the laws of conservation",
     "Condition.forward_mode": "`legacy` only repeats what earlier releases did",
+    "Condition.departures": "`legacy` only repeats what earlier releases did",
     "Condition.participation": "`legacy` only repeats what earlier releases did",
     "Condition.timing": "`legacy` repeats faults of earlier releases, which break the invariants",
     "PerPass.tokens": "needs a text task",

@@ -24,6 +24,7 @@ from flame.launch.reuse.stored import StoredRuns
 from flame.runtime.books.checkpoint import NAME as CHECKPOINT
 from flame.system.one_call import one_call, taken_once
 from flame.telemetry.accounting import changed_measures, has_inherited_rule
+from flame.telemetry.caveats import accident_of
 from flame.telemetry.experiment import is_finished
 from flame.telemetry.identity import Differences, compare, draws_of, edited_modules
 from flame.telemetry.origin import baseline_digest, flame_edits, not_recorded, origin_of, python_of
@@ -183,9 +184,11 @@ def judge(
         return Decision.to_replace(run, f"had {found}", is_unexpected=True)
     if offer.action != "keep" and _needs_trust(run):
         return Decision.to_replace(run, UNTRUSTED, is_unexpected=True)
+    accident = accident_of(run) if offer.action == "keep" else None
+    accident = accident and f"{accident}; delete its folder to make it again"
     return replace(
         offer,
-        doubts=[*filter(None, [corrected_since(run, request.condition), precision])],
+        doubts=[*filter(None, [corrected_since(run, request.condition), precision, accident])],
         remarks=found.remarks if offer.action == "keep" else (),  # a run that goes on says them
         uncompared=[*values.uncompared, *found.uncompared],
     )

@@ -47,7 +47,7 @@ def sums_for(condition: Condition, size: int) -> "Sums | None":
 
 
 class Sums:
-    """The sums of one cycle after the other, each of `goal` uploads."""
+    """The sums of one cycle after the other, each of at most `goal` uploads."""
 
     def __init__(self, method: Method, goal: int) -> None:
         self._method, self._goal = method, goal
@@ -72,8 +72,15 @@ class Sums:
             self._sums[name] = np.zeros(size, np.float64)
         return self._sums[name]
 
-    def take_variance(self) -> float:
-        """Return V of the full cycle. This uses up its sums, so call it once."""
+    def take_variance(self) -> float | None:
+        """Return V of the cycle. This uses up its sums, so call it once.
+
+        None if trainers have left it short, since its halves were cut for `goal` uploads.
+        """
+        if len(self._shares) < self._goal:
+            del self._sums["first"]
+            self._sums.pop("second", None)
+            return None
         first, second = self._sums.pop("first"), self._sums.pop("second")
         half, rest = self._goal // 2, self._goal - self._goal // 2
         return sum_of_squares(lambda a, b: a / half - b / rest, first, second) / (2 * first.size)

@@ -7,7 +7,7 @@ and lists what each trainer waits for.
 from collections.abc import Iterator
 
 from flame.config.condition import Condition
-from flame.config.rounds import may_close_short
+from flame.config.rounds import goes_on_with_fewer, may_close_short
 from flame.launch.preflight.issue import Issue, cannot, unwise
 
 
@@ -16,7 +16,9 @@ def growing(condition: Condition) -> Iterator[Issue]:
     name, staying = condition.name, condition.trainers - len(condition.population.leaves)
     largest = max(sizes.goal for sizes in condition.possible_sizes)
     dynamic = condition.sizes.type != "static"
-    if (condition.loop == "sync" or dynamic) and largest > staying and not condition.deadline_s:
+    goes_on = goes_on_with_fewer(condition) and staying and not condition.aggregate.misfit(staying)
+    waits_for_k = (condition.loop == "sync" or dynamic) and not (goes_on or condition.deadline_s)
+    if waits_for_k and largest > staying:
         field = "sizes.goal_max" if dynamic else "goal"
         yield unwise(
             f"{name}: `{field}` K = {largest}, but only {staying} trainers stay to the end",

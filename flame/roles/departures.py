@@ -1,0 +1,63 @@
+"""Rounds that can't get their K updates, because trainers are gone for good.
+
+A synchronous round then closes once everyone who is left has answered. It still waits for a trainer
+that will join or return, and for its deadline. A private run doesn't go on, since its noise is
+scaled for K updates.
+"""
+
+from flame.config.condition import Condition
+from flame.config.rounds import goes_on_with_fewer
+from flame.roles.inbox import ANSWER, DEADLINE, JOIN
+from flame.roles.round_state import RoundState
+
+
+class Departures:
+    """lost: the trainers that are missing by accident now.
+    missed: those that a round has lacked for that reason.
+    staying: how many trainers are left, as far as a short round has shown it.
+    """
+
+    def __init__(self, condition: Condition, state: RoundState) -> None:
+        self._roster, self._inbox, self._cycle = state
+        self._may_go_on = goes_on_with_fewer(condition)
+        self.lost: set[str] = set()
+        self.missed: set[str] = set()
+        self.staying = condition.trainers
+        self._short_rounds = 0
+        self._last = ""
+
+    def lose(self, node: str) -> None:
+        """Note an accident, before the roster does. It is none if the trainer has left anyway."""
+        member = self._roster.members.get(node)
+        if member is None or not (member.gone or member.never):
+            self.lost.add(node)
+
+    def come_back(self, node: str) -> None:
+        self.lost.discard(node)
+        self.staying += bool(self._short_rounds)
+
+    def have_all_answered(self, stamp: int) -> bool:
+        """Whether a round that lacks updates will get no more of them, and may close."""
+        if self._roster.open or self._roster.free or not self._may_go_on:
+            return False
+        is_waiting = any(map(self._inbox.first_of, (ANSWER, DEADLINE, JOIN)))
+        return not is_waiting and self._roster.next_free(stamp) is None
+
+    def note_short_round(self) -> None:
+        self._short_rounds += 1
+        self.staying = len(self._cycle.accepted)
+        self._last = f"{self.staying} of {self._cycle.goal}"
+        self.missed |= self.lost - {upload.row.node for upload in self._cycle.accepted}
+
+    def warning(self) -> str | None:
+        """Say that the run went on with fewer; None if it didn't."""
+        if not self._short_rounds:
+            return None
+        why = "the others had left"
+        if self.missed:
+            more = f" and {len(self.missed) - 1} more" if len(self.missed) > 1 else ""
+            why = f"it lost `{min(self.missed)}`{more} by accident, so it never counts as the best"
+        return (
+            f"went on with fewer clients in {self._short_rounds} of its rounds, at last with"
+            f" {self._last}: {why}"
+        )
