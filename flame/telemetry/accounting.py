@@ -56,6 +56,7 @@ def changed_measures(run: RunDir) -> frozenset[str]:
     outlasts_slot = waits and (had.charges or rounds.frees_slot_at_arrival(condition))
     causes = [({"flops"}, had.open_jobs and condition.counts_work), ({"joules"}, has_other_joules)]
     causes.append(({IF_JOULES_READ}, has_other_joules and is_external(condition.method)))
+    causes.append(({"time_s", "time_to_peak"}, had.charges and condition.eval.final))
     if run.world.level == "full":
         causes += [
             (PASSES, had.open_jobs or repeats_work),

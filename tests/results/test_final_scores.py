@@ -36,6 +36,20 @@ def test_a_run_that_ends_between_evaluations_takes_no_more_time(method):
     assert "eval.final" not in " ".join(table_of(final).notes)
 
 
+class SlowServer(flame.Algorithm):
+    def combine(self, server, replies):
+        server.charge(seconds=10)
+        return super().combine(server, replies)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("level", ["full", "commits"])
+def test_the_last_model_exists_after_the_servers_work(level):
+    settings = {"delays": {"values": [1]}, "eval": {"every": 2, "final": True}}
+    run = flame.run(condition(SlowServer(steps=1), **settings), flame.World(level=level))
+    assert run.curve()["time"].to_list() == pytest.approx([22, 33])
+
+
 @pytest.mark.parametrize("kind", ["sim", pytest.param("real", marks=pytest.mark.slow)])
 def test_a_peak_keeps_to_the_smaller_test_set(kind):
     world = flame.World(kind="real", wait=False, workers=1) if kind == "real" else kind
