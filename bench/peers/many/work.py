@@ -155,6 +155,7 @@ MLP = replace(LOGISTIC, build=partial(perceptron, 784, 200, 200, 10))
 POPULATIONS = {
     "logistic": LOGISTIC,
     "mlp": MLP,
+    "2nn": replace(MLP, clients=100, median=600, sigma=0, cohort=10, rounds=2),
     "scaffold": replace(MLP, cohort=100, baseline="scaffold", rounds=2),
     "ditto": replace(MLP, cohort=100, baseline="ditto", rounds=2),
     "fedbuff": Population(
