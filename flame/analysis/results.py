@@ -9,7 +9,6 @@ from itertools import chain
 from math import nan
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal, Protocol, overload
-from warnings import warn
 
 import polars as pl
 
@@ -61,6 +60,7 @@ from flame.costs import ON_REQUEST, Axis
 from flame.errors import ComparisonWarning, ConfigError, nearest
 from flame.policies.usual_names import stored_path
 from flame.system.members import ListsMembers
+from flame.system.warning import warn_user
 from flame.telemetry.curve_file import is_curve_file
 from flame.telemetry.reported import LEFT_OUT
 from flame.telemetry.rundir import RunDir, Verdict
@@ -107,7 +107,7 @@ def open_runs(
     results = read_results(runs, run_set)
     mixed = [note for note in results._grouped[1] if note.startswith(MIXED)]
     for note in (*results._notes, *mixed):
-        warn(note, stacklevel=2)
+        warn_user(note)
     return results
 
 
@@ -231,7 +231,7 @@ class Results(ListsMembers, Sequence["Run"]):
         chosen = self._best(metric, lowest, [over] if isinstance(over, str) else over)
         for note in chosen._notes:
             if note.startswith((ON_THE_TEST_SET, HIGHEST)):
-                warn(note, ComparisonWarning, stacklevel=2)
+                warn_user(note, ComparisonWarning)
         return chosen
 
     def _best(
@@ -503,7 +503,7 @@ class Results(ListsMembers, Sequence["Run"]):
 
         for note in self._grouped[1]:
             if not note.startswith((LEFT_OUT, MIXED)):  # `open_runs` has warned of mixed runs
-                warn(note, ComparisonWarning, stacklevel=2)
+                warn_user(note, ComparisonWarning)
         options = {"x_label": x_label, "y_label": y_label, "published": dict(published or {})}
         shown = self if labels else self._by_rule([x or "time", y or "score"])
         return draw_curves(shown.named_arms(), x, y, target, labels, shown._caveats(), **options)

@@ -9,7 +9,6 @@ from collections.abc import Sequence
 from itertools import chain
 from pathlib import Path
 from typing import Any
-from warnings import warn
 
 import polars as pl
 
@@ -29,6 +28,7 @@ from flame.migrations.settings import (
 )
 from flame.policies.usual_names import stored_path
 from flame.system.quoting import shell_word
+from flame.system.warning import warn_user
 from flame.telemetry.experiment import ArmKey
 from flame.telemetry.rundir import RunDir
 from flame.telemetry.shown import notes_on_code
@@ -84,7 +84,7 @@ def swept(
         )
     notes = notes or notes_on_rules(kept, shown)
     for note in (*notes_on_code([run.shown for run in runs if run]), *notes):
-        warn(f"sweep `{name}`: {note}", ComparisonWarning, stacklevel=2)
+        warn_user(f"sweep `{name}`: {note}", ComparisonWarning)
     return table
 
 

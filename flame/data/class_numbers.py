@@ -4,16 +4,15 @@ The sorted classes of the training split come first. A test split that lacks one
 otherwise move the numbers of all later ones, and a right answer would count as wrong.
 """
 
-import sys
 from collections.abc import Callable, Collection, Sequence
 from pathlib import Path
-from warnings import warn
 
 import numpy as np
 from numpy.typing import NDArray
 
 from flame.data.splits import other_splits
 from flame.errors import ConfigError, nearest
+from flame.system.warning import warn_user
 
 NamesIn = Callable[[Path, str | None], Collection[str]]
 """Reads the names of the classes from a path and a split."""
@@ -63,9 +62,9 @@ def _classes_of_data_set(
         later = own.union(*(names_in(*other) for other in others.values())).difference(trained)
     except ConfigError as error:
         what = f"the classes of `{path}` may have other numbers than in training, as {error.what}"
-        _warn(f"{what}; {ALL_NAMES}")
+        warn_user(f"{what}; {ALL_NAMES}")
         return sorted(own)
-    _warn(
+    warn_user(
         f"`{path}` has the class `{min(untrained)}`, which the training split lacks, so it is"
         f" numbered after its {len(trained)} classes; for another order, {ALL_NAMES}"
     )
@@ -82,16 +81,8 @@ def _compare_with_neighbour(path: Path, classes: Sequence[str]) -> None:
     for other, theirs in nearby:
         moved = [name for name in classes if theirs.get(name, numbers[name]) != numbers[name]]
         if moved and other != place:
-            _warn(
+            warn_user(
                 f"the class `{moved[0]}` has the number {numbers[moved[0]]} in `{path}`, but"
                 f" {theirs[moved[0]]} in `{other}`; if both are for one model, {ALL_NAMES}"
             )
             return
-
-
-def _warn(text: str) -> None:
-    """Warn at the line that has called the reader."""
-    frame, level = sys._getframe(), 1
-    while frame.f_back and frame.f_globals["__name__"].startswith("flame.data."):
-        frame, level = frame.f_back, level + 1
-    warn(text, stacklevel=level)

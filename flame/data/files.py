@@ -13,12 +13,12 @@ from functools import wraps
 from io import BytesIO
 from pathlib import Path
 from typing import IO, Any, TypeVar, cast
-from warnings import warn
 
 import psutil
 
 from flame.errors import ConfigError
 from flame.system.machine import changed_ns
+from flame.system.warning import warn_user
 
 Say = Callable[[str], None]
 """Takes a line for the user: progress, or what was left out."""
@@ -44,7 +44,7 @@ def silent(line: str) -> None:
 
 def as_warning(line: str) -> None:
     """The `Say` of the readers that users call, so that no row is left out or filled unnoticed."""
-    warn(line.removeprefix("warning: "), stacklevel=2)
+    warn_user(line.removeprefix("warning: "))
 
 
 def read_once(reader: Reader) -> Reader:

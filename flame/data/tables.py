@@ -12,7 +12,6 @@ from functools import cached_property, partial
 from math import isfinite
 from pathlib import Path
 from typing import Any
-from warnings import warn
 
 import orjson
 import polars as pl
@@ -39,7 +38,7 @@ from flame.data.splits import (
     splits_of,
 )
 from flame.errors import ConfigError, nearest, shown
-from flame.system.warning import ScoreCaveat
+from flame.system.warning import ScoreCaveat, warn_user
 
 ZSTANDARD = b"\x28\xb5\x2f\xfd"
 FOR_OWNERS = ("partition.by", "--client-col", "columns=")
@@ -175,10 +174,9 @@ def files_of_split(path: Path, split: str | None) -> list[Path]:
     if split is None:
         files = files_of(path)
         if by_split(files):
-            warn(
+            warn_user(
                 f"`{path}` has the splits {', '.join(by_split(files))}, and all are read as one"
-                ' table. Give `split="train"` or `split="test"`, or `split="all"` to keep that',
-                stacklevel=3,
+                ' table. Give `split="train"` or `split="test"`, or `split="all"` to keep that'
             )
         return files
     if split == "all":

@@ -12,7 +12,6 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from shutil import copytree, rmtree
 from typing import Any
-from warnings import warn
 
 import orjson
 from matplotlib.text import Text
@@ -28,6 +27,7 @@ from flame.figures.spec import Figs
 from flame.folders import make_dated_folder
 from flame.system.durable import move
 from flame.system.quoting import markdown_cell
+from flame.system.warning import warn_user
 from flame.telemetry.reported import list_runs, old_tunings
 from flame.telemetry.shown import Shown, compare_shown
 
@@ -71,7 +71,7 @@ def make(
     remarks = compare_shown(map(Shown.of, stored)).remarks
     audits = [f"{run.run.label}: {run.audit}" for arm in cast.all for run in arm.runs if run.audit]
     for remark in (*remarks, *old_tunings(list_runs(stored)), *audits):
-        warn(remark, ComparisonWarning, stacklevel=2)
+        warn_user(remark, ComparisonWarning)
     pictures = {
         name: _draw(
             name, figs, cast, Scene((), style=wanted.style, registry=figs.registry, folder=runs)
@@ -84,9 +84,9 @@ def make(
         if not pictures:
             raise ConfigError(f"no figure can be drawn; {absent}", "check their `dirs`")
         undrawn = ", ".join(name for name in names if name not in pictures)
-        warn(absent + (undrawn and f"; not drawn: {undrawn}"), ComparisonWarning, stacklevel=2)
+        warn_user(absent + (undrawn and f"; not drawn: {undrawn}"), ComparisonWarning)
     for warning in _warnings(figs, cast, pictures, blind=wanted.style.blind):
-        warn(warning, ComparisonWarning, stacklevel=2)
+        warn_user(warning, ComparisonWarning)
     folder = make_dated_folder(out)
     for name, picture in pictures.items():
         for path in save(picture.figure, folder, name):
@@ -204,4 +204,4 @@ def _point(link: Path, folder: Path) -> None:
         move(fresh, link)
     except OSError as error:  # on Windows, a viewer may hold a figure
         (Path.unlink if fresh.is_symlink() else rmtree)(fresh)
-        warn(f"`{link}` can't be replaced: {error.strerror}; see `{folder}`", stacklevel=2)
+        warn_user(f"`{link}` can't be replaced: {error.strerror}; see `{folder}`")

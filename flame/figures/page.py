@@ -3,7 +3,6 @@
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
-from warnings import warn
 
 import numpy as np
 import orjson
@@ -29,6 +28,7 @@ from flame.figures.looks import REGISTRY, SPARE, assign_looks
 from flame.figures.scene import Scene, StyledArm
 from flame.migrations.deprecation import old_names
 from flame.policies.usual_names import usual_path
+from flame.system.warning import warn_user
 from flame.telemetry.curve_file import run_at
 from flame.telemetry.reported import list_runs, old_tunings
 from flame.telemetry.rundir import RunDir, is_run
@@ -68,7 +68,7 @@ def runs_by_name(items: Sequence[str]) -> dict[str, list[LearningRun]]:
                 found.setdefault(name or baseline, []).append(read_learning(run))
     stored = [each.run for arm in found.values() for each in arm]
     for note in (*notes_on_code([*map(Shown.of, stored)]), *old_tunings(list_runs(stored))):
-        warn(note, ComparisonWarning, stacklevel=2)
+        warn_user(note, ComparisonWarning)
     return found
 
 
@@ -128,7 +128,7 @@ def draw(pictures: Mapping[str, Family], scene: Scene, out: Path) -> Iterator[Pa
         ):
             picture = family.picture(scene)
             if picture.warning:
-                warn(picture.warning, ComparisonWarning, stacklevel=2)
+                warn_user(picture.warning, ComparisonWarning)
             yield from save(picture.figure, out, name)
 
 

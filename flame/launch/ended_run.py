@@ -4,7 +4,6 @@ from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, cast
-from warnings import warn
 
 import polars as pl
 
@@ -128,7 +127,7 @@ class Run(ListsMembers):
         """
         learner, weights = open_trained(self.path, client=client)
         if client is None and (caveat := server_model_caveat(self.path)):
-            warn(caveat, AlgorithmWarning, stacklevel=3)
+            warn_user(caveat, AlgorithmWarning)
         return cast("nn.Module", learner.task.module(weights))
 
     def server_state(self) -> dict[str, Any]:
@@ -146,7 +145,7 @@ class Run(ListsMembers):
         count: the number of rows.
         """
         if caveat := server_model_caveat(self.path):
-            warn(caveat, AlgorithmWarning, stacklevel=3)
+            warn_user(caveat, AlgorithmWarning)
         return answers(self.path, count)
 
     @keep_generators()

@@ -1,6 +1,5 @@
 """What one assignment of a condition costs on each of its devices, before any run."""
 
-import warnings
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import partial
@@ -30,6 +29,7 @@ from flame.policies.plugins import is_external
 from flame.roles.aggregator import Aggregator
 from flame.runtime.compute.evaluating import keep_aside
 from flame.runtime.compute.learner import Learner, setting_of
+from flame.system.warning import warn_user
 from flame.tasks.generators import keep_generators
 from flame.tasks.grad_mode import with_gradients
 from flame.tasks.task import Facts, TaskWarning
@@ -61,7 +61,7 @@ def price(condition: Condition) -> pl.DataFrame:
     """
     priced = price_work(condition)
     for note in priced.notes:
-        warnings.warn(note, TaskWarning, stacklevel=2)
+        warn_user(note, TaskWarning)
     return priced.rows
 
 

@@ -14,12 +14,12 @@ and which runs are shown that of `flame.telemetry.reported`.
 
 from collections.abc import Hashable, Iterable, Sequence
 from typing import Any, NamedTuple, get_args
-from warnings import warn
 
 import orjson
 
 from flame.config.world import World
 from flame.errors import ComparisonWarning, TelemetryError
+from flame.system.warning import warn_user
 from flame.telemetry.rundir import CUT_SHORT, RunDir
 
 OF_AN_ARM = ("latency", "faults", "unplanned", "wait")
@@ -107,11 +107,10 @@ def warn_of_other_worlds(runs: Iterable[RunDir]) -> None:
         first = first_of.setdefault(run.world.kind, run)
         one, other = world_settings(first), world_settings(run)
         if names := [name for name in one | other if one.get(name) != other.get(name)]:
-            warn(
+            warn_user(
                 f"`{first.label}` and `{run.label}` differ in `{'`, `'.join(names)}`, so their"
                 " results can't be compared; make both with the same flags",
                 ComparisonWarning,
-                stacklevel=3,
             )
             return
 

@@ -1,0 +1,179 @@
+"""Every way to start a run says the same, once."""
+
+import json
+import logging
+import re
+import warnings
+from functools import partial
+from io import StringIO
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+from rich.console import Console
+from typer.testing import CliRunner
+
+import flame
+from flame.cli import app, consoles
+from flame.config.baselines import AlgorithmWarning
+from flame.errors import ComparisonWarning
+from flame.launch.sweeping.study import StudyUi
+from flame.launch.ui import Ui, shown_by
+from flame.system.warning import Notice, detail, heard_by, inform, tell, warn_user
+from flame.tasks.task import NoEffectWarning, TaskWarning
+
+SELECTOR = """
+import random
+import flame
+
+class Drawing(flame.Policy):
+    api_key: str
+
+    def choose(self, view, want, state):
+        random.random()
+        return sorted(view.free)[:want], state
+
+    def scores(self, state): ...
+"""
+KEY = "a1B2c3D4" * 4
+SHARED = {"task": "toy", "clients": 12, "clients_per_round": 4, "stop": {"rounds": 2}}
+PRIVATE = {"select": "poisson", "aggregate": "dp"}
+BASELINES = {
+    "fedavg": PRIVATE,
+    "fedavgm": {"over_select": 1.5, "delays": {"values": [1, 2, 9]}},
+    "fedadam": {"availability": {"trace": "phone_3st_50"}},
+    "fedyogi": {"select": {"type": "noticed:Drawing", "api_key": KEY}},
+    "fedadagrad": {
+        "server_opt": {"type": "sgd", "lr": 1},
+        "availability": {"offline_work": "pause"},
+    },
+    "fedprox": {"stop": {"runtime_s": 1e-6}},
+}
+FINDINGS = [
+    r"epsilon \S+ at delta",
+    "assignments dropped, wasting",
+    "also selects absent devices",
+    "can only evaluate count as offline",
+    "which other threads share",
+    "has a key or a password",
+    "so this isn't the baseline",
+    "since no client is ever offline",
+    "nothing was trained",
+    "waiting for the offline client",
+]
+
+
+@pytest.fixture(autouse=True)
+def in_a_project(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.syspath_prepend(tmp_path)
+
+
+def by_run():
+    for name, own in BASELINES.items():
+        flame.run(flame.Condition(baseline=name, seed=1, **SHARED | own))
+
+
+def by_experiment():
+    algorithms = [{"baseline": name, **own} for name, own in BASELINES.items()]
+    flame.experiment(algorithms, seeds=[1], **SHARED)
+
+
+def by_command():
+    run_set = SHARED | {"baselines": [*BASELINES], "override": BASELINES, "seeds": [1]}
+    Path("experiments.yaml").write_text(json.dumps({"run_sets": {"all": run_set}}))
+    CliRunner().invoke(app, ["run", "all", "--yes", "--force", "--pool=0"], catch_exceptions=False)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("start", "is_terminal"),
+    [(by_run, False), (by_experiment, False), (by_command, False), (by_command, True)],
+    ids=["run", "experiment", "pipe", "terminal"],
+)
+def test_each_way_has_ten_findings_once(start, is_terminal, monkeypatch, caplog, request):
+    Path("noticed.py").write_text(SELECTOR)
+    monkeypatch.setenv("MY_API_KEY", KEY)
+    console = Console(file=StringIO(), force_terminal=is_terminal, width=100, markup=False)
+    monkeypatch.setattr(consoles, "_console", lambda stderr: console)
+    for cached in (consoles.err, consoles.out):
+        cached.cache_clear()
+        request.addfinalizer(cached.cache_clear)
+    with warnings.catch_warnings(record=True, action="always", category=UserWarning) as caught:
+        start()
+    in_python = " ".join([*caplog.messages, *(str(each.message) for each in caught)])
+    on_screen = " ".join(re.sub(r"\x1b\[[\d;]*m", "", console.file.getvalue()).split())
+    said, elsewhere = (on_screen, in_python) if start is by_command else (in_python, on_screen)
+    assert [text for text in FINDINGS if len(re.findall(text, said)) != 1] == [], said
+    assert [text for text in FINDINGS if re.search(text, elsewhere)] == []
+    if start is not by_command:
+        assert {each.category for each in caught if each.filename == __file__} == {
+            AlgorithmWarning,
+            ComparisonWarning,
+            TaskWarning,
+        }
+
+
+@pytest.mark.slow
+def test_runs_report_their_own_epsilons(caplog):
+    rules = [{"type": "dp", "noise_multiplier": noise} for noise in (1, 2)]
+    algorithms = [{"baseline": "fedavg", **PRIVATE, "aggregate": rule} for rule in rules]
+    flame.experiment(algorithms, seeds=[1], world=flame.World(pool=0), **SHARED)
+    assert len({*re.findall(FINDINGS[0], caplog.text)}) == 2
+
+
+class WarnsLate(flame.Algorithm):
+    def fit(self, client):
+        if client.version > 2:
+            warn_user("it is late", NoEffectWarning)
+        return super().fit(client)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("world", [{"pool": 2}, {"kind": "real", "wait": False}], ids=str)
+def test_a_warning_of_other_processes_comes_once_with_its_class(world):
+    from flame.examples.algorithms.handwriting import Digits
+
+    condition = flame.Condition(task=Digits(), method=WarnsLate(), clients=2, stop={"rounds": 5})
+    notices = []
+    with heard_by(notices.append):
+        flame.run(condition, flame.World(**world))
+    assert notices.count(Notice("it is late", NoEffectWarning)) == 1
+
+
+def say_all():
+    for _ in range(2):
+        warn_user("odd", TaskWarning)
+    inform("restarted")
+    detail("half done")
+    tell(Notice("KEY=1", topic="key"))
+    tell(Notice("epsilon 3", topic="ending"))
+
+
+def test_a_display_without_noted_leaves_notices_to_python_which_logs_no_key(caplog, capsys):
+    caplog.set_level(logging.DEBUG)
+    with pytest.warns(TaskWarning, match="^odd$"), shown_by(type("Timer", (Ui,), {})()):
+        say_all()
+    assert caplog.messages == ["restarted", "half done", "epsilon 3"]
+    assert capsys.readouterr() == ("", "KEY=1\n")
+
+
+@pytest.mark.parametrize("kind", [Ui, SimpleNamespace])
+def test_a_users_display_gets_texts(kind, caplog, recwarn):
+    ui, texts = kind(), []
+    ui.noted = texts.append
+    with shown_by(ui):
+        say_all()
+    assert texts == ["warning: odd", "restarted", "half done", "KEY=1"]
+    assert (caplog.messages, recwarn.list) == ([], [])
+
+
+def test_a_users_display_of_a_study_gets_texts():
+    ui, texts = StudyUi(), {}
+    for name in ("warned", "noted", "informed"):
+        setattr(ui, name, partial(texts.setdefault, name))
+    with heard_by(ui.on_notice):
+        warn_user("unfair", ComparisonWarning)
+        warn_user("edited", TaskWarning)
+        inform("resumed")
+    assert texts == {"warned": "unfair", "noted": "edited", "informed": "resumed"}
