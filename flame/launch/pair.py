@@ -16,6 +16,7 @@ from flame.launch.preflight.preparing import sharing_trials
 from flame.launch.results.notebook import pair_as_html
 from flame.launch.run import Run, run
 from flame.launch.twin import needs_twin, twin
+from flame.system.short_errors import with_short_errors
 from flame.telemetry.changed_globals import note_changed_globals
 from flame.telemetry.rundir import RunDir
 from flame.user_code.code import script_globals
@@ -98,6 +99,7 @@ class Runner:
         return twin(real.path, world)
 
 
+@with_short_errors
 def pair(
     condition: Condition,
     *,

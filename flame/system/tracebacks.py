@@ -5,6 +5,7 @@ import re
 import sys
 from bdb import BdbQuit
 from collections.abc import Iterable
+from contextvars import ContextVar
 from pathlib import Path
 from traceback import extract_tb
 
@@ -12,6 +13,9 @@ from flame.system.debugging import ONE_PROCESS
 from flame.system.libraries import is_library
 
 USE_GPU = 'compute on the GPU with `world=flame.World(device="auto")` (`--device auto`)'
+_QUIT = "the debugger has quit"
+CRASHES = ContextVar[list[Exception]]("crashes")
+"""If it is set, it gets the errors that have crashed simulations in this process."""
 
 
 def user_line(error: BaseException, own: Iterable[object] = ()) -> str | None:
@@ -22,7 +26,7 @@ def user_line(error: BaseException, own: Iterable[object] = ()) -> str | None:
     files = {getattr(sys.modules.get(type(each).__module__), "__file__", None) for each in own}
     for frame in reversed(extract_tb(error.__traceback__)):
         path = Path(frame.filename)
-        if frame.filename in files or not _is_library(path):
+        if frame.filename in files or is_users_file(path):
             return f"line {frame.lineno} of `{path.name}`: {frame.line}"
     return None
 
@@ -37,12 +41,17 @@ def hint_on_devices(error: BaseException) -> str:
 def describe_error(error: BaseException) -> str:
     """Return type and message of an error, and below them the user's line, if it passed one."""
     if isinstance(error, BdbQuit):
-        return f"the debugger has quit; {ONE_PROCESS}"
+        return f"{_QUIT}; {ONE_PROCESS}"
     line = user_line(error)
     said = f"{type(error).__name__}: {error}{hint_on_devices(error)}"
     return said + (f"\n  in {line}" if line else "")
 
 
-def _is_library(path: Path) -> bool:
+def debugger_has_quit(reason: str) -> bool:
+    """Whether that is why a run, or its trial, has failed."""
+    return _QUIT in reason or BdbQuit.__name__ in reason
+
+
+def is_users_file(path: Path) -> bool:
     has_text = path.is_file() or str(path) in linecache.cache  # as a cell or a run's copy has
-    return not has_text or path.is_relative_to(Path(__file__).parents[1]) or is_library(path)
+    return has_text and not (path.is_relative_to(Path(__file__).parents[1]) or is_library(path))

@@ -33,6 +33,7 @@ from flame.launch.preflight.plan import Plan
 from flame.launch.run import Run
 from flame.launch.sweeping.crew import Job
 from flame.launch.twin import twin
+from flame.system.tracebacks import debugger_has_quit
 from flame.tasks import Task
 from flame.telemetry.rundir import GOOD, RunDir
 
@@ -199,7 +200,10 @@ class _ShownRunner(Runner):
 
     @property
     def is_interrupted(self) -> bool:
-        return any(end.verdict == "INTERRUPTED" for end in self.ends)
+        has_quit = any(
+            debugger_has_quit(end.run.reason if end.run else end.broke) for end in self.ends
+        )
+        return has_quit or any(end.verdict == "INTERRUPTED" for end in self.ends)
 
     def run(self, condition: Condition, world: World) -> Run:
         plan = self._plan

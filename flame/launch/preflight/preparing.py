@@ -32,6 +32,7 @@ from flame.launch.preflight.trial.timing import note_times
 from flame.runtime.books.process_books import describe_host
 from flame.runtime.compute.learner import Learner
 from flame.system.heap import OlderGarbage, keep_freed_memory, return_freed_memory
+from flame.system.tracebacks import user_line
 from flame.tasks.generators import keep_generators
 from flame.tasks.torch_mode import chosen_precision
 from flame.telemetry.flame_code import codes_in_use
@@ -241,6 +242,9 @@ def _explained(condition: Condition) -> Iterator[None]:
             raise
         raise ConfigError(*hidden) from error
     except ArithmeticError as error:
+        if type(error) is not ArithmeticError:  # the self-check raises no subclass
+            what = f"the first rounds fail: {type(error).__name__}: {error}"
+            raise ConfigError(what, f"see {user_line(error) or 'the traceback'}") from error
         what, _, hint = str(error).partition("\nhint: ")
         raise ConfigError(
             f"the start-up self-check failed: {what}", hint or "use another `estimator`"

@@ -21,6 +21,7 @@ from flame.launch.reuse.deciding import Decision, with_uncompared
 from flame.launch.reuse.request import RunRequest
 from flame.launch.reuse.stored import StoredRuns
 from flame.launch.sweeping.crew import KILLED, End, Job
+from flame.system.tracebacks import debugger_has_quit
 from flame.telemetry.rundir import CUT_SHORT, GOOD, RunDir
 
 IN_ONE_PROCESS = {"executor": None, "gpus": 0.0, "pool": 0}
@@ -71,9 +72,16 @@ class Arm:
         return not isinstance(self.end, str) and self.end.verdict == "INTERRUPTED"
 
     @property
+    def has_quit(self) -> bool:
+        """Whether the user has quit a debugger in its run."""
+        return debugger_has_quit(self.end if isinstance(self.end, str) else self.end.reason)
+
+    @property
     def crash(self) -> str:
         """The error that has ended the attempt. A kill or a full disk is the machine's fault."""
-        if any(text in getattr(self.end, "reason", str(self.end)) for text in NO_ROOM):
+        if self.has_quit or any(
+            text in getattr(self.end, "reason", str(self.end)) for text in NO_ROOM
+        ):
             return ""
         if isinstance(self.end, str):
             # A run that has begun once fails to begin again if somebody else has just resumed it.

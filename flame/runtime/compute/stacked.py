@@ -62,7 +62,7 @@ class Stacked(Inline):
             results = run_together(self._learner, works, self._idle)
         except Exception:  # user code may raise anything; the one that fails is found alone
             self._unstacked += len(works)
-            return [attempt(self._learner, work) for work in works]
+            return [attempt(self._learner, work, is_inline=True) for work in works]
         seconds = (perf_counter() - started) / len(works)
         return [Finished(result, None, seconds) for result in results]
 

@@ -21,6 +21,7 @@ from flame.runtime.compute.learner import Learner, device_for
 from flame.runtime.compute.sizing import can_fork
 from flame.system.allocation import available_memory, cores, usable_cores
 from flame.system.machine import DRIVER
+from flame.system.tracebacks import debugger_has_quit
 from flame.tasks import gradients
 from flame.tasks.device import free, list_devices, release, visible
 from flame.tasks.task import PLAIN
@@ -116,6 +117,8 @@ def measure(
             )
             prepared.leave_open()
     except ConfigError as error:
+        if debugger_has_quit(error.what):  # so try no other baseline
+            raise
         return LearnerFacts(error)
     release(measured.device)
     return measured

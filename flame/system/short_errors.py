@@ -1,0 +1,73 @@
+"""Lets a user's error leave flame with the user's frames, so that a post mortem lands there."""
+
+from collections.abc import Callable, Iterator, Sequence
+from functools import wraps
+from pathlib import Path
+from types import TracebackType
+from typing import Literal, ParamSpec, TypeVar
+
+from flame.errors import ConfigError
+from flame.system.tracebacks import is_users_file
+
+Arguments = ParamSpec("Arguments")
+T = TypeVar("T")
+
+
+def with_short_errors(function: Callable[Arguments, T]) -> Callable[Arguments, T]:
+    """Decorate a public function that calls the user's code."""
+
+    @wraps(function)
+    def call(*arguments: Arguments.args, **named: Arguments.kwargs) -> T:
+        try:
+            return function(*arguments, **named)
+        except Exception as error:
+            _shorten(error)
+            raise
+
+    return call
+
+
+def _shorten(error: BaseException) -> None:
+    """Change only the frames. The cause keeps those of a library that the user's line called."""
+    origin, wrappers = error, []
+    while isinstance(origin, ConfigError) and origin.__cause__:
+        wrappers.append(origin)
+        origin = origin.__cause__
+    steps, earlier = [*_steps(origin)], [*_steps(origin.__context__)]
+    if earlier and _owner(earlier[0]) == "flame":  # it has discarded or reworded that error
+        if origin.__suppress_context__ and isinstance(origin, ConfigError):
+            steps += earlier
+        origin.__suppress_context__ = True
+    own = [*{step.tb_frame: step for step in steps if _owner(step) == "user"}.values()]
+    below = steps[steps.index(own[-1]) + 1 :] if own else steps[-1:]
+    is_within_flame = any(_owner(step) == "flame" for step in below)
+    if isinstance(origin, ConfigError):
+        wrappers.append(origin)
+    elif own and not is_within_flame:
+        origin.__traceback__ = _joined(own + below)
+    elif is_within_flame and not own:
+        return
+    for wrapper in wrappers:
+        wrapper.__traceback__ = _joined(own) if wrapper in (error, origin) else None
+
+
+def _owner(step: TracebackType) -> Literal["flame", "user", "library"]:
+    module, code = str(step.tb_frame.f_globals.get("__name__")), step.tb_frame.f_code
+    if module.startswith(("flame.", "parity.")):
+        return "library" if code.co_name in ("__getattr__", "__setattr__") else "flame"
+    is_script = module.startswith(("__main__", "flame_cells_"))  # which may have no file
+    return "user" if is_script or is_users_file(Path(code.co_filename)) else "library"
+
+
+def _steps(error: BaseException | None) -> Iterator[TracebackType]:
+    step = None if error is None else error.__traceback__
+    while step:
+        yield step
+        step = step.tb_next
+
+
+def _joined(steps: Sequence[TracebackType]) -> TracebackType | None:
+    joined = None
+    for step in reversed(steps):
+        joined = TracebackType(joined, step.tb_frame, step.tb_lasti, step.tb_lineno)
+    return joined
