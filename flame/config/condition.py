@@ -356,8 +356,9 @@ class Condition(AcceptsOldSettings):
         is the same, for stored runs.
     buffers: the uploaded buffers of the model are merged `by_method`, or by their `mean`, as in
         earlier releases, whose runs have `legacy`. These differ for `fedasync`.
-    hardware: the clients' devices (docs/devices.md): names or files, which they get in turn or by
-        shares. The time of their work then follows from the model, in place of `delays`.
+    hardware: the clients' devices (docs/devices.md): names such as `phones`, or files, which they
+        get in turn or by shares. The time of their work then follows from the model, in place of
+        `delays`.
     count_work: count FLOPs and memory, as `hardware` does, but leave the time to `delays`.
     record_norms: record `step_norm` and `model_norm` for each commit. Runs of forward gradients
         always do, and so do those with `stop.norm_growth`.

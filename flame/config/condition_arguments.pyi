@@ -4,13 +4,15 @@ Its fields have the types of validated values, but an argument may also be a nam
 """
 
 from collections.abc import Mapping, Sequence
-from typing import Any, Literal, Required, TypeAlias, TypedDict
+from dataclasses import dataclass
+from typing import Any, Literal, TypeAlias, TypedDict
 
 from pydantic import BaseModel
 
 Options: TypeAlias = Mapping[str, Any] | BaseModel
 Choice: TypeAlias = str | Options | type[BaseModel]
 
+@dataclass  # Jedi finds the keys of a TypedDict only as the arguments of a dataclass
 class ConditionArguments(TypedDict, total=False):
     task: Choice
     baseline: str
@@ -22,7 +24,7 @@ class ConditionArguments(TypedDict, total=False):
     partition: Choice
     hardware: str | Sequence[str | Options] | None
     network: Options
-    stop: Required[Options]
+    stop: Options
     eval: Options
     seed: int
     start_from: str | None

@@ -55,7 +55,7 @@ def unknown_key(
     names = {usual_path(section + name).removeprefix(section) for name in known}
     if "goal" in known:
         names.add("buffer_size")
-    listed = sorted(name for name in names if name not in LEGACY)
+    listed = sorted(names.difference(LEGACY))
     hint = hint_among(key, listed) or own_hint(word)
     if re.search("[:=]", word):
         hint = f"write a colon and a space after a key: `{re.sub('[:=]', ': ', word, count=1)}`"

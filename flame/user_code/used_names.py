@@ -43,7 +43,7 @@ def unread(names: Iterable[str], files: list[str], module: str) -> set[str]:
 
 
 def _texts(files: list[str], module: str) -> Iterator[str]:
-    """Yield these files, the script or the cells, all that they import, and the files beside them.
+    """Yield these files, the script or the cells, the files beside them, and all that they import.
 
     A task may have a function for an algorithm that isn't in this run.
     """
@@ -56,10 +56,10 @@ def _texts(files: list[str], module: str) -> Iterator[str]:
     paths = {Path(file): text_of(file) for file in {*files, *callers} if file}
     own = [path for path in paths if not (is_library(path) or path.is_relative_to(ROOT))]
     yield from (paths[path] for path in own)
-    imports = (name for path in own for name in Module("", path, paths[path].encode()).imports)
-    yield from (text_of(str(each.path)) for each in read_modules([module, *imports]).values())
     for folder in {path.parent for path in own if path.suffix == ".py"}:
         yield from map(text_of, map(str, folder.glob("*.py")))
+    imports = (name for path in own for name in Module("", path, paths[path].encode()).imports)
+    yield from (text_of(str(each.path)) for each in read_modules([module, *imports]).values())
 
 
 @lru_cache(maxsize=256)

@@ -19,7 +19,8 @@ def test_the_help_of_run_has_two_levels(flame):
 def test_errors_have_one_form(flame, words):
     result = flame(*words.split())
     assert result.exit_code == 2
-    assert [line.split()[0] for line in result.stderr.splitlines()] == ["error:", "hint:"]
+    heads = [line.split()[0] for line in result.stderr.splitlines() if not line.startswith("  ")]
+    assert heads == ["error:", "hint:"]
 
 
 def test_lines_break_neither_words_nor_commands():

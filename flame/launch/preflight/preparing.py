@@ -22,6 +22,7 @@ from flame.config.plug_in_code import with_its_code
 from flame.config.world import World
 from flame.core.tensor import digest_of
 from flame.errors import ConfigError
+from flame.launch.preflight.checks.audit import wrong_signatures
 from flame.launch.preflight.checks.doubts import judge
 from flame.launch.preflight.checks.hooks import hidden_functions
 from flame.launch.preflight.checks.message_size import oversized_message
@@ -237,6 +238,9 @@ def _explained(condition: Condition) -> Iterator[None]:
             "use a smaller model, or fewer data or `trainers`",
         ) from None
     except (TypeError, ConfigError) as error:
+        is_of_call = "positional argument" in str(error)
+        if isinstance(error, ConfigError) and is_of_call and (wrong := wrong_signatures(condition)):
+            raise ConfigError(error.what, wrong) from error.__cause__
         hidden = next(hidden_functions(condition.method), None)
         if hidden is None or "object is not callable" not in str(error):
             raise

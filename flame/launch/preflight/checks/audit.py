@@ -54,6 +54,11 @@ def audit(condition: Condition) -> list[str]:
     return taken_once((audit, kinds), lambda: [*audit_classes(*kinds)])
 
 
+def wrong_signatures(condition: Condition) -> str:
+    """Return the warnings that can explain a failed call."""
+    return ". ".join(text for text in audit(condition) if "wrong signature" in text)
+
+
 def audit_classes(*kinds: type[Policy]) -> Iterator[str]:
     classes = [*map(AuditedClass, kinds)]
     files = [file for each in classes for file in each.files]
