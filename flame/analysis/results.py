@@ -225,8 +225,8 @@ class Results(ListsMembers, Sequence["Run"]):
             that is declared `lower_is_better`.
         over: settings such as `task.hidden` or `goal` to choose among as well.
 
-        An arm competes only if none of its seeds diverged or starved, and no other such rival has
-        more seeds.
+        An arm competes only if none of its seeds diverged, starved or had short rounds after an
+        accident, and no other such rival has more seeds.
         """
         chosen = self._best(metric, lowest, [over] if isinstance(over, str) else over)
         for note in chosen._notes:
