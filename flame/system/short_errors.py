@@ -28,25 +28,22 @@ def with_short_errors(function: Callable[Arguments, T]) -> Callable[Arguments, T
 
 
 def _shorten(error: BaseException) -> None:
-    """Change only the frames. The cause keeps those of a library that the user's line called."""
+    """Change only the frames. The cause keeps all below the user's last line."""
     origin, wrappers = error, []
     while isinstance(origin, ConfigError) and origin.__cause__:
         wrappers.append(origin)
         origin = origin.__cause__
     steps, earlier = [*_steps(origin)], [*_steps(origin.__context__)]
-    if earlier and _owner(earlier[0]) == "flame":  # it has discarded or reworded that error
-        if origin.__suppress_context__ and isinstance(origin, ConfigError):
-            steps += earlier
-        origin.__suppress_context__ = True
-    own = [*{step.tb_frame: step for step in steps if _owner(step) == "user"}.values()]
-    below = steps[steps.index(own[-1]) + 1 :] if own else steps[-1:]
-    is_within_flame = any(_owner(step) == "flame" for step in below)
     if isinstance(origin, ConfigError):
         wrappers.append(origin)
-    elif own and not is_within_flame:
-        origin.__traceback__ = _joined(own + below)
-    elif is_within_flame and not own:
+        steps += earlier if origin.__suppress_context__ else []  # it rewords that error
+    own = [*{step.tb_frame: step for step in steps if _owner(step) == "user"}.values()]
+    if origin not in wrappers and own:
+        origin.__traceback__ = _joined(own + steps[steps.index(own[-1]) + 1 :])
+    elif origin not in wrappers and steps and _owner(steps[-1]) == "flame":
         return
+    if earlier and _owner(earlier[0]) == "flame":  # an attempt that it has discarded
+        origin.__suppress_context__ = True
     for wrapper in wrappers:
         wrapper.__traceback__ = _joined(own) if wrapper in (error, origin) else None
 
@@ -54,7 +51,7 @@ def _shorten(error: BaseException) -> None:
 def _owner(step: TracebackType) -> Literal["flame", "user", "library"]:
     module, code = str(step.tb_frame.f_globals.get("__name__")), step.tb_frame.f_code
     if module.startswith(("flame.", "parity.")):
-        return "library" if code.co_name in ("__getattr__", "__setattr__") else "flame"
+        return "flame"
     is_script = module.startswith(("__main__", "flame_cells_"))  # which may have no file
     return "user" if is_script or is_users_file(Path(code.co_filename)) else "library"
 

@@ -46,11 +46,14 @@ class Fails(flame.Algorithm):
 
     def fit(self, client):
         if client.version < self.since:
-            super().fit(client)
+            for x, y in client.batches():
+                client.step(2 * client.loss(client.model(x), y))
         elif self.how == "divides":
             _ = 1 / 0
         elif self.how == "guesses":
             _ = client.nothing
+        elif self.how == "misuses":
+            client.step(3)
         elif self.how == "assigns":
             self.since = 1
         else:
@@ -79,7 +82,12 @@ def test_a_wrong_shape_shows_no_error_of_the_attempt_with_float64():
 @pytest.mark.parametrize(("since", "kind"), [(0, ConfigError), (3, UnfinishedRuns)])
 @pytest.mark.parametrize(
     ("how", "cause"),
-    [("divides", ZeroDivisionError), ("guesses", AttributeError), ("assigns", object)],
+    [
+        ("divides", ZeroDivisionError),
+        ("guesses", AttributeError),
+        ("misuses", Exception),
+        ("assigns", object),
+    ],
 )
 def test_an_error_keeps_class_and_cause_and_ends_in_the_users_frame(since, kind, how, cause):
     error = failing_study(Fails(how=how, since=since))
