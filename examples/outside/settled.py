@@ -3,6 +3,7 @@
 import numpy as np
 
 import flame
+from parity.rung import INV, failed, passed, rung
 
 
 class Settled(flame.Policy):
@@ -13,5 +14,15 @@ class Settled(flame.Policy):
     def reason(self, view, state):
         total = np.sum(view.vectors, axis=0)
         direction = total / (np.linalg.norm(total) or 1)
-        has_settled = view.iteration > 0 and direction @ state >= self.cos
-        return ("settled" if has_settled else None), direction
+        if view.iteration == 0:
+            return None, direction
+        cos = direction @ state
+        flame.log(cos=cos, settled=cos >= self.cos)
+        return ("settled" if cos >= self.cos else None), direction
+
+
+@rung("Q1", "two_closes", stage=5, tier=INV, needs="agg_round.reason", shown=True)
+def two_closes(pair, window):
+    """The rule never commits at a bin's first close, where its state is of the previous bin."""
+    early = sum(run.rounds.filter(reason="settled", iteration=0).height for run in pair.runs)
+    return failed(f"{early} commits at a first close") if early else passed("no early commit")

@@ -202,6 +202,8 @@ def _names_by_line(code: CodeType) -> defaultdict[int | None, tuple[list[str], l
         if step.opname in ("LOAD_ATTR", "LOAD_METHOD") and chain:
             chain[-1] += f".{step.argval}"
             continue
+        if step.opname == "COPY":  # it stands between `self` and `count` in `self.count += 1`
+            continue
         if step.opname == "STORE_ATTR" and chain:
             written.append(f"{chain.pop()}.{step.argval}")
         chain = []

@@ -12,7 +12,8 @@ from pydantic import PrivateAttr
 
 import flame as library
 from flame.config.plug_in_code import with_its_code
-from flame.launch.tracing import run_logged
+from flame.errors import ConfigError
+from flame.launch.tracing import run_logged, trace
 from flame.policies.commit.view import BinView
 from flame.runtime import call_log
 from parity.explainer.first_call import first_call
@@ -34,8 +35,8 @@ class Mine(flame.FedAvg):
 BY_PROCESS = MISTAKE.replace("SCALE", "1 / os.getpid()")
 
 
-def traced(monkeypatch, *scales):
-    Path("mine.py").write_text(MISTAKE.replace("SCALE", 'float(os.getenv("SCALE"))'))
+def traced(monkeypatch, *scales, code=MISTAKE):
+    Path("mine.py").write_text(code.replace("SCALE", 'float(os.getenv("SCALE"))'))
     for side, scale in zip(("real", "sim"), scales, strict=True):
         monkeypatch.setenv("SCALE", scale)
         condition = library.Condition(method="mine:Mine", **SETTINGS)
@@ -88,6 +89,72 @@ print(pair.trace())
     said = subprocess.check_output([sys.executable, "main.py"], text=True, timeout=COMMAND_S)
     assert "main.py:8  `scale = 1 / os.getpid()" in said
     assert KEY not in said
+
+
+COUNTING = """import os
+import flame
+class Mine(flame.FedAvg):
+    _seen: float = 0.0
+    def model_post_init(self, context):
+        self._seen = 100 * SCALE
+    def correct_gradient(self, gradient, x, given):
+        self._seen += len(gradient)
+        return gradient * SCALE
+"""
+RULE = """import time
+from pathlib import Path
+import flame
+class Mine(flame.Policy):
+    _closes: int = 0
+    def reason(self, view, state):
+        self._closes += 1
+        return REASON
+"""
+RESIDUAL = """import flame
+left = [0.0]
+class Mine(flame.Algorithm):
+    def fit(self, client):
+        left[0] += 0.5
+        client.log(loss=1)
+        return {name: value + left[0] for name, value in client.weights().items()}
+"""
+
+
+def with_rule(reason):
+    Path("mine.py").write_text(RULE.replace("REASON", reason))
+    return library.Condition(baseline="fwdllm", commit=["mine:Mine"], **SETTINGS)
+
+
+def test_a_counter_is_not_blamed(project, monkeypatch):
+    assert traced(monkeypatch, "2", "1.6", code=COUNTING)[1].startswith("mine.py:9 ")
+
+
+@pytest.mark.slow
+def test_a_refused_fit_gets_its_line(project):
+    Path("mine.py").write_text(RESIDUAL)
+    with pytest.raises(ConfigError, match=r"differs\n  mine.py:5 .* in one call and .* the next"):
+        library.run(library.Condition(task="task:Mine", method="mine:Mine", **SETTINGS))
+
+
+@pytest.mark.slow
+@pytest.mark.real
+@pytest.mark.warns("earlier run has left")
+def test_a_pair_of_which_only_the_replay_differs_is_traced(project):
+    condition = with_rule('("early" if self._closes < 3 else "late"), state')
+    library.run(condition)
+    pair = library.pair(condition, wait=False, workers=1)
+    assert "reads 0 in the replay and 5 in the run (`self._closes`)" in pair.trace()
+    assert "in a second run with the same policies (`self._closes`)" in trace(pair.report)
+
+
+@pytest.mark.slow
+@pytest.mark.real
+def test_a_call_that_differs_is_shown_although_the_results_are_equal_this_time(project):
+    once = '"again" if Path("seen").exists() else Path("seen").touch() or "first"'
+    pair = library.pair(with_rule(f"({once}), time.time()"), wait=False, workers=1)
+    caveat, _, line = pair.trace().splitlines()
+    assert "may not be the cause" in caveat
+    assert "time.time()" in line
 
 
 class Drawing(library.Policy):
