@@ -16,6 +16,7 @@ from flame.config.experiments import Experiments
 from flame.config.wording.words import is_in_rounds
 from flame.errors import ConfigError
 from flame.figures.looks import SPARE, Look
+from flame.policies.server_log import BUILT_IN
 from flame.telemetry.experiment import is_finished
 
 CutoffMode = Literal["none", "peak_acc", "last_improvement"]
@@ -120,6 +121,8 @@ class Scene:
         score.
         """
         runs = [learned for arm in self.arms for learned in arm.runs]
+        if name in BUILT_IN and not any(name in learned.curve for learned in runs):
+            return BUILT_IN[name]
         if name in COLUMN_TITLES:
             of_task = " or ".join(sorted({learned.task_score for learned in runs}))
             return COLUMN_TITLES[name].replace("{score}", of_task)

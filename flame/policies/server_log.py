@@ -15,7 +15,13 @@ from flame.core.compute import ServerLog
 from flame.errors import ConfigError
 
 PREFIX = "server_"
-BUILT_IN = ("server_cycles", "server_variance", "server_staleness", "server_concurrency")
+BUILT_IN = {
+    "server_cycles": "cycles per commit",
+    "server_variance": "variance at the commit",
+    "server_staleness": "mean staleness",
+    "server_concurrency": "concurrency",
+}
+"""The columns that every run has on request, and what axes call them."""
 TAKEN = (*BUILT_IN, "server_bytes", "server_score", "server_busy", "server_busy_measured")
 ON_CLIENT = "on a client, call `client.log` in `fit`, or return `Answer.metrics` from `work`"
 IN_EVALUATION = "in an evaluation, return the number as a metric"

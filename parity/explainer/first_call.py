@@ -127,6 +127,8 @@ def _arising(real: Entry, sim: Entry, sides: Both) -> list[ArisingDifference]:
         is_returned = any(name.startswith(("result", "len(result")) for name in makes)
         for cause in causes:
             cause.matters |= branches or has_tensors or (is_returned and two is sim["steps"][-1])
+        if is_counting and not has_tensors:
+            reads, makes = {}, _differing(one["makes"], two["makes"])
         sources = dict.fromkeys([*reads.values(), *makes.values()], causes) | sources
         returned = causes if is_returned else set()
     return found
