@@ -72,6 +72,7 @@ def is_logged(name: str) -> bool:
 def unseen_plug_ins(run: Run, window: Window) -> list[str]:
     """Name the user's plug-ins that may stay idle, and of which no record shows an effect."""
     names = []
+    commits = window.in_cycles(run.rounds).filter("committed")["cycle", "reason"].rows()
     for condition in run.derived(conditions_of).values():
         for setting, count in EFFECTS.items():
             policy = attrgetter(setting)(condition)
@@ -79,7 +80,7 @@ def unseen_plug_ins(run: Run, window: Window) -> list[str]:
                 names.append(policy.type)
         # A record has the reason of a commit, but not the rule that gave it.
         own = dict.fromkeys(rule.type for rule in condition.commit if is_users(rule))
-        reasons = {*window.in_cycles(run.rounds).filter("committed")["reason"]}
+        reasons = {why for at, why in commits if condition_in(run, at).commit == condition.commit}
         reasons -= {REASONS.get(rule.type, rule.type) for rule in condition.commit}
         if len(reasons) < len(own):
             names += [" or ".join(own)] if reasons else [*own]

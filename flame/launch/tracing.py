@@ -17,6 +17,7 @@ from flame.launch.ui import Ui
 from flame.runtime.call_log import CallLog
 from flame.runtime.replay import replay
 from flame.system.debugging import CALL_LOG
+from flame.system.warning import heard_by
 from flame.telemetry.replays import same_in_equal_cycles
 from flame.telemetry.rundir import RunDir
 from parity.derived.replayed import replayed_if_readable
@@ -49,6 +50,7 @@ def trace(report: Report, given: PolicySnapshot | None = None) -> str:
         return "The two runs agree, but their code has changed; `flame replay` shows the effect.\n"
     with (
         catch_warnings(action="ignore"),  # the pair has given them
+        heard_by(lambda notice: None),
         TemporaryDirectory(prefix="flame-", ignore_cleanup_errors=True) as folder,
     ):
         if report.story and not report.story.has_parted:
