@@ -51,5 +51,4 @@ def explaining(
 
 def _with_usual_name(quoted: re.Match[str]) -> str:
     usual = usual_path(quoted[1])
-    is_common = quoted[1] in ("goal", "trainers")  # FluxTune's users write these
-    return f"`{usual}` or {quoted[0]}" if is_common else f"`{usual}`"
+    return quoted[0] if usual == quoted[1] else f"`{usual}` or {quoted[0]}"

@@ -37,7 +37,7 @@ def test_each_extreme_number_runs_or_is_refused():
     ("setting", "given"),
     [
         ("delays.values", {"delays": {"values": [1, 1e10]}}),
-        ("network.up_mbit", {"wan": {"up_mbit": 1e-15}}),
+        ("wan.up_mbit", {"wan": {"up_mbit": 1e-15}}),
         ("population.joins.t1", {"population": {"joins": {"t1": 1e10}}}),
         ("method.epochs", {"method": {"type": "fedavg", "epochs": 10**12}}),
         ("method.optimizer.momentum", {"method": flame.FedAvg(optimizer={"momentum": 1e300})}),
