@@ -106,7 +106,7 @@ def candidates(word: str, section: str = "", *, by_meaning: bool = True) -> str:
     settings, scores = index(), defaultdict[str, float](float)
     names = {path: f"{path.rpartition('.')[2]} {it.choices}" for path, it in settings.items()}
     texts = {path: f"{path} {it.meaning if by_meaning else ''}" for path, it in settings.items()}
-    for stem in sorted(_stems(word)):
+    for stem in sorted(_stems(word) - {"at", "by", "of", "on", "to"}):
         named = [path for path in settings if stem in _stems(names[path])]
         meant = [path for path in settings if stem in _stems(texts[path])]
         for path in dict.fromkeys(named + meant):
