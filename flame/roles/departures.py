@@ -22,7 +22,7 @@ class Departures:
         self._may_go_on = goes_on_with_fewer(condition)
         self.lost: set[str] = set()
         self.missed: set[str] = set()
-        self.staying = condition.trainers
+        self.staying = self._trainers = condition.trainers
         self._short_rounds = 0
         self._last = ""
 
@@ -41,7 +41,8 @@ class Departures:
         if self._roster.open or self._roster.free or not self._may_go_on:
             return False
         is_waiting = any(map(self._inbox.first_of, (ANSWER, DEADLINE, JOIN)))
-        return not is_waiting and self._roster.next_free(stamp) is None
+        lacks_some = len(self._cycle.accepted) < self._trainers  # or K is just too large
+        return lacks_some and not is_waiting and self._roster.next_free(stamp) is None
 
     def note_short_round(self) -> None:
         self._short_rounds += 1

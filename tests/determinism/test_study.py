@@ -166,7 +166,8 @@ def test_no_accepted_update_is_left_over_at_a_close() -> None:
             )
             for close in trace.of(AggRound)
         ]
-        assert taken == [close.goal for close in trace.of(AggRound)]
+        assert taken == [len(close.cohort) for close in trace.of(AggRound)]
+        assert not [*faults_of_sizes(trace)]
 
 
 HARSH = {

@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from flame.core.effects import Effect, Emit, Send
-from flame.core.events import Event
+from flame.core.events import Event, PeerChange
 from flame.core.messages import AGGREGATOR, Assign
 from flame.roles.inbox import Key
 from flame.telemetry.records import (
@@ -167,10 +167,15 @@ def faults_of_sizes(trace: Trace) -> Iterator[str]:
     """Yield a message for each fault of K and C.
 
     These are sizes that change within a cycle, a K above C, and cycles that close with another
-    number than K.
+    number than K, unless all other trainers have left.
     """
     policies: dict[int, tuple[int, int]] = {}
+    everybody = max((each.candidates for each in trace.of(Selection)), default=0)
+    gone: set[str] = set()
     for record in trace.decisions:
+        change = record.change if isinstance(record, Intrusion) else record
+        if isinstance(change, Peer | PeerChange):
+            gone = gone - {change.node} if change.up else gone | {change.node}
         if isinstance(record, Selection | AggRound):
             said = (record.goal, record.concurrency)
             first = policies.setdefault(record.at.cycle, said)
@@ -179,6 +184,9 @@ def faults_of_sizes(trace: Trace) -> Iterator[str]:
             if record.goal > record.concurrency:
                 yield f"cycle {record.at.cycle} has K {record.goal} over C {record.concurrency}"
         if isinstance(record, AggRound) and len(record.cohort) != record.goal:
+            has_all = len(gone.union(each.trainer for each in record.cohort)) >= everybody
+            if gone and has_all and len(record.cohort) < record.goal:
+                continue
             yield (
                 f"cycle {record.at.cycle} closed with {len(record.cohort)} accepts, K {record.goal}"
             )

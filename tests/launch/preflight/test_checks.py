@@ -18,11 +18,12 @@ SMALL = {
 }
 UNSCORED = {"eval": {"every": 0}}
 EVERYBODY = {"goal": 4, "concurrency": 4}
+TRIMMED = {"aggregate": {"type": "trimmed_mean", "trim": 0.25}}
 OBJECTIONS = {
     "`stop.target` needs": UNSCORED | {"stop": {"cycles": 2, "target": {"at_least": 0.1}}},
     "`stop.stall` needs": UNSCORED | {"stop": {"cycles": 2, "stall": {"window_s": 5}}},
     "time_scale` has no effect": {"availability": {"time_scale": 10}},
-    "only 3 trainers stay": EVERYBODY | {"population": {"leaves": {"t0": 1000.0}}},
+    "only 3 trainers stay": EVERYBODY | TRIMMED | {"population": {"leaves": {"t0": 1000.0}}},
     "needs all `trainers`": EVERYBODY | {"availability": {"trace": "phone_2st"}},
     "but no cap": {"baseline": "fwdllm", "commit": [{"type": "variance", "threshold": 0.5}]},
 }
