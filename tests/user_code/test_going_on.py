@@ -191,6 +191,7 @@ def test_a_breakpoint_stops_in_this_process_and_trials_print_nothing(project, fl
 
 
 @pytest.mark.slow
+@pytest.mark.warns("also selects absent devices")
 def test_the_expected_wait_for_absent_phones_is_that_of_a_run(flame):
     phones = {"availability": {"trace": "phone_2st"}, "trainers": 60, "method": "fedavg"}
     blind = condition(15, **phones)
