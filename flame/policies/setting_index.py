@@ -15,6 +15,7 @@ from pydantic import BaseModel
 from flame.errors import ALIKE
 from flame.policies.usual_names import in_usual_words, usual_path
 from flame.policies.usual_words import settings_called
+from flame.system.setting_roots import ROOTS
 
 Model = type[BaseModel]
 ARGUMENT = re.compile(r"(?:\A|(?<=\.\s))([a-z_][a-z_\d]*(?:, [a-z_][a-z_\d]*)*):\s")
@@ -61,8 +62,6 @@ def meanings_of(model: type) -> dict[str, str]:
 @cache
 def index() -> dict[str, IndexedSetting]:
     """Return the settings by their usual paths, without those that are there for old runs."""
-    from flame.config import Condition, World
-
     found: dict[str, IndexedSetting] = {}
 
     def add(model: Model, outer: str) -> None:
@@ -79,8 +78,8 @@ def index() -> dict[str, IndexedSetting]:
                 if path.count(".") + 1 < DEPTH:
                     add(each, f"{path}.")
 
-    add(Condition, "")
-    add(World, "World.")
+    for outer, load in ROOTS.items():
+        add(load(), outer)
     return found
 
 
