@@ -27,6 +27,7 @@ def said_of(folder, base, body):
     ("base", "body", "said"),
     [
         ("Algorithm", "def blend(self, server, updates): ...  # self.blend", "`combine`"),
+        ("Algorithm", "def update(self, server, replies): {}.update()", "mean `combine`?"),
         ("Algorithm", "def send(self, client): ...", "def send(self, server, client)"),
         ("Algorithm", "def send(self, client, server): ...", "wrong signature"),
         ("Algorithm", "type: str = 'soft'", "reserved"),

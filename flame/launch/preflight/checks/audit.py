@@ -39,6 +39,8 @@ LOOKED_UP: dict[type, str] = {
     SystemModel: "",
 }
 """What flame reads of such a class if it is there, although the base doesn't declare it."""
+OF_LIBRARIES = {*dir(dict), "eval", "step", "train"}
+"""Names that most programs read of their dicts, modules and optimizers."""
 
 
 def warn_of_classes(condition: Condition) -> None:
@@ -130,7 +132,12 @@ class AuditedClass:
             functions = [each for each in self.members.values() if isfunction(each)]
             mentioned = {name for each in functions for name in each.__code__.co_names}
             suspects = [name for name in {*suspects} - mentioned if self._resembled(name)]
-        for name in sorted(unread(suspects, files, kind.__module__)):
+        misnamed = {
+            name
+            for name in OF_LIBRARIES.intersection(suspects)
+            if self._with_its_arguments(name) and f"self.{name}" not in self._text
+        }
+        for name in sorted(unread(suspects, files, kind.__module__) | misnamed):
             meant = candidates(name, by_meaning=False)
             if not isfunction(self.members[name]):
                 known = [each for base in self._bases for each in _declared_by(base)]
@@ -152,11 +159,18 @@ class AuditedClass:
         if not isfunction(own):
             return []
         lacking = [each for each in kind._functions_to_write() if each not in self.members]
-        return get_close_matches(name, lacking, cutoff=ALIKE) or [
+        likeliest = get_close_matches(name, lacking, cutoff=ALIKE) or self._with_its_arguments(name)
+        return likeliest or [
             each
             for each in lacking
             if _shape(own) and _shape(own) == _shape(getattr(kind, each, None))
         ]
+
+    def _with_its_arguments(self, name: str) -> list[str]:
+        """Return the functions that the class lacks, and that name their arguments as this does."""
+        kind, own = self._kind, _arguments(self.members[name])
+        lacking = (each for each in kind._functions_to_write() if each not in self.members)
+        return [each for each in lacking if own and own == _arguments(getattr(kind, each, None))]
 
     def _is_known(self, name: str) -> bool:
         """Whether flame or pydantic reads a member, or another check speaks of it."""
@@ -176,10 +190,14 @@ class AuditedClass:
         return _is_in_flame(name)
 
 
+def _arguments(function: Any) -> list[str]:
+    return [*signature(function).parameters][1:] if isfunction(function) else []
+
+
 def _shape(function: Any) -> tuple[str, int] | None:
     """Return its first argument after `self`, and the number of all."""
-    names = [*signature(function).parameters] if isfunction(function) else []
-    return (names[1], len(names)) if len(names) > 1 else None
+    names = _arguments(function)
+    return (names[0], len(names)) if names else None
 
 
 def _declared_by(base: type) -> list[str]:
