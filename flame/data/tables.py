@@ -305,7 +305,8 @@ def _point_out_copy(tables: Sequence[Table], wanted: Wanted, say: Say) -> None:
     *parts, largest = sorted(tables, key=lambda table: table.size)
     if largest.size < REPEATED * sum(part.size for part in parts):
         return
-    columns = ({*wanted} - {BY_FILE}) or ({*largest.columns} - {BY_FILE})
+    if len(columns := {*wanted} - {BY_FILE}) < 2:  # different files may have equal labels
+        columns = {*largest.columns} - {BY_FILE}
     columns = columns.intersection(*(part.columns for part in parts))
     pooled = [*zip(*map(largest.values, columns), strict=True)]
     rows = [row for part in parts for row in zip(*map(part.values, columns), strict=True)]

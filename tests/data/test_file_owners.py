@@ -75,3 +75,11 @@ def test_a_large_client_is_no_copy(columns):
     said = []
     read_columns("rows", columns, said.append)
     assert not said
+
+
+def test_files_with_equal_labels_are_no_copies():
+    write("a.csv", range(10))
+    write("b.csv", range(10, 20))
+    said = []
+    read_columns("rows", ["label"], said.append)
+    assert not said
