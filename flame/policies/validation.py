@@ -46,7 +46,9 @@ def unknown_key(
     owner: the class that lacks it. Its `_hint_for_unknown` may know where the key belongs.
     """
     *outer, word = key.split(".")
-    section = "" if {"loop", "select"} <= {*known} else owner and section_of(owner)
+    section = section_of(owner) if owner else None
+    if {"loop", "select"} <= {*known}:
+        section = ""
     error = unknown("key", usual_path(key) if outer else key, known, where)
     own_hint = getattr(owner, "_hint_for_unknown", lambda word: None)
     if section is None and not hasattr(owner, "_functions_to_write"):  # no part of a condition
@@ -117,6 +119,10 @@ def explain(
             return ConfigError(f"`{key}.type` is missing{where(place)}", hint)
     if fault["type"] == "literal_error" and fault["loc"][-1] == "type" and len(fault["loc"]) > 1:
         return _unknown_type(str(fault["input"]), _choices(context), place, where(place))
+    if fault["loc"][-1:] == ("[key]",) and fault["type"] == "string_type":
+        what = f"`{'.'.join(place[:-1])}` has the key {shown(fault['input'])}{where(place)}"
+        hint = "give a name as the key; clients are named t0, t1 and so on"
+        return ConfigError(what, hint + _about(model, fault, place))
     same = [other for other in faults if _place(other["loc"], data) == place]
     return ConfigError(
         f"`{key}` is {shown(fault['input'])}{where(place)}",

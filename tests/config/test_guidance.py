@@ -170,3 +170,8 @@ def test_an_editor_completes_the_settings_of_an_experiment():
     typed = "import flame\nflame.experiment([], clients_"
     script = jedi.Script(typed, environment=jedi.InterpreterEnvironment())
     assert [each.name for each in script.complete()] == ["clients_per_round="]
+
+
+def test_a_clients_number_as_a_key_leads_to_its_name():
+    leaving = {"leaves": {3: 4.0}}
+    assert_refused(lambda: condition(population=leaving), "`population.leaves` has the key", "t0")

@@ -263,3 +263,9 @@ def test_n_eff_of_independent_uploads_is_n_and_duplicates_halve_it() -> None:
 def test_invalid_numbers_of_other_rules_are_refused(rule: Any, wrong: dict[str, Any]) -> None:
     with pytest.raises(ValidationError):
         rule(**wrong)
+
+
+def test_a_rule_that_returns_no_pair_is_named():
+    rule = type("Eager", (), {"reason": lambda *_: True})()
+    with pytest.raises(TypeError, match=r"`Eager\.reason` returned True"):
+        first_match([rule], None, [None])

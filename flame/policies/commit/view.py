@@ -1,6 +1,6 @@
 """The interface of a commit rule."""
 
-from collections.abc import Sequence
+from collections.abc import Sequence, Sized
 from dataclasses import dataclass
 from typing import Any, Protocol, Self
 
@@ -77,4 +77,10 @@ def first_match(
     Every rule is called at every close.
     """
     answers = [rule.reason(view, state) for rule, state in zip(rules, states, strict=True)]
+    for rule, answer in zip(rules, answers, strict=True):
+        if not isinstance(answer, Sized) or len(answer) != 2:
+            raise TypeError(
+                f'`{type(rule).__name__}.reason` returned {answer!r}; return `("a reason", state)`'
+                " to commit, or `(None, state)`"
+            )
     return next((reason for reason, _ in answers if reason), KEEP), [state for _, state in answers]

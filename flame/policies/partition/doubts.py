@@ -27,5 +27,5 @@ def merged_owners(rule: Column, owners: int, trainers: int) -> Iterator[str]:
     if owners > trainers:
         yield (
             f"`{rule.by}` has {owners} owners, so each of the {trainers} trainers gets the samples"
-            f" of up to {-(-owners // trainers)}; for the natural split, give `trainers: {owners}`"
+            f" of up to {-(-owners // trainers)}; for the natural split, give `clients: {owners}`"
         )

@@ -221,7 +221,7 @@ def test_each_writer_of_femnist_is_a_client(hub, digits):
         assert np.array_equal(task.labels(rows), y[trained[rows]])
     assert "no augmentation" in task.facts.summary
     hub.requests.clear()
-    assert "`trainers: 3`" in opened("femnist", 2, by_writer).warnings()[0]
+    assert "`clients: 3`" in opened("femnist", 2, by_writer).warnings()[0]
     assert_refused(lambda: opened("femnist", 2, by_writer | {"by": "user"}), "writer_id, hsf_id")
     assert hub.requests == []
 

@@ -211,4 +211,4 @@ def test_classes_that_no_client_gets_are_warned_of():
 def test_owners_that_share_a_client_are_warned_of(owners):
     of = task(train=lambda: (X[:40], Y[:40], {"writer": np.arange(40) % owners}))
     said = " ".join(learner(of, partition={"type": "column", "by": "writer"}).task.warnings())
-    assert ("of up to 3; for the natural split, give `trainers: 5`" in said) is (owners == 5)
+    assert ("of up to 3; for the natural split, give `clients: 5`" in said) is (owners == 5)

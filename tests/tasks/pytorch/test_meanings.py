@@ -59,7 +59,7 @@ def test_other_keys_keep_their_order(keys):
 
 
 def test_a_partition_of_more_clients_names_their_number():
-    assert_refused(lambda: by_owner([[0], [1], [2]], 3, 2), "`trainers: 3`")
+    assert_refused(lambda: by_owner([[0], [1], [2]], 3, 2), "`clients: 3`")
 
 
 # ---- graphs

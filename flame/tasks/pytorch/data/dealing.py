@@ -81,7 +81,7 @@ def by_owner(given: Sequence[Any], size: int, count: int) -> list[Rows]:
     if len(parts) > count:
         raise Unreadable(
             f"gives samples to {len(parts)} trainers from `clients`, but there are {count}",
-            f"set `trainers: {len(parts)}`",
+            f"set `clients: {len(parts)}`",
         )
     if len(parts) != count or not all(map(len, parts)):
         raise Unreadable(
