@@ -2,6 +2,7 @@
 
 from pathlib import Path
 
+from flame.errors import TelemetryError
 from flame.system.durable import write_durably
 from flame.telemetry.rundir import RunDir
 
@@ -22,5 +23,8 @@ def accident_of(run: RunDir) -> str | None:
     """Say, without a subject, if a run's rounds have lacked clients that nobody planned to lose."""
     if run.world.kind != "real" and not run.world.unplanned:  # this spares reading its records
         return None
-    end = run.telemetry.frame("run_end", "with_fewer", "by_accident")
+    try:
+        end = run.telemetry.frame("run_end", "with_fewer", "by_accident")
+    except TelemetryError:  # whoever reads its results reports that
+        return None
     return next(iter(end.filter("by_accident")["with_fewer"]), None)
