@@ -36,11 +36,9 @@ def test_a_job_takes_other_work_and_then_the_run_of_one_that_has_gone(monkeypatc
     said = []
     with claim_of(1) as theirs:
         assert theirs.take().action == "compute"
-        monkeypatch.setattr(
-            logging.getLogger("flame"),
-            "warning",
-            lambda _, text: (said.append(text), theirs.close()),
-        )
+        handler = logging.Handler(logging.WARNING)
+        handler.emit = lambda record: (said.append(record.getMessage()), theirs.close())
+        monkeypatch.setattr(logging.getLogger("flame"), "handlers", [handler])
         first, second = flame.experiment("fedavg", seeds=[1, 2], **SHARED).paths
     assert sorted(Path("runs").iterdir()) == [second, first]
     assert (
