@@ -6,7 +6,7 @@ target, this is written instead, since the mean of the others would flatter the 
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from typing import Literal
+from typing import ClassVar, Literal
 
 import numpy as np
 from matplotlib.axes import Axes
@@ -142,10 +142,7 @@ class Bars(Family):
 
     family: Literal["bars"] = "bars"
     cost: TargetCost = "time"
-
-    @property
-    def needs_target(self) -> bool:
-        return True
+    needs_target: ClassVar[bool] = True
 
     @property
     def needs_full(self) -> bool:
@@ -203,10 +200,7 @@ class ProductivityBars(Family):
     family: Literal["productivity"] = "productivity"
     per: Literal["passes", "gb", "compute_h"] = "passes"
     window: PositiveInt = 1
-
-    @property
-    def needs_full(self) -> bool:
-        return True
+    needs_full: ClassVar[bool] = True
 
     @property
     def measures(self) -> list[str]:

@@ -5,7 +5,7 @@ and the legend has the median.
 
 from collections.abc import Callable, Sequence
 from statistics import fmean
-from typing import Literal
+from typing import ClassVar, Literal
 
 from matplotlib.axes import Axes
 
@@ -33,14 +33,8 @@ class Busy(Family):
     """
 
     family: Literal["busy"] = "busy"
-
-    @property
-    def needs_full(self) -> bool:
-        return True
-
-    @property
-    def measures(self) -> list[str]:
-        return ["busy_median"]
+    needs_full: ClassVar[bool] = True
+    measures: ClassVar[list[str]] = ["busy_median"]
 
     def draw(self, scene: Scene) -> Picture:
         is_real = all(run.run.world.kind == "real" for arm in scene.arms for run in arm.runs)
@@ -88,14 +82,8 @@ class Engagements(Family):
     """
 
     family: Literal["engagements"] = "engagements"
-
-    @property
-    def needs_full(self) -> bool:
-        return True
-
-    @property
-    def measures(self) -> list[str]:
-        return ["engagement_median"]
+    needs_full: ClassVar[bool] = True
+    measures: ClassVar[list[str]] = ["engagement_median"]
 
     def draw(self, scene: Scene) -> Picture:
         seeds = [[activity.engagement_s for activity in arm.activities] for arm in scene.arms]
@@ -127,14 +115,8 @@ class ClientEnergy(Family):
     """The joules that each client has spent by the end of its run. It needs `hardware`."""
 
     family: Literal["client_energy"] = "client_energy"
-
-    @property
-    def needs_full(self) -> bool:
-        return True
-
-    @property
-    def measures(self) -> list[str]:
-        return ["energy"]
+    needs_full: ClassVar[bool] = True
+    measures: ClassVar[list[str]] = ["energy"]
 
     def draw(self, scene: Scene) -> Picture:
         seeds = [[each.joules for each in arm.activities if each.joules] for arm in scene.arms]
@@ -160,14 +142,8 @@ class Participation(Family):
     """How many assignments each client got. A client that was never selected counts with none."""
 
     family: Literal["participation"] = "participation"
-
-    @property
-    def needs_full(self) -> bool:
-        return True
-
-    @property
-    def measures(self) -> list[str]:
-        return ["participation"]
+    needs_full: ClassVar[bool] = True
+    measures: ClassVar[list[str]] = ["participation"]
 
     def draw(self, scene: Scene) -> Picture:
         figure, axes = panel(2.3)

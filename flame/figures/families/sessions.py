@@ -4,7 +4,7 @@ A curve shows the fraction of sessions up to each value. Sessions that began bef
 after it have an unknown length, and are only counted in the caption.
 """
 
-from typing import Literal
+from typing import ClassVar, Literal
 
 import numpy as np
 import polars as pl
@@ -27,10 +27,7 @@ class Sessions(Family):
 
     family: Literal["sessions"] = "sessions"
     of: Literal["length", "uploads"] = "length"
-
-    @property
-    def needs_full(self) -> bool:
-        return True
+    needs_full: ClassVar[bool] = True
 
     def draw(self, scene: Scene) -> Picture:
         tables = {arm.key: pl.concat([sessions(run) for run in arm.runs]) for arm in scene.arms}

@@ -5,7 +5,7 @@ Parts differ in grey and hatch, so that colours always stand for arms.
 
 from collections.abc import Iterable, Mapping, Sequence
 from statistics import fmean
-from typing import Literal
+from typing import ClassVar, Literal
 
 from matplotlib.axes import Axes
 from matplotlib.figure import Figure
@@ -72,14 +72,8 @@ class Utilisation(Family):
     """
 
     family: Literal["utilisation"] = "utilisation"
-
-    @property
-    def needs_full(self) -> bool:
-        return True
-
-    @property
-    def measures(self) -> list[str]:
-        return ["utilisation"]
+    needs_full: ClassVar[bool] = True
+    measures: ClassVar[list[str]] = ["utilisation"]
 
     def draw(self, scene: Scene) -> Picture:
         trainers = _per_trainer(scene.arms[0]) if len(scene.arms) == 1 else []
@@ -136,14 +130,8 @@ class Bytes(Family):
     """The bytes until the last evaluation by what was sent, mean over seeds."""
 
     family: Literal["bytes"] = "bytes"
-
-    @property
-    def needs_full(self) -> bool:
-        return True
-
-    @property
-    def measures(self) -> list[str]:
-        return ["traffic"]
+    needs_full: ClassVar[bool] = True
+    measures: ClassVar[list[str]] = ["traffic"]
 
     def draw(self, scene: Scene) -> Picture:
         rows = [(arm.label, _means([run.traffic for run in arm.runs])) for arm in scene.arms]
