@@ -1,14 +1,12 @@
 """Invariants that recompute the recorded totals, means and rates from the single records."""
 
 from collections.abc import Iterator
-from math import isclose
 
 import polars as pl
 
+from parity.adherence.findings import is_close
 from parity.evidence import Run
 from parity.single import CheckResult
-
-EQUAL = 1e-9
 
 
 def check_counts(run: Run) -> CheckResult:
@@ -59,7 +57,7 @@ def _cohorts(run: Run) -> Iterator[str]:
             ("staleness", age, flat_age),
             ("gated", total_gated, gated),
         ):
-            if not _equal(up, down):
+            if not is_close(up, down):
                 yield f"cycle {cycle} has {name} {up}, its accepts {down}"
 
 
@@ -103,11 +101,5 @@ def _rate(run: Run) -> Iterator[str]:
     verdict = run.verdict
     if verdict is not None and verdict.sim_rate is not None and verdict.wall_s > 0:
         rate = verdict.virtual_s / verdict.wall_s
-        if not _equal(verdict.sim_rate, rate):
+        if not is_close(verdict.sim_rate, rate):
             yield f"the verdict's sim_rate is {verdict.sim_rate}, its times give {rate}"
-
-
-def _equal(one: float | None, other: float | None) -> bool:
-    if one is None or other is None:
-        return one is other
-    return isclose(one, other, rel_tol=EQUAL, abs_tol=EQUAL)
