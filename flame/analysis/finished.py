@@ -55,11 +55,11 @@ def _finished_or_saved(folder: Path, world: World) -> list[RunDir]:
     return sorted(runs, key=lambda run: run.last_wanted)
 
 
-def by_fingerprint(folder: Path, world: World = "sim") -> dict[str, RunDir]:
+def by_fingerprint(folder: Path) -> dict[str, RunDir]:
     """Return the newest run of each condition that a sweep could have made, by run_fp."""
-    least = worlds.World(kind=world, level="summary")
+    least = worlds.World(kind="sim", level="summary")
     serving = (
-        run for run in finished_runs(folder, world) if is_whole(run) and can_serve(run, least)
+        run for run in finished_runs(folder, "sim") if is_whole(run) and can_serve(run, least)
     )
     # A sweep names its points itself, so neither a tuning nor a mark leaves one out.
     listed = {list_run(run, is_named=True): run for run in serving}

@@ -249,7 +249,7 @@ class Derivation:
                     {"accepts": (1, 1), "staleness": (member["staleness"], 1)}
                 )
         if at["round"] != self._round:
-            yield from self._close_lap(line, at)
+            yield from self._close_lap(line)
         self._round = at["round"]
         nodes = self._close_window()
         root = nodes[ROOT] = nodes[ROOT] | _own(record)
@@ -286,7 +286,7 @@ class Derivation:
             root["passes"] = self.costs.never_negative(root["passes"][0]), root["passes"][1]
         return {ROOT: root} | tiers | leaves
 
-    def _close_lap(self, line: Record, at: Record) -> Iterator[Record]:
+    def _close_lap(self, line: Record) -> Iterator[Record]:
         for path, lap in self._laps.items():
             yield self._row(line, path, lap.value(), {"round": self._round, "complete": True})
         self._laps.clear()

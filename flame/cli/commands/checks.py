@@ -106,7 +106,7 @@ def twin(
     from flame.launch.replicate import open_run
 
     trust_if_asked(run, trust_code)
-    return compare_with_twin(open_run(run).path, None, out(), err(), device=device).exit_code
+    return compare_with_twin(open_run(run).path, out(), err(), device).exit_code
 
 
 def replicate(

@@ -230,18 +230,11 @@ class _ShownRunner(Runner):
         return ended
 
 
-def compare_with_twin(
-    real: Path,
-    world: World | None,
-    out: Console,
-    err: Console,
-    device: str | None = None,
-    **options: Any,
-) -> "Report":
+def compare_with_twin(real: Path, out: Console, err: Console, device: str | None) -> "Report":
     """Simulate the twin of a real run, and print their comparison. Raises ConfigError."""
     with closing(progress(RunDir(real).condition, err)) as shown:
-        simulated = twin(real, world, shown, device=device)
-    return _compare(real, simulated.path, out, **options)
+        simulated = twin(real, ui=shown, device=device)
+    return _compare(real, simulated.path, out)
 
 
 def _compare(

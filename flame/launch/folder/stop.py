@@ -21,9 +21,7 @@ machine.
 """
 
 
-def stop_run(
-    name: str, runs: Path, say: Callable[[str], None], patience: float = PATIENCE_S
-) -> bool:
+def stop_run(name: str, runs: Path, say: Callable[[str], None]) -> bool:
     """Ask, wait, and say how the run ended. Returns whether it has.
 
     Raises ConfigError if there is nothing to stop.
@@ -46,9 +44,9 @@ def stop_run(
             f"`{path.name}` ({verdict_of(path)}) can't be asked to stop: {error.strerror}",
             "stop it as the user who started it",
         ) from None
-    if not _wait_for_end(path, patience):
+    if not _wait_for_end(path):
         say(
-            f"{path.name} was asked to stop, but is still running after {patience:.0f} s"
+            f"{path.name} was asked to stop, but is still running after {PATIENCE_S:.0f} s"
             f" ({alive.where})"
         )
         return False
@@ -75,9 +73,9 @@ def find_run(name: str, runs: Path) -> Path:
     return found[0]
 
 
-def _wait_for_end(path: Path, patience: float) -> bool:
-    """Whether the run has a verdict and no processes within `patience` seconds."""
-    until = monotonic() + patience
+def _wait_for_end(path: Path) -> bool:
+    """Whether the run has a verdict and no processes within `PATIENCE_S` seconds."""
+    until = monotonic() + PATIENCE_S
     while monotonic() < until:
         alive = trace(path)
         if (path / "verdict.json").is_file() and not (alive.others or alive.going):
