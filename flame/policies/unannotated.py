@@ -16,8 +16,7 @@ PLAIN = (bool, int, float, str, tuple, list, dict)
 def settle_unannotated(kind: type[BaseModel]) -> None:
     """Make each the default of the inherited setting with its name, or raise ConfigError.
 
-    This runs before pydantic collects the fields of a new class. Its older versions have refused
-    all such attributes by then.
+    This runs before pydantic collects the fields of a new class, which needs pydantic 2.14.
     """
     inherited: dict[str, FieldInfo] = {}
     for base in reversed(kind.__bases__):
