@@ -91,7 +91,7 @@ def explain(
                 f"{WHERE_VALUES_BELONG.format(name=name)}. Keep what changes in `client.state`,"
                 " `server.state` or `server.notes`, or in the `state` of a policy",
             )
-        case "value_error":
+        case "value_error" | "assertion_error":
             what, _, hint = str(fault["msg"]).removeprefix("Value error, ").partition("; ")
             return ConfigError(
                 f"{f'`{key}`: ' if key else ''}{what}{where(place)}", hint or "correct the value"
@@ -238,7 +238,7 @@ def _remedy(fault: Any, place: Place) -> str:
             return "write it as a list"
         case "model_type" | "model_attributes_type" | "dataclass_type" | "dict_type":
             return "write it as a dict"
-    return "give a value of another kind"
+    return f"give a value of another kind ({fault['msg']})"
 
 
 def _unknown_type(name: str, known: Sequence[str], place: Place, where: str) -> ConfigError:

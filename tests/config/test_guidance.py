@@ -107,6 +107,18 @@ def test_a_function_with_the_name_of_a_setting_gets_a_warning():
             def optimizer(self): ...
 
 
+class Asserting(flame.FedAvg):
+    @field_validator("lr")
+    @classmethod
+    def checked(cls, lr):
+        assert lr < 1, "it would diverge"
+
+
+def test_the_text_of_a_validators_assertion_is_shown():
+    method = {"type": f"{__name__}:Asserting", "lr": 2.0}
+    assert_refused(lambda: condition(method=method), "it would diverge")
+
+
 def test_an_assignment_says_where_values_belong():
     with pytest.raises(ValidationError, match=r"`x: float.*cached_property.*client\.state"):
         flame.FedAvg().x = 1

@@ -102,7 +102,7 @@ def test_messages_contain_no_pydantic_terms(kind: str) -> None:
     raw = str(error.errors()[0]["msg"])
     assert "delays" in told.what
     assert raw.removeprefix("Input ") not in f"{told.what} {told.hint}"
-    assert told.hint != "give a value of another kind", "words of its own"
+    assert "give a value of another kind" not in told.hint, "words of its own"
 
 
 def test_a_limit_on_a_value_that_is_not_a_number() -> None:
