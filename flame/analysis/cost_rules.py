@@ -3,12 +3,12 @@
 Runs whose measures are the same under both rules go with the corrected ones.
 """
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Protocol, TypeVar
 
 from flame.costs import PLAIN_NAMES, TARGET_COLUMNS
-from flame.telemetry.accounting import EVERYTHING, IF_JOULES_READ
+from flame.telemetry.accounting import BY_JOULES, EVERYTHING, IF_JOULES_READ
 from flame.telemetry.shown import RERUN
 
 SETTING, CORRECTED, OLD_CURVE = "accounting", "corrected", "legacy curve"
@@ -29,10 +29,13 @@ class CostRule:
     is_inherited: bool = False
     ignores_joules: bool = False
 
-    def outdated_among(self, measures: Iterable[str]) -> list[str]:
-        old, columns = self.outdated | self.uncut, PLAIN_NAMES | TARGET_COLUMNS
-        is_all = not old.isdisjoint({EVERYTHING, IF_JOULES_READ})
-        return [name for name in measures if is_all or columns.get(name, name) in old]
+    def outdates(self, measure: str) -> bool:
+        """Whether a measure may differ, even if no decision depends on the clients' joules."""
+        column = (PLAIN_NAMES | TARGET_COLUMNS).get(measure, measure)
+        return bool({column, EVERYTHING} & (self.outdated | self.uncut))
+
+    def may_change(self, measures: Collection[str]) -> bool:
+        return any(self.outdated & BY_JOULES or self.outdates(name) for name in measures)
 
 
 class RunWithRule(Protocol):
@@ -59,12 +62,12 @@ def by_rule(arms: Sequence[Sequence[R]], measures: Collection[str]) -> list[dict
     def name_of(rule: CostRule) -> str:
         return OLD_CURVE if has_uncut and rule.uncut else rule.name
 
-    if len({*map(name_of, rules)}) < 2 or not any(each.outdated_among(measures) for each in rules):
+    if len({*map(name_of, rules)}) < 2 or not any(each.may_change(measures) for each in rules):
         return [{"": [*arm]} for arm in arms]
     parted: list[dict[str, list[R]]] = [{} for _ in arms]
     for arm, parts in zip(arms, parted, strict=True):
         # Old seeds stay together, or chance events would choose the seeds of a mean.
-        old = {name_of(rule) for rule in _rules_of(arm) if rule.outdated_among(measures)}
+        old = {name_of(rule) for rule in _rules_of(arm) if rule.may_change(measures)}
         for run in arm:
             name = name_of(run.cost_rule)
             parts.setdefault(name if name in old else CORRECTED, []).append(run)
@@ -106,15 +109,13 @@ def notes_on_rules(
     outcome: str = ", so no mean mixes them with others",
 ) -> list[str]:
     """Say which measures follow the old rule. outcome: what is done if others follow the new."""
-    old = [
-        names for arm in arms for rule in _rules_of(arm) if (names := rule.outdated_among(measures))
-    ]
-    if not old:
-        return []
+    rules = [rule for arm in arms for rule in _rules_of(arm)]
     plain = {column: name for name, column in PLAIN_NAMES.items()}
-    listed = ", ".join(dict.fromkeys(plain.get(name, name) for each in old for name in each))
-    if have_one_rule(arms, measures):
-        return [
-            f"{listed}: counted as up to release 0.10 (`accounting: legacy`, docs/upgrading.md)"
-        ]
-    return [f"{listed} may differ in runs with `accounting: legacy`{outcome}; {RERUN}"]
+    old = [plain.get(name, name) for name in measures if any(it.outdates(name) for it in rules)]
+    listed = ", ".join(dict.fromkeys(old))
+    said = ": counted as up to release 0.10 (`accounting: legacy`, docs/upgrading.md)"
+    if not have_one_rule(arms, measures):
+        said = f" may differ in runs with `accounting: legacy`{outcome}; {RERUN}"
+        if len(old) < len(measures) and any(rule.outdated & BY_JOULES for rule in rules):
+            listed += " and " * bool(old) + "whatever your code decides by the clients' joules"
+    return [listed + said] if listed else []

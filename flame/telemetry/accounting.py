@@ -20,6 +20,8 @@ from flame.telemetry.rundir import RunDir
 
 EVERYTHING = "everything"
 IF_JOULES_READ = "everything, if its method reads joules"
+IF_SELECTED_BY_JOULES = "everything, if its selector reads joules"
+BY_JOULES = {IF_JOULES_READ, IF_SELECTED_BY_JOULES}
 PASSES = {"passes", "passes_to_peak", "loss_drop_per_passes"}
 TRAFFIC = {"bytes", "bytes_to_peak", "traffic_to_peak", "loss_drop_per_gb"}
 UPLOADS = {*TRAFFIC, "up_bytes", "timed_up_bytes", "compute_s", "loss_drop_per_compute_h"}
@@ -50,12 +52,12 @@ def changed_measures(run: RunDir) -> frozenset[str]:
     waits = not rounds.frees_trainer_at_arrival(condition)
     has_other_waits = had.scheduling or had.losses or (waits and has_absences)
     has_other_joules = has_other_waits and bool(condition.hardware or condition.system_model)
-    may_select_by_joules = has_other_joules and _has_own_selector(condition)
-    if may_select_by_joules or (condition.speed_variation and had.further_jobs):
+    if condition.speed_variation and had.further_jobs:
         return frozenset({EVERYTHING})
     outlasts_slot = waits and (had.charges or rounds.frees_slot_at_arrival(condition))
     causes = [({"flops"}, had.open_jobs and condition.counts_work), ({"joules"}, has_other_joules)]
     causes.append(({IF_JOULES_READ}, has_other_joules and is_external(condition.method)))
+    causes.append(({IF_SELECTED_BY_JOULES}, has_other_joules and _has_own_selector(condition)))
     causes.append(({"time_s", "time_to_peak"}, had.charges and condition.eval.final))
     if run.world.level == "full":
         causes += [
@@ -92,7 +94,7 @@ def hints_for_pin(runs: Iterable[RunDir], quantity: str | None = None) -> list[s
     """Name the setting if it may be why a pin fails, first in a quantity such as `pin.flops`."""
     corrected = (run for run in runs if run.condition.accounting != "legacy")
     changed = {name for run in corrected for name in changed_measures(run)}
-    causes = {quantity.removeprefix("pin."), EVERYTHING, IF_JOULES_READ} if quantity else changed
+    causes = {quantity.removeprefix("pin."), EVERYTHING, *BY_JOULES} if quantity else changed
     is_cause = bool(changed & causes)
     return ["A pin of a release up to 0.10 may need `accounting: legacy`."] * is_cause
 

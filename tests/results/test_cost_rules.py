@@ -157,6 +157,10 @@ def test_a_schedulers_scores_share_a_row_unless_it_reads_joules(tmp_path, method
         of_scores,
         2,
     ]
+    assert ("decides by the clients' joules" in str(results.table())) == (method is ReadsJoules)
+    old = results.where(accounting="legacy")
+    assert "accounting" not in str(old.table())
+    assert old.table(metrics=["score", "energy"]).notes[-1].startswith("energy: counted as")
 
 
 def test_a_stored_run_is_kept_until_it_is_rerun(tmp_path):
