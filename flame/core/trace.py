@@ -116,12 +116,6 @@ class Trace:
             else None
         )
 
-    def online_ns(self, start: int, end: int) -> int:
-        """Return for how long the device can train between two times."""
-        laps, rest = divmod(end - start, self.period) if self.period else (0, end - start)
-        in_rest = sum(map(len, self._sessions(start, start + rest)))
-        return in_rest + (laps * self._online_per_lap() if laps else 0)
-
     def after_online(self, start: int, length: int) -> int | None:
         """Return when the device has been able to train for `length` in all; None if never."""
         if self.stays(start, start + length):
@@ -205,9 +199,6 @@ class UnfoldingTrace:
         while self._whole is None and at is not None and not self.available(at):
             at = self.next_change(at)
         return at if self._whole is None else self._whole.next_available(t)
-
-    def online_ns(self, start: int, end: int) -> int:
-        return end - start if self.stays(start, end) else self._all().online_ns(start, end)
 
     def after_online(self, start: int, length: int) -> int | None:
         end = start + length

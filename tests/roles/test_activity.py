@@ -12,6 +12,7 @@ from flame.config.fleet.speed import SpeedVariation
 from flame.core.population import Names
 from flame.core.profile import Profile
 from flame.core.progress import Progress
+from flame.core.spans import ns_by_phase, while_online
 from flame.core.time import SECOND
 from flame.core.trace import Trace
 from flame.roles.cycle import Cycle
@@ -44,7 +45,8 @@ def test_work_ends_as_it_does_tick_by_tick(rule):
         start, work = random.randrange(60), random.choice([1, 3, 7, 12, 35])
         assert work_ends(rule, trace, start, work) == tick_by_tick(rule, trace, start, work)
         online = sum(map(trace.available, range(start, start + 2 * work)))
-        assert trace.online_ns(start, start + 2 * work) == online
+        spans = while_online(trace, "computing", range(start, start + 2 * work))
+        assert ns_by_phase(spans)["computing"] == online
 
 
 def roster_of(rule="continue", traces=None, work=30):

@@ -199,7 +199,7 @@ def test_an_unfolding_trace_answers_as_the_whole_one(kind, scale):
                 for name in ("next_change", "available", "next_available"):
                     assert getattr(trace, name)(t) == getattr(whole, name)(t)
                 assert trace.stays(t, t + lap // 999) == whole.stays(t, t + lap // 999)
-            for name in ("online_ns", "after_online", "after_session"):
+            for name in ("after_online", "after_session"):
                 for length in (0, lap // 5_000, lap // 50):
                     ask = getattr(unfolding_traces(given)[node], name)
                     assert ask(0, length) == getattr(whole, name)(0, length)

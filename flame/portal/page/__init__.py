@@ -53,8 +53,8 @@ def render(title: str, blocks: Mapping[str, Any], theme: Theme = "auto") -> str:
         "shared": (*SHARED, "world"),
         "costs": COST_AXES,
         "spent": SPENT_AXES,
+        "usual": USUAL_NAMES,
     }
-    declared["usual"] = USUAL_NAMES
     data = "\n".join(
         f'<script type="application/json" id="{escape(name)}">{_json(value)}</script>'
         for name, value in {**blocks, **declared}.items()

@@ -77,11 +77,9 @@ class Sums:
 
         None if trainers have left it short, since its halves were cut for `goal` uploads.
         """
-        if len(self._shares) < self._goal:
-            del self._sums["first"]
-            self._sums.pop("second", None)
+        first, second = self._sums.pop("first"), self._sums.pop("second", None)
+        if second is None or len(self._shares) < self._goal:
             return None
-        first, second = self._sums.pop("first"), self._sums.pop("second")
         half, rest = self._goal // 2, self._goal - self._goal // 2
         return sum_of_squares(lambda a, b: a / half - b / rest, first, second) / (2 * first.size)
 
