@@ -69,8 +69,8 @@ class WorkCounter:
             if is_plain and not isclose(loop.declared_work, 1, rel_tol=0.01):
                 yield (
                     f"`work={loop.declared_work:.3g}` of a message has no effect, since `hardware`"
-                    " times the counted operations; to change a device's speed, pass `controls` to"
-                    " a `system_model`"
+                    " times the counted operations, and later values count only relative to it; to"
+                    " change a device's speed, pass `controls` to a `system_model`"
                 )
                 return
 
