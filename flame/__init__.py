@@ -12,4 +12,5 @@ __version__ = "0.10.0"
 
 # `__init__.pyi` lists the public names. Each is imported when it is first used.
 __getattr__, __dir__, __all__ = lazy_loader.attach_stub(__name__, __file__)
+__all__.remove("log")  # or `from flame import *` would hide that of `math`
 _ROOTS.update({"": lambda: __getattr__("Condition"), "World.": lambda: __getattr__("World")})

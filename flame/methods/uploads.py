@@ -12,6 +12,7 @@ from flame.core.tensor import ITEM_BYTES, Tensor
 from flame.methods.compression import WHOLE, UpRule
 from flame.methods.method import Bag, Method, Spec, Upload
 from flame.policies.payload.wire import WireDtype, travelling
+from flame.policies.server_log import IN_CODING, LoggingTo
 from flame.policies.server_opt import Sgd, StepView
 from flame.tensors.results import as_results
 from flame.vectors import Layout, Vector, from_bfloat16, tensor, vector, weighted_mean
@@ -58,7 +59,11 @@ class Uploads:
         """Compress and round what a trainer sends."""
         coded: dict[str, Any] = {}
         for name, each in sent.items():
-            coded |= self.up.encode(each, self.layout) if name == "delta" else {name: each}
+            if name == "delta" and self._is_compressed:
+                with LoggingTo(IN_CODING):
+                    coded |= self.up.encode(each, self.layout)
+            else:
+                coded[name] = each
         for name, each in coded.items():
             spec = self.specs[name]
             typed = tensor(np.asarray(each, spec.dtype))

@@ -24,6 +24,7 @@ BUILT_IN = {
 """The columns that every run has on request, and what axes call them."""
 TAKEN = (*BUILT_IN, "server_bytes", "server_score", "server_busy", "server_busy_measured")
 ON_CLIENT = "on a client, call `client.log` in `fit`, or return `Answer.metrics` from `work`"
+IN_CODING = "a client runs `encode` and `follow`, so log in `decode` or `payload`"
 IN_EVALUATION = "in an evaluation, return the number as a metric"
 
 _TARGET: ContextVar[ServerLog | str | None] = ContextVar("server_log", default=None)

@@ -38,6 +38,7 @@ from flame.core.population import Lazy
 from flame.core.profile import Profile
 from flame.core.tensor import Tensor
 from flame.methods.method import Key
+from flame.policies.server_log import IN_CODING, LoggingTo
 from flame.tasks.task import Facts
 from flame.telemetry.records import Level, TaskRecv, TaskSend, TrainerRound
 from flame.vectors import Layout
@@ -177,11 +178,10 @@ class Trainer:
             raise IllegalEvent(
                 self, f"assign {assign.id}, which needs the weights of version {base}"
             )
-        terms = self._condition.terms(self._layout)
+        rule, terms = self._condition.payload.down, self._condition.terms(self._layout)
         try:
-            return self._condition.payload.down.follow(
-                self._weights, payload, (assign.version, assign.bin), terms
-            )
+            with LoggingTo(IN_CODING):
+                return rule.follow(self._weights, payload, (assign.version, assign.bin), terms)
         except ValueError as error:
             raise IllegalEvent(
                 self, f"assign {assign.id}, whose payload can't be applied: {error}"

@@ -9,12 +9,16 @@ import pytest
 import flame
 from flame.analysis.saved import curve_text, read_learning
 from flame.errors import ConfigError
+from flame.launch.pinning import why_simulation_fails
 from flame.launch.resuming import resume_run
 from flame.launch.ui import Ui
+from flame.methods.compression import Full
+from flame.methods.uploads import ANY_MODEL, Uploads
 from flame.policies.server_log import BUILT_IN, LoggingTo, means_of
 from flame.portal.records import Derivation
 from flame.telemetry.curve_file import run_at
 from flame.telemetry.rundir import RunDir
+from parity.engine import Options
 from parity.evidence import Pair, Run, window_of
 from parity.exercised import unseen_plug_ins
 from parity.explainer.explain import explain
@@ -155,6 +159,24 @@ def test_a_number_that_would_be_lost_is_refused(tmp_path, mistake, said):
 def test_taken_names_and_other_values_than_numbers_are_refused(numbers):
     with pytest.raises(ConfigError, match=r"is taken|single number"):
         flame.log(**numbers)
+
+
+def test_a_number_that_a_client_logs_while_it_compresses_is_refused():
+    class LogsInEncode(Full):
+        def encode(self, delta, layout):
+            flame.log(size=len(delta))
+
+    with pytest.raises(ConfigError, match="log in `decode`"):
+        Uploads(flame.FedAvg(), ANY_MODEL, "bf16", up=LogsInEncode()).pack({"delta": np.ones(256)})
+
+
+def test_a_misspelt_number_gets_those_that_were_logged(straight):
+    said = why_simulation_fails(straight.path, Options(require="server_flta"))
+    assert "server_flat" in said.partition("`server_flta` was never logged")[2]
+
+
+def test_importing_all_names_hides_no_logarithm():
+    assert "log" in {*dir(flame)} - {*flame.__all__}
 
 
 def test_values_that_cancel_count_as_other_than_zero():

@@ -41,6 +41,7 @@ def promises(tree: Path) -> list[str]:
 
 def _public_names(tree: Path) -> set[str]:
     names = {f"flame:{name}" for name in getattr(flame, "__all__", ("run", "Run"))}
+    names |= {"flame:log"} if hasattr(flame, "log") else set()
     for package in ("config", "data", *(f"policies.{kind}" for kind in KINDS_OF_POLICY)):
         if (tree / "flame" / package.replace(".", "/")).is_dir():
             listed = import_module(f"flame.{package}").__all__
