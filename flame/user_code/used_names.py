@@ -15,7 +15,9 @@ from flame.user_code.modules import Module, read_modules
 
 BY_STRING = {"getattr", "hasattr", "attrgetter", "methodcaller", "model_dump"}
 ANY_MEMBER = re.compile(r"getattr\(\s*self,(?!\s*f?[\"']\w)|(dir|getmembers)\(self\b")
-ALL_FIELDS = re.compile(r"self\.(model_dump|dict\(|__dict__)|(vars|dict)\(self\)|\bin self\b(?!\.)")
+ALL_FIELDS = re.compile(
+    r"(self|\*\*\w+)\.(model_dump|dict\(|__dict__)|(vars|dict)\(self\)|\*\*vars\(|\bin self\b(?!\.)"
+)
 """With these, a class reads its members without naming them."""
 COMPUTED_NAME = re.compile(r"getattr\(\s*[\w.()]+,\s*f?[\"'](\w+)")
 CELL = re.compile(r"ipykernel|ipython-input|<python-input|marimo")

@@ -55,6 +55,7 @@ def test_a_mistake_gets_one_warning(base, body, said, tmp_path):
         ("Algorithm", "type: Literal['mine'] = 'mine'\nlr: float = 1\npersonal = True"),
         ("Algorithm", "@pydantic.model_validator(mode='after')\ndef blend(self): ..."),
         ("Task", "breadth: int = 1\ndef model(self): return dict(**self.model_dump())"),
+        ("Task", "breadth: int = 1\ndef model(cfg): return dict(**cfg.model_dump())"),
         ("Task", "def validation(self): ...\n@staticmethod\ndef loss(a, b): ..."),
         ("Policy", "wants_accuracy: bool = True\ndef choose(self, view, want, state): ..."),
     ],
@@ -66,3 +67,12 @@ def test_a_right_class_gets_none(base, body, tmp_path):
 def test_a_name_that_another_file_reads_is_used(tmp_path):
     (tmp_path / "other.py").write_text("def start(server): server.task.unlabelled()")
     assert said_of(tmp_path, "Task", "def unlabelled(self): ...") == []
+
+
+@pytest.mark.parametrize(
+    "head", ["blend(self, server, replies)", "fits(self, c)", "schedule(self)"]
+)
+def test_a_misnamed_function_is_found_whatever_other_classes_read(head, tmp_path):
+    other = "class Net:\n  def f(self, n): self.blend, self.fits, self.schedule, getattr(self, n)"
+    (warning,) = said_of(tmp_path, "Algorithm", f"def {head}: ...\n{other}")
+    assert "never called" in warning

@@ -19,6 +19,7 @@ from flame.config.fleet.system_model import SystemModel
 from flame.errors import ALIKE, nearest
 from flame.launch.preflight.checks.hooks import BASES, CALLED, family_of, uncalled_functions
 from flame.methods import Method
+from flame.methods.algorithm import Algorithm
 from flame.policies.plugins import is_built_in, outside
 from flame.policies.policy import Policy
 from flame.policies.setting_index import candidates
@@ -124,19 +125,15 @@ class AuditedClass:
     def unused(self, files: list[str]) -> Iterator[str]:
         """Yield a warning for each member that neither flame nor the user's code reads."""
         kind, suspects = self._kind, [name for name in self.members if not self._is_known(name)]
-        if not suspects or ANY_MEMBER.search(self._text):
-            return
+        misnamed = {*filter(self._is_misnamed, suspects)}
+        if ANY_MEMBER.search(self._text):
+            suspects = []
         if ALL_FIELDS.search(self._text):
             suspects = [name for name in suspects if name not in kind.model_fields]
         if not all(map(text_of, files)):  # as after `python -c`
             functions = [each for each in self.members.values() if isfunction(each)]
             mentioned = {name for each in functions for name in each.__code__.co_names}
             suspects = [name for name in {*suspects} - mentioned if self._resembled(name)]
-        misnamed = {
-            name
-            for name in OF_LIBRARIES.intersection(suspects)
-            if self._with_its_arguments(name) and f"self.{name}" not in self._text
-        }
         for name in sorted(unread(suspects, files, kind.__module__) | misnamed):
             meant = candidates(name, by_meaning=False)
             if not isfunction(self.members[name]):
@@ -149,9 +146,22 @@ class AuditedClass:
             if name == "schedule" and issubclass(kind, Method):
                 hint = "derive the class from `flame.Scheduler`"
             yield (
-                f"`{kind.__name__}.{name}` is never called, by flame or by your code;"
+                f"`{kind.__name__}.{name}` is never called, by flame or by its class;"
                 f" {hint}{called_functions(kind)}{meant}"
             )
+
+    def _is_misnamed(self, name: str) -> bool:
+        """Whether a function seems meant for flame, whatever else in the project has its name."""
+        is_alike = bool(self._with_its_arguments(name))
+        if is_alike and name in OF_LIBRARIES and f"self.{name}" not in self._text:
+            return not ANY_MEMBER.search(self._text)
+        if not issubclass(self._kind, Algorithm):
+            return False
+        from flame.methods.algorithm.reach import reach_of
+
+        reach = reach_of(self._kind)
+        is_alike |= name == "schedule" or bool(nearest(name, self._resembled(name), ALIKE))
+        return is_alike and name in reach.methods and reach.names.isdisjoint((name, "getattr"))
 
     def _resembled(self, name: str) -> list[str]:
         """Return the functions that the class lacks, with a similar name or similar arguments."""
