@@ -312,9 +312,9 @@ def _point_out_copy(tables: Sequence[Table], wanted: Wanted, say: Say) -> None:
     rows = [row for part in parts for row in zip(*map(part.values, columns), strict=True)]
     if not any(row in pooled for row in rows[:10]):  # this spares shards the slow count
         return
-    both = Counter(map(repr, rows)) & Counter(map(repr, pooled))
+    both = Counter(map(repr, rows)) & (distinct := Counter(map(repr, pooled)))
     is_exact = both.total() == len(rows) == len(pooled)
-    are_varied = 2 * len(both) > both.total()  # a column of labels repeats by itself
+    are_varied = 2 * len(distinct) > len(pooled)  # labels and categories repeat by themselves
     if is_exact or (are_varied and both.total() >= REPEATED * len(rows)):
         say(
             f"{largest.where} repeats {both.total()} of the {len(rows)} rows of the other"

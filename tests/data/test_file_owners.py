@@ -83,3 +83,9 @@ def test_files_with_equal_labels_are_no_copies():
     said = []
     read_columns("rows", ["label"], said.append)
     assert not said
+
+
+def test_a_large_client_that_has_all_categories_is_no_copy():
+    write("a.csv", range(10))
+    write("b.csv", [*range(20)] * 5)
+    read_columns("rows", say=pytest.fail)
