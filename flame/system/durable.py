@@ -11,8 +11,10 @@ import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from filecmp import cmp
+from functools import partial
 from pathlib import Path
 from shutil import rmtree
+from tempfile import NamedTemporaryFile
 from time import monotonic, sleep
 from uuid import uuid4
 
@@ -61,6 +63,18 @@ def write_durably(path: Path, data: bytes | memoryview) -> None:
     aside = _new_name_beside(path)
     aside.write_bytes(data)
     move_durably(aside, path)
+
+
+def write_once(path: Path, data: bytes) -> None:
+    """Write a file that only the user may read, unless another process was first."""
+    path.parent.mkdir(parents=True, exist_ok=True)
+    with NamedTemporaryFile(dir=path.parent, buffering=0) as aside:
+        aside.write(data)
+        os.fsync(aside.fileno())
+        with suppress(OSError):  # the file exists, or the drive has no links
+            os.link(aside.name, path)
+    with suppress(FileExistsError), open(path, "xb", opener=partial(os.open, mode=0o600)) as file:
+        file.write(data)
 
 
 @contextmanager

@@ -6,16 +6,16 @@ first needed. A signature is a keyed BLAKE3 of everything after it.
 
 import os
 from contextlib import suppress
-from functools import cache, partial
+from functools import cache
 from hmac import compare_digest
 from pathlib import Path
 from secrets import token_bytes
-from tempfile import NamedTemporaryFile
 from typing import BinaryIO
 
 from blake3 import blake3
 
 from flame.folders import state_folder
+from flame.system.durable import write_once
 
 SIGNATURE_BYTES = 32
 """Size of the signature, at the start of the file."""
@@ -75,13 +75,5 @@ def _key() -> bytes:
     new = token_bytes(KEY_BYTES)
     if _read_key() is None:
         with suppress(OSError, RuntimeError):
-            path = _key_path()
-            path.parent.mkdir(parents=True, exist_ok=True)
-            with NamedTemporaryFile(dir=path.parent, buffering=0) as aside:
-                aside.write(new)
-                os.fsync(aside.fileno())
-                with suppress(OSError):  # another process was first, or the drive has no links
-                    os.link(aside.name, path)
-            with open(path, "xb", opener=partial(os.open, mode=0o600)) as file:
-                file.write(new)
+            write_once(_key_path(), new)
     return _read_key() or new

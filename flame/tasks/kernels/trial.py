@@ -6,20 +6,19 @@ itself, they could compute different bits. So the first verdict is kept in
 processes follow it. Delete that folder to try again; earlier runs may then not replay or resume.
 """
 
-import os
 import platform
 from collections.abc import Callable
 from contextlib import suppress
 from functools import cache
 from hashlib import blake2b
 from pathlib import Path
-from tempfile import NamedTemporaryFile
 
 import torch
 from torch.nn.functional import linear
 
 from flame.folders import state_folder
 from flame.system.clocks import process_time
+from flame.system.durable import write_once
 from flame.system.marks import cache_mark
 from flame.tasks.kernels.integers import INT16
 from flame.tasks.kernels.products import Product
@@ -43,11 +42,7 @@ def verdict(product: Product) -> str:
         return kept
     found = try_product(product)
     with suppress(OSError):
-        path.parent.mkdir(parents=True, exist_ok=True)
-        with NamedTemporaryFile("w", encoding="utf-8", dir=path.parent) as draft:
-            draft.write(found)
-            draft.flush()
-            os.link(draft.name, path)  # fails if another process was first
+        write_once(path, found.encode())
     return _read(path) or found
 
 

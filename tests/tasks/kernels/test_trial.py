@@ -1,6 +1,8 @@
 """Which kernels are chosen, what a run says about them, and that all processes choose alike."""
 
+import os
 from functools import cache
+from unittest.mock import Mock
 
 import numpy as np
 import pytest
@@ -57,7 +59,9 @@ def test_a_product_that_is_wrong_missing_or_slow_fails(monkeypatch):
     assert "2.00 times as long" in trial.try_product(RoundedProduct("slow", torch.float32))
 
 
-def test_later_processes_follow_the_first_verdict(monkeypatch, tmp_path):
+@pytest.mark.parametrize("link", [os.link, Mock(side_effect=OSError)], ids=["links", "none"])
+def test_later_processes_follow_the_first_verdict(link, monkeypatch, tmp_path):
+    monkeypatch.setattr(os, "link", link)
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
     found = iter([trial.PASSED, "it is too slow"])
     monkeypatch.setattr(trial, "try_product", lambda product: next(found))
