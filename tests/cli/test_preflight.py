@@ -193,3 +193,15 @@ def test_a_problem_is_shown_with_its_remedy() -> None:
 )
 def test_values_in_words(value: Any, words: str) -> None:
     assert in_words("field", value) == words
+
+
+def test_secrets_in_settings_are_not_shown(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("HF_TOKEN", "hf_hidden_1")
+    task = {
+        "login": "hf_hidden_1",
+        "api_key": "hidden",
+        "urls": ["db://me:hidden@here"],
+        "key": "y",
+    }
+    assert "hidden" not in in_words("task", task)
+    assert in_words("task", task).endswith("key y")

@@ -37,6 +37,7 @@ from flame.launch.preflight.plan import Plan
 from flame.migrations.added import LEGACY
 from flame.policies.plugins import is_external
 from flame.tasks.device import visible
+from flame.user_code.secrets import Secrets
 
 KNOBS = ("concurrency", *POLICIES)
 """Rows that the table always has."""
@@ -156,7 +157,7 @@ def _is_set(condition: Condition, name: str) -> bool:
 
 
 def in_words(name: str, value: Any) -> str:
-    """Format a field as one short line. Empty parts are left out."""
+    """Format a field as one short line. Empty parts and secrets are left out."""
     if hasattr(value, "model_dump"):
         value = value.model_dump(mode="json")
     if isinstance(value, Mapping):
@@ -173,6 +174,8 @@ def in_words(name: str, value: Any) -> str:
         ) or "-"
     if value is None or isinstance(value, bool):
         return {None: "-", True: "yes", False: "no"}[value]
+    if isinstance(value, str):
+        _, value = Secrets(listed=()).without_secrets([name, value])
     return f"{value:g}" if isinstance(value, float) else str(value)
 
 

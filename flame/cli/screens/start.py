@@ -111,7 +111,8 @@ def _setting_rows(
     for condition in conditions:
         name, plain = condition.baseline, flatten(condition.model_dump(mode="json"))
         read = dict(_as_read(condition, found.measured[name]))
-        values[name] = {key: in_words("values", value) for key, value in plain} | read
+        named = ((key, key if isinstance(value, str) else "values", value) for key, value in plain)
+        values[name] = {key: in_words(field, value) for key, field, value in named} | read
         keys = [key for key in notable_settings(condition) if not key.startswith(hidden)]
         notable[name] = {key: values[name][key] for key in (*read, *keys)}
     # What a shipped name implies would seem to differ, if only the user's baselines showed it.
