@@ -5,7 +5,6 @@ It is applied to copies of the jobs too, which must come out the same.
 
 import pickle
 from collections.abc import Sequence
-from contextlib import suppress
 from copy import deepcopy
 from dataclasses import replace
 from typing import Any
@@ -30,11 +29,8 @@ def with_checked_model(condition: Condition) -> Condition:
     """Return a condition whose system model raises ConfigError for each fault of the user's."""
     if not is_external(model := condition.system_model):
         return condition
-    select = condition.select
-    with suppress(TypeError):  # of an open file. Otherwise the trial leaves no state in them.
-        model, select = deepcopy((model, select))
     checked = CheckedModel(watts=usual_watts(model), model=model)
-    return condition.model_copy(update={"system_model": checked, "select": select})
+    return condition.model_copy(update={"system_model": checked})
 
 
 def _copies_of(jobs: Sequence[PlannedJob]) -> list[PlannedJob]:
