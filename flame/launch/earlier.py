@@ -4,9 +4,10 @@ from flame.config.condition import Condition
 from flame.config.stops import StopRules
 from flame.config.world import World
 from flame.telemetry.accounting import acting_legacy_settings
-from flame.telemetry.origin import corrections_between, legacy_settings
+from flame.telemetry.origin import legacy_settings
 from flame.telemetry.rundir import RunDir
 
+OTHER_RULES = "may have other results than a new run"
 LIMITS = ("cycles", "commits", "accepts", "runtime_s")
 EXTENDABLE = ("COMPLETED", "DID_NOT_CONVERGE", "INTERRUPTED", "WALL_CEILING")
 
@@ -43,8 +44,8 @@ def corrected_since(run: RunDir, condition: Condition) -> str | None:
     """Say if a run is from before a correction that a new run of the condition would have."""
     is_same = run.condition.accounting == condition.accounting
     had = legacy_settings(run.condition) if is_same else acting_legacy_settings(run)
-    found = corrections_between(had, legacy_settings(condition))
-    return None if found is None else f"and a new one have {found}"
+    names = ", ".join(f"`{name}: legacy`" for name in sorted(had ^ legacy_settings(condition)))
+    return f"{OTHER_RULES} (only one has {names}; see docs/upgrading.md)" if names else None
 
 
 def other_precision(run: RunDir, asked: World) -> str | None:

@@ -7,15 +7,15 @@ from pathlib import Path
 from flame.errors import TelemetryError
 from flame.launch.carrying_out import Launch, run_at
 from flame.launch.continuing import extend, resume
-from flame.launch.earlier import continued_in, not_taken_over, with_stop
+from flame.launch.earlier import OTHER_RULES, continued_in, not_taken_over, with_stop
 from flame.launch.ended_run import Run
 from flame.launch.reuse.claims import RunClaim
 from flame.launch.reuse.deciding import Decision, with_uncompared
 from flame.launch.reuse.request import RunRequest
+from flame.launch.ui import warn_of_run
 from flame.runtime.books.checkpoint import NoCheckpoint
 from flame.system.one_call import one_call
-from flame.system.warning import Notice, inform, tell, warn_user
-from flame.tasks.task import TaskWarning
+from flame.system.warning import inform
 from flame.telemetry.rundir import RunDir
 from flame.telemetry.shown import Shown, notes_on_flame
 from flame.telemetry.sweep_mark import mark
@@ -61,12 +61,12 @@ def _explain(decision: Decision) -> None:
     if decision.run is None:
         return
     subject = f"`{decision.run.name}`"
-    reason = with_uncompared(f"{subject} {decision.reason}", decision.uncompared)
-    tell(Notice(reason, TaskWarning if decision.is_unexpected else None))
+    say = warn_of_run if decision.is_unexpected else inform
+    say(with_uncompared(f"{subject} {decision.reason}", decision.uncompared))
     for remark in decision.remarks:
         inform(f"{subject} {remark}")
-    for doubt in decision.doubts:
-        warn_user(f"{subject} {doubt}", TaskWarning)
+    for doubt in decision.doubts:  # without a name, a loop over seeds shows it once
+        warn_of_run(f"{'a stored run' if doubt.startswith(OTHER_RULES) else subject} {doubt}")
     if decision.kept:
         for note in notes_on_flame([Shown.of(RunDir(decision.kept))], single="a kept run"):
-            warn_user(note, TaskWarning)
+            warn_of_run(note)

@@ -4,7 +4,6 @@ import json
 import logging
 import re
 import warnings
-from functools import partial
 from io import StringIO
 from pathlib import Path
 from types import SimpleNamespace
@@ -17,8 +16,7 @@ import flame
 from flame.cli import app, consoles
 from flame.config.baselines import AlgorithmWarning
 from flame.errors import ComparisonWarning
-from flame.launch.sweeping.study import StudyUi
-from flame.launch.ui import Ui, shown_by
+from flame.launch.ui import Ui, shown_by, warn_of_run
 from flame.system.warning import Notice, detail, heard_by, inform, tell, warn_user
 from flame.tasks.task import NoEffectWarning, TaskWarning
 
@@ -159,21 +157,11 @@ def test_a_display_without_noted_leaves_notices_to_python_which_logs_no_key(capl
 
 
 @pytest.mark.parametrize("kind", [Ui, SimpleNamespace])
-def test_a_users_display_gets_texts(kind, caplog, recwarn):
+def test_a_users_display_gets_texts_and_hides_only_warnings_of_the_run(kind, caplog, recwarn):
     ui, texts = kind(), []
     ui.noted = texts.append
     with shown_by(ui):
         say_all()
-    assert texts == ["warning: odd", "restarted", "half done", "KEY=1"]
-    assert (caplog.messages, recwarn.list) == ([], [])
-
-
-def test_a_users_display_of_a_study_gets_texts():
-    ui, texts = StudyUi(), {}
-    for name in ("warned", "noted", "informed"):
-        setattr(ui, name, partial(texts.setdefault, name))
-    with heard_by(ui.on_notice):
-        warn_user("unfair", ComparisonWarning)
-        warn_user("edited", TaskWarning)
-        inform("resumed")
-    assert texts == {"warned": "unfair", "noted": "edited", "informed": "resumed"}
+        warn_of_run("edited")
+    assert texts == ["warning: odd", "restarted", "half done", "KEY=1", "warning: edited"]
+    assert (caplog.messages, [str(each.message) for each in recwarn]) == ([], ["odd"])

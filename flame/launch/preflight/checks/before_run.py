@@ -20,15 +20,15 @@ from flame.launch.preflight.checks.goals import growing, waiting
 from flame.launch.preflight.faults import plan_of
 from flame.launch.preflight.issue import Issue, cannot, unwise
 from flame.launch.preflight.pacing import check_pacing
+from flame.launch.ui import warn_of_run
 from flame.policies.select import CohortRule
 from flame.runtime.books.signature import key_for_children
 from flame.runtime.compute.external import executor_class
 from flame.runtime.compute.latency import latency_of
 from flame.runtime.compute.learner import Learner, device_for
 from flame.system.tracebacks import USE_GPU
-from flame.system.warning import Notice, inform, tell, warn_user
+from flame.system.warning import Notice, inform, tell
 from flame.tasks.device import has_gpu
-from flame.tasks.task import TaskWarning
 from flame.user_code.code import running_code
 from flame.user_code.secrets import Secrets
 
@@ -51,10 +51,10 @@ def warn_before_run(condition: Condition, world: World, learner: Learner) -> Non
         tell(Notice(note, topic="settings"))
     if Secrets().are_in(condition.model_dump_json()):
         what = "a setting has a key or a password, and a run stores all its settings"
-        warn_user(f"{what}; read that from the environment where you use it", TaskWarning)
+        warn_of_run(f"{what}; read that from the environment where you use it")
     uses_torch = "torch" in sys.modules and device_for(condition, "auto") != "cpu"
     if "device" not in world.model_fields_set and uses_torch and has_gpu():
-        warn_user(f'this host\'s GPU stays idle; {USE_GPU}, or choose `device="cpu"`', TaskWarning)
+        warn_of_run(f'this host\'s GPU stays idle; {USE_GPU}, or choose `device="cpu"`')
     if world.checkpoint != 0 and key_for_children():
         inform(
             "the key for checkpoints can't be stored, so `flame resume` would have to rebuild"
