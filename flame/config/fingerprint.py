@@ -68,7 +68,11 @@ def fingerprint_of(settings: dict[str, Any], condition: Condition) -> str:
 
 def seedless_fp(condition: Condition) -> str:
     """Return twelve hex digits like `run_fp`, without the seed and the contents of files."""
-    return _digest(_deciding(condition) | {"seed": None})
+    settings = _deciding(condition) | {"seed": None, "refill": condition.refill}
+    # A scheduler has another default, but a stored condition doesn't know its method's class.
+    if condition.refill == "at_close":
+        del settings["refill"]
+    return _digest(settings)
 
 
 def _deciding(condition: Condition) -> dict[str, Any]:

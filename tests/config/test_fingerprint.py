@@ -11,8 +11,10 @@ from hypothesis import strategies as st
 from pydantic import ValidationError
 
 from flame.config import Condition, World
-from flame.config.fingerprint import SHARED, condition_fp, run_fp
+from flame.config.fingerprint import SHARED, condition_fp, run_fp, seedless_fp
 from flame.runtime.books.process_books import write_condition
+from tests.methods.algorithm.small import Small
+from tests.policies.logging_plugins import Logging
 
 PLAIN: dict[str, Any] = {
     "delays": {"values": [1.0]},
@@ -369,3 +371,9 @@ def test_the_contents_of_a_file_change_the_fingerprint(naming: Any, tmp_path: Pa
     absent, first, second, again = prints
     assert first == again
     assert len({absent[0], first[0], second[0]}) == len({absent[1], first[1], second[1]}) == 3
+
+
+@pytest.mark.parametrize("given", [{}, {"refill": "at_close"}, {"loop": "sync"}])
+def test_a_stored_scheduler_has_the_arm_of_its_condition(given):
+    made = Condition(task=Small(), method=Logging(), stop={"rounds": 1}, **given)
+    assert seedless_fp(Condition.stored(made.model_dump(mode="json"))) == seedless_fp(made)
