@@ -11,15 +11,19 @@ from flame.telemetry.job_table import job_table
 from flame.telemetry.rundir import RunDir
 
 
-def wasted(run: RunDir, only: pl.Series | None = None) -> dict[str, float]:
+def wasted(run: RunDir) -> dict[str, float]:
     """Return the numbers of dropped and rejected jobs, and the `work_s`, `passes` and `bytes` of
     these, of jobs whose clients have left, and of work that was done again.
 
-    only: as in `jobs_of`. Needs telemetry `full`.
+    Needs telemetry `full`.
     """
+    return _waste_in(job_table(run))
+
+
+def _waste_in(jobs: pl.DataFrame) -> dict[str, float]:
     ending = pl.col("ending")
     lost = pl.when(ending.is_in(["dropped", "rejected", "left"]))
-    amounts = job_table(run, only).select(
+    amounts = jobs.select(
         dropped=ending == "dropped",
         rejected=ending == "rejected",
         work_s=lost.then("computing_s").otherwise("repeated_s"),
@@ -39,9 +43,12 @@ def waste_in_words(path: Path, condition: Condition, world: World) -> str:
     if dropped.is_empty():
         return ""
     rejected = frame("accepted", "id", "accepted").filter(accepted=False)["id"]
-    total, assigned = wasted(run, pl.concat([dropped, rejected])), frame("dispatch", "id").height
+    jobs = job_table(run, pl.concat([dropped, rejected]))
+    total, assigned = _waste_in(jobs), frame("dispatch", "id").height
+    joules = jobs.filter(pl.col("ending").is_in(["dropped", "rejected"]))["energy"].sum()
+    energy = f", {joules:.3g} J" if joules else ""
     more = f" and {total['rejected']} rejected" if total["rejected"] else ""
     return (
         f"; {total['dropped']} of {assigned} assignments dropped{more}, wasting"
-        f" {total['work_s']:.3g} s of work and {total['bytes'] / 1e6:.3g} MB"
+        f" {total['work_s']:.3g} s of work{energy} and {total['bytes'] / 1e6:.3g} MB of traffic"
     )

@@ -18,7 +18,7 @@ from flame.errors import ConfigError
 from flame.policies.rate import Refl
 from flame.telemetry.records import AggRound
 from flame.telemetry.rundir import RunDir
-from flame.telemetry.waste import wasted
+from flame.telemetry.waste import waste_in_words, wasted
 from tests.stage import Stage, condition
 
 FOUR = {
@@ -126,6 +126,13 @@ def test_dropped_work_counts_as_far_as_it_got(simulate):
     waste = {"dropped": 4, "rejected": 0, "work_s": 8, "passes": passes}
     assert wasted(RunDir(run.path)) == waste | {"bytes": pytest.approx(4 * download, abs=64)}
     assert run.curve()["passes"][-1] == 4 * 20 + passes
+
+
+@pytest.mark.slow
+def test_the_last_line_has_the_joules_of_dropped_work(simulate):
+    watts = {"computing": 3, "sending": 1, "receiving": 1, "waiting": 1}
+    run = RunDir(simulate(over_select=2, system_model={"watts": watts}).path)
+    assert "wasting 8 s of work, 24 J and" in waste_in_words(run.path, run.condition, run.world)
 
 
 @pytest.mark.slow
