@@ -8,11 +8,13 @@ import flame
 from flame.errors import ConfigError
 from flame.figures.book import Choice, make
 from tests.figures.reading import drawn
+from tests.policies.logging_plugins import Once
 
 ARMS = {
     "a": {"baseline": "fedavg"},
     "b": {"baseline": "fedprox"},
     "c": {"baseline": "fedbuff", "concurrency": 6},
+    "e": {"baseline": "fedavg", "payload": {"down": Once()}},
     "d": {"baseline": "fedavg", "dropouts": "drop", "record_norms": True},
 }
 
@@ -63,3 +65,11 @@ def test_a_second_panel_has_the_norm(folder):
 def test_a_run_without_norms_says_how_to_get_them(folder):
     with pytest.raises(ConfigError, match="record_norms: true"):
         drawn(figs(folder, "a", below="model_norm"), "one")
+
+
+@pytest.mark.slow
+def test_the_second_panel_has_the_arms_that_log_its_number(folder):
+    _, lower = drawn(figs(folder, "ae", below="server_spared"), "one").figure.axes
+    assert len(lower.get_legend_handles_labels()[1]) == 1
+    with pytest.raises(ConfigError, match="unknown metric `server_spared`"):
+        drawn(figs(folder, "ab", below="server_spared"), "one")

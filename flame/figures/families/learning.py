@@ -29,7 +29,7 @@ from flame.figures.looks import Look
 from flame.figures.published import Published
 from flame.figures.scene import CutoffMode, Picture, Scene, StyledArm, describe_seeds
 from flame.figures.units import QUANTITIES
-from flame.policies.server_log import BUILT_IN
+from flame.policies.server_log import BUILT_IN, PREFIX
 
 CUT = {"peak_acc": "its best score", "last_improvement": "its last improvement of score or loss"}
 MOST_LAPS = 12
@@ -86,8 +86,7 @@ class Learning(Family):
                 quantity = QUANTITIES[self.y]
                 label = self.y_label or quantity.label(quantity.scales[0][1])
                 return self.model_copy(update={"y": column, "y_label": label}).draw(scene)
-            for metric in filter(None, (self.y, self.below)):
-                _check_has(learned, metric)
+            _check_has(learned, self.y)
         figure, (axes, *lower) = panels(2, 3.9, (3, 2)) if self.below else panels(1, 2.5)
         drawn = {arm.key: self._band(arm, scene.style.cutoff) for arm in scene.arms}
         quantity = QUANTITIES["rounds" if self.x == "commits" and scene.is_in_rounds else self.x]
@@ -137,8 +136,11 @@ class Learning(Family):
         return Picture(figure, self._caption(scene, has_marks, laps))
 
     def _draw_plain(self, axes: Axes, scene: Scene, size: float) -> None:
-        """Draw the arms without any marks."""
-        for arm in scene.arms:
+        """Draw the arms without any marks. A number that only some arms log is drawn for those."""
+        logging = [arm for arm in scene.arms if any(self.y in run.curve for run in arm.runs)]
+        for arm in logging if logging and self.y.startswith(PREFIX) else scene.arms:
+            for learned in arm.runs:
+                _check_has(learned, self.y)
             table = self._band(arm, scene.style.cutoff)
             self._arm(axes, arm, arm.label, table, size, scene.style.smooth)
         axes.set_ylabel(scene.measure(self.y))
