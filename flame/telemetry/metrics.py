@@ -49,14 +49,14 @@ KEYS: dict[str, Key] = {
     "held_out": Key("mean", LEARNING, "held-out accuracy at assignments"),
     "update_norm": Key("mean", LEARNING, "update norm"),
     "cosine": Key("mean", LEARNING, "cosine to the mean update"),
-    "grad_norm": Key("own", LEARNING, "norm of the step"),
+    "grad_norm": Key("own", LEARNING, "norm of the aggregate"),
     "accepts": Key("sum", UPDATES, "accepted updates"),
     "rejects": Key("sum", UPDATES, "refused updates"),
     "evicted": Key("sum", UPDATES, "slots given up"),
     "staleness": Key("mean", UPDATES, "staleness"),
     "rate": Key("mean", UPDATES, "weight of an update"),
     "late_s": Key("max", UPDATES, "lateness", "s"),
-    "samples": Key("sum", COST, "samples"),
+    "samples": Key("sum", COST, "samples that updates stand for"),
     "passes": Key("sum", COST, "passes"),
     "bytes_up": Key("sum", COST, "bytes up", "B"),
     "bytes_down": Key("sum", COST, "bytes down", "B"),
@@ -67,7 +67,7 @@ KEYS: dict[str, Key] = {
     "version": Key("last", SERVER, "model version"),
     "variance": Key("own", SERVER, "variance of the updates"),
     "pool": Key("own", SERVER, "pooled updates"),
-    "in_flight": Key("own", SERVER, "clients at work"),
+    "in_flight": Key("own", SERVER, "clients still at work"),
     "n_eff": Key("own", SERVER, "effective updates"),
     "epsilon": Key("own", SERVER, "privacy spent"),
     "fold_s": Key("own", SERVER, "aggregating", "s"),
@@ -107,7 +107,8 @@ def _fields_of(source: str) -> dict[str, str]:
 def key_of(name: str) -> Key:
     """Return the declaration of a key. Raises KeyError if there is none."""
     if name.startswith(PER_CLASS):
-        return Key("own", "Evaluation", name.removeprefix(PER_CLASS))
+        label = name.removeprefix(PER_CLASS)
+        return Key("own", SERVER if label.startswith("server_") else "Evaluation", label)
     return KEYS[name]
 
 

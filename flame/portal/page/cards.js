@@ -90,7 +90,7 @@ function metricsCard(view) {
   function update() {
     const groups = {}, merged = Math.max(...view.runs.map((run) => Math.max(1, ...run.at(path).cycles.map((row) => row.merged ?? 1))));
     const unit = view.inRounds ? "round" : "cycle";
-    note.textContent = merged > 1 ? `A point stands for up to ${plural(merged, unit)}. Sums are shown per ${unit}.` : "";
+    note.textContent = `${merged > 1 ? `A point stands for up to ${plural(merged, unit)}. ` : ""}Sums are shown per ${unit}.`;
     for (const [name, key] of Object.entries(keysOf(view))) {
       const made = linesOf(view, name, look.axis, key.reduction === "own", key.reduction === "sum"), title = titleOf(key);
       const values = made.flatMap((line) => line.points[1]).filter((value) => value != null);

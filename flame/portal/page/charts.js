@@ -89,6 +89,9 @@ class Plot {
 // On paper there are also the charts that nobody has scrolled to.
 addEventListener("beforeprint", () => document.querySelectorAll(".plot").forEach((place) => place.fit()));
 
+const COUNTED = ["cycle", "version", "round"];
+const WHOLE_STEPS = Array.from({ length: 10 }, (_, power) => [1, 2, 5].map((step) => step * 10 ** power)).flat();
+
 class Chart extends Plot {
   /** look: {axis, logx, logy, smooth, height}. Charts with the same `sync` share their pointer. */
   constructor(title, unit, look, sync) {
@@ -124,6 +127,7 @@ class Chart extends Plot {
       put(by ? smooth(line.points, by) : line.points, line, { line });
     }
     const data = tables.length ? uPlot.join(tables) : [[]];
+    const steps = COUNTED.includes(this.look.axis) && !logx ? { incrs: WHOLE_STEPS } : {};
     const shape = series.map((each) => each.label + each.width).join();
     if (shape === this.shape) {
       const { min, max } = this.plot.scales.x, xs = this.plot.data[0];
@@ -132,7 +136,7 @@ class Chart extends Plot {
     } else this.make(data, {
       series, bands,
       scales: { x: { time: false, auto: () => !this.isZoomed, distr: logx ? 3 : 1 }, y: { distr: logy ? 3 : 1 } },
-      axes: [{ unit: this.axis[1], size: 24, gap: 4, space: 60 + roomFor(this.axis[1]) },
+      axes: [{ unit: this.axis[1], size: 24, gap: 4, space: 60 + roomFor(this.axis[1]), ...steps },
         { unit: this.unit, size: widthOf, gap: 5, space: 34 }],
       cursor: { sync: { key: this.sync }, points: { size: 7 }, drag: { x: true, y: false } },
       hooks: { setCursor: [(plot) => this.tell(plot.cursor.idx)] },
