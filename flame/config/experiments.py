@@ -523,9 +523,8 @@ def _list(values: Mapping[str, Any], key: str, where: str) -> list[Any]:
     value = values.get(key)
     if not isinstance(value, list) or not value:
         example = "[fwdllm]" if key == "baselines" else "[1, 2, 3]"
-        raise ConfigError(
-            f"`{where}.{key}` is {shown(value)}", f"list at least one: `{key}: {example}`"
-        )
+        found = shown(value) if key in values else "missing"
+        raise ConfigError(f"`{where}.{key}` is {found}", f"list at least one: `{key}: {example}`")
     return value
 
 

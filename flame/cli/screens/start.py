@@ -26,6 +26,7 @@ from flame.launch.preflight.estimates.duration import SAMPLED, describe_all
 from flame.launch.preflight.estimates.measure import LearnerFacts
 from flame.launch.preflight.findings import Findings
 from flame.launch.preflight.plan import Plan
+from flame.methods.algorithm import Scheduler
 from flame.methods.local_sgd import LocalSgd
 from flame.policies.plugins import is_external
 
@@ -152,7 +153,10 @@ def _as_read(condition: Condition, measured: LearnerFacts) -> Iterator[tuple[str
     at_once = min(at_once, condition.trainers)
     kind = "asynchronous, " if condition.loop == "async" else ""
     more = f", {at_once} at work" if at_once != goal else ""
-    yield "rounds", f"{kind}{goal} client{'s' * (goal > 1)} each{more}"
+    if isinstance(condition.method, Scheduler):
+        yield "rounds", f"as scheduled, up to {at_once} at work"
+    else:
+        yield "rounds", f"{kind}{goal} client{'s' * (goal > 1)} each{more}"
     if condition.hardware and measured.work:
         clients = min(condition.trainers, SAMPLED)
         fleet = DeviceFleet(condition.hardware, measured.work.devices, clients)

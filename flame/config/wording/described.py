@@ -18,11 +18,13 @@ def describe_parts(condition: Condition) -> tuple[str, ...]:
     goals, slots = (sorted(values) for values in zip(*sizes, strict=True))
     when = " at first" if is_unknown else ""
     kind = "asynchronous rounds" if condition.loop == "async" else "rounds"
+    # A scheduler sizes its rounds itself, and of a stored one only its default `refill` tells.
+    may_schedule = condition.has_users_method and condition.refill == "at_arrival"
     return (
         condition.task.data if isinstance(condition.task, Images | Text) else condition.task.type,
         f"seed {condition.seed}",
         f"{condition.trainers} {'clients' if is_in_rounds(condition) else 'trainers'}",
-        f"{kind} of {_range(goals)}{when}",
+        kind if may_schedule else f"{kind} of {_range(goals)}{when}",
         *([] if slots == goals else [f"{_range(slots)} at work{when}"]),
     )
 

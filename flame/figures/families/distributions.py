@@ -112,7 +112,7 @@ class Engagements(Family):
 
 
 class ClientEnergy(Family):
-    """The joules that each client has spent by the end of its run. It needs `hardware`."""
+    """The joules that each client has spent by the end of its run, from `hardware` or `watts`."""
 
     family: Literal["client_energy"] = "client_energy"
     needs_full: ClassVar[bool] = True

@@ -218,4 +218,5 @@ def _without_effect_so_far(condition: Condition, notes: TrialNotes) -> Iterator[
             why = f"`combine` hasn't read `reply.{setting.removesuffix('s')}`, or taken a mean"
         yield f"`{setting}: {value}`", why
     if isinstance(method, Scheduler) and condition.goal > 1 and not notes.reads_goal:
-        yield f"`goal: {condition.goal}`", "it hasn't read `server.goal`"
+        why = "it hasn't read `server.goal`; to limit only the clients at work, give `concurrency`"
+        yield f"`goal: {condition.goal}`", why

@@ -41,6 +41,6 @@ def waiting(condition: Condition) -> Iterator[Issue]:
             f"{condition.name}: `goal` K = {goal} needs all `trainers`, but with"
             f" `availability.trace: {trace}` some are away: a synchronous cycle would wait for"
             " every absence",
-            f"lower `goal` to {max(goal - 1, 1)} or less, give more `trainers`, or use `loop:"
-            " async`",
+            f"lower `goal` (`clients_per_round`) to {max(goal - 1, 1)} or less, give more"
+            " `trainers` (`clients`), set `deadline_s`, or use `loop: async`",
         )
