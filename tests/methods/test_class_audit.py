@@ -56,6 +56,10 @@ def test_a_mistake_gets_one_warning(base, body, said, tmp_path):
         ("Algorithm", "@pydantic.model_validator(mode='after')\ndef blend(self): ..."),
         ("Task", "breadth: int = 1\ndef model(self): return dict(**self.model_dump())"),
         ("Task", "breadth: int = 1\ndef model(cfg): return dict(**cfg.model_dump())"),
+        (
+            "Algorithm",
+            "def schedule(self): ...\n@property\ndef _rate(self): return self.schedule()",
+        ),
         ("Task", "def validation(self): ...\n@staticmethod\ndef loss(a, b): ..."),
         ("Policy", "wants_accuracy: bool = True\ndef choose(self, view, want, state): ..."),
     ],

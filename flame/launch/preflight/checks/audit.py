@@ -160,7 +160,8 @@ class AuditedClass:
         from flame.methods.algorithm.reach import reach_of
 
         reach = reach_of(self._kind)
-        is_alike |= name == "schedule" or bool(nearest(name, self._resembled(name), ALIKE))
+        is_alike |= name == "schedule" and ".schedule(" not in self._text
+        is_alike |= bool(nearest(name, self._resembled(name), ALIKE))
         return is_alike and name in reach.methods and reach.names.isdisjoint((name, "getattr"))
 
     def _resembled(self, name: str) -> list[str]:
