@@ -116,6 +116,11 @@ class Secrets:
     def are_in(self, text: str) -> bool:
         return self.are_surely_in(text) or any(key in text for key in self.likely_keys)
 
+    def are_in_setting(self, name: str, value: Any) -> bool:
+        """A vague name isn't enough here: `model_key: MobileNetV3Small` has the shape of a key."""
+        is_text = isinstance(value, str) and value != ""
+        return is_text and bool(CLEAR_NAME.search(name) or self.are_in(value))
+
     def are_surely_in(self, text: str) -> bool:
         return any(secret in text for secret in self._by_text) or bool(LOGIN.search(text))
 

@@ -201,7 +201,7 @@ def test_secrets_in_settings_are_not_shown(monkeypatch: pytest.MonkeyPatch) -> N
         "login": "hf_hidden_1",
         "api_key": "hidden",
         "urls": ["db://me:hidden@here"],
-        "key": "y",
+        "key": "MobileNetV3Small",
     }
     assert "hidden" not in in_words("task", task)
-    assert in_words("task", task).endswith("key y")
+    assert in_words("task", task).endswith("key MobileNetV3Small")

@@ -182,6 +182,17 @@ class Mine(flame.FedAvg):
     assert files_with("made-up") == []
 
 
+class WithKey(library.FedAvg):
+    api_key: str = "made up"
+
+
+@pytest.mark.slow
+@pytest.mark.warns("a setting has a key")
+def test_a_setting_with_the_name_of_a_key_gets_a_warning(tmp_path):
+    run = library.run(library.Condition(method=WithKey(), stop={"rounds": 1}), runs=tmp_path)
+    assert WithKey().api_key in (run.path / "condition.json").read_text()
+
+
 @pytest.mark.slow
 def test_a_key_among_the_settings_gets_a_warning(project, monkeypatch):
     monkeypatch.setenv("MY_API_KEY", "made up key")

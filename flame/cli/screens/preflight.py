@@ -38,6 +38,7 @@ from flame.migrations.added import LEGACY
 from flame.policies.plugins import is_external
 from flame.tasks.device import visible
 from flame.user_code.secrets import Secrets
+from flame.user_code.withheld import PLACEHOLDER
 
 KNOBS = ("concurrency", *POLICIES)
 """Rows that the table always has."""
@@ -174,8 +175,8 @@ def in_words(name: str, value: Any) -> str:
         ) or "-"
     if value is None or isinstance(value, bool):
         return {None: "-", True: "yes", False: "no"}[value]
-    if isinstance(value, str):
-        _, value = Secrets(listed=()).without_secrets([name, value])
+    if Secrets(listed=()).are_in_setting(name, value):
+        return PLACEHOLDER
     return f"{value:g}" if isinstance(value, float) else str(value)
 
 

@@ -6,8 +6,10 @@ or endless: the command line refuses it, and `flame.run` warns.
 
 import sys
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from itertools import starmap
 
 from flame.config.baselines import AlgorithmWarning
+from flame.config.checks.differences import flatten
 from flame.config.condition import Condition
 from flame.config.fleet.availability import third_state_note, traces
 from flame.config.fleet.devices import device_delays
@@ -49,7 +51,9 @@ def warn_before_run(condition: Condition, world: World, learner: Learner) -> Non
         tell(Notice(text, ComparisonWarning, topic="settings"))
     if note := third_state_note(condition):
         tell(Notice(note, topic="settings"))
-    if Secrets().are_in(condition.model_dump_json()):
+    secrets, settings = Secrets(), flatten(condition.model_dump(mode="json"))
+    is_named = any(starmap(secrets.are_in_setting, settings))
+    if is_named or secrets.are_in(condition.model_dump_json()):
         what = "a setting has a key or a password, and a run stores all its settings"
         warn_of_run(f"{what}; read that from the environment where you use it")
     uses_torch = "torch" in sys.modules and device_for(condition, "auto") != "cpu"
