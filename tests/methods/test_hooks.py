@@ -111,6 +111,7 @@ def test_a_hyperparameter_that_hides_a_needed_function_is_named(kind, name, tmp_
 
 @pytest.mark.slow
 @pytest.mark.warns("hides the function `optimize`")
+@pytest.mark.warns("is never read")
 def test_one_that_hides_another_function_still_runs(tmp_path):
     assert run(With_optimize(steps=1), tmp_path).verdict == "COMPLETED"
 

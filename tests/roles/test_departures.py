@@ -71,6 +71,7 @@ def test_a_deadline_is_still_waited_for():
 
 @pytest.mark.slow
 @pytest.mark.warns(FEWER)
+@pytest.mark.warns("isn't the baseline", method=flame.Algorithm(**STEP))
 @pytest.mark.parametrize("method", [flame.FedAvg(**STEP), flame.Algorithm(**STEP)])
 def test_the_weights_are_those_of_a_plain_loop(method):
     run, model = flame.run(sites({"t0": 3}, task=Small(), method=method)), Small().model()
