@@ -26,8 +26,8 @@ import flame
 X, Y = np.arange(96, dtype=np.float32).reshape(32, 3) / 96, np.arange(32) % 2
 
 class Good(flame.Task):
-    hidden: int = 4
-    def model(self): return nn.Linear(3, 2)
+    hidden: int = 2
+    def model(self): return nn.Linear(3, self.hidden)
     def train(self): return X, Y
     def test(self): return X, Y
 """
