@@ -14,6 +14,7 @@ BETWEEN_FIRST_AND_LAST = {
     "cec1976",
     "df67ec3",
     "f425406",
+    "86b741a",
 }
 
 

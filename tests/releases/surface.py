@@ -48,7 +48,7 @@ def _public_names(tree: Path) -> set[str]:
             names.update(f"flame.{package}:{name}" for name in listed)
     patterns = ("README.md", "docs/**/*.md", "**/examples/*/*", "expt_scripts/*")
     for file in (file for pattern in patterns for file in tree.glob(pattern) if file.is_file()):
-        text = file.read_text()
+        text = file.read_text(errors="ignore")  # an example may have a picture
         for module, listed in IMPORT.findall(text) + REFERENCE.findall(text):
             names.update(f"{module}:{name.split()[0]}" for name in listed.split(","))
     return names
