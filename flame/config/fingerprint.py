@@ -20,6 +20,7 @@ import orjson
 from flame.config.condition import Condition
 from flame.config.fleet.hardware import file_of
 from flame.config.fleet.link_traces import trace_files
+from flame.config.rounds import Refill, default_refill
 from flame.data.files import read_once
 from flame.folders import weights_file
 from flame.migrations.added import DEVICE_DIGESTS, without_unused_settings
@@ -48,9 +49,13 @@ SHARED = (
 """The fields in `condition_fp`: all but baseline, seed, policies and limits."""
 
 
-def run_fp(condition: Condition) -> str:
-    """Return twelve hex digits for the condition, without limits, which can't change a decision."""
-    return fingerprint_of(_deciding(condition) | _later_code(condition), condition)
+def run_fp(condition: Condition, usual_refill: Refill | None = None) -> str:
+    """Return twelve hex digits for the condition, without limits, which can't change a decision.
+
+    usual_refill: the default of `refill`, which is left out. A scheduler has its own, and a stored
+    condition doesn't know its method's class.
+    """
+    return fingerprint_of(_deciding(condition, usual_refill) | _later_code(condition), condition)
 
 
 def _later_code(condition: Condition) -> dict[str, dict[str, str]]:
@@ -68,18 +73,15 @@ def fingerprint_of(settings: dict[str, Any], condition: Condition) -> str:
 
 def seedless_fp(condition: Condition) -> str:
     """Return twelve hex digits like `run_fp`, without the seed and the contents of files."""
-    settings = _deciding(condition) | {"seed": None, "refill": condition.refill}
-    # A scheduler has another default, but a stored condition doesn't know its method's class.
-    if condition.refill == "at_close":
-        del settings["refill"]
-    return _digest(settings)
+    return _digest(_deciding(condition, usual_refill="at_close") | {"seed": None})
 
 
-def _deciding(condition: Condition) -> dict[str, Any]:
+def _deciding(condition: Condition, usual_refill: Refill | None) -> dict[str, Any]:
     """Return everything but the limits, of which only the one that can end a run is included."""
-    return _settings(condition, type(condition).model_fields.keys() - {"limits"}) | {
-        "max_rejects": condition.max_rejects(condition.concurrency)
-    }
+    settings = _settings(condition, type(condition).model_fields.keys() - {"limits", "refill"})
+    if condition.refill != (usual_refill or default_refill(vars(condition))):
+        settings["refill"] = condition.refill
+    return settings | {"max_rejects": condition.max_rejects(condition.concurrency)}
 
 
 def condition_fp(condition: Condition) -> str:

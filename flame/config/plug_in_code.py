@@ -16,6 +16,7 @@ from weakref import finalize
 
 from flame.config.condition import Condition
 from flame.config.fingerprint import run_fp
+from flame.config.rounds import default_refill
 from flame.errors import ConfigError
 from flame.policies.plugins import outside
 from flame.system.one_call import one_call, taken_once
@@ -181,7 +182,8 @@ def run_fps(condition: Condition, code: Code) -> list[str]:
         )
 
     earlier = map(as_in, {release for release, _ in code.former_sources})
-    return [*map(run_fp, (as_in("today"), *earlier, as_released(condition, code)))]
+    versions = as_in("today"), *earlier, as_released(condition, code)
+    return [run_fp(each, default_refill(vars(condition))) for each in versions]
 
 
 def _send(condition: Condition) -> Any:

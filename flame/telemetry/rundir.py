@@ -333,8 +333,13 @@ class RunDir:
         """Its fingerprint, and the one that version 0.3 gave the same condition and files."""
         with suppress(RunDirError):
             if self.code is not None:
-                return {self.run_fp, run_fp(as_released(self.condition, self.code))}
+                return {self.run_fp, self.run_fp_as(as_released(self.condition, self.code))}
         return {self.run_fp}
+
+    def run_fp_as(self, condition: Condition) -> str:
+        """Return the fingerprint that it would have with this condition's digests of its code."""
+        is_scheduled = run_fp(self.own_condition, "at_arrival") == self._field("run_fp")
+        return run_fp(condition, "at_arrival" if is_scheduled else None)
 
     def changed_files(self) -> str | None:
         """Say if a file of devices, availability or first weights isn't the one that it had."""
@@ -351,7 +356,7 @@ class RunDir:
         )
         self.seedless_fp = seedless_fp(self.condition)
         self._migrated = {
-            "run_fp": run_fp(self.condition),
+            "run_fp": self.run_fp_as(self.condition),
             "condition_fp": condition_fp(self.condition),
         }
 

@@ -7,7 +7,6 @@ from functools import cached_property
 from pathlib import Path
 
 from flame.config.condition import Condition
-from flame.config.fingerprint import run_fp
 from flame.config.plug_in_code import code_with_values, run_fps, with_digests
 from flame.config.stops import Stall, StopRules
 from flame.config.world import World
@@ -98,7 +97,7 @@ class RunRequest:
         todays = {whole: source for source, whole in self.code.same_sources.items()}
         same = run.same_sources.items() if todays else ()
         moved = {its: todays[whole] for its, whole in same if todays.get(whole, its) != its}
-        if not moved or run_fp(with_digests(run.condition, moved)) != self.fingerprints[0]:
+        if not moved or run.run_fp_as(with_digests(run.condition, moved)) != self.fingerprints[0]:
             return False
         return is_finished(run) and not run.changed_files()
 

@@ -1,0 +1,70 @@
+"""A scheduler has its own default of `refill`, which its stored condition doesn't tell."""
+
+from pathlib import Path
+
+import pytest
+
+import flame
+from flame.telemetry.rundir import RunDir
+from flame.user_code import code
+
+pytestmark = pytest.mark.slow
+
+SCRIPT = """
+from pathlib import Path
+import flame, torch
+ROOT = Path.cwd()
+
+class Points(flame.Task):
+    def model(self):
+        return torch.nn.Linear(1, 2)
+
+    def train(self):
+        return torch.linspace(-1, 1, 24)[:, None], torch.arange(24) // 12
+
+    def test(self):
+        return torch.tensor([[-2.0], [2.0]]), torch.arange(2)
+
+class Buffered(flame.Scheduler):
+    def schedule(self, server):
+        if ROOT.is_dir() and len(server.waiting) >= server.goal:
+            server.combine(server.waiting)
+"""
+RULES = [{}, {"refill": "at_close"}]
+
+
+def conditions(main):
+    shared = {"task": main.Points(), "trainers": 3, "goal": 2, "stop": {"rounds": 2}}
+    return [flame.Condition(method=main.Buffered(), **shared, **rule) for rule in RULES]
+
+
+def paths_of(both):
+    paths = [flame.run(each, resume=True).path for each in both]
+    assert [RunDir(path).condition.refill for path in paths] == ["at_arrival", "at_close"]
+    return paths
+
+
+def test_each_rule_keeps_its_run_in_a_moved_script(kernel):
+    def run_in(folder):
+        file = str(Path(folder, "train.py").absolute())
+        return paths_of(conditions(kernel()(f"__file__ = {file!r}{SCRIPT}")))
+
+    assert run_in(".") == run_in("scripts")
+
+
+def test_each_rule_keeps_its_run_of_release_0_9(kernel, monkeypatch):
+    with monkeypatch.context() as as_in_0_9:
+        as_in_0_9.setattr(code, "script_folder", lambda: None)
+        old = paths_of(conditions(kernel()(SCRIPT)))
+    both = conditions(kernel()(SCRIPT))
+    assert paths_of(both) == old
+    for path, condition in zip(old, both, strict=True):
+        earlier, new = RunDir(path), RunDir(flame.run(condition).path)
+        assert earlier.run_fp != new.run_fp
+        earlier.count_as(new.condition)
+        assert earlier.run_fp == new.run_fp
+
+
+def test_runs_with_two_rules_are_no_pair(kernel):
+    one, other = map(RunDir, paths_of(conditions(kernel()(SCRIPT))))
+    assert not one.pairs_with(other)
