@@ -13,6 +13,7 @@ from flame.figures.families import FAMILIES
 from flame.telemetry.rundir import RunDir
 from tests.cli.fixtures import terminal
 from tests.counting.small import TwoLayers
+from tests.policies.logging_plugins import Logging, WithVariance
 from tests.results import own_policies as own
 
 SHARED = {
@@ -121,3 +122,9 @@ def test_a_title_has_only_the_first_sizes_of_a_users_rule():
     [run] = Path("runs").glob("*_own_policies_*")
     title = describe(RunDir(run).condition)
     assert title.endswith("asynchronous rounds of 2 at first, 3 at work at first")
+
+
+@pytest.mark.parametrize(("method", "has_size"), [(WithVariance, True), (Logging, False)])
+def test_a_title_has_the_size_of_rounds_unless_a_scheduler_chooses_it(method, has_size):
+    condition = flame.Condition(method=method, loop="async", refill="at_arrival", **SHARED)
+    assert ("rounds of 2" in describe(condition)) == has_size

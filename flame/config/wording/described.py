@@ -2,6 +2,7 @@
 
 from flame.config.condition import Condition
 from flame.config.wording.words import is_in_rounds
+from flame.methods.algorithm import Scheduler
 from flame.policies.plugins import UnloadedPolicy
 from flame.tasks import Images, Text
 
@@ -18,15 +19,20 @@ def describe_parts(condition: Condition) -> tuple[str, ...]:
     goals, slots = (sorted(values) for values in zip(*sizes, strict=True))
     when = " at first" if is_unknown else ""
     kind = "asynchronous rounds" if condition.loop == "async" else "rounds"
-    # A scheduler sizes its rounds itself, and of a stored one only its default `refill` tells.
-    may_schedule = condition.has_users_method and condition.refill == "at_arrival"
     return (
         condition.task.data if isinstance(condition.task, Images | Text) else condition.task.type,
         f"seed {condition.seed}",
         f"{condition.trainers} {'clients' if is_in_rounds(condition) else 'trainers'}",
-        kind if may_schedule else f"{kind} of {_range(goals)}{when}",
+        kind if _may_schedule(condition) else f"{kind} of {_range(goals)}{when}",
         *([] if slots == goals else [f"{_range(slots)} at work{when}"]),
     )
+
+
+def _may_schedule(condition: Condition) -> bool:
+    """A scheduler sizes its rounds itself. Of a stored one, only its default `refill` tells."""
+    if not isinstance(condition.method, UnloadedPolicy):
+        return isinstance(condition.method, Scheduler)
+    return condition.refill == "at_arrival"
 
 
 def _range(values: list[int]) -> str:
