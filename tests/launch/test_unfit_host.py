@@ -67,6 +67,7 @@ def sweep(variable, seeds, tmp_path, monkeypatch):
 
 
 @pytest.mark.usefixtures("two_hosts")
+@pytest.mark.warns("moved to another host")
 def test_its_runs_are_made_by_the_other_host(tmp_path, monkeypatch):
     assert "HAS_DATA" not in os.environ
     ends, notes = sweep("HAS_DATA", range(4), tmp_path, monkeypatch)
@@ -75,6 +76,7 @@ def test_its_runs_are_made_by_the_other_host(tmp_path, monkeypatch):
 
 
 @pytest.mark.usefixtures("two_hosts")
+@pytest.mark.warns("moved to another host")
 def test_a_run_that_fails_on_all_hosts_ends_with_the_last_one(tmp_path, monkeypatch):
     [end], notes = sweep("NOBODY_HAS_IT", [1], tmp_path, monkeypatch)
     assert end.startswith(f"on {gethostname()}: ")

@@ -41,6 +41,7 @@ ONLY_ONCE = "assert not hasattr(functools, '_registered'); functools._registered
     ],
     ids=["fork", "library", "environment", "second import fails"],
 )
+@pytest.mark.warns("has nothing to choose")
 def test_state_does_not_reach_the_next_run(
     may_fork, store, at_import, processes, tmp_path, monkeypatch
 ):
