@@ -7,6 +7,7 @@ from pydantic import Field
 
 from flame.methods.algorithm import Scheduler
 from flame.methods.local_sgd import LocalSgd
+from flame.policies.aggregate import DpMean
 from flame.policies.select import CohortRule
 
 Refill = Literal["at_close", "at_arrival", "at_arrival_distinct"]
@@ -106,9 +107,8 @@ def may_close_short(condition: Any) -> bool:
 def goes_on_with_fewer(condition: Any) -> bool:
     """Whether a round closes short of K once all trainers that are left have answered."""
     has_rounds = condition.loop == "sync" and not isinstance(condition.method, Scheduler)
-    return bool(
-        has_rounds and condition.aggregate.type != "dp" and condition.departures != "legacy"
-    )
+    is_private = isinstance(condition.aggregate, DpMean)
+    return bool(has_rounds and not is_private and condition.departures != "legacy")
 
 
 def scheduler_misfit(condition: Any) -> str | None:

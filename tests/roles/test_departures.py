@@ -8,6 +8,8 @@ import torch
 
 import flame
 from flame.core.events import PeerChange
+from flame.policies.aggregate import DpMean
+from flame.policies.traits import Trait, declares
 from flame.portal.history import ranking
 from flame.roles.departures import Departures
 from flame.telemetry.checksums import forget_checksums
@@ -104,9 +106,15 @@ def test_too_few_for_the_aggregate_starve():
     assert "too few are left for `aggregate: krum`" in run.reason
 
 
+@declares(Trait.DP_SAFE)
+class BoundedDp(DpMean):
+    def combine(self, view):
+        return super().combine(view).clip(-1, 1)
+
+
 @pytest.mark.slow
-def test_a_private_run_starves():
-    private = {"type": "dp", "norm": 1.0, "noise_multiplier": 1.0}
+@pytest.mark.parametrize("private", ["dp", BoundedDp()])
+def test_a_private_run_starves(private):
     condition = sites(aggregate=private, method={"shares": "uniform"})
     run = flame.run(condition, flame.World(unplanned=[LOST]))
     assert (run.verdict, run.commits) == ("STARVED", 1)
