@@ -7,6 +7,7 @@ import warnings
 from io import StringIO
 from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 from rich.console import Console
@@ -16,6 +17,7 @@ import flame
 from flame.cli import app, consoles
 from flame.config.baselines import AlgorithmWarning
 from flame.errors import ComparisonWarning
+from flame.launch.sweeping.ray_task import _Courier
 from flame.launch.ui import Ui, shown_by, warn_of_run
 from flame.system.warning import Notice, detail, heard_by, inform, tell, warn_user
 from flame.tasks.task import NoEffectWarning, TaskWarning
@@ -137,6 +139,14 @@ def test_a_warning_of_other_processes_comes_once_with_its_class(world):
     with heard_by(notices.append):
         flame.run(condition, flame.World(**world))
     assert notices.count(Notice("it is late", NoEffectWarning)) == 1
+
+
+def test_a_run_on_ray_names_its_files_as_the_launcher_has_them(tmp_path):
+    mailbox, home = Mock(), Path("runs")
+    with shown_by(_Courier(mailbox, 0, tmp_path, home, 30)):
+        inform(f"see `{tmp_path / 'sim.log'}`")
+    _, report = mailbox.put.remote.call_args.args
+    assert report.arguments == (Notice(f"see `{home / 'sim.log'}`"),)
 
 
 def say_all():

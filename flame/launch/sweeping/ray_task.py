@@ -18,6 +18,7 @@ from flame.launch.sweeping.relay import ProgressRelay, Report
 from flame.launch.sweeping.transfer import Copy, Part, parts_of
 from flame.runtime.books.checkpoint import NAME as CHECKPOINT
 from flame.runtime.compute.cluster import Caller, load_sent
+from flame.system.warning import Notice
 from flame.telemetry.rundir import RunDir
 
 STOP = "stop"
@@ -83,18 +84,19 @@ def _simulate(
                 copy.add(part.future().result(ANSWER_S))
         if copy.path is not None:
             RunDir(copy.path).trust_code()  # it has the fingerprint of the job's own code
-        courier = _Courier(mailbox, number, runs, backup_s)
+        courier = _Courier(mailbox, number, runs, job.runs, backup_s)
         courier.send_home(replace(job, runs=runs).run(courier).path)
 
 
 class _Courier(ProgressRelay):
     """Sends a run home when it has a new checkpoint. The simulation pauses, so the files agree."""
 
-    def __init__(self, mailbox: Any, number: int, runs: Path, least_s: float) -> None:
+    def __init__(self, mailbox: Any, number: int, runs: Path, home: Path, least_s: float) -> None:
         super().__init__(self._put_newest)
         self._newest, self._shown = dict[str, Report](), 0.0
         self._mailbox, self._number, self._runs, self._least_s = mailbox, number, runs, least_s
         self._due, self._sent = monotonic() + least_s, 0
+        self._home = home
 
     def started(self, name: str, world: str) -> None:
         self._run = self._runs / name
@@ -113,6 +115,11 @@ class _Courier(ProgressRelay):
     def send_home(self, run: Path) -> None:
         for part in parts_of(run):
             self._put(part)
+
+    def on_notice(self, notice: Notice) -> None:
+        """Name the launcher's folder, since this one is deleted after the run."""
+        text = notice.text.replace(str(self._runs), str(self._home))
+        self.report("on_notice", notice._replace(text=text))
 
     def _put_newest(self, report: Report) -> None:
         """Each message waits for the launcher, so most rounds and scores are skipped."""
