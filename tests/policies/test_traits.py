@@ -20,6 +20,7 @@ from flame.policies.server_opt import Sgd
 from flame.policies.sizes import Static
 from flame.policies.staleness import Accept
 from flame.policies.traits import DpSafe, DpUnsafe, Trait, UnderDp, declares, has_trait
+from tests.policies.logging_plugins import Logging
 
 PLAIN = {"stop": {"cycles": 9}, "method": "local_sgd"}
 PRIVATE = PLAIN | {"aggregate": "dp"}
@@ -154,6 +155,23 @@ def test_a_class_that_releases_ran_gets_a_warning_and_a_note(name, own):
 )
 def test_what_is_declared_or_watched_or_on_the_trainer_gets_no_warning(own):
     assert not list(doubts(Condition(**PRIVATE | own)))
+
+
+@pytest.mark.parametrize(
+    ("given", "assumed"),
+    [
+        ({"loop": "async", "refill": "at_arrival"}, "only if no commit has two updates"),
+        ({"method": Logging()}, "only if `schedule` decides by no reply"),
+    ],
+)
+def test_a_subclass_of_the_private_rule_says_what_is_not_enforced_for_it(given, assumed):
+    condition = Condition(**PLAIN | given, aggregate=OwnDpMean())
+    assert assumed in " ".join(doubts(condition))
+    assert assumed in summary(condition, 1.0, 1.0)
+
+
+def test_the_private_rule_itself_keeps_a_client_from_a_second_update():
+    assert not list(doubts(Condition(**PRIVATE, loop="async", refill="at_arrival")))
 
 
 def test_only_the_selector_poisson_itself_earns_the_gain_from_sampling():

@@ -18,8 +18,10 @@ import numpy as np
 from pydantic import BaseModel
 from pydantic.fields import FieldInfo
 
+from flame.config.rounds import frees_trainer_at_arrival
 from flame.errors import ConfigError
 from flame.methods import Algorithm
+from flame.methods.algorithm import Scheduler
 from flame.methods.baselines.personal import Personal
 from flame.methods.method import Method
 from flame.methods.uploads import ANY_MODEL
@@ -117,9 +119,19 @@ def _unchecked(condition: Any) -> dict[str, str]:
     }
 
 
+def _assumptions(condition: Any) -> Iterator[tuple[str, str]]:
+    """Yield what only `aggregate: dp` itself enforces, with remedies. Releases ran subclasses."""
+    if isinstance(condition.method, Scheduler):
+        yield "`schedule` decides by no reply's content", "use a `flame.Algorithm`"
+    if frees_trainer_at_arrival(condition):
+        yield "no commit has two updates of one client", "give `refill: at_arrival_distinct`"
+
+
 def doubts(condition: Any) -> Iterator[str]:
-    """Yield a warning for each class of a user on which epsilon depends without a declaration."""
+    """Yield a warning for all that epsilon depends on, and that flame doesn't ensure."""
     if isinstance(condition.aggregate, DpMean):
+        for assumed, remedy in _assumptions(condition):
+            yield f"with a subclass of `DpMean`, epsilon holds only if {assumed}; {remedy}"
         for name, path in _unchecked(condition).items():
             yield (
                 f"epsilon holds only if `{path}: {name}` lets no update reach a decision or"
@@ -175,6 +187,7 @@ def summary(condition: Any, spent: float | None, rate: float) -> str:
     if condition.start_from is not None:
         notes.append("with what `start_from` says that it has spent")
     notes += [f"only if `{name}` is safe" for name in _unchecked(condition)]
+    notes += [f"only if {assumed}" for assumed, _ in _assumptions(condition)]
     if rule.delta * condition.trainers >= 1:
         notes.append("a delta of 1 / N or more protects nobody")
     bound = "no bound on epsilon" if spent is None else f"epsilon {spent:.3g}"
