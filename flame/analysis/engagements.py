@@ -10,6 +10,7 @@ from collections.abc import Iterable
 
 import polars as pl
 
+from flame.config.changes import conditions_by_cycle
 from flame.config.condition import Condition
 from flame.config.rounds import frees_slot_at_arrival
 from flame.telemetry.jobs import TimedJob
@@ -58,8 +59,7 @@ def _end_of(condition: Condition, job: TimedJob) -> int | None:
 
 def _turn(condition: Condition) -> pl.Expr:
     """Return what is equal for the assignments that follow from one choice of a cohort."""
-    # The later phases of a condition can't be built without importing its plug-ins.
-    phases = {0: condition} if condition.external else condition.phases
+    phases = {0: condition} | conditions_by_cycle(condition, condition.changes, Condition.stored)
     turn = pl.lit(None, pl.Int64)
     for first_cycle, phase in sorted(phases.items()):
         every = getattr(phase.select, "every", None) if phase.select.type == "random" else None

@@ -10,6 +10,7 @@ from flame.analysis.engagements import engagements
 from flame.analysis.learned import LearningRun, loss_drop_note
 from flame.analysis.measures import MEASURES
 from flame.analysis.results import read_results
+from flame.config.condition import Condition
 from flame.telemetry.jobs import jobs_of
 from tests.analysis.conftest import records
 
@@ -90,6 +91,14 @@ def test_a_kept_cohort_is_engaged_until_the_next_is_drawn(made, every, cycles):
         method={"type": "forward_gradient", "max_bins": 4},
     )
     assert lengths(run) == sorted([3 * each for each in cycles] * 3)
+
+
+@pytest.mark.slow
+def test_a_change_keeps_the_cohort_of_a_users_task(made):
+    run = made(changes=[{"cycle": 3, "set": {"select": {"type": "random", "every": 3}}}])
+    task = {"type": "gone:Task", "source": "0" * 12}
+    run.run.condition = Condition.stored(run.run.condition.model_dump(mode="json") | {"task": task})
+    assert lengths(run) == [4] * 9 + [12] * 3
 
 
 @pytest.mark.slow
