@@ -332,7 +332,8 @@ class RunDir:
     def run_fps(self) -> set[str]:
         """Its fingerprint, and the one that version 0.3 gave the same condition and files."""
         with suppress(RunDirError):
-            if self.code is not None:
+            # A fingerprint reads today's files, which may no longer be those of the run.
+            if self.code is not None and self.run_fp_as(self.condition) == self.run_fp:
                 return {self.run_fp, self.run_fp_as(as_released(self.condition, self.code))}
         return {self.run_fp}
 

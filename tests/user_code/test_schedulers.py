@@ -3,6 +3,7 @@
 from pathlib import Path
 
 import pytest
+import torch
 
 import flame
 from flame.telemetry.rundir import RunDir
@@ -33,9 +34,9 @@ class Buffered(flame.Scheduler):
 RULES = [{}, {"refill": "at_close"}]
 
 
-def conditions(main):
+def conditions(main, **more):
     shared = {"task": main.Points(), "trainers": 3, "goal": 2, "stop": {"rounds": 2}}
-    return [flame.Condition(method=main.Buffered(), **shared, **rule) for rule in RULES]
+    return [flame.Condition(method=main.Buffered(), **shared, **more, **rule) for rule in RULES]
 
 
 def paths_of(both):
@@ -68,3 +69,12 @@ def test_each_rule_keeps_its_run_of_release_0_9(kernel, monkeypatch):
 def test_runs_with_two_rules_are_no_pair(kernel):
     one, other = map(RunDir, paths_of(conditions(kernel()(SCRIPT))))
     assert not one.pairs_with(other)
+
+
+def test_runs_before_and_after_an_edit_of_a_file_are_no_pair(kernel):
+    def runs_from(weight):
+        torch.save({"weight": torch.full((2, 1), weight), "bias": torch.zeros(2)}, "first.pt")
+        return [*map(RunDir, paths_of(conditions(kernel()(SCRIPT), start_from="first.pt")))]
+
+    before, after = runs_from(0.0), runs_from(1.0)
+    assert not any(old.pairs_with(new) for old in before for new in after)
