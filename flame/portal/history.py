@@ -389,7 +389,8 @@ def ranking(run: RunDir) -> Record:
     costs = {"time": stamp and stamp / SECOND}
     sign = sign_of(run.telemetry.frame("run_meta")["lower_is_better"].any())
     # Reading all records is slow, but only they have personal scores and the table's energy.
-    if is_external(method) or method.has_personal_models or run.condition.hardware:
+    may_have_watts = run.condition.hardware or run.condition.system_model
+    if is_external(method) or method.has_personal_models or may_have_watts:
         opened = open_run(run)
         value = opened.final(metric := tuning_metric([opened]))
         costs["energy"] = opened.final("joules") if opened.has_cost("joules") else None

@@ -19,7 +19,7 @@ from flame.launch.results.exporting import export_tables
 from flame.portal import archive, server
 from flame.portal.history import History, summarize
 from flame.telemetry.rundir import RunDir
-from tests.counting.small import GRADIENT, TwoLayers, condition, device_file
+from tests.counting.small import GRADIENT, WATTS, TwoLayers, condition, device_file
 from tests.portal.browsing import browser, needs_chromium, reader  # noqa: F401
 from tests.refusals import assert_refused
 
@@ -184,6 +184,14 @@ def test_the_portals_rows_add_up_to_the_curve(runs, name):
     assert (listed["time"], listed["energy"]) == pytest.approx(curve["time", "energy"].row(-1))
     paths = map(history.derivation.path_of, history.condition.nodes)
     assert [history.node(path)["device"] for path in paths] == ["board", "slow"] * 2
+
+
+def test_the_portals_list_has_the_energy_of_a_system_model(tmp_path):
+    made = condition(flame.FedAvg(steps=2), system_model={"watts": WATTS}, count_work=False)
+    run = flame.run(made, runs=tmp_path)
+    rounds, clients, computing_s = 2, 4, 2 * 0.01
+    by_hand = rounds * clients * computing_s * WATTS["computing"]
+    assert summarize(run.path, "")["energy"] == pytest.approx(by_hand)
 
 
 def test_the_server_has_the_costs_of_the_table_for_every_target(runs):
