@@ -5,6 +5,7 @@ font subsetter only respects SOURCE_DATE_EPOCH.
 """
 
 import os
+import textwrap
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
@@ -14,13 +15,16 @@ import numpy as np
 from matplotlib.axes import Axes
 from matplotlib.backends.backend_agg import FigureCanvasAgg
 from matplotlib.figure import Figure
+from matplotlib.legend import Legend
 
 from flame.figures import looks
-from flame.figures.literal import keep_dollars, keep_underscores
+from flame.figures.literal import FORMULA, keep_dollars, keep_underscores
 
 EPOCH = {"SOURCE_DATE_EPOCH": "0"}
 LEGEND_INCHES = 0.6
 """A higher legend makes the figure higher, and not its panel smaller."""
+FULL_LINE = 0.9
+"""The share of a line that a wrapped name may fill, since its letters differ in width."""
 BACKING = {"boxstyle": "round,pad=0.15", "facecolor": "white", "edgecolor": "none", "alpha": 0.85}
 """The box behind a value that is written on a bar."""
 
@@ -66,8 +70,20 @@ def legend_above(
         if tried == 1 or legend.get_window_extent().width <= figure.bbox.width:
             break
         legend.remove()
+    _wrap_names(legend, figure.bbox.width)
     height = legend.get_window_extent().height / figure.dpi
     figure.set_figheight(figure.get_figheight() + max(0.0, height - LEGEND_INCHES))
+
+
+def _wrap_names(legend: Legend, pixels: float) -> None:
+    """Break the names that make a legend wider than this. A formula has to stay on one line."""
+    widths = {text: text.get_window_extent().width for text in legend.get_texts()}
+    room = max(widths.values()) + pixels - legend.get_window_extent().width
+    for text, width in widths.items():
+        name = text.get_text()
+        if width > room and not FORMULA.search(name):
+            letters = int(FULL_LINE * len(name) * room / width)
+            text.set_text("\n".join(textwrap.fill(line, letters) for line in name.splitlines()))
 
 
 def draw_line(axes: Axes, x: Any, y: Any, look: looks.Look, label: str, **more: Any) -> None:
