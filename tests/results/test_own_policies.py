@@ -128,3 +128,8 @@ def test_a_title_has_only_the_first_sizes_of_a_users_rule():
 def test_a_title_has_the_size_of_rounds_unless_a_scheduler_chooses_it(method, has_size):
     condition = flame.Condition(method=method, loop="async", refill="at_arrival", **SHARED)
     assert ("rounds of 2" in describe(condition)) == has_size
+
+
+def test_a_title_has_no_more_clients_at_work_than_there_are():
+    condition = flame.Condition(baseline="fedbuff", clients=4, buffer_size=2, stop={"rounds": 1})
+    assert describe(condition).endswith("4 clients, asynchronous rounds of 2, 4 at work")

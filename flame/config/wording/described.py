@@ -17,6 +17,7 @@ def describe_parts(condition: Condition) -> tuple[str, ...]:
     is_unknown = isinstance(condition.sizes, UnloadedPolicy)  # only its code has the later sizes
     sizes = [condition.start] if is_unknown else condition.possible_sizes
     goals, slots = (sorted(values) for values in zip(*sizes, strict=True))
+    slots = [min(each, condition.trainers) for each in slots]
     when = " at first" if is_unknown else ""
     kind = "asynchronous rounds" if condition.loop == "async" else "rounds"
     return (
