@@ -72,6 +72,22 @@ def test_pairs_of_batches_cost_the_same_on_a_larger_client(way, tmp_path):
     assert flame.run(made, runs=tmp_path).virtual_s == pytest.approx(2 * 128 * GRADIENT / 1e6)
 
 
+class Unchanged(flame.Algorithm):
+    pass
+
+
+@pytest.mark.slow
+def test_a_step_of_an_own_algorithm_costs_one_call_more(tmp_path):
+    def seconds(kind, call_us):
+        prices = {"all": {"gflop_s": 1, "gb_s": 1e12, "call_us": call_us}}
+        board = device_file(tmp_path, f"calls{call_us}", prices=prices)
+        return flame.run(condition(kind(**TRAINING), hardware=board), runs=tmp_path).virtual_s
+
+    assert seconds(Unchanged, 0) == pytest.approx(seconds(flame.FedAvg, 0))
+    steps = 2 * TRAINING["steps"]
+    assert seconds(Unchanged, 10) - seconds(flame.FedAvg, 10) == pytest.approx(steps * 10e-6)
+
+
 def test_a_loop_that_shows_no_work_is_asked_to_declare_it(charge):
     _, said = charge(Written, "delays", way="unseen")
     assert "takes 1 steps, but its modelled time is that of 8" in said
