@@ -111,7 +111,7 @@ class ArmSet:
             except ConfigError as error:
                 raise ConfigError(
                     f"figures.{name}: {error.what}",
-                    "compare runs of one run-set, or set `mixed: true`",
+                    "make the runs agree in that, or give the figure `mixed: true`",
                 ) from None
         twins = next(
             ((one, two) for one, two in combinations(arms, 2) if one.look == two.look), None

@@ -265,7 +265,7 @@ class RunDir:
         may_search = is_trusted(self.code) or all(map(is_in_project, self.code.sources))
         if not may_search or project_code(self.code) is None:
             raise RunDirError(
-                "your project doesn't have the code of this run in a module;"
+                "this run's code has been edited since, or is in no module of your project;"
                 f" `flame replay {shell_word(self.path)}` runs its own copy"
             )
 
