@@ -69,6 +69,8 @@ def choices_of(run: Run) -> Iterator[RecordedChoice]:
     news, assigned, samples = _news(run), _assigned(run), _samples(run)
     coming, last_chosen = next(news, None), dict[str, int]()
     before: dict[str, Any] = {"cycle": None, "policy": None}
+    # Of a user's subclass of `DpMean`, a stored condition has only the settings.
+    is_private = hasattr(run.condition.aggregate, "secret_file")
     for number, row in enumerate(run.frame("selection").sort("_seq").iter_rows(named=True)):
         while coming is not None and coming[0] < row["_seq"]:
             _, is_accepted, node, reported = coming
@@ -91,7 +93,7 @@ def choices_of(run: Run) -> Iterator[RecordedChoice]:
             pool=partial(_pool, run, number),
             assigned=assigned[number],
             opens_cycle=row["cycle"] != before["cycle"],
-            is_secret=run.condition.aggregate.type == "dp",
+            is_secret=is_private,
             accepted=known[True],
             missed=known[False],
             last_chosen=last_chosen,

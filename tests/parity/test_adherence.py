@@ -13,10 +13,12 @@ import flame
 from flame.cli import app
 from flame.methods.method import Server
 from flame.policies import commit, payload, rate, select
+from flame.policies.aggregate import DpMean
 from flame.policies.select import oort
 from flame.policies.server_opt import Sgd
 from flame.policies.sizes import VarTracking
 from flame.policies.staleness import SameBin
+from flame.policies.traits import Trait, declares
 from flame.roles import aggregator
 from flame.roles.active_policies import ActivePolicies
 from flame.roles.cycle import Cycle
@@ -276,6 +278,19 @@ def test_a_bug_of_both_worlds_fails_and_its_setting_is_named(bug, tmp_path, monk
 def test_a_change_to_a_rate_that_compares_updates_keeps_the_laws(tmp_path):
     run = simulate(FEDBUFF | {"changes": [{"cycle": 2, "set": {"rate": "refl"}}]}, tmp_path)
     assert flame_check(run)[0] == 0
+
+
+@declares(Trait.DP_SAFE)
+class OwnPrivateMean(DpMean): ...
+
+
+def test_the_secret_cohorts_of_a_users_private_rule_are_no_fault(tmp_path):
+    (secret := tmp_path / "secret").write_bytes(bytes(range(32)))
+    private = {"aggregate": OwnPrivateMean(secret_file=str(secret))}
+    run = simulate(ROUNDS | private | {"select": {"type": "poisson", "rate": 0.4}}, tmp_path)
+    code, said = flame_check(run)
+    assert code == 0
+    assert "a seed of its own" in said
 
 
 def test_equal_runs_with_the_same_bug_fail_as_a_pair(tmp_path, monkeypatch):
