@@ -76,7 +76,7 @@ def test_code_that_only_the_run_has_is_not_executed(tmp_path, monkeypatch):
     module.unlink()
     mark.unlink()
     said = why_results_differ(sides(run, run), ("a", "b"), {"kind": "agg_eval", "version": 1})
-    assert "can't be compared: your project doesn't have the code" in said
+    assert "can't be compared: this run's code has been edited" in said
     assert not mark.exists()
 
 
