@@ -1,7 +1,8 @@
-import tarfile
 from pathlib import Path
 
 import pytest
+
+from tests.archives import unpack
 
 HERE = Path(__file__).parent
 RELEASES = sorted(file.stem for file in HERE.glob("*.txt"))
@@ -31,7 +32,6 @@ def release(request) -> str:
 @pytest.fixture
 def stored(release, tmp_path, monkeypatch) -> Path:
     """The current folder, with all that a release has stored (`tests.releases.record`)."""
-    with tarfile.open(HERE / f"{release}.tar.xz") as archive:
-        archive.extractall(tmp_path, filter="data")
+    unpack(HERE / f"{release}.tar.xz", tmp_path)
     monkeypatch.chdir(tmp_path)
     return tmp_path

@@ -1,20 +1,18 @@
 """Runs that earlier releases stored open as frames, a table and a figure."""
 
-import tarfile
-
 import pytest
 
 import flame
 from flame.errors import ComparisonWarning
 from flame.launch.folder.listing import last_score
+from tests.archives import unpack
 from tests.releases.conftest import HERE
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("archive", sorted(HERE.glob("*.tar.xz")), ids=lambda path: path.name[:7])
 def test_the_runs_of_a_release_open_as_a_table(archive, tmp_path, recwarn):
-    with tarfile.open(archive) as packed:
-        packed.extractall(tmp_path, filter="data")
+    unpack(archive, tmp_path)
     results = flame.open_runs(next(tmp_path.rglob("whole")))
     scores = results.finals()["score"].to_list()
     assert scores == [last_score(path) for path in results.paths]

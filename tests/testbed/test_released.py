@@ -6,7 +6,6 @@ Its processor had AVX-512, and others round the toy's updates differently.
 
 import json
 import shutil
-import tarfile
 from pathlib import Path
 
 import pytest
@@ -16,6 +15,7 @@ import flame
 from flame.config.latency import read_testbed
 from flame.telemetry.origin import origin_of
 from flame.telemetry.rundir import RunDir
+from tests.archives import unpack
 from tests.releases.commands import command
 from tests.testbed.made_up import condition, history
 
@@ -52,8 +52,7 @@ def test_a_part_beside_the_testbed_gets_a_warning(tmp_path):
 
 @pytest.mark.slow
 def test_old_runs_on_a_testbed_replay_and_resume(tmp_path, monkeypatch):
-    with tarfile.open(STORED / "runs.tar.xz") as archive:
-        archive.extractall(tmp_path, filter="data")
+    unpack(STORED / "runs.tar.xz", tmp_path)
     shutil.copy(STORED / "testbed.json", tmp_path)
     monkeypatch.chdir(tmp_path)
     whole, cut = sorted(Path("runs").iterdir())
