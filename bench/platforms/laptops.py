@@ -120,6 +120,7 @@ def use_on_windows(trial: PlatformTrial) -> Iterator[str]:
             trial.call(*flame, *words.split(), cwd=mine)
         trial.call("flame", "table", cwd=mine)
         yield "a new project runs, with a tracker, a table, figures and the portal; Linux reads it"
+        (mine / "pytest.ini").touch()  # or pytest takes the settings of the checkout around it
         yield f"its gate: {_outcome(trial.call(*python, '-m', 'pytest', '-q', cwd=mine))}"
         yield _pair(trial, "quick-pairs", "fluxtune", *flame)
         wait_until(lambda: not _left(trial))
