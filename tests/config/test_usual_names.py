@@ -160,7 +160,9 @@ def test_tables_filters_and_figures_know_the_names(tmp_path):
     assert field(condition, "clients_per_round") == field(condition, "network.seconds") == 3
 
 
-def test_editors_and_help_know_each_setting():
+def test_editors_and_help_know_each_setting(monkeypatch):
+    # The stub's decorator is only for editors, and Python 3.11.2 can't run it on a TypedDict.
+    monkeypatch.setattr("dataclasses.dataclass", lambda decorated: decorated)
     stub = runpy.run_path(str(Path(flame.__file__).parent / "config" / "condition_arguments.pyi"))
     typed = stub["ConditionArguments"].__annotations__
     assert typed.keys() == {*Condition.model_fields, *STORED_NAMES}
