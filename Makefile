@@ -13,6 +13,8 @@ NAME :=
 CHECKED := flame parity
 DOCS := docs/reference
 PYTEST := $(BIN)/python -m pytest --dist worksteal
+# Many slow tests wait for other processes, so there are more workers than two cores would need.
+SLOW_TESTS := $(PYTEST) --numprocesses 3 -m 'slow and not release' --durations 50
 CORE := $(addprefix tests/,user_code/test_scripts.py user_code/test_cells.py tasks/kernels \
 	tasks/pytorch/test_modules.py tasks/text/test_packed.py methods/test_local_step.py \
 	methods/algorithm/test_defaults.py methods/forward_gradient/test_estimators.py launch/test_resume.py)
@@ -21,7 +23,7 @@ IS_RECENT := import sys; sys.version_info >= (3, 11) or sys.exit("error: flame n
 # Else each of the many processes that a test run starts would compile all of flame again.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: demo demo-all test test-slow test-all test-core test-platforms test-older check check-platforms setup data docs outputs site bench installs clean
+.PHONY: demo demo-all test test-slow test-third test-all test-core test-platforms test-older check check-platforms setup data docs outputs site bench installs clean
 
 setup: $(READY)
 
@@ -56,9 +58,12 @@ demo-all: $(RUNS) $(R8)
 test: $(READY) $(R8)
 	$(PYTEST) --numprocesses 2 -m 'not slow'
 
-# Many slow tests wait for other processes, so there are more workers than two cores would need.
 test-slow: $(READY) $(R8)
-	$(PYTEST) --numprocesses 3 -m 'slow and not release' --durations 50
+	$(SLOW_TESTS)
+
+# THIRD=1, 2 or 3 says which.
+test-third: $(READY) $(R8)
+	$(SLOW_TESTS) --third=$(THIRD)
 
 test-all: $(READY) $(R8)
 	$(PYTEST) --numprocesses 3

@@ -12,6 +12,7 @@ import typer.main
 import typer.testing
 from hypothesis import settings
 
+from tests.thirds import THIRDS, in_third
 from tests.waiting import EVENT_S, LIMITS_OF_FLAME
 
 WHOLLY_SLOW = re.compile(r"^pytestmark = .*mark\.slow\b", re.MULTILINE)
@@ -101,12 +102,20 @@ def pytest_pyfunc_call(pyfuncitem):
         return (yield)
 
 
-def pytest_collection_modifyitems(items):
-    """Mark the cases of a test `slow`, except those whose ids its mark `slow_except` names."""
+def pytest_collection_modifyitems(config, items):
+    """Mark the cases of a test `slow`, except those whose ids its mark `slow_except` names.
+
+    With `--third`, leave out the slow tests of the other two.
+    """
     for item in items:
         mark = item.get_closest_marker("slow_except")
         if mark and item.callspec.id not in mark.args:
             item.add_marker("slow")
+    if third := config.getoption("third"):
+        slow = [item.nodeid for item in items if item.get_closest_marker("slow")]
+        others = set(slow) - in_third(third, slow)
+        config.hook.pytest_deselected(items=[item for item in items if item.nodeid in others])
+        items[:] = [item for item in items if item.nodeid not in others]
 
 
 def pytest_ignore_collect(collection_path, config):
@@ -127,10 +136,11 @@ def pytest_collection():
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    """Add `--update-scenarios`, which rewrites `tests/scenarios/*.txt`.
+    """Add `--third`, and `--update-scenarios`, which rewrites `tests/scenarios/*.txt`.
 
     Review the diff afterwards.
     """
+    parser.addoption("--third", type=int, choices=THIRDS, help="run this third of the slow tests")
     parser.addoption(
         "--update-scenarios", action="store_true", help="rewrite the transcripts of tests/scenarios"
     )

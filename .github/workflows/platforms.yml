@@ -49,6 +49,27 @@ jobs:
           python -m pytest -rs -m 'not slow' tests/launch tests/telemetry tests/data tests/user_code tests/system
           make test-core PYTHON=python
 
+  thirds:
+    if: github.event_name != 'schedule'
+    strategy:
+      fail-fast: false
+      matrix:
+        third: [1, 2, 3]
+    runs-on: ubuntu-latest
+    timeout-minutes: 90
+    env:
+      THIRD: ${{ matrix.third }}
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0
+      - uses: actions/setup-python@v5
+        with:
+          python-version: "3.11"
+      - run: |
+          sudo apt-get update && sudo apt-get install -y mosquitto
+          .ci/run
+
   newest-libraries:
     if: github.event_name == 'schedule'
     runs-on: ubuntu-latest
