@@ -651,6 +651,8 @@ class Aggregator:
         if not self._policies.adapts_sizes:
             return view
         view.eligible = self.roster.count_free(max(self.inbox.frontier, self._blocked_until))
+        view.working, view.threshold = self.roster.in_flight, self._policies.threshold
+        view.iteration = self.cycle.progress.iteration
         if last is not None:
             view.pooled, view.variance = last.view.uploads, last.view.variance
             view.committed = last.commits

@@ -139,6 +139,11 @@ def test_the_rule_sees_what_the_records_say(notice_s, tmp_path, monkeypatch):
     ages = done.frame("accepted").select("cycle", "staleness").group_by("cycle").mean()
     assert [view.staleness for view in later] == pytest.approx([*ages.sort("cycle")["staleness"]])
     assert max(view.staleness for view in later) > 0
+    assert [view.working for view in [first, *later]] == [0] + [row["in_flight"] for row in closes]
+    assert {view.threshold for view in [first, *later]} == {closes[0]["threshold"]} != {None}
+    had = [0 if close["committed"] else close["iteration"] + 1 for close in closes]
+    assert [view.iteration for view in later] == had
+    assert min(had) == 0 < max(had)
 
     selections = done.frame("selection").sort("_seq").unique("cycle", keep="first")
     at_close = {

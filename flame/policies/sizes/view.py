@@ -23,6 +23,9 @@ class SizesView:
     staleness: mean over the updates of the last cycle, in `staleness_unit`; None if it had none.
     variance: V of the bin, as the commit rules saw it at that close; None if they saw none.
     eligible: how many trainers can be selected now: they have no work, and are believed available.
+    working: how many slots are in use. With `eligible`, it counts the trainers that could work.
+    threshold: that of the variance gate; None without one.
+    iteration: the cycles that the open bin has had; 0 after a commit.
     """
 
     start: Sizes
@@ -32,6 +35,9 @@ class SizesView:
     staleness: float | None = None
     variance: float | None = None
     eligible: int = 0
+    working: int = 0
+    threshold: float | None = None
+    iteration: int = 0
 
 
 class SizesRule(Protocol):
