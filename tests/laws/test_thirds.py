@@ -42,10 +42,8 @@ def test_a_new_test_moves_no_other(third):
 def test_the_option_deals_the_slow_cases_of_a_file():
     def collected(*options):
         command = [sys.executable, "-m", "pytest", "--collect-only", "-m", "slow", *options]
-        done = subprocess.run(
-            [*command, "tests/laws"], cwd=ROOT, capture_output=True, text=True, timeout=COMMAND_S
-        )
-        return [line for line in done.stdout.splitlines() if "::" in line]
+        printed = subprocess.check_output([*command, "tests/laws"], cwd=ROOT, timeout=COMMAND_S)
+        return [line for line in printed.decode().splitlines() if "::" in line]
 
     slow = collected()
     assert set() < set(collected("--third", "2")) == in_third(2, slow) < set(slow)
