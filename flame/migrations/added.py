@@ -142,7 +142,7 @@ def without_unused_settings(model: Any, dumped: Any) -> Any:
     if not isinstance(model, BaseModel) or not isinstance(dumped, dict):
         return dumped
     kind, values = type(model), vars(model)
-    unused = {name for name in added_settings(kind) if _has_default(model, name)}
+    unused = {name for name in added_settings(kind) if has_default(model, name)}
     unused.update(name for name in LEGACY if name in values and values[name] == "legacy")
     return {
         name: without_unused_settings(values.get(name), value)
@@ -151,9 +151,15 @@ def without_unused_settings(model: Any, dumped: Any) -> Any:
     }
 
 
-def _has_default(model: BaseModel, name: str) -> bool:
+def has_default(model: BaseModel, name: str) -> bool:
     field, values = type(model).model_fields[name], vars(model)
     return bool(values[name] == field.get_default(call_default_factory=True, validated_data=values))
+
+
+def is_of_flame(definition: Any) -> bool:
+    """Whether a class or a function is flame's own. Those of the examples count as a user's."""
+    module = definition.__module__ or ""
+    return module.startswith("flame.") and ".examples." not in module
 
 
 @cache
@@ -161,7 +167,7 @@ def added_settings(kind: type[BaseModel]) -> frozenset[str]:
     """Return the settings that count only if they are used. Those of users always count."""
     counted = {"type"}
     for base in kind.__mro__:
-        if base.__module__.startswith("flame.") and ".examples." not in base.__module__:
+        if is_of_flame(base):
             counted.update(ALWAYS_COUNTED.get(base.__name__, "").split())
         else:
             counted.update(getattr(base, "__annotations__", ()))

@@ -27,6 +27,7 @@ from blake3 import blake3
 from pydantic import BaseModel
 
 from flame.migrations.added import added_since_0_4
+from flame.migrations.arrangement import counted_state, first_home, in_first_order
 from flame.migrations.modules import first_name
 from flame.user_code.modules import SCRIPTS, absolute_name, is_users
 from flame.user_code.project_paths import is_project_path, relative_text
@@ -167,7 +168,7 @@ class CellDigest:
             yield first_name(value.__name__)
         elif isinstance(value, type | FunctionType) and is_importable(value):
             self.imported.add(value.__module__)
-            yield from (first_name(value.__module__), value.__qualname__)
+            yield from (first_home(value), value.__qualname__)
         elif isinstance(value, type):
             yield from _parts_of_class(value)
             for name, member in _members(value):
@@ -188,6 +189,8 @@ class CellDigest:
             self.imported.add(getattr(value, "__module__", None) or "builtins")
             yield reduced
             return
+        if isinstance(value, BaseModel):
+            reduced = [counted_state(value, part) for part in reduced]
         for part in reduced:
             yield [*part] if isinstance(part, Iterator) else part
 
@@ -375,7 +378,7 @@ def _parts_of_class(kind: type) -> Iterator[Any]:
     if issubclass(kind, Enum):
         yield {member.name: member.value for member in kind}
     if issubclass(kind, BaseModel):
-        for name, field in kind.model_fields.items():
+        for name, field in in_first_order(kind, kind.model_fields).items():
             if name in added_since_0_4(kind):
                 continue
             has_default = not field.is_required() and field.default_factory is None
@@ -398,9 +401,10 @@ def _members(kind: type) -> Iterator[tuple[str, Any]]:
 def _hash_of_0_4(kind: type, made: FunctionType) -> FunctionType:
     """The hash function that pydantic gives a class has the names of all its settings."""
     is_of_pydantic = made.__code__.co_freevars == ("getter",) and "pydantic" in made.__module__
-    if not (issubclass(kind, BaseModel) and is_of_pydantic and added_since_0_4(kind)):
+    if not (issubclass(kind, BaseModel) and is_of_pydantic and kind.model_fields):
         return made
-    getter = itemgetter(*(name for name in kind.model_fields if name not in added_since_0_4(kind)))
+    fields = in_first_order(kind, kind.model_fields)
+    getter = itemgetter(*(name for name in fields if name not in added_since_0_4(kind)))
     return FunctionType(made.__code__, made.__globals__, closure=(CellType(getter),))
 
 

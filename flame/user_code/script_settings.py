@@ -22,6 +22,7 @@ from typing import Any
 
 from pydantic import BaseModel
 
+from flame.migrations.arrangement import counted_fields
 from flame.user_code.modules import SCRIPTS, is_own, is_users
 
 Keys = tuple[str, ...]
@@ -39,7 +40,7 @@ def entries_of(value: Any) -> Mapping[Any, Any] | None:
     if isinstance(value, Namespace | SimpleNamespace):
         return vars(value)
     if isinstance(value, BaseModel):
-        return dict(value) | (value.__pydantic_private__ or {})
+        return counted_fields(value, dict(value)) | (value.__pydantic_private__ or {})
     if is_dataclass(value) and not isinstance(value, type):
         declared = {field.name: getattr(value, field.name, None) for field in fields(value)}
         return declared | getattr(value, "__dict__", {})

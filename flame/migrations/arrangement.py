@@ -1,0 +1,79 @@
+"""Shows flame's classes to the digests of a user's code as they were arranged in release 0.11.
+
+So a moved class, another order of fields, or a new setting at its default costs no stored run. What
+has moved must stay importable from its old module, which the pickles of stored runs name too.
+"""
+
+from collections.abc import Mapping
+from functools import cache
+from importlib import import_module
+from typing import Any, TypeVar
+
+from pydantic import BaseModel
+
+from flame.migrations.added import has_default, is_of_flame
+from flame.migrations.definitions_0_11 import DEFINITIONS
+from flame.migrations.modules import first_name
+
+T = TypeVar("T")
+
+
+def first_home(definition: Any) -> str:
+    """Return the module by which digests know a class or a function."""
+    return first_name(_home(definition) if is_of_flame(definition) else definition.__module__)
+
+
+@cache
+def _home(definition: Any) -> str:
+    module, name = str(definition.__module__), definition.__qualname__
+    if f"{module}:{name}" in DEFINITIONS:
+        return module
+    for old_module in (key.partition(":")[0] for key in DEFINITIONS if key.endswith(f":{name}")):
+        if vars(import_module(old_module)).get(name) is definition:
+            return old_module
+    # The table has all classes of settings of its time. A later one is known by its name alone.
+    return "flame" if isinstance(definition, type) and issubclass(definition, BaseModel) else module
+
+
+@cache
+def _first_fields(kind: type[BaseModel]) -> tuple[str, ...]:
+    """Return the fields that flame's classes had, and those of users, in pydantic's order."""
+    names = list[str]()
+    for base in reversed(kind.__mro__):
+        if is_of_flame(base):
+            names += DEFINITIONS.get(f"{_home(base)}:{base.__qualname__}", "").split()
+        else:
+            names += getattr(base, "__annotations__", ())
+    return tuple(name for name in names if name in kind.model_fields)
+
+
+def _has_base_of_flame(kind: type) -> bool:
+    return any(map(is_of_flame, kind.__mro__))
+
+
+def in_first_order(kind: type[BaseModel], by_name: Mapping[str, T]) -> dict[str, T]:
+    """Sort by field. New fields follow by their names, and then what a model has cached."""
+    if not _has_base_of_flame(kind):
+        return dict(by_name)
+    order = (*_first_fields(kind), *sorted(kind.model_fields), *by_name)
+    return {name: by_name[name] for name in order if name in by_name}
+
+
+def counted_fields(model: BaseModel, by_name: Mapping[str, T]) -> dict[str, T]:
+    """Like `in_first_order`, without the new settings that have their default."""
+    if not _has_base_of_flame(kind := type(model)):
+        return dict(by_name)
+    # A model from an old pickle lacks the new settings.
+    new = (kind.model_fields.keys() & vars(model).keys()) - {*_first_fields(kind), "type"}
+    unused = {name for name in new if has_default(model, name)}
+    ordered = in_first_order(kind, by_name)
+    return {name: value for name, value in ordered.items() if name not in unused}
+
+
+def counted_state(model: BaseModel, state: Any) -> Any:
+    """Return a part of a model's pickle with only its `counted_fields`."""
+    if not (isinstance(state, dict) and {"__dict__", "__pydantic_fields_set__"} <= state.keys()):
+        return state
+    given = counted_fields(model, dict.fromkeys(state["__pydantic_fields_set__"]))
+    values = counted_fields(model, state["__dict__"])
+    return state | {"__dict__": values, "__pydantic_fields_set__": set(given)}
