@@ -2,20 +2,17 @@
 
 How the run is carried out (broker, workers, cache, telemetry level) is in
 `flame.config.world.World`. Unknown keys are errors. Defaults of some fields depend on the method.
+Settings that contradict each other are refused in `flame.config.checks.consistency`.
 """
 
 import json
 from collections.abc import Callable, Mapping, Sequence
 from functools import cached_property, partial
 from inspect import Parameter, Signature
-from itertools import pairwise
 from typing import TYPE_CHECKING, Annotated, Any, Literal, Self, Unpack
 
 from pydantic import (
     Field,
-    NonNegativeFloat,
-    NonNegativeInt,
-    PositiveFloat,
     PositiveInt,
     ValidationInfo,
     field_validator,
@@ -25,39 +22,35 @@ from pydantic import (
 from flame.config import rounds
 from flame.config.baselines import UNNAMED, AlgorithmWarning, method_by_name, with_baseline
 from flame.config.changes import Change, conditions_by_cycle
-from flame.config.checks.privacy import leak
-from flame.config.checks.ranges import ANY_NUMBERS, range_misfit
+from flame.config.checks import consistency
+from flame.config.checks.ranges import ANY_NUMBERS
 from flame.config.errors import explaining
 from flame.config.fleet.delays import ONE_SECOND, SOURCES, Delays
 from flame.config.fleet.faults import Faults
-from flame.config.fleet.offline import OfflineWork
 from flame.config.fleet.speed import SpeedVariation
 from flame.config.fleet.streaming import Streaming
 from flame.config.fleet.system_model import SystemModelChoice
 from flame.config.fleet.wan import Wan
-from flame.config.layers import OF_FILE
+from flame.config.sections import Availability, Evaluation, Limits, Payloads, Population
 from flame.config.stops import StopRules
 from flame.config.wording.naming import algorithm_name
-from flame.core.limits import MAX_TRAINERS
 from flame.core.population import Names
 from flame.core.time import seconds
 from flame.errors import ConfigError, plain_values, without_flags
 from flame.hardware.fleet import Hardware
-from flame.methods import Algorithm, Flower, ForwardGradient, MethodChoice, Spec
+from flame.methods import ForwardGradient, MethodChoice, Spec
 from flame.methods.baselines.personal import Personal
-from flame.methods.compression import Full, Int8, TopK, UpRule
+from flame.methods.compression import Full
 from flame.methods.forward_gradient.replay import Replay
-from flame.methods.uploads import ANY_MODEL
-from flame.migrations.condition import AcceptsOldSettings
+from flame.migrations.earlier_rules import EarlierRules
 from flame.migrations.settings import stored_condition
 from flame.policies.aggregate import Aggregate, Mean
 from flame.policies.commit import Commit, Variance
 from flame.policies.partition import Partition, Uniform
-from flame.policies.payload import AlwaysFull, Delta, DownRule, OncePerVersion, Terms, WireDtype
-from flame.policies.plugins import UNLOADED, outside, slot
-from flame.policies.policy import Frozen
-from flame.policies.rate import CohortRate, Constant, Rate
-from flame.policies.select import All, Asks, CohortRule, Random, Select, WithReplacement
+from flame.policies.payload import Terms
+from flame.policies.plugins import UNLOADED, outside
+from flame.policies.rate import Constant, Rate
+from flame.policies.select import All, CohortRule, Random, Select, WithReplacement
 from flame.policies.server_opt import ServerOpt, Sgd
 from flame.policies.sizes import DynamicSizes, Sizes, Static
 from flame.policies.staleness import Accept, Staleness, Unit
@@ -71,173 +64,6 @@ from flame.vectors import Layout
 
 if TYPE_CHECKING:
     from flame.config.condition_arguments import ConditionArguments
-
-
-class Availability(Frozen):
-    """When trainers are available (docs/devices.md#availability). By default always.
-
-    trace: a generator, or `file`.
-    eval_only: whether a device that is fit only for evaluation counts as `offline` or `online`. The
-        second suits methods without a backward pass.
-    time_scale: divides all times, also `abandon_s` and `notice_s`.
-    abandon_s: seconds after which a slot is given up; None for never. Its update may still be taken
-        later.
-    notice_s: seconds after which a server with `awareness: notified` learns of a change. It knows
-        who is online at the start, and notices cost no bytes.
-    offline_work: a trainer that goes offline during its work may `continue` it, `pause` it, or
-        `lose` it and begin again when it is back. If no session is long enough for that, it gets no
-        more work. `dropouts: drop` loses paused work too.
-    path: the file of traces, for `trace: file`.
-    reuse: whether clients may share the traces of a file that has too few.
-    key: the trace to read from a file: `2st` (the default), `3st_50` or `3st_75` for phones, or the
-        name of one of the original's synthetic traces.
-    skip_s: the seconds to leave out at the start of a file. By default that is 300 in a JSON file
-        of phones, and otherwise 0.
-    """
-
-    trace: Literal[
-        "syn_0", "syn_10", "syn_20", "syn_50", "phone_2st", "phone_3st_50", "phone_3st_75", "file"
-    ] = "syn_0"
-    path: str | None = None
-    key: str | None = None
-    skip_s: NonNegativeFloat | None = None
-    reuse: bool = False
-    time_scale: PositiveFloat = 1.0
-    abandon_s: PositiveFloat | None = None
-    offline_work: OfflineWork = "continue"
-    notice_s: NonNegativeFloat = 0.0
-    eval_only: Literal["offline", "online"] = "offline"
-
-    @model_validator(mode="after")
-    def _check_all(self) -> Self:
-        if self.trace == "file" and self.path is None:
-            raise ValueError("`trace: file` needs `path`; set it, such as `path: traces.json`")
-        odd = next((name for name in OF_FILE if getattr(self, name) not in (None, False)), None)
-        if self.trace != "file" and odd is not None:
-            raise ValueError(
-                f"`{odd}` has no effect with `trace: {self.trace}`; give `trace: file`, or leave"
-                f" `{odd}` out"
-            )
-        return self
-
-    @property
-    def abandon_ns(self) -> int | None:
-        """Stamp time after which a slot is given up, in ns; None for never."""
-        return None if self.abandon_s is None else seconds(self.abandon_s / self.time_scale)
-
-
-class Evaluation(Frozen):
-    """How the model is evaluated.
-
-    blocks: whether new assignments wait for the evaluation.
-    held_out: fraction of its samples that each trainer keeps aside, to score the model that it
-        uses. A personal model is scored after each assignment of its trainer.
-    held_out_after: a shared model is scored for all trainers after each `evaluation`, or by each
-        trainer after its `assignment`, as it was sent. Runs of earlier releases have `legacy`,
-        which is `assignment`.
-    per_client: record the score of each client on its test set, and the mean of the worst and of
-        the best tenth (rounded up), the population variance, and the mean weighted by samples.
-    validation: fraction of its samples that each trainer keeps aside as validation data. They
-        replace those of the task's `validation`. Personal models give `personal_validation`.
-    train_set: also evaluate the model on the training samples of all trainers, without `augment`.
-        Each counts once, even if its trainer never trained or `streaming` hasn't brought it yet.
-    initial: also evaluate the model before the first round. That takes no virtual time, and no
-        stop rule looks at it. For a `flame.Algorithm`, it is the model that `start` leaves.
-    final: also score the last model, on all test rows. That takes no virtual time, and no stop
-        rule looks at it. With `rows`, only the final values of tables have it, and no curve.
-    batch_size: samples that a torch model evaluates at a time; None to choose by their size.
-    measuring: stored runs have `legacy`. It evaluates in larger batches and client by client,
-        ignores the task's `validation`, and counts each `client.log(loss=...)` as a step. It
-        scores FedBN with the shared weights as sent, and drops the metrics of Flower clients.
-    rows: the size of a fixed subset of the test set; None for all of it.
-    every: the rounds (commits) between two evaluations; 0 for never.
-    seconds: the simulated duration of an evaluation.
-    """
-
-    rows: DpSafe[PositiveInt | None] = None
-    every: DpSafe[NonNegativeInt] = 1
-    seconds: DpSafe[NonNegativeFloat] = 0.0
-    blocks: DpSafe[bool] = False
-    held_out: DpSafe[Annotated[float, Field(ge=0, lt=1)]] = 0.0
-    held_out_after: DpSafe[Literal["evaluation", "assignment", "legacy"]] = "evaluation"
-    batch_size: DpSafe[PositiveInt | None] = None
-    per_client: DpSafe[bool] = False
-    validation: DpSafe[Annotated[float, Field(ge=0, lt=1)]] = 0.0
-    train_set: DpSafe[bool] = False
-    initial: DpSafe[bool] = False
-    measuring: DpSafe[Literal["current", "legacy"]] = "current"
-    final: DpSafe[bool] = False
-
-    @model_validator(mode="after")
-    def _check_shares(self) -> Self:
-        if self.held_out + self.validation >= 1:
-            raise ValueError(
-                f"`held_out: {self.held_out}` and `validation: {self.validation}` leave nothing to"
-                " train on; lower them"
-            )
-        return self
-
-
-class Population(Frozen):
-    """When trainers join and leave, in seconds of stamp time, by name. The others are there all the
-    time.
-
-    joins: the second at which a client joins, by its name, such as `{t3: 60}`.
-    leaves: the second at which a client leaves for good, by its name.
-    """
-
-    joins: dict[str, PositiveFloat] = {}
-    leaves: dict[str, PositiveFloat] = {}
-
-
-class Limits(Frozen):
-    """Time limits and the like (docs/experiments.md#interrupted-runs).
-
-    ready_wait_s: longest wait for all trainers at the start, and for a restarted worker.
-    min_trainers: start with so many if the others aren't there after `ready_wait_s`; None for all.
-    heartbeat_s: time between two heartbeats.
-    grace_s: time without a packet after which a worker is silent.
-    resend_s: time after which a worker is asked about an unconfirmed assignment; it doubles up to
-        three times.
-    respawns: how often a worker, the broker or the aggregator is started again.
-    session_expiry_s: how long a run's own broker keeps messages for a client that is away.
-    max_rejects: updates without a close after which the run is STARVED; None for 10 C.
-    chunk_bytes: largest part in which a message is sent. MQTT packets have at most 256 MiB.
-    compute_s: longest wall time for the work of one trainer.
-    """
-
-    ready_wait_s: DpSafe[PositiveFloat] = 120.0
-    min_trainers: DpSafe[PositiveInt | None] = None
-    heartbeat_s: DpSafe[PositiveFloat] = 2.0
-    grace_s: DpSafe[PositiveFloat] = 15.0
-    compute_s: DpSafe[PositiveFloat] = 3600.0
-    resend_s: DpSafe[PositiveFloat] = 5.0
-    respawns: DpSafe[NonNegativeInt] = 3
-    max_rejects: DpSafe[PositiveInt | None] = None
-    chunk_bytes: DpSafe[Annotated[PositiveInt, Field(lt=1 << 28)]] = 2 << 20
-    session_expiry_s: DpSafe[PositiveInt] = 3600
-
-
-class Payloads(Frozen):
-    """What is sent, and how.
-
-    down: what a trainer is sent with an assignment.
-    up: how updates are compressed.
-    wire_dtype: precision of vectors in both directions. The server's own weights aren't rounded,
-        nor are slopes, the updates of `fedasync` and `feddyn`, or SCAFFOLD's change of control.
-    """
-
-    down: Annotated[
-        AlwaysFull | Delta | OncePerVersion | Replay,
-        *slot("payload rule", DownRule, "flame.policies.payload.DownRule"),
-    ] = AlwaysFull()
-    up: DpSafe[
-        Annotated[
-            Full | Int8 | TopK,
-            *slot("upload rule", UpRule, "flame.methods.compression.UpRule"),
-        ]
-    ] = Full()
-    wire_dtype: DpSafe[WireDtype] = "f32"
 
 
 def _method_default(field: str, otherwise: Any) -> Callable[[dict[str, Any]], Any]:
@@ -265,7 +91,7 @@ def _default_select(data: dict[str, Any]) -> Any:
     return _method_default("select", All() if has_slots_for_all and is_static else Random())(data)
 
 
-class Condition(AcceptsOldSettings):
+class Condition(EarlierRules):
     """All settings that decide the result of a run.
 
     This one is FedAvg on your own task:
@@ -309,31 +135,10 @@ class Condition(AcceptsOldSettings):
     kernels: faster products with frozen weights on the CPU, where a trial finds them right and
         faster. `float32` changes the last digits, `int16` the fourth, and `bfloat16` the third.
         `fused` computes small convolutions with their pooling instead, and changes the last digits.
-    local_step: all methods train a torch module with the `same` step. `by_hook` repeats earlier
-        releases, whose runs have `legacy`: a subclass's hooks trained in float32, and with any
-        correction of the gradient, unused parameters decayed.
-    merging: `unchecked` lets a `merge` of your own widen the model's dtype, or replace it by memory
-        named `theta`, and doesn't call `beside` before the first round. Stored runs have `legacy`.
-    inference: what a `flame.Task` doesn't declare is `verified` against its loss. `by_shape`
-        guesses as earlier releases did, whose runs have `legacy`, and sends no frozen parameters.
-    last_layer: FedRep's default head is the layer that the model has `applied` last. Earlier
-        releases took the one that is `listed` last, and their runs have `legacy`.
     tf32: `on` lets a GPU of NVIDIA round the inputs of convolutions and RNNs to 10 bits, which is
         faster. Stored runs on a GPU have `legacy`, which does that too.
     replay_steps: repeat the training steps of a small model from a recording of torch's kernels,
         which is faster. With `false`, the model's own code runs in every step.
-    frozen_weights: those in an algorithm's message or `server.state` are `loaded` into the model.
-        Earlier releases `ignored` them. Their runs have `legacy`, and store a state in one piece.
-    accounting: `legacy` counts costs as releases up to 0.10 did, and their runs have it
-        (docs/upgrading.md). Work and passes then count when a job ends, an engagement ends with
-        its slot, a client that a scheduler holds waits for free, one that is offline or gone pays
-        for waiting, and all jobs of a client in one round have the same `speed_variation`.
-    forward_mode: runs stored up to release 0.9 have `legacy` where a device was charged for all
-        perturbations in one pass, although no `chunk` was given.
-    departures: runs stored up to release 0.10 have `legacy` where a synchronous round may have
-        starved because trainers were gone for good. Today it closes with those who are left.
-    participation: runs stored up to release 0.8 have `legacy` where they may have had another
-        utility of Oort, forecast of REFL, dropout or end of a trace file.
     loop: whether free slots are filled when a cycle opens (`sync`), or at once (`async`).
     refill: when a slot of an asynchronous loop is free again: when the cycle of its update closes
         (`at_close`), or as soon as the update has come (`at_arrival`), so that C always train.
@@ -351,11 +156,6 @@ class Condition(AcceptsOldSettings):
         `free` gives its slot to another trainer as soon as the server knows of the absence
         (`awareness`). Its update may still count when it is back. With `drop`, a trainer that
         leaves during its upload is a dropout too. Otherwise an upload that has begun arrives.
-    selectors: `simplified` makes Oort blind to transfers and to the sizes of unexplored trainers.
-        Asking for losses then costs only time, and those chosen download the model again. `legacy`
-        is the same, for stored runs.
-    buffers: the uploaded buffers of the model are merged `by_method`, or by their `mean`, as in
-        earlier releases, whose runs have `legacy`. These differ for `fedasync`.
     hardware: the clients' devices (docs/devices.md): names such as `phones`, or files, which they
         get in turn or by shares. The time of their work then follows from the model, in place of
         `delays`.
@@ -391,7 +191,6 @@ class Condition(AcceptsOldSettings):
     trainers: another name of `clients`, under which it is stored.
     goal: another name of `buffer_size`, under which it is stored.
     wan: another name of `network`, under which it is stored.
-    timing: stored runs have `legacy` if their release may have modelled a wrong time.
     """
 
     baseline: DpSafe[str] = UNNAMED
@@ -425,7 +224,6 @@ class Condition(AcceptsOldSettings):
     stragglers: DpSafe[rounds.Stragglers] = Field(default_factory=rounds.default_stragglers)
     dropouts: DpSafe[rounds.Dropouts] = "wait"
     select: Select = Field(default_factory=_default_select)
-    selectors: DpSafe[Literal["published", "simplified", "legacy"]] = "published"
     staleness: DpSafe[Staleness] = Accept()
     staleness_unit: DpSafe[Unit] = "version"
     rate: Rate = Field(default_factory=_method_default("rate", Constant()))
@@ -445,19 +243,8 @@ class Condition(AcceptsOldSettings):
     changes: DpSafe[tuple[Change, ...]] = ()
     threads: DpSafe[Annotated[int, Field(ge=1, le=1024)]] = 1
     kernels: DpSafe[Literal["plain", "float32", "bfloat16", "int16", "fused"]] = "plain"
-    buffers: DpSafe[Literal["by_method", "mean", "legacy"]] = "by_method"
-    local_step: DpSafe[Literal["same", "by_hook", "legacy"]] = "same"
-    merging: DpSafe[Literal["checked", "unchecked", "legacy"]] = "checked"
-    inference: DpSafe[Literal["verified", "by_shape", "legacy"]] = "verified"
-    last_layer: DpSafe[Literal["applied", "listed", "legacy"]] = "applied"
     tf32: DpSafe[Literal["off", "on", "legacy"]] = "off"
     replay_steps: DpSafe[bool] = True
-    frozen_weights: DpSafe[Literal["loaded", "ignored", "legacy"]] = "loaded"
-    timing: DpSafe[Literal["corrected", "legacy"]] = "corrected"
-    departures: DpSafe[Literal["corrected", "legacy"]] = "corrected"
-    participation: DpSafe[Literal["corrected", "legacy"]] = "corrected"
-    forward_mode: DpSafe[Literal["corrected", "legacy"]] = "corrected"
-    accounting: DpSafe[Literal["corrected", "legacy"]] = "corrected"
     limits: Limits = Limits()
 
     if TYPE_CHECKING:
@@ -509,149 +296,9 @@ class Condition(AcceptsOldSettings):
 
     @model_validator(mode="after")
     def _check_all(self, info: ValidationInfo) -> Self:
-        if info.context == UNLOADED:
-            return self
-        k, c, n = self.goal, self.concurrency, self.trainers
-        if n > MAX_TRAINERS:
-            raise ValueError(f"`trainers` is {n:,}, and the limit is {MAX_TRAINERS:,}; use fewer")
-        if info.context != ANY_NUMBERS and (misfit := range_misfit(self)) is not None:
-            raise ValueError(misfit)
-        if k > c and not rounds.goal_may_exceed_slots(self):
-            raise ValueError(
-                f"a round needs {k} updates (`clients_per_round`, `buffer_size` or `goal`), but"
-                f" `concurrency` is {c}, so it could never close; lower the first to {c}"
-                f" (`--agg-goal {c}`), or raise the second to {k} (`--concurrency {k}`)"
-            )
-        if k > n:
-            raise ValueError(
-                f"a round needs {k} updates (`clients_per_round`, `buffer_size` or `goal`), but"
-                f" `clients` (or `trainers`) is {n}, so it could never close; lower the first to"
-                f" {n} (`--agg-goal {n}`), or raise the second to {k} (`--trainers {k}`)"
-            )
-        if not k <= (least := self.limits.min_trainers or n) <= n:
-            raise ValueError(
-                f"`limits.min_trainers` = {least} isn't between K = {k} and N = {n}; use {k}"
-            )
-        if (self.commit_order == "arrival") != (self.pacing == "relative"):
-            raise ValueError(
-                f"`commit_order: {self.commit_order}` can't be combined with `pacing:"
-                f" {self.pacing}`; use `stamp` with `absolute` (exact tier), or `arrival` with"
-                " `relative` (fidelity tier)"
-            )
-        if not self.commit:
-            raise ValueError(
-                "`commit` is an empty list: no cycle would ever commit; give one, such as `commit:"
-                " [agg_goal]`"
-            )
-        behind = next(
-            (later.type for rule, later in pairwise(self.commit) if rule.type == "agg_goal"), None
-        )
-        if behind is not None:
-            raise ValueError(
-                f"`commit` has `{behind}` after `agg_goal`, which commits at every close; remove"
-                " one of the two"
-            )
-        if self.commit_order == "arrival" and self.eval.blocks:
-            raise ValueError(
-                "`eval.blocks` delays assignments in stamp time, but in arrival order stamps are"
-                " measured; set `eval.blocks: false`"
-            )
-        self._check_parts()
-        largest = max(sizes.goal for sizes in self.possible_sizes)
-        if self.limits.max_rejects is not None and self.limits.max_rejects < largest:
-            raise ValueError(
-                f"`limits.max_rejects` is {self.limits.max_rejects}, but a cycle takes K ="
-                f" {largest} updates to close; use at least {largest}"
-            )
-        if isinstance(self.select, CohortRule):
-            self._check_cohorts(self.select)
-        self._check_aggregation()
-        self._check_question()
-        self._check_payload()
-        self._check_changes(info)
-        self._check_population()
+        if info.context != UNLOADED:
+            consistency.check(self, info.context)
         return self
-
-    def _check_changes(self, info: ValidationInfo) -> None:
-        for cycle, changed in self.phases.items():
-            if cycle and info.context != ANY_NUMBERS and (misfit := range_misfit(changed)):
-                raise ValueError(f"the change at cycle {cycle} is invalid: {misfit}")
-
-    def _check_parts(self) -> None:
-        misfit = (
-            self.sizes.misfit(self.start, self.trainers)
-            or self.faults.misfit(self.nodes)
-            or rounds.scheduler_misfit(self)
-            or rounds.deadline_misfit(self)
-            or rounds.dropouts_misfit(self)
-            or rounds.pooling_misfit(self)
-            or self.delays.misfit(self.method, self.task)
-            or (self.stop.error_misfit() if self.lower_is_better else None)
-        )
-        if misfit is not None:
-            raise ValueError(misfit)
-
-    def _check_aggregation(self) -> None:
-        goals = [sizes.goal for sizes in self.possible_sizes]
-        fewest = self.goal if isinstance(self.select, WithReplacement) else min(goals)
-        misfit = self.aggregate.misfit(fewest) or leak(self)
-        if misfit is not None:
-            raise ValueError(misfit)
-        if self.method.needs_mean and self.aggregate.type != "mean":
-            raise ValueError(
-                f"`aggregate: {self.aggregate.type}` uses only one vector of each update, but"
-                f" `method: {self.method.type}` needs more of it; use `aggregate: mean`, or"
-                " another method, such as `local_sgd`"
-            )
-        if isinstance(self.rate, CohortRate) and max(goals) == 1:
-            raise ValueError(
-                f"`rate: {self.rate.type}` compares the updates of a cycle, but with `goal: 1`"
-                " there is only one; raise `goal`, or give `rate: fedbuff`"
-            )
-
-    def _check_question(self) -> None:
-        if not isinstance(self.select, Asks) or not self.select.asks:
-            return
-        select = f"`select: {self.select.type}`"
-        if isinstance(self.task, Surrogate):
-            raise ValueError(
-                f"{select} asks trainers for the losses of their samples, but `task: surrogate` has"
-                " none; use `task: toy`"
-            )
-        if isinstance(self.method, Personal):
-            raise ValueError(
-                f"{select} needs losses of the server's model, but a part of that is never trained"
-                f" by `method: {self.method.type}`; use a selector that needs reported losses"
-                " only, such as `oort`"
-            )
-
-    def _check_payload(self) -> None:
-        misfit = self.payload.down.misfit(self.terms(Layout((), ())), self.payload.wire_dtype)
-        if misfit is not None:
-            raise ValueError(misfit)
-        if isinstance(self.payload.down, Replay) and self.aggregate.type != "mean":
-            raise ValueError(
-                f"`aggregate: {self.aggregate.type}` can't be combined with `payload.down: replay`,"
-                " in which trainers compute the mean themselves; use `down: once_per_version`"
-            )
-        if self.streaming is not None and isinstance(self.method, Flower):
-            raise ValueError(
-                "`streaming` has no effect with `method: flower`, whose clients load their own"
-                " data; remove it"
-            )
-        if isinstance(self.method, Algorithm):
-            self._check_algorithm()
-        # A user's `upload` may look at the true layout, so the learner checks that.
-        if not self.has_users_method and (misfit := self._refused_compression(ANY_MODEL)):
-            raise ValueError(misfit)
-        if isinstance(self.task, Surrogate) and (
-            self.method.remembers
-            or self.method.upload(Layout(("theta",), ((1,),))).keys() != {"delta"}
-        ):
-            raise ValueError(
-                f"`task: surrogate` sends only `delta`, but `method: {self.method.type}`"
-                " sends or remembers more; use `task: toy`"
-            )
 
     @property
     def clients(self) -> int:
@@ -705,24 +352,11 @@ class Condition(AcceptsOldSettings):
         """Whether the method's class is from outside flame."""
         return any(policy is self.method for policy in outside(self))
 
-    def _check_algorithm(self) -> None:
-        if self.payload.down.type != "always_full":
-            raise ValueError(
-                f"`payload.down: {self.payload.down.type}` has no effect with `method:"
-                f" {self.method.type}`, since an algorithm's `send` decides what a client gets;"
-                " set `payload: {down: always_full}`, and to compress downloads, define `send` and"
-                " return a `flame.Message` with `coded_bytes`"
-            )
-
     def check_compression(self, layout: Layout) -> None:
         """Raise ConfigError if `payload.up` can't compress the uploads for this model."""
-        if (misfit := self._refused_compression(layout)) is not None:
+        if (misfit := consistency.refused_compression(self, layout)) is not None:
             what, _, remedy = misfit.partition("; ")
             raise ConfigError(what, remedy)
-
-    def _refused_compression(self, layout: Layout) -> str | None:
-        """Releases have run any rule without error feedback, so that one only gets a warning."""
-        return self.compression_misfit(layout) if self.payload.up.remembers else None
 
     def compression_misfit(self, layout: Layout) -> str | None:
         """Say why `payload.up` doesn't fit the uploads for this model; None if it does."""
@@ -738,40 +372,6 @@ class Condition(AcceptsOldSettings):
         else:
             return None
         return f"{what}, so `payload.up: {up}` can't be used; give `up: full`"
-
-    def _check_cohorts(self, select: CohortRule) -> None:
-        kind = f"`select: {select.type}`"  # type: ignore[attr-defined]
-        if self.loop != "sync" or self.sizes.type != "static":
-            field = f"loop: {self.loop}" if self.loop != "sync" else f"sizes: {self.sizes.type}"
-            raise ValueError(
-                f"{kind} decides how many trainers take part in a cycle, but so does `{field}`; use"
-                " `loop: sync` with `sizes: static`"
-            )
-        if isinstance(select, WithReplacement) and self.method.needs_mean and self.method.remembers:
-            raise ValueError(
-                f"{kind} counts an update twice, but the server of `method: {self.method.type}`"
-                " follows each trainer's state, which changes once; use `select: random`"
-            )
-        expected = self.expected_uploads
-        if expected < 1:
-            raise ValueError(
-                f"{kind} selects {expected:.2g} of {self.trainers} clients on average; raise"
-                f" `select.rate` to at least 1/{self.trainers}"
-            )
-
-    def _check_population(self) -> None:
-        joins, leaves = self.population.joins, self.population.leaves
-        for node in sorted({*joins, *leaves}.difference(self.nodes if joins or leaves else ())):
-            raise ValueError(
-                f"`population` lists `{node}`, which isn't one of the {self.trainers} trainers; "
-                f"use {self.nodes[0]} to {self.nodes[-1]}"
-            )
-        for node in sorted(joins.keys() & leaves.keys()):
-            if leaves[node] <= joins[node]:
-                raise ValueError(
-                    f"`population` lets `{node}` leave at {leaves[node]:g} s and join at"
-                    f" {joins[node]:g} s; let it join before it leaves"
-                )
 
     @cached_property
     def nodes(self) -> Names:

@@ -5,15 +5,17 @@ Its fields have the types of validated values, but an argument may also be a nam
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, Literal, TypeAlias, TypedDict
+from typing import Any, Literal, TypeAlias
 
 from pydantic import BaseModel
+
+from flame.migrations.earlier_arguments import EarlierArguments
 
 Options: TypeAlias = Mapping[str, Any] | BaseModel
 Choice: TypeAlias = str | Options | type[BaseModel]
 
 @dataclass  # Jedi finds the keys of a TypedDict only as the arguments of a dataclass
-class ConditionArguments(TypedDict, total=False):
+class ConditionArguments(EarlierArguments, total=False):
     task: Choice
     baseline: str
     method: Choice
@@ -64,15 +66,3 @@ class ConditionArguments(TypedDict, total=False):
     trainers: int
     goal: int
     wan: Options
-    selectors: Literal["published", "simplified", "legacy"]
-    buffers: Literal["by_method", "mean", "legacy"]
-    local_step: Literal["same", "by_hook", "legacy"]
-    merging: Literal["checked", "unchecked", "legacy"]
-    inference: Literal["verified", "by_shape", "legacy"]
-    last_layer: Literal["applied", "listed", "legacy"]
-    frozen_weights: Literal["loaded", "ignored", "legacy"]
-    timing: Literal["corrected", "legacy"]
-    departures: Literal["corrected", "legacy"]
-    participation: Literal["corrected", "legacy"]
-    accounting: Literal["corrected", "legacy"]
-    forward_mode: Literal["corrected", "legacy"]

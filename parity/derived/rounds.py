@@ -7,7 +7,7 @@ import numpy as np
 import polars as pl
 
 from flame.config import rounds
-from flame.config.condition import Availability, Population
+from flame.config.sections import Availability, Population
 from flame.core.time import in_seconds, seconds
 from parity.derived.ledger import ledger_of
 from parity.derived.schedule import is_scheduled, wrong_decisions

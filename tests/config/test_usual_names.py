@@ -3,8 +3,10 @@
 import inspect
 import json
 import runpy
+import sys
 from itertools import cycle
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Literal, get_args, get_origin
 
 import pytest
@@ -163,7 +165,12 @@ def test_tables_filters_and_figures_know_the_names(tmp_path):
 def test_editors_and_help_know_each_setting(monkeypatch):
     # The stub's decorator is only for editors, and Python 3.11.2 can't run it on a TypedDict.
     monkeypatch.setattr("dataclasses.dataclass", lambda decorated: decorated)
-    stub = runpy.run_path(str(Path(flame.__file__).parent / "config" / "condition_arguments.pyi"))
+    source = Path(flame.__file__).parent
+    earlier = runpy.run_path(str(source / "migrations" / "earlier_arguments.pyi"))
+    monkeypatch.setitem(
+        sys.modules, "flame.migrations.earlier_arguments", SimpleNamespace(**earlier)
+    )
+    stub = runpy.run_path(str(source / "config" / "condition_arguments.pyi"))
     typed = stub["ConditionArguments"].__annotations__
     assert typed.keys() == {*Condition.model_fields, *STORED_NAMES}
     assert typed.keys() <= inspect.signature(Condition).parameters.keys()

@@ -11,6 +11,7 @@ import flame
 from docs.site.setting_rows import rows_of
 from docs.site.settings import LINKS, SUBJECTS
 from flame.cli import app
+from flame.migrations.earlier_rules import EarlierRules
 from tests.docs.pages import ROOT
 from tests.waiting import COMMAND_S
 
@@ -25,7 +26,8 @@ def test_each_setting_has_a_type_a_default_and_a_meaning():
 
 
 def test_each_setting_of_a_condition_has_one_subject():
-    assert sorted(" ".join(SUBJECTS.values()).split()) == sorted(rows_of(flame.Condition, LINKS))
+    listed = [*" ".join(SUBJECTS.values()).split(), *EarlierRules.model_fields]
+    assert sorted(listed) == sorted(rows_of(flame.Condition, LINKS))
 
 
 def test_each_argument_of_the_api_has_a_meaning():

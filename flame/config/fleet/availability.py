@@ -21,10 +21,11 @@ from itertools import takewhile
 from math import inf
 from typing import Any
 
-from flame.config.condition import Availability, Condition
+from flame.config.condition import Condition
 from flame.config.files.original_devices import has_section, original_traces
 from flame.config.fleet.phones import phone
 from flame.config.registry import TRACES, clients, deal, read
+from flame.config.sections import Availability
 from flame.core.population import Derived, InTurn, Same
 from flame.core.rng import derive
 from flame.core.time import seconds

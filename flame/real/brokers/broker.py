@@ -18,7 +18,7 @@ from pathlib import Path
 from time import monotonic
 from typing import Protocol
 
-from flame.config.condition import Limits
+from flame.config.sections import Limits
 from flame.real.transport.access import ANONYMOUS, Access
 from flame.real.transport.mqtt import MAX_RETAINED
 from flame.real.transport.probe import probe

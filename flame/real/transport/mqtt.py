@@ -27,7 +27,7 @@ from functools import partial
 from time import monotonic
 from typing import Any, Literal
 
-from flame.config.condition import Limits
+from flame.config.sections import Limits
 from flame.core.messages import (
     AGGREGATOR,
     Assign,

@@ -7,7 +7,8 @@ Times are process time, medians over bins, after a warm-up.
 from collections.abc import Callable, Iterator, Sequence
 from statistics import median
 
-from flame.config.condition import Condition, Payloads
+from flame.config.condition import Condition
+from flame.config.sections import Payloads
 from flame.core.compute import Work
 from flame.core.rng import derive
 from flame.methods import ForwardGradient

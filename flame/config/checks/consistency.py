@@ -1,0 +1,231 @@
+"""Refuses settings that contradict each other. Each check raises ValueError, with a remedy."""
+
+from itertools import pairwise
+from typing import TYPE_CHECKING, Any
+
+from flame.config import rounds
+from flame.config.checks.privacy import leak
+from flame.config.checks.ranges import ANY_NUMBERS, range_misfit
+from flame.core.limits import MAX_TRAINERS
+from flame.methods import Algorithm, Flower
+from flame.methods.baselines.personal import Personal
+from flame.methods.forward_gradient.replay import Replay
+from flame.methods.uploads import ANY_MODEL
+from flame.policies.rate import CohortRate
+from flame.policies.select import Asks, CohortRule, WithReplacement
+from flame.tasks.surrogate import Surrogate
+from flame.vectors import Layout
+
+if TYPE_CHECKING:
+    from flame.config.condition import Condition
+
+
+def check(condition: "Condition", context: Any) -> None:
+    """Run all checks. context: that of pydantic's validation."""
+    k, c, n = condition.goal, condition.concurrency, condition.trainers
+    if n > MAX_TRAINERS:
+        raise ValueError(f"`trainers` is {n:,}, and the limit is {MAX_TRAINERS:,}; use fewer")
+    if context != ANY_NUMBERS and (misfit := range_misfit(condition)) is not None:
+        raise ValueError(misfit)
+    if k > c and not rounds.goal_may_exceed_slots(condition):
+        raise ValueError(
+            f"a round needs {k} updates (`clients_per_round`, `buffer_size` or `goal`), but"
+            f" `concurrency` is {c}, so it could never close; lower the first to {c}"
+            f" (`--agg-goal {c}`), or raise the second to {k} (`--concurrency {k}`)"
+        )
+    if k > n:
+        raise ValueError(
+            f"a round needs {k} updates (`clients_per_round`, `buffer_size` or `goal`), but"
+            f" `clients` (or `trainers`) is {n}, so it could never close; lower the first to"
+            f" {n} (`--agg-goal {n}`), or raise the second to {k} (`--trainers {k}`)"
+        )
+    if not k <= (least := condition.limits.min_trainers or n) <= n:
+        raise ValueError(
+            f"`limits.min_trainers` = {least} isn't between K = {k} and N = {n}; use {k}"
+        )
+    if (condition.commit_order == "arrival") != (condition.pacing == "relative"):
+        raise ValueError(
+            f"`commit_order: {condition.commit_order}` can't be combined with `pacing:"
+            f" {condition.pacing}`; use `stamp` with `absolute` (exact tier), or `arrival` with"
+            " `relative` (fidelity tier)"
+        )
+    if not condition.commit:
+        raise ValueError(
+            "`commit` is an empty list: no cycle would ever commit; give one, such as `commit:"
+            " [agg_goal]`"
+        )
+    behind = next(
+        (later.type for rule, later in pairwise(condition.commit) if rule.type == "agg_goal"), None
+    )
+    if behind is not None:
+        raise ValueError(
+            f"`commit` has `{behind}` after `agg_goal`, which commits at every close; remove"
+            " one of the two"
+        )
+    if condition.commit_order == "arrival" and condition.eval.blocks:
+        raise ValueError(
+            "`eval.blocks` delays assignments in stamp time, but in arrival order stamps are"
+            " measured; set `eval.blocks: false`"
+        )
+    _check_parts(condition)
+    largest = max(sizes.goal for sizes in condition.possible_sizes)
+    if condition.limits.max_rejects is not None and condition.limits.max_rejects < largest:
+        raise ValueError(
+            f"`limits.max_rejects` is {condition.limits.max_rejects}, but a cycle takes K ="
+            f" {largest} updates to close; use at least {largest}"
+        )
+    if isinstance(condition.select, CohortRule):
+        _check_cohorts(condition, condition.select)
+    _check_aggregation(condition)
+    _check_question(condition)
+    _check_payload(condition)
+    _check_changes(condition, context)
+    _check_population(condition)
+
+
+def _check_changes(condition: "Condition", context: Any) -> None:
+    for cycle, changed in condition.phases.items():
+        if cycle and context != ANY_NUMBERS and (misfit := range_misfit(changed)):
+            raise ValueError(f"the change at cycle {cycle} is invalid: {misfit}")
+
+
+def _check_parts(condition: "Condition") -> None:
+    misfit = (
+        condition.sizes.misfit(condition.start, condition.trainers)
+        or condition.faults.misfit(condition.nodes)
+        or rounds.scheduler_misfit(condition)
+        or rounds.deadline_misfit(condition)
+        or rounds.dropouts_misfit(condition)
+        or rounds.pooling_misfit(condition)
+        or condition.delays.misfit(condition.method, condition.task)
+        or (condition.stop.error_misfit() if condition.lower_is_better else None)
+    )
+    if misfit is not None:
+        raise ValueError(misfit)
+
+
+def _check_aggregation(condition: "Condition") -> None:
+    goals = [sizes.goal for sizes in condition.possible_sizes]
+    fewest = condition.goal if isinstance(condition.select, WithReplacement) else min(goals)
+    misfit = condition.aggregate.misfit(fewest) or leak(condition)
+    if misfit is not None:
+        raise ValueError(misfit)
+    if condition.method.needs_mean and condition.aggregate.type != "mean":
+        raise ValueError(
+            f"`aggregate: {condition.aggregate.type}` uses only one vector of each update, but"
+            f" `method: {condition.method.type}` needs more of it; use `aggregate: mean`, or"
+            " another method, such as `local_sgd`"
+        )
+    if isinstance(condition.rate, CohortRate) and max(goals) == 1:
+        raise ValueError(
+            f"`rate: {condition.rate.type}` compares the updates of a cycle, but with `goal: 1`"
+            " there is only one; raise `goal`, or give `rate: fedbuff`"
+        )
+
+
+def _check_question(condition: "Condition") -> None:
+    if not isinstance(condition.select, Asks) or not condition.select.asks:
+        return
+    select = f"`select: {condition.select.type}`"
+    if isinstance(condition.task, Surrogate):
+        raise ValueError(
+            f"{select} asks trainers for the losses of their samples, but `task: surrogate` has"
+            " none; use `task: toy`"
+        )
+    if isinstance(condition.method, Personal):
+        raise ValueError(
+            f"{select} needs losses of the server's model, but a part of that is never trained"
+            f" by `method: {condition.method.type}`; use a selector that needs reported losses"
+            " only, such as `oort`"
+        )
+
+
+def _check_payload(condition: "Condition") -> None:
+    misfit = condition.payload.down.misfit(
+        condition.terms(Layout((), ())), condition.payload.wire_dtype
+    )
+    if misfit is not None:
+        raise ValueError(misfit)
+    if isinstance(condition.payload.down, Replay) and condition.aggregate.type != "mean":
+        raise ValueError(
+            f"`aggregate: {condition.aggregate.type}` can't be combined with"
+            " `payload.down: replay`,"
+            " in which trainers compute the mean themselves; use `down: once_per_version`"
+        )
+    if condition.streaming is not None and isinstance(condition.method, Flower):
+        raise ValueError(
+            "`streaming` has no effect with `method: flower`, whose clients load their own"
+            " data; remove it"
+        )
+    if isinstance(condition.method, Algorithm):
+        _check_algorithm(condition)
+    # A user's `upload` may look at the true layout, so the learner checks that.
+    if not condition.has_users_method and (misfit := refused_compression(condition, ANY_MODEL)):
+        raise ValueError(misfit)
+    if isinstance(condition.task, Surrogate) and (
+        condition.method.remembers
+        or condition.method.upload(Layout(("theta",), ((1,),))).keys() != {"delta"}
+    ):
+        raise ValueError(
+            f"`task: surrogate` sends only `delta`, but `method: {condition.method.type}`"
+            " sends or remembers more; use `task: toy`"
+        )
+
+
+def _check_algorithm(condition: "Condition") -> None:
+    if condition.payload.down.type != "always_full":
+        raise ValueError(
+            f"`payload.down: {condition.payload.down.type}` has no effect with `method:"
+            f" {condition.method.type}`, since an algorithm's `send` decides what a client gets;"
+            " set `payload: {down: always_full}`, and to compress downloads, define `send` and"
+            " return a `flame.Message` with `coded_bytes`"
+        )
+
+
+def refused_compression(condition: "Condition", layout: Layout) -> str | None:
+    """Releases have run any rule without error feedback, so that one only gets a warning."""
+    return condition.compression_misfit(layout) if condition.payload.up.remembers else None
+
+
+def _check_cohorts(condition: "Condition", select: CohortRule) -> None:
+    kind = f"`select: {select.type}`"  # type: ignore[attr-defined]
+    if condition.loop != "sync" or condition.sizes.type != "static":
+        field = (
+            f"loop: {condition.loop}"
+            if condition.loop != "sync"
+            else f"sizes: {condition.sizes.type}"
+        )
+        raise ValueError(
+            f"{kind} decides how many trainers take part in a cycle, but so does `{field}`; use"
+            " `loop: sync` with `sizes: static`"
+        )
+    if (
+        isinstance(select, WithReplacement)
+        and condition.method.needs_mean
+        and condition.method.remembers
+    ):
+        raise ValueError(
+            f"{kind} counts an update twice, but the server of `method: {condition.method.type}`"
+            " follows each trainer's state, which changes once; use `select: random`"
+        )
+    expected = condition.expected_uploads
+    if expected < 1:
+        raise ValueError(
+            f"{kind} selects {expected:.2g} of {condition.trainers} clients on average; raise"
+            f" `select.rate` to at least 1/{condition.trainers}"
+        )
+
+
+def _check_population(condition: "Condition") -> None:
+    joins, leaves = condition.population.joins, condition.population.leaves
+    for node in sorted({*joins, *leaves}.difference(condition.nodes if joins or leaves else ())):
+        raise ValueError(
+            f"`population` lists `{node}`, which isn't one of the {condition.trainers} trainers; "
+            f"use {condition.nodes[0]} to {condition.nodes[-1]}"
+        )
+    for node in sorted(joins.keys() & leaves.keys()):
+        if leaves[node] <= joins[node]:
+            raise ValueError(
+                f"`population` lets `{node}` leave at {leaves[node]:g} s and join at"
+                f" {joins[node]:g} s; let it join before it leaves"
+            )
