@@ -1,13 +1,5 @@
 """Replay: go through a recorded run with new state machines, and compare all that they do.
 
-    results       what the run computed: from its blobs, or computed again
-    stepping      opens a journal, and feeds its steps to state machines
-    real          a real process has journalled every step, so each effect is compared
-    simulated     a simulation has journalled only its inputs, so its records are compared
-    purity        computes a few results again although they are stored
-    rebuild       the same pass, which also writes the files and a checkpoint anew
-    resume_point  how far a rebuild of a real run goes, and what the run waited for there
-
 A difference means that a state machine depends on something besides its inputs, which is always a
 bug. If there is none, but two runs differ, then their inputs differed; the first different released
 row shows where.

@@ -1,15 +1,4 @@
-"""The generative task: fine-tunes a language model that writes text.
-
-settings        what a user can set
-tables          the tables, and what their columns are for
-conversations   the cells of a row, as messages
-template        messages as text
-encoding        that text as token ids, and which of them count for the loss
-faults          what the template and the tokenizer have lost
-data            who has which samples, and their batches
-scoring         the scores of whole answers
-task            the model, and what it answers
-"""
+"""The generative task: fine-tunes a language model that writes text."""
 
 from flame.tasks.generative.settings import GenerativeSettings
 from flame.tasks.task import OpenTask, Setting

@@ -1,10 +1,4 @@
-"""The image task: a usual network or a pretrained classifier, on a data set of labelled images.
-
-settings     the fields and their checks
-data         who has which images, and their batches
-task         one of `flame.networks`, trained from scratch
-pretrained   a classifier of transformers
-"""
+"""The image task: a usual network or a pretrained classifier, on a data set of labelled images."""
 
 from flame.tasks.images.settings import ImageSettings
 from flame.tasks.task import OpenTask, Setting
