@@ -131,7 +131,8 @@ def describe(section: Section) -> Iterator[str]:
         group = [*found]
         if choices(group[0]):
             yield f"### {section.heading(*group)}"
-        if choices(group[0]) or group == [spec.Head]:
+        is_described = choices(group[0]) and not module.__name__.endswith(("generative", "images"))
+        if is_described or group == [spec.Head]:
             yield from paragraphs(module)
         for model in group:
             if len(group) > 1:
