@@ -3,15 +3,15 @@
     x <- x - lr g(x)        x starts at theta; samples are shuffled in each epoch
 
 With the defaults, a server step of rate 1 and shares by number of samples, this is FedAvg (McMahan
-et al., AISTATS 2017, algorithm 1).
+et al., AISTATS 2017, algorithm 1). `LocalSgd.descend` is its loop, and `steps.loop_choice` has
+faster forms that take the same steps.
 """
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
-from functools import partial
 from itertools import chain, count, islice, repeat
-from math import ceil, floor, inf, prod
+from math import ceil, floor, inf
 from operator import attrgetter
-from typing import Any, ClassVar, Literal, Self, TypeVar, cast
+from typing import Any, ClassVar, Literal, Self
 
 import numpy as np
 from pydantic import (
@@ -28,14 +28,16 @@ from flame.core.rng import derive
 from flame.errors import ConfigError
 from flame.methods.cost import Cost, DeviceLoop
 from flame.methods.method import Answer, Bag, Given, Method, Upload
+from flame.methods.steps.loop_choice import LoopChoice
 from flame.methods.steps.optimizer import Optimizer, Step
 from flame.methods.steps.partial_work import PartialWork
 from flame.methods.steps.schedule import LrSchedule, ScheduleChoice
-from flame.methods.steps.step_loop import Correction, StepLoop, Trained
+from flame.methods.steps.single_samples import check_single_samples, error_of_one_sample
+from flame.methods.steps.step_loop import Trained, per_tensor
 from flame.migrations.added import has_own_setting
-from flame.tasks.task import Objective, OpenTask, Rows, TorchObjective
+from flame.tasks.task import Objective, OpenTask, Rows
 from flame.tensors.draws import shuffled
-from flame.vectors import Layout, Vector, norm, vector
+from flame.vectors import Layout, Vector, norm
 
 LIMITS = ("steps", "seconds", "epochs")
 """The settings that limit the local work of a round."""
@@ -43,16 +45,6 @@ LIMITS = ("steps", "seconds", "epochs")
 FULL_BATCH = 1 << 40
 """What `batch_size: full` stands for: more samples than any trainer has."""
 _hooks = attrgetter("train", "optimize", "answer")
-Hook = TypeVar("Hook", bound=Callable[..., Any])
-
-
-def per_tensor(correct_gradient: Hook) -> Hook:
-    """Declare that a `correct_gradient` treats each value alone, and works on torch tensors too.
-
-    It then gets one tensor of the module at a time, and nothing is copied from the device.
-    """
-    cast(Any, correct_gradient).per_tensor = True
-    return correct_gradient
 
 
 def _one_epoch(given: dict[str, Any]) -> int | None:
@@ -96,6 +88,116 @@ class LocalSgd(Method):
     lr_schedule: ScheduleChoice | None = None
     max_grad_norm: PositiveFloat | None = None
     partial_work: PartialWork | None = None
+
+    def descend(self, step: Step, batches: Iterable[Objective], given: Given, x: Vector) -> Trained:
+        """Take one step on each batch, starting at x (p,)."""
+        losses, clip = [], getattr(step, "clip", _clip)
+        for batch in batches:
+            loss, gradient = batch.gradient(x)
+            if self._clipped_at:
+                gradient = clip(gradient, self._clipped_at)
+            x = step(x, self.correct_gradient(gradient, x, given))
+            losses.append(loss)
+        return Trained(given.theta - x, np.concatenate(losses), len(losses), x)
+
+    @per_tensor
+    def correct_gradient(self, gradient: Vector, x: Vector, given: Given) -> Vector:
+        """Return the gradient that a step at x (p,) follows. Other methods add their terms here.
+
+        Both are NumPy vectors, unless the override is declared `per_tensor`. It comes between
+        clipping and the optimizer, so a zero term gives exactly FedAvg's steps. As in torch, a
+        parameter that the loss doesn't use neither decays nor moves, unless it gets a term here.
+        """
+        return gradient
+
+    def batches(self, task: OpenTask, given: Given, times: int = 1) -> Iterator[Objective]:
+        """Yield the batches of K steps, or of `times` K steps."""
+        rows = task.rows(given.client)
+        steps = times * self.count_steps(len(rows), given.unit_s)
+        return task.training_objectives([*islice(self.batch_rows(rows, given.seed), steps)])
+
+    def batch_rows(self, rows: Rows, seed: int) -> Iterator[Rows]:
+        """Yield batches of these samples without end, in a new order each epoch."""
+        if len(rows) <= self.batch_size:  # a single batch, so the order has no effect
+            yield from repeat(rows)
+        for epoch in count():
+            order = shuffled(rows, derive(seed, "epoch", epoch))
+            for start in range(0, self._per_epoch(len(rows)), self.batch_size):
+                yield order[start : start + self.batch_size]
+
+    def answer(
+        self,
+        task: OpenTask,
+        given: Given,
+        trained: Trained,
+        memory: Bag | None = None,
+        **more: Vector | float,
+    ) -> Answer:
+        """Return the difference as an answer, with the arrays `more` that `upload` lists.
+
+        memory: what the trainer keeps if the answer is accepted.
+        """
+        sent = {"delta": trained.delta}
+        for name, each in more.items():
+            sent[name] = each if isinstance(each, np.ndarray) else np.array([each], np.float64)
+        return Answer(
+            sent,
+            trained.losses,
+            len(task.rows(given.client)),
+            memory or {},
+            passes=2 * trained.steps,
+            steps=trained.steps,
+        )
+
+    def share(self, upload: Upload) -> float:
+        return float(upload.samples) if self.shares == "samples" else 1.0
+
+    def work(self, task: OpenTask, given: Given) -> Answer:
+        """Train, and send the difference."""
+        if _hooks(type(self)) != _hooks(LocalSgd):
+            return self.answer(task, given, self.train(task, given))
+        batches, layout = self.batches(task, given), task.facts.layout
+        trained, _ = self.optimize(batches, layout, given, given.theta, only_delta=True)
+        return self.answer(task, given, trained)
+
+    def train(self, task: OpenTask, given: Given) -> Trained:
+        """Take K steps from theta."""
+        return self.optimize(self.batches(task, given), task.facts.layout, given, given.theta)[0]
+
+    def optimize(
+        self,
+        batches: Iterable[Objective],
+        layout: Layout,
+        given: Given,
+        x: Vector,
+        state: Bag | None = None,
+        moving: Collection[str] | None = None,
+        *,
+        only_delta: bool = False,
+    ) -> tuple[Trained, Callable[[], Bag]]:
+        """Take a step on each batch from x (p,). Also returns a getter of the optimizer's state.
+
+        A torch module takes the step of `flame.methods.steps.resident`, whichever hooks are
+        overridden.
+
+        state: of the optimizer at the start.
+        moving: names of the tensors that take steps; None for all.
+        only_delta: neither the trained x nor the optimizer's state will be used.
+        """
+        rest = iter(batches)
+        first = next(rest)
+        kind = type(self)
+        choice = LoopChoice(
+            optimizer=self.optimizer,
+            lr=self.lr,
+            max_norm=self._clipped_at,
+            descend=self.descend,
+            has_own_loop=kind.descend is not LocalSgd.descend,
+            correct_gradient=self.correct_gradient,
+            has_correction=kind.correct_gradient is not LocalSgd.correct_gradient,
+        )
+        loop = choice.loop_for(first, layout, given, state or {}, moving, only_delta=only_delta)
+        return loop.descend(chain([first], rest), given, x), loop.state
 
     @field_validator(
         "batch_size", mode="wrap", json_schema_input_type=PositiveInt | Literal["full"]
@@ -221,184 +323,13 @@ class LocalSgd(Method):
         now = {name: rate * factor for name, rate in rates.items() if rate}
         return self.model_copy(update={**now, "lr_schedule": None})
 
-    def work(self, task: OpenTask, given: Given) -> Answer:
-        """Train, and send the difference."""
-        if _hooks(type(self)) != _hooks(LocalSgd):
-            return self.answer(task, given, self.train(task, given))
-        batches, layout = self.batches(task, given), task.facts.layout
-        trained, _ = self.optimize(batches, layout, given, given.theta, only_delta=True)
-        return self.answer(task, given, trained)
-
-    def train(self, task: OpenTask, given: Given) -> Trained:
-        """Take K steps from theta."""
-        return self.optimize(self.batches(task, given), task.facts.layout, given, given.theta)[0]
-
-    def optimize(
-        self,
-        batches: Iterable[Objective],
-        layout: Layout,
-        given: Given,
-        x: Vector,
-        state: Bag | None = None,
-        moving: Collection[str] | None = None,
-        *,
-        only_delta: bool = False,
-    ) -> tuple[Trained, Callable[[], Bag]]:
-        """Take a step on each batch from x (p,). Also returns a getter of the optimizer's state.
-
-        A torch module takes the step of `flame.methods.steps.resident`, whichever hooks are
-        overridden.
-
-        state: of the optimizer at the start.
-        moving: names of the tensors that take steps; None for all.
-        only_delta: neither the trained x nor the optimizer's state will be used.
-        """
-        rest = iter(batches)
-        first = next(rest)
-        loop = self._loop_for(first, layout, given, state or {}, moving, only_delta)
-        return loop.descend(chain([first], rest), given, x), loop.state
-
-    def _loop_for(
-        self,
-        batch: Objective,
-        layout: Layout,
-        given: Given,
-        state: Bag,
-        moving: Collection[str] | None,
-        only_delta: bool,
-    ) -> StepLoop:
-        """Return the loop for batches like this one. All loops of a task take the same steps."""
-        parameters = self._stepped_parameters(batch, given)
-        if parameters is None:
-            return self._loop_on_vectors(layout, state, moving)
-
-        from flame.methods.steps.resident import ResidentSteps, VectorStep  # imports torch
-
-        settings = (parameters, self.optimizer, self.lr, self._clipped_at, state, moving)
-        if self._stays_in_module(batch):
-            steps = ResidentSteps(*settings, only_delta)
-            return StepLoop(partial(steps.descend, self._overriding_correction), steps.state)
-        if not self._needs_no_torch(parameters):
-            steps = ResidentSteps(*settings)
-            return StepLoop(partial(self.descend, VectorStep(parameters, steps)), steps.state)
-        if moving is None and not self._has_own_loop and getattr(batch, "descends", False):
-            return StepLoop(self._descend_in_stack, dict)
-        return self._loop_on_vectors(layout, state, moving)
-
-    def _loop_on_vectors(
-        self, layout: Layout, state: Bag, moving: Collection[str] | None
-    ) -> StepLoop:
-        steps = self.optimizer.start(self.lr, layout, state)
-        step = steps.step if moving is None else _only_moving(steps.step, layout, moving)
-        return StepLoop(partial(self.descend, step), steps.state)
-
-    def _descend_in_stack(self, batches: Iterable[Any], given: Given, x: Vector) -> Trained:
-        """Leave all plain steps to the stack that the batches are of."""
-        listed, correction = [*batches], self._overriding_correction
-        correct = (lambda gradient, at: correction(gradient, at, given)) if correction else None
-        x, losses = listed[0].descend(listed, x, self.lr, correct)
-        return Trained(given.theta - x, losses, len(listed), x)
-
-    def _stepped_parameters(self, batch: Objective, given: Given) -> Any:
-        """Return the `Parameters` of the torch module that takes the steps; None if none does."""
-        is_per_tensor = hasattr(self.correct_gradient, "per_tensor")
-        if given.old_step and not (is_per_tensor and self._stays_in_module(batch)):
-            return None
-        if isinstance(batch, TorchObjective):
-            return cast(Any, batch).parameters
-        return getattr(batch, "module_parameters", None)
-
-    def _stays_in_module(self, batch: Objective) -> bool:
-        """Whether nobody needs x as a vector between two steps."""
-        return isinstance(batch, TorchObjective) and not self._has_own_loop
-
-    @property
-    def _has_own_loop(self) -> bool:
-        return type(self).descend is not LocalSgd.descend
-
-    @property
-    def _overriding_correction(self) -> Correction | None:
-        is_overridden = type(self).correct_gradient is not LocalSgd.correct_gradient
-        return self.correct_gradient if is_overridden else None
-
-    def _needs_no_torch(self, parameters: Any) -> bool:
-        """Whether x - lr gradient in NumPy has the bits of the module's step. Stacks rely on its
-        speed.
-        """
-        if not self.optimizer.is_plain or self._clipped_at:
-            return False
-        return all(tensor.dtype == parameters.flat.dtype for tensor in parameters.tensors)
-
-    def descend(self, step: Step, batches: Iterable[Objective], given: Given, x: Vector) -> Trained:
-        """Take one step on each batch, starting at x (p,)."""
-        losses, clip = [], getattr(step, "clip", _clip)
-        for batch in batches:
-            loss, gradient = batch.gradient(x)
-            if self._clipped_at:
-                gradient = clip(gradient, self._clipped_at)
-            x = step(x, self.correct_gradient(gradient, x, given))
-            losses.append(loss)
-        return Trained(given.theta - x, np.concatenate(losses), len(losses), x)
-
-    @per_tensor
-    def correct_gradient(self, gradient: Vector, x: Vector, given: Given) -> Vector:
-        """Return the gradient that a step at x (p,) follows. Other methods add their terms here.
-
-        Both are NumPy vectors, unless the override is declared `per_tensor`. It comes between
-        clipping and the optimizer, so a zero term gives exactly FedAvg's steps. As in torch, a
-        parameter that the loss doesn't use neither decays nor moves, unless it gets a term here.
-        """
-        return gradient
-
-    def answer(
-        self,
-        task: OpenTask,
-        given: Given,
-        trained: Trained,
-        memory: Bag | None = None,
-        **more: Vector | float,
-    ) -> Answer:
-        """Return the difference as an answer, with the arrays `more` that `upload` lists.
-
-        memory: what the trainer keeps if the answer is accepted.
-        """
-        sent = {"delta": trained.delta}
-        for name, each in more.items():
-            sent[name] = each if isinstance(each, np.ndarray) else np.array([each], np.float64)
-        return Answer(
-            sent,
-            trained.losses,
-            len(task.rows(given.client)),
-            memory or {},
-            passes=2 * trained.steps,
-            steps=trained.steps,
-        )
-
-    def batches(self, task: OpenTask, given: Given, times: int = 1) -> Iterator[Objective]:
-        """Yield the batches of K steps, or of `times` K steps."""
-        rows = task.rows(given.client)
-        steps = times * self.count_steps(len(rows), given.unit_s)
-        return task.training_objectives([*islice(self.batch_rows(rows, given.seed), steps)])
-
-    def batch_rows(self, rows: Rows, seed: int) -> Iterator[Rows]:
-        """Yield batches of these samples without end, in a new order each epoch."""
-        if len(rows) <= self.batch_size:  # a single batch, so the order has no effect
-            yield from repeat(rows)
-        for epoch in count():
-            order = shuffled(rows, derive(seed, "epoch", epoch))
-            for start in range(0, self._per_epoch(len(rows)), self.batch_size):
-                yield order[start : start + self.batch_size]
-
-    def share(self, upload: Upload) -> float:
-        return float(upload.samples) if self.shares == "samples" else 1.0
-
     def check(self, task: OpenTask, client: str) -> None:
         """Raise ConfigError if torch rejects the optimizer, or the model a batch of one sample."""
         self.optimizer.start(self.lr, task.facts.layout)
         check_single_samples(task, client)
         alone = (name for name, size in task.facts.samples.items() if self._has_batch_of_one(size))
         name = next(alone, None) if task.facts.layout.norms or task.facts.buffers else None
-        if name is None or not (error := _error_of_one_sample(task, client)):
+        if name is None or not (error := error_of_one_sample(task, client)):
             return
         if self.batch_size == 1:
             what = f"the model fails on a batch of one sample: {error}"
@@ -420,7 +351,7 @@ class LocalSgd(Method):
             return
         sizes = sorted(set(task.facts.samples.values()))
         on_the_way = (there for size in sizes for there in range(at_first(size), size))
-        if any(map(self._has_batch_of_one, on_the_way)) and _error_of_one_sample(task, client):
+        if any(map(self._has_batch_of_one, on_the_way)) and error_of_one_sample(task, client):
             yield (
                 "with `streaming` a batch may have only one sample, on which the model fails; set"
                 " `method.drop_last: true`, and a `streaming.at_start` that gives each trainer two"
@@ -435,34 +366,5 @@ class LocalSgd(Method):
 FedAvg = LocalSgd
 
 
-def check_single_samples(task: OpenTask, client: str) -> None:
-    """Raise ConfigError if a trainer has a single sample, and the model can't train on one."""
-    if not (task.facts.layout.norms or task.facts.buffers):
-        return
-    name = next((name for name, size in task.facts.samples.items() if size == 1), None)
-    if name is not None and (error := _error_of_one_sample(task, client)):
-        raise ConfigError(
-            f"`{name}` trains on a single sample, on which the model fails: {error}",
-            "give each trainer two samples or more, as with `partition.min_samples: 2`; or use"
-            " group norm instead of batch norm",
-        )
-
-
-def _error_of_one_sample(task: OpenTask, client: str) -> ValueError | None:
-    """Return why the model can't train on a single sample; None if it can."""
-    try:
-        batch = task.objective(task.rows(client)[:1], training=True)
-        batch.losses(vector(task.facts.init["theta"]))
-    except ValueError as error:
-        return error
-    return None
-
-
 def _clip(gradient: Vector, most: float) -> Vector:
     return gradient * min(1.0, most / (norm(gradient) + 1e-6))
-
-
-def _only_moving(step: Step, layout: Layout, moving: Collection[str]) -> Step:
-    """Return a step that changes only the tensors `moving`."""
-    mask = np.repeat([name in moving for name in layout.names], [*map(prod, layout.shapes)])
-    return lambda x, gradient: np.where(mask, step(x, gradient), x)

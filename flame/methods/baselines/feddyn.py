@@ -17,8 +17,9 @@ from pydantic import PositiveFloat
 
 from flame.core.progress import Progress
 from flame.methods.cost import DeviceLoop
-from flame.methods.local_sgd import LocalSgd, per_tensor
+from flame.methods.local_sgd import LocalSgd
 from flame.methods.method import Answer, Bag, Given, Server, Spec, Upload
+from flame.methods.steps.step_loop import per_tensor
 from flame.tasks.task import OpenTask
 from flame.vectors import Layout, Vector, ordered_sum
 

@@ -5,8 +5,9 @@ from typing import Literal
 from pydantic import NonNegativeFloat
 
 from flame.methods.cost import DeviceLoop
-from flame.methods.local_sgd import LocalSgd, per_tensor
+from flame.methods.local_sgd import LocalSgd
 from flame.methods.method import Given
+from flame.methods.steps.step_loop import per_tensor
 from flame.vectors import Layout, Vector
 
 

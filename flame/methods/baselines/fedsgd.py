@@ -4,8 +4,8 @@ from collections.abc import Mapping
 from typing import Any, ClassVar, Literal
 
 from flame.methods.cost import Cost
-from flame.methods.local_sgd import check_single_samples
 from flame.methods.method import Answer, Given, Method, Upload
+from flame.methods.steps.single_samples import check_single_samples
 from flame.policies.server_opt import Sgd
 from flame.tasks.task import OpenTask
 

@@ -1,0 +1,110 @@
+"""Chooses the fastest form of the loop of local SGD. All forms take the same steps on one task.
+
+on vectors      `LocalSgd.descend` itself, with the optimizer on flat vectors
+in the module   torch's own loop, if nobody needs x as a vector between two steps
+mixed           `LocalSgd.descend`, whose steps are those of the torch module
+in a stack      plain steps of several clients at once
+"""
+
+from collections.abc import Callable, Collection, Iterable
+from dataclasses import dataclass
+from functools import partial
+from math import prod
+from typing import Any, cast
+
+import numpy as np
+
+from flame.methods.method import Bag, Given
+from flame.methods.steps.optimizer import Optimizer, Step
+from flame.methods.steps.step_loop import Correction, StepLoop, Trained
+from flame.tasks.task import Objective, TorchObjective
+from flame.vectors import Layout, Vector
+
+
+@dataclass(slots=True, kw_only=True)
+class LoopChoice:
+    """The settings and hooks of a method that decide which form its loop may take.
+
+    has_own_loop, has_correction: whether it overrides `descend`, and `correct_gradient`.
+    """
+
+    optimizer: Optimizer
+    lr: float
+    max_norm: float | None
+    descend: Callable[[Step, Iterable[Objective], Given, Vector], Trained]
+    has_own_loop: bool
+    correct_gradient: Correction
+    has_correction: bool
+
+    def loop_for(
+        self,
+        batch: Objective,
+        layout: Layout,
+        given: Given,
+        state: Bag,
+        moving: Collection[str] | None,
+        *,
+        only_delta: bool,
+    ) -> StepLoop:
+        """Return the loop for batches like this one. See `LocalSgd.optimize` for the arguments."""
+        parameters = self._stepped_parameters(batch, given)
+        if parameters is None:
+            return self._loop_on_vectors(layout, state, moving)
+
+        from flame.methods.steps.resident import ResidentSteps, VectorStep  # imports torch
+
+        settings = (parameters, self.optimizer, self.lr, self.max_norm, state, moving)
+        if self._stays_in_module(batch):
+            steps = ResidentSteps(*settings, only_delta)
+            correction = self.correct_gradient if self.has_correction else None
+            return StepLoop(partial(steps.descend, correction), steps.state)
+        if not self._needs_no_torch(parameters):
+            steps = ResidentSteps(*settings)
+            return StepLoop(partial(self.descend, VectorStep(parameters, steps)), steps.state)
+        if moving is None and not self.has_own_loop and getattr(batch, "descends", False):
+            return StepLoop(self._descend_in_stack, dict)
+        return self._loop_on_vectors(layout, state, moving)
+
+    def _loop_on_vectors(
+        self, layout: Layout, state: Bag, moving: Collection[str] | None
+    ) -> StepLoop:
+        steps = self.optimizer.start(self.lr, layout, state)
+        step = steps.step if moving is None else _only_moving(steps.step, layout, moving)
+        return StepLoop(partial(self.descend, step), steps.state)
+
+    def _descend_in_stack(self, batches: Iterable[Any], given: Given, x: Vector) -> Trained:
+        """Leave all plain steps to the stack that the batches are of."""
+
+        def correct(gradient: Vector, at: Vector) -> Any:
+            return self.correct_gradient(gradient, at, given)
+
+        listed = [*batches]
+        x, losses = listed[0].descend(listed, x, self.lr, correct if self.has_correction else None)
+        return Trained(given.theta - x, losses, len(listed), x)
+
+    def _stepped_parameters(self, batch: Objective, given: Given) -> Any:
+        """Return the `Parameters` of the torch module that takes the steps; None if none does."""
+        is_per_tensor = hasattr(self.correct_gradient, "per_tensor")
+        if given.old_step and not (is_per_tensor and self._stays_in_module(batch)):
+            return None
+        if isinstance(batch, TorchObjective):
+            return cast(Any, batch).parameters
+        return getattr(batch, "module_parameters", None)
+
+    def _stays_in_module(self, batch: Objective) -> bool:
+        """Whether nobody needs x as a vector between two steps."""
+        return isinstance(batch, TorchObjective) and not self.has_own_loop
+
+    def _needs_no_torch(self, parameters: Any) -> bool:
+        """Whether x - lr gradient in NumPy has the bits of the module's step. Stacks rely on its
+        speed.
+        """
+        if not self.optimizer.is_plain or self.max_norm:
+            return False
+        return all(tensor.dtype == parameters.flat.dtype for tensor in parameters.tensors)
+
+
+def _only_moving(step: Step, layout: Layout, moving: Collection[str]) -> Step:
+    """Return a step that changes only the tensors `moving`."""
+    mask = np.repeat([name in moving for name in layout.names], [*map(prod, layout.shapes)])
+    return lambda x, gradient: np.where(mask, step(x, gradient), x)
