@@ -28,7 +28,8 @@ from flame.methods.algorithm import Algorithm
 from flame.policies.plugins import is_external
 from flame.roles.aggregator import Aggregator
 from flame.runtime.compute.evaluating import keep_aside
-from flame.runtime.compute.learner import Learner, setting_of
+from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.task_setting import setting_of
 from flame.system.warning import warn_user
 from flame.tasks.generators import keep_generators
 from flame.tasks.grad_mode import with_gradients

@@ -16,7 +16,7 @@ from flame.roles.aggregator import Aggregator
 from flame.roles.inbox import RANKS
 from flame.roles.stuck import stuck_table
 from flame.runtime.books.journal import read
-from flame.runtime.compute.learner import device_for
+from flame.runtime.compute.task_setting import device_for
 from flame.runtime.replay import nodes_of, replay, steps
 from flame.runtime.replay.purity import Purity
 from flame.runtime.replay.stepping import Stepped

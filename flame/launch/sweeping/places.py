@@ -30,8 +30,8 @@ from flame.runtime.compute.executors import (
     preloaded_modules,
     without_main,
 )
-from flame.runtime.compute.learner import device_for
 from flame.runtime.compute.pool_process import END_S
+from flame.runtime.compute.task_setting import device_for
 from flame.system.allocation import CORES, usable_cores
 from flame.system.processes import PipeEnd, block_ctrl_c, signal_self
 from flame.user_code.values import LostValues

@@ -5,8 +5,6 @@ methods and models may use the global random generators (dropout does). So these
 request.
 """
 
-import subprocess
-import sys
 from collections.abc import Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from copy import copy
@@ -22,7 +20,6 @@ import numpy as np
 from flame.config.checks.collapse import collapses
 from flame.config.condition import Condition
 from flame.config.fleet.devices import Workloads, unit_delays
-from flame.config.plug_in_code import pickle_with_code
 from flame.config.rounds import cancels_work
 from flame.config.uploads import uploads_of
 from flame.core.compute import (
@@ -35,49 +32,45 @@ from flame.core.compute import (
     PlannedWork,
     Request,
     Result,
-    Scored,
     Work,
     Worked,
 )
 from flame.core.rng import derive
 from flame.core.tensor import Tensor
 from flame.core.time import in_seconds
-from flame.errors import ConfigError
 from flame.hardware.work import CountedWork
 from flame.methods.algorithm import Algorithm
 from flame.methods.algorithm.wire import Wire
-from flame.methods.baselines.fedbn import FedBn
-from flame.methods.baselines.fedrep import FedRep
 from flame.methods.bins import OnBins
-from flame.methods.forward_gradient import ForwardGradient
-from flame.methods.forward_gradient.estimators import CentralDifference
-from flame.methods.forward_gradient.rounding import rounding_warnings
 from flame.methods.local_sgd import LocalSgd
-from flame.methods.method import Answer, Bag, Given, Method
+from flame.methods.method import Answer, Given, Method
 from flame.methods.uploads import UNSENT
-from flame.policies.aggregate import DpMean
+from flame.migrations.job_inputs import earlier_rules_of_jobs
 from flame.policies.payload.wire import travelling
-from flame.policies.plugins import outside
 from flame.policies.server_log import IN_EVALUATION, ON_CLIENT, LoggingTo
-from flame.policies.utility_readers import possible_readers
 from flame.runtime.books.spent import spent_before
 from flame.runtime.books.trained import read_start
 from flame.runtime.compute import evaluating
 from flame.runtime.compute.answers import check_arrays, check_form, check_specs, timed_steps
 from flame.runtime.compute.asking import client_losses
+from flame.runtime.compute.client_scores import ClientScores
 from flame.runtime.compute.comparing import function_of
-from flame.runtime.compute.utility import trained_utility, utility_of
+from flame.runtime.compute.learner_checks import (
+    LearnerCheck,
+    check_private_buffers,
+    check_scored_rows,
+    wants_accuracy,
+)
+from flame.runtime.compute.prefix_cache import fill_cache, reachable_bins
+from flame.runtime.compute.task_setting import setting_of
+from flame.runtime.compute.utility import counts_trained_samples, trained_utility, utility_of
 from flame.system.heap import Trimmer
-from flame.system.tracebacks import hint_on_devices, user_line
 from flame.tasks.accuracy import Tally
-from flame.tasks.device import choose_device
 from flame.tasks.grad_mode import with_gradients
 from flame.tasks.gradients import GradientCache
-from flame.tasks.surrogate import Surrogate
-from flame.tasks.task import FROZEN, PLAIN, TRIED, Facts, OpenTask, Rows, Setting
+from flame.tasks.task import PLAIN, Facts, OpenTask, Rows
 from flame.tasks.torch_mode import TorchMode
-from flame.tasks.toy import Toy
-from flame.tasks.views import only_arrived, pooled, with_rows
+from flame.tasks.views import only_arrived, pooled
 from flame.tensors.results import as_results
 from flame.vectors import Vector, from_bfloat16, mean, norm, tensor, vector
 
@@ -87,7 +80,9 @@ if TYPE_CHECKING:
 
 
 class Learner:
-    """task: an opened task to reuse, for a condition that differs only in its policies.
+    """Runs the jobs of one condition in this process.
+
+    task: an opened task to reuse, for a condition that differs only in its policies.
     hosted: as in `Setting`.
     shared: a folder through which the processes of a run share frozen weights.
     work: as the run has counted it.
@@ -125,8 +120,10 @@ class Learner:
             opened.share_frozen(shared)
         self.at_hand = hosted if hosted is not None and opened.has_client_data else condition.nodes
         """The trainers whose data this process has."""
-        self._tried = next(iter(self.at_hand), None)
-        self.task = task or self._hold_out(opened)
+        tried = next(iter(self.at_hand), None)
+        if task is None and tried is not None:
+            check_scored_rows(condition, opened, tried)
+        self.task = task or evaluating.keep_aside(opened, condition)
         self.gradients = GradientCache(self.task)
         self._trimmer = Trimmer()
         facts = self.task.facts
@@ -143,34 +140,12 @@ class Learner:
         if self._is_users_method:
             condition.check_compression(facts.layout)
             check_specs(self._uploads)
-        if facts.buffers and method.trains and isinstance(condition.aggregate, DpMean):
-            raise ConfigError(
-                "the model has buffers that are uploaded with `delta`, such as the statistics of"
-                " batch norm, but `aggregate: dp` doesn't protect them",
-                "use a model without buffers, for example with group norm",
-            )
-        selectors = [phase.select for phase in condition.phases.values()]
-        self._wants_accuracy = any(getattr(each, "wants_accuracy", False) for each in selectors)
-        is_corrected = condition.participation != "legacy"
-        self._counts_trained = is_corrected and bool(possible_readers(condition.phases.values()))
-        if self._tried is not None:
-            self._mode.compute(partial(self._check, self._tried))
-
-    def _check(self, client: str) -> None:
-        condition = self._condition
-        if self._wants_accuracy:
-            what = f"`select: {condition.select.type}` needs the training accuracy of trainers"
-            self._check_classes(self.task, client, what, "another selector")
-        if not isinstance(condition.task, Surrogate):  # the surrogate doesn't run the method
-            is_tried_later = self._is_users_method or isinstance(condition.method, Algorithm)
-            # On a GPU this also finds kernels that aren't deterministic, in time for a warning.
-            if ([*outside(condition)] or self.facts.device != "cpu") and not is_tried_later:
-                self._try_task(client)
-            condition.method.check(self.task, client)
-            self.trial_warnings += rounding_warnings(condition.method, self.task, client)
-            if condition.streaming is not None and isinstance(condition.method, LocalSgd):
-                at_first = partial(condition.streaming.arrived, stamp=0, fewest=1)
-                self.trial_warnings += condition.method.streaming_risks(self.task, client, at_first)
+        check_private_buffers(condition, facts)
+        self._wants_accuracy = wants_accuracy(condition)
+        self._counts_trained = counts_trained_samples(condition)
+        if tried is not None:
+            check = LearnerCheck(condition, self.task, self.facts, self.work_on)
+            self._mode.compute(partial(check.run, tried, self.trial_warnings))
 
     @property
     def notes(self) -> tuple[str, ...]:
@@ -199,6 +174,7 @@ class Learner:
         self.facts = replace(self.facts, work=work)
         self._unit_delays = unit_delays(self._condition, self.facts.samples, work)
         self._workloads = Workloads(self._condition, work)
+        self._earlier_rules = earlier_rules_of_jobs(self._condition, work)
         vars(self).pop("_serving", None)  # it has the former times
 
     def work_on(self, task: OpenTask, work: Work) -> Worked:
@@ -295,23 +271,6 @@ class Learner:
         """Return cache hits and misses (`prefix_hits`, `prefix_misses`, ...)."""
         return self.task.counts() | self.gradients.counts()
 
-    def _hold_out(self, task: OpenTask) -> OpenTask:
-        """Let trainers keep the shares `eval.held_out` and `eval.validation` aside."""
-        settings, client = self._condition.eval, self._tried
-        if client is None:
-            return evaluating.keep_aside(task, self._condition)
-        if settings.held_out and len(task.held_out(client)):
-            raise ConfigError(
-                "`eval.held_out` has no effect: the task has a test set for each client",
-                "remove it",
-            )
-        for name in ("held_out", "validation"):
-            if getattr(settings, name) and type(task).score_rows is OpenTask.score_rows:
-                what = f"`eval.{name}` needs the accuracy of trainers' models"
-                self._check_classes(task, client, what, f"`eval.{name}: 0`")
-        evaluating.check_measures(task, self._condition, client)
-        return evaluating.keep_aside(task, self._condition)
-
     def _evaluate(self, request: Evaluate) -> Evaluated:
         weights = request.weights
         if isinstance(request, EvaluateServer):
@@ -343,60 +302,8 @@ class Learner:
             worked = self._pack_answer(answer, work)
         if tally is not None:
             worked.accuracy = tally.accuracy
-        own = answer.model or self._personal_model(self._as_scored(work, answer), worked)
-        if own is not None:
-            worked = replace(worked, _model=self._pack_model(own))
-        if answer.held_out is not None and isfinite(answer.held_out):
-            worked.held_out, worked.scored = answer.held_out, "personal"
-        else:
-            worked = self._score(work, worked, own)
-        if worked.held_out is not None and self._condition.eval.per_client:
-            worked.held_out_samples = len(self.task.held_out(work.node))
-        if self._condition.eval.validation and self._condition.method.has_personal_models:
-            worked.validation = self._validate(work, answer, own)
-        return worked
-
-    def _as_scored(self, work: Work, answer: Answer) -> Work:
-        """Return the work with the shared weights that belong to the trainer's personal ones.
-
-        FedBN trains both together, so its norms don't fit the weights that were sent.
-        """
-        method = self._condition.method
-        if not isinstance(method, FedBn) or self._condition.eval.measuring == "legacy":
-            return work
-        theta = self._arrays(work.given)["theta"]
-        trained = theta - method.delta(answer.sent, work.seed, self.facts.layout, theta)
-        return replace(work, given={**work.given, "theta": tensor(trained)})
-
-    def _validate(self, work: Work, answer: Answer, own: Bag | None) -> float | None:
-        """Return the score of a personal model on its trainer's validation samples."""
-        score, rows = answer.validation, self.task.validation_rows(work.node)
-        if score is None and len(rows) and own:
-            self.task.start_request(work.seed)
-            score = self.task.score_rows(rows, own)
-        return score if score is not None and isfinite(score) else None
-
-    def _personal_model(self, work: Work, worked: Worked) -> Bag | None:
-        if not self._condition.method.has_personal_models or "theta" not in work.given:
-            return None
-        given, memory = self._arrays(work.given), self._arrays(worked.kept)
-        return self._condition.method.personal_model(self.facts.layout, given, memory)
-
-    def _pack_model(self, own: Bag) -> dict[str, Tensor]:
-        """A model that names no buffers is scored with those that its work has left."""
-        names = [name for name in own if name in self.facts.init or name.startswith(FROZEN)]
-        parts = {"buffers": self.task.buffers()} | {name: own[name] for name in names}
-        return {name: tensor(each) for name, each in parts.items() if each is not None}
-
-    def _score(self, work: Work, worked: Worked, own: Bag | None) -> Worked:
-        """Add the score on the samples that the trainer keeps aside, if there are any."""
-        rows = self.task.held_out(work.node)
-        if not len(rows) or "theta" not in work.given:
-            return worked
-        scored: Scored = "shared" if own is None else "personal"
-        self.task.start_request(work.seed)
-        score = self.task.score_rows(rows, own or self._arrays(work.given))
-        return replace(worked, held_out=score, scored=scored) if isfinite(score) else worked
+        scores = ClientScores(self._condition, self.task, self.facts, self._arrays)
+        return scores.added_to(worked, work, answer)
 
     def _arrays(self, given: Mapping[str, Tensor]) -> dict[str, Vector]:
         dtype = self.facts.layout.dtype
@@ -423,21 +330,19 @@ class Learner:
         if self._condition.streaming is not None:
             task = self._arrived(task, {work.node: samples})
         given = Given(
-            work.node,
-            work.version,
-            work.bin,
-            work.seed,
-            theta,
-            received if isinstance(method, Algorithm) else arrays,
-            memory,
-            unit_s,
-            self._first,
-            gradients,
-            self._condition.local_step != "same",
-            self._condition.nodes.index(work.node),
+            client=work.node,
+            version=work.version,
+            bin=work.bin,
+            seed=work.seed,
+            theta=theta,
+            server=received if isinstance(method, Algorithm) else arrays,
+            memory=memory,
+            unit_s=unit_s,
+            first=self._first,
+            gradients=gradients,
+            number=self._condition.nodes.index(work.node),
+            **self._earlier_rules,
         )
-        given.old_log = self._condition.eval.measuring == "legacy"
-        given._old_effort = self.facts.work is not None and self.facts.work.has_old_efforts
         if isinstance(work, PlannedWork):
             given.plan, given.time_s = work.plan, in_seconds(work.stamp)
             if work.plan.steps and isinstance(method, LocalSgd) and method.draws_work:
@@ -483,125 +388,11 @@ class Learner:
             worked.coded_bytes = answer.coded_bytes
         return worked
 
-    def _check_classes(self, task: OpenTask, client: str, what: str, otherwise: str) -> None:
-        """Raise ConfigError if the task has no accuracy. what: the setting that needs it."""
-        try:
-            rows = task.rows(client)[:TRIED]
-            task.objective(rows).hits(vector(task.facts.init["theta"]))
-        except (AttributeError, NotImplementedError) as error:
-            raise ConfigError(
-                f"{what}, but `task: {self._condition.task.type}` has none: {error}",
-                f"use a task with classes, or {otherwise}",
-            ) from None
-
-    def _try_task(self, client: str) -> None:
-        """Run one of flame's methods on a few samples of a user's task. Raises ConfigError.
-
-        A user's method is tried in a whole round (`flame.launch.preflight.trial.first_round`).
-        """
-        condition, method = self._condition, self._condition.method
-        count = method.batch_size if isinstance(method, OnBins) else TRIED
-        task = with_rows(self.task, self.task.rows(client)[:count])
-        work = Work(client, 1, 0, 0, dict(self.facts.init))
-        try:
-            self.work_on(task, work)
-        except (ConfigError, ArithmeticError):
-            raise
-        except Exception as error:  # user code may raise anything
-            if isinstance(error, ValueError) and "value per channel" in str(error):
-                method.check(self.task, client)  # it knows which batch has a single sample
-            who = f"`work` of `method: {method.type}`"
-            what = f"{who} fails on `task: {condition.task.type}`: {type(error).__name__}: {error}"
-            line = user_line(error, outside(condition))
-            hint = f"fix {line}" if line else "no line of yours raised this; try another `method`"
-            raise ConfigError(what, hint + hint_on_devices(error)) from error
-
-    # ---- the prefix cache, filled before a run
-
     def warm(self) -> None:
         """Fill the prefix cache on disk for all runs of this condition."""
-        keep = getattr(self.task, "warm", None)
-        if keep is not None:
-            self._mode.compute(partial(keep, self._bins(), partial(_start_share, self._condition)))
+        if hasattr(self.task, "warm"):
+            self._mode.compute(partial(fill_cache, self.task, self._condition, self.facts.bins))
 
-    def fill(self, share: int, shares: int) -> None:
-        """Fill one of `shares` parts of the cache."""
-        with self.threads():
-            self.task.fill(self._bins(), share, shares)  # type: ignore[attr-defined]
-
-    def _bins(self) -> list[Rows]:
+    def reachable_bins(self) -> list[Rows]:
         """Return the samples of every bin that the run can use."""
-        method, clients = self._condition.method, self._condition.nodes
-        if not isinstance(method, OnBins):
-            return []
-        reach = bins_in_reach(self._condition, self.facts.bins)
-        return [
-            method.bin(self.task, client, number) for number in range(reach) for client in clients
-        ]
-
-
-def setting_of(
-    condition: Condition, device: str, *, prefix_cache: bool, hosted: Sequence[str] | None = None
-) -> Setting:
-    """Return what the task is opened with."""
-    method = condition.method
-    return Setting(
-        condition.seed,
-        condition.nodes,
-        condition.partition,
-        condition.eval.rows,
-        method.batch_size if isinstance(method, OnBins) else None,
-        choose_device(device_for(condition, device)),
-        prefix_cache,
-        condition.eval.batch_size,
-        hosted,
-        condition.threads,
-        condition.kernels,
-        condition.inference,
-        condition.eval.measuring,
-        needs_last_layer=isinstance(method, FedRep) and condition.last_layer == "applied",
-        has_users_method=condition.has_users_method,
-        replay_steps=condition.replay_steps,
-        train_batch=getattr(method, "batch_size", None),
-        is_forward_only=_is_forward_only(method),
-    )
-
-
-def _is_forward_only(method: Method) -> bool:
-    if isinstance(method, ForwardGradient):
-        return isinstance(method.estimator, CentralDifference)
-    return isinstance(method, Algorithm) and not method.backward_passes
-
-
-def device_for(condition: Condition, asked: str) -> str:
-    """Return the `device` setting for the task. Raises ConfigError if it has no effect."""
-    if not isinstance(condition.task, Surrogate | Toy):
-        return asked
-    if asked not in ("cpu", "auto"):
-        raise ConfigError(
-            f"`device: {asked}` has no effect with `task: {condition.task.type}`",
-            "use `device: cpu`",
-        )
-    return "cpu"
-
-
-def bins_in_reach(condition: Condition, bins: int) -> int:
-    """Return how many bins a run can use before its stop rules end it.
-
-    That is one more than it can commit, and at most one lap.
-    """
-    stop, smallest = condition.stop, min(sizes.goal for sizes in condition.possible_sizes)
-    bounds = [stop.commits, stop.cycles, stop.accepts // smallest if stop.accepts else None]
-    return min([bins, *(bound + 1 for bound in bounds if bound is not None)])
-
-
-def _start_share(condition: Condition, share: int, shares: int) -> "subprocess.Popen[bytes]":
-    """Start a process that fills a part of the cache (`flame.runtime.compute.warm`)."""
-    command = [sys.executable, "-m", "flame.runtime.compute.warm", str(share), str(shares)]
-    child = subprocess.Popen(
-        command, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL
-    )
-    assert child.stdin is not None
-    child.stdin.write(pickle_with_code(condition))
-    child.stdin.close()
-    return child
+        return reachable_bins(self.task, self._condition, self.facts.bins)

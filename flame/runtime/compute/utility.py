@@ -10,9 +10,17 @@ from math import sqrt
 
 import numpy as np
 
+from flame.config.condition import Condition
 from flame.methods.local_sgd import LocalSgd
 from flame.methods.method import Answer
+from flame.policies.utility_readers import possible_readers
 from flame.vectors import Vector, mean
+
+
+def counts_trained_samples(condition: Condition) -> bool:
+    """Whether U counts only the samples that a client has trained on."""
+    is_corrected = condition.participation != "legacy"
+    return is_corrected and bool(possible_readers(condition.phases.values()))
 
 
 def utility_of(samples: int, losses: Vector) -> float:

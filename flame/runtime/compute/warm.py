@@ -6,14 +6,16 @@ These are processes instead of threads, since the results depend on torch using 
 
 import pickle
 import sys
+from typing import Any, cast
 
 from flame.runtime.compute.learner import Learner
 
 
-def main(share: int, shares: int, condition: bytes) -> None:
+def fill_share(learner: Learner, share: int, shares: int) -> None:
     """Fill every `shares`-th batch, starting with number `share`."""
-    Learner(pickle.loads(condition)).fill(share, shares)
+    with learner.threads():
+        cast(Any, learner.task).fill(learner.reachable_bins(), share, shares)
 
 
 if __name__ == "__main__":
-    main(int(sys.argv[1]), int(sys.argv[2]), sys.stdin.buffer.read())
+    fill_share(Learner(pickle.loads(sys.stdin.buffer.read())), int(sys.argv[1]), int(sys.argv[2]))

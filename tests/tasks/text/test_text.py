@@ -10,6 +10,7 @@ import pytest
 from flame.core.compute import Evaluate, Work
 from flame.core.rng import derive
 from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.warm import fill_share
 from flame.vectors import tensor, vector, weighted_mean
 
 pytestmark = pytest.mark.text
@@ -101,7 +102,7 @@ def test_a_head_on_minilm_learns(text_condition, method, lr, accuracy):
 
 def touched(learner: Learner) -> list:
     """Return every batch that a run can use."""
-    return [*learner._bins(), *learner.task._eval_batches()]
+    return [*learner.reachable_bins(), *learner.task._eval_batches()]
 
 
 @pytest.mark.slow
@@ -128,7 +129,7 @@ def test_the_shares_of_several_processes_cover_every_batch(tiny_learner, shares,
     monkeypatch.setattr(learner.task._prefix, "missing", lambda batches: batches)
     monkeypatch.setattr(learner.task._prefix, "get", lambda rows: seen.append(tuple(rows)))
     for share in range(shares):
-        learner.fill(share, shares)
+        fill_share(learner, share, shares)
     assert set(seen) == {tuple(rows) for rows in touched(learner)}
 
 

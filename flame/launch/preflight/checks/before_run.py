@@ -27,7 +27,8 @@ from flame.policies.select import CohortRule
 from flame.runtime.books.signature import key_for_children
 from flame.runtime.compute.external import executor_class
 from flame.runtime.compute.latency import latency_of
-from flame.runtime.compute.learner import Learner, device_for
+from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.task_setting import device_for
 from flame.system.tracebacks import USE_GPU
 from flame.system.warning import Notice, inform, tell
 from flame.tasks.device import has_gpu

@@ -17,8 +17,9 @@ from flame.launch.preflight.checks.message_size import oversized_message
 from flame.launch.preflight.placement import Gpu, Seat, seats
 from flame.launch.preflight.preparing import prepare
 from flame.launch.preflight.trial.notes import TrialNotes
-from flame.runtime.compute.learner import Learner, device_for
+from flame.runtime.compute.learner import Learner
 from flame.runtime.compute.sizing import can_fork
+from flame.runtime.compute.task_setting import device_for
 from flame.system.allocation import available_memory, cores, usable_cores
 from flame.system.machine import DRIVER
 from flame.system.tracebacks import debugger_has_quit

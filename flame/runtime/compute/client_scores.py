@@ -1,0 +1,83 @@
+"""Scores the model that a client uses after its job, on the samples that it keeps aside."""
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, replace
+from math import isfinite
+
+from flame.config.condition import Condition
+from flame.core.compute import Scored, Work, Worked
+from flame.core.tensor import Tensor
+from flame.methods.baselines.fedbn import FedBn
+from flame.methods.method import Answer, Bag
+from flame.tasks.task import FROZEN, Facts, OpenTask
+from flame.vectors import Vector, tensor
+
+
+@dataclass(slots=True)
+class ClientScores:
+    """The personal models of a condition, and the scores of its clients.
+
+    arrays: converts the tensors that have travelled.
+    """
+
+    condition: Condition
+    task: OpenTask
+    facts: Facts
+    arrays: Callable[[Mapping[str, Tensor]], dict[str, Vector]]
+
+    def added_to(self, worked: Worked, work: Work, answer: Answer) -> Worked:
+        """Return the reply with the client's personal model and its scores, if it has any."""
+        own = answer.model or self._personal_model(self._as_scored(work, answer), worked)
+        if own is not None:
+            worked = replace(worked, _model=self._pack_model(own))
+        if answer.held_out is not None and isfinite(answer.held_out):
+            worked.held_out, worked.scored = answer.held_out, "personal"
+        else:
+            worked = self._score(work, worked, own)
+        if worked.held_out is not None and self.condition.eval.per_client:
+            worked.held_out_samples = len(self.task.held_out(work.node))
+        if self.condition.eval.validation and self.condition.method.has_personal_models:
+            worked.validation = self._validate(work, answer, own)
+        return worked
+
+    def _as_scored(self, work: Work, answer: Answer) -> Work:
+        """Return the work with the shared weights that belong to the trainer's personal ones.
+
+        FedBN trains both together, so its norms don't fit the weights that were sent.
+        """
+        method = self.condition.method
+        if not isinstance(method, FedBn) or self.condition.eval.measuring == "legacy":
+            return work
+        theta = self.arrays(work.given)["theta"]
+        trained = theta - method.delta(answer.sent, work.seed, self.facts.layout, theta)
+        return replace(work, given={**work.given, "theta": tensor(trained)})
+
+    def _validate(self, work: Work, answer: Answer, own: Bag | None) -> float | None:
+        """Return the score of a personal model on its trainer's validation samples."""
+        score, rows = answer.validation, self.task.validation_rows(work.node)
+        if score is None and len(rows) and own:
+            self.task.start_request(work.seed)
+            score = self.task.score_rows(rows, own)
+        return score if score is not None and isfinite(score) else None
+
+    def _personal_model(self, work: Work, worked: Worked) -> Bag | None:
+        if not self.condition.method.has_personal_models or "theta" not in work.given:
+            return None
+        given, memory = self.arrays(work.given), self.arrays(worked.kept)
+        return self.condition.method.personal_model(self.facts.layout, given, memory)
+
+    def _pack_model(self, own: Bag) -> dict[str, Tensor]:
+        """A model that names no buffers is scored with those that its work has left."""
+        names = [name for name in own if name in self.facts.init or name.startswith(FROZEN)]
+        parts = {"buffers": self.task.buffers()} | {name: own[name] for name in names}
+        return {name: tensor(each) for name, each in parts.items() if each is not None}
+
+    def _score(self, work: Work, worked: Worked, own: Bag | None) -> Worked:
+        """Add the score on the samples that the trainer keeps aside, if there are any."""
+        rows = self.task.held_out(work.node)
+        if not len(rows) or "theta" not in work.given:
+            return worked
+        scored: Scored = "shared" if own is None else "personal"
+        self.task.start_request(work.seed)
+        score = self.task.score_rows(rows, own or self.arrays(work.given))
+        return replace(worked, held_out=score, scored=scored) if isfinite(score) else worked

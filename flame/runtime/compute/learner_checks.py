@@ -1,0 +1,116 @@
+"""Checks before the first job that a condition fits its task. Each raises ConfigError."""
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from functools import partial
+
+from flame.config.condition import Condition
+from flame.core.compute import Work, Worked
+from flame.errors import ConfigError
+from flame.methods.algorithm import Algorithm
+from flame.methods.bins import OnBins
+from flame.methods.forward_gradient.rounding import rounding_warnings
+from flame.methods.local_sgd import LocalSgd
+from flame.policies.aggregate import DpMean
+from flame.policies.plugins import outside
+from flame.runtime.compute.evaluating import check_measures
+from flame.system.tracebacks import hint_on_devices, user_line
+from flame.tasks.surrogate import Surrogate
+from flame.tasks.task import TRIED, Facts, OpenTask
+from flame.tasks.views import with_rows
+from flame.vectors import vector
+
+
+def wants_accuracy(condition: Condition) -> bool:
+    """Whether a selector of the run reads the training accuracy of clients."""
+    phases = condition.phases.values()
+    return any(getattr(phase.select, "wants_accuracy", False) for phase in phases)
+
+
+def check_private_buffers(condition: Condition, facts: Facts) -> None:
+    if facts.buffers and condition.method.trains and isinstance(condition.aggregate, DpMean):
+        raise ConfigError(
+            "the model has buffers that are uploaded with `delta`, such as the statistics of"
+            " batch norm, but `aggregate: dp` doesn't protect them",
+            "use a model without buffers, for example with group norm",
+        )
+
+
+def check_scored_rows(condition: Condition, task: OpenTask, client: str) -> None:
+    """Check that the task can keep aside and score what the settings of `eval` ask for."""
+    if condition.eval.held_out and len(task.held_out(client)):
+        raise ConfigError(
+            "`eval.held_out` has no effect: the task has a test set for each client", "remove it"
+        )
+    for name in ("held_out", "validation"):
+        if getattr(condition.eval, name) and type(task).score_rows is OpenTask.score_rows:
+            what = f"`eval.{name}` needs the accuracy of trainers' models"
+            _check_classes(condition, task, client, what, f"`eval.{name}: 0`")
+    check_measures(task, condition, client)
+
+
+def _check_classes(
+    condition: Condition, task: OpenTask, client: str, what: str, otherwise: str
+) -> None:
+    """Check that the task has an accuracy. what: the setting that needs it."""
+    try:
+        rows = task.rows(client)[:TRIED]
+        task.objective(rows).hits(vector(task.facts.init["theta"]))
+    except (AttributeError, NotImplementedError) as error:
+        raise ConfigError(
+            f"{what}, but `task: {condition.task.type}` has none: {error}",
+            f"use a task with classes, or {otherwise}",
+        ) from None
+
+
+@dataclass(slots=True)
+class LearnerCheck:
+    """A trial of the method and the selector on the samples of one client.
+
+    work_on: the learner's.
+    """
+
+    condition: Condition
+    task: OpenTask
+    facts: Facts
+    work_on: Callable[[OpenTask, Work], Worked]
+
+    def run(self, client: str, warnings: list[str]) -> None:
+        """Try them, and add what deserves only a warning to `warnings`."""
+        condition, method = self.condition, self.condition.method
+        if wants_accuracy(condition):
+            what = f"`select: {condition.select.type}` needs the training accuracy of trainers"
+            _check_classes(condition, self.task, client, what, "another selector")
+        if isinstance(condition.task, Surrogate):  # it doesn't run the method
+            return
+        is_tried_later = condition.has_users_method or isinstance(method, Algorithm)
+        # On a GPU this also finds kernels that aren't deterministic, in time for a warning.
+        if ([*outside(condition)] or self.facts.device != "cpu") and not is_tried_later:
+            self._try_task(client)
+        method.check(self.task, client)
+        warnings += rounding_warnings(method, self.task, client)
+        if condition.streaming is not None and isinstance(method, LocalSgd):
+            at_first = partial(condition.streaming.arrived, stamp=0, fewest=1)
+            warnings += method.streaming_risks(self.task, client, at_first)
+
+    def _try_task(self, client: str) -> None:
+        """Run one of flame's methods on a few samples of a user's task. Raises ConfigError.
+
+        A user's method is tried in a whole round (`flame.launch.preflight.trial.first_round`).
+        """
+        condition, method = self.condition, self.condition.method
+        count = method.batch_size if isinstance(method, OnBins) else TRIED
+        task = with_rows(self.task, self.task.rows(client)[:count])
+        work = Work(client, 1, 0, 0, dict(self.facts.init))
+        try:
+            self.work_on(task, work)
+        except (ConfigError, ArithmeticError):
+            raise
+        except Exception as error:  # user code may raise anything
+            if isinstance(error, ValueError) and "value per channel" in str(error):
+                method.check(self.task, client)  # it knows which batch has a single sample
+            who = f"`work` of `method: {method.type}`"
+            what = f"{who} fails on `task: {condition.task.type}`: {type(error).__name__}: {error}"
+            line = user_line(error, outside(condition))
+            hint = f"fix {line}" if line else "no line of yours raised this; try another `method`"
+            raise ConfigError(what, hint + hint_on_devices(error)) from error

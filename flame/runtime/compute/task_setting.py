@@ -1,0 +1,61 @@
+"""What the task of a condition is opened with."""
+
+from collections.abc import Sequence
+
+from flame.config.condition import Condition
+from flame.errors import ConfigError
+from flame.methods.algorithm import Algorithm
+from flame.methods.baselines.fedrep import FedRep
+from flame.methods.bins import OnBins
+from flame.methods.forward_gradient import ForwardGradient
+from flame.methods.forward_gradient.estimators import CentralDifference
+from flame.methods.method import Method
+from flame.tasks.device import choose_device
+from flame.tasks.surrogate import Surrogate
+from flame.tasks.task import Setting
+from flame.tasks.toy import Toy
+
+
+def setting_of(
+    condition: Condition, device: str, *, prefix_cache: bool, hosted: Sequence[str] | None = None
+) -> Setting:
+    """Return what the task is opened with."""
+    method = condition.method
+    return Setting(
+        condition.seed,
+        condition.nodes,
+        condition.partition,
+        condition.eval.rows,
+        method.batch_size if isinstance(method, OnBins) else None,
+        choose_device(device_for(condition, device)),
+        prefix_cache,
+        condition.eval.batch_size,
+        hosted,
+        condition.threads,
+        condition.kernels,
+        condition.inference,
+        condition.eval.measuring,
+        needs_last_layer=isinstance(method, FedRep) and condition.last_layer == "applied",
+        has_users_method=condition.has_users_method,
+        replay_steps=condition.replay_steps,
+        train_batch=getattr(method, "batch_size", None),
+        is_forward_only=_is_forward_only(method),
+    )
+
+
+def _is_forward_only(method: Method) -> bool:
+    if isinstance(method, ForwardGradient):
+        return isinstance(method.estimator, CentralDifference)
+    return isinstance(method, Algorithm) and not method.backward_passes
+
+
+def device_for(condition: Condition, asked: str) -> str:
+    """Return the `device` setting for the task. Raises ConfigError if it has no effect."""
+    if not isinstance(condition.task, Surrogate | Toy):
+        return asked
+    if asked not in ("cpu", "auto"):
+        raise ConfigError(
+            f"`device: {asked}` has no effect with `task: {condition.task.type}`",
+            "use `device: cpu`",
+        )
+    return "cpu"
