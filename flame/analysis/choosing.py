@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 
 from pydantic_core import to_jsonable_python
 
-from flame.analysis.cost_rules import under_one_rule
+from flame.analysis.cost_rules import notes_on_ranking
 from flame.analysis.learned import not_recorded
 from flame.analysis.opened import OpenedRun, open_run
 from flame.analysis.paper_table import heading, metric_column
@@ -89,8 +89,7 @@ def _best_point(search: Search, ends: Sequence[RunDir | str]) -> tuple[Point, st
     if any(run.curve.height for run in runs):
         metric = metric_column(metric, runs)
     by = title = heading(metric, runs)[0]
-    kept, notes = under_one_rule([*arms.values()], ranked_by(metric, tune))
-    arms.update(zip([*arms], kept, strict=True))
+    notes = notes_on_ranking([*arms.values()], ranked_by(metric, tune))
     doubts += [f"{name}: in its tuning, {note}" for note in notes]
     best = best_arm(arms.values(), metric, tune=tune)
     if best is None:

@@ -24,7 +24,7 @@ from flame.costs import OPTIONAL, TARGET_COLUMNS
 from flame.errors import ConfigError
 from flame.policies.plugins import is_external
 from flame.policies.server_log import BUILT_IN
-from flame.telemetry.accounting import changed_measures, has_inherited_rule
+from flame.telemetry.accounting import changed_measures, has_inherited_rule, has_read_joules
 from flame.telemetry.answer_scores import read_answer_scores
 from flame.telemetry.audited import doubts_on_costs
 from flame.telemetry.final_scores import with_final
@@ -176,8 +176,8 @@ class LearningRun:
     def cost_rule(self) -> CostRule:
         """By which rule it has counted, and for which measures that matters."""
         if self.run.condition.accounting != "legacy":
-            reads_joules = self.run.telemetry.frame("run_end")["reads_joules"].last()
-            return CostRule(ignores_joules=reads_joules is False)
+            reads = has_read_joules(self.run)
+            return CostRule(ignores_joules=None if reads is None else not reads)
         outdated = changed_measures(self.run)
         return CostRule("legacy", outdated, is_inherited=has_inherited_rule(self.run))
 

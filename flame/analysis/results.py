@@ -13,7 +13,14 @@ from typing import TYPE_CHECKING, Any, Literal, Protocol, overload
 import polars as pl
 
 from flame.analysis.columns import CODE_COLUMN, in_columns
-from flame.analysis.cost_rules import SETTING, by_rule, have_one_rule, notes_on_rules, with_rule
+from flame.analysis.cost_rules import (
+    SETTING,
+    by_rule,
+    have_one_rule,
+    notes_on_ranking,
+    rules_of,
+    with_rule,
+)
 from flame.analysis.curve import with_plain_names
 from flame.analysis.learned import main_metric
 from flame.analysis.opened import (
@@ -34,6 +41,7 @@ from flame.analysis.paper_table import (
     shown_columns,
     target_costs,
 )
+from flame.analysis.seeds import OverSeeds
 from flame.analysis.settings import (
     COMMON,
     NAMES,
@@ -43,6 +51,7 @@ from flame.analysis.settings import (
     sort_key,
 )
 from flame.analysis.tuning import (
+    FEWER_SEEDS,
     NOT_TUNED,
     ON_THE_TEST_SET,
     Seeds,
@@ -50,6 +59,7 @@ from flame.analysis.tuning import (
     chosen_on_test_set,
     into_rivals,
     is_on_test_set,
+    passed_over,
     tuned_for,
     tuning_metric,
     tuning_notes,
@@ -226,11 +236,12 @@ class Results(ListsMembers, Sequence["Run"]):
         over: settings such as `task.hidden` or `goal` to choose among as well.
 
         An arm competes only if none of its seeds diverged, starved or had short rounds after an
-        accident, and no other such rival has more seeds.
+        accident, and no other such rival has more seeds. Passing over a better mean for its
+        fewer seeds gives a warning.
         """
         chosen = self._best(metric, lowest, [over] if isinstance(over, str) else over)
         for note in chosen._notes:
-            if note.startswith((ON_THE_TEST_SET, HIGHEST)):
+            if note.startswith((ON_THE_TEST_SET, HIGHEST, FEWER_SEEDS)):
                 warn_user(note, ComparisonWarning)
         return chosen
 
@@ -253,8 +264,7 @@ class Results(ListsMembers, Sequence["Run"]):
             groups = into_rivals(todays, over)
             is_parted |= len(groups) > 1
             for group in groups:
-                if not have_one_rule(group, ranked):
-                    notes += notes_on_rules(group, ranked, ", so they have their own best arm")
+                notes += notes_on_ranking(group, ranked, ", so they have their own best arm")
             for rivals in (each for group in groups for each in _of_each_rule(group, ranked)):
                 runs = [run for arm in rivals for run in arm]
                 by = metric or tuning_metric(runs)
@@ -262,6 +272,8 @@ class Results(ListsMembers, Sequence["Run"]):
                     notes.append(f"{HIGHEST} `{by}`; give `lowest`, or {how_to_declare(by)}")
                 winner = best_arm(rivals, by, lowest=lowest)
                 winners += winner or ()
+                if winner and (better := passed_over(rivals, winner, by, lowest=lowest)):
+                    notes.append(_on_fewer_seeds(better, winner, by))
                 if winner is None:
                     where = describe(rivals[0][0].settings, self._not_tuned(over))
                     name = f"{baseline} {where}".strip()
@@ -404,7 +416,7 @@ class Results(ListsMembers, Sequence["Run"]):
         if have_one_rule([self._runs], measures):
             return self
         others = [[*counterparts(arm, self._runs, measures)] for arm in self._arms]
-        whole = [arm + more for arm, more in zip(self._arms, others, strict=True)]
+        whole = [_with_rules(arm + more) for arm, more in zip(self._arms, others, strict=True)]
         arms = [
             [replace(run, shown_rule=rule) for run in runs]
             for parts in by_rule(whole, measures)
@@ -634,6 +646,22 @@ class Results(ListsMembers, Sequence["Run"]):
         return pl.DataFrame(
             [*settings.select(front), *values.rename(taken), *settings.select(rest)]
         )
+
+
+def _on_fewer_seeds(better: Seeds, winner: Seeds, metric: str) -> str:
+    settings = better[0].settings
+    where = describe(settings, differing([settings, winner[0].settings]))
+    its, kept = (OverSeeds(run.final(metric) for run in arm).mean for arm in (better, winner))
+    return (
+        f"{FEWER_SEEDS}: `{settings['baseline']}` with {where} has a `{metric}` of {its:.4g}"
+        f" (n = {len(better)}), and the winner {kept:.4g} (n = {len(winner)}); run it with as many"
+        " seeds, or compare on common ones with `--seeds` or `where(seed=...)`"
+    )
+
+
+def _with_rules(arm: Seeds) -> list[OpenedRun]:
+    """What new seeds show of the old ones must still be known once the arm is parted."""
+    return [replace(run, cost_rule=rule) for run, rule in zip(arm, rules_of(arm), strict=True)]
 
 
 def _of_each_rule(arms: Sequence[Seeds], measures: Sequence[str]) -> list[list[Seeds]]:

@@ -6,13 +6,12 @@ An axis is any field of the condition, such as `partition.alpha`, `commit.varian
 
 from collections import defaultdict
 from collections.abc import Sequence
-from itertools import chain
 from pathlib import Path
 from typing import Any
 
 import polars as pl
 
-from flame.analysis.cost_rules import notes_on_rules, under_one_rule
+from flame.analysis.cost_rules import RANKED_TOGETHER, notes_on_rules
 from flame.analysis.finished import by_fingerprint
 from flame.analysis.learned import main_metric, not_recorded
 from flame.analysis.opened import OpenedRun, open_run
@@ -57,12 +56,7 @@ def swept(
     points = defaultdict[ArmKey, list[OpenedRun]](list)
     for found in filter(None, runs):
         points[found.arm].append(found)
-    shown = [measure.removesuffix("_to")]
-    kept, notes = under_one_rule([*points.values()], shown)
-    counted = {None, *chain(*kept)}
     for condition, run in zip(conditions, runs, strict=True):
-        if run not in counted:
-            continue
         value = None if run is None else _value(run, measure, target, metric)
         place = {axis: field(condition, axis) for axis in axes}
         rows.append(
@@ -82,7 +76,7 @@ def swept(
             f"none of the {table.height} simulations of sweep `{name}` is in `{folder}`",
             f"run it: `flame sweep {shell_word(name)}`",
         )
-    notes = notes or notes_on_rules(kept, shown)
+    notes = notes_on_rules([*points.values()], [measure.removesuffix("_to")], RANKED_TOGETHER)
     for note in (*notes_on_code([run.shown for run in runs if run]), *notes):
         warn_user(f"sweep `{name}`: {note}", ComparisonWarning)
     return table

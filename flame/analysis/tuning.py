@@ -27,6 +27,7 @@ Seeds = Sequence[OpenedRun]
 NOT_TUNED = (*COMMON, "start_from", "method.type")
 """Settings in which rivals agree, with all that is below them."""
 ON_THE_TEST_SET = "the best settings were chosen on the test set, which flatters their test scores"
+FEWER_SEEDS = "more seeds win, so a better mean was passed over"
 
 
 class Standing(NamedTuple):
@@ -175,6 +176,21 @@ def best_arm(
         lowest = any(run.sign_of(metric) < 0 for arm in rivals for run in arm)
     standing = partial(standing_of, metric=metric, lowest=lowest, tune=tune)
     return next((rivals[at] for at in ranks([[*map(standing, arm)] for arm in rivals])), None)
+
+
+def passed_over(
+    arms: Iterable[Seeds], winner: Seeds, metric: str, *, lowest: bool | None = None
+) -> Seeds | None:
+    """Return the arm with the best mean, if that beats the winner's and so lacks only seeds."""
+    rivals = [winner, *arms]
+    if lowest is None:
+        lowest = any(run.sign_of(metric) < 0 for arm in rivals for run in arm)
+    errors = [
+        OverSeeds(standing_of(run, metric, lowest=lowest).error for run in arm).mean
+        for arm in rivals
+    ]
+    best = errors.index(min(error for error in errors if error is not None))
+    return rivals[best] if best else None
 
 
 def ranked_by(metric: str, tune: Tune | None) -> list[str]:

@@ -21,7 +21,9 @@ from flame.telemetry.rundir import RunDir
 EVERYTHING = "everything"
 IF_JOULES_READ = "everything, if its method reads joules"
 IF_SELECTED_BY_JOULES = "everything, if its selector reads joules"
-BY_JOULES = {IF_JOULES_READ, IF_SELECTED_BY_JOULES}
+DOUBTS = {IF_JOULES_READ, IF_SELECTED_BY_JOULES}
+"""No record says whether a user's class reads joules. These part no runs."""
+BY_READ_JOULES = "all that its method has decided by joules"
 PASSES = {"passes", "passes_to_peak", "loss_drop_per_passes"}
 TRAFFIC = {"bytes", "bytes_to_peak", "traffic_to_peak", "loss_drop_per_gb"}
 UPLOADS = {*TRAFFIC, "up_bytes", "timed_up_bytes", "compute_s", "loss_drop_per_compute_h"}
@@ -56,7 +58,9 @@ def changed_measures(run: RunDir) -> frozenset[str]:
         return frozenset({EVERYTHING})
     outlasts_slot = waits and (had.charges or rounds.frees_slot_at_arrival(condition))
     causes = [({"flops"}, had.open_jobs and condition.counts_work), ({"joules"}, has_other_joules)]
-    causes.append(({IF_JOULES_READ}, has_other_joules and is_external(condition.method)))
+    if has_other_joules and is_external(condition.method):
+        reads = has_read_joules(run)
+        causes += [({IF_JOULES_READ}, reads is None), ({BY_READ_JOULES}, bool(reads))]
     causes.append(({IF_SELECTED_BY_JOULES}, has_other_joules and _has_own_selector(condition)))
     causes.append(({"time_s", "time_to_peak"}, had.charges and condition.eval.final))
     if run.world.level == "full":
@@ -67,6 +71,12 @@ def changed_measures(run: RunDir) -> frozenset[str]:
             (ENGAGEMENTS, outlasts_slot or had.scheduling or had.losses),
         ]
     return frozenset(name for names, is_changed in causes if is_changed for name in names)
+
+
+def has_read_joules(run: RunDir) -> bool | None:
+    """Whether its method has called `server.joules`; None if no record says so."""
+    ends = [] if isinstance(run, CurveFile) else run.telemetry.frame("run_end")["reads_joules"]
+    return next(reversed([*ends]), None)
 
 
 def uncut_measures(run: CurveFile) -> frozenset[str]:
@@ -94,7 +104,8 @@ def hints_for_pin(runs: Iterable[RunDir], quantity: str | None = None) -> list[s
     """Name the setting if it may be why a pin fails, first in a quantity such as `pin.flops`."""
     corrected = (run for run in runs if run.condition.accounting != "legacy")
     changed = {name for run in corrected for name in changed_measures(run)}
-    causes = {quantity.removeprefix("pin."), EVERYTHING, *BY_JOULES} if quantity else changed
+    of_all = {EVERYTHING, BY_READ_JOULES, *DOUBTS}
+    causes = {quantity.removeprefix("pin."), *of_all} if quantity else changed
     is_cause = bool(changed & causes)
     return ["A pin of a release up to 0.10 may need `accounting: legacy`."] * is_cause
 

@@ -1,4 +1,4 @@
-"""No measure is averaged or ranked across both values of `accounting`, if these differ in it."""
+"""No table averages a measure across both values of `accounting`, if these differ in it."""
 
 import json
 from contextlib import contextmanager
@@ -8,7 +8,7 @@ from unittest.mock import patch
 import pytest
 
 import flame
-from flame.analysis.cost_rules import CostRule, under_one_rule
+from flame.analysis.cost_rules import CostRule, notes_on_ranking
 from flame.analysis.measures import MEASURES
 from flame.analysis.opened import open_run
 from flame.analysis.saved import curve_text
@@ -122,13 +122,27 @@ def test_each_rule_has_its_own_best_arm(tmp_path):
     assert len(results.best("traffic")) == 1
 
 
-def test_a_tuning_ranks_the_runs_of_one_rule(mixed):
+def test_a_ranking_across_the_rules_has_a_note(mixed):
     old, _, new = (open_run(RunDir(path)) for path in mixed.where(baseline="fedbuff").paths)
     assert new.cost_rule == CostRule(ignores_joules=True)
-    kept, [note] = under_one_rule([[old, new], [old]], ["passes"])
-    assert kept == [[old], [old]]
-    assert "leaves out 1 of the newer runs; `--rerun-outdated`" in note
-    assert under_one_rule([[old], [new]], ["score"]) == ([[old], [new]], [])
+    [note] = notes_on_ranking([[old, new], [old]], ["passes"])
+    assert "may decide a close contest; `--rerun-outdated`" in note
+    assert not notes_on_ranking([[old], [new]], ["score"])
+    assert not notes_on_ranking([[old], [old]], ["passes"])
+
+
+@pytest.mark.warns("on the edge of its grid")
+@pytest.mark.warns("chosen on the test set")
+@pytest.mark.warns("only one has `accounting: legacy`")
+def test_a_point_that_is_added_to_an_old_grid_can_win(tmp_path):
+    def tuned(rates, **more):
+        small = {"task": "toy", "trainers": 4, "concurrency": 4, "goal": 2, "stop": {"rounds": 4}}
+        small |= {"speed_variation": {"sd": 0.3}, "tune": {"grid": {"method.lr": rates}}}
+        return flame.experiment(["fedbuff"], seeds=[1], runs=tmp_path, **small, **more)
+
+    tuned([1e-5, 1e-4], accounting="legacy")
+    with as_stored_by_0_10(), pytest.warns(match="may decide a close contest"):
+        assert tuned([1e-5, 1e-4, 0.1]).finals()["method.lr"].to_list() == [0.1]
 
 
 @pytest.mark.parametrize("order", [("legacy", "corrected"), ("corrected", "legacy")])
@@ -161,6 +175,48 @@ def test_a_schedulers_scores_share_a_row_unless_it_reads_joules(tmp_path, method
     old = results.where(accounting="legacy")
     assert "accounting" not in str(old.table())
     assert old.table(metrics=["score", "energy"]).notes[-1].startswith("energy: counted as")
+
+
+@pytest.mark.parametrize(
+    ("method", "other", "of_scores", "is_doubted"),
+    [
+        (EveryHalfMinute, EveryHalfMinute, [2], False),
+        (ReadsJoules, ReadsJoules, [1, 1], False),
+        (ReadsJoules, EveryHalfMinute, [1, 1], True),
+    ],
+)
+def test_new_seeds_tell_whether_an_old_curve_has_read_joules(
+    tmp_path, method, other, of_scores, is_doubted
+):
+    fleets = Fleet({"seed": 0, "accounting": "legacy"}, method), Fleet({"seed": 1}, other)
+    old, new = (flame.run(each.condition(tmp_path), runs=tmp_path / "runs") for each in fleets)
+    results = flame.open_runs([saved(old.path, tmp_path, is_old=True), saved(new.path, tmp_path)])
+    table = results.table(metrics="score")
+    assert table.frame["seeds"].to_list() == of_scores
+    assert ("accounting" in table.frame) == (method is other is ReadsJoules)
+    assert any("all their results may differ" in note for note in table.notes) == is_doubted
+    assert "all their results" not in str(results.table(metrics="energy")) or is_doubted
+
+
+class InTurn(flame.Policy):
+    def choose(self, view, want, state):
+        return sorted(sorted(view.free, key=lambda c: (view.nodes[c].count, c))[:want]), state
+
+    def scores(self, state):
+        return None
+
+
+def test_an_own_selector_parts_only_the_joules_and_gets_a_note(tmp_path):
+    watts = {"computing": 3, "sending": 2, "receiving": 1, "waiting": 0.5}
+    own = {"select": InTurn(), "system_model": flame.SystemModel(watts=watts), "goal": 2}
+    own |= {"availability": {"trace": "syn_20"}, "awareness": "oracular", "concurrency": 2}
+    for seed, accounting in enumerate(("legacy", "legacy", "corrected")):
+        run(tmp_path, accounting, SYNC, seed=seed, **own)
+    results = flame.open_runs(tmp_path)
+    assert rows(table := results.table()) == [("fedavg", 3)]
+    assert "all their results may differ; `--rerun-outdated`" in table.notes[-1]
+    assert results.table(metrics="energy").frame["seeds"].to_list() == [1, 2]
+    assert "accounting" not in str(results.where(accounting="legacy").table())
 
 
 def test_a_stored_run_is_kept_until_it_is_rerun(tmp_path):

@@ -52,6 +52,19 @@ def test_best_chooses_on_validation_data_even_if_the_test_set_disagrees(tmp_path
     assert "chosen on the test set" in str(best.table())
 
 
+@pytest.mark.parametrize("metric", [None, "validation_loss"])
+def test_best_says_when_more_seeds_have_beaten_a_better_mean(metric, tmp_path):
+    poor, good = (
+        [simulate(tmp_path, lr=lr, seed=seed, eval={"validation": 0.3}) for seed in (1, 2)]
+        for lr in (1e-5, 0.1)
+    )
+    with pytest.warns(ComparisonWarning, match=r"passed over: .*lr=0.1 .*\(n = 1\).*\(n = 2\)"):
+        best = flame.open_runs([*poor, good[1]]).best(metric)
+    assert best.paths == [run.path for run in poor]
+    assert "more seeds win" in str(best.table())
+    assert "more seeds" not in str(flame.open_runs([*good, poor[0]]).best(metric).table())
+
+
 @pytest.mark.warns("the best settings were chosen on the test set")
 @pytest.mark.parametrize(
     ("name", "other"),

@@ -17,7 +17,13 @@ from rich.console import Console
 from flame.cli.consoles import BAD, REFUSED, WELL, say, table
 from flame.cli.screens.approving import MakingFlags, NotStarted
 from flame.cli.screens.study import GridScreen
-from flame.cli.screens.sweep_results import best_points, different_hosts, read_scores, rows
+from flame.cli.screens.sweep_results import (
+    best_points,
+    different_hosts,
+    doubts_on_rules,
+    read_scores,
+    rows,
+)
 from flame.config.experiments import load
 from flame.config.files.sweeps import check_apart
 from flame.config.free import freed
@@ -112,8 +118,11 @@ def sweep(
             shown={"commits": "rounds"} if all(is_in_rounds(arm.condition) for arm in arms) else {},
         )
     )
+    tune = registry.run_set(tuned).tune if tuned else None
+    for doubt in doubts_on_rules(scored, tune):
+        out.print(doubt, soft_wrap=True)
     if dry_run:
         return checked
-    for line in best_points(arms, scored, registry.run_set(tuned).tune if tuned else None):
+    for line in best_points(arms, scored, tune):
         out.print(line, soft_wrap=True)
     return WELL if all(arm.well for arm in arms) else BAD

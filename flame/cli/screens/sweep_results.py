@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from statistics import fmean
 
-from flame.analysis.cost_rules import have_one_rule, under_one_rule
+from flame.analysis.cost_rules import notes_on_ranking
 from flame.analysis.opened import OpenedRun, open_run
 from flame.analysis.paper_table import heading
 from flame.analysis.seeds import OverSeeds
@@ -66,6 +66,12 @@ def rows(arms: Sequence[Arm], scored: Scored) -> Iterator[list[str]]:
         ]
 
 
+def doubts_on_rules(scored: Scored, tune: Tune | None) -> list[str]:
+    """Say if the table or the choice mixes runs that have counted by different rules."""
+    points = [runs for by_point in scored.values() for runs in by_point.values()]
+    return notes_on_ranking(points, ranked_by("score", tune))
+
+
 def best_points(arms: Sequence[Arm], scored: Scored, tune: Tune | None) -> Iterator[str]:
     """Yield a line with the best point of each baseline, for each choice of data and devices.
 
@@ -81,9 +87,7 @@ def best_points(arms: Sequence[Arm], scored: Scored, tune: Tune | None) -> Itera
                 continue
             compared = [run for runs in rivals for run in runs]
             metric = tuning_metric(compared, tune.metric if tune else "score")
-            kept, notes = under_one_rule(rivals, ranked_by(metric, tune))
-            doubts += notes
-            winner = best_arm(kept, metric, tune=tune)
+            winner = best_arm(rivals, metric, tune=tune)
             if winner is None:
                 among = f" among `{places[rivals[0][0].path]}` and its rivals" * (len(groups) > 1)
                 yield f"best of {baseline}: none{among}, as no point has a score and ended well"
@@ -102,6 +106,6 @@ def best_points(arms: Sequence[Arm], scored: Scored, tune: Tune | None) -> Itera
 
 def _mean(runs: Sequence[OpenedRun], metric: str) -> str:
     seeds = OverSeeds(run.final(metric) for run in runs)
-    if seeds.mean is None or not have_one_rule([runs], [metric]):
+    if seeds.mean is None:
         return "-"
     return f"{seeds.mean:.3f}" + ("" if seeds.deviation is None else f" ± {seeds.deviation:.3f}")
