@@ -54,6 +54,7 @@ from flame.core.messages import Update
 from flame.core.time import seconds
 from flame.methods.algorithm import Scheduler
 from flame.methods.method import Bag
+from flame.migrations.spending import spending_class
 from flame.policies.rate import RateView, Weight
 from flame.policies.server_log import LoggingTo, add_log, name_taken
 from flame.policies.sizes import SizesView
@@ -96,7 +97,6 @@ from flame.roles.stragglers import Stragglers
 from flame.roles.stuck import stuck_table, why_stuck
 from flame.roles.timing.costs import Costs
 from flame.roles.timing.settlement import Settlement
-from flame.roles.timing.spending import Spending
 from flame.roles.timing.timetable import Timetable
 from flame.roles.updates.digests import upload_digest
 from flame.roles.updates.intake import Intake, further_arrays
@@ -142,7 +142,6 @@ class Aggregator:
         away = unfolding_traces(condition)
         devices = profiles(condition, facts.samples, facts.work)
         belief = Belief(condition.awareness, away, condition.notice_ns)
-        is_legacy = condition.accounting == "legacy"
         leaves = {node: seconds(when) for node, when in condition.population.leaves.items()}
         self.roster = Roster(
             devices,
@@ -151,7 +150,7 @@ class Aggregator:
             offline_rule(condition),
             facts.samples,
             cuts_uploads=cuts_uploads(condition),
-            leaves=None if is_legacy else leaves,
+            leaves=None if condition.accounting == "legacy" else leaves,
         )
         self.accountant = accountant_of(condition, facts)
         self._policies = ActivePolicies(condition, self.accountant)
@@ -163,12 +162,11 @@ class Aggregator:
             reuses_slots=frees_slot_at_arrival(condition),
         )
         model_bytes = self.model.shelf.full().nbytes
-        self._spending = Spending(
+        self._spending = spending_class(condition)(
             workloads,
             self.roster,
             usual_watts(condition.system_model),
             counts_open_jobs=facts.corrected_costs,
-            is_legacy=is_legacy,
             detailed=self._detailed,
         )
         self.orders = orders_of(condition, self.model, uploads, workloads, facts, self._spending)
@@ -612,11 +610,11 @@ class Aggregator:
     def _after_close(self, close: Close, ready: int) -> None:
         """Go on to the next cycle. ready: the stamp from which the new model exists."""
         self._since_close = 0
-        self._spending.add_legacy_waits(close.cohort, ready)
+        waits = self._spending.close_waits(close.cohort, ready)
         self.roster.close(upload.row.id for upload in close.cohort)
         counts = self.accepts, self.rejects
         record = self._commits.record(close, self.roster, *counts, detailed=self._detailed)
-        self._spending.close(record, close.cohort, ready)
+        self._spending.close(record, waits, ready)
         record.server_log = dict(self._log) or None
         self._logged_names.update(self._log)
         self._log.clear()

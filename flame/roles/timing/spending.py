@@ -34,7 +34,6 @@ class Spending:
 
     watts: of all devices, if a system model has them.
     counts_open_jobs: False for a run of a release up to 0.7.
-    is_legacy: whether the condition has `accounting: legacy`.
     records_jobs: whether records have what the table of jobs needs (`flame.telemetry.jobs`).
     """
 
@@ -45,11 +44,10 @@ class Spending:
         watts: Watts | None,
         *,
         counts_open_jobs: bool,
-        is_legacy: bool,
         detailed: bool,
     ) -> None:
         self._workloads, self._roster = workloads, roster
-        self._is_legacy, self.records_jobs = is_legacy, detailed and not is_legacy
+        self.records_jobs = detailed
         self.waiting = WaitingClients(roster)
         self._open_flops, self._open_passes = WorkUnderWay(roster), WorkUnderWay(roster)
         self._repeated_passes = 0
@@ -120,7 +118,7 @@ class Spending:
 
     def wait(self, row: Row, stamp: int) -> None:
         """Let a client wait whose update was accepted at `stamp`."""
-        if self.records_jobs or (self._has_watts and not self._is_legacy):
+        if self.records_jobs or self._has_watts:
             self.waiting.begin(row, stamp)
 
     def poll(self, trip: Trip, samples: int, activity: Activity) -> float | None:
@@ -133,9 +131,11 @@ class Spending:
         self._add_work(counts.flops, counts.peak_bytes)
         return float(counts.flops)
 
-    def close(self, record: AggRound, cohort: Sequence[Upload], stamp: int) -> None:
-        """Write into its record what a cycle has cost whose result exists at `stamp`."""
-        waits = self.close_waits(cohort, stamp)
+    def close(self, record: AggRound, waits: list[Wait] | None, stamp: int) -> None:
+        """Write into its record what a cycle has cost whose result exists at `stamp`.
+
+        waits: what `close_waits` has returned.
+        """
         if self.records_jobs:
             under_way = self._open_passes.change(stamp, lambda row: row.passes)
             record.unreported_passes, self._repeated_passes = under_way + self._repeated_passes, 0
@@ -151,28 +151,21 @@ class Spending:
             record.peak_bytes, self._peak_bytes = round(self._peak_bytes), 0.0
 
     def close_waits(self, cohort: Sequence[Upload], stamp: int) -> list[Wait] | None:
-        """Add the waiting until `stamp`. Returns it, if records have it."""
+        """Add the waiting until `stamp`, before slots are freed. Returns it, if records have it."""
         waits = self.waiting.close((upload.row.id for upload in cohort), stamp)
         for row, wait in waits if self._has_watts else ():
             if wait.phase == "waiting":
                 self._add_activity(row, Activity(0, 0, 0, wait.end_ns - wait.begin_ns))
         return [wait for _, wait in waits] if self.records_jobs else None
 
-    def add_legacy_waits(self, cohort: Sequence[Upload], stamp: int) -> None:
-        """By the old rule, only those who keep their rows wait, and also while they are away."""
-        for upload in cohort if self._is_legacy and self._has_watts else ():
-            row = upload.row
-            if self._roster.members[row.node].row is row:
-                waiting_ns = max(0, stamp - upload.stamp) + row.queued_ns
-                self._add_activity(row, Activity(0, 0, 0, waiting_ns))
-
     def _close_flops(self, stamp: int) -> float:
         """An open job may later turn out to have done less. That is taken off later cycles."""
-        flops = round(self._flops)
-        if not self._is_legacy:
-            flops += self._open_flops.change(stamp, lambda row: self.planned(row).flops or 0.0)
+        flops = round(self._flops) + self._flops_under_way(stamp)
         self._flops = min(flops, 0)
         return float(max(flops, 0))
+
+    def _flops_under_way(self, stamp: int) -> int:
+        return self._open_flops.change(stamp, lambda row: self.planned(row).flops or 0.0)
 
     def _add_open_jobs(self, stamp: int) -> None:
         for row in self._roster.open.values():
