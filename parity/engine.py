@@ -21,11 +21,12 @@ from time import perf_counter
 
 from flame.config.checks.differences import differences as differing_fields
 from flame.errors import ConfigError, TelemetryError
+from flame.migrations.switches import corrections_between, legacy_settings
 from flame.system.long_loops import track
 from flame.system.quoting import shell_word
 from flame.telemetry.accounting import acting_legacy_settings
 from flame.telemetry.identity import edited_modules
-from flame.telemetry.origin import corrections_between, legacy_settings, origin_of
+from flame.telemetry.origin import origin_of
 from flame.telemetry.rundir import RunDir, RunPair
 from parity.custom_rungs import with_rungs
 from parity.derived.code import changed_code

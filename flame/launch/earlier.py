@@ -3,8 +3,8 @@
 from flame.config.condition import Condition
 from flame.config.stops import StopRules
 from flame.config.world import World
+from flame.migrations.switches import legacy_settings
 from flame.telemetry.accounting import acting_legacy_settings
-from flame.telemetry.origin import legacy_settings
 from flame.telemetry.rundir import RunDir
 
 OTHER_RULES = "may have other results than a new run"

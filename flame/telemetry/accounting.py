@@ -12,10 +12,11 @@ import numpy as np
 from flame.config import rounds
 from flame.config.condition import Condition
 from flame.methods.algorithm import Algorithm, Scheduler
+from flame.migrations.switches import legacy_settings
 from flame.policies.plugins import is_external
 from flame.telemetry.curve_file import CurveFile
 from flame.telemetry.experiment import is_finished
-from flame.telemetry.origin import flame_edits, legacy_settings, origin_of
+from flame.telemetry.origin import flame_edits, origin_of
 from flame.telemetry.rundir import RunDir
 
 EVERYTHING = "everything"

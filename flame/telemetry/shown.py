@@ -14,20 +14,13 @@ from flame.config.baselines import UNNAMED, shipped_baselines
 from flame.config.condition import Condition
 from flame.config.errors import POLICIES
 from flame.errors import TelemetryError
+from flame.migrations.switches import corrections_between, legacy_settings
 from flame.policies.plugins import outside
 from flame.system.quoting import shell_word
 from flame.telemetry.curve_file import CurveFile
 from flame.telemetry.flame_code import CodeEdits, FlameCode, code_edits
 from flame.telemetry.identity import Differences, compare, draws_of, edited_modules
-from flame.telemetry.origin import (
-    Origin,
-    corrections_between,
-    host_kind,
-    legacy_settings,
-    not_recorded,
-    origin_of,
-    python_of,
-)
+from flame.telemetry.origin import Origin, host_kind, not_recorded, origin_of, python_of
 from flame.telemetry.repeated import repeated_arm
 from flame.telemetry.rundir import RunDir
 from flame.telemetry.user_values import ValuesInRow, notes_on_values, other_values
