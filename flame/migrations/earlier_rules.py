@@ -5,11 +5,28 @@ A stored run gets them in `flame.migrations.corrections`. docs/upgrading.md says
 
 from typing import Any, Literal
 
+from pydantic import ValidationInfo, field_validator
+
 from flame.migrations.arrangement import in_first_order
 from flame.migrations.condition import AcceptsOldSettings
 from flame.policies.traits import DpSafe
 
 Correction = DpSafe[Literal["corrected", "legacy"]]
+MEANT_BY_A_NUMBER = {
+    "selectors": "`clients_per_round`",
+    "buffers": "`buffer_size`",
+    "local_step": "`method.steps`",
+    "merging": "`server_opt.lr`",
+    "inference": "`eval.every`, or `eval.batch_size`",
+    "last_layer": "`task.trainable.last_layers`, or FedRep's `method.head`",
+    "frozen_weights": "`task.trainable`",
+    "timing": "`delays`, or `deadline_s`",
+    "departures": "`availability`, or `population.leaves`",
+    "participation": "`clients_per_round`, which is a number of clients and not a fraction",
+    "forward_mode": "`method.perturb.probes`",
+    "accounting": "`aggregate.delta` of differential privacy",
+}
+"""The switches have taken usual words of the field, by which users look for other settings."""
 
 
 class EarlierRules(AcceptsOldSettings):
@@ -56,6 +73,16 @@ class EarlierRules(AcceptsOldSettings):
     participation: Correction = "corrected"
     forward_mode: Correction = "corrected"
     accounting: Correction = "corrected"
+
+    @field_validator(*MEANT_BY_A_NUMBER, mode="before")
+    @classmethod
+    def _refuse_number(cls, value: Any, info: ValidationInfo) -> Any:
+        if type(value) in (int, float):
+            raise ValueError(
+                f"this switch for old runs takes no number, such as {value}; did you mean"
+                f" {MEANT_BY_A_NUMBER[str(info.field_name)]}?"
+            )
+        return value
 
     @classmethod
     def __pydantic_init_subclass__(cls, **options: Any) -> None:

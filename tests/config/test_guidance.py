@@ -13,6 +13,8 @@ from pydantic import ValidationError, field_validator
 import flame
 from flame.cli.entry import call
 from flame.errors import ConfigError
+from flame.migrations.earlier_rules import MEANT_BY_A_NUMBER, EarlierRules
+from flame.policies.setting_index import index
 from flame.system.members import ListsMembers
 from tests.refusals import assert_refused
 
@@ -187,3 +189,21 @@ def test_an_editor_completes_the_settings_of_an_experiment():
 def test_a_clients_number_as_a_key_leads_to_its_name():
     leaving = {"leaves": {3: 4.0}}
     assert_refused(lambda: condition(population=leaving), "`population.leaves` has the key", "t0")
+
+
+@pytest.mark.parametrize(
+    ("switch", "number", "meant"),
+    [
+        ("participation", 0.1, "did you mean `clients_per_round`"),
+        ("local_step", 5, "did you mean `method.steps`"),
+        ("buffers", 10, "did you mean `buffer_size`"),
+    ],
+)
+def test_a_number_for_an_old_switch_leads_to_the_setting_that_was_meant(switch, number, meant):
+    assert_refused(lambda: condition(**{switch: number}), f"`{switch}`", meant)
+    assert getattr(condition(**{switch: "legacy"}), switch) == "legacy"
+
+
+def test_each_old_switch_leads_to_settings_that_exist():
+    assert MEANT_BY_A_NUMBER.keys() == EarlierRules.model_fields.keys()
+    assert {*re.findall("`(.+?)`", str(MEANT_BY_A_NUMBER))} <= {*index(), "buffer_size"}
