@@ -11,11 +11,11 @@ from flame.config.layers import Layer, Patch, stack
 from flame.config.stops import StopRules
 from flame.config.world import World
 from flame.errors import ConfigError, reading_runs
-from flame.launch.continuing import extend, resume
-from flame.launch.earlier import EXTENDABLE, stops_later, with_stop
 from flame.launch.ended_run import Run
 from flame.launch.folder.clean import Trace, trace
 from flame.launch.folder.lease import BEAT_S, EXPIRY_S
+from flame.launch.resumption.continuation import extend, resume
+from flame.launch.resumption.earlier_run import EXTENDABLE, stops_later, with_stop
 from flame.launch.ui import Ui
 from flame.policies.plugins import changed_policies
 from flame.runtime.books.checkpoint import NoCheckpoint

@@ -5,7 +5,7 @@ import pytest
 import flame
 from flame.analysis.saved import curve_text
 from flame.counting.audit import drawn_job
-from flame.launch.continuing import resume
+from flame.launch.resumption.continuation import resume
 from flame.tasks.task import TaskWarning
 from flame.telemetry.audited import complaint_of, read_audit
 from flame.telemetry.rundir import RunDir

@@ -5,7 +5,7 @@ import torch
 from torch import nn
 
 import flame
-from flame.launch.continuing import resume
+from flame.launch.resumption.continuation import resume
 from flame.runtime.replay import replay
 from flame.tasks.task import NoEffectWarning, TaskWarning
 from flame.telemetry.counted_work import read_work

@@ -5,7 +5,7 @@ from itertools import islice
 import pytest
 
 import flame
-from flame.launch.continuing import extend, resume
+from flame.launch.resumption.continuation import extend, resume
 from flame.runtime.replay import replay
 from flame.tasks.task import TaskWarning
 from flame.telemetry.audited import doubts_on_costs

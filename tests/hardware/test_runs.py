@@ -5,7 +5,7 @@ import pytest
 import flame
 from flame.config.fingerprint import condition_fp, run_fp
 from flame.examples.algorithms.fedkseed import FedKSeed
-from flame.launch.continuing import resume
+from flame.launch.resumption.continuation import resume
 from flame.runtime.replay import replay
 from flame.tasks.task import TaskWarning
 from tests.counting.small import (

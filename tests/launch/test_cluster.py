@@ -25,8 +25,8 @@ from flame.config.world import World
 from flame.core.compute import Combine, Evaluate, Request, Result, Work
 from flame.errors import ConfigError
 from flame.launch.preflight import preparing
-from flame.launch.reuse.deciding import decide
-from flame.launch.reuse.request import RunRequest
+from flame.launch.resumption.decision import decide
+from flame.launch.resumption.request import RunRequest
 from flame.launch.run import run
 from flame.launch.sweeping import on_ray, study, transfer
 from flame.launch.sweeping.crew import Crew, Job

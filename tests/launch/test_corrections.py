@@ -6,7 +6,7 @@ import pytest
 
 import flame
 from flame.counting.own_loops import OwnLoops
-from flame.launch.continuing import extend
+from flame.launch.resumption.continuation import extend
 from flame.launch.ui import Ui
 from flame.runtime.compute.learner import Learner
 from flame.runtime.replay import replay

@@ -17,8 +17,8 @@ from flame.figures.page import runs_by_name
 from flame.figures.spec import Figs
 from flame.launch.folder.prune import PruneRules, choose_runs
 from flame.launch.forking import fork_run
-from flame.launch.reuse.deciding import decide
-from flame.launch.reuse.request import RunRequest
+from flame.launch.resumption.decision import decide
+from flame.launch.resumption.request import RunRequest
 from flame.launch.sweeping.arms import Arm, RunBatch
 from flame.launch.ui import Ui
 from flame.portal.choices import choices_of

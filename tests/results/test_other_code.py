@@ -11,7 +11,7 @@ from typer.testing import CliRunner
 import flame
 from flame.cli import app
 from flame.errors import ComparisonWarning
-from flame.launch.repeating import repeat
+from flame.launch.reproduction import repeat
 from flame.launch.sweeping.repeats import outdated_arms
 from flame.launch.ui import Ui
 from flame.portal.code_notes import CodeNotes

@@ -5,7 +5,7 @@ import torch
 from torch.nn.functional import cross_entropy
 
 import flame
-from flame.launch.continuing import resume
+from flame.launch.resumption.continuation import resume
 from flame.runtime.replay import replay
 from flame.tasks.task import TaskWarning
 from flame.telemetry.rundir import RunDir

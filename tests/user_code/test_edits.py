@@ -20,7 +20,7 @@ from flame.analysis.finished import own
 from flame.config.experiments import load
 from flame.config.fingerprint import condition_fp, run_fp
 from flame.config.plug_in_code import as_released
-from flame.launch.repeating import judge
+from flame.launch.reproduction import judge
 from flame.launch.sweeping.crew import Crew
 from flame.telemetry.origin import origin_of
 from flame.telemetry.rundir import RunDir

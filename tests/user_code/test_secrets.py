@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 import flame as library
-from flame.launch.reuse import deciding
+from flame.launch.resumption import decision
 from flame.telemetry.origin import origin_of
 from flame.telemetry.rundir import RunDir
 from flame.user_code.secrets import Secrets
@@ -150,7 +150,7 @@ def test_a_script_hears_which_value_or_python_has_cost_a_run(start, caplog, monk
     assert library.open_runs().table().notes == [
         "the rows have other values of `args.first` (1 and 2)"
     ]
-    monkeypatch.setattr(deciding, "PYTHON", "3.99")
+    monkeypatch.setattr(decision, "PYTHON", "3.99")
     library.run(start("--first", "0"), resume=True)
     assert "isn't that of Python 3.99" in caplog.messages[-1]
 

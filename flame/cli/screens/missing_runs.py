@@ -31,8 +31,14 @@ from flame.figures.arms import ArmSet, Given
 from flame.figures.spec import Arm, Figs
 from flame.folders import data_folder
 from flame.launch.preflight.plan import Plan
-from flame.launch.reuse.deciding import UNCHECKED, Decision, judge, opening_task, with_uncompared
-from flame.launch.reuse.request import RunRequest
+from flame.launch.resumption.decision import (
+    UNCHECKED,
+    Decision,
+    judge,
+    opening_task,
+    with_uncompared,
+)
+from flame.launch.resumption.request import RunRequest
 from flame.launch.sweeping.arms import Arm as PlannedRun
 from flame.system.one_call import one_call
 from flame.tasks import Text

@@ -18,8 +18,8 @@ from flame.config.files.tune import Search, Tune
 from flame.config.layers import Patch
 from flame.config.world import World
 from flame.launch.preflight.plan import Plan
-from flame.launch.reuse.deciding import decide
-from flame.launch.reuse.request import RunRequest
+from flame.launch.resumption.decision import decide
+from flame.launch.resumption.request import RunRequest
 from flame.launch.sweeping.arms import UnfinishedRuns
 from flame.launch.sweeping.study import tune
 from flame.system.one_call import one_call

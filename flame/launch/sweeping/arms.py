@@ -15,11 +15,11 @@ from flame.config.files.tune import SUFFIX, Search
 from flame.config.world import RAY, World
 from flame.errors import ConfigError
 from flame.launch.carrying_out import run_set_of
-from flame.launch.earlier import continued_in
 from flame.launch.preflight.plan import Plan
-from flame.launch.reuse.deciding import Decision, with_uncompared
-from flame.launch.reuse.request import RunRequest
-from flame.launch.reuse.stored import StoredRuns
+from flame.launch.resumption.decision import Decision, with_uncompared
+from flame.launch.resumption.earlier_run import continued_in
+from flame.launch.resumption.request import RunRequest
+from flame.launch.resumption.stored_runs import StoredRuns
 from flame.launch.sweeping.crew import KILLED, End, Job
 from flame.system.tracebacks import debugger_has_quit
 from flame.telemetry.rundir import CUT_SHORT, GOOD, RunDir

@@ -16,8 +16,8 @@ from flame.errors import ConfigError
 from flame.launch.folder.asking import LOOK_S, StopRequest, keeping_signals
 from flame.launch.folder.signals import on_signals
 from flame.launch.preflight.preparing import with_scripts_precision
-from flame.launch.reuse.deciding import Decision
-from flame.launch.reusing import reuse
+from flame.launch.resumption.decision import Decision
+from flame.launch.resumption.reuse import reuse
 from flame.launch.run import Run, launching, run, start
 from flame.launch.sweeping.relay import Report
 from flame.launch.ui import Ui

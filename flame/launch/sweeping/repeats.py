@@ -17,7 +17,7 @@ from flame.launch.carrying_out import run_set_of
 from flame.launch.ended_run import Run
 from flame.launch.preflight.estimates.holding import bytes_held, room_for_runs
 from flame.launch.preflight.estimates.measure import machine, measure
-from flame.launch.repeating import judge, simulate_again, world_for
+from flame.launch.reproduction import judge, simulate_again, world_for
 from flame.launch.sweeping.crew import Crew, End, Job, describe_failure
 from flame.launch.sweeping.places import Processes
 from flame.launch.ui import Ui

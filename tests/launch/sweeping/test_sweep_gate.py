@@ -19,7 +19,7 @@ from flame.launch.preflight.estimates import holding, measure
 from flame.launch.preflight.estimates.holding import BOOKS_BYTES, room_for_runs
 from flame.launch.preflight.estimates.measure import LearnerFacts, Machine
 from flame.launch.preflight.plan import Plan
-from flame.launch.reuse.deciding import decide
+from flame.launch.resumption.decision import decide
 from flame.launch.run import run
 from flame.launch.sweeping.arms import Arm, RunBatch, plans_of
 from flame.launch.ui import Ui

@@ -12,7 +12,7 @@ from flame.launch.preflight import gpu_lanes
 from flame.launch.preflight.estimates.duration import runs_at_once
 from flame.launch.preflight.estimates.measure import LearnerFacts, Machine
 from flame.launch.preflight.plan import Plan
-from flame.launch.reuse.deciding import decide
+from flame.launch.resumption.decision import decide
 from flame.launch.run import make_directory
 from flame.launch.sweeping.arms import Arm, RunBatch
 from flame.runtime.compute import cluster

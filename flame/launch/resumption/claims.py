@@ -10,8 +10,8 @@ from time import sleep
 
 from flame.errors import ConfigError
 from flame.launch.folder.lease import EXPIRY_S, Lease, holder, is_silent
-from flame.launch.reuse.deciding import Decision, OpenTask, decide, opening_task
-from flame.launch.reuse.request import RunRequest
+from flame.launch.resumption.decision import Decision, OpenTask, decide, opening_task
+from flame.launch.resumption.request import RunRequest
 from flame.system.warning import inform
 from flame.user_code.modules import short_digest
 from flame.user_code.value_texts import ValueText

@@ -1,4 +1,4 @@
-"""Keeps, resumes or extends a stored run, as `flame.launch.reuse` decides."""
+"""Keeps, resumes or extends a stored run, as `decision` says."""
 
 from collections.abc import Iterator
 from contextlib import closing, contextmanager, nullcontext
@@ -6,12 +6,12 @@ from pathlib import Path
 
 from flame.errors import TelemetryError
 from flame.launch.carrying_out import Launch, run_at
-from flame.launch.continuing import extend, resume
-from flame.launch.earlier import OTHER_RULES, continued_in, not_taken_over, with_stop
 from flame.launch.ended_run import Run
-from flame.launch.reuse.claims import RunClaim
-from flame.launch.reuse.deciding import Decision, with_uncompared
-from flame.launch.reuse.request import RunRequest
+from flame.launch.resumption.claims import RunClaim
+from flame.launch.resumption.continuation import extend, resume
+from flame.launch.resumption.decision import Decision, with_uncompared
+from flame.launch.resumption.earlier_run import OTHER_RULES, continued_in, not_taken_over, with_stop
+from flame.launch.resumption.request import RunRequest
 from flame.launch.ui import warn_of_run
 from flame.runtime.books.checkpoint import NoCheckpoint
 from flame.system.one_call import one_call

@@ -15,12 +15,12 @@ from typing import Literal
 from flame.config.plug_in_code import CODE_LOCK
 from flame.errors import ConfigError, TelemetryError
 from flame.folders import LASTING_STATE
-from flame.launch.earlier import corrected_since, other_precision
 from flame.launch.folder.clean import trace
 from flame.launch.folder.lease import Holder, holder, is_silent
 from flame.launch.preflight.preparing import PreparedRun, prepare, with_scripts_precision
-from flame.launch.reuse.request import RunRequest
-from flame.launch.reuse.stored import StoredRuns
+from flame.launch.resumption.earlier_run import corrected_since, other_precision
+from flame.launch.resumption.request import RunRequest
+from flame.launch.resumption.stored_runs import StoredRuns
 from flame.runtime.books.checkpoint import NAME as CHECKPOINT
 from flame.system.one_call import one_call, taken_once
 from flame.telemetry.accounting import changed_measures, has_inherited_rule

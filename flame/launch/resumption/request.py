@@ -11,8 +11,8 @@ from flame.config.plug_in_code import code_with_values, run_fps, with_digests
 from flame.config.stops import Stall, StopRules
 from flame.config.world import World
 from flame.errors import TelemetryError
-from flame.launch.earlier import EXTENDABLE, stops_later, with_stop
-from flame.launch.reuse.stored import StoredRun, StoredRuns
+from flame.launch.resumption.earlier_run import EXTENDABLE, stops_later, with_stop
+from flame.launch.resumption.stored_runs import StoredRun, StoredRuns
 from flame.system.one_call import taken_once
 from flame.system.quoting import name_part
 from flame.telemetry.experiment import can_serve, is_finished
