@@ -83,6 +83,7 @@ nav:
       - examples/gpu/README.md
       - examples/flower/README.md
       - examples/outside/README.md
+      - examples/original/README.md
   - Results:
       - bench/peers/README.md
       - bench/README.md

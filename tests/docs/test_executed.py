@@ -36,6 +36,7 @@ PARSED_ONLY = {
     "python examples/phones/prices.py": "counts for a minute; tests/hardware/test_study.py prices",
     "python pair.py": "makes a pair of its own, as tests/pairs do",
     "python defences.py": "trains for minutes; tests/methods/algorithm/test_defences.py",
+    "python summary.py": "needs the runs of its page",
     "python sites.py": "tests/tasks/pytorch/test_tables.py runs it",
     "python wireless.py": "tests/roles/test_system_model.py runs it",
     "python ringmaster.py": "tests/roles/test_system_model.py runs it",
