@@ -7,6 +7,7 @@ on the custom rungs before it.
 from collections.abc import Sequence
 
 from flame.errors import ConfigError, nearest
+from flame.policies.original_words import original_hint
 from flame.policies.plugins import import_from
 from parity.ladder import Ladder
 from parity.rung import Rung
@@ -30,11 +31,11 @@ def with_custom_rungs(ladder: Ladder, named: Sequence[str]) -> Ladder:
     for name in named:
         if ":" not in name and ladder.find(name) is None:
             known = [*ALIASES, *(rung.name for rung in ladder.rungs)]
-            raise CustomRungError(
-                f"--rung: unknown rung `{name}`\nhint: {nearest(name, known)}"
-                "docs/reference/rungs.md lists the rungs; write one of your own as MODULE:NAME,"
-                " such as `my_rungs:fairness`"
+            hint = original_hint("rung", name) or (
+                f"{nearest(name, known)}docs/reference/rungs.md lists the rungs; write one of your"
+                " own as MODULE:NAME, such as `my_rungs:fairness`"
             )
+            raise CustomRungError(f"--rung: unknown rung `{name}`\nhint: {hint}")
     if not custom:
         return ladder
     try:

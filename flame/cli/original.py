@@ -116,7 +116,9 @@ RULES: Mapping[str, Mapping[str, Rule]] = {
         "--phi-stop": Missing("it has `halt` and `off`, and records the norms with both"),
         "--server-update-audit": "--set record_norms=true",
         "--dynamic-kc off": "--set sizes=static",
-        "--dynamic-kc": Missing("it lacks that controller's defaults; see `sizes: var_tracking`"),
+        "--dynamic-kc": Missing(
+            "its rules for K and C are plug-ins for `sizes` in examples/original"
+        ),
         **dict.fromkeys(("--budget-stop-frac 0", "--b-max-probe-every 0"), ""),
         **dict.fromkeys(("--no-cos-ground-truth-audit", "--retention-probe-every 0"), ""),
         **dict.fromkeys(("--b-max", "--b-max-policy", "--budget-stop-frac"), BUDGET),
@@ -126,7 +128,10 @@ RULES: Mapping[str, Mapping[str, Rule]] = {
         "--retention-probe-every": COSINES,
         **dict.fromkeys(("--saturation-stop", "--sat-stall-frac", "--no-sat-decay"), SATURATION),
         **dict.fromkeys(("--rho-schedule", "--rho-exp"), SCHEDULES),
-        **dict.fromkeys(("--commit-gate", "--gate-safety-s", "--gate-rho-ref"), SIZED_POOL),
+        **dict.fromkeys(("--commit-gate", "--gate-rho-ref"), SIZED_POOL),
+        "--gate-safety-s": Missing(
+            "with a fixed pool, give `--rho0` as s x sqrt(probes x pool / trainable weights)"
+        ),
         "--adapter-reduction-factor": Missing("give the width, as `--set task.trainable.width=48`"),
         "--allow-stale-profile": Missing("it has no such profiles; remove the option"),
         "--eval-resample": Missing("it can't draw new rows for each evaluation"),

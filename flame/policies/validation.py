@@ -14,6 +14,7 @@ from pydantic import BaseModel, ValidationError
 
 from flame.errors import ALIKE, ConfigError, nearest, shown, unknown
 from flame.migrations.added import LEGACY
+from flame.policies.original_words import original_hint
 from flame.policies.setting_examples import examples_of
 from flame.policies.setting_index import (
     candidates,
@@ -50,6 +51,9 @@ def unknown_key(
     if {"loop", "select"} <= {*known}:
         section = ""
     error = unknown("key", usual_path(key) if outer else key, known, where)
+    for part in key.split("."):
+        if theirs := original_hint("key", part):
+            return ConfigError(error.what, theirs)
     own_hint = getattr(owner, "_hint_for_unknown", lambda word: None)
     if section is None and not hasattr(owner, "_functions_to_write"):  # no part of a condition
         return ConfigError(error.what, hint_among(key, known) or error.hint)
@@ -99,6 +103,8 @@ def explain(
         case "union_tag_invalid":
             known = [tag.strip(" '") for tag in str(context["expected_tags"]).split(",")]
             found = _unknown_type(str(context["tag"]), known, place, where(place))
+            if theirs := original_hint(key, str(context["tag"])):
+                return ConfigError(found.what, theirs)
             if hasattr(_walk(model, fault["loc"])[0], "_functions_to_write"):
                 return ConfigError(found.what, f"{found.hint}; or yours, as `my_module:MyClass`")
             return found

@@ -11,9 +11,9 @@ rate, and so does one whose cosine is undefined (a zero vector).
 var is the update's second moment per coordinate, ||u||^2 / p. For forward gradients it is nearly
 all noise, and has the scale of the commit gate's V.
 
-The published text leaves floor and var open; both are our reading. For p in the thousands, cos ~
-N(0, 1/p). At floor 0 every second update is reduced, but only by a factor of about 1, so the rule
-has almost no effect. Telemetry shows this in `parts` and `gated`.
+The factor of `var_ref` is the original's `inverse_var`, which measures one tensor instead of all.
+For p in the thousands, cos ~ N(0, 1/p). At floor 0 every second update is reduced, but only by a
+factor of about 1, so the rule has almost no effect. Telemetry shows this in `parts` and `gated`.
 """
 
 from typing import Annotated, ClassVar, Literal
