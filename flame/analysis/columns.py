@@ -118,4 +118,5 @@ def _column(measure: Measure, group: tuple[str, ...], places: Sequence[int | Non
         values=pick(measure.values, ()),
         differences=pick(measure.differences),
         speed_ups=pick(measure.speed_ups),
+        missed=pick(measure.missed),
     )

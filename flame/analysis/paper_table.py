@@ -23,6 +23,7 @@ from flame.analysis.opened import OpenedRun
 from flame.analysis.paired import Difference, SpeedUp, paired_difference, speed_up
 from flame.analysis.seeds import OverSeeds
 from flame.analysis.settings import as_text, describe
+from flame.analysis.stalls import STALLED, notes_on_stalls, word_for_missed
 from flame.analysis.text_table import fitted, wrap_words
 from flame.analysis.tuning import repeats_test_values, tuning_notes
 from flame.config.baselines import baseline_notes
@@ -81,6 +82,7 @@ class Measure:
     signs: for each arm, -1 if less is better, 1 if more is, and 0 if that isn't known.
     group: the settings that its column stands for, if these go across the table.
     contests: the rows that compete with each other for bold.
+    missed: for each arm, the word for its seeds that missed the target.
     """
 
     key: str
@@ -93,6 +95,7 @@ class Measure:
     signs: Sequence[int] = ()
     group: tuple[str, ...] = ()
     contests: Sequence[Sequence[int]] = ()
+    missed: Sequence[str] = ()
 
     def best_rows(self) -> list[int]:
         """Return the rows that are bold: those with the best mean of each contest."""
@@ -137,11 +140,11 @@ class Measure:
             return f"{value / size:{sign}.{decimals}f}"
 
         cells = [f"{self.title} ({unit})" if unit else self.title]
-        for row, difference, factor in zip_longest(rows, self.differences, self.speed_ups):
+        comparisons = zip_longest(rows, self.differences, self.speed_ups, self.missed)
+        for row, difference, factor, word in comparisons:
             if row.mean is None:
-                cells.append(
-                    row.instead_of_mean("never") if self.may_miss and row.seeds else ABSENT
-                )
+                has_missed = self.may_miss and row.seeds
+                cells.append(row.instead_of_mean(word or "never") if has_missed else ABSENT)
             elif factor is not None:
                 cells.append(factor.text(ABSENT))
             elif difference is not None:
@@ -407,9 +410,12 @@ def make_table(
                     else None
                     for arm, reference in zip(arms, references if speedup else (), strict=False)
                 ]
-                measures.append(
-                    replace(measure(key, column, spent, f" to {target:g}"), speed_ups=factors)
-                )
+                missed = [
+                    word_for_missed(run.verdict for run in arm if spent(run) is None)
+                    for arm in arms
+                ]
+                to_target = measure(key, column, spent, f" to {target:g}")
+                measures.append(replace(to_target, speed_ups=factors, missed=missed))
             else:
                 notes.append(missing[column])
     rows = [{**label, "seeds": len(arm)} for label, arm in zip(labels, arms, strict=True)]
@@ -644,4 +650,5 @@ def _bad_endings(
         name = _row_name(label)
         endings = Counter(run.verdict for run in arm if run.verdict not in GOOD)
         notes += [f"{name}: {count} of {len(arm)} {verdict}" for verdict, count in endings.items()]
-    return notes
+    stalled = (run for arm in arms for run in arm if run.verdict == STALLED)
+    return notes + notes_on_stalls(run.shown.legacy for run in stalled)

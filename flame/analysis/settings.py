@@ -5,7 +5,7 @@ from collections import defaultdict
 from collections.abc import Hashable, Iterable, Mapping, Sequence
 from typing import Any
 
-from flame.config.checks.differences import flatten
+from flame.config.checks.differences import flat_settings
 from flame.config.fingerprint import SHARED
 from flame.policies.usual_names import usual_path
 from flame.telemetry.experiment import world_settings
@@ -23,7 +23,7 @@ def settings_of(run: RunDir) -> dict[str, Any]:
 
     `baseline` is the condition's `name`, so a run without one has that of its algorithm.
     """
-    fields = dict(flatten(run.condition.model_dump(mode="json")))
+    fields = flat_settings(run.condition)
     fields |= {"run_set": run.name.run_set if run.name else "", "world": run.world.kind}
     fields["baseline"] = run.condition.name
     return fields | world_settings(run)

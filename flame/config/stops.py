@@ -11,6 +11,8 @@ from flame.policies.traits import DpSafe
 COUNTS = ("accepts", "cycles", "commits")
 """What a run counts. It never has more of one than of the one before."""
 LIMITS = (*COUNTS, "runtime_s")
+USUAL_WINDOW_S = 7200.0
+IDLE_EVALUATIONS = 30
 
 
 class Target(Frozen):
@@ -53,16 +55,31 @@ class Target(Frozen):
 class Stall(Frozen):
     """The run has stalled if no evaluation made progress for `window_s` of stamp time.
 
+    A slow run may have a single evaluation in that time. So at the default window, the last 30
+    evaluations must also be without progress, and so must the last half of all evaluations.
+
     on: what counts as progress.
     min_delta: minimum improvement of the score, absolute.
     loss_min_rel_delta: minimum improvement of the loss, relative to the best one.
     window_s: the simulated seconds without progress that end the run.
+    idle_evaluations: runs that stalled up to release 0.11 have `legacy`, which doesn't count them.
     """
 
-    window_s: PositiveFloat = 7200.0
+    window_s: PositiveFloat = USUAL_WINDOW_S
     on: Literal["score", "loss", "either"] = "either"
     min_delta: PositiveFloat = 0.01
     loss_min_rel_delta: PositiveFloat = 0.01
+    idle_evaluations: Literal["corrected", "legacy"] = "corrected"
+
+    @property
+    def _counts_evaluations(self) -> bool:
+        return self.window_s == USUAL_WINDOW_S and self.idle_evaluations == "corrected"
+
+    def __str__(self) -> str:
+        terms = f"no progress for {self.window_s:g} simulated seconds"
+        if self._counts_evaluations:
+            terms += f", {IDLE_EVALUATIONS} evaluations and half of all evaluations"
+        return terms
 
 
 def rounds_as_commits(stop: Any) -> Any:

@@ -22,6 +22,7 @@ from flame.launch.resuming import with_resources
 from flame.launch.run import Run, run
 from flame.launch.twin import unplanned
 from flame.launch.ui import Ui
+from flame.migrations.corrections import WITHOUT_GUARD_SWITCH
 from flame.runtime.run_device import device_of
 from flame.telemetry.identity import Differences, compare_runs
 from flame.telemetry.replays import same_in_equal_cycles
@@ -92,7 +93,7 @@ def _fork_condition(condition: Condition, cycle: int, patches: Sequence[Patch]) 
         )
     of_stop = [patch for patch in patches if patch.path[0] == "stop"]
     wanted = {".".join(patch.path): patch.value for patch in patches if patch not in of_stop}
-    parent = condition.model_dump(mode="json", exclude={"changes"})
+    parent = condition.model_dump(mode="json", exclude=WITHOUT_GUARD_SWITCH | {"changes": True})
     if condition.stop.target is None and condition.stop.stall is None:
         del parent["stop"]["stall"]  # a new target sets its own
     plain = stack([Layer("the parent's condition", parent)], of_stop)

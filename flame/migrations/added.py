@@ -125,6 +125,7 @@ LEGACY = (
     "forward_mode",
     "accounting",
     "departures",
+    "idle_evaluations",
 )
 """Settings whose default is a correction. Stored runs get the value `legacy`, which does what they
 did and is in no fingerprint (`flame.migrations.corrections`, `flame.migrations.partitions`).

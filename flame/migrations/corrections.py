@@ -11,6 +11,11 @@ WITHOUT_MODULE = ("toy", "surrogate")
 CORRECTED_SELECTORS = ("async_oort", "oort", "power_of_choice")
 CORRECT_GRADIENTS = ("ditto", "fedasync", "feddyn", "fednova", "fedprox", "scaffold")
 READ_UTILITY = ("async_oort", "felix", "grad_aware", "oort")
+GUARD_SWITCH = "idle_evaluations"
+WITHOUT_GUARD_SWITCH: dict[str, Any] = {"stop": {"stall": {GUARD_SWITCH}}}
+"""For `exclude` of a condition's dump. Only the seeds that stalled have the switch, so it must not
+tell them from the others.
+"""
 
 
 def before_corrections(plain: dict[str, Any]) -> dict[str, Any]:
@@ -119,6 +124,19 @@ def with_stored_departures(plain: dict[str, Any], has_starved: bool) -> dict[str
     may_have_waited = has_starved or (are_too_few and not plain.get("deadline_s"))
     if plain.get("loop") == "sync" and may_have_waited:
         return {"departures": "legacy"} | plain
+    return plain
+
+
+def with_stored_guard(plain: dict[str, Any], verdict: str, reason: str) -> dict[str, Any]:
+    """Return a stored condition with the guard that has ended its run.
+
+    Today's guard never acts sooner, so any other run has gone as it would today. It may
+    have been resumed, and ended by today's guard, whose reason counts the evaluations.
+    """
+    stop = _part(plain, "stop")
+    stall = _part(stop, "stall")
+    if verdict == "STALLED" and stall.get("window_s") == 7200 and "evaluations" not in reason:
+        return plain | {"stop": stop | {"stall": {GUARD_SWITCH: "legacy"} | stall}}
     return plain
 
 

@@ -20,7 +20,7 @@ import orjson
 
 from flame.analysis.opened import open_run
 from flame.analysis.tuning import is_on_test_set, tie_breaker, tuning_metric
-from flame.config.checks.differences import flatten
+from flame.config.checks.differences import flat_settings
 from flame.config.fleet.counted import ClientCosts
 from flame.config.wording.described import describe_parts
 from flame.config.wording.words import is_in_rounds
@@ -321,7 +321,7 @@ class History:
 
     def meta(self) -> Record:
         """Return what a reader needs before any record."""
-        stored, verdict = self.condition.model_dump(mode="json"), self.run.verdict
+        stored, verdict = flat_settings(self.condition), self.run.verdict
         names = [*KEYS, *(name for name in self._total(ROOT) if name.startswith(PER_CLASS))]
         score = self.derivation.score
         declared = {name: _declaration(name, score) for name in names}
@@ -344,7 +344,7 @@ class History:
             "is_fork": self.run.parent is not None,
             "is_whole": is_whole(self.run),
             "keys": declared,
-            "condition": {place: _shortened(value) for place, value in flatten(stored)} | of_world,
+            "condition": {place: _shortened(value) for place, value in stored.items()} | of_world,
             "libraries": self.run.libraries,
             "started": self.derivation.start,
             "verdict": None if verdict is None else [verdict.verdict, verdict.reason],

@@ -10,7 +10,7 @@ trainers in a row have sent one as there are slots.
 from dataclasses import dataclass, replace
 from math import inf
 
-from flame.config.stops import Stall, StopRules, Target
+from flame.config.stops import IDLE_EVALUATIONS, Stall, StopRules, Target
 from flame.core.compute import Evaluated
 from flame.core.progress import Progress
 from flame.core.time import in_seconds, seconds
@@ -27,6 +27,7 @@ class EvalHistory:
     score, loss: the best so far, the score times its sign; only progress changes them.
     since: stamp of the last progress that the stall rule looks at, in ns.
     score_name: what the task calls its score.
+    evaluations, idle: how many the stall rule has seen in all, and since the last progress.
     """
 
     met: int = 0
@@ -34,6 +35,8 @@ class EvalHistory:
     loss: float = inf
     since: int = 0
     score_name: str = ""
+    evaluations: int = 0
+    idle: int = 0
 
     def after(
         self, stamp: int, result: Evaluated, rules: StopRules, sign: int = 1
@@ -67,6 +70,8 @@ class EvalHistory:
             score=result.score if better["score"] else self.score,
             loss=result.loss if better["loss"] else self.loss,
             since=stamp if moved else self.since,
+            evaluations=self.evaluations + 1,
+            idle=0 if moved else self.idle + 1,
         )
 
     def converged(self, target: Target | None) -> Ending | None:
@@ -79,15 +84,17 @@ class EvalHistory:
         """Return the ending if there was no progress during the stall window."""
         if stall is None or stamp - self.since < seconds(stall.window_s):
             return None
+        if stall._counts_evaluations and self.idle < max(IDLE_EVALUATIONS, self.evaluations / 2):
+            return None
         what = {
             "score": "the score has not",
             "loss": "loss has not",
             "either": "neither the score nor loss has",
         }[stall.on]
-        return (
-            "STALLED",
-            f"{what} improved for {in_seconds(stamp - self.since):.1f} s of stamp time",
-        )
+        reason = f"{what} improved for {in_seconds(stamp - self.since):.1f} s of stamp time"
+        if stall._counts_evaluations:  # `with_stored_guard` tells the guards apart by this
+            reason += f" and {self.idle} evaluations"
+        return "STALLED", reason
 
 
 def metrics_of(result: Evaluated, score_name: str) -> dict[str, float | None]:

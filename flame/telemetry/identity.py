@@ -18,6 +18,7 @@ from dataclasses import dataclass, field
 import orjson
 
 from flame.config.condition import Condition
+from flame.migrations.corrections import WITHOUT_GUARD_SWITCH
 from flame.policies.plugins import outside
 from flame.telemetry.accounting import acting_legacy_settings
 from flame.telemetry.experiment import is_finished
@@ -29,7 +30,8 @@ from flame.user_code.value_texts import ValueText
 
 def settings_without_code(condition: Condition) -> str:
     """Return all settings that decide as text, without the digests of plug-ins."""
-    plain = condition.model_dump(mode="json", exclude={"limits", "accounting"})
+    left_out = WITHOUT_GUARD_SWITCH | {"limits": True, "accounting": True}
+    plain = condition.model_dump(mode="json", exclude=left_out)
     text = orjson.dumps(plain, option=orjson.OPT_SORT_KEYS).decode()
     for policy in outside(condition):
         text = text.replace(f'"source":"{policy.source}"', "")

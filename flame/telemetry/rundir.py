@@ -41,7 +41,7 @@ from flame.core.messages import AGGREGATOR
 from flame.errors import ConfigError, TelemetryError
 from flame.folders import in_order
 from flame.migrations import fingerprints
-from flame.migrations.corrections import with_stored_departures, with_stored_tf32
+from flame.migrations.corrections import with_stored_departures, with_stored_guard, with_stored_tf32
 from flame.migrations.settings import stored_condition
 from flame.system.durable import write_durably
 from flame.system.machine import is_anothers
@@ -182,10 +182,11 @@ class RunDir:
 
     def _settings(self) -> Any:
         plain, world = self._field("condition"), self._stored.get("world")
-        if isinstance(plain, dict) and "departures" not in plain:
+        if isinstance(plain, dict):
             with suppress(RunDirError):  # the condition doesn't need a whole verdict
-                end = self.verdict
-                plain = with_stored_departures(plain, end is not None and end.verdict == "STARVED")
+                ending, reason = (end.verdict, end.reason) if (end := self.verdict) else ("", "")
+                plain = with_stored_departures(plain, ending == "STARVED")
+                plain = with_stored_guard(plain, ending, reason)
         if isinstance(plain, dict) and isinstance(world, dict):
             return with_stored_tf32(plain, world.get("device", "cpu"))
         return plain

@@ -68,6 +68,16 @@ def test_the_list_leads_to_the_runs_of_former_winners(reader, tmp_path, monkeypa
     assert former.paths[0].name in reader.page.url
 
 
+def test_a_run_that_the_guard_has_ended_is_stalled(reader, tmp_path):
+    stop = {"rounds": 9, "stall": {"window_s": 1}}
+    settings = SMALL | {"method": {"lr": 1e-9}, "delays": {"values": [1]}, "stop": stop}
+    run = flame.run(flame.Condition(baseline="fedavg", **settings), runs=tmp_path).path
+    reader.open(saved([run], tmp_path), f"#runs={run.name}&target=0.99")
+    reader.page.wait_for_selector("#targets tbody tr")
+    assert reader.text("#targets tbody tr >> td >> nth=1") == "stalled"
+    assert "`stall: null`" in reader.text("#targets")
+
+
 def test_beside_personal_models_all_costs_are_those_of_the_table(reader, tmp_path, monkeypatch):
     monkeypatch.setenv("FLAME_CORES", "1")
     settings = {

@@ -5,11 +5,12 @@ from typing import Any
 import pytest
 
 from flame.config.stops import Stall, StopRules
-from flame.core.compute import Evaluate
+from flame.core.compute import Evaluate, Evaluated
 from flame.core.effects import Stop
 from flame.core.events import PeerDown, TimerFired
 from flame.core.time import SECOND
 from flame.roles.inbox import EVAL, JOIN, OWN, STOP, UPDATE
+from flame.roles.stop_rules import EvalHistory
 from flame.telemetry.records import AggEval, AggRound, Fault, Intrusion, RunEnd
 from tests.stage import Stage, StepEffects, condition
 
@@ -272,6 +273,25 @@ class TestStalled:
 
     def test_the_best_value_is_kept_after_a_drop(self) -> None:
         assert self.stops((0.8, 1.0), (0.2, 2.0), (0.7, 1.5)) == 3
+
+    @pytest.mark.parametrize(
+        ("improving", "seconds", "stall", "last"),
+        [
+            (1, 8000, {}, 31),
+            (40, 8000, {}, 80),
+            (1, 100, {}, 73),
+            (1, 8000, {"window_s": 7199}, 2),
+            (1, 8000, {"idle_evaluations": "legacy"}, 2),
+        ],
+    )
+    def test_the_default_window_waits_for_30_evaluations_and_half_of_all(
+        self, improving: int, seconds: int, stall: Any, last: int
+    ) -> None:
+        rules, history = StopRules(cycles=99, stall=stall), EvalHistory()
+        for number in range(1, last + 1):
+            stamp, loss = number * seconds * 10**9, 0.9 ** min(number, improving)
+            history = history.after(stamp, Evaluated(score=0.5, loss=loss, samples=8), rules)
+            assert (history.stalled(rules.stall, stamp) is not None) == (number == last)
 
     def test_convergence_is_checked_first(self) -> None:
         rules = {"cycles": 99, "target": {"at_least": 0.5, "window": 3}, "stall": {"window_s": 2}}

@@ -312,6 +312,7 @@ NOT_DRAWN = {
     "Condition.departures": "`legacy` only repeats what earlier releases did",
     "Condition.participation": "`legacy` only repeats what earlier releases did",
     "Condition.timing": "`legacy` repeats faults of earlier releases, which break the invariants",
+    "Stall.idle_evaluations": "`legacy` only repeats what earlier releases did",
     "PerPass.tokens": "needs a text task",
 }
 """Classes and settings that are left out, and why."""

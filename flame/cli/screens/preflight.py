@@ -125,6 +125,8 @@ def shared_rows(plan: Plan) -> list[tuple[str, str]]:
         value = getattr(first, name)
         if name not in KNOBS and all(getattr(other, name) == value for other in others):
             rows.append((name, _mark(resolved, name)))
+            if name == "stop" and first.stop.stall:
+                rows.append(("stalls after", str(first.stop.stall)))
     prints = shared_fps(plan.conditions)
     return [
         ("experiment", f"{plan.run_set}, tier {first.tier}"),

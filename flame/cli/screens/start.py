@@ -99,7 +99,7 @@ def _limits(stop: StopRules, commits: str) -> Iterator[str]:
         elif rule == "target":
             yield str(stop.target)
         elif rule == "stall":
-            yield "a stall"
+            yield str(stop.stall)
         else:
             yield f"{rule} {in_words(rule, limit)}"
 

@@ -4,6 +4,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
 from flame.config.condition import Condition
+from flame.migrations.corrections import WITHOUT_GUARD_SWITCH
 
 
 def flatten(value: Any, place: str = "") -> Iterator[tuple[str, Any]]:
@@ -21,6 +22,11 @@ def flatten(value: Any, place: str = "") -> Iterator[tuple[str, Any]]:
         return
     for name, inner in value.items():
         yield from flatten(inner, f"{place}.{name}" if place else str(name))
+
+
+def flat_settings(condition: Condition) -> dict[str, Any]:
+    """Return the fields by which stored runs are grouped and told apart."""
+    return dict(flatten(condition.model_dump(mode="json", exclude=WITHOUT_GUARD_SWITCH)))
 
 
 def is_below(name: str, settings: Iterable[str]) -> bool:

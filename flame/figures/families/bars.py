@@ -12,9 +12,10 @@ import numpy as np
 from matplotlib.axes import Axes
 from pydantic import PositiveInt
 
-from flame.analysis.learned import loss_drop_note
+from flame.analysis.learned import LearningRun, loss_drop_note
 from flame.analysis.productivity import productivity
 from flame.analysis.seeds import OverSeeds
+from flame.analysis.stalls import STALLED, word_for_missed
 from flame.costs import COST_AXES, COUNT, FULL_AXES, TargetCost
 from flame.figures.canvas import annotate, panel, whiskers
 from flame.figures.families.family import Family
@@ -83,7 +84,14 @@ def draw_missed(axes: Axes, place: float, seeds: OverSeeds, size: float, absent:
     values = [value / size for value in seeds.known]
     axes.plot([place] * len(values), values, "o", color="black", markerfacecolor="white")
     told, at = seeds.instead_of_mean(absent), (place, max([0.0, *values]))
-    annotate(axes, told.replace(" in ", " in\n"), at, (0, 4), ha="center", va="bottom")
+    annotate(
+        axes,
+        told.replace(" in ", " in\n").replace(" or ", " or\n"),
+        at,
+        (0, 4),
+        ha="center",
+        va="bottom",
+    )
 
 
 def whisker(axes: Axes, place: float, mean: float, low: float, high: float) -> None:
@@ -114,14 +122,21 @@ def missed(
 ) -> str:
     """Say what the seeds that haven't reached a target had spent, such as `> 7.4 h`.
 
-    A run that was stopped may still have been learning, so only one that failed gets `never`.
+    A run that was stopped may still have been learning, so only one that failed gets `never`. One
+    that the guard has ended gets `stalled`.
 
     axis_size: the unit of the axis. A count has none of its own, so it is written in that.
     """
     if not arm.is_finished:
         return "not yet"
-    quantity = QUANTITIES[cost]
     short = [run for run in arm.runs if run.to_reach(target, cost, metric) is None]
+    verdicts = {run: run.run.verdict.verdict if run.run.verdict else None for run in short}
+    others = [run for run in short if verdicts[run] != STALLED]
+    return word_for_missed(verdicts.values(), _bound(others, cost, axis_size))
+
+
+def _bound(short: Sequence[LearningRun], cost: str, axis_size: float) -> str:
+    quantity = QUANTITIES[cost]
     spent = [run.curve[quantity.column][-1] for run in short]
     has_failed = any(run.run.verdict and run.run.verdict.verdict in FAILED for run in short)
     if has_failed or not spent or None in spent:

@@ -7,7 +7,9 @@ from dataclasses import replace
 from pydantic import Field
 
 from flame.analysis.cost_rules import notes_on_rules
+from flame.analysis.stalls import STALLED, notes_on_stalls
 from flame.figures.scene import Picture, Scene, StyledArm, parts_by_rule
+from flame.migrations.switches import legacy_settings
 from flame.policies.policy import Frozen
 
 
@@ -49,6 +51,9 @@ class Family(Frozen, ABC):
         """Draw the figure, with runs apart that have counted its measures by different rules."""
         picture = self.draw(replace(scene, arms=self._parted(scene.arms)))
         notes = notes_on_rules([arm.runs for arm in scene.arms], self.measures)
+        runs = (run.run for arm in scene.arms for run in arm.runs)
+        stalled = (run for run in runs if run.verdict and run.verdict.verdict == STALLED)
+        notes += notes_on_stalls(legacy_settings(run.condition) for run in stalled)
         return replace(picture, warning="; ".join(filter(None, [picture.warning, *notes])) or None)
 
     def _parted(self, arms: Sequence[StyledArm]) -> list[StyledArm]:

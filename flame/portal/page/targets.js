@@ -31,11 +31,15 @@ function usualTarget(runs) {
 const costsTo = (runs, column, target) => runs.map(({ reaching: { scores, costs, sign } }) =>
   costs[column]?.values[scores.findIndex((score) => sign * score >= sign * target)]).filter((value) => value != null);
 
+const hasStalled = (run) => run.meta.verdict?.[0] === "STALLED";
+
 /** Mean and deviation if all seeds reached the target; `-` if one hasn't recorded this cost. */
 function costText(runs, column, target, text) {
   if (!runs.every(({ targets }) => targets.costs[column] || !targets.scores.length)) return "-";
   const known = costsTo(runs, column, target);
-  const missed = runs.every((run) => run.meta.verdict) ? "never" : "not yet";
+  const word = runs.every((run) => run.meta.verdict) ? "never" : "not yet";
+  const short = runs.filter((run) => !costsTo([run], column, target).length);
+  const missed = [...new Set(short.map((run) => (hasStalled(run) ? "stalled" : word)))].sort().join(" or ");
   if (!known.length) return missed;
   if (known.length < runs.length) return `${missed} in ${runs.length - known.length} of ${runs.length}`;
   return text(mean(known)) + (known.length > 1 ? `\n± ${text(deviationOf(known))}` : "");
@@ -62,6 +66,7 @@ function targetsCard(view) {
     const score = personal ? personal.targets.last.held_out.title : keysOf(view).score.label;
     bound.textContent = `${score} of at ${signOf(runs) > 0 ? "least" : "most"}`;
     body.replaceChildren(table(["", "seeds", ...columns.map(title)], rows));
+    if (runs.some(hasStalled)) body.append(quiet("A stalled run might have learned more. With `stall: null` in `stop` it goes on."));
   }
 
   /** The server reads the whole run for this, so it is asked again only after a new extreme, and at the end. */

@@ -105,7 +105,10 @@ def test_no_test_row_ends_a_tuning_run_that_has_validation_rows(stop, more, metr
     ("seconds", "verdict", "made"), [(1, "DID_NOT_CONVERGE", 1), (9000, "STALLED", 2)]
 )
 def test_a_trial_with_a_stall_guard_is_kept_unless_that_has_ended_it(seconds, verdict, made):
-    stop = {"rounds": 8, "target": {"metric": "validation_score", "at_least": 2}}
+    stop = {
+        "rounds": 8 if seconds == 1 else 200,
+        "target": {"metric": "validation_score", "at_least": 2},
+    }
     settings = {
         "stop": stop,
         "delays": {"values": [seconds]},

@@ -1,0 +1,26 @@
+"""What tables and figures say of runs that the guard has ended.
+
+Such a run may have reached its target later, so it is "stalled", and not "never".
+"""
+
+from collections.abc import Iterable
+
+from flame.migrations.corrections import GUARD_SWITCH
+from flame.telemetry.shown import RERUN
+
+STALLED = "STALLED"
+
+
+def word_for_missed(verdicts: Iterable[str | None], word: str = "never") -> str:
+    """Return `stalled`, the usual word or both, for runs that have missed a target."""
+    words = {"stalled" if verdict == STALLED else word for verdict in verdicts}
+    return " or ".join(sorted(words)) or word
+
+
+def notes_on_stalls(stalled: Iterable[frozenset[str]]) -> list[str]:
+    """stalled: the `legacy_settings` of each run that has stalled."""
+    runs = [*stalled]
+    notes = ["a stalled run might have learned more; with `stall: null` in `stop` it goes on"]
+    if any(GUARD_SWITCH in settings for settings in runs):
+        notes.append(f"releases up to 0.11 let slow runs stall too soon; {RERUN}")
+    return notes if runs else []
