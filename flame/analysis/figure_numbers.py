@@ -12,6 +12,7 @@ from flame.analysis.learned import LearningRun
 from flame.analysis.measures import MEASURES
 from flame.analysis.seeds import OverSeeds, band
 from flame.errors import ConfigError
+from flame.policies.server_log import BUILT_IN
 from flame.telemetry.rundir import RunDir
 
 Numbers = dict[str, list[float | None]]
@@ -51,7 +52,11 @@ def _of_run(run: LearningRun, target: float) -> Iterator[tuple[str, float | None
         yield f"{cost} to target", run.to_reach(target, cost)
     for cost in sorted(run.optional_costs):
         yield f"{cost} at the end", run.curve[cost][-1]
-    yield from ((name, each.value(run)) for name, each in MEASURES.items() if name not in MEASURED)
+    for name, measure in MEASURES.items():
+        if name in BUILT_IN:  # tables have the mean, but users' pins hold the last value
+            yield name, run.curve_with(name)[name][-1]
+        elif name not in MEASURED:
+            yield name, measure.value(run)
     yield from ((f"share of time {name}", share) for name, share in run.activity.shares.items())
     yield from ((f"bytes of {name}", size) for name, size in sorted(run.traffic.items()))
     yield from ((f"commits by {name}", n) for name, n in sorted(run.commits_by_rule.items()))

@@ -355,6 +355,12 @@ class LearningRun:
         """The columns `BUILT_IN`, for each row of `curve`."""
         return built_in_columns(self.rounds, self.evaluations["version"])
 
+    @cached_property
+    def server_means(self) -> dict[str, float | None]:
+        """The means of `BUILT_IN` over all commits, also those after the last evaluation."""
+        last = pl.Series([self.rounds["committed"].sum()], dtype=pl.Int64)
+        return built_in_columns(self.rounds, last).row(0, named=True)
+
     def curve_with(self, column: str) -> pl.DataFrame:
         """Return `curve`, with this column added if it is one of `BUILT_IN` and no metric."""
         is_added = column in BUILT_IN and column not in self.curve

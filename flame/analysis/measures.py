@@ -59,8 +59,8 @@ def _loss_drop(per: str, value: Value) -> RunMeasure:
     return RunMeasure(f"loss drop {per}".strip(), value, "nats", on_demand=True)
 
 
-def _last_value(column: str) -> RunMeasure:
-    return RunMeasure(column, lambda run: run.curve_with(column)[column][-1], on_demand=True)
+def _server_mean(column: str) -> RunMeasure:
+    return RunMeasure(column, lambda run: run.server_means[column], on_demand=True)
 
 
 LOSS_DROPS = {
@@ -94,8 +94,9 @@ MEASURES = {
     "engagement_p90": _of_activity(
         "engagement, 90 % quantile", lambda its: its.engagement_s.at(90), SECONDS
     ),
-    **{column: _last_value(column) for column in BUILT_IN},
+    **{column: _server_mean(column) for column in BUILT_IN},
 }
+OF_THE_SCORE = frozenset(name for name in MEASURES if name.endswith(("peak", "sustained")))
 
 COLUMN_TITLES = {
     "validation_score": "validation {score}",

@@ -27,6 +27,7 @@ from flame.analysis.measures import COLUMN_TITLES
 from flame.config.world import OWN_BROKERS
 from flame.core.time import SECOND
 from flame.costs import ON_REQUEST
+from flame.migrations.curves import server_means
 from flame.policies.server_log import BUILT_IN, PREFIX
 from flame.tasks.task import PLAIN
 from flame.telemetry.accounting import uncut_measures
@@ -94,6 +95,7 @@ class SavedValues:
     meaning: ScoreMeaning | None = None
     final_row: dict[str, int | float | None] = field(default_factory=dict)
     cost_rule: CostRule | None = None
+    server_means: dict[str, float | None] = field(default_factory=dict)
 
 
 _TABLE, _VALUES = TypeAdapter(SavedTable), TypeAdapter(SavedValues)
@@ -133,6 +135,7 @@ class SavedRun(LearningRun):
             self.server_columns = _table(run, "server")
             if self.server_columns.height != curve.height:
                 raise RunDirError(f"`{run.path}`: `server` hasn't as many rows as `curve`")
+            self.server_means = server_means(curve, self.server_columns) | saved.server_means
 
 
 def _table(run: CurveFile, name: str, *more_columns: str) -> pl.DataFrame:
@@ -215,6 +218,7 @@ def _values(learned: LearningRun) -> SavedValues:
         replace(learned.meaning, caveats=[*map(_without_quoted_places, learned.meaning.caveats)]),
         learned.final_row,
         learned.cost_rule,
+        learned.server_means,
     )
 
 

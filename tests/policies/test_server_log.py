@@ -4,9 +4,11 @@ import json
 from statistics import fmean
 
 import numpy as np
+import polars as pl
 import pytest
 
 import flame
+from flame.analysis.figure_numbers import figure_numbers
 from flame.analysis.saved import curve_text, read_learning
 from flame.errors import ConfigError
 from flame.launch.pinning import why_simulation_fails
@@ -14,6 +16,7 @@ from flame.launch.resuming import resume_run
 from flame.launch.ui import Ui
 from flame.methods.compression import Full
 from flame.methods.uploads import ANY_MODEL, Uploads
+from flame.migrations.curves import server_means
 from flame.policies.server_log import BUILT_IN, LoggingTo, means_of
 from flame.portal.records import Derivation
 from flame.telemetry.curve_file import run_at
@@ -88,9 +91,38 @@ def test_a_run_and_its_curve_file_give_the_built_in_columns_on_request(straight,
         assert learned.curve[REPEATABLE].equals(straight.curve()[REPEATABLE])
         np.testing.assert_allclose(learned.server_columns[1:], expected)
         table = results.table(metrics=[*BUILT_IN, "server_pool"]).frame
-        assert [table[f"{name}_mean"].item() for name in BUILT_IN] == pytest.approx(expected[-1])
+        assert table["server_pool_mean"].item() == straight.curve()["server_pool"][-1]
         line, *_ = results.plot(x="rounds", y="server_cycles").figure.axes[0].lines
         assert [*line.get_ydata()] == [row[0] for row in expected]
+    pinned = figure_numbers([straight.path], 0.5, 1)
+    assert [pinned[name][0] for name in BUILT_IN] == pytest.approx(expected[-1])
+
+
+@pytest.mark.slow_except("4")
+@pytest.mark.parametrize("every", [1, 4, 6])
+def test_a_table_has_the_means_over_the_run_however_often_it_was_evaluated(every, tmp_path):
+    run = flame.run(fluxtune(eval={"rows": 64, "every": every}), runs=tmp_path)
+    cycles = run.frame("agg_round").to_dicts()
+    expected = [
+        len(cycles) / 6,
+        fmean(each["variance"] for each in cycles if each["committed"]),
+        fmean(member["staleness"] for each in cycles for member in each["cohort"]),
+        4,
+    ]
+    content = json.loads(curve_text(RunDir(run.path)))
+    (saved := tmp_path / "new.curve.json").write_text(json.dumps(content))
+    del content["results"]["server_means"]
+    (by_0_11 := tmp_path / "old.curve.json").write_text(json.dumps(content))
+    for path in (run.path, saved, *[by_0_11] * (every != 4)):  # that lacks the last two commits
+        table = flame.open_runs(path).table(metrics=[*BUILT_IN]).frame
+        assert [table[f"{name}_mean"].item() for name in BUILT_IN] == pytest.approx(expected)
+
+
+def test_the_rows_of_an_old_curve_are_weighted_by_updates_cycles_and_commits():
+    curve = pl.DataFrame({"commits": [0, 1, 4], "uploads": [0, 10, 15]})
+    rows = [[None] * 4, [5.0, None, 1.0, 8.0], [1.0, 0.5, 4.0, 4.0]]
+    means = server_means(curve, pl.DataFrame(rows, [*BUILT_IN], orient="row"))
+    assert [*means.values()] == [8 / 4, 0.5, (10 + 5 * 4) / 15, (5 * 8 + 3 * 4) / 8]
 
 
 @pytest.mark.slow
