@@ -2,6 +2,7 @@
 
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
+from copy import copy
 from dataclasses import dataclass
 from functools import cached_property
 from typing import Any, Literal, Protocol
@@ -102,6 +103,15 @@ def main_metric(runs: Sequence[RunWithCurve]) -> str:
     scored = ("held_out" in run.curve.columns for run in runs if run.curve.height)
     has_personal = any(run.is_personal and run.curve.height for run in runs)
     return "held_out" if has_personal and all(scored) else "score"
+
+
+def whose_scores(runs: Sequence[RunWithCurve]) -> str:
+    """Say which models the `main_metric` is of; nothing if all runs have only the server's."""
+    if main_metric(runs) != "score":
+        return "all scores are the clients' held-out ones, since some models are personal"
+    return "scores are of the server's model; personal ones need `eval.held_out` in all runs" * any(
+        run.is_personal and run.curve.height for run in runs
+    )
 
 
 def not_recorded(run: str, column: str) -> ConfigError:
@@ -270,9 +280,22 @@ class LearningRun:
         scores = self._merged_work("held_out", *sizes)
         if not scores.height:
             return []
+        return over_trainers(scores, self.evaluations["version"], self._task_sign).get_columns()
+
+    @property
+    def _task_sign(self) -> int:
+        """The `sign` of the task's score, which an algorithm's own score needn't share."""
         is_lower = self.meaning.directions.get(self.task_score, is_error(self.task_score))
-        sign = self.sign if self.score == self.task_score else sign_of(is_lower)
-        return over_trainers(scores, self.evaluations["version"], sign).get_columns()
+        return self.sign if self.score == self.task_score else sign_of(is_lower)
+
+    def scored_by(self, metric: str) -> "LearningRun":
+        """Return this run with a `main_metric` as its score, and so in its peak and targets."""
+        if metric == "score" or not self.curve.height:
+            return self
+        other = copy(self)
+        other.curve, other.sign = self.curve.with_columns(score=metric), self._task_sign
+        other.evaluations = self.evaluations.with_columns(score=self.curve[metric])
+        return other
 
     @property
     def _personal_validation(self) -> list[pl.Series]:
@@ -452,8 +475,8 @@ class LearningRun:
         `flame.costs`. None if it never was, or if the run's telemetry is too little for it.
         """
         self.check_recorded(TARGET_COLUMNS[cost])
-        curve = self.curve.with_columns(score=metric) if self.curve.height else self.curve
-        return curves.cost_to(curve, score, TARGET_COLUMNS[cost], self.window, self.sign)
+        scored = self.scored_by(metric)
+        return curves.cost_to(scored.curve, score, TARGET_COLUMNS[cost], self.window, scored.sign)
 
     def check_recorded(self, column: str) -> None:
         """Raise ConfigError for an optional cost that this run doesn't have."""

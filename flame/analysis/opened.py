@@ -16,7 +16,7 @@ from flame.analysis.basis import Basis
 from flame.analysis.cost_rules import CostRule, have_one_rule
 from flame.analysis.learned import NORMS, LearningRun, apart_from_costs
 from flame.analysis.meaning import ScoreMeaning
-from flame.analysis.measures import COLUMN_TITLES, LOSS_DROPS, MEASURES
+from flame.analysis.measures import COLUMN_TITLES, LOSS_DROPS, MEASURES, OF_THE_SCORE
 from flame.analysis.saved import read_learning
 from flame.analysis.settings import Settings, settings_of
 from flame.config.wording.words import is_in_rounds
@@ -101,6 +101,12 @@ class OpenedRun(ListedRun):
         if metric in self.curve.columns and self.curve.height and self.curve["commits"][-1]:
             value = self.curve[metric][-1]
         return self.final_row.get(metric, value)
+
+    def reported(self, measure: str, metric: str) -> float | None:
+        """Return the `last` score or one of `MEASURES`, with a `main_metric` as the score."""
+        if measure in OF_THE_SCORE and metric != "score" and self.curve.height:
+            return MEASURES[measure].value(self.reopened().scored_by(metric))
+        return self.final(metric if measure == "last" else measure)
 
     def sign_of(self, metric: str) -> int:
         """Return -1 if less of a column or a measure is better, and else 1."""

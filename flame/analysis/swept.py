@@ -13,7 +13,7 @@ import polars as pl
 
 from flame.analysis.cost_rules import RANKED_TOGETHER, notes_on_rules
 from flame.analysis.finished import by_fingerprint
-from flame.analysis.learned import main_metric, not_recorded
+from flame.analysis.learned import main_metric, not_recorded, whose_scores
 from flame.analysis.opened import OpenedRun, open_run
 from flame.analysis.seeds import OverSeeds
 from flame.config.condition import Condition
@@ -42,7 +42,7 @@ def swept(
     target: float | None = None,
 ) -> pl.DataFrame:
     """Return a row per simulation: a column per axis, baseline, seed, and `value`; null if it has
-    none.
+    none. It also has the run's `verdict`, the sweep's main `metric`, and `whose` scores these are.
 
     Raises ConfigError.
     """
@@ -66,10 +66,14 @@ def swept(
                 "seed": condition.seed,
                 "run": run.name if run else None,
                 "value": value,
+                "verdict": run.verdict if run else "",
             }
         )
     table = pl.DataFrame(rows, infer_schema_length=None).with_columns(
-        pl.col("value").cast(pl.Float64), pl.col("run").cast(pl.String)
+        pl.col("value").cast(pl.Float64),
+        pl.col("run").cast(pl.String),
+        metric=pl.lit(metric),
+        whose=pl.lit(whose_scores([*filter(None, runs)])),
     )
     if table["run"].null_count() == table.height:
         raise ConfigError(
@@ -126,7 +130,7 @@ def _read(run: RunDir, sweep: str) -> OpenedRun:
 
 def _value(run: OpenedRun, measure: str, target: float | None, metric: str) -> float | None:
     if (column := TARGET_COLUMNS.get(measure.removesuffix("_to"))) is None:
-        return run.final("score" if measure == "last" else measure)
+        return run.reported(measure, metric)
     if column in OPTIONAL and run.curve.height and not run.has_cost(column):
         raise not_recorded(run.name, column)  # an empty cell would say that it missed the target
     if measure not in COSTS_TO:

@@ -20,9 +20,10 @@ from flame.cli.screens.study import GridScreen
 from flame.cli.screens.sweep_results import (
     best_points,
     different_hosts,
-    doubts_on_rules,
+    notes_on_rows,
     read_scores,
     rows,
+    score_titles,
 )
 from flame.config.experiments import load
 from flame.config.files.sweeps import check_apart
@@ -107,6 +108,7 @@ def sweep(
     if asked.executor is not None and (hosts := different_hosts(scored)):
         say(f"warning: the hosts differ ({hosts}), so the last bits of a run depend on its host")
     titles = ("point", "baseline", "n", "verdicts", "commits", "score", "sustained")
+    in_rounds = {"commits": "rounds"} if all(is_in_rounds(arm.condition) for arm in arms) else {}
     out.print(
         table(
             out,
@@ -115,12 +117,12 @@ def sweep(
             ("commits", "verdicts", "sustained"),
             titles[4:],
             folded="point",
-            shown={"commits": "rounds"} if all(is_in_rounds(arm.condition) for arm in arms) else {},
+            shown=in_rounds | score_titles(scored),
         )
     )
     tune = registry.run_set(tuned).tune if tuned else None
-    for doubt in doubts_on_rules(scored, tune):
-        out.print(doubt, soft_wrap=True)
+    for note in notes_on_rows(scored, tune):
+        out.print(note, soft_wrap=True)
     if dry_run:
         return checked
     for line in best_points(arms, scored, tune):

@@ -1,11 +1,12 @@
 """What `flame sweep` prints at its end: a row for each point, and the best points."""
 
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from statistics import fmean
 
 from flame.analysis.cost_rules import notes_on_ranking
+from flame.analysis.learned import main_metric, whose_scores
 from flame.analysis.opened import OpenedRun, open_run
 from flame.analysis.paper_table import heading
 from flame.analysis.seeds import OverSeeds
@@ -39,9 +40,18 @@ def read_scores(arms: Sequence[Arm]) -> Scored:
     return scored
 
 
+def _runs_of(scored: Scored) -> list[OpenedRun]:
+    return [run for by_point in scored.values() for runs in by_point.values() for run in runs]
+
+
+def score_titles(scored: Scored) -> dict[str, str]:
+    """Return the titles that replace `score` and `sustained` if these are of personal models."""
+    metric = main_metric(_runs_of(scored))
+    return {} if metric == "score" else {"score": metric, "sustained": f"sustained {metric}"}
+
+
 def different_hosts(scored: Scored) -> str:
-    opened = [run for by_point in scored.values() for runs in by_point.values() for run in runs]
-    hosts = [host for run in opened for host in run.shown.origin.hosts]
+    hosts = [host for run in _runs_of(scored) for host in run.shown.origin.hosts]
     return "; ".join(host_differences(hosts[:1], hosts))
 
 
@@ -50,6 +60,7 @@ def rows(arms: Sequence[Arm], scored: Scored) -> Iterator[list[str]]:
     groups: dict[tuple[str, str], list[Arm]] = defaultdict(list)
     for arm in arms:
         groups[arm.place, arm.condition.baseline].append(arm)
+    metric = main_metric(_runs_of(scored))
     for (point, baseline), group in groups.items():
         ended = [arm.done for arm in group if arm.done is not None]
         verdicts = Counter(arm.last for arm in group if arm.last is not None)
@@ -61,15 +72,16 @@ def rows(arms: Sequence[Arm], scored: Scored) -> Iterator[list[str]]:
             f"{len(ended)}/{len(group)}",
             " ".join(f"{count} {name}" for name, count in verdicts.items()) or "-",
             f"{fmean(commits):.0f}" if commits else "-",
-            _mean(opened, "score"),
-            _mean(opened, "sustained"),
+            _mean(run.reported("last", metric) for run in opened),
+            _mean(run.reported("sustained", metric) for run in opened),
         ]
 
 
-def doubts_on_rules(scored: Scored, tune: Tune | None) -> list[str]:
-    """Say if the table or the choice mixes runs that have counted by different rules."""
+def notes_on_rows(scored: Scored, tune: Tune | None) -> list[str]:
+    """Say whose scores the table has, and if it mixes runs that have counted by different rules."""
     points = [runs for by_point in scored.values() for runs in by_point.values()]
-    return notes_on_ranking(points, ranked_by("score", tune))
+    on_rules = notes_on_ranking(points, ranked_by("score", tune))
+    return [*filter(None, [whose_scores(_runs_of(scored))]), *on_rules]
 
 
 def best_points(arms: Sequence[Arm], scored: Scored, tune: Tune | None) -> Iterator[str]:
@@ -95,7 +107,8 @@ def best_points(arms: Sequence[Arm], scored: Scored, tune: Tune | None) -> Itera
             if len(rivals) > 1 and is_on_test_set(metric):
                 doubts.append(chosen_on_test_set(compared, metric))
             place, title = places[winner[0].path], heading(metric, winner)[0]
-            line = f"best of {baseline}: {place}, with {title} {_mean(winner, metric)}"
+            mean = _mean(run.final(metric) for run in winner)
+            line = f"best of {baseline}: {place}, with {title} {mean}"
             if ends := edges(points[place], [points[places[runs[0].path]] for runs in rivals]):
                 line += f"; it is at an end of the range of {', '.join(ends)}"
             if any(arm.done is None for arm in arms if arm.condition.baseline == baseline):
@@ -104,8 +117,8 @@ def best_points(arms: Sequence[Arm], scored: Scored, tune: Tune | None) -> Itera
     yield from dict.fromkeys(doubts)
 
 
-def _mean(runs: Sequence[OpenedRun], metric: str) -> str:
-    seeds = OverSeeds(run.final(metric) for run in runs)
+def _mean(values: Iterable[float | None]) -> str:
+    seeds = OverSeeds(values)
     if seeds.mean is None:
         return "-"
     return f"{seeds.mean:.3f}" + ("" if seeds.deviation is None else f" ± {seeds.deviation:.3f}")

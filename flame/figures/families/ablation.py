@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Literal
 from matplotlib import colormaps
 from matplotlib.patches import Patch
 
-from flame.analysis.learned import LearningRun, loss_drop_note
+from flame.analysis.learned import LearningRun, loss_drop_note, whose_scores
 from flame.analysis.productivity import productivity
 from flame.analysis.seeds import OverSeeds
 from flame.costs import FULL_AXES, TARGET_COLUMNS
@@ -33,7 +33,8 @@ else:
 
 class Ablation(Family):
     """parts: names of the two parts. measure: sustained score with its peak, the peak alone, the
-    cost of reaching the target, or the loss drop per pass.
+    cost of reaching the target, or the loss drop per pass. With personal models, scores and
+    targets are those of `held_out`.
     """
 
     family: Literal["ablation"] = "ablation"
@@ -91,6 +92,8 @@ class Ablation(Family):
         if self.needs_target and any(each.mean is None for each in seeds):
             stars += f"; {MISSED}"
         runs = [run for arm in scene.arms for run in arm.runs]
+        if self.measure != "per_passes" and (whose := whose_scores(runs)):
+            stars += f"; {whose}"
         note = loss_drop_note(runs) if self.measure == "per_passes" else None
         return Picture(figure, f"{names}, from light to dark; {describe_bars(scene)}{stars}", note)
 
@@ -107,16 +110,16 @@ class Ablation(Family):
     def _value(self, run: LearningRun, scene: Scene) -> float | None:
         match self.measure:
             case "sustained":
-                return run.sustained()
+                return run.scored_by(scene.usual_metric).sustained()
             case "peak":
-                return run.peak()
+                return run.scored_by(scene.usual_metric).peak()
             case "per_passes":
                 return productivity(run).per_million_passes
         return run.to_reach(scene.target or 0.0, self.measure, scene.usual_metric)
 
     def _scale(self, values: list[float], scene: Scene) -> tuple[float, str]:
         if self.measure in ("sustained", "peak"):
-            return 1.0, f"{self.measure} {scene.measure('score')}"
+            return 1.0, f"{self.measure} {scene.measure(scene.usual_metric)}"
         if self.measure == "per_passes":
             return 1.0, r"loss drop (nats / $10^6$ forward passes)"
         quantity = QUANTITIES[self.measure]
@@ -125,7 +128,7 @@ class Ablation(Family):
 
     def _peaks(self, axes: Any, scene: Scene) -> None:
         for place, arm in zip(PLACES, scene.arms, strict=True):
-            peaks = [peak for run in arm.runs if (peak := run.peak()) is not None]
+            peaks = OverSeeds(run.scored_by(scene.usual_metric).peak() for run in arm.runs).known
             if peaks:
                 axes.plot(
                     place,

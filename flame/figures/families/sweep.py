@@ -14,7 +14,8 @@ from matplotlib.patches import Rectangle
 from pydantic import model_validator
 
 from flame.analysis.learned import LearningRun, loss_drop_note
-from flame.analysis.measures import LOSS_DROPS, MEASURES
+from flame.analysis.measures import COLUMN_TITLES, LOSS_DROPS, MEASURES, OF_THE_SCORE
+from flame.analysis.opened import FAILED
 from flame.analysis.swept import cells, swept
 from flame.costs import COSTS_TO, TARGET_COLUMNS
 from flame.errors import ConfigError
@@ -35,7 +36,8 @@ else:
 
 class Sweep(Family):
     """x, y: fields of the condition, such as `partition.alpha` or `server_opt.type`. z: the value
-    to show. `energy` is that of the whole run, and `energy_to` that until the target.
+    to show. `energy` is that of the whole run, and `energy_to` that until the target. With
+    personal models, scores and targets are those of `held_out`.
     kind: a heat map, or a line for each y; by default lines if y is `baseline`.
     x_label, y_label: labels to use instead of the fields' names.
     sweep: the name of the sweep.
@@ -82,7 +84,8 @@ class Sweep(Family):
                 "choose the fields that the sweep changes",
             )
         table = cells(runs, place)
-        size, label = self._scale(table, scene.target)
+        score = COLUMN_TITLES.get(runs["metric"][0], "score").format(score="score")
+        size, label = self._scale(table, scene.target, score)
         baselines = runs["baseline"].unique(maintain_order=True).to_list()
         parts = {"": table}
         if len(baselines) > 1 and "baseline" not in (self.x, self.y):
@@ -108,9 +111,9 @@ class Sweep(Family):
         if self.z in LOSS_DROPS:
             found = (RunDir(scene.folder / name) for name in runs["run"].drop_nulls())
             note = loss_drop_note(map(LearningRun, found))
-        return Picture(figure, self._caption(table, kind), note)
+        return Picture(figure, self._caption(runs, table, kind), note)
 
-    def _caption(self, table: pl.DataFrame, kind: str) -> str:
+    def _caption(self, runs: pl.DataFrame, table: pl.DataFrame, kind: str) -> str:
         there, all_of = int(table["n"].sum()), int(table["of"].sum())
         notes = [
             f"sweep {self.sweep}: mean over {_seeds(table)}",
@@ -120,13 +123,19 @@ class Sweep(Family):
             notes.append("bands or whiskers: lowest to highest")
         if kind == "map" and there < all_of:
             notes.append("hatched: not all of them")
+        elif there < all_of and table[self.x].dtype.is_numeric():
+            notes.append("lines skip the points at which one has none")
+        if failed := runs.drop_nulls("value")["verdict"].is_in(FAILED).sum():
+            notes.append(f"{failed} of the values are of runs that diverged or starved")
+        if self.z in ("last", *OF_THE_SCORE, *COSTS_TO) and runs["whose"][0]:
+            notes.append(runs["whose"][0])
         return "; ".join(notes)
 
-    def _scale(self, table: pl.DataFrame, target: float | None) -> tuple[float, str]:
+    def _scale(self, table: pl.DataFrame, target: float | None, score: str) -> tuple[float, str]:
         if self.z == "last":
-            return 1.0, "final score (fraction)"
+            return 1.0, f"final {score} (fraction)"
         if self.z in MEASURES:
-            title, unit = MEASURES[self.z].title.replace("{score}", "score"), MEASURES[self.z].unit
+            title, unit = MEASURES[self.z].title.replace("{score}", score), MEASURES[self.z].unit
             return 1.0, f"{title} ({unit})" if unit else title
         quantity = QUANTITIES[self.z.removesuffix("_to")]
         size, unit = quantity.scale(table["mean"].drop_nulls().to_list())
