@@ -8,7 +8,7 @@ Of several references, an arm takes the one with its data and devices, then with
 
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
-from math import sqrt
+from math import exp, fsum, log, sqrt
 from statistics import fmean, stdev
 
 from flame.analysis.seeds import OverSeeds
@@ -36,8 +36,6 @@ class Difference:
 
 def paired_difference(values: BySeed, reference: BySeed) -> Difference:
     """Return `values` minus `reference`, with the interval of Student's t."""
-    from scipy.special import stdtrit  # half a second of imports, which most tables don't need
-
     pairs = [(values[seed], reference[seed]) for seed in values if seed in reference]
     gaps = [own - other for own, other in pairs if own is not None and other is not None]
     if not gaps or len(gaps) < len(pairs):
@@ -45,8 +43,15 @@ def paired_difference(values: BySeed, reference: BySeed) -> Difference:
     mean, count = fmean(gaps), len(gaps)
     if count == 1:
         return Difference(count, mean)
-    margin = float(stdtrit(count - 1, (1 + LEVEL) / 2)) * stdev(gaps) / sqrt(count)
+    margin = _margin(stdev(gaps), count)
     return Difference(count, mean, mean - margin, mean + margin)
+
+
+def _margin(deviation: float, count: int) -> float:
+    """Return half the width of the interval for a mean of `count` values."""
+    from scipy.special import stdtrit  # half a second of imports, which most tables don't need
+
+    return float(stdtrit(count - 1, (1 + LEVEL) / 2)) * deviation / sqrt(count)
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,14 +59,36 @@ class SpeedUp:
     """How many times an arm's cost to a target its reference has needed, over their shared seeds.
 
     is_bound: the reference missed the target with some seed, so the true factor is larger.
+    low, high: its confidence interval. A bound has none, and neither has a single seed.
     """
 
     factor: float | None = None
     is_bound: bool = False
+    low: float | None = None
+    high: float | None = None
 
     def text(self, absent: str) -> str:
-        """Return `3.21×`, or `> 3.21×`."""
-        return absent if self.factor is None else f"{'> ' * self.is_bound}{self.factor:.2f}×"
+        """Return `3.21× (2.80, 3.68)`, or `> 3.21×`."""
+        if self.factor is None:
+            return absent
+        interval = "" if self.low is None else f" ({self.low:.2f}, {self.high:.2f})"
+        return f"{'> ' * self.is_bound}{self.factor:.2f}×{interval}"
+
+
+def ratio_of_means(reference: Sequence[float], own: Sequence[float]) -> SpeedUp:
+    """Return the speed-up for costs that are paired by their places.
+
+    The interval is Student's for the ratio's logarithm. Costs are skewed, so the jackknife finds
+    too little spread with few seeds, and the seeds' own ratios with many. The larger one counts.
+    """
+    factor, count = fmean(reference) / fmean(own), len(own)
+    if count == 1 or min(*reference, *own) <= 0:
+        return SpeedUp(factor)
+    pairs, totals = [*zip(reference, own, strict=True)], (fsum(reference), fsum(own))
+    of_seeds = [log(theirs / its) for theirs, its in pairs]
+    without_each = [log((totals[0] - theirs) / (totals[1] - its)) for theirs, its in pairs]
+    margin = _margin(max(stdev(of_seeds), (count - 1) * stdev(without_each)), count)
+    return SpeedUp(factor, low=factor / exp(margin), high=factor * exp(margin))
 
 
 def speed_up(
@@ -70,12 +97,14 @@ def speed_up(
     """Return the ratio of the mean costs. A reference that missed counts with all that it spent."""
     theirs = {run.settings["seed"]: run for run in reference}
     pairs = [(run, theirs[seed]) for run in arm if (seed := run.settings["seed"]) in theirs]
-    own = OverSeeds(run.cost_to(target, cost, metric, window) for run, _ in pairs).mean
+    own = OverSeeds(run.cost_to(target, cost, metric, window) for run, _ in pairs)
     reached = {other: other.cost_to(target, cost, metric, window) for _, other in pairs}
-    spent = OverSeeds(run.final(cost) if at is None else at for run, at in reached.items()).mean
-    if not own or spent is None:
+    spent = OverSeeds(run.final(cost) if at is None else at for run, at in reached.items())
+    if not own.mean or spent.mean is None:
         return SpeedUp()
-    return SpeedUp(spent / own, None in reached.values())
+    if None in reached.values():
+        return SpeedUp(spent.mean / own.mean, is_bound=True)
+    return ratio_of_means(spent.known, own.known)
 
 
 def reference_of(

@@ -124,6 +124,9 @@ class Measure:
             found.append(pl.Series(f"{self.key}_speedup_is_bound", bounds, pl.Boolean))
         if self.may_miss:
             found.append(pl.Series(f"{self.key}_seeds", [len(row.known) for row in rows]))
+        for end in ("low", "high") if self.speed_ups else ():
+            ends = [getattr(each, end, None) for each in self.speed_ups]
+            found.append(pl.Series(f"{self.key}_speedup_{end}", ends, pl.Float64))
         return found
 
     def column(self) -> list[str]:
@@ -183,7 +186,8 @@ class Table(ListsMembers):
     @property
     def frame(self) -> pl.DataFrame:
         """The unrounded numbers, in seconds and bytes: `score_mean`, `score_std`, and so on. With
-        a reference also `score_diff`, `score_diff_low` and `score_diff_high`.
+        a reference also `score_diff`, `score_diff_low` and `score_diff_high`, and with speed-ups
+        `time_to_target_speedup` with its `_low` and `_high`.
         """
         numbers = (series for measure in self._measures for series in measure.series())
         return pl.DataFrame([*frame_of(self._labels), *numbers])

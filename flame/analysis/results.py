@@ -97,7 +97,10 @@ INTERNAL = ("version", "stamp_ns")
 RATES = ("method.lr",)
 """They are named of a reference even if all rows share them."""
 HIGHEST = "without a direction, the best arm is that with the highest"
-SPEED_UPS = "×: the reference's mean cost over the row's; >: the reference missed the target"
+SPEED_UPS = (
+    f"×: the reference's mean cost over the row's ({100 * LEVEL:g} % confidence interval);"
+    " >: the reference missed the target"
+)
 
 
 def open_runs(
@@ -371,8 +374,9 @@ class Results(ListsMembers, Sequence["Run"]):
             `memory`, `energy`, `uplink` and `downlink` choose among the costs to it.
         versus: a baseline, or settings as for `where`. The other arms then show their mean
             difference from that arm, seed by seed, with its 95 % confidence interval.
-        speedup: show their costs to the target as the reference's mean cost divided by their own.
-            If the reference missed the target, all that it has spent gives a lower bound.
+        speedup: show their costs to the target as the reference's mean cost divided by their own,
+            with its 95 % confidence interval. If the reference missed the target, all that it has
+            spent gives a lower bound.
         window: the evaluations in a row that must reach the target, as in a figs.yaml.
         columns: settings that go across, such as `["task.data", "partition.alpha"]`. The metrics
             are then by default the score, and the time to a target. LaTeX and Markdown have the

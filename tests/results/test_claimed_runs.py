@@ -1,5 +1,6 @@
 """A table has the runs that it claims, and says against which one it compares."""
 
+from math import exp
 from pathlib import Path
 
 import pytest
@@ -7,12 +8,14 @@ from typer.testing import CliRunner
 
 import flame
 from flame.analysis.finished import own
+from flame.analysis.paired import ratio_of_means
 from flame.cli import app
 from flame.config.experiments import load
 from flame.figures.looks import REGISTRY, assign_looks
 from flame.launch.results.exporting import export_curves
 from tests.refusals import assert_refused
 from tests.results.forecasting import Declared
+from tests.results.speed_ups import SPREADS, coverage
 
 FILE = """
 run_sets:
@@ -102,12 +105,35 @@ def test_a_speed_up_is_a_ratio_of_means_or_a_bound(results, lr):
     target = fast.filter(rounds=2)["score"].max()
     rounds = results.where(baseline="is fast").finals(target)["rounds_to_target"].mean()
     # The slow rate spends three rounds of 4 s in vain.
-    cell = "4.00×" if lr == 0.2 else f"> {12 / rounds:.2f}×"
+    cell = "4.00× (4.00, 4.00)" if lr == 0.2 else f"> {12 / rounds:.2f}×"
     reference = {"baseline": "fedavg", "method.lr": lr}
     table = results.table(target, ["time"], versus=reference, speedup=True)
     assert table.cells()[-1][-1] == cell
     assert table.frame["time_to_target_speedup_is_bound"][-1] is (lr != 0.2)
-    assert r"$\times$" in table.latex()
+    assert cell.replace("×", r"$\times$").lstrip(">") in table.latex()
+    for end in ("low", "high"):
+        wanted = pytest.approx(4) if lr == 0.2 else None
+        assert table.frame[f"time_to_target_speedup_{end}"][-1] == wanted
+
+
+@pytest.mark.parametrize(
+    ("reference", "own", "deviation"),
+    [
+        ([40, 200, 100], [10, 100, 100], 0.69315),  # of the logarithms of 4, 2 and 1
+        ([40, 20, 10], [10, 10, 10], 2 * 0.35930),  # without each seed: 1.5, 2.5 and 3
+    ],
+)
+def test_the_interval_of_a_speed_up_by_hand(reference, own, deviation):
+    factor, margin = sum(reference) / sum(own), exp(4.3027 * deviation / 3**0.5)
+    found = ratio_of_means(reference, own)
+    assert (found.low, found.high) == pytest.approx((factor / margin, factor * margin), rel=1e-3)
+    assert ratio_of_means([40], [10]).text("-") == "4.00×"
+
+
+@pytest.mark.slow_except("spreads1")
+@pytest.mark.parametrize("spreads", SPREADS)
+def test_the_interval_of_three_seeds_holds_the_true_factor(spreads):
+    assert 0.92 <= coverage(spreads) <= 0.98
 
 
 def test_a_speed_up_needs_a_target_and_unknown_seeds_are_refused(results):
