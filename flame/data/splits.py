@@ -5,7 +5,7 @@ As on Hugging Face, a word in the name of a file or a folder gives its split: `t
 """
 
 import re
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from glob import escape, glob
 from pathlib import Path
 
@@ -21,6 +21,9 @@ WORDS = {
     "test": {"test", "testing", "eval", "evaluation", "holdout", "heldout"},
 }
 HELD_OUT = ("validation", "test")
+
+HasData = Callable[[Sequence[Path]], bool]
+"""Says whether the tables of a subfolder are data, and not logs or results."""
 
 
 def files_of(path: Path) -> list[Path]:
@@ -41,22 +44,41 @@ def files_of(path: Path) -> list[Path]:
     return sorted(found, key=Path.as_posix)
 
 
-def splits_of(path: Path) -> dict[str, list[Path]]:
-    """Return the files of each split, if `path` is a folder that has several splits."""
+def splits_of(path: Path, has_data: HasData = bool) -> dict[str, list[Path]]:
+    """Return the files of each split, if `path` is a folder that has several splits.
+
+    Its own tables come before subfolders, unless all are held out and a subfolder is for training.
+    """
     if not path.is_dir():
         return {}
-    if files := _tables_in(path):
-        return by_split([*files, *_further_splits(path, files)])
+    own = own_tables(path)
+    if not are_held_out(own):
+        return by_split(own)
     found: dict[str, list[Path]] = {}
+    for file in own:
+        found.setdefault(str(split_named(file)), []).append(file)
     for folder in in_order(filter(Path.is_dir, path.iterdir())):
-        if (split := split_named(folder)) and (files := _tables_in(folder)):
-            found.setdefault(split, []).extend(files)
-    return found
+        split = split_named(folder)
+        files = _tables_in(folder) if split and split not in map(split_named, own) else []
+        if files and (not own or has_data(files)):
+            found.setdefault(str(split), []).extend(files)
+    return found if "train" in found or not own else by_split(own)
+
+
+def own_tables(folder: Path) -> list[Path]:
+    """Return the tables of all splits that lie in the folder itself."""
+    tables = _tables_in(folder)
+    return [*tables, *_further_splits(folder, tables)]
+
+
+def are_held_out(files: Sequence[Path]) -> bool:
+    """Whether all files are named for validation or testing."""
+    return all(split_named(file) in HELD_OUT for file in files)
 
 
 def files_to_test_on(path: Path) -> list[Path]:
     """Return the files of a test table: of a folder with splits `test`, or else `validation`."""
-    splits = splits_of(path)
+    splits = splits_of(path, has_data=lambda files: False)  # its own tables come first
     return splits.get("test") or splits.get("validation") or files_of(path)
 
 
@@ -131,23 +153,24 @@ def listed(files: Sequence[Path]) -> str:
 
 
 def _tables_in(folder: Path) -> list[Path]:
-    return next(filter(None, _tables_by_kind(folder)), [])
+    return next(filter(None, tables_by_kind(folder)), [])
 
 
 def _further_splits(folder: Path, tables: Sequence[Path]) -> list[Path]:
     """Return the files of splits that `tables` lack, such as `test.csv` beside `train.jsonl`."""
     further: list[Path] = []
-    for files in _tables_by_kind(folder):
+    for files in tables_by_kind(folder):
         covered = {split_named(file) or "train" for file in (*tables, *further)}
         for file in files:
             split = split_named(file)
-            is_metadata = split is None and _ending(file) == ".json"
+            is_metadata = split is None and ending_of(file) == ".json"
             if not is_metadata and (split or "train") not in covered:
                 further.append(file)
     return further
 
 
-def _tables_by_kind(folder: Path) -> list[list[Path]]:
+def tables_by_kind(folder: Path) -> list[list[Path]]:
+    """Return the tables of a folder for each of `ENDINGS`, and then the compressed ones."""
     if (folder / "dataset_dict.json").exists():
         return []
     # `Dataset.map` leaves caches there.
@@ -157,13 +180,13 @@ def _tables_by_kind(folder: Path) -> list[list[Path]]:
     plain = [file for file in inside if file.suffix.lower() not in COMPRESSED]
     # Compressed files come last: beside plain ones of their split, they are mostly copies.
     return [
-        [file for file in files if _ending(file) in kind]
+        [file for file in files if ending_of(file) in kind]
         for files in (plain, compressed)
         for kind in ENDINGS
     ]
 
 
-def _ending(file: Path) -> str:
+def ending_of(file: Path) -> str:
     """Return `.csv` for `test.csv` and for `test.csv.gz`."""
     name = Path(file.name.lower())
     return Path(name.stem).suffix if name.suffix in COMPRESSED else name.suffix

@@ -8,6 +8,7 @@ A column whose title is empty or taken gets its place added: `column_3`, or `nam
 
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from functools import cached_property, partial
 from math import isfinite
 from pathlib import Path
@@ -27,8 +28,10 @@ from flame.data.files import (
     silent,
 )
 from flame.data.owners import BY_FILE, file_owners
+from flame.data.passed_over import point_out_folders, point_out_siblings
 from flame.data.records import Record, column_of, nested_value, records_of
 from flame.data.splits import (
+    HasData,
     by_split,
     files_of,
     files_to_test_on,
@@ -165,12 +168,19 @@ def read_columns(
     columns = [columns] if isinstance(columns, str) else columns
     header = header and not any(isinstance(each, int) for each in columns)
     wanted = columns if isinstance(columns, Mapping) else {str(n): "columns=" for n in columns}
-    return read_files(files_of_split(Path(path), split), path, wanted, say, encoding, header)
+    place = Path(path)
+    has_data = partial(_has_data, place, wanted, encoding, header)
+    files = files_of_split(place, split, has_data if split == "all" else bool)
+    if split in (None, "all"):
+        point_out_folders(place, files, files, has_data, say)
+    if place.is_dir():
+        point_out_siblings(files)
+    return read_files(files, path, wanted, say, encoding, header)
 
 
-def files_of_split(path: Path, split: str | None) -> list[Path]:
+def files_of_split(path: Path, split: str | None, has_data: HasData = bool) -> list[Path]:
     """Return the files that `read_columns` reads. Raises ConfigError."""
-    splits = splits_of(path)
+    splits = splits_of(path, has_data)
     if split is None:
         files = files_of(path)
         if by_split(files):
@@ -206,7 +216,8 @@ def train_and_test_files(
     about files that are left out, or whose role is in doubt. label: the wanted column without
     which `test` gives way to `validation`, as in GLUE.
     """
-    splits = splits_of(path)
+    has_data = partial(_has_data, path, wanted, encoding, True)
+    splits = splits_of(path, has_data)
     if splits and "train" not in splits:
         what = f"`{path}` has no split `train`, only {' and '.join(splits)}"
         raise ConfigError(what, "give the file to train on")
@@ -227,6 +238,9 @@ def train_and_test_files(
         file for files in splits.values() for file in files if file.resolve() not in used
     ]:
         say(f"{listed(unused)} is left out; the test rows are those of {listed(test)}")
+    point_out_folders(path, train, [*train, *test, *unused], has_data, say)
+    of_folders = train if path.is_dir() else []
+    point_out_siblings([*of_folders, *test] if (test_path or path).is_dir() else of_folders)
     if mixed := by_split(train):
         held_out = mixed.get("test") or mixed["validation"]
         leak = f"`{path}` also trains on {listed(held_out)}; give the folder to keep splits apart"
@@ -240,6 +254,19 @@ def train_and_test_files(
 def scored_on_validation(validation: str, test: str) -> ScoreCaveat:
     """Return the warning for a data set that keeps the labels of its test rows secret."""
     return ScoreCaveat(f"scores are of the validation rows in {validation}: {test} has no labels")
+
+
+def _has_data(
+    path: Path, wanted: Wanted, encoding: str | None, has_header: bool, files: Sequence[Path]
+) -> bool:
+    """Whether one of the first files has the wanted columns, or else those of `path`'s own."""
+    read = partial(read_files, name=path, encoding=encoding, has_header=has_header)
+    for file in files[:3]:
+        with suppress(ConfigError):
+            columns = wanted or dict.fromkeys(read(files_of(path)[:1], wanted={}).columns, "")
+            read([file], wanted=columns)
+            return True
+    return False
 
 
 def _has_labels(file: Path, wanted: Wanted, label: str, encoding: str | None) -> bool:
@@ -266,12 +293,12 @@ def read_files(
         tables = _read_each(files, wanted, read)
         if len(tables) == 1:
             return tables[0]
-        _point_out_copy(tables, wanted, say)
         rows: pl.DataFrame | list[Record]
         if all(table.records is not None for table in tables):
             rows = [record for table in tables for record in table.records or ()]
         else:
             rows = pl.concat([table.frame for table in tables], how="diagonal_relaxed")
+        _point_out_copy(tables, Table(rows, ""), wanted, say)
     except (pl.exceptions.PolarsError, OSError) as error:
         raise ConfigError(
             f"`{name}` can't be read: {' '.join(str(error).split())[:200]}",
@@ -300,16 +327,21 @@ def _read_each(
     return [table.with_value(BY_FILE, owner) for table, owner in owned]
 
 
-def _point_out_copy(tables: Sequence[Table], wanted: Wanted, say: Say) -> None:
-    """Say if the largest table repeats the others, as a pooled file beside its parts does."""
+def _point_out_copy(tables: Sequence[Table], joined: Table, wanted: Wanted, say: Say) -> None:
+    """Say if the largest table repeats the others, as a pooled file beside its parts does.
+
+    joined: all their rows. Only there do equal values have one type, and so one hash.
+    """
     *parts, largest = sorted(tables, key=lambda table: table.size)
     if largest.size < REPEATED * sum(part.size for part in parts):
         return
     if len(columns := {*wanted} - {BY_FILE}) < 2:  # different files may have equal labels
         columns = {*largest.columns} - {BY_FILE}
     columns = columns.intersection(*(part.columns for part in parts))
-    pooled = [*zip(*map(largest.values, columns), strict=True)]
-    rows = [row for part in parts for row in zip(*map(part.values, columns), strict=True)]
+    rows = _row_keys(joined, [*columns])
+    start = sum(table.size for table in tables[: tables.index(largest)])
+    pooled = rows[start : start + largest.size]
+    del rows[start : start + largest.size]
     if not any(row in pooled for row in rows[:10]):  # this spares shards the slow count
         return
     both = Counter(map(repr, rows)) & (distinct := Counter(map(repr, pooled)))
@@ -320,6 +352,15 @@ def _point_out_copy(tables: Sequence[Table], wanted: Wanted, say: Say) -> None:
             f"{largest.where} repeats {both.total()} of the {len(rows)} rows of the other"
             " files, so these count twice; move it away, or give a pattern with `*` for the others"
         )
+
+
+def _row_keys(table: Table, columns: list[str]) -> list[Any]:
+    """Return what tells rows apart. As Python objects, a frame's take five times its memory."""
+    if columns and table.records is None:
+        frame = table.frame[columns]
+        if pl.Object not in frame.dtypes:
+            return frame.hash_rows().to_list()
+    return [*zip(*map(table.values, columns), strict=True)]
 
 
 def match_columns(names: Sequence[str], wanted: Wanted, where: str) -> dict[str, str]:

@@ -68,6 +68,18 @@ def test_a_pooled_copy_is_pointed_out(columns, pooled):
         read_columns("rows", columns)
 
 
+def test_rows_of_frames_are_compared_by_value_without_python_objects(monkeypatch):
+    monkeypatch.delattr("flame.data.tables.Table.values")
+    rows = pl.DataFrame({"n": range(20), "parts": [[n, n] for n in range(20)]})
+    Path("rows").mkdir()
+    rows[:8].cast({"n": pl.Int16}).write_parquet("rows/a.parquet")
+    rows[8:].write_parquet("rows/z.parquet")
+    assert read_columns("rows").size == 20
+    rows.reverse().select("parts", "n").write_parquet("rows/pooled.parquet")
+    with pytest.warns(UserWarning, match=r"pooled\.parquet` repeats 20 of the 20"):
+        read_columns("rows")
+
+
 @pytest.mark.parametrize("columns", [(), ("label",)])
 def test_a_large_client_is_no_copy(columns):
     write("a.csv", range(10))

@@ -24,6 +24,7 @@ from flame.data.images.columns import (
 )
 from flame.data.images.file_table import FILE, METADATA, SPLIT
 from flame.data.owners import BY_FILE, file_owners
+from flame.data.passed_over import point_out_splits
 from flame.data.splits import split_named
 from flame.errors import ConfigError, nearest
 
@@ -223,6 +224,8 @@ def _of_library(
     name: str, image: str | None, label: str | None, split: str | None = None
 ) -> ImageSource:
     splits = load_splits(name, silent)  # which says if the library is missing
+    if Path(name).is_dir():
+        point_out_splits(Path(name), splits)
 
     from datasets import ClassLabel, Image, Value, concatenate_datasets
 

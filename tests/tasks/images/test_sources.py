@@ -47,6 +47,16 @@ def test_folders_of_splits_and_classes(digits):
     assert images.std == pytest.approx([train[0].numpy().std() / 255], abs=5e-5)
 
 
+@pytest.mark.slow
+def test_a_test_file_that_the_library_passes_over_is_logged(digits, caplog):
+    for split, (x, y) in digits.items():
+        write_parquet(Path("set"), split, "image", x, label=y)
+    Path("set/data/test-00000-of-00001.parquet").rename("set/test.parquet")
+    Path("set/data").rename("set/train")
+    assert "a random tenth" in ImageRequest("set").load().origin
+    assert "test.parquet` is passed over" in caplog.text
+
+
 def test_a_test_split_that_lacks_a_class_keeps_the_numbers(digits):
     write_folders(Path("set"), digits)
     shutil.rmtree("set/test/0")

@@ -1,0 +1,99 @@
+"""Which files of a folder are trained and tested on, and what is said of the others."""
+
+import gzip
+import json
+from pathlib import Path
+
+import pytest
+
+from flame.data import read_columns
+from flame.data.texts import from_files
+from flame.system.warning import ScoreCaveat
+from tests.data.files import write
+
+LOGS = ("outputs/", "training_logs/", "eval/")
+
+
+@pytest.fixture(autouse=True)
+def own_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
+def folder_of(names):
+    """Each row begins with the name of its file."""
+    for name in names.split():
+        rows = [{"t": f"{name} {n}", "l": "ab"[n % 2]} for n in range(20)]
+        text = "\n".join(map(json.dumps, [{"loss": 1}] if name.startswith(LOGS) else rows))
+        write(Path("set", name), gzip.compress(text.encode()) if name.endswith(".gz") else text)
+    return Path("set")
+
+
+def files_in(texts):
+    return " ".join(sorted({text.split()[0] for text in texts}))
+
+
+def used(names, **options):
+    """Return the files of the training rows, those of the test rows, and the caveats."""
+    corpus = from_files(folder_of(names), "t", "l", **options)
+    train, test = ([corpus.texts[row] for row in rows] for rows in (corpus.train, corpus.test))
+    return files_in(train), files_in(test), corpus.caveats
+
+
+@pytest.mark.parametrize(
+    ("train", "test", "others"),
+    [
+        ("train/a.jsonl train/b.jsonl", "test.jsonl", ""),
+        ("training/a.jsonl", "dev.jsonl", "outputs/a.jsonl"),
+        ("train/a.jsonl", "test.jsonl", "validation.jsonl"),
+        ("train/a.jsonl", "test/a.jsonl", "validation.jsonl"),
+        ("test.jsonl", "test.jsonl", "outputs/a.jsonl training_logs/a.jsonl .old/a.jsonl"),
+        ("train.jsonl", "train.jsonl", "eval/a.jsonl train.jsonl.gz"),
+    ],
+)
+def test_training_data_win_over_held_out_files_and_logs_do_not(train, test, others, caplog):
+    assert used(f"{train} {test} {others}") == (train, test, [])
+    assert not caplog.text
+
+
+@pytest.mark.parametrize("other", ["sites/a.jsonl", "train/north/a.jsonl", "validation/a.jsonl"])
+def test_training_on_a_held_out_file_beside_other_data_is_a_caveat(other):
+    train, _, (caveat,) = used(f"test.jsonl {other}")
+    assert train == "test.jsonl"
+    assert f"`{Path('set', other.partition('/')[0])}` is passed over" in caveat
+
+
+@pytest.mark.parametrize(
+    ("train", "other", "named"),
+    [
+        ("train.jsonl", "test/a.jsonl", "test"),
+        ("all.jsonl", "train/a.jsonl", "train"),
+        ("site1.jsonl site2.jsonl", "north.jsonl.gz", "north.jsonl.gz"),
+        ("site1.jsonl site2.jsonl", "site3.json", "site3.json"),
+    ],
+)
+def test_other_data_that_are_passed_over_are_logged(train, other, named, caplog):
+    trained, _, caveats = used(f"{train} {other}")
+    assert (trained, caveats) == (train, [])
+    assert files_in(read_columns("set").values("t")) == train
+    first, second = caplog.messages
+    assert first == second
+    assert first.startswith(f"`{Path('set', named)}` is passed over")
+
+
+def test_what_is_given_by_name_is_used_without_a_word(caplog):
+    assert used("train.jsonl test/a.jsonl", test=Path("set/test"))[1] == "test/a.jsonl"
+    assert read_columns(folder_of("test.jsonl train/a.jsonl") / "test.jsonl").size == 20
+    assert not caplog.text
+
+
+def test_a_reader_gives_each_split_of_such_a_folder():
+    folder, said = folder_of("train/a.jsonl test.jsonl"), []
+
+    def read(split):
+        return files_in(read_columns(folder, say=said.append, split=split).values("t"))
+
+    both = "test.jsonl train/a.jsonl"
+    assert [*map(read, ("train", "test", "all"))] == ["train/a.jsonl", "test.jsonl", both]
+    assert not said
+    assert read(None) == "test.jsonl"
+    assert [*map(type, said)] == [ScoreCaveat]
