@@ -17,8 +17,39 @@ from flame.tasks.pytorch.saved import converted, load_saved
 PREFIX = "base_model.model."
 SCALE = ("r", "rank_pattern", "lora_alpha", "alpha_pattern", "use_rslora", "alpha", "scaling")
 KIND = ("peft_type", "use_dora", "alora_invocation_tokens", "trainable_token_indices")
-CHANGE_THE_BASE = ("pissa", "olora", "corda", "loftq", "lora_ga")
+CHANGE_THE_BASE = ("pissa", "olora", "corda", "astra", "loftq", "lora_ga")
 """How the values of `init_lora_weights` begin that also change the frozen weights."""
+OF_OTHER_KINDS = {
+    "DEFT": "decomposition_method",
+    "FOURIERFT": "random_loc_seed",
+    "FROD": "projection_prng_key regularization_alpha",
+    "HRA": "apply_GS",
+    "OFT": "coft eps use_cayley_neumann num_cayley_neumann_terms",
+    "PACA": "paca_alpha",
+    "PEANUT": "act_fn",
+    "PSOFT": "ab_svd_init psoft_svd psoft_svd_lowrank_niter random_seed use_cayley_neumann"
+    " num_cayley_neumann_terms cayley_neumann_eps",
+    "PVERA": "projection_prng_key sample_at_inference",
+    "RANDLORA": "projection_prng_key randlora_alpha sparse very_sparse",
+    "ROAD": "group_size",
+    "SHADOW": "shadow_alpha",
+    "TINYLORA": "projection_seed",
+    "TRAINABLE_TOKENS": "token_indices",
+    "UNILORA": "proj_seed",
+    "VBLORA": "topk",
+    "VERA": "projection_prng_key",
+    "WAVEFT": "random_loc_seed use_idwt wavelet_family",
+}
+"""The further keys that change what an adapter computes, but not the shapes of its tensors."""
+ONLY_WITH = {
+    "cayley_neumann_eps": ("use_cayley_neumann", True),
+    "eps": ("coft", True),
+    "num_cayley_neumann_terms": ("use_cayley_neumann", True),
+    "psoft_svd_lowrank_niter": ("psoft_svd", "lowrank"),
+    "random_seed": ("psoft_svd", "lowrank"),
+    "wavelet_family": ("use_idwt", True),
+}
+"""Those of them that have an effect only if another key has this value."""
 WHERE = "in `task.trainable`, or in the peft config of your model"
 
 
@@ -94,9 +125,15 @@ def _check_tensor(what: str, saved: Any, own: Any, trained: Collection[int]) -> 
 def _check_config(
     file: Path, config: Any, keys: Collection[str], warn: Callable[[str], None]
 ) -> None:
-    own, path = _settings(vars(config)), file.with_name("adapter_config.json")
+    further = [
+        name
+        for name in OF_OTHER_KINDS.get(config.peft_type, "").split()
+        if name in vars(config)
+        and (name not in ONLY_WITH or ONLY_WITH[name] in vars(config).items())
+    ]
+    own, path = _settings(vars(config), further), file.with_name("adapter_config.json")
     try:
-        saved = _settings({**vars(type(config)), **json.loads(path.read_bytes())})
+        saved = _settings({**vars(type(config)), **json.loads(path.read_bytes())}, further)
     except FileNotFoundError:
         if scale := _listed(own, [name for name in SCALE if own[name]]):
             warn(f"`{file}` has no `{path.name}` beside it, so its scale is assumed: {scale}")
@@ -115,10 +152,11 @@ def _check_config(
         )
 
 
-def _settings(config: Mapping[str, Any]) -> dict[str, Any]:
+def _settings(config: Mapping[str, Any], further: list[str]) -> dict[str, Any]:
     """Return what decides the meaning of the weights, with False for what is unset."""
     init = str(config.get("init_lora_weights"))
     found = {name: config.get(name) or False for name in (*KIND, *SCALE)}
+    found |= {name: config.get(name) for name in further}
     return found | {"init_lora_weights": init if init.startswith(CHANGE_THE_BASE) else True}
 
 

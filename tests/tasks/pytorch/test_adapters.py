@@ -2,6 +2,7 @@
 
 from pathlib import Path
 
+import peft
 import pytest
 import torch
 from peft import LoraConfig, get_peft_model
@@ -74,6 +75,40 @@ def test_another_adapter_is_refused_by_its_setting(then, says):
     saved(**then)
     assert_refused(started, says)
     assert_refused(lambda: started("adapter/adapter_model.safetensors"), says)
+
+
+@pytest.mark.parametrize(
+    ("kind", "both", "key", "value", "matters"),
+    [
+        ("FourierFT", {"n_frequency": 8}, "random_loc_seed", 1, True),
+        ("HRA", {"r": 2}, "apply_GS", True, True),
+        ("OFT", {"oft_block_size": 2}, "use_cayley_neumann", False, True),
+        ("OFT", {"oft_block_size": 2, "coft": True}, "eps", 0.5, True),
+        ("OFT", {"oft_block_size": 2}, "eps", 0.5, False),
+        ("RandLora", {"r": 2}, "randlora_alpha", 3, True),
+        ("VBLoRA", {"vector_length": 2, "num_vectors": 4}, "topk", 3, True),
+        ("Vera", {"r": 2, "save_projection": False}, "projection_prng_key", 1, True),
+        ("Vera", {"r": 2}, "d_initial", 0.5, False),
+    ],
+)
+@pytest.mark.filterwarnings("ignore:Specified to not save vera_A")
+def test_other_kinds_are_refused_by_the_keys_that_matter(kind, both, key, value, matters):
+    def model(**changes):
+        torch.manual_seed(0)
+        config = getattr(peft, f"{kind}Config")(target_modules=["0"], **both, **changes)
+        return get_peft_model(nn.Sequential(nn.Linear(4, 6), nn.Linear(6, 2)), config)
+
+    def loaded(**changes):
+        return first_model(learner(task(model=lambda: model(**changes)), start_from="adapter"))
+
+    trained = model(**{key: value}).eval()
+    for each in trained.parameters():
+        if each.requires_grad:
+            nn.init.normal_(each)
+    trained.save_pretrained("adapter")
+    if matters:
+        assert_refused(loaded, f"`{key}: ")
+    torch.testing.assert_close(loaded(**({key: value} if matters else {})).eval()(X), trained(X))
 
 
 def test_without_a_config_the_assumed_scale_is_named():
