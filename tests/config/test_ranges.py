@@ -63,7 +63,6 @@ class Own(flame.FedAvg):
 
 
 @pytest.mark.slow
-@pytest.mark.warns("`Own.bound` is never read")
 def test_numbers_that_stand_for_no_limit_and_those_of_a_user_are_allowed(tmp_path):
     endless = {"rounds": 1, "accepts": sys.maxsize, "runtime_s": 1e12, "wall_s": 1e12}
     allowed = condition(method=Own(batch_size=sys.maxsize), stop=endless, wan={"up_mbit": 1e12})

@@ -5,6 +5,9 @@ from textwrap import indent
 
 import pytest
 
+import flame
+from flame.launch.preflight.checks.audit import Guess, warn_of_classes
+
 SCRIPT = """
 from typing import Literal
 import pydantic
@@ -80,3 +83,29 @@ def test_a_misnamed_function_is_found_whatever_other_classes_read(head, tmp_path
     other = "class Net:\n  def f(self, n): self.blend, self.fits, self.schedule, getattr(self, n)"
     (warning,) = said_of(tmp_path, "Algorithm", f"def {head}: ...\n{other}")
     assert "never called" in warning
+
+
+@pytest.mark.parametrize(
+    ("base", "body", "is_guess"),
+    [
+        ("Task", "def names_of_kinds(self): ...", True),
+        ("Task", "def sketch(self, client): ...", True),
+        ("Task", "breadth: int = 1", True),
+        ("Algorithm", "def sketch(self): ...", True),
+        ("Task", "def client_trains(self, client): ...", False),
+        ("Algorithm", "def blend(self, server, updates): ...", False),
+        ("FedProx", "mue: float = 1", False),
+    ],
+)
+def test_only_what_seems_meant_for_flame_is_more_than_a_guess(base, body, is_guess, tmp_path):
+    (text,) = said_of(tmp_path, base, body)
+    assert isinstance(text, Guess) == is_guess
+    assert "remove it" not in text
+
+
+def test_a_guess_is_logged_and_fails_no_strict_gate(caplog):
+    class Helped(flame.Algorithm):
+        def drawn_elsewhere(self): ...
+
+    warn_of_classes(flame.Condition(task="toy", method=Helped(), stop={"rounds": 1}))
+    assert "drawn_elsewhere` is never called" in caplog.text

@@ -167,7 +167,6 @@ def test_a_run_without_its_condition_is_left_out_with_a_warning(here):
 
 
 @pytest.mark.slow
-@pytest.mark.warns("`Mine.strength` is never read")
 def test_opening_imports_no_code_of_a_run(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.syspath_prepend(tmp_path)

@@ -1,6 +1,7 @@
 """The audit of a user's classes: members that nothing uses, wrong signatures and reserved names.
 
-It only warns, since code can use a member in ways that no search finds.
+It refuses nothing, since code can use a member in ways that no search finds. For the same reason,
+an unused member is only logged unless it seems meant for flame.
 """
 
 import re
@@ -44,11 +45,15 @@ OF_LIBRARIES = {*dir(dict), "eval", "step", "train"}
 """Names that most programs read of their dicts, modules and optimizers."""
 
 
+class Guess(str):
+    """The text about an unused member that resembles nothing of flame's."""
+
+
 def warn_of_classes(condition: Condition) -> None:
     """Tell what the audit finds, unless the script is in another process, which has done that."""
     if not was_sent():
         for text in audit(condition):
-            tell(Notice(text, TaskWarning, topic="settings"))
+            tell(Notice(text, None if isinstance(text, Guess) else TaskWarning, topic="settings"))
 
 
 def audit(condition: Condition) -> list[str]:
@@ -123,7 +128,7 @@ class AuditedClass:
         return not hasattr(Policy, name)
 
     def unused(self, files: list[str]) -> Iterator[str]:
-        """Yield a warning for each member that neither flame nor the user's code reads."""
+        """Yield a text for each member that neither flame nor the user's code reads."""
         kind, suspects = self._kind, [name for name in self.members if not self._is_known(name)]
         misnamed = {*filter(self._is_misnamed, suspects)}
         if ANY_MEMBER.search(self._text):
@@ -135,20 +140,23 @@ class AuditedClass:
             mentioned = {name for each in functions for name in each.__code__.co_names}
             suspects = [name for name in {*suspects} - mentioned if self._resembled(name)]
         for name in sorted(unread(suspects, files, kind.__module__) | misnamed):
-            meant = candidates(name, by_meaning=False)
+            it, meant = f"`{kind.__name__}.{name}`", candidates(name, by_meaning=False)
             if not isfunction(self.members[name]):
                 known = [each for base in self._bases for each in _declared_by(base)]
-                hint = nearest(name, known, ALIKE).strip() or f"use `self.{name}`, or remove it"
-                yield f"`{kind.__name__}.{name}` is never read; {hint}{meant}"
+                if hint := nearest(name, known, ALIKE).strip():
+                    yield f"{it} is never read; {hint}{meant}"
+                else:
+                    yield Guess(f"{it} is never read, by flame or by its class{meant}")
                 continue
-            alike = "` or `".join(self._resembled(name))
-            hint = f"did you mean `{alike}`?" if alike else "rename or remove it"
+            alike = self._resembled(name)
+            hint = f"; did you mean `{'` or `'.join(alike)}`?" if alike else ""
             if name == "schedule" and issubclass(kind, Method):
-                hint = "derive the class from `flame.Scheduler`"
-            yield (
-                f"`{kind.__name__}.{name}` is never called, by flame or by its class;"
-                f" {hint}{called_functions(kind)}{meant}"
-            )
+                hint = "; derive the class from `flame.Scheduler`"
+            text = f"{it} is never called, by flame or by its class{hint}"
+            text += called_functions(kind) + meant
+            # A task's helper may well take a `client`, as its functions for flame do.
+            is_alike = nearest(name, alike, ALIKE) if issubclass(kind, Task) else hint
+            yield text if is_alike or name in misnamed else Guess(text)
 
     def _is_misnamed(self, name: str) -> bool:
         """Whether a function seems meant for flame, whatever else in the project has its name."""
