@@ -31,7 +31,7 @@ turn.
 
 import re
 from collections.abc import Mapping, Sequence
-from itertools import count, islice
+from itertools import count
 from pathlib import Path
 from typing import Any
 
@@ -197,13 +197,14 @@ def deal(
     Raises ConfigError if there are too few, unless `reuse` lets trainers share them. Then the list
     is shorter than `nodes`, and they get its entries in turn.
     """
-    if all(node in entries for node in nodes):
-        return [entries[node] for node in nodes]
     if any(map(TRAINER.fullmatch, entries)):
-        for node in islice(nodes, len(entries)):
-            if node not in entries:
+        names = [f"t{number}" for number in range(min(len(nodes), len(entries)))]  # no padding
+        for name, node in zip(names, nodes, strict=False):
+            if name not in entries:
                 what = f"`{field}`: `{path}` names trainers, but not `{node}`"
-                raise ConfigError(what, f"add it: they are t0 to t{len(nodes) - 1}")
+                raise ConfigError(what, f"add it: they are {nodes[0]} to {nodes[-1]}")
+        if len(names) == len(nodes):
+            return [entries[name] for name in names]
     words = [key for key in entries if not any(map(str.isdecimal, key))]
     if words and any(map(str.isdecimal, entries)):
         what = f"`{field}`: `{path}` has `{words[0]}` among its numbered clients"

@@ -118,6 +118,13 @@ def test_a_registry_is_assigned_by_name_or_in_order(store: Callable[[Any], str],
     assert delays_of(registry=store(held), factor=2) == [0.5, 1, 1.5]
 
 
+@pytest.mark.parametrize("name", ["t{}", "t{:02}", "T{:03}"])
+def test_a_registry_may_name_more_than_ten_clients(store: Callable[[Any], str], name: str) -> None:
+    path = store({name.format(number): number + 1 for number in [*range(11, -1, -1), 13]})
+    assert delays_of(12, registry=path) == [*range(1, 13)]
+    assert_refused(lambda: delays_of(13, registry=path), "but not `t12`", "t00 to t12")
+
+
 def test_a_short_registry_is_reused_only_if_the_condition_allows_it(
     store: Callable[[Any], str],
 ) -> None:
