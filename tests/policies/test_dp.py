@@ -1,5 +1,7 @@
 """Differential privacy: clipping, noise, the accountant, and settings without a guarantee."""
 
+import subprocess
+import sys
 from typing import Any
 
 import numpy as np
@@ -108,3 +110,12 @@ def test_each_cycle_records_the_spent_budget() -> None:
     seen = Closes()
     federation(of, seen)[1].run()
     assert [each.epsilon for each in seen.closes] == [epsilon(of, commits) for commits in (1, 2, 3)]
+
+
+@pytest.mark.slow
+def test_the_accountant_leaves_logging_unconfigured() -> None:
+    script = (
+        "import logging; from flame.policies.aggregate import DpMean;"
+        "print(DpMean(norm=1, noise_multiplier=1).epsilon(0.1, 1) > 0, logging.root.handlers)"
+    )
+    assert subprocess.check_output([sys.executable, "-c", script], text=True) == "True []\n"

@@ -11,11 +11,12 @@ of a private run. Forks spend privacy of their own, and so do the commits that a
 arrival order repeats. With a secret, hosts that round differently get different noise.
 """
 
+import logging
 import warnings
-from functools import lru_cache
+from functools import cache, lru_cache
 from importlib.util import find_spec
 from math import inf, isfinite
-from typing import Annotated, Literal
+from typing import Annotated, Any, Literal
 
 import numpy as np
 from numpy.typing import NDArray
@@ -78,22 +79,32 @@ class DpMean(AggregateRule):
         """Return the epsilon that a divergence implies at `delta`; None if unbounded."""
         if not divergence.any():
             return 0.0
-        from opacus.accountants.analysis.rdp import get_privacy_spent
-
+        rdp = _opacus_rdp()
         with warnings.catch_warnings():
             warnings.simplefilter("ignore")  # warns if the best order is the first or the last
-            spent, _ = get_privacy_spent(orders=ORDERS, rdp=divergence, delta=self.delta)
+            spent, _ = rdp.get_privacy_spent(orders=ORDERS, rdp=divergence, delta=self.delta)
         return float(spent) if isfinite(spent) else None
 
 
 @lru_cache
 def renyi_divergence(rate: float, noise_multiplier: float) -> NDArray[np.float64]:
     """Return the divergence of one commit for each of `ORDERS`. Cached, since it takes long."""
-    from opacus.accountants.analysis.rdp import compute_rdp
-
+    rdp = _opacus_rdp()
     if not noise_multiplier:
         return np.full(len(ORDERS), inf)
-    found: NDArray[np.float64] = compute_rdp(
+    found: NDArray[np.float64] = rdp.compute_rdp(
         q=rate, noise_multiplier=noise_multiplier, steps=1, orders=ORDERS
     )
     return found
+
+
+@cache
+def _opacus_rdp() -> Any:
+    """Import opacus, whose call of `logging.basicConfig` would disable the user's later one."""
+    root, placeholder = logging.getLogger(), logging.NullHandler()
+    root.addHandler(placeholder)  # `basicConfig` leaves a logger with handlers alone
+    try:
+        from opacus.accountants.analysis import rdp
+    finally:
+        root.removeHandler(placeholder)
+    return rdp
