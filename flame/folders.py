@@ -12,6 +12,8 @@ from flame.system.machine import longest_path
 _PACKAGE = Path(__file__).parent
 SHIPPED_FILES = _PACKAGE if (_PACKAGE / "experiments.yaml").is_file() else _PACKAGE.parent
 """Has examples/, studies/ and experiments.yaml: the package, or the top of a checkout."""
+ROOM_FOR_FILES = 70
+"""The most characters that the path of a file adds to that of its run."""
 
 
 def data_folder() -> Path:
@@ -51,8 +53,7 @@ def make_dated_folder(parent: Path, suffix: str = "") -> Path:
 
 
 def _check_length(folder: Path) -> None:
-    room_for_files = 70
-    if len(os.path.abspath(folder)) + room_for_files > longest_path():
+    if len(os.path.abspath(folder)) + ROOM_FOR_FILES > longest_path():
         raise ConfigError(
             f"the files in `{folder.absolute()}` would have longer paths than Windows allows",
             "use a folder with a shorter path, or set LongPathsEnabled in the registry",

@@ -12,6 +12,7 @@ import pytest
 import flame
 from flame.config import Condition, World
 from flame.errors import ConfigError
+from flame.folders import ROOM_FOR_FILES
 from flame.launch.folder.asking import request_stop
 from flame.launch.run import resume
 from flame.launch.ui import Ui
@@ -65,6 +66,20 @@ def test_a_rebuilt_simulation_ends_like_a_whole_one(shape, world, how, tmp_path,
     assert books(cut) == books(whole.path)
     assert how in notes.text
     assert "rebuilding cycles: 1 of " in notes.text
+
+
+@pytest.mark.slow
+def test_a_rebuild_stays_within_the_room_that_is_kept_for_paths(tmp_path, monkeypatch):
+    condition, lengths, write = Condition.model_validate(PLAIN | SHORT), [], Checkpoint.write
+    cut = foreign(cut_short(condition, World(), tmp_path, 70))
+
+    def measured(checkpoint, folder):
+        lengths.extend(len(str(file)) - len(str(cut)) for file in folder.rglob("*"))
+        write(checkpoint, folder)
+
+    monkeypatch.setattr(Checkpoint, "write", measured)
+    resume(cut, condition, World(), Notes())
+    assert max(lengths) <= ROOM_FOR_FILES
 
 
 @pytest.mark.slow

@@ -76,11 +76,13 @@ def open_books(
     nodes: list[str] | None = None,
     place: Place | None = None,
     fingerprints: tuple[str, str] | None = None,
+    run_name: str | None = None,
 ) -> Books:
     """Open the files and write the process's RunMeta, or continue at `place`.
 
     nodes: the state machines of this process; None for all.
     fingerprints: of run and condition; None to compute them.
+    run_name: of the run that will get the files; None for that in which they are written.
 
     Raises OSError if the disk fails.
     """
@@ -88,7 +90,7 @@ def open_books(
     simulated, name = world.kind == "sim", f"{process}-{incarnation}"
     sink = (BlockWriter if simulated else Writer)(
         run / "telemetry" / f"{name}.{'blocks' if simulated else 'jsonl'}",
-        run.name,
+        run_name or run.name,
         incarnation,
         "virtual" if simulated else "wall",
         world.level,
@@ -108,7 +110,7 @@ def open_books(
         for values in facts.init.values():
             pack.put(values)
     header = Header(
-        run.name,
+        run_name or run.name,
         incarnation,
         fingerprints[0],
         {name: values.digest for name, values in facts.init.items()},
