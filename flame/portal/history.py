@@ -18,6 +18,7 @@ from typing import Any
 
 import orjson
 
+from flame.analysis.learned import main_metric
 from flame.analysis.opened import open_run
 from flame.analysis.tuning import is_on_test_set, tie_breaker, tuning_metric
 from flame.config.checks.differences import flat_settings
@@ -386,14 +387,15 @@ def ranking(run: RunDir) -> Record:
     found, method, arm = last.get("metrics", {}), run.condition.method, arm_of(run)
     metric = "validation_score" if "validation_score" in found else "score"
     value = found.get("validation_score", score)
-    costs = {"time": stamp and stamp / SECOND}
+    listed = {"score": score, "time": stamp and stamp / SECOND, "held_out": found.get("held_out")}
     sign = sign_of(run.telemetry.frame("run_meta")["lower_is_better"].any())
     # Reading all records is slow, but only they have personal scores and the table's energy.
     may_have_watts = run.condition.hardware or run.condition.system_model
     if is_external(method) or method.has_personal_models or may_have_watts:
         opened = open_run(run)
         value = opened.final(metric := tuning_metric([opened]))
-        costs["energy"] = opened.final("joules") if opened.has_cost("joules") else None
+        listed["energy"] = opened.final("joules") if opened.has_cost("joules") else None
+        listed |= {"held_out": opened.final("held_out"), "main_metric": main_metric([opened])}
     by = "the test set" if is_on_test_set(metric) else "validation data"
     loss = (found | {"loss": loss}).get(tie_breaker(metric))
     rivalry = [arm.condition_fp, arm.kind, arm.world, method.type]
@@ -405,8 +407,7 @@ def ranking(run: RunDir) -> Record:
             "loss": loss,
             "by": by,
         },
-        "score": score,
-        **costs,
+        **listed,
     }
 
 

@@ -34,6 +34,16 @@ def test_the_table_has_each_of_six_runs_in_one_unit(reader, tmp_path):
     assert all("delays.values" in row[0] for row in rows)
 
 
+def test_the_list_has_the_held_out_score_of_personal_models(reader, tmp_path):
+    settings = SMALL | {"task": "toy", "baseline": "local_only", "eval": {"held_out": 0.25}}
+    conditions = (flame.Condition(method={"lr": lr}, **settings) for lr in (0.001, 0.1))
+    runs = [flame.run(condition, runs=tmp_path) for condition in conditions]
+    own = [f"{run.curve()['held_out'][-1]:.3f}" for run in runs]
+    reader.open(saved([run.path for run in runs], tmp_path), "#runs=all")
+    assert f"with held-out {max(own)}" in reader.text(".best")
+    assert all(each in reader.text("#index table") for each in own)
+
+
 def test_the_list_names_the_winners_and_leaves_a_sweeps_seed_out(reader, tmp_path, monkeypatch):
     monkeypatch.setenv("FLAME_CORES", "1")
     folder, tune = tmp_path / "runs", {"grid": {"method.lr": [0.001, 0.1]}}

@@ -59,6 +59,11 @@ function costOf(entry, name) {
 const scoreText = ({ score, deviation }) =>
   (score == null ? "-" : score.toFixed(3) + (deviation == null ? "" : ` ± ${deviation.toFixed(3)}`));
 
+/** The score is that of the server's model, which says nothing about personal ones. */
+const isPersonal = (entry) => entry.main_metric === "held_out";
+const heldOutText = (entry) => scoreText({ score: costOf(entry, "held_out") });
+const mainScoreText = (arm) => (isPersonal(arm) ? `held-out ${heldOutText(arm)}` : scoreText(arm));
+
 /** The best condition among rivals, as `flame.analysis.tuning` has ranked them. */
 function bestLines(arms) {
   const rivals = groupBy(arms.filter((arm) => !arm.is_tuning && !arm.winner && !arm.has_earlier_code), (arm) => [arm.run_set, arm.baseline, arm.rivalry])
@@ -69,7 +74,7 @@ function bestLines(arms) {
     const family = arms.filter((arm) => arm.run_set === best.run_set && arm.baseline === best.baseline);
     const link = h("a", { href: address({ runs: best.runs.join() }) }, describeSettings(best, differingSettings(family)));
     return [h("p", { class: "best" }, "Best of ", h("b", {}, best.baseline), quiet(` ${best.run_set}`), ": ", link,
-      ` with ${scoreText(best)}`, quiet(` (${plural(best.runs.length, "seed")}, ${best.world}, chosen by ${best.tuned.by})`))];
+      ` with ${mainScoreText(best)}`, quiet(` (${plural(best.runs.length, "seed")}, ${best.world}, chosen by ${best.tuned.by})`))];
   });
 }
 
@@ -78,7 +83,7 @@ function winnerLines(arms) {
   return groupBy(arms.filter((arm) => arm.winner), (arm) => [arm.run_set, arm.world]).map((won) => h("div", { class: "winners" },
     h("p", { class: "best" }, h("a", { href: address({ runs: won.flatMap((arm) => arm.runs).join() }) }, `The winners of ${won[0].run_set}`),
       quiet(` (${won[0].world})`)),
-    won.map((arm) => h("p", { class: "best" }, h("b", {}, arm.baseline), `: ${arm.winner.point} with ${scoreText(arm)}`,
+    won.map((arm) => h("p", { class: "best" }, h("b", {}, arm.baseline), `: ${arm.winner.point} with ${mainScoreText(arm)}`,
       quiet(` (${plural(arm.runs.length, "seed")}, tuned ${arm.winner.how})`))),
     [...new Set(won.flatMap((arm) => arm.winner.doubts))].map((doubt) => h("p", { class: "note" }, doubt))));
 }
@@ -124,6 +129,7 @@ function columnsOf(index, settings, isByArm) {
     ...settings.map((name) => column(name, (entry) => entry.condition?.[name])),
     isByArm ? column("seeds", (entry) => entry.runs.length) : column("seed", (entry) => entry.seed),
     column("score", (entry) => entry.score, scoreText),
+    ...(index.some(isPersonal) ? [column("held_out", (entry) => costOf(entry, "held_out"), heldOutText)] : []),
     ...Object.entries({ time: "s", energy: "J" }).filter(([name]) => index.some((run) => run[name] != null))
       .map(([name, unit]) => measured(name, (entry) => costOf(entry, name), unit)),
     column("ended", (entry) => entry.verdict?.[0].toLowerCase(), (entry) => ending(entry.verdict)),
