@@ -75,7 +75,7 @@ _UP = ("upload.message_bytes", *_CUT_UP)
 COSTS = (
     CumulativeCost(
         "passes",
-        "forward passes",
+        "passes",
         COUNT,
         (
             "trainer_round.passes",

@@ -39,6 +39,7 @@ from flame.costs import (
     column_of,
 )
 from flame.errors import ConfigError, unknown
+from flame.policies.server_log import PREFIX, TAKEN
 from flame.policies.usual_names import usual_path
 from flame.system.members import ListsMembers
 from flame.system.quoting import markdown_cell
@@ -372,6 +373,11 @@ def make_table(
         f"`{name}` always equals its value on the test set, so it may be computed on that"
         for name in finals.values()
         if repeats_test_values(runs, name)
+    ]
+    notes += [
+        f"`{name}` is its last value, and no mean over the run"
+        for name in finals.values()
+        if name.startswith(PREFIX) and name not in TAKEN
     ]
     reaching = main_metric(runs)
     if target is not None and reaching != "score":

@@ -1,4 +1,4 @@
-"""What learning has cost: loss drop per million forward passes, per GB, and per compute hour.
+"""What learning has cost: loss drop per million passes, per GB, and per compute hour.
 
 The loss drop goes from the first model to the last evaluation (`LearningRun.loss_drop`), and the
 costs are those of that evaluation. Compute hours are measured, so they depend on the device.

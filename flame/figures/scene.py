@@ -56,8 +56,8 @@ class StyledArm:
 class Style:
     """Options for drawing.
 
-    smooth: number of evaluations for a running mean; 0 for none. Below 1, the weight of the past
-        in an exponential average.
+    smooth: points of a curve for a centred running mean, one more if even; 0 for none. Below 1,
+        the weight of the past in an exponential average.
     cutoff: where curves end.
     blind: hide the name of the paper's own system.
     """

@@ -201,7 +201,7 @@ def test_smoothing_keeps_the_raw_values_and_their_envelope(figs: Callable[..., P
     assert len(thin) == len(raw) == 2
     for one, other in zip(thin, raw, strict=True):
         np.testing.assert_array_equal(np.asarray(one.get_ydata()), np.asarray(other.get_ydata()))
-    assert "running mean of 5 evaluations, for the eye" in smooth.caption
+    assert "running mean of 5 points, one wherever any seed was evaluated" in smooth.caption
     stars = [
         [line.get_ydata() for line in each.figure.axes[0].lines if line.get_marker() == "*"]
         for each in (plain, smooth)

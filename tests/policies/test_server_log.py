@@ -90,8 +90,10 @@ def test_a_run_and_its_curve_file_give_the_built_in_columns_on_request(straight,
         learned, results = read_learning(run_at(path)), flame.open_runs(path)
         assert learned.curve[REPEATABLE].equals(straight.curve()[REPEATABLE])
         np.testing.assert_allclose(learned.server_columns[1:], expected)
-        table = results.table(metrics=[*BUILT_IN, "server_pool"]).frame
-        assert table["server_pool_mean"].item() == straight.curve()["server_pool"][-1]
+        table = results.table(metrics=[*BUILT_IN, "server_pool"])
+        assert table.frame["server_pool_mean"].item() == straight.curve()["server_pool"][-1]
+        [note] = (note for note in table.notes if "last value" in note)
+        assert note.startswith("`server_pool`")
         line, *_ = results.plot(x="rounds", y="server_cycles").figure.axes[0].lines
         assert [*line.get_ydata()] == [row[0] for row in expected]
     pinned = figure_numbers([straight.path], 0.5, 1)

@@ -82,7 +82,7 @@ def figs(
         _render(
             metavar="N",
             min=0,
-            help="A running mean over N evaluations; below 1, an exponential average.",
+            help="A running mean over N points of a curve; below 1, an exponential average.",
         ),
     ] = 0,
     cutoff_mode: Annotated[

@@ -121,7 +121,7 @@ class Ablation(Family):
         if self.measure in ("sustained", "peak"):
             return 1.0, f"{self.measure} {scene.measure(scene.usual_metric)}"
         if self.measure == "per_passes":
-            return 1.0, r"loss drop (nats / $10^6$ forward passes)"
+            return 1.0, r"loss drop (nats / $10^6$ passes)"
         quantity = QUANTITIES[self.measure]
         size, unit = quantity.scale(values)
         return size, f"{quantity.words} to {scene.target:g} ({unit})"

@@ -231,7 +231,7 @@ class ProductivityBars(Family):
         draw_bars(axes, bars_of(scene, values), 1.0, "none")
         devices = ", ".join(sorted({gain.device for group in gains for gain in group}))
         per = {
-            "passes": r"nats / $10^6$ forward passes",
+            "passes": r"nats / $10^6$ passes",
             "gb": "nats / GB",
             "compute_h": f"nats / {devices} hour",
         }[self.per]

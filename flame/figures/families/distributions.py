@@ -151,7 +151,7 @@ class Participation(Family):
             seeds = [each.assignments for each in arm.activities if each.assignments]
             if len(seeds) < len(arm.runs):
                 raise ConfigError(
-                    f"the saved curves of `{arm.name}` don't say how often each client took part",
+                    f"the saved curves of `{arm.name}` don't say how often clients were selected",
                     "save them again with `flame export curve`",
                 )
             median = fmean(seed.at(50) or 0.0 for seed in seeds)
@@ -159,7 +159,7 @@ class Participation(Family):
         axes.set_xlabel("assignments of a client (count)")
         axes.set_ylabel("share of clients (fraction)")
         legend_above(figure, axes, 1)
-        told = "how often each client took part, also those never selected"
+        told = "how often each client was selected, with dropped jobs and unselected clients"
         return Picture(figure, f"{told}; {describe_seeds(scene.arms)}")
 
 

@@ -296,6 +296,8 @@ class Learning(Family):
         if shortened := [arm.name for arm in scene.arms if self._is_shortened(arm)]:
             which = "" if len(shortened) == len(scene.arms) else f" ({', '.join(shortened)})"
             told.append(f"a curve ends with its shortest seed{which}")
+        if seeds > 1 and scene.target is not None and self.y in ("score", scene.usual_metric):
+            told.append("the line may cross the target elsewhere than the seeds do on average")
         if self.published:
             told.append("black and dotted: published values")
         if has_marks:
@@ -307,18 +309,22 @@ class Learning(Family):
             )
         if laps:
             told.append(f"{laps}: ends of laps")
+        points = "evaluations" if seeds == 1 else "points, one wherever any seed was evaluated"
         if 0 < scene.style.smooth < 1:
             told.append(
-                f"line: exponential average with weight {scene.style.smooth:g}, for the eye; thin:"
-                " raw values"
+                f"line: exponential average with weight {scene.style.smooth:g} over {points}, for"
+                " the eye; thin: raw values"
             )
         elif scene.style.smooth > 1:
+            width = int(scene.style.smooth) // 2 * 2 + 1  # the window is centred
             told.append(
-                f"line: running mean of {scene.style.smooth:g} evaluations, for the eye; thin and"
-                " shaded: raw values and their envelope"
+                f"line: running mean of {width} {points}, for the eye; thin and shaded: raw values"
+                " and their envelope"
             )
         if scene.style.cutoff != "none":
-            told.append(f"each curve is cut at {CUT[scene.style.cutoff]}")
+            cut = f"each {'seed' if seeds > 1 else 'curve'} is cut at {CUT[scene.style.cutoff]}"
+            cut += " on the server's test set" * (self.y == "held_out")
+            told.append(cut + ", and a curve ends with the earliest" * (seeds > 1))
             told += ["bars are of whole runs"] if has_marks and self.marks else []
         return "; ".join(told)
 

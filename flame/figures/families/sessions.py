@@ -62,7 +62,8 @@ class Sessions(Family):
         held = sum(table.height for table in tables.values())
         left = held - sum(table.height for table in shown.values())
         told = (
-            f"; {left} of {held} sessions were cut by the run and are left out"
+            f"; {left} of {held} sessions were cut by the run and are left out; long ones are"
+            " cut most often, so a shorter run shows shorter sessions"
             if self.of == "length"
             else ""
         )
