@@ -103,9 +103,9 @@ def test_only_what_seems_meant_for_flame_is_more_than_a_guess(base, body, is_gue
     assert "remove it" not in text
 
 
-def test_a_guess_is_logged_and_fails_no_strict_gate(caplog):
-    class Helped(flame.Algorithm):
-        def drawn_elsewhere(self): ...
-
-    warn_of_classes(flame.Condition(task="toy", method=Helped(), stop={"rounds": 1}))
-    assert "drawn_elsewhere` is never called" in caplog.text
+def test_a_guess_is_logged_and_fails_no_strict_gate(caplog, tmp_path, monkeypatch):
+    said_of(tmp_path, "Algorithm", "def sketch(self): ...")
+    (tmp_path / "mine.py").rename(tmp_path / "sketching.py")
+    monkeypatch.syspath_prepend(tmp_path)
+    warn_of_classes(flame.Condition(task="toy", method="sketching:Mine", stop={"rounds": 1}))
+    assert "`Mine.sketch` is never called" in caplog.text
