@@ -1,4 +1,7 @@
-"""The field's usual table: algorithms down, and settings such as data set and alpha across."""
+"""The field's usual table: algorithms down, and settings such as data set and alpha across.
+
+Only rows with the same data, devices and stop rules compete for bold.
+"""
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
@@ -7,20 +10,30 @@ from typing import Any
 
 from flame.analysis.cost_rules import SETTING
 from flame.analysis.measures import COLUMN_TITLES, MEASURES
-from flame.analysis.paper_table import ABSENT, Measure, Table
+from flame.analysis.paper_table import Measure, Table
+from flame.analysis.row_names import ABSENT, Label
 from flame.analysis.settings import COMMON, as_text, describe, sort_key
 from flame.analysis.tuning import Seeds, with_equal_inputs
 from flame.config.checks.differences import is_below
 from flame.core.direction import how_to_declare
 from flame.errors import ConfigError
 
-Label = Mapping[str, Any]
 TUNED, CODE_COLUMN = "tuned", "code"
 OF_AN_ALGORITHM = ("goal", "task.trainable", "eval.every", "eval.initial", "world")
 """Common settings in which rows may differ and still compete for bold."""
 
 
-def in_columns(table: Table, arms: Sequence[Seeds], names: Sequence[str]) -> Table:
+def in_bold(table: Table, arms: Sequence[Seeds]) -> Table:
+    """Return a table with a row for each arm, in which the best of each column is bold."""
+    contests, notes = _contests(dict(enumerate(arms)))
+    measures = [replace(each, contests=contests) for each in table._measures]
+    notes = [*table.notes, *notes, *_without_direction(measures)]
+    return Table(table._labels, measures, notes, table._is_async, table._renamed)
+
+
+def in_columns(
+    table: Table, arms: Sequence[Seeds], names: Sequence[str], *, bold: bool = True
+) -> Table:
     """Turn a table with a row for each arm into one with these settings across.
 
     Raises ConfigError if two arms would share a cell.
@@ -44,19 +57,13 @@ def in_columns(table: Table, arms: Sequence[Seeds], names: Sequence[str]) -> Tab
     measures, notes = list[Measure](), [*table.notes]
     for group in dict.fromkeys(groups[at] for at in order):
         column = [row.get(group) for row in places.values()]
-        contests, unlike = _contests(
-            {row: arms[at] for row, at in enumerate(column) if at is not None}
-        )
+        rivals = {row: arms[at] for row, at in enumerate(column) if at is not None}
+        contests, remarks = _contests(rivals if bold else {})
         measures += [
             replace(_column(each, group, column), contests=contests) for each in table._measures
         ]
-        if unlike:
-            notes.append(f"only rows with the same `{'`, `'.join(unlike)}` compete for bold")
-    notes = [*dict.fromkeys(notes)] + [
-        f"no `{each.key}` is bold, since its direction is unknown; {how_to_declare(each.key)}"
-        for each in table._measures
-        if not any(each.signs) and each.key not in (*MEASURES, *COLUMN_TITLES)
-    ]
+        notes += remarks
+    notes = [*dict.fromkeys(notes), *_without_direction(table._measures if bold else ())]
     counts = [sorted({len(arms[at]) for at in row.values()}) for row in places.values()]
     seeds = [each[0] if len(each) == 1 else f"{each[0]} to {each[-1]}" for each in counts]
     if hidden := [name for name in hidden if name not in shown]:
@@ -66,11 +73,31 @@ def in_columns(table: Table, arms: Sequence[Seeds], names: Sequence[str]) -> Tab
         measures,
         notes,
         table._is_async,
+        [
+            _renamed_row(row, [table._renamed[at] for at in its.values()])
+            for row, its in zip(rows.values(), places.values(), strict=True)
+        ],
     )
 
 
+def _renamed_row(row: Label, of_arms: Sequence[Mapping[str, str]]) -> dict[str, str]:
+    """Return the renamed cells of a row from those of its arms. Raises ConfigError."""
+    if len(names := {cells["baseline"] for cells in of_arms if "baseline" in cells}) > 1:
+        what = f"`labels` call one row `{'` and `'.join(sorted(names))}`"
+        raise ConfigError(what, f"give `{row['baseline']}` one label for all its columns")
+    return {name: text for cells in of_arms for name, text in cells.items() if name in row}
+
+
+def _without_direction(measures: Sequence[Measure]) -> list[str]:
+    return [
+        f"no `{each.key}` is bold, since its direction is unknown; {how_to_declare(each.key)}"
+        for each in measures
+        if not any(each.signs) and each.key not in (*MEASURES, *COLUMN_TITLES)
+    ]
+
+
 def _contests(arms: Mapping[int, Seeds]) -> tuple[list[list[int]], list[str]]:
-    """Group the rows of a column by data, devices and stop rules. Also returns what parts them."""
+    """Group the rows of a column by data, devices and stop rules. Also returns a note on that."""
     arms = {row: arm for row, arm in arms.items() if not arm[0].has_earlier_code}
     arms = {row: arm for row, arm in arms.items() if not any(run.meaning.accident for run in arm)}
     runs = [arm[0] for arm in arms.values()]
@@ -81,8 +108,9 @@ def _contests(arms: Mapping[int, Seeds]) -> tuple[list[list[int]], list[str]]:
     for arm in arms.values():
         alike[describe(arm[0].settings, unlike) + arm[0].shown_rule].append(arm)
     unlike += [SETTING] * (len({run.shown_rule for run in runs}) > 1)
+    notes = [f"only rows with the same `{'`, `'.join(unlike)}` compete for bold"] * bool(unlike)
     groups = (group for each in alike.values() for group in with_equal_inputs(each))
-    return [[row for row in arms if arms[row] in group] for group in groups], unlike
+    return [[row for row in arms if arms[row] in group] for group in groups], notes
 
 
 def _title(name: str, value: Any) -> str:

@@ -14,6 +14,7 @@ from typing import Any
 
 import polars as pl
 
+from flame.analysis.budget import Budget
 from flame.analysis.cost_notes import notes_on_bytes
 from flame.analysis.cost_rules import have_one_rule, notes_on_rules
 from flame.analysis.learned import loss_drop_note, main_metric, not_recorded
@@ -21,6 +22,7 @@ from flame.analysis.meaning import meaning_notes
 from flame.analysis.measures import COLUMN_TITLES, LOSS_DROPS, MEASURES
 from flame.analysis.opened import OpenedRun
 from flame.analysis.paired import Difference, SpeedUp, paired_difference, speed_up
+from flame.analysis.row_names import ABSENT
 from flame.analysis.seeds import OverSeeds
 from flame.analysis.settings import as_text, describe
 from flame.analysis.stalls import STALLED, notes_on_stalls, word_for_missed
@@ -48,7 +50,6 @@ from flame.telemetry.rundir import GOOD
 from flame.telemetry.tables import without_formulas
 
 Value = Callable[[OpenedRun], float | None]
-ABSENT = "-"
 TITLES = {"time_s": ("time", SECONDS)} | {
     cost.column: (cost.in_tables, cost.scales) for cost in COSTS if cost.in_tables
 }
@@ -179,7 +180,10 @@ class Table(ListsMembers):
         measures: Sequence[Measure],
         notes: Sequence[str],
         is_async: bool = False,
+        renamed: Sequence[Mapping[str, str]] = (),
     ) -> None:
+        self._renamed = renamed or [{}] * len(labels)
+        """For each row, the cells that show something else than `frame` has."""
         self._labels, self._measures, self._is_async = labels, measures, is_async
         self.notes = list(notes)
         """What a reader must know, such as which runs were left out."""
@@ -195,11 +199,9 @@ class Table(ListsMembers):
 
     def cells(self) -> list[list[str]]:
         """Return the titles and then each row, as text."""
+        shown = _as_shown(self._labels, self._renamed)
         columns = [
-            [
-                self._usual(name),
-                *(as_text(label[name]) if name in label else ABSENT for label in self._labels),
-            ]
+            [self._usual(name), *(as_text(label.get(name, ABSENT)) for label in shown)]
             for name in self._names
         ]
         for measure in self._measures:
@@ -253,10 +255,10 @@ class Table(ListsMembers):
         return self.text(get_terminal_size(fallback=(sys.maxsize, 0)).columns)
 
     def _repr_html_(self) -> str:
-        titles, *rows = self.cells()
-        head = "".join(f"<th>{escape(title)}</th>" for title in titles)
+        titles, *rows = self._marked_up(escape, "<b>{}</b>")
+        head = "".join(f"<th>{title}</th>" for title in titles)
         body = "".join(
-            "<tr>" + "".join(f"<td>{escape(cell)}</td>" for cell in row) + "</tr>" for row in rows
+            "<tr>" + "".join(f"<td>{cell}</td>" for cell in row) + "</tr>" for row in rows
         )
         notes = "".join(f"<div><small>{escape(note)}</small></div>" for note in self.notes)
         return f"<table><thead><tr>{head}</tr></thead><tbody>{body}</tbody></table>{notes}"
@@ -306,6 +308,12 @@ class Table(ListsMembers):
         ]
 
 
+def _as_shown(
+    labels: Sequence[Mapping[str, Any]], renamed: Sequence[Mapping[str, str]]
+) -> list[dict[str, Any]]:
+    return [{**label, **cells} for label, cells in zip_longest(labels, renamed, fillvalue={})]
+
+
 def _as_latex(text: str) -> str:
     return "".join(LATEX.get(sign, sign) for sign in " ".join(text.splitlines()))
 
@@ -334,6 +342,8 @@ def make_table(
     *,
     speedup: bool = False,
     window: int = 1,
+    budget: Budget | None = None,
+    renamed: Sequence[Mapping[str, str]] = (),
 ) -> Table:
     """Return the table of these arms. Raises ConfigError for a metric that no run has.
 
@@ -341,7 +351,11 @@ def make_table(
     references: the arm that each one is compared with; empty for no differences.
     speedup: compare the costs to the target by their ratio.
     window: the evaluations in a row that must reach the target.
+    budget: take the columns of the curves at the last evaluation within it.
+    renamed: for each arm, the cells to show in place of its labels.
     """
+    rows = [{**label, "seeds": len(arm)} for label, arm in zip(labels, arms, strict=True)]
+    labels, limited = _as_shown(labels, renamed), [*budget.limits] if budget else []
     runs = [run for arm in arms for run in arm]
     metrics = usual_metrics(runs) if metrics is None else metrics
     finals, wanted = _finals_and_costs(runs, metrics, target)
@@ -353,7 +367,7 @@ def make_table(
         title, units = heading(name, runs)
         differences = [
             paired_difference(by_seed(arm), by_seed(reference))
-            if _is_compared(arm, reference, name)
+            if _is_compared(arm, reference, name, *limited)
             else None
             for arm, reference in zip(arms, references, strict=False)
         ]
@@ -361,46 +375,22 @@ def make_table(
         signs = [-1 if suffix else arm[0].direction_of(name) for arm in arms]
         return Measure(key, title + suffix, values, units, bool(suffix), differences, signs=signs)
 
-    measures = [
-        measure(name, column, methodcaller("final", column)) for name, column in finals.items()
-    ]
-    notes, shown = [*notes, *_of_baselines(runs), *tuning_notes(arms)], [*finals.values()]
+    def last_value(key: str, column: str) -> Measure:
+        if budget is None or not any(column in run.curve for run in runs):
+            return measure(key, column, methodcaller("final", column))
+        found = measure(key, column, lambda run: budget.last_row(run).get(column))
+        return replace(found, title=f"{found.title} within {budget}")
+
+    measures = [last_value(name, column) for name, column in finals.items()]
+    notes, shown = [*notes, *_of_baselines(runs), *tuning_notes(arms)], [*finals.values(), *limited]
+    for label, arm in zip(labels, arms, strict=True):
+        notes += budget.notes(_row_name(label), arm) if budget else ()
     notes += [*_bad_endings(arms, labels), *_early_evaluations(runs), *_on_fewer_rows(runs)]
     notes += [*_unequal_work(arms, labels), *_unequal_rates(arms, labels), *_extremes(arms, labels)]
     named = zip(map(_row_name, labels), arms, strict=True)
     notes += meaning_notes([(name, run.meaning) for name, arm in named for run in arm], metrics)
-    notes += [
-        f"`{name}` always equals its value on the test set, so it may be computed on that"
-        for name in finals.values()
-        if repeats_test_values(runs, name)
-    ]
-    notes += [
-        f"`{name}` is its last value, and no mean over the run"
-        for name in finals.values()
-        if name.startswith(PREFIX) and name not in TAKEN
-    ]
+    notes += _notes_on_metrics(runs, metrics, finals, target, budget)
     reaching = main_metric(runs)
-    if target is not None and reaching != "score":
-        notes.append(f"the target is one of {heading(reaching, runs)[0]}, for all rows")
-    of_classes = [name for name in metrics if name in (*MACRO, "mcc", "f1")]
-    notes += [
-        f"some runs lack `{name}`, which flame records since release 0.10"
-        for name in MACRO
-        if name in metrics and any(run.curve.height and name not in run.curve for run in runs)
-    ]
-    of_server = {"score", "loss", *MEASURES, *of_classes}.intersection(metrics)
-    if of_server or (target is not None and reaching == "score"):
-        notes += _personal_models(runs, of_classes)
-    if any(run.final_row for run in runs) and (target is not None or "peak" in metrics):
-        notes.append("final scores are of all test rows, but peaks and targets of `eval.rows`")
-    notes += dict.fromkeys(
-        f"{run.settings['baseline']}: {run.task_score} is that of the server's model; the"
-        " algorithm's own result is `score`"
-        for run in runs
-        if run.task_score in metrics and run.score_name != run.task_score
-    )
-    if LOSS_DROPS.keys() & metrics:
-        notes += filter(None, [loss_drop_note(run.reopened() for run in runs if run.curve.height)])
     if target is not None:
         missing = _missing_costs(runs)
         if any(_starts_at(run, target, reaching) for run in runs):
@@ -428,10 +418,54 @@ def make_table(
                 measures.append(replace(to_target, speed_ups=factors, missed=missed))
             else:
                 notes.append(missing[column])
-    rows = [{**label, "seeds": len(arm)} for label, arm in zip(labels, arms, strict=True)]
     is_async = all(run.settings.get("loop") == "async" for run in runs)
     notes += [*notes_on_bytes(runs, shown), *notes_on_rules(arms, shown)]
-    return Table(rows, measures, notes, is_async)
+    return Table(rows, measures, notes, is_async, renamed)
+
+
+def _notes_on_metrics(
+    runs: Sequence[OpenedRun],
+    metrics: Sequence[str],
+    finals: Mapping[str, str],
+    target: float | None,
+    budget: Budget | None,
+) -> list[str]:
+    """Say where a number isn't of the model or the test rows that its title suggests."""
+    notes = [
+        f"`{name}` always equals its value on the test set, so it may be computed on that"
+        for name in finals.values()
+        if repeats_test_values(runs, name)
+    ]
+    notes += [
+        f"`{name}` is its last value, and no mean over the run"
+        for name in finals.values()
+        if name.startswith(PREFIX) and name not in TAKEN
+    ]
+    reaching = main_metric(runs)
+    if target is not None and reaching != "score":
+        notes.append(f"the target is one of {heading(reaching, runs)[0]}, for all rows")
+    of_classes = [name for name in metrics if name in (*MACRO, "mcc", "f1")]
+    notes += [
+        f"some runs lack `{name}`, which flame records since release 0.10"
+        for name in MACRO
+        if name in metrics and any(run.curve.height and name not in run.curve for run in runs)
+    ]
+    of_server = {"score", "loss", *MEASURES, *of_classes}.intersection(metrics)
+    if of_server or (target is not None and reaching == "score"):
+        notes += _personal_models(runs, of_classes)
+    if any(run.final_row for run in runs) and (target is not None or "peak" in metrics):
+        notes.append("final scores are of all test rows, but peaks and targets of `eval.rows`")
+    if budget and any(run.final_row for run in runs):
+        notes.append("scores within a budget are of `eval.rows`, and not of all test rows")
+    notes += dict.fromkeys(
+        f"{run.settings['baseline']}: {run.task_score} is that of the server's model; the"
+        " algorithm's own result is `score`"
+        for run in runs
+        if run.task_score in metrics and run.score_name != run.task_score
+    )
+    if LOSS_DROPS.keys() & metrics:
+        notes += filter(None, [loss_drop_note(run.reopened() for run in runs if run.curve.height)])
+    return notes
 
 
 def shown_columns(
@@ -458,9 +492,9 @@ def _finals_and_costs(
     return finals, {column: column for column in (*target_costs(runs), *asked)}
 
 
-def _is_compared(arm: Sequence[OpenedRun], reference: Sequence[OpenedRun], column: str) -> bool:
+def _is_compared(arm: Sequence[OpenedRun], reference: Sequence[OpenedRun], *columns: str) -> bool:
     """Between two parts of one arm, the rules themselves are what the user compares."""
-    is_fair = arm[0].arm == reference[0].arm or have_one_rule([arm, reference], [column])
+    is_fair = arm[0].arm == reference[0].arm or have_one_rule([arm, reference], columns)
     return arm is not reference and is_fair
 
 

@@ -12,7 +12,8 @@ from typing import TYPE_CHECKING, Any, Literal, Protocol, overload
 
 import polars as pl
 
-from flame.analysis.columns import CODE_COLUMN, in_columns
+from flame.analysis.budget import Budget
+from flame.analysis.columns import CODE_COLUMN, in_bold, in_columns
 from flame.analysis.cost_rules import (
     SETTING,
     by_rule,
@@ -33,7 +34,6 @@ from flame.analysis.opened import (
 )
 from flame.analysis.paired import LEVEL, apart, reference_of
 from flame.analysis.paper_table import (
-    ABSENT,
     Table,
     frame_of,
     make_table,
@@ -41,6 +41,7 @@ from flame.analysis.paper_table import (
     shown_columns,
     target_costs,
 )
+from flame.analysis.row_names import ABSENT, labelled, unused_goals
 from flame.analysis.seeds import OverSeeds
 from flame.analysis.settings import (
     COMMON,
@@ -363,6 +364,9 @@ class Results(ListsMembers, Sequence["Run"]):
         speedup: bool = False,
         window: int = 1,
         columns: str | Sequence[str] = (),
+        labels: Mapping[str, str] | None = None,
+        bold: bool | None = None,
+        budget: Mapping[str, float] | None = None,
     ) -> Table:
         """Return mean and standard deviation over the seeds of each arm.
 
@@ -379,8 +383,15 @@ class Results(ListsMembers, Sequence["Run"]):
             spent gives a lower bound.
         window: the evaluations in a row that must reach the target, as in a figs.yaml.
         columns: settings that go across, such as `["task.data", "partition.alpha"]`. The metrics
-            are then by default the score, and the time to a target. LaTeX and Markdown have the
-            best of each column in bold.
+            are then by default the score, and the time to a target.
+        labels: what to call rows, by their names in `named_arms()` or by their baselines. Rows
+            with one label stay apart, and `frame` keeps the baselines.
+        bold: mark the best of each column in LaTeX, Markdown and notebooks; by default only with
+            `columns`.
+        budget: take the metrics at the last evaluation within these costs, such as
+            `{"energy": 20}`: `time` in seconds, `traffic`, `uplink` or `downlink` in bytes,
+            `energy` in joules, `work`, `passes` or `rounds`. The metric is then by default the
+            score. Costs to a target and measures of a whole run ignore the budget.
         """
         if window < 1 or (window > 1 and target is None):
             hint = "give both, such as `--target 0.8 --window 2`"
@@ -391,10 +402,12 @@ class Results(ListsMembers, Sequence["Run"]):
         if metrics is not None:
             metrics = [metrics] if isinstance(metrics, str) else list(dict.fromkeys(metrics))
         across = [*map(self._setting, [columns] if isinstance(columns, str) else columns)]
-        if across and metrics is None:
-            score = main_metric([run for arm in self._arms for run in arm])
-            metrics = [score] if target is None else [score, "time"]
-        parted = self._by_rule(shown_columns(self._arms, metrics, target))
+        runs = [run for arm in self._arms for run in arm]
+        within = Budget(budget, runs) if budget else None
+        if (across or within) and metrics is None:
+            metrics = [main_metric(runs), *["time"] * (target is not None)]
+        limited = within.limits if within else ()
+        parted = self._by_rule([*shown_columns(self._arms, metrics, target), *limited])
         notes, references = [*self._notes, *parted._grouped[1]], list[Seeds]()
         if others := parted._with_other_inputs():
             notes.append(f"rows with other inputs than your latest run: {', '.join(others)}")
@@ -412,8 +425,20 @@ class Results(ListsMembers, Sequence["Run"]):
             references,
             speedup=speedup,
             window=window,
+            budget=within,
+            renamed=parted._renamed(labels or {}),
         )
-        return in_columns(table, parted._arms, across) if across else table
+        if across:
+            return in_columns(table, parted._arms, across, bold=bold is None or bold)
+        return in_bold(table, parted._arms) if bold else table
+
+    def _renamed(self, labels: Mapping[str, str]) -> list[dict[str, str]]:
+        """Return the cells of each arm that show something else than its settings."""
+        goals = unused_goals(self._arms, self._labels)
+        if not labels:
+            return goals
+        names = labelled(dict(zip(self.named_arms(), self._arms, strict=True)), labels)
+        return [name | goal for name, goal in zip(names, goals, strict=True)]
 
     def _by_rule(self, measures: Sequence[str]) -> "Results":
         """Return these results with their arms parted by `accounting`, if that matters."""

@@ -1,5 +1,6 @@
 """Figures for scripts that show one or a few runs."""
 
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -12,6 +13,7 @@ from flame.analysis.comparison import one_arm
 from flame.analysis.finished import simulations_in
 from flame.analysis.learned import LearningRun
 from flame.analysis.phases import phases
+from flame.analysis.row_names import ignores_goal
 from flame.analysis.saved import read_learning
 from flame.analysis.summary import summary
 from flame.analysis.tables import into
@@ -102,10 +104,13 @@ def with_looks(arms: Mapping[str, Sequence[LearningRun]]) -> list[StyledArm]:
         name: key if list(keys.values()).count(key) == 1 else name for name, key in keys.items()
     }
     looks = assign_looks(list(unique.values()), REGISTRY)
-    return [
-        StyledArm(name, _printed(name, runs[0]), looks[unique[name]], runs)
-        for name, runs in arms.items()
-    ]
+    rests = {name: re.sub(r" goal=\d+", "", name) for name in arms}
+    styled = []
+    for name, runs in arms.items():
+        is_needless = rests[name] != name and [*rests.values()].count(rests[name]) == 1
+        shown = rests[name] if is_needless and ignores_goal(runs[0].run, runs[0].curve) else name
+        styled.append(StyledArm(name, _printed(shown, runs[0]), looks[unique[name]], runs))
+    return styled
 
 
 def _printed(name: str, run: LearningRun) -> str:

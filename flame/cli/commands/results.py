@@ -187,6 +187,21 @@ def table(
         str | None,
         typer.Option(metavar="A,B", help="Settings that go across: task.data,partition.alpha."),
     ] = None,
+    labels: Annotated[
+        list[str] | None,
+        typer.Option(metavar="ROW=TEXT", help="Rename a row or a baseline. Repeatable."),
+    ] = None,
+    bold: Annotated[
+        bool | None,
+        typer.Option(help="Mark each column's best in LaTeX and Markdown; usual with --columns."),
+    ] = None,
+    budget: Annotated[
+        list[str] | None,
+        typer.Option(
+            metavar="COST=N",
+            help="Show the last score within energy=20 (J), time (s), traffic (B), passes, rounds.",
+        ),
+    ] = None,
 ) -> None:
     """Print mean and standard deviation over seeds, and the costs of reaching a target."""
     from flame.cli.screens.results import Selection, show_table
@@ -202,6 +217,9 @@ def table(
         speedup=speedup,
         window=window,
         columns=_names(columns) or (),
+        labels=labels or (),
+        bold=bold,
+        budget=budget or (),
     )
 
 

@@ -72,6 +72,26 @@ def _name_and_value(
     return name, text
 
 
+def _labels(given: str, results: Results) -> dict[str, str]:
+    """Split at the names of rows, since these may have a `=`, and their labels also a comma."""
+    names = {*results.named_arms(), *(arm[0].settings["baseline"] for arm in results._arms)}
+    known = "|".join(map(re.escape, sorted(names, key=len, reverse=True)))
+    unread, *parts = re.split(rf"(?:^|, *)({known})=", given)
+    if unread:
+        hint = f"write it like `--labels fedavg=FedAvg`; the rows are {', '.join(sorted(names))}"
+        raise ConfigError(f"`--labels {unread}` doesn't begin with a row and `=`", hint)
+    return dict(zip(parts[::2], parts[1::2], strict=True))
+
+
+def _limit(given: str) -> tuple[str, float]:
+    name, text = _name_and_value("--budget", given, "energy=20", "COST=N")
+    try:
+        return name, float(text)
+    except ValueError:
+        hint = "leave out the unit, as in `--budget energy=20`"
+        raise ConfigError(f"`--budget {given}`: `{text}` is not a number", hint) from None
+
+
 def _reference(versus: Sequence[str], results: Results) -> dict[str, Any] | None:
     """Return the settings of `--versus`. A bare name is that of a baseline."""
     pairs = (each.split("=", 1) if "=" in each else ("baseline", each) for each in versus)
@@ -117,9 +137,13 @@ def show_table(
     speedup: bool = False,
     window: int = 1,
     columns: Sequence[str] = (),
+    labels: Sequence[str] = (),
+    bold: bool | None = None,
+    budget: Sequence[str] = (),
 ) -> None:
     """Print the table to stdout. tuned: that of the chosen values. Raises ConfigError."""
-    if tuned and (metrics or columns or versus or speedup or window != 1 or target is not None):
+    has_options = any([metrics, columns, versus, speedup, labels, bold, budget])
+    if tuned and (has_options or window != 1 or target is not None):
         raise ConfigError("`--tuned` shows settings, and no measures", "remove the other flags")
     run_set = selection.run_set
     if not selection.paths and run_set is None:
@@ -130,9 +154,19 @@ def show_table(
         results.tuned()
         if tuned
         else results.table(
-            target, metrics, versus=reference, speedup=speedup, window=window, columns=columns
+            target,
+            metrics,
+            versus=reference,
+            speedup=speedup,
+            window=window,
+            columns=columns,
+            labels=dict(pair for each in labels for pair in _labels(each, results).items()),
+            bold=bold,
+            budget=dict(_limit(limit.strip()) for each in budget for limit in each.split(",")),
         )
     )
+    if bold and form in ("text", "csv"):
+        say("`--bold` shows only with `--format latex` or `--format markdown`")
     if form == "text":
         print_table(table)
     elif form == "csv":

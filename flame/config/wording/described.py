@@ -24,12 +24,12 @@ def describe_parts(condition: Condition) -> tuple[str, ...]:
         condition.task.data if isinstance(condition.task, Images | Text) else condition.task.type,
         f"seed {condition.seed}",
         f"{condition.trainers} {'clients' if is_in_rounds(condition) else 'trainers'}",
-        kind if _may_schedule(condition) else f"{kind} of {_range(goals)}{when}",
+        kind if may_schedule(condition) else f"{kind} of {_range(goals)}{when}",
         *([] if slots == goals else [f"{_range(slots)} at work{when}"]),
     )
 
 
-def _may_schedule(condition: Condition) -> bool:
+def may_schedule(condition: Condition) -> bool:
     """A scheduler sizes its rounds itself. Of a stored one, only its default `refill` tells."""
     if not isinstance(condition.method, UnloadedPolicy):
         return isinstance(condition.method, Scheduler)

@@ -1,0 +1,88 @@
+"""A budget of time, traffic, energy or rounds, within which a table takes the last evaluation."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from math import inf
+from numbers import Real
+from typing import Any
+
+import polars as pl
+
+from flame.analysis.opened import OpenedRun
+from flame.costs import BYTES, FLOPS, JOULES, OPTIONAL, PLAIN_NAMES, Scale
+from flame.errors import ConfigError, unknown
+
+UNITS: dict[str, Sequence[Scale]] = {
+    "commits": [(1, "rounds")],
+    "time_s": [(1, "s")],
+    "passes": [(1, "passes")],
+    "joules": JOULES,
+    "flops": FLOPS,
+    "bytes": BYTES,
+    "timed_up_bytes": [(size, f"{unit} of uplink") for size, unit in BYTES],
+    "timed_down_bytes": [(size, f"{unit} of downlink") for size, unit in BYTES],
+}
+COLUMNS = {column: column for column in UNITS} | {"seconds": "time_s"}
+COLUMNS |= {name: column for name, column in PLAIN_NAMES.items() if column in UNITS}
+ROUNDING = 1e-9
+"""Costs are sums of floats, so one that equals its limit may seem to exceed it."""
+
+
+class Budget:
+    """Limits on costs, which all hold. Raises ConfigError unless the runs have these costs."""
+
+    def __init__(self, given: Mapping[str, float], runs: Sequence[OpenedRun]) -> None:
+        self.limits: dict[str, float] = {}
+        for name, limit in given.items():
+            if name not in COLUMNS:
+                raise unknown("cost", name, [*COLUMNS], " in `budget`")
+            if not (isinstance(limit, Real) and 0 < float(limit) < inf):
+                hint = "give a positive number, in seconds, bytes or joules"
+                raise ConfigError(f"the budget of `{name}` is {limit!r}", hint)
+            column = COLUMNS[name]
+            for run in runs:
+                if run.curve.height and not run.has_cost(column):
+                    needs = OPTIONAL.get(column, "telemetry `full`")
+                    what = f"`{run.name}` hasn't recorded `{name}`, which needs {needs}"
+                    raise ConfigError(what, "give another budget, or leave out that run")
+            self.limits[column] = min(float(limit), self.limits.get(column, inf))
+
+    def __str__(self) -> str:
+        return _in_words(self.limits)
+
+    def last_row(self, run: OpenedRun) -> dict[str, Any]:
+        """Return the last evaluation within the budget; empty if there is none."""
+        if not run.curve.height:
+            return {}
+        within = run.curve.filter(
+            pl.col(column) <= limit * (1 + ROUNDING) for column, limit in self.limits.items()
+        )
+        return within.row(-1, named=True) if within.height else {}
+
+    def notes(self, name: str, arm: Sequence[OpenedRun]) -> Iterator[str]:
+        """Say if runs of a row haven't used up the budget, or have no evaluation within it."""
+        if unscored := sum(not self.last_row(run) for run in arm):
+            yield f"{name}: {unscored} of {len(arm)} runs have no evaluation within {self}"
+        ends = [
+            {column: run.curve[column][-1] for column in self.limits}
+            for run in arm
+            if run.curve.height
+        ]
+        if early := [spent for spent in ends if self._share(spent) < 1 - ROUNDING]:
+            yield (
+                f"{name}: {len(early)} of {len(arm)} runs ended sooner than the budget of {self},"
+                f" the first after {_in_words(min(early, key=self._share))}; their last"
+                " evaluation counts"
+            )
+
+    def _share(self, spent: Mapping[str, float]) -> float:
+        return max(spent[column] / limit for column, limit in self.limits.items())
+
+
+def _in_words(costs: Mapping[str, float]) -> str:
+    words = []
+    for column, amount in costs.items():
+        size, unit = max(
+            (its for its in UNITS[column] if its[0] <= amount), default=UNITS[column][0]
+        )
+        words.append(f"{amount / size:g} {unit}")
+    return " and ".join(words)

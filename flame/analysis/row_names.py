@@ -1,0 +1,55 @@
+"""Where the cells that name a row differ from its settings: the user's labels, and schedulers."""
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+import polars as pl
+
+from flame.analysis.opened import OpenedRun
+from flame.config.wording.described import may_schedule
+from flame.errors import unknown
+from flame.telemetry.curve_file import CurveFile, run_at
+from flame.telemetry.rundir import RunDir
+
+ABSENT = "-"
+Label = Mapping[str, Any]
+
+
+def labelled(
+    arms: Mapping[str, Sequence[OpenedRun]], labels: Mapping[str, str]
+) -> list[dict[str, str]]:
+    """Return the cell that `labels` give each named arm. Raises ConfigError for an unknown key.
+
+    A baseline's name stands for all its arms, and an arm's for its parts by `accounting`.
+    """
+    keys = [
+        (name, name.removesuffix(f" [{run.shown_rule}]"), run.settings["baseline"])
+        for name, (run, *_) in arms.items()
+    ]
+    for name in labels:
+        if not any(name in own for own in keys):
+            raise unknown("arm", name, [*arms], " in `labels`")
+    return [next(({"baseline": labels[key]} for key in own if key in labels), {}) for own in keys]
+
+
+def unused_goals(
+    arms: Sequence[Sequence[OpenedRun]], rows: Sequence[Label]
+) -> list[dict[str, str]]:
+    """Empty the cell of each `goal` that a scheduler ignores, unless only that names its row."""
+    rests = [{**row, "goal": None} for row in rows]
+    return [
+        {"goal": ABSENT}
+        if "goal" in row and rests.count(rest) == 1 and ignores_goal(run_at(run.path), run.curve)
+        else {}
+        for (run, *_), row, rest in zip(arms, rows, rests, strict=True)
+    ]
+
+
+def ignores_goal(run: RunDir, curve: pl.DataFrame) -> bool:
+    """Whether a scheduler has made rounds of another size than `clients_per_round`."""
+    rounds = curve["commits"][-1] if curve.height else 0
+    if not rounds or curve["uploads"][-1] // rounds == run.condition.goal:
+        return False
+    if isinstance(run, CurveFile) or run.world.level != "full":
+        return may_schedule(run.condition)
+    return bool(run.telemetry.frame("scheduled", "cycle").height)
