@@ -19,6 +19,7 @@ from flame.analysis.ledger import KINDS, Ledger
 from flame.analysis.meaning import ScoreMeaning, meaning_of
 from flame.analysis.server_columns import built_in_columns, logged_columns
 from flame.analysis.variance import drawn_decay
+from flame.config.wording.described import may_schedule
 from flame.core.direction import is_error, sign_of
 from flame.core.time import SECOND
 from flame.costs import OPTIONAL, TARGET_COLUMNS
@@ -28,6 +29,7 @@ from flame.policies.server_log import BUILT_IN
 from flame.telemetry.accounting import changed_measures, has_inherited_rule, has_read_joules
 from flame.telemetry.answer_scores import read_answer_scores
 from flame.telemetry.audited import doubts_on_costs
+from flame.telemetry.curve_file import CurveFile
 from flame.telemetry.final_scores import with_final
 from flame.telemetry.rundir import RunDir
 
@@ -237,6 +239,19 @@ class LearningRun:
             return method.has_personal_models
         work = self.run.telemetry.frame("trainer_round", "scored", "validation")
         return bool((work["scored"] == "personal").any() or work["validation"].count())
+
+    @cached_property
+    def ignores_goal(self) -> bool:
+        """Whether a scheduler has made rounds of another size than `clients_per_round`."""
+        condition, curve = self.run.condition, self.curve
+        rounds = curve["commits"][-1] if curve.height else 0
+        if not rounds or not is_external(condition.method):
+            return False
+        if curve["uploads"][-1] // rounds == condition.goal:
+            return False
+        if isinstance(self.run, CurveFile) or self.run.world.level != "full":
+            return may_schedule(condition)
+        return bool(self.run.telemetry.frame("scheduled", "cycle").height)
 
     @cached_property
     def initial(self) -> dict[str, float | None]:

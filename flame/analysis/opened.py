@@ -59,7 +59,8 @@ class OpenedRun(ListedRun):
         the scores of its written answers.
     baseline: as its condition has it; in `settings` it is the condition's `name`.
     is_personal: its clients have models of their own.
-    audit, task_score, sign, basis, meaning, final_row, cost_rule: those of `LearningRun`.
+    audit, task_score, sign, basis, meaning, final_row, cost_rule, ignores_goal: those of
+        `LearningRun`.
     has_earlier_code: another of the opened runs has today's version of its code.
     shown_rule: names its part of an arm, in a table that has runs of several rules.
     """
@@ -84,6 +85,7 @@ class OpenedRun(ListedRun):
     final_row: Mapping[str, float | None] = field(default_factory=dict)
     cost_rule: CostRule = field(default_factory=CostRule)
     shown_rule: str = ""
+    ignores_goal: bool = False
 
     @property
     def unscored_rounds(self) -> int:
@@ -213,7 +215,7 @@ def open_run(run: RunDir, winners: Winners | None = None, *, is_named: bool = Tr
     verdict = ending.verdict if ending else UNFINISHED
     curve, score_name, measures, costs = pl.DataFrame(), "", {}, frozenset[str]()
     is_personal, audit, task_score, sign, basis = False, None, "", 1, None
-    meaning, final_row, cost_rule = ScoreMeaning(), {}, CostRule()
+    meaning, final_row, cost_rule, ignores_goal = ScoreMeaning(), {}, CostRule(), False
     has_records = isinstance(run, CurveFile) or any(run.path.glob("telemetry/*"))
     if verdict not in ("CRASH", UNFINISHED) or has_records:
         learned = read_learning(run)
@@ -228,6 +230,7 @@ def open_run(run: RunDir, winners: Winners | None = None, *, is_named: bool = Tr
             }
         measures |= learned.answer_scores
         final_row, cost_rule = learned.final_row, learned.cost_rule
+        ignores_goal = learned.ignores_goal
     return OpenedRun(
         **vars(list_run(run, winners, is_named=is_named)),
         settings=settings_of(run),
@@ -248,6 +251,7 @@ def open_run(run: RunDir, winners: Winners | None = None, *, is_named: bool = Tr
         meaning=meaning,
         final_row=final_row,
         cost_rule=cost_rule,
+        ignores_goal=ignores_goal,
     )
 
 

@@ -570,7 +570,7 @@ def _unequal_rates(
 
 
 def _row_name(label: Mapping[str, Any]) -> str:
-    return " ".join(map(as_text, label.values()))
+    return " ".join(as_text(cell) for cell in label.values() if cell != ABSENT)
 
 
 def usual_metrics(runs: Sequence[OpenedRun]) -> list[str]:

@@ -3,13 +3,8 @@
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-import polars as pl
-
 from flame.analysis.opened import OpenedRun
-from flame.config.wording.described import may_schedule
 from flame.errors import unknown
-from flame.telemetry.curve_file import CurveFile, run_at
-from flame.telemetry.rundir import RunDir
 
 ABSENT = "-"
 Label = Mapping[str, Any]
@@ -38,18 +33,6 @@ def unused_goals(
     """Empty the cell of each `goal` that a scheduler ignores, unless only that names its row."""
     rests = [{**row, "goal": None} for row in rows]
     return [
-        {"goal": ABSENT}
-        if "goal" in row and rests.count(rest) == 1 and ignores_goal(run_at(run.path), run.curve)
-        else {}
+        {"goal": ABSENT} if "goal" in row and rests.count(rest) == 1 and run.ignores_goal else {}
         for (run, *_), row, rest in zip(arms, rows, rests, strict=True)
     ]
-
-
-def ignores_goal(run: RunDir, curve: pl.DataFrame) -> bool:
-    """Whether a scheduler has made rounds of another size than `clients_per_round`."""
-    rounds = curve["commits"][-1] if curve.height else 0
-    if not rounds or curve["uploads"][-1] // rounds == run.condition.goal:
-        return False
-    if isinstance(run, CurveFile) or run.world.level != "full":
-        return may_schedule(run.condition)
-    return bool(run.telemetry.frame("scheduled", "cycle").height)

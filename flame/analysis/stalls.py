@@ -9,6 +9,7 @@ from flame.migrations.corrections import GUARD_SWITCH
 from flame.telemetry.shown import RERUN
 
 STALLED = "STALLED"
+MAY_LEARN_MORE = "a stalled run might have learned more; with `stall: null` in `stop` it goes on"
 
 
 def word_for_missed(verdicts: Iterable[str | None], word: str = "never") -> str:
@@ -20,7 +21,7 @@ def word_for_missed(verdicts: Iterable[str | None], word: str = "never") -> str:
 def notes_on_stalls(stalled: Iterable[frozenset[str]]) -> list[str]:
     """stalled: the `legacy_settings` of each run that has stalled."""
     runs = [*stalled]
-    notes = ["a stalled run might have learned more; with `stall: null` in `stop` it goes on"]
+    notes = [MAY_LEARN_MORE]
     if any(GUARD_SWITCH in settings for settings in runs):
         notes.append(f"releases up to 0.11 let slow runs stall too soon; {RERUN}")
     return notes if runs else []

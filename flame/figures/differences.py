@@ -7,7 +7,6 @@ experiments tune them: a reader must know if one system has three times the clie
 from collections import defaultdict
 from collections.abc import Sequence
 
-from flame.analysis.row_names import ignores_goal
 from flame.analysis.settings import NAMES, Settings, as_text, differing, settings_of
 from flame.figures.scene import StyledArm
 
@@ -21,8 +20,7 @@ def describe_differences(arms: Sequence[StyledArm]) -> str:
     for name in names:
         arms_with = defaultdict[str, list[str]](list)
         for arm, own in zip(arms, settings, strict=True):
-            run = arm.runs[0]
-            if name in own and not (name == "goal" and ignores_goal(run.run, run.curve)):
+            if name in own and not (name == "goal" and arm.runs[0].ignores_goal):
                 arms_with[as_text(own[name])].append(arm.name)
         values = (f"{value} ({', '.join(who)})" for value, who in arms_with.items())
         parts += [f"{name} is {' or '.join(values)}"] * bool(arms_with)

@@ -13,7 +13,6 @@ from flame.analysis.comparison import one_arm
 from flame.analysis.finished import simulations_in
 from flame.analysis.learned import LearningRun
 from flame.analysis.phases import phases
-from flame.analysis.row_names import ignores_goal
 from flame.analysis.saved import read_learning
 from flame.analysis.summary import summary
 from flame.analysis.tables import into
@@ -108,7 +107,7 @@ def with_looks(arms: Mapping[str, Sequence[LearningRun]]) -> list[StyledArm]:
     styled = []
     for name, runs in arms.items():
         is_needless = rests[name] != name and [*rests.values()].count(rests[name]) == 1
-        shown = rests[name] if is_needless and ignores_goal(runs[0].run, runs[0].curve) else name
+        shown = rests[name] if is_needless and runs[0].ignores_goal else name
         styled.append(StyledArm(name, _printed(shown, runs[0]), looks[unique[name]], runs))
     return styled
 

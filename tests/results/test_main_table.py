@@ -144,7 +144,14 @@ def test_a_scheduler_shows_no_size_that_its_rounds_never_had(tmp_path, level):
         runs=tmp_path,
         world=flame.World(level=level),
     )
+    assert (
+        CliRunner()
+        .invoke(app, ["export", "curve", str(tmp_path), "-o", str(tmp_path / "saved")])
+        .exit_code
+        == 0
+    )
     table = results.table()
+    assert flame.open_runs(tmp_path / "saved").table().cells() == table.cells()
     assert [row[1] for row in table.cells()] == ["clients_per_round", "2", "-"]
     assert table.frame["goal"].to_list() == [2, 1]
     assert [*results.named_arms()] == ["fedavg goal=2", "WaitsForAll+async goal=1"]

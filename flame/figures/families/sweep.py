@@ -16,6 +16,7 @@ from pydantic import model_validator
 from flame.analysis.learned import LearningRun, loss_drop_note
 from flame.analysis.measures import COLUMN_TITLES, LOSS_DROPS, MEASURES, OF_THE_SCORE
 from flame.analysis.opened import FAILED
+from flame.analysis.stalls import MAY_LEARN_MORE, STALLED
 from flame.analysis.swept import cells, swept
 from flame.costs import COSTS_TO, TARGET_COLUMNS
 from flame.errors import ConfigError
@@ -127,6 +128,8 @@ class Sweep(Family):
             notes.append("lines skip the points at which one has none")
         if failed := runs.drop_nulls("value")["verdict"].is_in(FAILED).sum():
             notes.append(f"{failed} of the values are of runs that diverged or starved")
+        if stalled := (runs["verdict"] == STALLED).sum():
+            notes += [f"{stalled} runs stalled", MAY_LEARN_MORE]
         if self.z in ("last", *OF_THE_SCORE, *COSTS_TO) and runs["whose"][0]:
             notes.append(runs["whose"][0])
         return "; ".join(notes)
