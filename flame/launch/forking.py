@@ -18,7 +18,7 @@ from flame.core.time import in_seconds
 from flame.errors import ConfigError, reading_runs
 from flame.launch.carrying_out import run_set_of
 from flame.launch.folder.listing import folder_of
-from flame.launch.resuming import with_resources
+from flame.launch.resumption.resume_command import with_resources
 from flame.launch.run import Run, run
 from flame.launch.twin import unplanned
 from flame.launch.ui import Ui

@@ -9,7 +9,7 @@ from flame.launch.carrying_out import Launch, run_set_of
 from flame.launch.corrections import corrected_costs, corrected_data
 from flame.launch.ended_run import Run
 from flame.launch.preflight.preparing import prepare
-from flame.launch.resuming import with_resources
+from flame.launch.resumption.resume_command import with_resources
 from flame.launch.run import start
 from flame.launch.twin import unplanned
 from flame.launch.ui import Ui, shown_by

@@ -12,7 +12,7 @@ from flame.analysis.figure_numbers import figure_numbers
 from flame.analysis.saved import curve_text, read_learning
 from flame.errors import ConfigError
 from flame.launch.pinning import why_simulation_fails
-from flame.launch.resuming import resume_run
+from flame.launch.resumption.resume_command import resume_run
 from flame.launch.ui import Ui
 from flame.methods.compression import Full
 from flame.methods.uploads import ANY_MODEL, Uploads

@@ -25,8 +25,8 @@ from bench.faults.swarm.outcomes import Jitter, RunHistory, run_in_memory, store
 from flame.config import Condition, World
 from flame.errors import ConfigError
 from flame.launch.carrying_out import run_at
-from flame.launch.resuming import resume_run
 from flame.launch.resumption.earlier_run import EXTENDABLE
+from flame.launch.resumption.resume_command import resume_run
 from flame.launch.ui import Ui
 from flame.runtime.replay import replay
 from flame.telemetry.rundir import RunDir

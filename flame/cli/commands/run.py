@@ -284,7 +284,7 @@ def resume(
     """Continue an interrupted run, extend a run by more rounds, or fork it."""
     from flame.cli.screens.debugging import display
     from flame.launch.forking import fork_run
-    from flame.launch.resuming import resume_run
+    from flame.launch.resumption.resume_command import resume_run
     from flame.system.quoting import shell_word
     from flame.telemetry.rundir import GOOD
 

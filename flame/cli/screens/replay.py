@@ -10,7 +10,7 @@ from flame.config.world import World
 from flame.core.machine import Machine
 from flame.core.time import clock_text
 from flame.errors import ConfigError, reading_runs, unknown
-from flame.launch.resuming import with_resources
+from flame.launch.resumption.resume_command import with_resources
 from flame.policies.plugins import outside
 from flame.roles.aggregator import Aggregator
 from flame.roles.inbox import RANKS
