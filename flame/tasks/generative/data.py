@@ -12,9 +12,10 @@ from torch.nn.utils.rnn import pad_sequence
 
 from flame.core.rng import derive
 from flame.data.corpus import nine_to_one
-from flame.data.owners import Owners, number_owners
+from flame.data.owners import Owners
 from flame.data.tables import Table
 from flame.errors import ConfigError
+from flame.migrations.owners import owners_as_read
 from flame.policies.partition import Column, deal
 from flame.policies.partition.doubts import merged_owners, unused_samples
 from flame.system.long_loops import track
@@ -194,12 +195,12 @@ class Encoded(Data):
             if column:
                 values = self._names(column)[self.origins]
             if isinstance(rule, Column):
-                self.owners = _owners(values, rule.reading == "legacy")
+                self.owners = owners_as_read(values, rule.reading)
                 self._notes += self.owners.doubts(rule.by)
                 self._notes += merged_owners(rule, len(self.owners.names), len(setting.clients))
                 classes = self.owners.numbers
             else:
-                classes = _owners(values, self._task.reading == "legacy").numbers
+                classes = owners_as_read(values, self._task.reading).numbers
             seed = derive(setting.seed, "deal")
             return deal(rule, classes, len(setting.clients), seed, {str(column): classes})
         except (TypeError, ValueError) as error:
@@ -236,13 +237,6 @@ def _stops(pretrained: Pretrained) -> list[int]:
         config = pretrained.config
     stops = config.get("eos_token_id")
     return stops if isinstance(stops, list) else [stops] * (stops is not None)
-
-
-def _owners(values: NDArray[Any], is_legacy: bool) -> Owners:
-    if not is_legacy:
-        return number_owners(values)
-    names, numbers = np.unique(values, return_inverse=True)
-    return Owners([*map(str, names)], numbers)
 
 
 def _padded(rows: Sequence[Ids], filler: int) -> torch.Tensor:
