@@ -20,7 +20,7 @@ from flame.core.plan import Plan
 from flame.core.profile import Profile
 from flame.core.rng import derive
 from flame.hardware.forms import MessageForm
-from flame.methods.algorithm import Algorithm
+from flame.methods.algorithm import Algorithm, Scheduler
 from flame.methods.algorithm.state import StateArrays
 from flame.methods.algorithm.wire import Wire
 from flame.methods.bins import OnBins
@@ -152,6 +152,7 @@ class AlgorithmOrders(Orders):
         assert isinstance(condition.method, Algorithm)
         self._algorithm, self._wire = condition.method, wire
         self._sender: Sender | None = None
+        self._last: Order | None = None
         self._has_own_send = type(self._algorithm).send is not Algorithm.send
         self.sends_weights = not self._has_own_send
         """Whether `send` has ever looked at the server's weights."""
@@ -162,17 +163,26 @@ class AlgorithmOrders(Orders):
 
     def __getstate__(self) -> dict[str, Any]:
         """Leave torch's copies of the weights out of checkpoints."""
-        return vars(self) | {"_sender": None}
+        return vars(self) | {"_sender": None, "_last": None}
 
     def begin(self, cohort: Sequence[str], goal: int) -> None:
         self._cohort, self._goal = tuple(map(self._condition.nodes.index, cohort)), goal
 
     def preview(self, device: Profile, stamp: int) -> Order:
-        """The trainer comes first in the last cohort, since `send` may rank it there."""
+        """The trainer comes first in the last cohort, since `send` may rank it there.
+
+        A scheduler needs no message for a client that it would hold, so another's may stand in.
+        If it does serve that client, `order` raises the error then.
+        """
         client = self._condition.nodes.index(device.node)
         others = [each for each in self._cohort if each != client]
         self._cohort = (client, *others[: len(self._cohort) - 1])
-        return super().preview(device, stamp)
+        try:
+            return super().preview(device, stamp)
+        except Exception:  # user code may raise anything
+            if self._last is None:
+                raise
+            return self._last
 
     def schedule(self, agenda: "Agenda", goal: int, stamp: int, number: int) -> None:
         """Let a scheduler fill in its agenda. number: of this call."""
@@ -208,6 +218,8 @@ class AlgorithmOrders(Orders):
         order.states_reply = packed.declared.reply_bytes is not None
         order.controls = dict(packed.declared.controls or {})
         self.has_controls |= bool(order.controls)
+        if isinstance(self._algorithm, Scheduler):
+            self._last = order
         return order
 
     def is_whole_model(self, order: Order) -> bool:

@@ -12,6 +12,8 @@ from flame.errors import ConfigError
 Named = Mapping[str, Any]
 """Torch tensors by name. Numbers, lists and NumPy arrays become tensors."""
 
+HOLD = "leave the client without work by putting it into `server.held` of a `flame.Scheduler`"
+
 
 @dataclass(frozen=True)
 class Message:
@@ -43,9 +45,9 @@ class Message:
         for name, least in (("steps", 1), ("reply_bytes", 0), ("coded_bytes", 0)):
             value = getattr(self, name)
             if value is not None and (value != int(value) or value < least):
-                raise ConfigError(
-                    f"a message has `{name}={value}`", f"give a whole number of at least {least}"
-                )
+                hint = f"give a whole number of at least {least}"
+                hint += f", or {HOLD}" if (name, value) == ("steps", 0) else ""
+                raise ConfigError(f"a message has `{name}={value}`", hint)
         if not isinstance(self.controls, Mapping | None):
             what = f"a message has `controls={self.controls}`"
             raise ConfigError(what, 'give a dict, such as `{"power": 0.5}`')
