@@ -31,8 +31,8 @@ def drawn_study(seed, slower):
     clients = rng.randint(5, 12)
     link = {
         "seconds": slower * rng.uniform(0, 0.2),
-        "down_mbit": rng.uniform(0.01, 1) / slower,
-        "up_mbit": [rng.uniform(0.01, 1) / slower for _ in range(clients)],
+        "down_mbit": rng.uniform(0.05, 1) / slower,
+        "up_mbit": [rng.uniform(0.05, 1) / slower for _ in range(clients)],
     }
     target = {"at_least": rng.uniform(0.75, 0.92), "window": rng.randint(1, 3)}
     return flame.Condition(
