@@ -45,6 +45,8 @@ def point_out_folders(
             return
         if not is_held_out and has_data(files):
             _log(f"`{folder}` is passed over, since `{path}` has tables itself; give it by name")
+        elif is_held_out and files and split_named(folder) == "train":
+            _log(f"`{folder}` is passed over, since its tables are unreadable or lack the columns")
 
 
 def point_out_siblings(read: Sequence[Path]) -> None:

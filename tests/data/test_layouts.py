@@ -46,7 +46,7 @@ def used(names, **options):
         ("training/a.jsonl", "dev.jsonl", "outputs/a.jsonl"),
         ("train/a.jsonl", "test.jsonl", "validation.jsonl"),
         ("train/a.jsonl", "test/a.jsonl", "validation.jsonl"),
-        ("test.jsonl", "test.jsonl", "outputs/a.jsonl training_logs/a.jsonl .old/a.jsonl"),
+        ("test.jsonl", "test.jsonl", "outputs/a.jsonl .old/a.jsonl"),
         ("train.jsonl", "train.jsonl", "eval/a.jsonl train.jsonl.gz"),
     ],
 )
@@ -78,6 +78,11 @@ def test_other_data_that_are_passed_over_are_logged(train, other, named, caplog)
     first, second = caplog.messages
     assert first == second
     assert first.startswith(f"`{Path('set', named)}` is passed over")
+
+
+def test_a_folder_for_training_without_the_columns_is_only_logged(caplog):
+    assert used("dev_1.jsonl training_logs/a.jsonl") == ("dev_1.jsonl", "dev_1.jsonl", [])
+    assert "training_logs` is passed over" in caplog.text
 
 
 def test_what_is_given_by_name_is_used_without_a_word(caplog):
