@@ -23,7 +23,7 @@ from flame.config.free import is_free
 from flame.telemetry.columns import KINDS, columns, level
 from flame.telemetry.records import LEVELS
 from flame.telemetry.replays import Replayer
-from flame.telemetry.rundir import RunDir, RunDirError, Verdict
+from flame.telemetry.rundir import GOOD, RunDir, RunDirError, Verdict
 
 Made = TypeVar("Made")
 Side = Literal["real", "sim"]
@@ -36,7 +36,7 @@ SOMETIMES = ("withheld", "abandoned", "straggler", "settled")
 
 AT_A_BOUND = ("COMPLETED", "DID_NOT_CONVERGE")
 """Verdicts of a run that reached one of its limits."""
-BY_RULES = ("COMPLETED", "CONVERGED", "STALLED", "DID_NOT_CONVERGE", "STARVED", "DIVERGED")
+BY_RULES = (*GOOD, "STALLED", "DID_NOT_CONVERGE", "STARVED", "DIVERGED")
 """Verdicts of runs that ended by their own stop rules.
 
 Both runs of an exact pair must reach them in the same cycle.

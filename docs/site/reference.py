@@ -111,6 +111,11 @@ INTERFACES = {
         "policies.server_opt.ServerStep",
         "policies.server_opt.StepView",
     ],
+    "Stop rules": [
+        "policies.stop.StopRule",
+        "policies.stop.StopView",
+        "policies.stop.ScoredRound",
+    ],
     "Cycle sizes, partitions and payloads": [
         "policies.sizes.SizesRule",
         "policies.sizes.SizesView",

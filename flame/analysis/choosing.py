@@ -116,6 +116,7 @@ def _best_point(search: Search, ends: Sequence[RunDir | str]) -> tuple[Point, st
 
 
 def _doubts_on_method(search: Search, runs: Seeds, metric: str) -> Iterator[str]:
+    trials = [condition for _, condition in search.trials]
     for name in (name for name in search.grid if is_below(name, OF_THE_PROBLEM)):
         yield f"`{name}` was tuned, but it changes the problem, so the easiest one has won"
     if is_on_test_set(metric):
@@ -123,6 +124,10 @@ def _doubts_on_method(search: Search, runs: Seeds, metric: str) -> Iterator[str]
             yield chosen_on_test_set(runs, metric)
     elif any(run.verdict == "STALLED" for run in runs):
         yield "`stop.stall` has ended tuning runs, and looks at the test set; set it to `null`"
+    elif any(each.stop.rule and each.stop.rule_reads == "test" for each in trials):
+        yield "`stop.rule` may have ended tuning runs, and looks at the test set; set it to `null`"
+    if search.untuned.stop.rule and not any(each.stop.rule for each in trials):
+        yield f"{search.baseline} was tuned without `stop.rule`, which would look at the test set"
     if metric == "personal_validation" and "held_out" not in runs[0].curve.columns:
         yield search.baseline + UNREPORTED
 

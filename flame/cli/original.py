@@ -44,7 +44,6 @@ def _gpus(count: str) -> list[str]:
 CUTS = Missing("curves end by `--cutoff-mode peak_acc` or `last_improvement`, without a margin")
 BUDGET = Missing("it has no budget for the norm's growth, only the limit `--phi-stop-threshold`")
 COSINES = Missing("it doesn't record the cosines of a commit; remove the option")
-SATURATION = Missing("it has no stop on saturation; `--stall-window-s` is the nearest")
 SCHEDULES = Missing("its schedules of rho are `const`, `exp`, and those of `server_opt.schedule`")
 SIZED_POOL = Missing("it can't size a pool by rho; use `--commit-gate fixed --pool-target N`")
 Rule = str | Missing | Callable[[str], list[str]]
@@ -110,6 +109,9 @@ RULES: Mapping[str, Mapping[str, Rule]] = {
         "--max-commits": "--set stop.commits={}",
         "--target-stop": "--target-acc {}",
         "--target-stop-window": "--converge-window {}",
+        "--saturation-stop": "--set stop.rule.type=saturation",
+        "--sat-stall-frac": "--set stop.rule.stall={}",
+        "--no-sat-decay": "--set stop.rule.decay=null",
         "--phi-stop-threshold": "--set stop.norm_growth={}",
         "--phi-stop halt": "",
         "--phi-stop off": "--set stop.norm_growth=null",
@@ -126,7 +128,6 @@ RULES: Mapping[str, Mapping[str, Rule]] = {
         **dict.fromkeys(("--cos-ground-truth-audit", "--pool-split-half-audit"), COSINES),
         **dict.fromkeys(("--cos-probe-batch-size", "--cos-probe-every"), COSINES),
         "--retention-probe-every": COSINES,
-        **dict.fromkeys(("--saturation-stop", "--sat-stall-frac", "--no-sat-decay"), SATURATION),
         **dict.fromkeys(("--rho-schedule", "--rho-exp"), SCHEDULES),
         **dict.fromkeys(("--commit-gate", "--gate-rho-ref"), SIZED_POOL),
         "--gate-safety-s": Missing(
@@ -165,6 +166,7 @@ FIRST = (
     "--commit-gate",
     "--server-step-rule",
     "--phi-stop-threshold",
+    "--saturation-stop",
 )
 """Options that would undo others, so they come first, in this order, wherever they were typed."""
 NOTES = {
@@ -177,12 +179,17 @@ NOTES = {
     "--commit-gate fixed": "the pool's size replaces all other commit rules, also a cap",
     "--dataset ": "`--dataset` doesn't change the length of texts, which is `task.tokens`",
     "--probe-combine select": "`--probe-combine select` keeps the baseline's `method.perturb`",
+    "--saturation-stop": (
+        "`stop.rule.warm_up` and `stop.rule.horizon` are 450 and 150 commits unless you set them;"
+        " flame doesn't scale them with `--max-commits`"
+    ),
 }
 """What the user should know of an option and a value that begin with this pattern."""
 NEEDS = {
     "--pool-target": "`--commit-gate fixed`",
     "--server-momentum": "a `--server-step-rule` with momentum",
     "--max-runtime-s": "seconds",
+    **dict.fromkeys(("--sat-stall-frac", "--no-sat-decay"), "`--saturation-stop`"),
     **dict.fromkeys(("--rho0", "--rho-star"), "`--server-step-rule trust_ratio`"),
 }
 BASELINES: Mapping[str, str | Missing] = {

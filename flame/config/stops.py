@@ -6,11 +6,14 @@ from typing import Annotated, Any, Literal, Self
 from pydantic import Field, PositiveFloat, PositiveInt, model_validator
 
 from flame.policies.policy import Frozen
+from flame.policies.stop import EarlyStop
 from flame.policies.traits import DpSafe
 
 COUNTS = ("accepts", "cycles", "commits")
 """What a run counts. It never has more of one than of the one before."""
 LIMITS = (*COUNTS, "runtime_s")
+STOPPED_EARLY = "STOPPED_EARLY"
+"""The verdict of a run that its `stop.rule` has ended."""
 USUAL_WINDOW_S = 7200.0
 IDLE_EVALUATIONS = 30
 
@@ -106,6 +109,8 @@ class StopRules(Frozen):
     runtime_s: limit on the simulated time, in seconds.
     target: end when a score is reached, such as `{at_least: 0.9}`.
     stall: end when the score and the loss no longer improve.
+    rule: a policy that sees the evaluations so far, and may end the run: `saturation`, or your own.
+    rule_reads: the rows whose score and loss `rule` sees. `validation` needs validation rows.
 
     A run with a target also has a stall guard, unless `stall: null` disables it.
     """
@@ -119,6 +124,8 @@ class StopRules(Frozen):
     target: DpSafe[Target | None] = None
     stall: DpSafe[Stall | None] = None
     norm_growth: DpSafe[Annotated[float, Field(gt=1)] | None] = None
+    rule: EarlyStop | None = None
+    rule_reads: DpSafe[Literal["test", "validation"]] = "test"
 
     @model_validator(mode="before")
     @classmethod

@@ -35,7 +35,7 @@ def drawn_job(condition: Condition, number: int) -> int:
     """Return the number of the job that is drawn from the span of this one."""
     stop, start = condition.stop, 1
     planned = stop.accepts or (stop.cycles or stop.commits or 0) * condition.goal
-    may_end_early = stop.runtime_s or stop.target or stop.stall
+    may_end_early = stop.runtime_s or stop.target or stop.stall or stop.rule
     while True:
         is_planned = start <= planned and not may_end_early
         width = max(SHORTEST_SPAN, ceil(planned / SPANS) if is_planned else start // 2)

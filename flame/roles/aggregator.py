@@ -66,6 +66,7 @@ from flame.roles.commits import Close, Commits
 from flame.roles.cycle import Cycle, Upload
 from flame.roles.departures import Departures
 from flame.roles.dispatcher import Dispatcher
+from flame.roles.early_stopping import EarlyStopping
 from flame.roles.inbox import (
     ANSWER,
     DEADLINE,
@@ -195,6 +196,7 @@ class Aggregator:
         self._commits = Commits(self.model, self.cycle, self._policies, self._intake)
         self._postponed = deque[Event]()
         self._history = EvalHistory(score_name=facts.score)
+        self._early_stopping = EarlyStopping(facts.score)
         self._ending = ("COMPLETED", "")
         self._log: ServerLog = {}
         self._logged_names: set[str] = set()
@@ -687,7 +689,8 @@ class Aggregator:
         self._history = self._history.after(key[0], result, rules, sign)
         end = self._history.converged(rules.target)
         if end is None and self.phase == RUNNING:
-            end = self._history.stalled(rules.stall, key[0])
+            end = self._early_stopping.after(key[3], key[0], result, rules, sign < 0)
+            end = end or self._history.stalled(rules.stall, key[0])
         if end is not None:
             self._close_down(end)
 

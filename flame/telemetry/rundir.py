@@ -64,7 +64,7 @@ from flame.user_code.values import LostValues, named, needing_all_values
 M = TypeVar("M")
 
 ORDER, MOVED, WANTED = "order.json", "model.json", "wanted"
-GOOD = ("COMPLETED", "CONVERGED")
+GOOD = ("COMPLETED", "CONVERGED", "STOPPED_EARLY")
 """Verdicts of runs that ended as they should."""
 CUT_SHORT = ("INTERRUPTED", "WALL_CEILING", "CRASH")
 """Verdicts of runs that didn't end by their own stop rules."""

@@ -71,6 +71,6 @@ def _other_batch(condition: Condition) -> dict[str, Any]:
 
 
 def _stop_after(condition: Condition, updates: int) -> dict[str, Any]:
-    rules = ("cycles", "commits", "runtime_s", "target", "stall")
+    rules = ("cycles", "commits", "runtime_s", "target", "stall", "rule")
     others = {f"stop.{rule}": None for rule in rules if getattr(condition.stop, rule) is not None}
     return {"stop.accepts": updates, **others}

@@ -11,6 +11,7 @@ from flame.cli.screens import study
 from flame.config import Condition
 from flame.config.experiments import load, shipped
 from flame.errors import ConfigError
+from flame.policies.stop import Saturation
 
 FILE = """
 version: 1
@@ -94,6 +95,21 @@ def test_its_present_launch_line_gives_its_recipe_in_any_order(planned, order):
     assert (made.commit, made.rate, made.server_opt) == (ours.commit, ours.rate, ours.server_opt)
     assert made.method.perturb == ours.method.perturb
     assert (made.stop.commits, made.stop.norm_growth, made.eval.every) == (1000, 1e9, 4)
+
+
+@pytest.mark.parametrize(
+    ("flags", "rule"),
+    [
+        ("--saturation-stop", Saturation()),
+        ("--sat-stall-frac 0.003 --saturation-stop", Saturation(stall=0.003)),
+        (
+            "--no-sat-decay --saturation-stop --sat-stall-frac=1e-2",
+            Saturation(stall=0.01, decay=None),
+        ),
+    ],
+)
+def test_its_stop_on_saturation_is_a_stop_rule(planned, flags, rule):
+    assert [each.stop.rule for each in planned(flags)] == [rule] * 2
 
 
 def test_all_missing_options_are_named_at_once():

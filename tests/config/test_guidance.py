@@ -33,7 +33,7 @@ def condition(**settings):
         ({"method": {"clipping": 1}}, "`method.max_grad_norm`: clip"),
         ({"method": {"alpha": 1}}, "`partition.alpha`"),
         ({"xyzzy": 1}, "clients, clients_per_round"),
-        ({"stop": {"xyzzy": 1}}, "rounds, runtime_s"),
+        ({"stop": {"xyzzy": 1}}, "norm_growth, rounds, rule"),
         ({"network": {"xyzzy": 1}}, "key `network.xyzzy`"),
         ({"stop": {"rounds": "many"}}, "`rounds: 10`"),
         ({"method": {"lr_schedule": "step"}}, '{"type": "step", '),

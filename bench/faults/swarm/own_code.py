@@ -1,5 +1,6 @@
 """Tiny torch tasks, algorithms and policies, as a user would write them."""
 
+from random import Random
 from typing import ClassVar
 
 import numpy as np
@@ -110,3 +111,11 @@ class Halving(flame.Policy):
 
     def weigh(self, view):
         return Weight(0.5**view.staleness)
+
+
+class Fickle(flame.Policy):
+    """A stop rule that ends a run by chance, drawn from the rounds and losses so far."""
+
+    def reason(self, view):
+        seen = repr([(each.round, each.loss) for each in view.evaluations])
+        return "by chance" if Random(seen).random() < 0.3 else None

@@ -198,6 +198,12 @@ VALUES = {
     "StopRules.wall_s": [3600.0],
     "StopRules.cpu_s": [3600.0],
     "StopRules.norm_growth": [3.0],
+    "Saturation.window": [1, 2],
+    "Saturation.warm_up": [0, 2],
+    "Saturation.patience": [1, 2],
+    "Saturation.horizon": [1, 2],
+    "Saturation.decay": [0.0, 0.02],
+    "Saturation.stall": [0.0, 0.05],
     "Target.metric": ["mcc"],
     "Target.at_least": [0.6, 0.8],
     "Target.window": [1, 2],
@@ -216,7 +222,11 @@ VALUES = {
     "Limits.session_expiry_s": [600],
 }
 
-OWN_POLICIES = {"Condition.select": f"{OWN}LongestWaiting", "Condition.rate": f"{OWN}Halving"}
+OWN_POLICIES = {
+    "Condition.select": f"{OWN}LongestWaiting",
+    "Condition.rate": f"{OWN}Halving",
+    "StopRules.rule": f"{OWN}Fickle",
+}
 """Further choices of a setting."""
 OWN_TASKS = [f"{OWN}Tiny", f"{OWN}Noisy"]
 OWN_ALGORITHMS = [
@@ -261,6 +271,7 @@ STARTS = {
     "StopRules": [{"cycles": DRAW}, {"cycles": 8, "commits": DRAW}],
     "Target": [{"at_least": DRAW}, {"at_least": DRAW}, {"metric": "loss", "at_most": 0.9}],
     "Stall": [{"window_s": DRAW}],
+    "Saturation": [dict.fromkeys(("window", "warm_up", "patience", "horizon", "stall"), DRAW)],
 }
 """How a class begins, before its other settings are drawn: with those that keep a run small, or
 that need each other.

@@ -25,6 +25,7 @@ from flame.cli.screens.debugging import display
 from flame.cli.screens.progress import Applies, Live, Plain, Printed, progress
 from flame.cli.screens.slopes import show_slope_differences
 from flame.config.condition import Condition
+from flame.config.stops import STOPPED_EARLY
 from flame.config.wording.words import is_in_rounds
 from flame.config.world import World
 from flame.costs import JOULES, SECONDS, Scale
@@ -273,7 +274,7 @@ def closing_table(pairs: list[Pair], console: Console) -> Table:
     for title, column in amounts.items():
         for row, cell in zip(rows, column, strict=True):
             row.update({title: cell} if cell else {})
-    titles = ["baseline", "seed", "world", "verdict", *NUMBERS, "parity"]
+    titles = ["baseline", "seed", "world", "verdict", *NUMBERS, "reason", "parity"]
     names = {end.score_name for end in ends if end.score is not None}
     shown = {"score": names.pop() or "score"} if len(names) == 1 else {}
     shown |= {"world": "mode", "wall": "wall time"}
@@ -283,7 +284,8 @@ def closing_table(pairs: list[Pair], console: Console) -> Table:
         titles.remove("commits")
     titles = [title for title in titles if any(title in row for row in rows)]
     cells = [[row.get(title, "-" * (title in NUMBERS)) for title in titles] for row in rows]
-    return table(console, titles, cells, SPARE, NUMBERS, folded="parity", shown=shown)
+    folded = "parity" if "parity" in titles else "reason"
+    return table(console, titles, cells, SPARE, NUMBERS, folded=folded, shown=shown)
 
 
 def _cells(end: Outcome) -> dict[str, Text | str]:
@@ -295,6 +297,8 @@ def _cells(end: Outcome) -> dict[str, Text | str]:
     }
     if (run := end.run) is None:
         return cells
+    if run.verdict == STOPPED_EARLY:
+        cells["reason"] = Text(run.reason)
     if end.held_out is not None:
         cells["held_out"] = _score(end.held_out)
     word = "round" if is_in_rounds(end.condition) else "commit"

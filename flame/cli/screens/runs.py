@@ -13,6 +13,7 @@ from rich.text import Text
 from flame.analysis.settings import describe, differing, settings_of
 from flame.cli.consoles import BAD, REFUSED, WELL, confirm, table, wrapped
 from flame.cli.screens.progress import span
+from flame.config.stops import STOPPED_EARLY
 from flame.config.wording.words import is_in_rounds
 from flame.launch.folder.clean import Trace, trace
 from flame.launch.folder.listing import (
@@ -94,9 +95,11 @@ def show_runs(
     names = [f"{path}  {settings.get(path, '')}".rstrip() for path in paths]
     is_beside = len(lines[0]) + 1 + max(map(len, names)) <= console.width
     console.print(lines[0] + Text(" folder" * is_beside, "bold"))
-    for line, name in zip(lines[1:], names, strict=True):
+    for line, name, path in zip(lines[1:], names, paths, strict=True):
         text = f" {name}" if is_beside else "\n" + wrapped(f"   {name}", console.width)
         console.print(line + Text(text, "dim"), soft_wrap=True)
+        if verdict_of(path) == STOPPED_EARLY and (end := RunDir(path).verdict):
+            console.print(Text(f"   {end.reason}"))
     if sizes:
         console.print(f"{len(paths)} runs, {format_bytes(sum(map(size_of, paths)))}")
 

@@ -100,7 +100,9 @@ def _limits(stop: StopRules, commits: str) -> Iterator[str]:
             yield str(stop.target)
         elif rule == "stall":
             yield str(stop.stall)
-        else:
+        elif rule == "rule" and stop.rule:
+            yield f"{stop.rule.type} ends it"
+        elif rule != "rule_reads":
             yield f"{rule} {in_words(rule, limit)}"
 
 

@@ -158,21 +158,25 @@ class Search:
 def _blind_to_tests(condition: Condition) -> Condition:
     """Return a condition that no test row can end, if it may have validation rows.
 
-    A target moves to these rows. Where they may lack its metric, the run goes on to its limit.
+    A target and `stop.rule` move to these rows. Where they may lack the metric, the run goes on to
+    its limit.
     The stall guard, which every target brings along, reads only test rows, so it is dropped.
     """
     stop, target, task = condition.stop, condition.stop.target, condition.task
     has_rows = bool(condition.eval.validation) or callable(getattr(task, "validation", None))
     may_have_rows = has_rows or (isinstance(task, Images) and not benchmark_of(task.data))
-    if not may_have_rows or not (target or stop.stall):
+    if not may_have_rows or not (target or stop.stall or stop.rule):
         return condition
     metric = (target and target.metric) or "score"
-    if target and has_rows and metric in ("score", "loss") and _scores_as_usual(condition):
+    can_move = has_rows and _scores_as_usual(condition)
+    if target and can_move and metric in ("score", "loss"):
         target = target.model_copy(update={"metric": f"validation_{metric}"})
     elif not metric.startswith(("validation_", "train_")):
         target = None
-    stop = stop.model_copy(update={"target": target, "stall": None})
-    return condition.model_copy(update={"stop": stop})
+    blind: dict[str, Any] = {"target": target, "stall": None}
+    if stop.rule and stop.rule_reads == "test":
+        blind |= {"rule_reads": "validation"} if can_move else {"rule": None}
+    return condition.model_copy(update={"stop": stop.model_copy(update=blind)})
 
 
 def _scores_as_usual(condition: Condition) -> bool:

@@ -16,6 +16,7 @@ from flame.telemetry.rundir import RunDir, RunDirError, named_like_runs
 VERDICTS = (
     "COMPLETED",
     "CONVERGED",
+    "STOPPED_EARLY",
     "STALLED",
     "DID_NOT_CONVERGE",
     "WALL_CEILING",

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, TypeVar
 
 from flame.analysis.learned import LearningRun
 from flame.config.condition import Condition
+from flame.config.stops import STOPPED_EARLY
 from flame.config.wording.words import is_in_rounds
 from flame.errors import TelemetryError
 from flame.launch.results.progress import Applies, State, Stateful, columns, span
@@ -81,6 +82,8 @@ class NotebookProgress(Stateful):
         self._verdict, self.state.has_ended = verdict, True
         if verdict not in GOOD:
             self._keep(_coloured(f"{self._label}: {verdict}: {reason}", RED))
+        elif verdict == STOPPED_EARLY:
+            self._keep(_coloured(f"{self._label}: {verdict}: {reason}", GREEN))
         self._show()
 
     def _keep(self, note: str) -> None:

@@ -4,7 +4,7 @@ from dataclasses import dataclass, field
 from time import monotonic
 
 from flame.config.condition import Condition
-from flame.config.stops import StopRules
+from flame.config.stops import STOPPED_EARLY, StopRules
 from flame.config.wording.words import in_rounds
 from flame.core.progress import Progress
 from flame.core.time import in_seconds
@@ -73,9 +73,10 @@ class Applies:
             goal=condition.goal,
         )
 
-    def worded(self, reason: str) -> str:
-        """Return the reason for the end of a run in the words of its line."""
-        return reason if self.cycles or self.bins else in_rounds(reason)
+    def worded(self, verdict: str, reason: str) -> str:
+        """Return the reason for the end of a run in the words of its line, or of a user's rule."""
+        is_kept = self.cycles or self.bins or verdict == STOPPED_EARLY
+        return reason if is_kept else in_rounds(reason)
 
 
 ALL = Applies()

@@ -14,14 +14,22 @@ EXTENDABLE = ("COMPLETED", "DID_NOT_CONVERGE", "INTERRUPTED", "WALL_CEILING")
 
 def stops_later(short: StopRules, long: StopRules) -> bool:
     """Whether a run under `long` goes as one under `short` does, until that ends."""
-    if (short.target, short.stall) != (long.target, long.stall):
+    if _early_ends(short) != _early_ends(long):
         return False
     limits = [(getattr(short, name), getattr(long, name)) for name in LIMITS]
     never_sooner = all(new is None or (old is not None and new >= old) for old, new in limits)
     return never_sooner and any(old != new for old, new in limits)
 
 
+def _early_ends(stop: StopRules) -> tuple[object, ...]:
+    """A stored run's rule isn't loaded, so only its settings count. Fingerprints have its code."""
+    rule = stop.model_dump(mode="json")["rule"] or {}
+    return stop.target, stop.stall, stop.rule_reads, rule | {"source": None}
+
+
 def with_stop(condition: Condition, stop: StopRules) -> Condition:
+    """Return the condition with other limits. It keeps its `stop.rule`, and so that rule's code."""
+    stop = stop.model_copy(update={"rule": condition.stop.rule})
     return condition.model_copy(update={"stop": stop})
 
 

@@ -17,7 +17,7 @@ from flame.launch.folder.lease import BEAT_S, EXPIRY_S
 from flame.launch.resumption.continuation import extend, resume
 from flame.launch.resumption.earlier_run import EXTENDABLE, stops_later, with_stop
 from flame.launch.ui import Ui
-from flame.policies.plugins import changed_policies
+from flame.policies.plugins import UNLOADED, changed_policies
 from flame.runtime.books.checkpoint import NoCheckpoint
 from flame.system.quoting import shell_word
 from flame.telemetry.rundir import CUT_SHORT, RunDir
@@ -113,12 +113,12 @@ def _later_stop(run: RunDir, sets: Sequence[str]) -> StopRules:
         )
     plain = stack([Layer("the run", {"stop": before.model_dump(mode="json")})], patches)["stop"]
     with explaining(StopRules, plain, lambda at: " (`--set`)"):
-        stop = StopRules.model_validate(plain)
+        stop = StopRules.model_validate(plain, context=UNLOADED)
     if not stops_later(before, stop):
         raise ConfigError(
             f"`--set {' '.join(sets)}` doesn't make `{run.label}` longer",
-            "raise one of `stop.rounds`, `cycles`, `accepts` and `runtime_s`, or fork it:"
-            " `--fork-at CYCLE`",
+            "raise one of `stop.rounds`, `cycles`, `accepts` and `runtime_s`, and change no other"
+            " rule; or fork it: `--fork-at CYCLE`",
         )
     if run.verdict is not None and run.verdict.verdict not in (*EXTENDABLE, *CUT_SHORT):
         raise ConfigError(

@@ -114,7 +114,7 @@ const isGoing = (verdict) => !verdict || verdict[0] === "GOING";
 function ending(stored) {
   const [verdict, reason] = stored || [];
   if (isGoing(stored)) return h("span", { class: "live" }, "running");
-  const kind = ["COMPLETED", "CONVERGED"].includes(verdict) ? "good" : "bad";
+  const kind = ["COMPLETED", "CONVERGED", "STOPPED_EARLY"].includes(verdict) ? "good" : "bad";
   return h("span", { class: kind, title: reason }, verdict.toLowerCase().replaceAll("_", " "));
 }
 

@@ -158,7 +158,7 @@ def _endless(condition: Condition, changed: Mapping[str, str]) -> Iterator[Issue
 
 def _policies(condition: Condition) -> Iterator[Issue]:
     name = condition.name
-    for rule in ("target", "stall"):
+    for rule in ("target", "stall", "rule"):
         if getattr(condition.stop, rule) is not None and condition.eval.every == 0:
             yield cannot(
                 f"{name}: `stop.{rule}` needs evaluations, but `eval.every` is 0",

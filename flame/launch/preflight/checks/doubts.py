@@ -34,6 +34,12 @@ def judge(condition: Condition, facts: Facts, notes: TrialNotes) -> list[str]:
     metric = condition.stop.target.metric if condition.stop.target else None
     if metric is not None and notes.metrics is not None and metric not in notes.metrics:
         raise unknown("metric", metric, notes.metrics, " in `stop.target`")
+    lacks_validation = notes.metrics is not None and "validation_score" not in notes.metrics
+    if lacks_validation and condition.stop.rule and condition.stop.rule_reads == "validation":
+        raise ConfigError(
+            "`stop.rule_reads` is `validation`, but the run has no validation rows",
+            "give `eval.validation`, such as 0.1, or give the task a `validation`",
+        )
     warnings = [*notes.warnings, *_wrong_steps(condition, notes), *idle_checkpointing(condition)]
     warnings += [*_undeclared_error(condition, facts), *_unused_samples(condition, facts)]
     warnings += [*_doubts_on_system_model(condition), *_shared_traces(condition)]

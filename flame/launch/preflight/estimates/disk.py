@@ -103,7 +103,7 @@ def full_disk(plans: Sequence[Measured], runs: Path, at_once: int) -> Iterator[I
 
 def _may_end_sooner(condition: Condition, measured: LearnerFacts, world: World) -> bool:
     stop, seconds = condition.stop, wall_time(condition, measured, world, 1)[0]
-    return bool(stop.target or stop.stall) or seconds > (stop.wall_s or inf)
+    return bool(stop.target or stop.stall or stop.rule) or seconds > (stop.wall_s or inf)
 
 
 def _free(runs: Path) -> int:

@@ -45,6 +45,7 @@ def make_trial(condition: Condition, learner: Learner) -> tuple[TrialNotes, Aggr
             notes.warnings += _verify_delays(condition, learner, aggregator, notes)
     target, facts = condition.stop.target, learner.facts
     is_usual = target is None or target.metric in (None, "loss", "score", facts.score)
+    is_usual &= condition.stop.rule_reads == "test"
     if not is_usual and notes.metrics is None:  # only an evaluation tells which there are
         evaluated = learner.run(Evaluate(1, dict(facts.init)))
         assert isinstance(evaluated, Evaluated)

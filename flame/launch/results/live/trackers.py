@@ -20,10 +20,10 @@ from flame.errors import ConfigError, unknown
 from flame.folders import state_folder
 from flame.launch.results.live.callback import Callback
 from flame.system.locks import try_lock
+from flame.telemetry.rundir import GOOD
 
 PROJECT = "flame"
 """The project or experiment, unless the environment names one."""
-GOOD = ("COMPLETED", "CONVERGED")
 TURN_S = 120.0
 
 
