@@ -212,6 +212,9 @@ def without_added_fields(value: Any, dumped: Any, recorded: Any) -> Any:
             dumped = dumped | {"epsilon": recorded.get("epsilon")}  # releases counted too little
         if recorded.get("kind") == "run_end" and recorded.get("mistimed"):
             dumped = dumped | {"mistimed": recorded["mistimed"]}  # it is among `doubts` now
+        if recorded.get("kind") == "run_end" and "doubt_on_turns" not in recorded:
+            # Releases up to 0.11 didn't note the short rounds that a deadline had closed.
+            dumped = dumped | {name: recorded.get(name) for name in ("with_fewer", "by_accident")}
         return {
             name: without_added_fields(getattr(value, name), each, recorded[name])
             for name, each in dumped.items()

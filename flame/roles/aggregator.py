@@ -574,6 +574,7 @@ class Aggregator:
         if self.phase != RUNNING or not self._stragglers.is_round_over:
             return
         if self._stragglers.has_enough:
+            self._departures.note_early_close(stamp)
             self._close(stamp)
         else:
             self._effects += self._stragglers.ask_again(stamp)
@@ -705,6 +706,7 @@ class Aggregator:
         end.doubts = [*filter(None, (self._settlement.doubt(), *self.orders.doubts()))] or None
         end.sent_sparse, end.has_coded_sizes = self.orders.sent_sparse, self.orders.has_coded_sizes
         end.oversized_reply = self.orders.oversized_reply
+        end.doubt_on_turns = self._settlement.doubt_on_turns()
         end.waits = self._spending.close_waits((), self.inbox.frontier)
         end.reads_joules = self._spending.was_read
         end.with_fewer, end.by_accident = self._departures.warning(), bool(self._departures.missed)

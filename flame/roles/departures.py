@@ -1,8 +1,8 @@
 """Rounds that can't get their K updates, because trainers are gone for good.
 
 A synchronous round then closes once everyone who is left has answered. It still waits for a trainer
-that will join or return, and for its deadline. A private run doesn't go on, since its noise is
-scaled for K updates.
+that will join or return, and for its deadline. Without one, a private run doesn't go on, since its
+noise is scaled for K updates.
 """
 
 from flame.config.condition import Condition
@@ -23,6 +23,7 @@ class Departures:
         self.lost: set[str] = set()
         self.missed: set[str] = set()
         self.staying = self._trainers = condition.trainers
+        self._leaving = condition.population.leaves
         self._short_rounds = 0
         self._last = ""
 
@@ -45,9 +46,27 @@ class Departures:
         return lacks_some and not is_waiting and self._roster.next_free(stamp) is None
 
     def note_short_round(self) -> None:
-        self._short_rounds += 1
+        """Note a round that closes since all who are left have answered."""
         self.staying = len(self._cycle.accepted)
-        self._last = f"{self.staying} of {self._cycle.goal}"
+        self._count_round()
+
+    def note_early_close(self, stamp: int) -> None:
+        """Note a round that ends without its stragglers, if even they wouldn't have filled it."""
+        spare = max(0, self._trainers - self._cycle.goal)
+        has_too_few = len(self._leaving) + len(self.lost) > spare and len(self._absent()) > spare
+        if has_too_few or self.have_all_answered(stamp):
+            self._count_round()
+
+    def _absent(self) -> set[str]:
+        """Return the trainers that have left or are lost, and haven't answered in this round."""
+        members = self._roster.members
+        joined = filter(members.__contains__, self._leaving)
+        left = (node for node in joined if (each := members.made(node)) and each.gone)
+        return self.lost.union(left) - {upload.row.node for upload in self._cycle.accepted}
+
+    def _count_round(self) -> None:
+        self._short_rounds += 1
+        self._last = f"{len(self._cycle.accepted)} of {self._cycle.goal}"
         self.missed |= self.lost - {upload.row.node for upload in self._cycle.accepted}
 
     def warning(self) -> str | None:

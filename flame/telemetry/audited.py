@@ -80,6 +80,7 @@ def doubts_on_costs(run: RunDir) -> list[str]:
         complaint_of(run.path),
         *end["mistimed"],
         *end["oversized_reply"],
+        *end["doubt_on_turns"],
         *chain.from_iterable(end["doubts"].drop_nulls()),
     )
     return [*filter(None, found)]

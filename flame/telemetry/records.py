@@ -113,6 +113,8 @@ class RunEnd:
     """The warning on rounds that closed short of K, because clients were gone for good."""
     by_accident: bool = False
     """Whether such a round has lacked a client that was lost, and hadn't left as planned."""
+    doubt_on_turns: str | None = None
+    """The warning on turns to send that were booked for more than the clients did."""
 
 
 @dataclass

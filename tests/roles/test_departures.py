@@ -3,16 +3,20 @@
 import json
 from unittest.mock import patch
 
+import orjson
 import pytest
 import torch
 
 import flame
 from flame.core.events import PeerChange
+from flame.core.progress import Progress
+from flame.migrations.added import without_added_fields
 from flame.policies.aggregate import DpMean
 from flame.policies.traits import Trait, declares
 from flame.portal.history import ranking
 from flame.roles.departures import Departures
 from flame.telemetry.checksums import forget_checksums
+from flame.telemetry.records import RunEnd
 from flame.telemetry.rundir import RunDir
 from parity.invariants.check import check_run
 from tests.methods.algorithm.small import PARTS, Small, X, Y
@@ -67,8 +71,31 @@ def test_a_round_closes_with_its_last_possible_update(settings, wanted):
     assert len(flame.open_runs(run.path).best()) == 1
 
 
-def test_a_deadline_is_still_waited_for():
-    assert closes(flame.run(sites({"t0": 3}, deadline_s=20))) == [(8, 4), (28, 3), (48, 3)]
+@pytest.mark.slow_except("20-wanted0")
+@pytest.mark.parametrize(
+    ("deadline_s", "wanted"), [(20, [(8, 4), (28, 3), (48, 3)]), (7, [(7, 3), (14, 2), (21, 2)])]
+)
+def test_a_deadline_is_still_waited_for_and_the_round_is_noted(deadline_s, wanted, caplog):
+    run = flame.run(sites({"t0": 3}, deadline_s=deadline_s))
+    assert f"{FEWER} in 2 of its rounds" in caplog.text
+    assert closes(run) == wanted
+    assert len(flame.open_runs(run.path).best()) == 1
+
+
+@pytest.mark.slow
+def test_a_round_that_only_stragglers_leave_short_is_not_noted():
+    run = flame.run(sites({"t0": 3}, deadline_s=7, clients_per_round=3))
+    assert min(size for _, size in closes(run)) < 3
+    assert run.frame("run_end")["with_fewer"].to_list() == [None]
+
+
+def test_a_run_of_0_11_whose_short_rounds_were_not_noted_replays():
+    end = RunEnd(Progress(), "COMPLETED", "", 1, 0, 0, with_fewer="went on", by_accident=True)
+    now = json.loads(orjson.dumps(end))
+    then = now | {"with_fewer": None, "by_accident": False}
+    assert without_added_fields(end, now, then) != then
+    del then["doubt_on_turns"]
+    assert without_added_fields(end, now, then) == then
 
 
 @pytest.mark.slow
@@ -121,8 +148,9 @@ def test_a_private_run_starves(private):
 
 
 @pytest.mark.slow
-def test_an_accident_is_named_and_never_the_best():
-    condition, world = sites(), flame.World(unplanned=[LOST])
+@pytest.mark.parametrize("deadline_s", [None, 20])
+def test_an_accident_is_named_and_never_the_best(deadline_s):
+    condition, world = sites(deadline_s=deadline_s), flame.World(unplanned=[LOST])
     with pytest.warns(UserWarning, match="in 2 of its rounds, at last with 3 of 4: it lost `t1`"):
         run = flame.run(condition, world)
     assert faults(run) == []

@@ -71,6 +71,31 @@ def test_waiting_for_a_turn_costs_waiting_watts(world, accounting):
     assert [*run.frame("agg_round")["joules"]] == pytest.approx(2 * [4 * (3.5 + 3 * 0.1)])
 
 
+class Saving(flame.Algorithm):
+    taken: int = 2
+    reply_bytes: int | None = None
+
+    def fit(self, client):
+        for _, (x, y) in zip(range(self.taken), client.batches(), strict=False):
+            client.step(2 * client.loss(client.model(x), y))
+        return flame.Message(client.weights(), coded_bytes=self.reply_bytes)
+
+
+@pytest.mark.parametrize("saving", [{"taken": 1}, {"reply_bytes": 5}])
+def test_turns_that_were_booked_for_more_are_upper_bounds(saving):
+    with pytest.warns(UserWarning, match="upper bounds: 8 jobs did less .* turns to send"):
+        run = flame.run(own(Saving(steps=2, **saving), system_model=InTurn()))
+    assert "turns to send" in " ".join(flame.open_runs(run.path).table(metrics=["time"]).notes)
+
+
+@pytest.mark.parametrize(
+    ("saving", "model"), [({}, InTurn()), ({"taken": 1}, {"watts": WATTS})], ids=["whole", "free"]
+)
+def test_turns_or_savings_alone_are_exact(saving, model):
+    run = flame.run(own(Saving(steps=2, **saving), system_model=model))
+    assert run.frame("run_end")["doubt_on_turns"].to_list() == [None]
+
+
 def test_watts_alone_give_joules_to_delays():
     assert flame.run(small({"watts": WATTS})).curve()["energy"][-1] == 2 * 4 * 2
 

@@ -11,7 +11,8 @@ own stamps, and nothing depends on the wall clock. Only an update that has arriv
 leaves goes ahead of its predecessors, since it would otherwise be lost.
 
 In any other round the first K updates decide, and a due can't move without changing them. There
-the declared values are charged, and the run says if its clients did something else.
+the declared values are charged, and the run says if its clients did something else. It also does if
+they had turns to send, which a system model books only once, by the declared values.
 """
 
 from collections import Counter
@@ -56,7 +57,8 @@ class Settlement:
         self._costs, self._is_corrected = costs, facts.corrected_costs
         self._may_settle = facts.settles and self._has_own_loop and waits_for_all(condition)
         self._mischarged = Counter[str]()
-        self._saved_twice = 0
+        self._saved_twice = self._did_less = 0
+        self._has_waited_for_turn = False
         self._has_meter = bool(condition.hardware)
         self._refuted_saving = facts.refuted_saving
 
@@ -135,6 +137,16 @@ class Settlement:
             )
         return "; ".join(doubts) or None
 
+    def doubt_on_turns(self) -> str | None:
+        """Say if turns to send have kept a round from gaining what its clients saved."""
+        if not (self._did_less and self._has_waited_for_turn):
+            return None
+        return (
+            f"the costs are upper bounds: {self._did_less} jobs did less work or sent fewer bytes"
+            " than was planned when `system_model` gave the turns to send; let `send` declare the"
+            " `steps` and `reply_bytes` that no job exceeds"
+        )
+
     def _retime(self, row: Row, update: Update) -> None:
         """A client that would never get to send at its true time keeps the declared one."""
         share, row.is_settled = self._done(row, update), True
@@ -143,6 +155,8 @@ class Settlement:
             share = share._replace(time=1.0)
         elif order and order.work < 1 and effort and not (effort.is_old or self._has_meter):
             self._saved_twice += share.time < 1 or effort.passes < order.steps
+        is_smaller = order and update.payload.timed_bytes < (1 - TOLERATED) * order.reply_bytes
+        self._did_less += bool(is_smaller) or share.time < 1 - TOLERATED
         work_ns = round(share.time * self._roster.work_ns(row))
         trip = Trip(row.node, 0, work_ns, update.payload.timed_bytes, row.legs.terms)
         legs = self._timetable.retimed(row, trip)
@@ -154,6 +168,7 @@ class Settlement:
                 true_ns = self._roster.on_time(row) - row.stamp
                 self._costs.note_settled(row.node, true_ns / declared_ns)
                 self._roster.mark_changed(row.node)
+        self._has_waited_for_turn |= bool(row.legs.turn)
 
     def _done(self, row: Row, update: Update) -> WorkShare:
         workloads = self._workloads.of_loop(row.order.loop if row.order else None)
