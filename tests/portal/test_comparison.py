@@ -39,7 +39,11 @@ def test_the_list_has_the_held_out_score_of_personal_models(reader, tmp_path):
     conditions = (flame.Condition(method={"lr": lr}, **settings) for lr in (0.001, 0.1))
     runs = [flame.run(condition, runs=tmp_path) for condition in conditions]
     own = [f"{run.curve()['held_out'][-1]:.3f}" for run in runs]
-    reader.open(saved([run.path for run in runs], tmp_path), "#runs=all")
+    file = saved([run.path for run in runs], tmp_path)
+    for place in (runs[0].path.name, "all"):
+        reader.open(file, f"#runs={place}")
+        reader.page.wait_for_selector(".personal")
+        assert "of the server's model" in reader.text(".personal")
     assert f"with held-out {max(own)}" in reader.text(".best")
     assert all(each in reader.text("#index table") for each in own)
 
@@ -58,6 +62,8 @@ def test_the_list_names_the_winners_and_leaves_a_sweeps_seed_out(reader, tmp_pat
     assert f"fedavg: method.lr=0.1 with {error:.3f} (1 seed" in reader.text(".winners")
     assert "leaves out 1 seed that only a sweep has run" in reader.text("#index")
     assert "Best of" not in reader.text("#index")
+    reader.page.wait_for_selector("#newest")
+    assert "server's model" not in reader.text("#newest")
 
     reader.open(file, f"#runs={results.paths[0].name}&target={error + 1e-6}")
     reader.page.wait_for_selector("#targets tbody tr")

@@ -74,7 +74,8 @@ async function showNode(view) {
   let pair = null;
   const fill = () => top.replaceChildren(h("h1", {}, isRoot ? title : nameOf(path)), quiet(about),
     h("div", { class: "row" }, runs.filter((run) => runs.length < 3 || run.meta.verdict?.[0] !== "COMPLETED").map(badge)), pair ? verdictOf(pair) : "",
-    ...codeLines(runs.map((run) => run.meta)), basisNotes(view), tiles(view));
+    ...codeLines(runs.map((run) => run.meta)), basisNotes(view),
+    isRoot && runs.some((run) => run.targets?.is_personal) ? personalNote() : "", tiles(view));
   const update = () => { fill(); cards.forEach((each) => each.update()); };
   header(title, path);
   const elements = cards.map((each) => each.element), first = h("div", { class: "first" }, elements.splice(0, isRoot ? 2 : 0));
@@ -153,6 +154,7 @@ async function drawNewest(index, place) {
   const made = scoreCard({ runs, groups: group(runs), path: "root", look: { axes: AXES, smooth: 0 } });
   made.element.id = "newest";
   made.element.prepend(h("h2", {}, h("a", { href: address({ runs: ids.join() }) }, newest.run_set)));
+  if (reported.some((run) => ids.includes(run.run) && isPersonal(run))) made.element.append(personalNote());
   place.append(made.element);
   made.update();
   closing.push(made.close);

@@ -68,6 +68,9 @@ function linesOf({ groups, path }, name, axis, isSparse, isSum) {
   });
 }
 
+const personalNote = () =>
+  h("p", { class: "note personal" }, "The first chart has the scores of the server's model. Judge personal models by their held-out scores.");
+
 function scoreCard(view) {
   const { label } = keysOf(view).score;
   const chart = new Chart(`${label} over simulated time`, "", { ...view.look, axis: "vt", height: 260 }, "score");
