@@ -1,7 +1,10 @@
-"""Refuses settings that contradict each other. Each check raises ValueError, with a remedy."""
+"""Refuses settings that contradict each other. Each check raises ValueError, with a remedy.
+
+A `Condition` calls this module, so it is typed as `Any` here.
+"""
 
 from itertools import pairwise
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from flame.config import rounds
 from flame.config.checks.privacy import leak
@@ -16,11 +19,8 @@ from flame.policies.select import Asks, CohortRule, WithReplacement
 from flame.tasks.surrogate import Surrogate
 from flame.vectors import Layout
 
-if TYPE_CHECKING:
-    from flame.config.condition import Condition
 
-
-def check(condition: "Condition", context: Any) -> None:
+def check(condition: Any, context: Any) -> None:
     """Run all checks. context: that of pydantic's validation."""
     k, c, n = condition.goal, condition.concurrency, condition.trainers
     if n > MAX_TRAINERS:
@@ -83,13 +83,13 @@ def check(condition: "Condition", context: Any) -> None:
     _check_population(condition)
 
 
-def _check_changes(condition: "Condition", context: Any) -> None:
+def _check_changes(condition: Any, context: Any) -> None:
     for cycle, changed in condition.phases.items():
         if cycle and context != ANY_NUMBERS and (misfit := range_misfit(changed)):
             raise ValueError(f"the change at cycle {cycle} is invalid: {misfit}")
 
 
-def _check_parts(condition: "Condition") -> None:
+def _check_parts(condition: Any) -> None:
     misfit = (
         condition.sizes.misfit(condition.start, condition.trainers)
         or condition.faults.misfit(condition.nodes)
@@ -104,7 +104,7 @@ def _check_parts(condition: "Condition") -> None:
         raise ValueError(misfit)
 
 
-def _check_aggregation(condition: "Condition") -> None:
+def _check_aggregation(condition: Any) -> None:
     goals = [sizes.goal for sizes in condition.possible_sizes]
     fewest = condition.goal if isinstance(condition.select, WithReplacement) else min(goals)
     misfit = condition.aggregate.misfit(fewest) or leak(condition)
@@ -123,7 +123,7 @@ def _check_aggregation(condition: "Condition") -> None:
         )
 
 
-def _check_question(condition: "Condition") -> None:
+def _check_question(condition: Any) -> None:
     if not isinstance(condition.select, Asks) or not condition.select.asks:
         return
     select = f"`select: {condition.select.type}`"
@@ -140,7 +140,7 @@ def _check_question(condition: "Condition") -> None:
         )
 
 
-def _check_payload(condition: "Condition") -> None:
+def _check_payload(condition: Any) -> None:
     misfit = condition.payload.down.misfit(
         condition.terms(Layout((), ())), condition.payload.wire_dtype
     )
@@ -172,7 +172,7 @@ def _check_payload(condition: "Condition") -> None:
         )
 
 
-def _check_algorithm(condition: "Condition") -> None:
+def _check_algorithm(condition: Any) -> None:
     if condition.payload.down.type != "always_full":
         raise ValueError(
             f"`payload.down: {condition.payload.down.type}` has no effect with `method:"
@@ -182,12 +182,12 @@ def _check_algorithm(condition: "Condition") -> None:
         )
 
 
-def refused_compression(condition: "Condition", layout: Layout) -> str | None:
+def refused_compression(condition: Any, layout: Layout) -> str | None:
     """Releases have run any rule without error feedback, so that one only gets a warning."""
     return condition.compression_misfit(layout) if condition.payload.up.remembers else None
 
 
-def _check_cohorts(condition: "Condition", select: CohortRule) -> None:
+def _check_cohorts(condition: Any, select: CohortRule) -> None:
     kind = f"`select: {select.type}`"  # type: ignore[attr-defined]
     if condition.loop != "sync" or condition.sizes.type != "static":
         field = (
@@ -216,7 +216,7 @@ def _check_cohorts(condition: "Condition", select: CohortRule) -> None:
         )
 
 
-def _check_population(condition: "Condition") -> None:
+def _check_population(condition: Any) -> None:
     joins, leaves = condition.population.joins, condition.population.leaves
     for node in sorted({*joins, *leaves}.difference(condition.nodes if joins or leaves else ())):
         raise ValueError(
