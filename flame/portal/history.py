@@ -23,7 +23,7 @@ from flame.analysis.opened import open_run
 from flame.analysis.tuning import is_on_test_set, tie_breaker, tuning_metric
 from flame.config.checks.differences import flat_settings
 from flame.config.fleet.counted import ClientCosts
-from flame.config.wording.described import describe_parts
+from flame.config.wording.described import describe_parts, may_schedule
 from flame.config.wording.words import is_in_rounds
 from flame.core.direction import sign_of
 from flame.core.time import SECOND
@@ -339,6 +339,7 @@ class History:
             "trainers": self.condition.trainers,
             "about": describe_parts(self.condition),
             "in_rounds": is_in_rounds(self.condition),
+            "may_schedule": may_schedule(self.condition),
             "is_async": self.condition.loop == "async",
             "run_fp": self.run.run_fp,
             "group": sha1(" ".join(group).encode()).hexdigest()[:12],

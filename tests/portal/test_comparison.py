@@ -8,6 +8,7 @@ from flame.cli import app
 from flame.errors import ComparisonWarning
 from tests.portal.browsing import needs_chromium
 from tests.results.forecasting import Declared
+from tests.results.scheduled import scheduled_study
 
 pytestmark = [pytest.mark.slow, needs_chromium]
 SMALL = {"trainers": 2, "goal": 2, "concurrency": 2, "stop": {"rounds": 2}}
@@ -92,6 +93,14 @@ def test_a_run_that_the_guard_has_ended_is_stalled(reader, tmp_path):
     reader.page.wait_for_selector("#targets tbody tr")
     assert reader.text("#targets tbody tr >> td >> nth=1") == "stalled"
     assert "`stall: null`" in reader.text("#targets")
+
+
+def test_a_scheduler_is_named_without_a_size_of_its_rounds(reader, tmp_path):
+    paths = scheduled_study(tmp_path).paths
+    reader.open(saved(paths, tmp_path), "#runs=" + ",".join(path.name for path in paths))
+    reader.page.wait_for_selector("#targets tbody tr")
+    assert reader.text("#targets").count("=") == 1
+    assert "clients_per_round=2" in reader.text("#targets")
 
 
 def test_beside_personal_models_all_costs_are_those_of_the_table(reader, tmp_path, monkeypatch):

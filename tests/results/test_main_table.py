@@ -6,8 +6,8 @@ from typer.testing import CliRunner
 import flame
 from flame.cli import app
 from flame.errors import ConfigError
-from flame.examples.algorithms.handwriting import Digits
 from tests.figures.reading import words
+from tests.results.scheduled import scheduled_study
 
 WATTS = {"computing": 2, "sending": 0, "receiving": 0, "waiting": 0}
 TWO_CLIENTS = {
@@ -123,27 +123,10 @@ def test_the_command_has_the_same_options(folder, results):
     assert "`30J` is not a number" in done.output
 
 
-class WaitsForAll(flame.Scheduler):
-    def schedule(self, server):
-        server.held = {job.client for job in server.waiting}
-        if server.waiting and not server.working:
-            server.combine(server.waiting)
-            server.held = set()
-
-
 @pytest.mark.slow
 @pytest.mark.parametrize("level", ["full", "summary"])
 def test_a_scheduler_shows_no_size_that_its_rounds_never_had(tmp_path, level):
-    results = flame.experiment(
-        [{"baseline": "fedavg", "clients_per_round": 2}, WaitsForAll],
-        seeds=[1],
-        task=Digits(),
-        method={"steps": 1},
-        clients=3,
-        stop={"rounds": 2},
-        runs=tmp_path,
-        world=flame.World(level=level),
-    )
+    results = scheduled_study(tmp_path, level)
     assert (
         CliRunner()
         .invoke(app, ["export", "curve", str(tmp_path), "-o", str(tmp_path / "saved")])
