@@ -116,17 +116,18 @@ def _check_aggregation(condition: Any) -> None:
             f" `method: {condition.method.type}` needs more of it; use `aggregate: mean`, or"
             " another method, such as `local_sgd`"
         )
+    rate_type = condition.rate.type
     if isinstance(condition.rate, CohortRate) and max(goals) == 1:
         raise ValueError(
-            f"`rate: {condition.rate.type}` compares the updates of a cycle, but with `goal: 1`"
+            f"`rate: {rate_type}` compares the updates of a cycle, but with `goal: 1`"
             " there is only one; raise `goal`, or give `rate: fedbuff`"
         )
 
 
 def _check_question(condition: Any) -> None:
+    select = f"`select: {condition.select.type}`"
     if not isinstance(condition.select, Asks) or not condition.select.asks:
         return
-    select = f"`select: {condition.select.type}`"
     if isinstance(condition.task, Surrogate):
         raise ValueError(
             f"{select} asks trainers for the losses of their samples, but `task: surrogate` has"
