@@ -311,7 +311,7 @@ class Table(ListsMembers):
 def _as_shown(
     labels: Sequence[Mapping[str, Any]], renamed: Sequence[Mapping[str, str]]
 ) -> list[dict[str, Any]]:
-    return [{**label, **cells} for label, cells in zip_longest(labels, renamed, fillvalue={})]
+    return [{**label, **(cells or {})} for label, cells in zip_longest(labels, renamed)]
 
 
 def _as_latex(text: str) -> str:
