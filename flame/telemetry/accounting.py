@@ -76,8 +76,10 @@ def changed_measures(run: RunDir) -> frozenset[str]:
 
 def has_read_joules(run: RunDir) -> bool | None:
     """Whether its method has called `server.joules`; None if no record says so."""
-    ends = [] if isinstance(run, CurveFile) else run.telemetry.frame("run_end")["reads_joules"]
-    return next(reversed([*ends]), None)
+    if isinstance(run, CurveFile):
+        return None
+    reads = run.telemetry.frame("run_end")["reads_joules"].last()
+    return None if reads is None else bool(reads)
 
 
 def uncut_measures(run: CurveFile) -> frozenset[str]:
