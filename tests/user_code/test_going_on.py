@@ -132,6 +132,24 @@ def test_a_real_run_is_extended_although_its_memory_was_lost(flame):
 
 
 @pytest.mark.slow
+@pytest.mark.real
+@pytest.mark.parametrize("more", [{}, BUFFERED], ids=["rounds", "buffered"])
+def test_a_real_run_is_extended_although_its_checkpoint_cannot_be_loaded(flame, more):
+    """So it is after an upgrade."""
+    world = library.World(kind="real", wait=False, workers=1)
+    short = library.run(condition(4, **more), world).path
+    (short / "checkpoint").write_bytes(b"")
+    before = {file: file.read_bytes() for file in short.rglob("*.jsonl")}
+    extended = flame("resume", str(short), "--set", "stop.rounds=6")
+    assert extended.exit_code == 0, extended.output
+    longer, straight = max(Path("runs").iterdir()), library.run(condition(6, **more)).path
+    assert model_of(longer) == model_of(straight)
+    for command in (["parity", "--lenient", longer, straight], ["replay", longer]):
+        assert flame(*map(str, command)).exit_code == 0, command
+    assert before == {file: file.read_bytes() for file in short.rglob("*.jsonl")}
+
+
+@pytest.mark.slow
 def test_an_interruption_prints_the_command_that_goes_on(project, flame, monkeypatch):
     flame("run", "mine", "--seeds", "1", "--pool", "0", "--runs", "my runs")
     monkeypatch.setenv("INTERRUPT", "1")

@@ -4,14 +4,15 @@ A longer run is another condition, so it gets a directory of its own, and the sh
 
 After a limit other than `stop.rounds` is raised, what followed the last checkpoint may be computed
 again. A simulation whose updates exceeded `blobs` computes all rounds again if `stop.runtime_s` is
-raised, or if its clients' state was spilled. A real run can't be extended in `stop.runtime_s` or
-without checkpoints. It keeps its broker and its number of workers.
+raised, or if its clients' state was spilled. A real run can't be extended in `stop.runtime_s`, and
+needs its checkpoint or its journal. It keeps its broker and its number of workers.
 """
 
 from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
 from shutil import copytree, rmtree
+from tempfile import TemporaryDirectory
 
 from flame.config.condition import Condition
 from flame.config.world import World
@@ -30,7 +31,12 @@ from flame.launch.results.notebook import default_ui
 from flame.launch.simulating import executor_of
 from flame.launch.ui import Ui, shown_by
 from flame.runtime.books.blobs import has_all_tensors
-from flame.runtime.books.checkpoint import Checkpoint, NoCheckpoint, UnsignedCheckpoint, free_disk
+from flame.runtime.books.checkpoint import (
+    Checkpoint,
+    NoCheckpoint,
+    UnsignedCheckpoint,
+    free_disk,
+)
 from flame.runtime.books.client_models import CLIENTS
 from flame.runtime.books.extended import take_over
 from flame.system.warning import ScoreCaveat, detail, inform
@@ -163,15 +169,31 @@ def _take_over(shorter: RunDir, longer: Path, launch: Launch, asked: StopRequest
         copytree(shorter.path / CLIENTS, longer / CLIENTS)
     if audited := read_audit(shorter.path):
         write_audit(longer, audited)
-    is_simulated = launch.world.kind == "sim"
-    if not (is_simulated and has_all_tensors(shorter.path)):
+    if launch.world.kind == "real":
+        return _take_over_real(shorter, longer, launch, asked)
+    if not has_all_tensors(shorter.path):
         try:
             return take_over(shorter, longer, launch.condition)
         except NoCheckpoint as error:
-            if not is_simulated:
-                raise
             _say_why("the old rounds are computed again", error)
     return _rebuild(shorter.path, longer, launch, asked)
+
+
+def _take_over_real(
+    shorter: RunDir, longer: Path, launch: Launch, asked: StopRequest
+) -> Checkpoint:
+    """A checkpoint that can't be loaded is rebuilt in a copy, so that the run stays as it ended."""
+    with TemporaryDirectory() as folder:
+        try:
+            Checkpoint.read(shorter.path)
+        except NoCheckpoint as error:
+            _say_why("the run's state is rebuilt", error)
+            try:
+                shorter = RunDir(copytree(shorter.path, Path(folder, shorter.path.name)))
+                _rebuild(shorter.path, shorter.path, launch, asked, before_last_commit=True)
+            except (NoCheckpoint, OSError) as second:
+                raise NoCheckpoint(f"{error}, and its state can't be rebuilt: {second}") from None
+        return take_over(shorter, longer, launch.condition)
 
 
 def _say_why(what: str, error: NoCheckpoint) -> None:
@@ -179,7 +201,9 @@ def _say_why(what: str, error: NoCheckpoint) -> None:
     inform(f"{what}, because {error}{remedy}")
 
 
-def _rebuild(path: Path, into: Path, launch: Launch, asked: StopRequest) -> Checkpoint:
+def _rebuild(
+    path: Path, into: Path, launch: Launch, asked: StopRequest, *, before_last_commit: bool = False
+) -> Checkpoint:
     from flame.runtime.replay.rebuild import Rebuild
     from flame.runtime.replay.results import Results
 
@@ -187,6 +211,8 @@ def _rebuild(path: Path, into: Path, launch: Launch, asked: StopRequest) -> Chec
     with closing(executor_of(into, condition, world, learner)) as executor:
         results = Results(RunDir(path), condition, executor, repairs=True)
         counter = form_counter(condition, learner.facts.work, lambda: learner)
-        rebuild = Rebuild(results, into, world, learner.facts, lambda: asked.why, counter)
+        rebuild = Rebuild(
+            results, into, world, learner.facts, lambda: asked.why, counter, before_last_commit
+        )
         detail(rebuild.run())
     return Checkpoint.read(into)
