@@ -157,6 +157,14 @@ def has_default(model: BaseModel, name: str) -> bool:
     return bool(values[name] == field.get_default(call_default_factory=True, validated_data=values))
 
 
+def add_new_defaults(model: BaseModel) -> None:
+    """Give a model from an old pickle the defaults of the settings that it lacks."""
+    values = vars(model)
+    for name, field in type(model).model_fields.items():
+        if name not in values and not field.is_required():
+            values[name] = field.get_default(call_default_factory=True, validated_data=values)
+
+
 def is_of_flame(definition: Any) -> bool:
     """Whether a class or a function is flame's own. Those of the examples count as a user's."""
     module = definition.__module__ or ""

@@ -35,9 +35,11 @@ def _home(definition: Any) -> str:
     return "flame" if isinstance(definition, type) and issubclass(definition, BaseModel) else module
 
 
-@cache
 def _first_fields(kind: type[BaseModel]) -> tuple[str, ...]:
-    """Return the fields that flame's classes had, and those of users, in pydantic's order."""
+    """Return the fields that flame's classes had, and those of users, in pydantic's order.
+
+    This isn't cached, since cloudpickle makes a class before it fills in its fields.
+    """
     names = list[str]()
     for base in reversed(kind.__mro__):
         if is_of_flame(base):
@@ -63,7 +65,6 @@ def counted_fields(model: BaseModel, by_name: Mapping[str, T]) -> dict[str, T]:
     """Like `in_first_order`, without the new settings that have their default."""
     if not _has_base_of_flame(kind := type(model)):
         return dict(by_name)
-    # A model from an old pickle lacks the new settings.
     new = (kind.model_fields.keys() & vars(model).keys()) - {*_first_fields(kind), "type"}
     unused = {name for name in new if has_default(model, name)}
     ordered = in_first_order(kind, by_name)

@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING, Annotated, Any, TypeVar, cast
 from pydantic import BaseModel, BeforeValidator, ConfigDict, ValidationError
 
 from flame.errors import ConfigError
+from flame.migrations.added import add_new_defaults
 from flame.migrations.deprecation import old_names
 from flame.policies.unannotated import settle_unannotated
 from flame.policies.validation import explain
@@ -57,6 +58,11 @@ class Frozen(BaseModel):
                 raise _explained(error, type(self), fields) from None
 
         __init__.__pydantic_base_init__ = True  # so `model_validate` doesn't call it
+
+        def __setstate__(self, state: dict[str, Any]) -> None:
+            """A pickle of an earlier release lacks the settings that were added since."""
+            super().__setstate__(state)
+            add_new_defaults(self)
 
         def __setattr__(self, name: str, value: Any) -> None:
             try:

@@ -82,3 +82,10 @@ def test_a_condition_is_dumped_in_the_order_of_release_0_11():
     old_order = DEFINITIONS["flame.config.condition:Condition"].split()
     dumped = flame.Condition(stop={"rounds": 1}).model_dump()
     assert [*dumped][: len(old_order)] == old_order
+
+
+def test_an_old_pickle_gets_the_settings_that_were_added_since():
+    stop = flame.Condition(stop={"rounds": 2}).stop
+    old = stop.model_copy()
+    del vars(old)["rule"], vars(old)["rule_reads"]
+    assert pickle.loads(pickle.dumps(old)) == stop
