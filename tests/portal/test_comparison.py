@@ -95,6 +95,15 @@ def test_a_run_that_the_guard_has_ended_is_stalled(reader, tmp_path):
     assert "`stall: null`" in reader.text("#targets")
 
 
+def test_a_run_that_its_rule_has_ended_is_stopped(reader, tmp_path):
+    rule = {"type": "saturation", "warm_up": 0, "patience": 1, "horizon": 1, "stall": 1}
+    settings = SMALL | {"stop": {"rounds": 9, "rule": rule}}
+    run = flame.run(flame.Condition(baseline="fedavg", **settings), runs=tmp_path).path
+    reader.open(saved([run], tmp_path), f"#runs={run.name}&target=0.99")
+    reader.page.wait_for_selector("#targets tbody tr")
+    assert reader.text("#targets tbody tr >> td >> nth=1") == "stopped"
+
+
 def test_a_scheduler_is_named_without_a_size_of_its_rounds(reader, tmp_path):
     paths = scheduled_study(tmp_path).paths
     reader.open(saved(paths, tmp_path), "#runs=" + ",".join(path.name for path in paths))

@@ -56,6 +56,15 @@ def test_tables_and_figures_say_stalled_and_name_the_remedy(tmp_path):
         assert "--rerun-outdated" not in notes
 
 
+def test_a_run_that_its_rule_has_ended_before_the_target_is_stopped(tmp_path):
+    rule = {"type": "saturation", "warm_up": 0, "patience": 1, "horizon": 1, "stall": 1}
+    condition = flame.Condition(baseline="fedavg", stop={"rounds": 9, "rule": rule})
+    run = flame.run(condition, runs=tmp_path)
+    picture = Bars().picture(Scene(with_looks({"fedavg": [LearningRun(RunDir(run.path))]}), 0.99))
+    assert flame.open_runs(run).table(0.99, "time").cells()[1][-1] == "stopped"
+    assert "stopped" in words(picture.figure)
+
+
 @pytest.mark.slow
 def test_a_run_that_stalled_in_0_11_replays_and_stays_in_its_row(tmp_path):
     old = as_of_0_11(hopeless(tmp_path, 1, rounds=5, idle_evaluations="legacy"))

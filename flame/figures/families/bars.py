@@ -15,7 +15,7 @@ from pydantic import PositiveInt
 from flame.analysis.learned import LearningRun, loss_drop_note
 from flame.analysis.productivity import productivity
 from flame.analysis.seeds import OverSeeds
-from flame.analysis.stalls import STALLED, word_for_missed
+from flame.analysis.stalls import ENDED_BY_RULE, word_for_missed
 from flame.costs import COST_AXES, COUNT, FULL_AXES, TargetCost
 from flame.figures.canvas import annotate, panel, whiskers
 from flame.figures.families.family import Family
@@ -122,8 +122,8 @@ def missed(
 ) -> str:
     """Say what the seeds that haven't reached a target had spent, such as `> 7.4 h`.
 
-    A run that was stopped may still have been learning, so only one that failed gets `never`. One
-    that the guard has ended gets `stalled`.
+    A run that met a limit may still have been learning, so only one that failed gets `never`. One
+    that the guard has ended gets `stalled`, and one that `stop.rule` has ended `stopped`.
 
     axis_size: the unit of the axis. A count has none of its own, so it is written in that.
     """
@@ -131,7 +131,7 @@ def missed(
         return "not yet"
     short = [run for run in arm.runs if run.to_reach(target, cost, metric) is None]
     verdicts = {run: run.run.verdict.verdict if run.run.verdict else None for run in short}
-    others = [run for run in short if verdicts[run] != STALLED]
+    others = [run for run in short if verdicts[run] not in ENDED_BY_RULE]
     return word_for_missed(verdicts.values(), _bound(others, cost, axis_size))
 
 
