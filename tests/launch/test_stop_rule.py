@@ -272,6 +272,23 @@ def test_tuning_drops_a_rule_that_it_can_not_move_and_says_so():
     assert "was tuned without `stop.rule`" in said
 
 
+def test_a_table_of_personal_models_says_that_the_rule_does_not_see_them():
+    personal = condition(rounds=2, method={"type": "ditto", "steps": 1}, eval={"held_out": 0.2})
+    with pytest.warns(UserWarning, match="personal models still improve"):
+        run = flame.run(personal)
+    assert any(
+        "personal models still improve" in note for note in flame.open_runs(run).table().notes
+    )
+
+
+def test_a_saturation_that_can_not_act_before_the_limit_is_warned_of():
+    """The evaluations of rounds 4 and 6 are the first two that count."""
+    rule = Saturation(warm_up=3, patience=2, horizon=1, stall=1)
+    with pytest.warns(UserWarning, match="can't act before round 6"):
+        assert flame.run(condition(rule, 6, eval={"every": 2})).verdict == "COMPLETED"
+    assert flame.run(condition(rule, 7, eval={"every": 2})).commits == 6
+
+
 def test_what_does_not_fit_a_rule_is_refused():
     class Stateful(flame.Policy):
         def reason(self, view, state): ...

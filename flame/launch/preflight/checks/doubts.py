@@ -1,9 +1,11 @@
 """The warnings and refusals that follow from the notes of a trial. Nothing here computes."""
 
 from collections.abc import Iterator
+from math import ceil, inf
 
 from flame.config.condition import Condition
 from flame.config.fleet.system_model import SystemModel
+from flame.config.stops import COUNTS
 from flame.core.direction import declared_directions, is_error
 from flame.errors import ConfigError, unknown
 from flame.launch.preflight.checks.hooks import hidden_functions, uncalled_functions
@@ -17,6 +19,7 @@ from flame.methods.flower import Flower
 from flame.policies.partition import Uniform
 from flame.policies.plugins import is_external
 from flame.policies.select.oort import Scored
+from flame.policies.stop import Saturation
 from flame.roles.model import TAKE_ALL
 from flame.system.warning import ScoreCaveat
 from flame.tasks.own import Task
@@ -43,6 +46,7 @@ def judge(condition: Condition, facts: Facts, notes: TrialNotes) -> list[str]:
     warnings = [*notes.warnings, *_wrong_steps(condition, notes), *idle_checkpointing(condition)]
     warnings += [*_undeclared_error(condition, facts), *_unused_samples(condition, facts)]
     warnings += [*_doubts_on_system_model(condition), *_shared_traces(condition)]
+    warnings += _doubts_on_stop_rule(condition)
     if misfit := condition.compression_misfit(facts.layout):
         warnings.append(misfit)
     if condition.has_users_method:
@@ -65,6 +69,22 @@ def _undeclared_error(condition: Condition, facts: Facts) -> Iterator[str]:
             f"the task's score is `{facts.score}`, but tuning, targets and peaks take a higher"
             " score as better; give the task `lower_is_better = True`, or `False` if that is right"
         )
+
+
+def _doubts_on_stop_rule(condition: Condition) -> Iterator[str]:
+    rule = condition.stop.rule
+    if rule and condition.method.has_personal_models:
+        yield ScoreCaveat(
+            "`stop.rule` sees the scores of the server's model, so it may end a run whose personal"
+            " models still improve; remove it to compare those"
+        )
+    if isinstance(rule, Saturation) and (every := condition.eval.every):
+        first = every * (ceil(max(rule.warm_up, 1) / every) + rule.patience - 1)
+        if any((getattr(condition.stop, name) or inf) <= first for name in COUNTS):
+            yield (
+                f"`stop.rule: saturation` can't act before round {first}, so the limit comes"
+                " first; lower `stop.rule.warm_up` or `stop.rule.patience`, or let the run go on"
+            )
 
 
 def _unused_samples(condition: Condition, facts: Facts) -> Iterator[str]:
