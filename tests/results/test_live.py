@@ -110,15 +110,18 @@ import json, mlflow
 [run] = mlflow.search_runs(experiment_names=["flame"], output_format="list")
 scores = mlflow.MlflowClient().get_metric_history(run.info.run_id, "score")
 print(json.dumps([run.info.run_name, run.info.status, run.data.params["method.lr"],
+                  run.data.tags["reason"],
                   sorted([score.step, score.value] for score in scores)]))
 """
 
 
 @pytest.mark.slow
-def test_the_three_libraries_store_the_curve_and_the_settings(tmp_path):
+def test_the_three_libraries_store_the_curve_the_settings_and_the_reason(tmp_path):
+    rule = "{type: saturation, warm_up: 3, patience: 1, horizon: 1, stall: 1}"
+    reason = "the mean score has gained at most 100 % in 1 rounds"
     (tmp_path / "experiments.yaml").write_text(
-        "run_sets: {mine: {task: toy, trainers: 4, goal: 4, concurrency: 4, stop: {rounds: 3},"
-        " method: {lr: 0.25}, baselines: [fedavg], seeds: [1]}}"
+        "run_sets: {mine: {task: toy, trainers: 4, goal: 4, concurrency: 4, method: {lr: 0.25},"
+        f" stop: {{rounds: 4, rule: {rule}}}, baselines: [fedavg], seeds: [1]}}}}"
     )
     done = CliRunner().invoke(app, "run mine --yes --pool 0 --log tensorboard,wandb,mlflow")
     assert done.exit_code == 0, done.output
@@ -129,6 +132,7 @@ def test_the_three_libraries_store_the_curve_and_the_settings(tmp_path):
 
     events = [*tensorboard_scores(tmp_path / "runs" / "tensorboard" / path.name)]
     np.testing.assert_allclose(events, curve, rtol=1e-6)
+    assert reason.encode() in next(tmp_path.glob("runs/tensorboard/*/*")).read_bytes()
 
     records = [*wandb_records(next(tmp_path.glob("wandb/offline-run-*/*.wandb")))]
     history = [
@@ -140,9 +144,11 @@ def test_the_three_libraries_store_the_curve_and_the_settings(tmp_path):
     [started] = [record.run for record in records if record.HasField("run")]
     assert started.display_name == path.name
     assert {item.key: item.value_json for item in started.config.update}["method.lr"] == "0.25"
+    summary = {item.key: item.value_json for one in records for item in one.summary.update}
+    assert json.loads(summary["reason"]) == reason
 
     read = subprocess.check_output([sys.executable, "-c", READ_MLFLOW], timeout=COMMAND_S)
-    assert json.loads(read) == [path.name, "FINISHED", "0.25", [list(row) for row in curve]]
+    assert json.loads(read) == [path.name, "FINISHED", "0.25", reason, [*map(list, curve)]]
 
 
 @pytest.mark.slow

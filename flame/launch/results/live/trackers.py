@@ -16,11 +16,12 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Any, ClassVar
 
+from flame.config.stops import STOPPED_EARLY
 from flame.errors import ConfigError, unknown
 from flame.folders import state_folder
 from flame.launch.results.live.callback import Callback
 from flame.system.locks import try_lock
-from flame.telemetry.rundir import GOOD
+from flame.telemetry.rundir import GOOD, RunDir
 
 PROJECT = "flame"
 """The project or experiment, unless the environment names one."""
@@ -33,6 +34,14 @@ class Tracker(Callback):
     module: ClassVar[str]
     package: ClassVar[str]
 
+    def on_start(self, run: Path, settings: Mapping[str, Any]) -> None:
+        self._folder = run
+
+    def _ending(self, verdict: str) -> dict[str, str]:
+        """Return the verdict, and the reason if `stop.rule` gave one."""
+        end = RunDir(self._folder).verdict if verdict == STOPPED_EARLY else None
+        return {"verdict": verdict} | ({"reason": end.reason} if end else {})
+
 
 class TensorBoard(Tracker):
     """Writes events to `tensorboard/<run>`, in the folder of runs."""
@@ -42,6 +51,7 @@ class TensorBoard(Tracker):
     def on_start(self, run: Path, settings: Mapping[str, Any]) -> None:
         from tensorboardX import SummaryWriter
 
+        super().on_start(run, settings)
         self._writer = SummaryWriter(str(run.parent / "tensorboard" / run.name), flush_secs=2)
         lines = [f"    {name}: {value}" for name, value in settings.items()]
         self._writer.add_text("settings", "\n".join(lines))
@@ -51,7 +61,8 @@ class TensorBoard(Tracker):
             self._writer.add_scalar(f"eval/{name}", value, round)
 
     def on_end(self, verdict: str) -> None:
-        self._writer.add_text("verdict", verdict)
+        for name, text in self._ending(verdict).items():
+            self._writer.add_text(name, text)
         self._writer.close()
 
 
@@ -63,6 +74,7 @@ class WeightsAndBiases(Tracker):
     def on_start(self, run: Path, settings: Mapping[str, Any]) -> None:
         import wandb
 
+        super().on_start(run, settings)
         self._run = wandb.init(
             project=os.environ.get("WANDB_PROJECT", PROJECT),
             group=os.environ.get("WANDB_RUN_GROUP", settings["baseline"]),
@@ -78,7 +90,7 @@ class WeightsAndBiases(Tracker):
         self._run.log({**metrics, "round": round})
 
     def on_end(self, verdict: str) -> None:
-        self._run.summary["verdict"] = verdict
+        self._run.summary.update(self._ending(verdict))
         self._run.finish(exit_code=0 if verdict in GOOD else 1)
 
 
@@ -91,12 +103,12 @@ class TrialOfSweep(WeightsAndBiases):
         return run is not None and bool(run.sweep_id or os.environ.get("WANDB_SWEEP_ID"))
 
     def on_start(self, run: Path, settings: Mapping[str, Any]) -> None:
-        self._run = sys.modules["wandb"].run
+        self._folder, self._run = run, sys.modules["wandb"].run
         config: Any = self._run.config
         config.update({PROJECT: {"run": run.name, **settings}}, allow_val_change=True)
 
     def on_end(self, verdict: str) -> None:
-        self._run.summary["verdict"] = verdict
+        self._run.summary.update(self._ending(verdict))
 
 
 @contextmanager
@@ -119,6 +131,7 @@ class MlFlow(Tracker):
     def on_start(self, run: Path, settings: Mapping[str, Any]) -> None:
         import mlflow
 
+        super().on_start(run, settings)
         with _in_turn("mlflow"):  # the first run creates the database and the experiment
             self._begin(mlflow, run, settings)
 
@@ -141,7 +154,7 @@ class MlFlow(Tracker):
     def on_end(self, verdict: str) -> None:
         import mlflow
 
-        mlflow.set_tag("verdict", verdict)
+        mlflow.set_tags(self._ending(verdict))
         mlflow.end_run(self.STATUS.get(verdict, "FAILED"))
 
     @staticmethod
