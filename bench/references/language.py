@@ -169,7 +169,7 @@ def pairs(words: int = 4400) -> None:
         whole = pretrained.tokenizer()(
             first, second, padding="max_length", truncation=True, max_length=64
         )
-        equal = (pretrained.tokenize(first, 64, second)[0] == whole.input_ids).all(1).sum()
+        equal = (pretrained.tokenize(first, 64, second).arrays[0] == whole.input_ids).all(1).sum()
         print(f"{pretrained.kind}: {equal} of 100 shorter pairs have the same ids")
 
 

@@ -151,7 +151,8 @@ def test_token_ids_come_back_as_they_were_given(tmp_path):
     command("data", "prepare", "ids", "--shards", tmp_path, "--into", tmp_path)
     texts, found = read_prepared(find("ids", tmp_path)).texts, locate(str(model))
     old = [text.replace(found.digest[:16], first_digest(model)[:16]) for text in texts]
-    assert found.tokenize(texts, 3).tolist() == found.tokenize(old, 3).tolist() == [ids, mask]
+    for written in (texts, old):
+        assert found.tokenize(written, 3).arrays.tolist() == [ids, mask]
     with pytest.raises(ConfigError, match="at least 3"):
         found.tokenize(texts, 2)
     with pytest.raises(ConfigError, match="another model"):

@@ -6,7 +6,7 @@ They stay too long, and the longer one stays longer, so the library keeps the sa
 """
 
 from collections import defaultdict
-from typing import Any
+from typing import Any, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
@@ -16,11 +16,18 @@ SPARE_TOKENS = 16
 """The last tokens before a cut may differ from those of the whole text."""
 
 
+class TokenizedTexts(NamedTuple):
+    """Ids, attention mask and any marks (2 or 3, n, tokens), and which texts were too long (n,)."""
+
+    arrays: NDArray[np.int32]
+    is_cut: NDArray[np.bool_]
+
+
 def tokenize_in_blocks(
     tokenizer: Any, texts: list[str], partners: list[str] | None, tokens: int
-) -> dict[str, NDArray[np.int32]]:
-    """Return the tokenizer's arrays (n, tokens) by name, cut and padded to that length."""
-    blocks = defaultdict(list)
+) -> tuple[dict[str, NDArray[np.int32]], NDArray[np.bool_]]:
+    """Return the tokenizer's arrays (n, tokens) by name, and which rows it has cut (n,)."""
+    blocks, is_cut = defaultdict(list), list[bool]()
     for start in range(0, len(texts), ROWS):
         rows: list[Any] = texts[start : start + ROWS]
         if partners:
@@ -29,7 +36,11 @@ def tokenize_in_blocks(
         encoded = tokenizer(rows, padding="max_length", truncation=True, max_length=tokens)
         for name, values in encoded.items():
             blocks[name].append(np.array(values, np.int32))
-    return {name: np.concatenate(parts) for name, parts in blocks.items()}
+        if tokenizer.is_fast:
+            is_cut += [bool(each.overflowing) for each in encoded.encodings]
+        else:  # one that is written in Python keeps no pieces
+            is_cut += [len(ids) > tokens for ids in tokenizer(rows, verbose=False)["input_ids"]]
+    return {name: np.concatenate(parts) for name, parts in blocks.items()}, np.array(is_cut)
 
 
 def _shortened(tokenizer: Any, pair: tuple[str, str], kept: int) -> tuple[str, ...]:

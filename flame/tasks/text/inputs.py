@@ -6,7 +6,7 @@ Rows become token ids and an attention mask, each (n, tokens). Some have *marks*
     a pair                        the token types, if the tokenizer has them, as BERT's does
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from functools import cached_property
 from hashlib import blake2b
 
@@ -15,7 +15,7 @@ from numpy.typing import NDArray
 
 from flame.data.prepared import Prepared
 from flame.errors import ConfigError
-from flame.tasks.text.blocks import tokenize_in_blocks
+from flame.tasks.text.blocks import TokenizedTexts
 from flame.tasks.text.data.token_ids import MARK
 from flame.tasks.text.label_words import LabelWords
 from flame.tasks.text.pretrained import Pretrained
@@ -53,9 +53,13 @@ class TextInputs:
     @cached_property
     def arrays(self) -> tuple[NDArray[np.int32], ...]:
         """Ids, attention mask, and the marks if there are any. Raises ConfigError."""
-        ids, mask, *marks = self._data.token_ids(
-            self._key, self._tokens, lambda _: self._tokenize()
-        )
+
+        def tokenize(_: object) -> NDArray[np.int32]:
+            tokenized = self._tokenize()
+            self._cut_rows(lambda: tokenized)  # stores them for `notes`
+            return tokenized.arrays
+
+        ids, mask, *marks = self._data.token_ids(self._key, self._tokens, tokenize)
         return ids, np.ones_like(mask) if self._attends_padding else mask, *marks
 
     def label_words(self, words: Mapping[str, str] | None) -> LabelWords | None:
@@ -66,8 +70,7 @@ class TextInputs:
 
     def notes(self) -> Iterator[str]:
         """Yield a line about texts that are cut, and about each column that isn't read."""
-        cut = self._data.token_ids(f"{self._key}-cut", self._tokens, lambda _: self._cut_rows())
-        if len(cut):
+        if len(cut := self._cut_rows(self._tokenize)):
             yield (
                 f"{len(cut)} of {len(self._data.texts)} texts are cut to `task.tokens`"
                 f" ({self._tokens})"
@@ -88,25 +91,25 @@ class TextInputs:
                     f"use {known}, or write a brace itself as `{{{{` or `}}}}`",
                 )
 
-    def _tokenize(self) -> NDArray[np.int32]:
+    def _tokenize(self) -> TokenizedTexts:
         if self._template:
-            arrays = self._prompts.tokenize(self._rows())
-            self._pretrained.check_known(arrays[0][arrays[1] > 0], self._pretrained.tokenizer())
-            return arrays
+            tokenized = self._prompts.tokenize(self._rows())
+            ids, mask, *_ = tokenized.arrays
+            self._pretrained.check_known(ids[mask > 0], self._pretrained.tokenizer())
+            return tokenized
         first, second = self._segments()
         return self._pretrained.tokenize(first, self._tokens, second)
 
-    def _cut_rows(self) -> NDArray[np.int32]:
-        if self._is_tokenized:  # such rows are refused if they are too long
-            return np.empty(0, np.int32)
-        tokenizer = self._pretrained.tokenizer()
-        longer = tokenize_in_blocks(tokenizer, *self._segments(), self._tokens + 1)
-        return np.flatnonzero(longer["attention_mask"][:, -1]).astype(np.int32)
+    def _cut_rows(self, tokenize: Callable[[], TokenizedTexts]) -> NDArray[np.int32]:
+        """Return the numbers of the texts that are cut, from the cache if it has them."""
+
+        def find(_: object) -> NDArray[np.int32]:
+            return np.flatnonzero(tokenize().is_cut).astype(np.int32)
+
+        return self._data.token_ids(f"{self._key}-cut", self._tokens, find)
 
     def _segments(self) -> tuple[list[str], list[str] | None]:
         """Return the uncut texts, and their partners: all columns after the first, joined."""
-        if self._template:
-            return [self._prompts.fill(row)[0] for row in self._rows()], None
         if not self._data.has_several:
             return self._data.texts, None
         first, *others = self._columns.values()

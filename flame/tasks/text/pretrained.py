@@ -25,7 +25,7 @@ from flame.data.downloads import FILES, NAME, VOCABULARY, cached_model, download
 from flame.errors import ConfigError
 from flame.folders import in_order
 from flame.system.file_digests import sha256_of
-from flame.tasks.text.blocks import tokenize_in_blocks
+from flame.tasks.text.blocks import TokenizedTexts, tokenize_in_blocks
 from flame.tasks.text.data.token_ids import stored_ids
 
 if TYPE_CHECKING:
@@ -202,23 +202,23 @@ class Pretrained:
 
     def tokenize(
         self, texts: list[str], tokens: int, partners: list[str] | None = None
-    ) -> NDArray[np.int32]:
+    ) -> TokenizedTexts:
         """Ids and attention mask (2, n, tokens): cut at `tokens`, padded to it always.
 
         partners: the second texts of pairs. Their token types come third, if the model has such.
         Raises ConfigError where the tokenizer is missing, or doesn't know the words.
         """
         if (ids := stored_ids(texts, tokens, self.path, self.digest)) is not None:
-            return ids
+            return TokenizedTexts(ids, np.zeros(len(texts), np.bool_))  # longer ones are refused
         tokenizer = self.tokenizer()
-        encoded = tokenize_in_blocks(tokenizer, texts, partners, tokens)
+        encoded, is_cut = tokenize_in_blocks(tokenizer, texts, partners, tokens)
         ids, mask = encoded["input_ids"], encoded["attention_mask"]
         mask[:, 0] = 1  # of a text without any token, too: its mean would be NaN
         self.check_known(ids[mask > 0], tokenizer)  # GPT-2 pads with its unknown token
         has_types = partners and np.any(encoded.get("token_type_ids", 0))
         is_read = has_types and self.config.get("type_vocab_size", 0) > 1
         types = [encoded["token_type_ids"]] if is_read else []
-        return np.stack([ids, mask, *types]).astype(np.int32)
+        return TokenizedTexts(np.stack([ids, mask, *types]).astype(np.int32), is_cut)
 
     def check_known(self, ids: NDArray[np.int32], tokenizer: Any) -> None:
         """Raise ConfigError if most of these tokens stand for unknown words."""

@@ -8,10 +8,10 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 import numpy as np
-from numpy.typing import NDArray
 
 from flame.errors import ConfigError
 from flame.system.long_loops import track
+from flame.tasks.text.blocks import TokenizedTexts
 from flame.tasks.text.pretrained import Pretrained
 from flame.tasks.text.template import LABEL, FilledField, PromptTemplate
 
@@ -45,24 +45,27 @@ class PromptTokenizer:
         label = {LABEL: self._tokenizer.mask_token} if self._is_masked else {}
         return self._template.fill({**row, **label})
 
-    def tokenize(self, rows: Sequence[RowTexts]) -> NDArray[np.int32]:
+    def tokenize(self, rows: Sequence[RowTexts]) -> TokenizedTexts:
         """Return ids and attention mask (2, n, tokens), and thirdly the marks of a label."""
         found = np.zeros((3 if self._has_label else 2, len(rows), self._tokens), np.int32)
         found[0] = self._tokenizer.pad_token_id
+        is_cut = np.zeros(len(rows), np.bool_)
         for number, row in track(enumerate(rows), "tokenizing the texts", len(rows)):
-            encoding, fields = self._fit(row)
+            encoding, fields, is_cut[number] = self._fit(row)
             found[0, number, : len(encoding)] = encoding.ids
             found[1, number, : max(1, len(encoding))] = 1
             if self._has_label:
                 found[2, number, self._label_place(encoding, fields)] = 1
-        return found
+        return TokenizedTexts(found, is_cut)
 
-    def _fit(self, row: RowTexts) -> tuple[Any, list[FilledField]]:
+    def _fit(self, whole: RowTexts) -> tuple[Any, list[FilledField], bool]:
+        """Return the tokens of a row, its fields, and whether it had to be shortened."""
+        row = whole
         while True:  # each pass shortens a text, or raises
             text, fields = self.fill(row)
             (encoding,) = self._tokenizer(text, verbose=False).encodings
             if len(encoding) <= self._tokens:
-                return encoding, fields
+                return encoding, fields, row is not whole
             row = self._shorten(row, fields, encoding.offsets)
 
     def _shorten(

@@ -19,8 +19,9 @@ def test_tokens_are_those_of_the_whole_texts(tokens):
     texts = ["".join(draw.choices("ab é天", k=size)) for size in (0, 5, 40, 70, 71, 150)]
     first, second = map(list, zip(*product(texts, texts), strict=True))
     whole = tokenizer(first, second, padding="max_length", truncation=True, max_length=tokens)
-    found = tokenize_in_blocks(tokenizer, first, second, tokens)
+    found, is_cut = tokenize_in_blocks(tokenizer, first, second, tokens)
     assert {name: each.tolist() for name, each in found.items()} == dict(whole)
+    assert is_cut.tolist() == [len(ids) > tokens for ids in tokenizer(first, second).input_ids]
 
 
 def test_the_longer_text_of_a_pair_stays_longer():

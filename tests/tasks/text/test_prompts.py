@@ -271,6 +271,14 @@ def test_cut_texts_are_counted(inputs_of, language_model, tokens):
         assert list(inputs.notes()) == ([note] if cut else [])
 
 
+@pytest.mark.parametrize("template", [MIDDLE, None])
+def test_counting_them_takes_no_second_pass(inputs_of, template, monkeypatch):
+    assert len(inputs_of(template, 9).arrays[0]) == 6
+    monkeypatch.delattr(TextInputs, "_segments")
+    monkeypatch.delattr(TextInputs, "_rows")
+    assert "texts are cut" in next(inputs_of(template, 9).notes())
+
+
 def test_a_mask_token_in_a_text_is_not_the_label(inputs_of, language_model):
     ids, _, marks = (each[len(ROWS)] for each in inputs_of(MIDDLE).arrays)
     _, label = np.flatnonzero(ids == language_model("roberta")[2].mask_token_id)
