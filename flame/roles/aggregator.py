@@ -27,7 +27,7 @@ from statistics import fmean
 from typing import Any
 
 from flame.config.condition import Condition
-from flame.config.fleet.availability import unfolding_traces
+from flame.config.fleet.availability import first_states, unfolding_traces
 from flame.config.fleet.devices import Workloads, profiles
 from flame.config.fleet.message_prices import FormCounter
 from flame.config.fleet.offline import cuts_uploads, offline_rule
@@ -142,7 +142,8 @@ class Aggregator:
         self.inbox = Inbox(condition.commit_order)
         away = unfolding_traces(condition)
         devices = profiles(condition, facts.samples, facts.work)
-        belief = Belief(condition.awareness, away, condition.notice_ns)
+        first = None if condition.awareness == "none" else first_states(condition)
+        belief = Belief(condition.awareness, away, condition.notice_ns, first)
         leaves = {node: seconds(when) for node, when in condition.population.leaves.items()}
         self.roster = Roster(
             devices,

@@ -62,6 +62,13 @@ def derive_by_name(names: Texts, seed: int, *path: int | str) -> Drawn:
     return hash_each(path_text(seed, (*path, any_name))[: -len(any_name)], names)
 
 
+def derive_around(first: str, names: Texts, *rest: int | str) -> Drawn:
+    """Return `derive(0, first, name, *rest)` for each name of `texts_of` (n,)."""
+    any_name = "\x01" * names.itemsize
+    before, after = path_text(0, (first, any_name, *rest)).split(any_name.encode())
+    return hash_each(before, np.char.add(names, after))
+
+
 def derive_by_number(count: int, seed: int, *path: int | str) -> Drawn:
     """Return `derive(seed, *path, number)` for each number below `count`."""
     numbers = np.arange(count).astype(f"S{len(str(count))}")

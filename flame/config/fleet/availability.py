@@ -19,19 +19,23 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import lru_cache, partial
 from itertools import takewhile
 from math import inf
-from typing import Any
+from typing import Any, NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
 
 from flame.config.condition import Condition
 from flame.config.files.original_devices import has_section, original_traces
-from flame.config.fleet.phones import phone
+from flame.config.fleet.phones import first_states_of_phones, phone
 from flame.config.registry import TRACES, clients, deal, read
 from flame.config.sections import Availability
-from flame.core.population import Derived, InTurn, Same
+from flame.core.population import Derived, InTurn, Names, Same
 from flame.core.rng import derive
 from flame.core.time import seconds
 from flame.core.trace import ALWAYS, AnyTrace, Event, State, Trace, UnfoldingTrace
 from flame.data.files import read_once
 from flame.errors import ConfigError, shown, unknown
+from flame.tensors.draws import MANY, derive_around, texts_of
 
 GRID, HORIZON = 600, 536_400
 """Length of a cell of a synthetic trace, and the time after which generated traces repeat, in
@@ -75,6 +79,43 @@ def unfolding_traces(condition: Condition) -> Mapping[str, AnyTrace]:
     if given.path is not None:
         return traces(condition)
     return Derived(condition.nodes, partial(_unfolding, given))
+
+
+class FirstStates(NamedTuple):
+    """What is known of the trainers' traces before they are made, by each trainer's number.
+
+    is_available: at the stamp 0.
+    steady_ns: its trace doesn't change before this stamp.
+    """
+
+    is_available: NDArray[np.bool_]
+    steady_ns: NDArray[np.int64]
+
+
+def first_states(condition: Condition) -> FirstStates | None:
+    """Return the beginnings of many generated traces; None for few, or for recorded ones."""
+    given = condition.availability
+    if condition.trainers < MANY or given.trace == "syn_0" or given.path is not None:
+        return None
+    return _first_states(given, condition.nodes)
+
+
+@lru_cache(1)  # a trial and its run ask for the same
+def _first_states(given: Availability, nodes: Names) -> FirstStates | None:
+    names = texts_of(nodes)
+    if given.trace in AWAY:
+        is_available = ~_is_away(derive_around("away", names, 0), 0, AWAY[given.trace])
+        steady_s = np.full(len(nodes), GRID)
+    else:
+        online = ("AVL_TRAIN", "AVL_EVAL") if given.eval_only == "online" else ("AVL_TRAIN",)
+        pairs = (
+            (state in online, end) for state, end in first_states_of_phones(names, given.trace)
+        )
+        both = np.fromiter(pairs, "?,i8", len(nodes))
+        is_available, steady_s = both["f0"], np.minimum(both["f1"], HORIZON)
+    # Stamps are rounded, so the bound stays a little below.
+    steady_ns = np.minimum(0.999e9 * steady_s / given.time_scale, 2.0**62).astype(np.int64)
+    return FirstStates(is_available, steady_ns) if steady_ns.all() else None
 
 
 def third_state_note(condition: Condition) -> str | None:
@@ -126,12 +167,16 @@ def _generate(kind: str, node: str) -> Events:
 
 
 def _grid(share: float, node: str) -> Events:
-    bound, cells = round(share * 2**16), HORIZON // GRID
+    cells = HORIZON // GRID
     for word in range(-(-cells // LANES)):
         drawn = derive(0, "away", node, word)
         for cell in range(word * LANES, min(word * LANES + LANES, cells)):
-            away = (drawn >> 16 * (cell % LANES)) & 0xFFFF < bound
-            yield cell * GRID, "UN_AVL" if away else "AVL_TRAIN"
+            yield cell * GRID, "UN_AVL" if _is_away(drawn, cell, share) else "AVL_TRAIN"
+
+
+def _is_away(drawn: Any, cell: int, share: float) -> Any:
+    """Whether a trainer is away in a cell, given the number of its word; or an array of those."""
+    return (drawn >> 16 * (cell % LANES)) & 0xFFFF < round(share * 2**16)
 
 
 # ---- recorded

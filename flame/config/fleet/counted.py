@@ -84,8 +84,10 @@ class ClientCosts:
 
     def too_small(self, samples: Mapping[str, int]) -> dict[str, Counts]:
         """Return the clients whose work doesn't fit into their device, with its counts."""
+        if not self.has_devices or self._fits_everywhere(samples):
+            return {}
         found = {}
-        for node, count in samples.items() if self.has_devices else ():
+        for node, count in samples.items():
             steps = 1
             if self.work.loop(node).bytes_per_sample and isinstance(self._method, LocalSgd):
                 steps = self._method.count_steps(count, self.unit_s(node, count))
@@ -93,6 +95,18 @@ class ClientCosts:
             if device is not None and not device.holds(counts):
                 found[node] = counts
         return found
+
+    def _fits_everywhere(self, samples: Mapping[str, int]) -> bool:
+        """Whether clients differ only in their samples, and each fits all devices."""
+        work = self.work
+        if work.lengths or work.loop_of or work.loops[0].bytes_per_sample:
+            return False
+        devices = [device for group in work.devices for device in group]
+        if len(samples) < len(devices):  # then their own devices are found sooner
+            return False
+        needs = [self.assignment(self._nodes[0], count, 1) for count in set(samples.values())]
+        largest = max(needs, key=lambda counts: counts.peak_bytes)
+        return all(device.holds(largest) for device in devices)
 
     def _samples_in(self, samples: int, steps: int) -> int:
         return sum(size * times for size, times in self._trained(samples, steps))

@@ -15,9 +15,12 @@ multiplied by its mean.
 from dataclasses import dataclass
 from math import exp, log
 from statistics import NormalDist
-from typing import NamedTuple
+from typing import NamedTuple, cast
+
+import numpy as np
 
 from flame.core.rng import derive
+from flame.tensors.draws import Texts, derive_around
 
 NORMAL = NormalDist()
 EDGE = 2.0**-53
@@ -27,6 +30,12 @@ EDGE = 2.0**-53
 def uniform(*path: int | str) -> float:
     """Return a number in (0, 1) that depends only on `path`."""
     return min((derive(0, *path) + 0.5) / 2**64, 1 - EDGE)
+
+
+def uniforms(first: str, names: Texts, *rest: int | str) -> list[float]:
+    """Return `uniform(first, name, *rest)` for each name of a run's clients."""
+    drawn = derive_around(first, names, *rest)
+    return cast(list[float], np.minimum((drawn + 0.5) / 2.0**64, 1 - EDGE).tolist())
 
 
 def lognormal(mean: float, sd: float, quantile: float) -> float:
@@ -58,9 +67,9 @@ class Mixture:
         """In seconds."""
         return sum(piece.share * piece.mean for piece in self.pieces)
 
-    def draw(self, *path: int | str) -> float:
-        """Return seconds that depend only on `path`."""
-        left = uniform(*path)
+    def at(self, quantile: float) -> float:
+        """Return the seconds for a number in (0, 1)."""
+        left = quantile
         for piece in self.pieces[:-1]:
             if left < piece.share:
                 return _within(piece, left)

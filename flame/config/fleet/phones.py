@@ -33,11 +33,13 @@ Recorded phones differ more: they have from none to hundreds of sessions.
 """
 
 from collections.abc import Iterator
+from functools import partial
 from math import log
 from typing import NamedTuple
 
-from flame.config.fleet.draws import Mixture, Piece, lognormal, uniform
+from flame.config.fleet.draws import Mixture, Piece, lognormal, uniform, uniforms
 from flame.core.trace import State
+from flame.tensors.draws import Texts
 
 SESSIONS = Mixture((Piece(0.44, 23.0, 1.5), Piece(0.56, 2_820.0, 1.27)))
 GAPS = Mixture((Piece(0.489, 4.1, 1.6), Piece(0.367, 7_370.0, 1.2), Piece(0.144, 61_800.0, 0.9)))
@@ -65,35 +67,58 @@ BATTERIES = {
     "phone_3st_50": Battery(0.9, 32_800.0),
     "phone_3st_75": Battery(0.75, 15_600.0),
 }
+FIRST_DRAWS = (("phase",), (0,), ("elapsed",), (0, "full"), (0, "battery"))
+"""What follows a phone's name in the paths of the numbers that decide its first interval."""
+PhoneEvent = tuple[int, State]
 
 
-def phone(node: str, kind: str, horizon: int) -> Iterator[tuple[int, State]]:
+def phone(node: str, kind: str, horizon: int) -> Iterator[PhoneEvent]:
     """Yield the events of one phone up to `horizon`, in whole seconds. The first is at 0 or
     earlier.
     """
-    battery, training = BATTERIES[kind], uniform("phone", node, "phase") < SHARE
-    length = _whole(COVERING[training].draw("phone", node, 0))
-    now, number = -int(uniform("phone", node, "elapsed") * length), 0
+    battery, draw = BATTERIES[kind], partial(uniform, "phone", node)
+    events, now = _first_interval(battery, *[draw(*path) for path in FIRST_DRAWS])
+    yield from events
+    number, training = 1, events[0][1] != "AVL_TRAIN"
     while now < horizon:
+        length = _whole((SESSIONS if training else GAPS).at(draw(number)))
         if training:
             yield now, "AVL_TRAIN"
         else:
-            yield from _gap(now, length, battery, node, number)
+            drawn = (draw(number, "full"), draw(number, "battery")) if battery.chance else (1, 1)
+            yield from _gap(now, length, battery, *drawn)
         now, number, training = now + length, number + 1, not training
-        length = _whole((SESSIONS if training else GAPS).draw("phone", node, number))
 
 
-def _gap(
-    begin: int, length: int, battery: Battery, node: str, number: int
-) -> Iterator[tuple[int, State]]:
-    runs_down = 0
-    if uniform("phone", node, number, "full") < battery.chance:
-        runs_down = _whole(
-            lognormal(log(battery.median), battery.sd, uniform("phone", node, number, "battery"))
-        )
-        yield begin, "AVL_EVAL"
-    if runs_down < length:
-        yield begin + runs_down, "UN_AVL"
+def first_states_of_phones(names: Texts, kind: str) -> Iterator[tuple[State, int]]:
+    """Yield the state of each phone at 0, and the second of its next event."""
+    battery = BATTERIES[kind]
+    for drawn in zip(*(uniforms("phone", names, *path) for path in FIRST_DRAWS), strict=True):
+        events, end = _first_interval(battery, *drawn)
+        begin, state = events[-1]
+        yield (state, end) if begin <= 0 else (events[0][1], begin)
+
+
+def _first_interval(
+    battery: Battery, phase: float, quantile: float, elapsed: float, full: float, charge: float
+) -> tuple[list[PhoneEvent], int]:
+    """Return the events of the interval that covers 0, and its end, for these numbers in (0, 1)."""
+    training = phase < SHARE
+    length = _whole(COVERING[training].at(quantile))
+    begin = -int(elapsed * length)
+    if training:
+        return [(begin, "AVL_TRAIN")], begin + length
+    return _gap(begin, length, battery, full, charge), begin + length
+
+
+def _gap(begin: int, length: int, battery: Battery, full: float, charge: float) -> list[PhoneEvent]:
+    """full, charge: the numbers in (0, 1) that say whether the battery lasts, and how long."""
+    if full >= battery.chance:
+        return [(begin, "UN_AVL")]
+    runs_down = _whole(lognormal(log(battery.median), battery.sd, charge))
+    if runs_down >= length:
+        return [(begin, "AVL_EVAL")]
+    return [(begin, "AVL_EVAL"), (begin + runs_down, "UN_AVL")]
 
 
 def _whole(value: float) -> int:

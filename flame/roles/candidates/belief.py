@@ -8,7 +8,8 @@ same in both worlds, and in a replay.
   notified   its state `availability.notice_s` earlier; notices are modelled, and none is sent
 
 `advance` returns each change once, in the order (time, trainer). Trainers that share a recorded
-trace are watched together. A change of a trace costs O(log n).
+trace are watched together. A change of a trace costs O(log n). Among many trainers, a
+generated trace is made only when it may change, or when its trainer works.
 """
 
 from collections.abc import Collection, Mapping, Sequence
@@ -16,6 +17,9 @@ from heapq import heapify, heappop, heappush
 from operator import itemgetter
 from typing import Literal
 
+import numpy as np
+
+from flame.config.fleet.availability import FirstStates
 from flame.core.population import InTurn
 from flame.core.trace import AnyTrace
 
@@ -23,12 +27,22 @@ Awareness = Literal["none", "oracular", "notified"]
 
 
 class Belief:
-    """The believed availability of each trainer. notice_ns: how late a change becomes known."""
+    """The believed availability of each trainer.
+
+    notice_ns: how late a change becomes known.
+    first: how the traces begin, if that is known without them.
+    """
 
     def __init__(
-        self, awareness: Awareness, traces: Mapping[str, AnyTrace], notice_ns: int = 0
+        self,
+        awareness: Awareness,
+        traces: Mapping[str, AnyTrace],
+        notice_ns: int = 0,
+        first: FirstStates | None = None,
     ) -> None:
-        self._notice_ns = notice_ns
+        self._notice_ns, self._first = notice_ns, first
+        self._unwatched = self._steady_ns = np.empty(0, np.int64)
+        """The trainers that `_changes` lacks so far, and the stamps when it needs them."""
         self._traces = {} if awareness == "none" else traces
         self._changes: list[tuple[int, str, bool]] = []
         """When a trainer's trace changes next, and whether it stands for all that share it."""
@@ -45,6 +59,12 @@ class Belief:
         traces, away = self._traces, list[str]()
         self._nodes, self._later = nodes, later
         self._different = len(traces.dealt) if isinstance(traces, InTurn) else len(nodes)
+        if self._first is not None:
+            (is_available, steady_ns), self._first = self._first, None
+            self._unwatched = np.argsort(steady_ns, kind="stable")
+            self._steady_ns = steady_ns[self._unwatched]
+            absent = (nodes[number] for number in np.flatnonzero(~is_available).tolist())
+            return [node for node in absent if node not in later]
         for first in nodes[: self._different] if traces else ():
             if (trace := traces.get(first)) is None:
                 continue
@@ -64,7 +84,7 @@ class Belief:
 
     def advance(self, stamp: int) -> list[tuple[str, bool]]:
         """Return the trainers whose change is known by `stamp`, and whether each is available."""
-        known = self._known_at(stamp)
+        self._watch_until(known := self._known_at(stamp))
         if not self._changes or self._changes[0][0] > known:
             return []
         changed: list[tuple[int, str, bool]] = []
@@ -83,6 +103,7 @@ class Belief:
     def changing(self, stamp: int) -> list[str]:
         """Return the trainers that `advance` would return, without advancing."""
         due, nodes = [], list[str]()
+        self._watch_until(self._known_at(stamp))
         while self._changes and self._changes[0][0] <= self._known_at(stamp):
             due.append(heappop(self._changes))
         for at, first, is_shared in due:
@@ -104,6 +125,17 @@ class Belief:
         trace = self._traces.get(node)
         leaves = None if trace is None else trace.next_change(self._known_at(stamp))
         return None if leaves is None else leaves + self._notice_ns
+
+    def _watch_until(self, known: int) -> None:
+        """Make the traces that may have changed by then."""
+        if not len(self._steady_ns) or self._steady_ns[0] > known:
+            return
+        count = np.searchsorted(self._steady_ns, known, "right")
+        for number in self._unwatched[:count].tolist():
+            node = self._nodes[number]
+            if (at := self._traces[node].next_change(0)) is not None:
+                heappush(self._changes, (at, node, True))
+        self._unwatched, self._steady_ns = self._unwatched[count:], self._steady_ns[count:]
 
     def _known_at(self, stamp: int) -> int:
         """Return the time up to which the traces are known. Their first state always is."""
