@@ -26,6 +26,7 @@ from flame.hardware.forms import CountedForm, MessageForm
 from flame.hardware.work import CountedWork, CountsByShape, LoopCounts, in_batches
 from flame.methods import LocalSgd, TorchMethod
 from flame.runtime.compute.learner import Learner
+from flame.system.long_loops import track
 from flame.tasks.task import Rows
 
 COMPARED_CLIENTS = 24
@@ -83,7 +84,7 @@ class OwnLoops:
         kinds_of = partial(self._kinds, ClientCosts(self.copy.condition, plain), assignment)
         kinds = kinds_of(nodes if vary else drawn, {*drawn}) or kinds_of(nodes, nodes)
         loops, loop_of, examples = list[LoopCounts](), dict[str, int](), list[CountedForm]()
-        for kind in kinds:
+        for kind in track(kinds, "counting the clients' work", len(kinds)):
             loop = replace(self._loop(kind.example, plain), signature=kind.signature)
             for declared_work, members in kind.nodes.items():
                 if (sent := kind.first[declared_work]).form is not None:
@@ -129,7 +130,7 @@ class OwnLoops:
         """Return none if the compared clients show that all have to be compared."""
         by_form: dict[Hashable, str] = {}
         kinds: dict[str, ClientKind] = {}
-        for node in nodes:
+        for node in track(nodes, "comparing the clients' work", len(nodes)):
             sent, device = assignment(node), costs.device(node)
             form = sent.outline, device and device.name
             is_compared = node in compared or form not in by_form

@@ -205,6 +205,17 @@ def sharing_trials() -> Iterator[SharedTrials]:
         shared.close()
 
 
+def counted_trials(condition: Condition) -> dict[str, TrialNotes]:
+    """Return the shared trials that have counted this condition's work, for another process.
+
+    That takes one only if it has the same code, values, data and kind of host.
+    """
+    shared, settings = _shared.get(), condition.model_dump_json()
+    # Without `hardware` there is little to count, and the notes hold the first jobs' tensors.
+    known = shared.notes if shared and condition.hardware else {}
+    return {key: notes for key, notes in known.items() if key.startswith(settings)}
+
+
 @keep_generators()
 def origin_here(learner: Learner) -> Origin:
     """Return what a run would be computed from, and on what, if it started now."""

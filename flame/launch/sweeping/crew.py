@@ -1,8 +1,8 @@
 """Makes several runs at once. Each is a `Job`, and a thread waits for it at a `Place`."""
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
-from contextlib import closing
+from contextlib import ExitStack, closing
 from contextvars import copy_context
 from dataclasses import dataclass, replace
 from itertools import islice
@@ -15,7 +15,8 @@ from flame.config.world import World
 from flame.errors import ConfigError
 from flame.launch.folder.asking import LOOK_S, StopRequest, keeping_signals
 from flame.launch.folder.signals import on_signals
-from flame.launch.preflight.preparing import with_scripts_precision
+from flame.launch.preflight.preparing import sharing_trials, with_scripts_precision
+from flame.launch.preflight.trial.notes import TrialNotes
 from flame.launch.resumption.decision import Decision
 from flame.launch.resumption.reuse import reuse
 from flame.launch.run import Run, launching, run, start
@@ -30,7 +31,11 @@ KILLED = "its process was killed"
 
 @dataclass(frozen=True, slots=True)
 class Job:
-    """The arguments of `flame.run`. decision: to go on with a run that the launcher has claimed."""
+    """The arguments of `flame.run`.
+
+    decision: to go on with a run that the launcher has claimed.
+    trials: those that the launcher has made of it, as in `SharedTrials`.
+    """
 
     condition: Condition
     world: World
@@ -40,10 +45,13 @@ class Job:
     rerun_outdated: bool = False
     for_sweep: bool = False
     decision: Decision | None = None
+    trials: Mapping[str, TrialNotes] | None = None
 
     def run(self, ui: Ui) -> Run:
         """Make the run for a launcher that acts on the verdict INTERRUPTED itself."""
-        with keeping_signals():
+        with keeping_signals(), ExitStack() as sharing:
+            if self.trials:
+                sharing.enter_context(sharing_trials()).notes.update(self.trials)
             return self.run_here(ui)
 
     def run_here(self, ui: Ui | None = None) -> Run:

@@ -12,6 +12,8 @@ from typer.testing import CliRunner
 import flame
 from flame.cli import app
 from flame.launch.preflight.preparing import prepare, sharing_trials
+from flame.launch.sweeping.places import Processes
+from flame.launch.sweeping.study import _elsewhere
 from flame.runtime.compute.learner import Learner
 from tests.methods.algorithm.small import Small, X, Y, condition, digests, said
 
@@ -92,6 +94,25 @@ def test_worlds_share_a_trial_unless_the_data_have_changed():
         assert [tried("sim"), tried("real")] == [10, 0]
         Path("edited").touch()
         assert tried("sim") == 10
+
+
+def test_a_study_counts_the_work_of_each_seed_once(monkeypatch):
+    """The pre-flight has counted that of the first seed, whose run is made in another process."""
+    shared = {"task": Noted(), "clients": 4, "hardware": "raspberry_pi_5", "stop": {"rounds": 1}}
+    with pytest.warns(match="times on `raspberry_pi_5` are uncertain"):
+        alone = [flame.run(flame.Condition(method=Counts(), seed=n, **shared)) for n in (1, 2)]
+    fits = calls()[1]
+    monkeypatch.setattr("flame.launch.sweeping.study._on_this_host", in_two_processes)
+    with pytest.warns(match="times on `raspberry_pi_5` are uncertain"):
+        study = flame.experiment([Counts()], seeds=[1, 2], runs="study", **shared)
+    assert calls()[1] == fits
+    for run, path in zip(alone, sorted(study.paths, key=lambda path: path.name[-6:]), strict=True):
+        assert (path / "work.json").read_bytes() == (run.path / "work.json").read_bytes()
+
+
+def in_two_processes(batch, found, ui, close_task):
+    close_task()
+    return _elsewhere(batch, batch.waiting, Processes(2, ui.relay()), ui)
 
 
 @pytest.mark.parametrize("method", [flame.FedAvg(), Counts()], ids=type)
