@@ -1,6 +1,7 @@
 """Model parameters as flat vectors, and arithmetic on them: means, norms, the variance gate's V.
 
-Everything uses a single thread and a fixed order, so equal inputs give equal bits.
+Everything has a fixed order, so equal inputs give equal bits. Long vectors are cut into independent
+blocks, so it changes nothing if idle cores work on some of them (`flame.system.idle_cores`).
 Reductions over uploads run in the given order (canonical: stamp, node), accumulate in float64, and
 are rounded once to the dtype of the parameters. Arrays that come from a Tensor are read-only.
 
@@ -12,17 +13,21 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache, partial
 from math import prod, sqrt
-from typing import Self
+from typing import Any, Self, TypeVar
 
 import numpy as np
 from numpy.typing import NDArray
 
 from flame.core.tensor import LARGE, Tensor
+from flame.system.idle_cores import side_by_side
 
 Vector = NDArray[np.floating]
+T = TypeVar("T")
 
 BLOCK = 1 << 15
 """Long vectors are worked on so many values at a time, which stay in the processor's cache."""
+WORTH_A_THREAD = 1 << 20
+"""The fewest values that are divided between two cores."""
 
 dtype_name = cache(str)
 """The name of a dtype. NumPy puts it together each time, which takes longer than a small copy."""
@@ -114,9 +119,30 @@ def tensor(values: NDArray[np.generic]) -> Tensor:
     return Tensor(dtype_name(values.dtype), values.shape, memoryview(data).toreadonly())
 
 
+def adopted(values: Vector) -> Tensor:
+    """Like `tensor`, for a new vector that nobody changes any more. A long one isn't copied."""
+    if values.nbytes < LARGE or not (values.flags.owndata and values.ndim == 1):
+        return tensor(values)
+    values.flags.writeable = False
+    return Tensor(dtype_name(values.dtype), values.shape, values.view(np.uint8).data)
+
+
 def blocks(size: int) -> list[slice]:
     """Return the parts in which to go over a vector."""
     return [slice(start, start + BLOCK) for start in range(0, size, BLOCK)]
+
+
+def in_blocks(work: Callable[[slice], T], size: int, block: int = BLOCK) -> list[T]:
+    """Return the results of `work` for all blocks of a vector. It may get several at once."""
+
+    def over(starts: range) -> list[T]:
+        if len(starts) < 2 or len(starts) * block < WORTH_A_THREAD:
+            return [work(slice(start, start + block)) for start in starts]
+        half = len(starts) // 2
+        first, second = side_by_side(partial(over, starts[:half]), partial(over, starts[half:]))
+        return first + second
+
+    return over(range(0, size, block))
 
 
 def elementwise(function: Callable[..., Vector], *vectors: Vector) -> Vector:
@@ -125,8 +151,20 @@ def elementwise(function: Callable[..., Vector], *vectors: Vector) -> Vector:
     if len(shape) != 1 or shape[0] <= BLOCK or any(np.shape(each) != shape for each in vectors):
         return function(*vectors)
     result = np.empty(shape, function(*(each[:0] for each in vectors)).dtype)
-    for part in blocks(len(result)):
+
+    def fill(part: slice) -> None:
         result[part] = function(*(each[part] for each in vectors))
+
+    in_blocks(fill, len(result))
+    return result
+
+
+def difference(one: Vector, other: Vector) -> Vector:
+    """Return one - other (p,)."""
+    if one.size < WORTH_A_THREAD or (one.shape, one.dtype) != (other.shape, other.dtype):
+        return one - other
+    result = np.empty_like(one)
+    in_blocks(lambda part: np.subtract(one[part], other[part], result[part]), len(one), 8 * BLOCK)
     return result
 
 
@@ -237,11 +275,14 @@ def sum_of_squares(function: Callable[..., Vector], *vectors: Vector) -> float:
 
 def _sum_in_halves(function: Callable[..., Vector], *vectors: Vector) -> float:
     """Halve long vectors where NumPy's pairwise sum does: the same bits, without a wide copy."""
-    if len(vectors[0]) > BLOCK:  # before NumPy 2.3, the bits depend on this limit
-        half = len(vectors[0]) // 16 * 8
-        first = _sum_in_halves(function, *(each[:half] for each in vectors))
-        return first + _sum_in_halves(function, *(each[half:] for each in vectors))
-    return float(np.add.reduce(function(*vectors)))
+    size = len(vectors[0])
+    if size <= BLOCK:  # before NumPy 2.3, the bits depend on this limit
+        return float(np.add.reduce(function(*vectors)))
+    half = size // 16 * 8
+    left = partial(_sum_in_halves, function, *[each[:half] for each in vectors])
+    right = partial(_sum_in_halves, function, *[each[half:] for each in vectors])
+    first, second = side_by_side(left, right) if size >= WORTH_A_THREAD else (left(), right())
+    return first + second
 
 
 def clip_norm(values: Vector, most: float) -> Vector:
@@ -256,8 +297,17 @@ def finite(values: Vector) -> bool:
     """Whether there is no NaN and no infinity."""
     most = 8 * BLOCK  # the result has a byte for each value
     if values.ndim == 1 and len(values) > most:
-        return all(finite(values[start : start + most]) for start in range(0, len(values), most))
+        return all(in_blocks(lambda part: finite(values[part]), len(values), most))
     return bool(np.count_nonzero(np.isfinite(values)) == values.size)
+
+
+def same_bytes(one: NDArray[Any], other: NDArray[Any]) -> bool:
+    """Whether two arrays are equal bit for bit. As floats, -0 would equal 0, and no NaN another."""
+    if one.shape != other.shape or one.dtype != other.dtype:
+        return False
+    word = np.uint64 if one.nbytes % 8 == 0 else np.uint8
+    left, right = one.ravel().view(word), other.ravel().view(word)
+    return all(in_blocks(lambda part: (left[part] == right[part]).all(), len(left), 4 * BLOCK))
 
 
 # ---- bfloat16

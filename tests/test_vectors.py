@@ -13,8 +13,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from hypothesis.extra.numpy import arrays
 
-from flame.core.tensor import Tensor
+from flame.core.tensor import LARGE, Tensor
 from flame.vectors import (
+    adopted,
     array,
     from_bfloat16,
     half_variance,
@@ -163,3 +164,12 @@ def test_other_dtypes_are_unchanged() -> None:
 
 def test_the_norm_of_a_long_vector_counts_each_value_once() -> None:
     assert norm(np.arange(100_003, dtype=np.float32)) == sum(n * n for n in range(100_003)) ** 0.5
+
+
+def test_a_new_long_vector_becomes_a_tensor_without_a_copy_and_cannot_change():
+    values = np.arange(LARGE, dtype=np.float32)
+    assert not np.shares_memory(vector(adopted(values[1:])), values)  # it doesn't own its memory
+    assert adopted(values) == tensor(values)
+    assert np.shares_memory(vector(adopted(values)), values)
+    with pytest.raises(ValueError, match="read-only"):
+        values[0] = 1

@@ -239,6 +239,10 @@ class Client(ListsMembers):
 
         It is called by flame.
         """
+        return self._results(copy=True)
+
+    def _results(self, *, copy: bool) -> tuple[Vector, Vector, int, Bag, dict[str, float]]:
+        """Without `copy`, the weights are valid until the module is used."""
         who = f"`fit` of `method: {self._method.type}`"
         if not self._losses:
             raise ConfigError(
@@ -270,7 +274,7 @@ class Client(ListsMembers):
         metrics = {name: float(np.mean([*map(float, each)])) for name, each in self._logged.items()}
         if self.given.old_log:
             metrics.pop("loss", None)
-        return self._task.parameters.read(), losses, len(steps), memory, metrics
+        return self._task.parameters.read(copy=copy), losses, len(steps), memory, metrics
 
     def __enter__(self) -> Self:
         self._task.parameters.load(self.given.theta)

@@ -15,7 +15,7 @@ from flame.policies.payload.wire import WireDtype, travelling
 from flame.policies.server_log import IN_CODING, LoggingTo
 from flame.policies.server_opt import Sgd, StepView
 from flame.tensors.results import as_results
-from flame.vectors import Layout, Vector, from_bfloat16, tensor, vector, weighted_mean
+from flame.vectors import Layout, Vector, adopted, from_bfloat16, tensor, vector, weighted_mean
 
 ANY_MODEL = Layout(tuple(map(str, range(256))), ((1,),) * 256)
 """A placeholder model, to find out what a method sends before the real model is known."""
@@ -55,8 +55,11 @@ class Uploads:
             others |= {"buffers": Spec(self.buffers.dtype, self.buffers.shape)}
         return self.coded | others
 
-    def pack(self, sent: Bag) -> dict[str, Tensor]:
-        """Compress and round what a trainer sends."""
+    def pack(self, sent: Bag, *, is_delta_new: bool = False) -> dict[str, Tensor]:
+        """Compress and round what a trainer sends.
+
+        is_delta_new: whether this job has made `delta`, so that it needn't be copied.
+        """
         coded: dict[str, Any] = {}
         for name, each in sent.items():
             if name == "delta" and self._is_compressed:
@@ -66,7 +69,8 @@ class Uploads:
                 coded[name] = each
         for name, each in coded.items():
             spec = self.specs[name]
-            typed = tensor(np.asarray(each, spec.dtype))
+            as_tensor = adopted if is_delta_new and each is sent.get("delta") else tensor
+            typed = as_tensor(np.asarray(each, spec.dtype))
             coded[name] = typed if spec.exact else travelling(typed, self.wire)
         return as_results(coded)
 

@@ -11,12 +11,11 @@ from torch import Tensor
 
 from flame.core.tensor import ITEM_BYTES
 from flame.errors import ConfigError
-from flame.methods.algorithm.state import same_bytes
 from flame.methods.algorithm.wire import Arrays
 from flame.methods.method import Bag
 from flame.tasks.pytorch.inference.changes import listed as listed  # noqa: PLC0414
 from flame.tensors import bags
-from flame.vectors import vector
+from flame.vectors import same_bytes, vector
 
 Tensors = dict[str, Tensor]
 

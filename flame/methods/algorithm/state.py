@@ -19,7 +19,7 @@ from numpy.typing import NDArray
 from flame.core.tensor import LARGE, Tensor
 from flame.methods.algorithm.wire import Arrays, frozen
 from flame.tensors.results import ResultTensor
-from flame.vectors import dtype_name, vector
+from flame.vectors import dtype_name, same_bytes, vector
 
 Stored = Mapping[str, Tensor]
 Parts = dict[str, Tensor]
@@ -62,13 +62,6 @@ def whole(state: Stored, shapes: Mapping[str, tuple[int, ...]] | None = None) ->
         for name, parts in by_name(state).items()
         if shapes is None or shapes.get(name) == shape_of(parts)
     }
-
-
-def same_bytes(one: NDArray[Any], other: NDArray[Any]) -> bool:
-    if one.shape != other.shape or one.dtype != other.dtype:
-        return False
-    word = np.uint64 if one.nbytes % 8 == 0 else np.uint8
-    return bool((one.ravel().view(word) == other.ravel().view(word)).all())
 
 
 def has_parts(values: NDArray[Any], parts: Parts) -> bool:

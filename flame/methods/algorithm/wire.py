@@ -121,9 +121,10 @@ class Wire(Uploads):
         """Whether a key stands for weights or buffers of the model, or for a part of one."""
         return not key.startswith(OWN) or key.removeprefix(OWN) in self.shapes
 
-    def pack(self, sent: Bag) -> dict[str, Tensor]:
+    def pack(self, sent: Bag, *, is_delta_new: bool = False) -> dict[str, Tensor]:
         """Compress and round a message or a reply."""
-        packed = super().pack({"delta": sent["delta"]}) if "delta" in sent else {}
+        delta = {"delta": sent["delta"]} if "delta" in sent else {}
+        packed = super().pack(delta, is_delta_new=is_delta_new) if delta else {}
         for key, values in sent.items():
             if key != "delta":
                 exact = frozen(values)

@@ -16,7 +16,7 @@ from flame.methods.baselines.scaffold import Scaffold
 from flame.methods.method import Method, Upload
 from flame.policies.rate import CohortRate
 from flame.policies.select import CohortRule
-from flame.vectors import Vector, blocks, elementwise, sum_of_squares
+from flame.vectors import Vector, elementwise, in_blocks, sum_of_squares
 
 LARGE = 1 << 20
 """Number of values in the uploads of a cycle from which they are summed as they come."""
@@ -24,6 +24,8 @@ COPIES = 6
 """The three sums, in float64, take as much memory as so many uploads."""
 FEW, FEW_KEPT = 16, 64
 """So few uploads are kept until they have FEW_KEPT times LARGE values: that is faster than sums."""
+TOGETHER, MOST_WAITING = 4, 1 << 25
+"""So many uploads are added in one pass over the sums, if no more values than these must wait."""
 SUMMED: dict[object, tuple[str, ...]] = {Method.merge: (), Scaffold.merge: ("change",)}
 """The ways to merge that need only the mean of `delta`, and the sums of these other arrays."""
 
@@ -53,19 +55,37 @@ class Sums:
         self._method, self._goal = method, goal
         self._shares: list[float] = []
         self._sums: dict[str, Vector] = {}
+        self._waiting: list[tuple[Vector, float, Vector]] = []
+        """The uploads that aren't added yet, each with its weight and the sum of its half."""
 
     def add(self, upload: Upload) -> None:
         """Add an upload, and take its vector from it."""
         delta, share = upload.delta, self._method.share(upload)
         half = "first" if len(self._shares) < self._goal // 2 else "second"
-        plain, weighted = self._sum(half, len(delta)), self._sum("weighted", len(delta))
-        _add_to_sums(delta, upload.rate * share, plain, weighted)
+        self._waiting.append((delta, upload.rate * share, self._sum(half, len(delta))))
+        if len(self._waiting) == TOGETHER or len(self._waiting) * len(delta) > MOST_WAITING:
+            self._add_waiting()
         for name in SUMMED[type(self._method).merge]:
             total = self._sum(name, len(upload.sent[name]))
             total += upload.sent[name]
         self._shares.append(share)
         upload.delta = np.empty(0, delta.dtype)
         upload.sent = {name: each for name, each in upload.sent.items() if name == "buffers"}
+
+    def _add_waiting(self) -> None:
+        waiting, self._waiting = self._waiting, []
+        if not waiting:
+            return
+        weighted = self._sum("weighted", len(waiting[0][0]))
+
+        def add_block(part: slice) -> None:
+            for delta, weight, plain in waiting:
+                wide = delta[part].astype(np.float64)
+                plain[part] += wide
+                wide *= weight
+                weighted[part] += wide
+
+        in_blocks(add_block, len(weighted))
 
     def _sum(self, name: str, size: int) -> Vector:
         if name not in self._sums:
@@ -77,6 +97,7 @@ class Sums:
 
         None if trainers have left it short, since its halves were cut for `goal` uploads.
         """
+        self._add_waiting()
         first, second = self._sums.pop("first"), self._sums.pop("second", None)
         if second is None or len(self._shares) < self._goal:
             return None
@@ -85,14 +106,7 @@ class Sums:
 
     def take_mean(self, dtype: DTypeLike) -> tuple[Vector, dict[str, Vector]]:
         """Return G (p,) and the sums of the other arrays, and begin the next cycle."""
+        self._add_waiting()
         sums, shares = self._sums, sum(self._shares) or 1.0
         self._sums, self._shares = {}, []
         return elementwise(lambda part: (part / shares).astype(dtype), sums.pop("weighted")), sums
-
-
-def _add_to_sums(delta: Vector, weight: float, plain: Vector, weighted: Vector) -> None:
-    for part in blocks(len(delta)):
-        wide = delta[part].astype(np.float64)
-        plain[part] += wide
-        wide *= weight
-        weighted[part] += wide

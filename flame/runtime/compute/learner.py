@@ -372,7 +372,8 @@ class Learner:
             utility = utility_of(samples, losses)
         length = norm(answer.sent["delta"]) if answer.norm is None else answer.norm
         sent = self._uploads.add_unsent(answer.sent, work.kept)
-        packed = self._uploads.pack(sent)
+        is_new = not self._is_users_method or type(self._condition.method).work is Algorithm.work
+        packed = self._uploads.pack(sent, is_delta_new=is_new)  # a user's `work` may reuse an array
         kept = {name: tensor(each) for name, each in answer.memory.items()}
         kept = as_results(kept | self._uploads.unsent(sent, packed))
         cost = (answer.passes, answer.steps, answer.probes)

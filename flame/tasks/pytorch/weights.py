@@ -8,7 +8,6 @@ All other buffers stay where they are, and start each request with their first v
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from functools import reduce
 
-import numpy as np
 import torch
 from torch import Tensor, nn
 
@@ -25,7 +24,7 @@ from flame.tasks.pytorch.nested import (
     tensors,
     widened,
 )
-from flame.vectors import Layout, Vector
+from flame.vectors import Layout, Vector, same_bytes
 
 SAVED_FROZEN_BYTES = 64 << 20
 """Frozen parameters above this size aren't saved with each run: they are a pretrained base."""
@@ -80,7 +79,7 @@ class Parameters:
     def _upload(self, theta: Vector) -> None:
         """All clients of a model version begin with the same weights, so they are copied once."""
         known = self._on_gpu
-        if known is not theta and (known is None or not _have_same_bits(known, theta)):
+        if known is not theta and (known is None or not same_bytes(known, theta)):
             self._on_gpu = None  # the copy may fail half-way
             self.device.copy(theta, self.flat)
         self._on_gpu = None if theta.flags.writeable else theta
@@ -219,11 +218,6 @@ def is_quantized(module: nn.Module) -> bool:
     """Whether it has weights of torch's quantization, of torchao, or of bitsandbytes."""
     has_integers = any(each.dtype in (torch.int8, torch.uint8) for each in module.parameters())
     return has_integers or any(map(_is_packed, tensors(module.state_dict())))
-
-
-def _have_same_bits(one: Vector, other: Vector) -> bool:
-    bits = f"u{one.itemsize}"  # as floats, -0 would equal 0
-    return one.dtype == other.dtype and np.array_equal(one.view(bits), other.view(bits))
 
 
 def _is_packed(tensor: Tensor) -> bool:
