@@ -18,7 +18,7 @@ PREFIX = "base_model.model."
 SCALE = ("r", "rank_pattern", "lora_alpha", "alpha_pattern", "use_rslora", "alpha", "scaling")
 KIND = ("peft_type", "use_dora", "alora_invocation_tokens", "trainable_token_indices")
 CHANGE_THE_BASE = ("pissa", "olora", "corda", "astra", "loftq", "lora_ga")
-"""How the values of `init_lora_weights` begin that also change the frozen weights."""
+"""How the values of `init_lora_weights` begin that change the frozen weights under LoRA."""
 OF_OTHER_KINDS = {
     "DEFT": "decomposition_method",
     "FOURIERFT": "random_loc_seed",
@@ -144,6 +144,9 @@ def _check_config(
     layers = {key.partition(".lora_")[0] for key in keys if ".lora_" in key}
     if own["peft_type"] == "LORA" and all(_are_alike(saved, own, layer) for layer in layers):
         others = [name for name in others if name not in SCALE]
+    terms = "num_cayley_neumann_terms"
+    if others == [terms] and own.get("coft") and own["eps"] ** min(own[terms], saved[terms]) < 1e-8:
+        return  # `eps` bounds the rotation, so that further terms vanish in rounding
     if others:
         raise ConfigError(
             f"`{path}` has {_listed(saved, others)}, but the model has {_listed(own, others)}",
@@ -154,7 +157,7 @@ def _check_config(
 
 def _settings(config: Mapping[str, Any], further: list[str]) -> dict[str, Any]:
     """Return what decides the meaning of the weights, with False for what is unset."""
-    init = str(config.get("init_lora_weights"))
+    init = str(config.get("peft_type") == "LORA" and config.get("init_lora_weights"))
     found = {name: config.get(name) or False for name in (*KIND, *SCALE)}
     found |= {name: config.get(name) for name in further}
     return found | {"init_lora_weights": init if init.startswith(CHANGE_THE_BASE) else True}

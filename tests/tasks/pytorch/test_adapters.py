@@ -77,21 +77,27 @@ def test_another_adapter_is_refused_by_its_setting(then, says):
     assert_refused(lambda: started("adapter/adapter_model.safetensors"), says)
 
 
+COFT = {"oft_block_size": 2, "coft": True}
+
+
 @pytest.mark.parametrize(
     ("kind", "both", "key", "value", "matters"),
     [
+        ("AdaLora", {"init_r": 2, "total_step": 9}, "init_lora_weights", "astra", False),
         ("FourierFT", {"n_frequency": 8}, "random_loc_seed", 1, True),
         ("HRA", {"r": 2}, "apply_GS", True, True),
         ("OFT", {"oft_block_size": 2}, "use_cayley_neumann", False, True),
-        ("OFT", {"oft_block_size": 2, "coft": True}, "eps", 0.5, True),
+        ("OFT", COFT, "eps", 0.5, True),
         ("OFT", {"oft_block_size": 2}, "eps", 0.5, False),
+        ("OFT", COFT, "num_cayley_neumann_terms", 10, False),
+        ("OFT", COFT | {"eps": 0.5}, "num_cayley_neumann_terms", 10, True),
         ("RandLora", {"r": 2}, "randlora_alpha", 3, True),
         ("VBLoRA", {"vector_length": 2, "num_vectors": 4}, "topk", 3, True),
         ("Vera", {"r": 2, "save_projection": False}, "projection_prng_key", 1, True),
         ("Vera", {"r": 2}, "d_initial", 0.5, False),
     ],
 )
-@pytest.mark.filterwarnings("ignore:Specified to not save vera_A")
+@pytest.mark.filterwarnings("ignore:Specified to not save vera_A", "ignore:.*is 'astra' but")
 def test_other_kinds_are_refused_by_the_keys_that_matter(kind, both, key, value, matters):
     def model(**changes):
         torch.manual_seed(0)
