@@ -1,10 +1,10 @@
 """Tells the user of tables in a folder that aren't read, although they seem to be data.
 
-Only reading held-out files in place of others is a warning. The rest may be meant, and is logged.
+Only training on held-out files beside others is a warning. The rest may be meant, and is logged.
 """
 
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from itertools import chain
 from pathlib import Path
@@ -24,10 +24,17 @@ from flame.folders import in_order
 from flame.system.warning import Notice, ScoreCaveat, tell
 
 
+def _log(text: str) -> None:
+    tell(Notice(text, topic="settings"))  # a run or a study gives such a notice once
+
+
 def point_out_folders(
-    path: Path, read: Sequence[Path], others: Sequence[Path], has_data: HasData, say: Say
+    path: Path, read: Sequence[Path], others: Sequence[Path], has_data: HasData, warn: Say = _log
 ) -> None:
-    """Name subfolders of data. read: the files to train on. others: all that are accounted for."""
+    """Name subfolders of data. others: all files that are accounted for.
+
+    warn: is given by a caller that trains on `read`. A mere reader may well want its test set.
+    """
     if not path.is_dir() or not own_tables(path):
         return
     is_held_out = read[0].parent == path and are_held_out(read)
@@ -35,24 +42,28 @@ def point_out_folders(
     for folder in _subfolders(path):
         if folder.resolve() in used or not (is_held_out or split_named(folder)):
             continue
-        files = _tables_near(folder)
-        if is_held_out and files and (folder.name == "train" or has_data(files)):
+        if not (files := _tables_near(folder)):
+            continue
+        if is_held_out and (folder.name == "train" or has_data(files)):
             doubt = (
                 f"`{folder}` is passed over, and the rows are those of {listed(read)}, which is"
                 " named as held out; give the file or the subfolder that you mean"
             )
-            say(ScoreCaveat(doubt))
+            warn(ScoreCaveat(doubt))
             return
         if not is_held_out and has_data(files):
             _log(f"`{folder}` is passed over, since `{path}` has tables itself; give it by name")
-        elif is_held_out and files and split_named(folder) == "train":
+        elif is_held_out and split_named(folder) == "train":
             _log(f"`{folder}` is passed over, since its tables are unreadable or lack the columns")
 
 
 def point_out_siblings(read: Sequence[Path]) -> None:
     """Name files such as `north.csv.gz` or `site3.tsv.gz` beside `site1.csv`, but no copies."""
     for folder in dict.fromkeys(file.parent for file in read):
-        if files := [*_siblings(folder)]:
+        own = own_tables(folder)
+        stems, endings, series = ({*map(part, own)} for part in (_stem, ending_of, _series))
+        others = (file for file in chain(*tables_by_kind(folder)) if _stem(file) not in stems)
+        if files := [f for f in others if ending_of(f) in endings or _series(f) in series]:
             _log(
                 f"{listed(files)} is passed over, since its folder has tables of another kind; save"
                 " all alike, or give a pattern with `*`"
@@ -68,14 +79,8 @@ def point_out_splits(folder: Path, loaded: Iterable[str]) -> None:
         _log(f"{listed(files)} is passed over; put it into a folder of its split, such as `test/`")
 
 
-def _siblings(folder: Path) -> Iterator[Path]:
-    own = own_tables(folder)
-    stems, endings = {*map(_stem, own)}, {*map(ending_of, own)}
-    series = {re.sub(r"\d+", "*", stem) for stem in stems}
-    for file in chain(*tables_by_kind(folder)):
-        is_alike = ending_of(file) in endings or re.sub(r"\d+", "*", _stem(file)) in series
-        if is_alike and _stem(file) not in stems:
-            yield file
+def _series(file: Path) -> str:
+    return re.sub(r"\d+", "*", _stem(file))
 
 
 def _stem(file: Path) -> str:
@@ -91,7 +96,3 @@ def _tables_near(folder: Path) -> list[Path]:
     with suppress(OSError):  # such as `lost+found`
         return own_tables(folder) or next(filter(None, map(own_tables, _subfolders(folder))), [])
     return []
-
-
-def _log(text: str) -> None:
-    tell(Notice(text, topic="settings"))  # a run or a study gives such a notice once

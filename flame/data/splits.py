@@ -44,7 +44,12 @@ def files_of(path: Path) -> list[Path]:
     return sorted(found, key=Path.as_posix)
 
 
-def splits_of(path: Path, has_data: HasData = bool) -> dict[str, list[Path]]:
+def are_named_as_data(files: Sequence[Path]) -> bool:
+    """The `HasData` that reads no file: `train/` has data, and `training_logs/` hasn't."""
+    return bool(split_named(files[0].parent)) and not _title(files[0].parent)
+
+
+def splits_of(path: Path, has_data: HasData = are_named_as_data) -> dict[str, list[Path]]:
     """Return the files of each split, if `path` is a folder that has several splits.
 
     Its own tables come before subfolders, unless all are held out and a subfolder is for training.

@@ -10,6 +10,7 @@ from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import cached_property, partial
+from itertools import chain
 from math import isfinite
 from pathlib import Path
 from typing import Any
@@ -32,6 +33,7 @@ from flame.data.passed_over import point_out_folders, point_out_siblings
 from flame.data.records import Record, column_of, nested_value, records_of
 from flame.data.splits import (
     HasData,
+    are_named_as_data,
     by_split,
     files_of,
     files_to_test_on,
@@ -170,29 +172,27 @@ def read_columns(
     wanted = columns if isinstance(columns, Mapping) else {str(n): "columns=" for n in columns}
     place = Path(path)
     has_data = partial(_has_data, place, wanted, encoding, header)
-    files = files_of_split(place, split, has_data if split == "all" else bool)
-    if split in (None, "all"):
-        point_out_folders(place, files, files, has_data, say)
+    files = files_of_split(place, split, has_data)
     if place.is_dir():
         point_out_siblings(files)
     return read_files(files, path, wanted, say, encoding, header)
 
 
-def files_of_split(path: Path, split: str | None, has_data: HasData = bool) -> list[Path]:
+def files_of_split(
+    path: Path, split: str | None, has_data: HasData = are_named_as_data
+) -> list[Path]:
     """Return the files that `read_columns` reads. Raises ConfigError."""
-    splits = splits_of(path, has_data)
-    if split is None:
-        files = files_of(path)
-        if by_split(files):
+    if split in (None, "all"):
+        splits = splits_of(path, has_data) if split else {}
+        files = sorted(chain(*splits.values()), key=str) or files_of(path)
+        point_out_folders(path, files, files, has_data)
+        if split is None and by_split(files):
             warn_user(
                 f"`{path}` has the splits {', '.join(by_split(files))}, and all are read as one"
                 ' table. Give `split="train"` or `split="test"`, or `split="all"` to keep that'
             )
         return files
-    if split == "all":
-        return sorted((file for files in splits.values() for file in files), key=str) or files_of(
-            path
-        )
+    splits = splits_of(path, lambda files: are_named_as_data(files) or has_data(files))
     if not splits:
         for file in files_of(path):
             splits.setdefault(split_named(file) or "train", []).append(file)
@@ -234,9 +234,7 @@ def train_and_test_files(
     elif test and not all(map(split_named, train)) and train[0].parent == path:
         say(f"going by its name, {listed(test)} is the test set, and {listed(train)} is trained on")
     used = {file.resolve() for file in (*train, *test)}
-    if unused := [
-        file for files in splits.values() for file in files if file.resolve() not in used
-    ]:
+    if unused := [file for file in chain(*splits.values()) if file.resolve() not in used]:
         say(f"{listed(unused)} is left out; the test rows are those of {listed(test)}")
     point_out_folders(path, train, [*train, *test, *unused], has_data, say)
     of_folders = train if path.is_dir() else []
@@ -259,13 +257,21 @@ def scored_on_validation(validation: str, test: str) -> ScoreCaveat:
 def _has_data(
     path: Path, wanted: Wanted, encoding: str | None, has_header: bool, files: Sequence[Path]
 ) -> bool:
-    """Whether one of the first files has the wanted columns, or else those of `path`'s own."""
-    read = partial(read_files, name=path, encoding=encoding, has_header=has_header)
+    """Whether one of the first files has the wanted columns, or else those of `path`'s own.
+
+    Files for training may lack some of the latter, such as the category of a test question.
+    """
+
+    def columns(of: list[Path]) -> set[str]:
+        table = read_files(of, path, wanted, silent, encoding, has_header)
+        return {*map(plain_name, table.columns)}
+
     for file in files[:3]:
         with suppress(ConfigError):
-            columns = wanted or dict.fromkeys(read(files_of(path)[:1], wanted={}).columns, "")
-            read([file], wanted=columns)
-            return True
+            found = columns([file])
+            own = found if wanted else columns(files_of(path)[:1])
+            if own <= found or (found <= own and split_named(file.parent) == "train"):
+                return True
     return False
 
 

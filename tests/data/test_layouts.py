@@ -6,9 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from flame.data import read_columns
+from flame.data import read_columns, read_leaf
+from flame.data.tables import train_and_test_files
 from flame.data.texts import from_files
-from flame.system.warning import ScoreCaveat
+from flame.errors import ConfigError
 from tests.data.files import write
 
 LOGS = ("outputs/", "training_logs/", "eval/")
@@ -91,14 +92,37 @@ def test_what_is_given_by_name_is_used_without_a_word(caplog):
     assert not caplog.text
 
 
-def test_a_reader_gives_each_split_of_such_a_folder():
-    folder, said = folder_of("train/a.jsonl test.jsonl"), []
+@pytest.mark.parametrize("train", ["train/a.jsonl", "train_shards/a.jsonl"])
+def test_a_reader_gives_each_split_and_only_logs_what_it_passes_over(train, caplog):
+    folder = folder_of(f"{train} test.jsonl")
 
     def read(split):
-        return files_in(read_columns(folder, say=said.append, split=split).values("t"))
+        return files_in(read_columns(folder, split=split).values("t"))
 
-    both = "test.jsonl train/a.jsonl"
-    assert [*map(read, ("train", "test", "all"))] == ["train/a.jsonl", "test.jsonl", both]
-    assert not said
+    assert [*map(read, ("train", "test", "all"))] == [train, "test.jsonl", f"test.jsonl {train}"]
+    assert not caplog.text
     assert read(None) == "test.jsonl"
-    assert [*map(type, said)] == [ScoreCaveat]
+    assert f"`{Path('set', train).parent}` is passed over" in caplog.text
+
+
+def test_no_reader_takes_logs_for_the_training_split(caplog):
+    def leaf(*labels):
+        data = {"u": {"x": [[1.0]] * len(labels), "y": labels}}
+        return json.dumps({"users": ["u"], "num_samples": [len(labels)], "user_data": data})
+
+    folder = folder_of("training_logs/a.jsonl")
+    write(folder / "test.json", leaf("owl", "yak"))
+    for split in (None, "test", "all"):
+        assert [*read_leaf(folder, split=split)[1]] == [0, 1]
+    with pytest.raises(ConfigError, match="no split `train`"):
+        read_columns(folder, split="train")
+    write(folder / "train/a.json", leaf("elk", "owl", "yak"))
+    assert [*read_leaf(folder, split="test")[1]] == [1, 2]
+    read_leaf(folder, ["elk", "owl", "yak"])
+    assert f"`{folder / 'train'}` is passed over" in caplog.text
+
+
+def test_training_data_may_lack_a_column_of_the_test_file():
+    folder = folder_of("test.jsonl")
+    write(train := folder / "training/a.jsonl", '{"T": "a"}')
+    assert train_and_test_files(folder, None, print, {}, None) == ([train], [folder / "test.jsonl"])
