@@ -13,7 +13,7 @@ from flame.figures.page import with_looks
 from flame.figures.scene import Scene
 from flame.telemetry.checksums import forget_checksums
 from flame.telemetry.rundir import RunDir
-from tests.figures.reading import words
+from tests.figures.reading import drawn, words
 from tests.results.slower_devices import check_slower_devices
 
 
@@ -83,3 +83,48 @@ def test_a_run_of_0_11_that_was_resumed_and_then_stalled_has_todays_guard(tmp_pa
     run = as_of_0_11(hopeless(tmp_path, 1))
     assert (run.verdict.verdict, run.verdict.commits) == ("STALLED", 31)
     assert run.condition.stop.stall.idle_evaluations == "corrected"
+
+
+EXPERIMENTS = """
+run_sets:
+  mine: {task: toy, clients: 2, clients_per_round: 1, delays: {values: [8000]}, seeds: [1],
+         stop: {rounds: 3, target: {at_least: 0.99}}, baselines: [fedavg]}
+sweeps:
+  guards:
+    run_set: mine
+    grid: {method.lr: [1.0e-9], stop.stall.on: [loss], stop.stall.window_s: [1, 7200]}
+"""
+FIGS = """
+figures:
+  guards: {family: sweep, sweep: guards, x: stop.stall.window_s}
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("screen", [[], ["--verbose"]])
+def test_the_preflight_gives_the_guards_terms(tmp_path, monkeypatch, screen):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "experiments.yaml").write_text(EXPERIMENTS)
+
+    def preflight(*flags):
+        done = CliRunner().invoke(app, ["run", "mine", "--dry-run", *screen, *flags])
+        assert done.exit_code == 0
+        return " ".join(done.output.split())
+
+    usual = "no progress for 7200 simulated seconds, 30 evaluations and half of all evaluations"
+    assert usual in preflight()
+    own = preflight("--set", "stop.stall.window_s=60")
+    assert "no progress for 60 simulated seconds" in own
+    assert "30 evaluations" not in own
+    assert "no progress" not in preflight("--set", "stop.stall=null")
+
+
+@pytest.mark.slow
+def test_a_sweeps_caption_counts_the_runs_that_stalled(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "experiments.yaml").write_text(EXPERIMENTS)
+    CliRunner().invoke(app, ["sweep", "guards"])
+    (figs := tmp_path / "figs.yaml").write_text(FIGS)
+    caption = drawn(figs, "guards").caption
+    assert "1 of 2 runs stalled" in caption
+    assert "`stall: null`" in caption

@@ -129,7 +129,7 @@ class Sweep(Family):
         if failed := runs.drop_nulls("value")["verdict"].is_in(FAILED).sum():
             notes.append(f"{failed} of the values are of runs that diverged or starved")
         if stalled := (runs["verdict"] == STALLED).sum():
-            notes += [f"{stalled} runs stalled", MAY_LEARN_MORE]
+            notes += [f"{stalled} of {all_of} runs stalled", MAY_LEARN_MORE]
         if self.z in ("last", *OF_THE_SCORE, *COSTS_TO) and runs["whose"][0]:
             notes.append(runs["whose"][0])
         return "; ".join(notes)
