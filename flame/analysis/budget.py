@@ -31,6 +31,8 @@ class Budget:
     """Limits on costs, which all hold. Raises ConfigError unless the runs have these costs."""
 
     def __init__(self, given: Mapping[str, float], runs: Sequence[OpenedRun]) -> None:
+        if not isinstance(given, Mapping):
+            raise ConfigError(f"the budget {given!r} names no cost", 'write `{"energy": 20}`')
         self.limits: dict[str, float] = {}
         for name, limit in given.items():
             if name not in COLUMNS:
@@ -60,8 +62,11 @@ class Budget:
 
     def notes(self, name: str, arm: Sequence[OpenedRun]) -> Iterator[str]:
         """Say if runs of a row haven't used up the budget, or have no evaluation within it."""
-        if unscored := sum(not self.last_row(run) for run in arm):
+        rounds = [self.last_row(run).get("commits") for run in arm]
+        if unscored := rounds.count(None):
             yield f"{name}: {unscored} of {len(arm)} runs have no evaluation within {self}"
+        if untrained := rounds.count(0):
+            yield f"{name}: {untrained} of {len(arm)} runs show the untrained model within {self}"
         ends = [
             {column: run.curve[column][-1] for column in self.limits}
             for run in arm
@@ -69,9 +74,9 @@ class Budget:
         ]
         if early := [spent for spent in ends if self._share(spent) < 1 - ROUNDING]:
             yield (
-                f"{name}: {len(early)} of {len(arm)} runs ended sooner than the budget of {self},"
-                f" the first after {_in_words(min(early, key=self._share))}; their last"
-                " evaluation counts"
+                f"{name}: the evaluations of {len(early)} of {len(arm)} runs ended sooner than the"
+                f" budget of {self}, the first after {_in_words(min(early, key=self._share))};"
+                " their last one counts"
             )
 
     def _share(self, spent: Mapping[str, float]) -> float:

@@ -12,15 +12,13 @@ from flame.analysis.cost_rules import SETTING
 from flame.analysis.measures import COLUMN_TITLES, MEASURES
 from flame.analysis.paper_table import Measure, Table
 from flame.analysis.row_names import ABSENT, Label
-from flame.analysis.settings import COMMON, as_text, describe, sort_key
+from flame.analysis.settings import COMMON, OF_AN_ALGORITHM, as_text, describe, sort_key
 from flame.analysis.tuning import Seeds, with_equal_inputs
 from flame.config.checks.differences import is_below
 from flame.core.direction import how_to_declare
 from flame.errors import ConfigError
 
 TUNED, CODE_COLUMN = "tuned", "code"
-OF_AN_ALGORITHM = ("goal", "task.trainable", "eval.every", "eval.initial", "world")
-"""Common settings in which rows may differ and still compete for bold."""
 
 
 def in_bold(table: Table, arms: Sequence[Seeds]) -> Table:
@@ -36,8 +34,10 @@ def in_columns(
 ) -> Table:
     """Turn a table with a row for each arm into one with these settings across.
 
-    Raises ConfigError if two arms would share a cell.
+    Raises ConfigError if two arms would share a cell, or if labels would be lost.
     """
+    if "baseline" in names and any("baseline" in cells for cells in table._renamed):
+        raise ConfigError("`labels` rename rows, but the baselines go across", "leave out one")
     settings = [arm[0].settings for arm in arms]
     groups = [tuple(_title(name, each.get(name)) for name in names) for each in settings]
     labels = [_label(label, arm, names) for label, arm in zip(table._labels, arms, strict=True)]

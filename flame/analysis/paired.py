@@ -12,7 +12,7 @@ from math import exp, fsum, log, sqrt
 from statistics import fmean, stdev
 
 from flame.analysis.seeds import OverSeeds
-from flame.analysis.settings import COMMON, describe
+from flame.analysis.settings import COMMON, OF_AN_ALGORITHM, describe
 from flame.analysis.tuning import Seeds
 from flame.config.checks.differences import is_below
 from flame.errors import ConfigError
@@ -124,7 +124,8 @@ def reference_of(
         each for each in candidates if each[0].shown_rule == rules[each[0].run_set, each[0].arm]
     ]
     shared = [name for name in free if is_below(name, COMMON)]
-    for names in ([], shared, free):
+    of_the_data = [name for name in shared if not is_below(name, OF_AN_ALGORITHM)]
+    for names in ([], shared, free, of_the_data):
         left = [each for each in candidates if not apart(arm, each, names)]
         if len(left) == 1:
             return left[0]

@@ -182,7 +182,7 @@ class Table(ListsMembers):
         is_async: bool = False,
         renamed: Sequence[Mapping[str, str]] = (),
     ) -> None:
-        self._renamed = renamed or [{}] * len(labels)
+        self._renamed = renamed
         """For each row, the cells that show something else than `frame` has."""
         self._labels, self._measures, self._is_async = labels, measures, is_async
         self.notes = list(notes)
@@ -376,7 +376,7 @@ def make_table(
         return Measure(key, title + suffix, values, units, bool(suffix), differences, signs=signs)
 
     def last_value(key: str, column: str) -> Measure:
-        if budget is None or not any(column in run.curve for run in runs):
+        if budget is None or not _is_in_curves(column, runs):
             return measure(key, column, methodcaller("final", column))
         found = measure(key, column, lambda run: budget.last_row(run).get(column))
         return replace(found, title=f"{found.title} within {budget}")
@@ -423,6 +423,10 @@ def make_table(
     return Table(rows, measures, notes, is_async, renamed)
 
 
+def _is_in_curves(column: str, runs: Sequence[OpenedRun]) -> bool:
+    return any(column in run.curve for run in runs)
+
+
 def _notes_on_metrics(
     runs: Sequence[OpenedRun],
     metrics: Sequence[str],
@@ -455,6 +459,9 @@ def _notes_on_metrics(
         notes += _personal_models(runs, of_classes)
     if any(run.final_row for run in runs) and (target is not None or "peak" in metrics):
         notes.append("final scores are of all test rows, but peaks and targets of `eval.rows`")
+    whole = [name for name, column in finals.items() if not _is_in_curves(column, runs)]
+    if budget and whole:
+        notes.append(f"the budget doesn't limit measures of a whole run: `{'`, `'.join(whole)}`")
     if budget and any(run.final_row for run in runs):
         notes.append("scores within a budget are of `eval.rows`, and not of all test rows")
     notes += dict.fromkeys(

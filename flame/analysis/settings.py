@@ -16,6 +16,8 @@ NAMES = ("run_set", "baseline", "seed", "world")
 """They name a run, so they are shown apart from the settings that differ."""
 COMMON = (*SHARED, "world")
 """What the baselines of a run-set should have in common."""
+OF_AN_ALGORITHM = ("goal", "task.trainable", "eval.every", "eval.initial", "world")
+"""Common settings in which rows may differ and still be rivals."""
 
 
 def settings_of(run: RunDir) -> dict[str, Any]:

@@ -78,9 +78,39 @@ def test_a_budget_says_which_runs_ended_sooner_or_have_no_evaluation(results):
     assert sum("no evaluation within 3 s" in note for note in table.notes) == 2
 
 
+def test_a_budget_says_what_it_does_not_limit(results):
+    notes = results.table(metrics=["score", "peak"], budget={"time": 8}).notes
+    assert "the budget doesn't limit measures of a whole run: `peak`" in notes
+
+
+def test_a_budget_says_if_only_the_untrained_model_is_within_it(tmp_path):
+    run = run_in(tmp_path, "fedavg", clients_per_round=2, eval={"initial": True})
+    table = flame.open_runs(run).table(budget={"time": 3})
+    assert table.frame["score_mean"].item() == run.curve()["score"][0]
+    assert "fedavg: 1 of 1 runs show the untrained model within 3 s" in table.notes
+
+
+@pytest.mark.slow
+def test_a_row_with_its_own_pace_of_evaluation_has_the_reference_of_its_column(tmp_path):
+    gaps = []
+    for alpha in (0.3, 1.0):
+        partition = {"type": "niid_label", "alpha": alpha}
+        theirs = run_in(tmp_path, "fedavg", clients_per_round=2, partition=partition)
+        own = run_in(tmp_path, "fedasync", partition=partition, eval={"every": 5})
+        gaps.append(own.curve()["loss"][-1] - theirs.curve()["loss"][-1])
+    table = flame.open_runs(tmp_path).table(
+        None, "loss", versus="fedavg", columns="partition.alpha"
+    )
+    row = table.frame.filter(baseline="fedasync")
+    assert [row[f"alpha={alpha} loss_diff"].item() for alpha in (0.3, 1.0)] == pytest.approx(gaps)
+    assert any("eval.every" in note for note in table.notes)
+
+
 @pytest.mark.parametrize(
     ("options", "message"),
     [
+        ({"budget": 20}, "names no cost"),
+        ({"labels": {"fedavg": "A"}, "columns": "baseline"}, "the baselines go across"),
         ({"budget": {"enrgy": 1}}, "unknown cost `enrgy`"),
         ({"budget": {"time": -1}}, "budget of `time` is -1"),
         ({"budget": {"time": "1 h"}}, "budget of `time` is '1 h'"),
