@@ -130,8 +130,9 @@ def with_stored_departures(plain: dict[str, Any], has_starved: bool) -> dict[str
 def with_stored_guard(plain: dict[str, Any], verdict: str, reason: str) -> dict[str, Any]:
     """Return a stored condition with the guard that has ended its run.
 
-    Today's guard never acts sooner, so any other run has gone as it would today. It may
-    have been resumed, and ended by today's guard, whose reason counts the evaluations.
+    It may have been resumed, and ended by today's guard, whose reason counts the evaluations.
+    That guard never acts sooner, so other runs have gone as they would today. The exception is a
+    stall that an evaluation in progress turned into convergence, which no verdict shows.
     """
     stop = _part(plain, "stop")
     stall = _part(stop, "stall")
