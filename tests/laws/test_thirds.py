@@ -41,8 +41,10 @@ def test_a_new_test_moves_no_other(third):
 @pytest.mark.slow
 def test_the_option_deals_the_slow_cases_of_a_file():
     def collected(*options):
-        command = [sys.executable, "-m", "pytest", "--collect-only", "-m", "slow", *options]
-        printed = subprocess.check_output([*command, "tests/laws"], cwd=ROOT, timeout=COMMAND_S)
+        command = [sys.executable, "-m", "pytest", "--collect-only", "--verbosity=-1", *options]
+        printed = subprocess.check_output(
+            [*command, "-m", "slow", "tests/laws"], cwd=ROOT, timeout=COMMAND_S
+        )
         return [line for line in printed.decode().splitlines() if "::" in line]
 
     slow = collected()
