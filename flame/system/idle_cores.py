@@ -5,9 +5,10 @@ A thread lives only during one call, so none is alive when the process forks.
 
 import os
 from collections.abc import Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future
 from contextlib import contextmanager
 from contextvars import ContextVar, copy_context
+from threading import Thread
 from typing import TypeVar
 
 from flame.system.allocation import usable_cores
@@ -38,6 +39,21 @@ def side_by_side(first: Callable[[], T], second: Callable[[], T]) -> tuple[T, T]
     """Return the results of two independent calls. With several cores, each gets half."""
     if (cores := _CORES.get()) < 2:
         return first(), second()
-    with using_cores(cores // 2), ThreadPoolExecutor(1) as thread:
-        other = thread.submit(copy_context().run, second)  # it also has NumPy's `errstate`
-        return first(), other.result()
+    other = Future[T]()
+
+    def compute_other() -> None:
+        try:
+            other.set_result(second())
+        except BaseException as error:
+            other.set_exception(error)
+
+    with using_cores(cores // 2):
+        thread = Thread(target=copy_context().run, args=[compute_other])  # with NumPy's `errstate`
+        try:
+            thread.start()
+        except RuntimeError:  # the system allows no further thread
+            return first(), second()
+        try:
+            return first(), other.result()
+        finally:
+            thread.join()

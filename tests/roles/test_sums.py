@@ -2,8 +2,10 @@
 
 import tracemalloc
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
+import numpy as np
 import pytest
 
 import flame
@@ -55,3 +57,11 @@ def test_memory_does_not_grow_with_the_goal(tmp_path: Path) -> None:
     finally:
         tracemalloc.stop()
     assert peak < 15 * 8 * sums.LARGE
+
+
+def test_an_upload_whose_array_is_used_again_is_added_at_once():
+    summed, reused = sums.Sums(flame.FedAvg(), 2), np.empty(3)
+    for value in (1.0, 5.0):
+        reused[:] = value
+        summed.add(SimpleNamespace(delta=reused, rate=1.0, samples=1, sent={}))
+    assert summed.take_mean(float)[0].tolist() == [3.0] * 3

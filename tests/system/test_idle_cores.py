@@ -55,6 +55,17 @@ def test_a_thread_lives_only_during_a_call_and_passes_on_its_error():
             side_by_side(float, lambda: np.ones(1) / 0)
 
 
+def test_both_calls_stay_here_if_no_thread_can_start(monkeypatch):
+    def refuse(thread):
+        raise RuntimeError("can't start new thread")
+
+    monkeypatch.setattr(threading.Thread, "start", refuse)
+    with using_cores(2):
+        assert (
+            side_by_side(threading.get_ident, threading.get_ident) == (threading.get_ident(),) * 2
+        )
+
+
 @pytest.mark.parametrize(("granted", "expected"), [("", 4), ("1", 1), ("3", 3), ("4,2", 4)])
 def test_the_cores_are_those_that_were_granted(granted, expected, monkeypatch):
     monkeypatch.setattr(idle_cores, "usable_cores", lambda: 16)
@@ -65,10 +76,10 @@ def test_the_cores_are_those_that_were_granted(granted, expected, monkeypatch):
 @pytest.mark.slow
 @pytest.mark.parametrize(("pool", "has_threads"), [(0, True), ("auto", False)])
 def test_a_run_takes_no_core_from_a_pool(pool, has_threads, monkeypatch, tmp_path):
-    started, executor = [], idle_cores.ThreadPoolExecutor
+    started = []
     monkeypatch.setattr("flame.launch.simulating.cores_for_vectors", lambda: 2)
     monkeypatch.setattr(
-        idle_cores, "ThreadPoolExecutor", lambda count: started.append(count) or executor(count)
+        idle_cores, "Thread", lambda **given: started.append(given) or threading.Thread(**given)
     )
     task = {"type": "surrogate", "parameters": SIZE, "computes": "all"}
     condition = flame.Condition(baseline="fedavg", task=task, stop={"rounds": 1})

@@ -63,7 +63,8 @@ class Sums:
         delta, share = upload.delta, self._method.share(upload)
         half = "first" if len(self._shares) < self._goal // 2 else "second"
         self._waiting.append((delta, upload.rate * share, self._sum(half, len(delta))))
-        if len(self._waiting) == TOGETHER or len(self._waiting) * len(delta) > MOST_WAITING:
+        is_full = len(self._waiting) == TOGETHER or len(self._waiting) * len(delta) > MOST_WAITING
+        if is_full or delta.flags.writeable:  # a user's `decode` may use its array again
             self._add_waiting()
         for name in SUMMED[type(self._method).merge]:
             total = self._sum(name, len(upload.sent[name]))

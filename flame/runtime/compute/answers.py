@@ -7,10 +7,12 @@ from flame.core.plan import Plan
 from flame.core.tensor import ITEM_BYTES
 from flame.core.time import in_seconds
 from flame.errors import ConfigError
+from flame.methods.algorithm import Algorithm
 from flame.methods.compression import WHOLE
 from flame.methods.local_sgd import LocalSgd
 from flame.methods.method import Answer, Method
 from flame.methods.uploads import Uploads
+from flame.policies.plugins import is_external
 from flame.policies.policy import name_of
 
 REMEDY = "return a `flame.Answer` with the arrays that `upload` lists"
@@ -24,6 +26,12 @@ def check_specs(uploads: Uploads) -> None:
                 f"`upload` of `method: {name_of(uploads.method)}` lists `{array}` as {spec.dtype}",
                 f"use one of {', '.join(sorted(ITEM_BYTES))}",
             )
+
+
+def makes_new_delta(method: Method) -> bool:
+    """Whether flame itself computes its `delta`. A user's method or task may use an array again."""
+    is_built_in = isinstance(method, LocalSgd) and not is_external(method)
+    return is_built_in or type(method).work is Algorithm.work
 
 
 def check_form(answer: Any, method: Method) -> None:

@@ -50,8 +50,7 @@ from flame.policies.payload.wire import travelling
 from flame.policies.server_log import IN_EVALUATION, ON_CLIENT, LoggingTo
 from flame.runtime.books.spent import spent_before
 from flame.runtime.books.trained import read_start
-from flame.runtime.compute import evaluating
-from flame.runtime.compute.answers import check_arrays, check_form, check_specs, timed_steps
+from flame.runtime.compute import answers, evaluating
 from flame.runtime.compute.asking import client_losses
 from flame.runtime.compute.client_scores import ClientScores
 from flame.runtime.compute.comparing import function_of
@@ -139,7 +138,7 @@ class Learner:
         self._is_users_method = condition.has_users_method
         if self._is_users_method:
             condition.check_compression(facts.layout)
-            check_specs(self._uploads)
+            answers.check_specs(self._uploads)
         check_private_buffers(condition, facts)
         self._wants_accuracy = wants_accuracy(condition)
         self._counts_trained = counts_trained_samples(condition)
@@ -352,12 +351,12 @@ class Learner:
         with LoggingTo(ON_CLIENT):
             answer = method.at_version(work.version).work(task, given)
         if self._is_users_method:
-            check_form(answer, method)
+            answers.check_form(answer, method)
         buffers = task.buffers()
         if buffers is not None and "buffers" in self._uploads.specs:
             answer = replace(answer, sent={**answer.sent, "buffers": buffers})
         if self._is_users_method and not isinstance(method, Algorithm):
-            check_arrays(answer, self._uploads)
+            answers.check_arrays(answer, self._uploads)
         if answer.norm is None and "delta" not in answer.sent:
             delta = method.delta(answer.sent, work.seed, self.facts.layout, theta)
             answer = replace(answer, norm=norm(delta))
@@ -372,8 +371,8 @@ class Learner:
             utility = utility_of(samples, losses)
         length = norm(answer.sent["delta"]) if answer.norm is None else answer.norm
         sent = self._uploads.add_unsent(answer.sent, work.kept)
-        is_new = not self._is_users_method or type(self._condition.method).work is Algorithm.work
-        packed = self._uploads.pack(sent, is_delta_new=is_new)  # a user's `work` may reuse an array
+        is_delta_new = answers.makes_new_delta(self._condition.method)
+        packed = self._uploads.pack(sent, is_delta_new=is_delta_new)
         kept = {name: tensor(each) for name, each in answer.memory.items()}
         kept = as_results(kept | self._uploads.unsent(sent, packed))
         cost = (answer.passes, answer.steps, answer.probes)
@@ -384,7 +383,9 @@ class Learner:
         if self._is_users_method:
             plan = work.plan if isinstance(work, PlannedWork) else None
             device = self._workload(work)
-            worked.timed_steps = timed_steps(self._condition.method, answer.steps, *device, plan)
+            worked.timed_steps = answers.timed_steps(
+                self._condition.method, answer.steps, *device, plan
+            )
             worked.sent_sparse, worked.effort = answer.sent_sparse, answer.effort
             worked.coded_bytes = answer.coded_bytes
         return worked
