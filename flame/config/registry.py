@@ -14,8 +14,9 @@ Availability (`availability.path`) in one of these forms:
 
     {"clients": {"1": {"2st": [[0, 2], [300, 0]], "3st_50": ..., "3st_75": ...}}}
         seconds since the start, and state: 2 can train, 1 can only evaluate, 0 is away. In the file
-        of 300 phones each one is forced to be available for its first 300 s, which `skip_s` leaves
-        out. A phone keeps its last state until the file's last event, at which all begin again.
+        of 300 phones each one is forced to be available for its first 300 s, so `skip_s` leaves
+        those out of any such file unless it is 0.
+        A phone keeps its last state until the file's last event, at which all begin again.
         It can train before its first event, or if it has none. Events may come in any order.
     {"1": {"active": [0, 900], "inactive": [600, 1500], "finish_time": 2000, ...}}
         FedScale's intervals: available from active[i] to inactive[i], until `finish_time`.
