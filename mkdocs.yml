@@ -54,21 +54,12 @@ validation:
 nav:
   - Overview: README.md
   - Guides:
-      - start.md
-      - tasks.md
-      - devices.md
-      - algorithms.md
-      - own-algorithm.md
-      - experiments.md
-      - results.md
-      - images.md
-      - language-models.md
-      - fluxtune.md
-      - parity.md
-      - hosts.md
-      - platforms.md
-      - validation.md
-      - architecture.md
+      - Begin: [start.md, platforms.md]
+      - Set up a study: [tasks.md, images.md, devices.md, algorithms.md, own-algorithm.md]
+      - Get results: [experiments.md, results.md, identity.md]
+      - Tune a language model: [language-models.md, fluxtune.md]
+      - Run for real: [parity.md, hosts.md]
+      - Judge flame: [validation.md, architecture.md]
   - Examples:
       - examples/README.md
       - examples/toy/README.md
