@@ -1,4 +1,1 @@
-"""The drivers: one for simulated runs, one for real runs, and what they are built on.
-
-Only this package and `flame.launch` know whether a run is simulated or real.
-"""
+"""The driver of simulations, and what it shares with that of real runs (`flame.real`)."""
