@@ -145,9 +145,9 @@ class Experiments:
             main = [key for key in of_flame if key.partition("-")[0] not in of_flame.keys() - {key}]
             raise ConfigError(
                 f"unknown experiment `{name}`{self._searched}",
-                f"{nearest(name, [*self.run_sets], ALIKE)}flame has {', '.join(sorted(main))},"
-                " and variants that `flame run` lists"
-                f"\n  Yours: {', '.join(own) or f'none, since this folder has no {FILE} with any'}"
+                f"{nearest(name, [*self.run_sets], ALIKE)}Yours:"
+                f" {', '.join(own) or f'none, since this folder has no {FILE} with any'}"
+                f"\n  flame has {', '.join(sorted(main))}, and variants that `flame run` lists"
                 "\n  `--only NAME` chooses a baseline, and `--set A.B=VALUE` changes a setting",
             )
         return found
