@@ -134,15 +134,18 @@ def blocks(size: int) -> list[slice]:
 
 def in_blocks(work: Callable[[slice], T], size: int, block: int = BLOCK) -> list[T]:
     """Return the results of `work` for all blocks of a vector. It may get several at once."""
+    return _over(work, range(0, size, block))
 
-    def over(starts: range) -> list[T]:
-        if len(starts) < 2 or len(starts) * block < WORTH_A_THREAD:
-            return [work(slice(start, start + block)) for start in starts]
-        half = len(starts) // 2
-        first, second = side_by_side(partial(over, starts[:half]), partial(over, starts[half:]))
-        return first + second
 
-    return over(range(0, size, block))
+def _over(work: Callable[[slice], T], starts: range) -> list[T]:
+    """A nested function would refer to itself, and hold the vectors until garbage is collected."""
+    if len(starts) < 2 or len(starts) * starts.step < WORTH_A_THREAD:
+        return [work(slice(start, start + starts.step)) for start in starts]
+    half = len(starts) // 2
+    first, second = side_by_side(
+        partial(_over, work, starts[:half]), partial(_over, work, starts[half:])
+    )
+    return first + second
 
 
 def elementwise(function: Callable[..., Vector], *vectors: Vector) -> Vector:
