@@ -1,7 +1,6 @@
 """Model parameters as flat vectors, and arithmetic on them: means, norms, the variance gate's V.
 
-Everything has a fixed order, so equal inputs give equal bits. Long vectors are cut into independent
-blocks, so it changes nothing if idle cores work on some of them (`flame.system.idle_cores`).
+Everything uses a single thread and a fixed order, so equal inputs give equal bits.
 Reductions over uploads run in the given order (canonical: stamp, node), accumulate in float64, and
 are rounded once to the dtype of the parameters. Arrays that come from a Tensor are read-only.
 
@@ -13,21 +12,17 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache, partial
 from math import prod, sqrt
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 import numpy as np
 from numpy.typing import NDArray
 
 from flame.core.tensor import LARGE, Tensor
-from flame.system.idle_cores import side_by_side
 
 Vector = NDArray[np.floating]
-T = TypeVar("T")
 
 BLOCK = 1 << 15
 """Long vectors are worked on so many values at a time, which stay in the processor's cache."""
-WORTH_A_THREAD = 1 << 20
-"""The fewest values that are divided between two cores."""
 
 dtype_name = cache(str)
 """The name of a dtype. NumPy puts it together each time, which takes longer than a small copy."""
@@ -132,42 +127,14 @@ def blocks(size: int) -> list[slice]:
     return [slice(start, start + BLOCK) for start in range(0, size, BLOCK)]
 
 
-def in_blocks(work: Callable[[slice], T], size: int, block: int = BLOCK) -> list[T]:
-    """Return the results of `work` for all blocks of a vector. It may get several at once."""
-    return _over(work, range(0, size, block))
-
-
-def _over(work: Callable[[slice], T], starts: range) -> list[T]:
-    """A nested function would refer to itself, and hold the vectors until garbage is collected."""
-    if len(starts) < 2 or len(starts) * starts.step < WORTH_A_THREAD:
-        return [work(slice(start, start + starts.step)) for start in starts]
-    half = len(starts) // 2
-    first, second = side_by_side(
-        partial(_over, work, starts[:half]), partial(_over, work, starts[half:])
-    )
-    return first + second
-
-
 def elementwise(function: Callable[..., Vector], *vectors: Vector) -> Vector:
     """Return `function(*vectors)`, without intermediate results of their size."""
     shape = vectors[0].shape
     if len(shape) != 1 or shape[0] <= BLOCK or any(np.shape(each) != shape for each in vectors):
         return function(*vectors)
     result = np.empty(shape, function(*(each[:0] for each in vectors)).dtype)
-
-    def fill(part: slice) -> None:
+    for part in blocks(len(result)):
         result[part] = function(*(each[part] for each in vectors))
-
-    in_blocks(fill, len(result))
-    return result
-
-
-def difference(one: Vector, other: Vector) -> Vector:
-    """Return one - other (p,)."""
-    if one.size < WORTH_A_THREAD or (one.shape, one.dtype) != (other.shape, other.dtype):
-        return one - other
-    result = np.empty_like(one)
-    in_blocks(lambda part: np.subtract(one[part], other[part], result[part]), len(one), 8 * BLOCK)
     return result
 
 
@@ -278,14 +245,11 @@ def sum_of_squares(function: Callable[..., Vector], *vectors: Vector) -> float:
 
 def _sum_in_halves(function: Callable[..., Vector], *vectors: Vector) -> float:
     """Halve long vectors where NumPy's pairwise sum does: the same bits, without a wide copy."""
-    size = len(vectors[0])
-    if size <= BLOCK:  # before NumPy 2.3, the bits depend on this limit
-        return float(np.add.reduce(function(*vectors)))
-    half = size // 16 * 8
-    left = partial(_sum_in_halves, function, *[each[:half] for each in vectors])
-    right = partial(_sum_in_halves, function, *[each[half:] for each in vectors])
-    first, second = side_by_side(left, right) if size >= WORTH_A_THREAD else (left(), right())
-    return first + second
+    if len(vectors[0]) > BLOCK:  # before NumPy 2.3, the bits depend on this limit
+        half = len(vectors[0]) // 16 * 8
+        first = _sum_in_halves(function, *(each[:half] for each in vectors))
+        return first + _sum_in_halves(function, *(each[half:] for each in vectors))
+    return float(np.add.reduce(function(*vectors)))
 
 
 def clip_norm(values: Vector, most: float) -> Vector:
@@ -300,7 +264,7 @@ def finite(values: Vector) -> bool:
     """Whether there is no NaN and no infinity."""
     most = 8 * BLOCK  # the result has a byte for each value
     if values.ndim == 1 and len(values) > most:
-        return all(in_blocks(lambda part: finite(values[part]), len(values), most))
+        return all(finite(values[start : start + most]) for start in range(0, len(values), most))
     return bool(np.count_nonzero(np.isfinite(values)) == values.size)
 
 
@@ -309,8 +273,7 @@ def same_bytes(one: NDArray[Any], other: NDArray[Any]) -> bool:
     if one.shape != other.shape or one.dtype != other.dtype:
         return False
     word = np.uint64 if one.nbytes % 8 == 0 else np.uint8
-    left, right = one.ravel().view(word), other.ravel().view(word)
-    return all(in_blocks(lambda part: (left[part] == right[part]).all(), len(left), 4 * BLOCK))
+    return bool((one.ravel().view(word) == other.ravel().view(word)).all())
 
 
 # ---- bfloat16

@@ -21,6 +21,7 @@ from flame.vectors import (
     half_variance,
     norm,
     ordered_sum,
+    same_bytes,
     tensor,
     to_bfloat16,
     vector,
@@ -173,3 +174,9 @@ def test_a_new_long_vector_becomes_a_tensor_without_a_copy_and_cannot_change():
     assert np.shares_memory(vector(adopted(values)), values)
     with pytest.raises(ValueError, match="read-only"):
         values[0] = 1
+
+
+def test_bytes_tell_the_zeros_apart_and_not_the_nans():
+    values = np.array([0.0, np.nan, 1.0], np.float32)
+    assert same_bytes(values, values.copy())
+    assert not same_bytes(values, np.array([-0.0, np.nan, 1.0], np.float32))

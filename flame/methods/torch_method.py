@@ -11,7 +11,6 @@ from flame.methods.local_sgd import LocalSgd
 from flame.methods.method import Answer, Given
 from flame.methods.steps.step_loop import Trained
 from flame.tasks.task import OpenTask
-from flame.vectors import difference
 
 if TYPE_CHECKING:
     from flame.methods.torch_client import Client
@@ -46,7 +45,7 @@ class TorchMethod(LocalSgd):
             with client._counting_passes():
                 self.fit(client)
             x, losses, steps, memory, metrics = client.results()
-        trained = Trained(difference(given.theta, x), losses, steps, x)
+        trained = Trained(given.theta - x, losses, steps, x)
         answer = self.answer(task, given, trained, memory)
         passes = client._count_passes(self.forward_passes + 1, steps)
         return replace(answer, metrics=metrics, passes=passes, effort=client.effort())

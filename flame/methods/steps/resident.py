@@ -25,7 +25,7 @@ from flame.methods.steps.torch_steps import quick_optimizer, state_of
 from flame.tasks.pytorch.nested import is_plain
 from flame.tasks.pytorch.objective import Batch, Replayed
 from flame.tasks.pytorch.weights import Parameters
-from flame.vectors import Vector, difference
+from flame.vectors import Vector
 
 
 class ResidentSteps:
@@ -82,7 +82,7 @@ class ResidentSteps:
                 gradient *= self._lr  # nobody reads it after this step
                 own -= gradient
         x = parameters.read(copy=self._copies)
-        return Trained(difference(given.theta, x), losses.as_vector(parameters), steps, x)
+        return Trained(given.theta - x, losses.as_vector(parameters), steps, x)
 
     def _step_on_module(self, replayed: Replayed | None, correct: "Correcting | None") -> None:
         tensors = self._parameters.tensors

@@ -16,7 +16,7 @@ from flame.methods.baselines.scaffold import Scaffold
 from flame.methods.method import Method, Upload
 from flame.policies.rate import CohortRate
 from flame.policies.select import CohortRule
-from flame.vectors import Vector, elementwise, in_blocks, sum_of_squares
+from flame.vectors import Vector, blocks, elementwise, sum_of_squares
 
 LARGE = 1 << 20
 """Number of values in the uploads of a cycle from which they are summed as they come."""
@@ -78,15 +78,12 @@ class Sums:
         if not waiting:
             return
         weighted = self._sum("weighted", len(waiting[0][0]))
-
-        def add_block(part: slice) -> None:
+        for part in blocks(len(weighted)):
             for delta, weight, plain in waiting:
                 wide = delta[part].astype(np.float64)
                 plain[part] += wide
                 wide *= weight
                 weighted[part] += wide
-
-        in_blocks(add_block, len(weighted))
 
     def _sum(self, name: str, size: int) -> Vector:
         if name not in self._sums:
