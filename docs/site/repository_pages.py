@@ -18,6 +18,7 @@ OUTSIDE += [str(page.relative_to(ROOT)) for page in sorted(ROOT.glob("examples/*
 OUTSIDE += [str(page.relative_to(ROOT)) for page in sorted(ROOT.glob("studies/**/*.md"))]
 LINK = re.compile(r"(\]\()([^)#\s:]+)((?:#[^)]*)?\))")
 FILE_NAME = re.compile(r"^```(\w+) ([\w./]+)$", re.MULTILINE)
+DEEP_HEADING = re.compile(r"^### flame(?:\.\w+)+\.(\w+\.\w+)$", re.MULTILINE)
 
 
 def on_files(files, config):
@@ -42,6 +43,8 @@ def on_page_markdown(markdown, page, config, files):
             return link[0]
         return link[1] + relpath(site_path(target), PurePosixPath(here).parent) + link[3]
 
+    # The contents would cut a long path off before the name of its class.
+    markdown = DEEP_HEADING.sub(r'\g<0> {data-toc-label="\1"}', markdown)
     return FILE_NAME.sub(r'```\1 title="\2"', LINK.sub(moved, markdown))
 
 

@@ -11,6 +11,7 @@ from pydantic.fields import FieldInfo
 from docs.site.docstrings import parse
 from flame.config import Condition
 from flame.config.stops import StopRules
+from flame.config.wording.naming import USUAL_NAMES
 from flame.policies.usual_names import STORED_NAMES
 
 Model = type[BaseModel]
@@ -20,7 +21,7 @@ OTHER_NAMES = {Condition: STORED_NAMES, StopRules: {"rounds": "commits"}}
 TAGS = ("type", "family")
 BOUNDS = {"gt": ">", "ge": "≥", "lt": "<", "le": "≤"}
 COMPUTED = {
-    "goal": "`10`; `1` for `fedasync`, `centralized` and a `Scheduler`",
+    "goal": "`10`, or N if that is less; `1` for `fedasync`, `centralized` and a `Scheduler`",
     "loop": "`sync`; `async` for `fedasync` and a `Scheduler`",
     "concurrency": "`10`; K with `over_select`; N for a `Scheduler`",
     "delays": "0.01 s a step of local SGD, 1 s a forward gradient",
@@ -70,7 +71,8 @@ def leaves(annotation: object) -> Iterator[object]:
 def choices(model: Model) -> list[str]:
     """The names by which a policy or a family of figures is chosen; none for other classes."""
     tags = [model.model_fields[tag].annotation for tag in TAGS if tag in model.model_fields]
-    return [each for tag in tags for each in leaves(tag) if isinstance(each, str)]
+    stored = [each for tag in tags for each in leaves(tag) if isinstance(each, str)]
+    return [*filter(None, map(USUAL_NAMES.get, stored)), *stored]
 
 
 def type_text(annotation: object, links: Links) -> str:
