@@ -8,6 +8,10 @@ round begins at the stamp of the commit.
 
 Weights that were sent again to restarted trainers don't count. Dropped assignments and a
 selector's questions count as modelled. Most costs need telemetry level `full`.
+
+The passes of an open job follow from its declared steps. If a user's loop makes fewer or more, open
+jobs are taken to do as the arrived ones did. Where that was too much, the curve stays level until
+the difference is made up. Work and energy stay as they were charged.
 """
 
 from collections import Counter

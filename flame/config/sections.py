@@ -82,8 +82,9 @@ class Evaluation(Frozen):
     held_out: fraction of its samples that each trainer keeps aside, to score the model that it
         uses. A personal model is scored after each assignment of its trainer.
     held_out_after: a shared model is scored for all trainers after each `evaluation`, or by each
-        trainer after its `assignment`, as it was sent. Runs of earlier releases have `legacy`,
-        which is `assignment`.
+        trainer after its `assignment`, as it was sent. That is quicker with very many trainers, but
+        the scores are at least one round old, and the task needs `test`. Runs of earlier releases
+        have `legacy`, which is `assignment`.
     per_client: record the score of each client on its test set, and the mean of the worst and of
         the best tenth (rounded up), the population variance, and the mean weighted by samples.
     validation: fraction of its samples that each trainer keeps aside as validation data. They

@@ -1,7 +1,9 @@
 """Holds the saving of a job under `delays` against the meter.
 
 The saving follows from the passes through the task's model (`flame.methods.model_passes`). These
-miss whatever a loop computes beside it, such as a second model.
+miss whatever a loop computes beside it, such as a second model. So one job is metered before the
+run, and if less than half of its saving is real, every client is charged its full time. That isn't
+done on a GPU, for jobs that can't be repeated, or if the data are on other hosts.
 """
 
 from typing import NamedTuple

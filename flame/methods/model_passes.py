@@ -6,7 +6,8 @@ outputs; until then it has only looked at its samples. They are known if its inp
 as those of the client's batches.
 
 A loop can also compute with the weights themselves, and a compiled or scripted model shows no
-passes. A gradient that reaches the last weight through no pass reveals that.
+passes. A gradient that reaches the last weight through no pass reveals that. The job then costs a
+batch for each optimizer step or backward pass, or its declared time if these don't show either.
 """
 
 import weakref

@@ -7,7 +7,8 @@ module. The setting says what may be used; `Kernels` says what is.
 Each value of the setting takes the first of its `CANDIDATES` that serves on this machine. The
 field `kernels` of the record `run_meta` names it. Only `Linear` and GPT-2's `Conv1D` gain, not
 their subclasses, nor layers under autocast or `torch.compile`. Such clients can't be stacked. With
-a fast kernel, a text classifier also evaluates its rows in order of length.
+a fast kernel, a text classifier also evaluates its rows in order of length. Copies of a model, and
+convolutions with a user's hook, compute with torch's kernels, whichever the record names.
 """
 
 from dataclasses import dataclass
