@@ -61,9 +61,8 @@ test: $(READY) $(R8)
 test-slow: $(READY) $(R8)
 	$(SLOW_TESTS)
 
-# THIRD=1, 2 or 3 says which.
 test-third: $(READY) $(R8)
-	$(SLOW_TESTS) --third=$(THIRD)
+	$(SLOW_TESTS) --third=$(or $(THIRD),$(error give THIRD=1, 2 or 3))
 
 test-all: $(READY) $(R8)
 	$(PYTEST) --numprocesses 3
