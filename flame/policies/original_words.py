@@ -5,6 +5,8 @@ from collections.abc import Mapping
 RATES = {"new": "`felix`", "old": "`fedbuff`", "neutral": "`constant`", "uniform": "`constant`"}
 ORIGINAL_WORDS: Mapping[str, Mapping[str, str]] = {
     "key": {
+        "aggGoal": "`buffer_size`, or `clients_per_round`",
+        "agg_goal": "`buffer_size`, or `clients_per_round`",
         "agg_rate_conf": "`rate`",
         "align_floor": "`rate.floor` of `grad_aware`",
         "align_gate": "always on in `grad_aware`; a `rate.floor` near -1 comes close to off",

@@ -48,6 +48,7 @@ WAYS = {
         ({"dynamic_kc": {"enabled": True}}, "is `sizes`"),
         ({"dynamic_kc.enabled": True}, "is `sizes`"),
         ({"method": {"perturbation_count": 10}}, "`method.perturb.probes`"),
+        ({"aggGoal": 10}, "is `buffer_size`"),
         ({"simWanTransferS": 0.1}, "`network.seconds`"),
         ({"staleness": "fedbuff"}, "`staleness: accept` with `rate: fedbuff`"),
         ({"rate": {"base": "neutral"}}, "is `constant`"),
