@@ -72,6 +72,8 @@ def slot(kind: str, base: type, parent: str = "flame.Policy") -> tuple[Any, ...]
     """
 
     def validate(value: Any, handler: ValidatorFunctionWrapHandler, info: ValidationInfo) -> Any:
+        if inspect.isfunction(value):
+            raise ValueError(f"a function can't be the {kind}; write a subclass of `{parent}`")
         if isinstance(value, type):  # a class means an instance with its defaults
             _check_policy(kind, base, parent, value)
             value = value()

@@ -294,6 +294,7 @@ def test_what_does_not_fit_a_rule_is_refused():
         def reason(self, view, state): ...
 
     assert_refused(lambda: condition(Stateful), "can't be called as `reason(view)`")
+    assert_refused(lambda: condition(lambda view: None), "a function can't be the stop rule")
     assert_refused(lambda: condition(rounds=None), "nothing ends the run")
     assert_refused(lambda: condition("saturated"), "did you mean `saturation`", "my_module:MyClass")
     assert_refused(lambda: flame.run(condition(reads="validation")), "no validation rows")
