@@ -125,13 +125,13 @@ def main() -> None:
     warnings.simplefilter("ignore")
     for name in asked.models:
         for steps in asked.steps:
-            for kind in (flame.FedAvg, OwnFit):
+            for algorithm, kind in {"FedAvg": flame.FedAvg, "own fit": OwnFit}.items():
                 for way in asked.ways:
                     method = kind(lr=0.01, steps=steps)
                     found = [
                         wall_over_slept(MODELS[name], method, way) for _ in range(asked.repeats)
                     ]
-                    case = f"{name}, {steps} steps, {kind.__name__}, {way}"
+                    case = f"{name}, {steps} steps, {algorithm}, {way}"
                     spread = f"{min(found):.2f} to {max(found):.2f}"
                     print(f"{case}: {median(found):.2f} ({spread})", flush=True)
 
