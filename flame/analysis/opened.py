@@ -118,7 +118,7 @@ class OpenedRun(ListedRun):
         """Return -1 if less of a column or a measure is better, 1 if more is, and 0 if unknown."""
         declared = self.meaning.directions
         if metric in ("score", "peak", "sustained") or (
-            metric == self.score_name and self.sign < 0
+            metric == self.score_name and (self.sign < 0 or metric in declared)
         ):
             return self.sign
         if metric == "validation_score" and SERVER_VALIDATION in self.curve:

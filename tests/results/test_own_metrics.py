@@ -65,6 +65,22 @@ class Unvalidated(flame.Algorithm):
         return {"accuracy": 1 - self.lr}
 
 
+class Gap(Halves):
+    lower_is_better = True
+
+    def metrics(self, outputs, labels):
+        return {"gap": float(torch.nn.functional.cross_entropy(outputs, labels))}
+
+
+class OwnScore(flame.Algorithm):
+    def evaluate(self, server):
+        return {"score": 1.0}
+
+
+class OwnMerit(OwnScore):
+    lower_is_better = False
+
+
 class Counting(flame.Algorithm):
     def start(self, server):
         server.state = {"calls": torch.zeros(1)}
@@ -118,6 +134,15 @@ def test_the_reported_model_is_validated_and_ranked(called):
     assert (last["validation_score"], last["validation_missed"]) == pytest.approx((wrong, wrong))
     assert (last["rows"], last["validation_rows"]) == (53, 47)
     assert flame.open_runs(runs).best().paths == [runs[1].path]
+
+
+@pytest.mark.parametrize("method", [OwnScore, OwnMerit])
+def test_held_out_keeps_the_tasks_direction_beside_an_algorithms_score(method):
+    runs = [run(method(lr=lr), task=Gap(), eval={"held_out": 0.2}) for lr in (0.001, 0.5)]
+    results, gaps = flame.open_runs(runs), runs[1].curve()["held_out"]
+    with pytest.warns(ComparisonWarning, match="on the test set"):
+        assert results.best("held_out").paths == [runs[1].path]
+    assert results._runs[1].reported("peak", "held_out") == gaps.min() < gaps.max()
 
 
 def test_rows_that_clients_keep_aside_are_validated_on():

@@ -152,6 +152,9 @@ def run_meta(
         lists_trainers = world.level == "full" and condition.trainers <= LISTED
         nodes = [AGGREGATOR, *(condition.nodes if lists_trainers else ())]
     directions = declared_directions(condition.task, condition.method, score=facts.score)
+    # Clients keep the task's score, even if an algorithm's own one takes the name `score`.
+    if (of_task := declared_directions(condition.task).get("score")) is not None:
+        directions.setdefault(facts.score, of_task)
     return RunMeta(
         *fingerprints or (run_fp(condition), condition_fp(condition)),
         condition.seed,
