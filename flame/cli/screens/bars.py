@@ -44,6 +44,7 @@ def show_bar(items: Iterable[Any], what: str, total: float) -> Iterator[Any]:
         bars.remove_task(task)
         if not bars.tasks:
             bars.stop()
+            _bars.cache_clear()  # a display that rich has once put below another can't stand alone
 
 
 @cache
