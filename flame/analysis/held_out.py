@@ -2,6 +2,9 @@
 
 import polars as pl
 
+SCORED_SHARE = "held_out_share"
+"""The column with the share of all clients whose own scores are in `held_out`."""
+
 
 def last_scores(scores: pl.DataFrame, versions: pl.Series) -> pl.DataFrame:
     """Return each trainer's last row of `scores` for each version, whose number is `place`.
@@ -20,7 +23,7 @@ def last_scores(scores: pl.DataFrame, versions: pl.Series) -> pl.DataFrame:
 
 def over_trainers(scores: pl.DataFrame, versions: pl.Series, sign: int = 1) -> pl.DataFrame:
     """Return a row per version with what `flame.tasks.held_out.over_clients` computes, of the
-    trainers' last scores. Values are null before the first score.
+    trainers' last scores, and their `count`. The others are null before the first score.
 
     scores: as for `last_scores`, with held_out; for `eval.per_client` also held_out_samples.
     sign: -1 if a lower score is better.
@@ -40,5 +43,5 @@ def over_trainers(scores: pl.DataFrame, versions: pl.Series, sign: int = 1) -> p
             "held_out_variance": score.var(ddof=0),
             "held_out_by_sample": ((score * sizes).sum() / sizes.sum()).fill_nan(None),
         }
-    by_version = last_scores(scores, versions).group_by("place").agg(**columns)
+    by_version = last_scores(scores, versions).group_by("place").agg(**columns, count=score.count())
     return by_version.sort("place").drop("place")

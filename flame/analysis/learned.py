@@ -14,7 +14,7 @@ from flame.analysis import curve as curves
 from flame.analysis.activity import Activity, activity
 from flame.analysis.basis import Basis, basis_of
 from flame.analysis.cost_rules import CostRule
-from flame.analysis.held_out import last_scores, over_trainers
+from flame.analysis.held_out import SCORED_SHARE, last_scores, over_trainers
 from flame.analysis.ledger import KINDS, Ledger
 from flame.analysis.meaning import ScoreMeaning, meaning_of
 from flame.analysis.server_columns import built_in_columns, logged_columns
@@ -110,7 +110,10 @@ def main_metric(runs: Sequence[RunWithCurve]) -> str:
 def whose_scores(runs: Sequence[RunWithCurve]) -> str:
     """Say which models the `main_metric` is of; nothing if all runs have only the server's."""
     if main_metric(runs) != "score":
-        return "all scores are the clients' held-out ones, since some models are personal"
+        return (
+            "all scores are the clients' held-out ones, since some models are personal;"
+            " of those, only clients that have trained count"
+        )
     return "scores are of the server's model; personal ones need `eval.held_out` in all runs" * any(
         run.is_personal and run.curve.height for run in runs
     )
@@ -295,7 +298,9 @@ class LearningRun:
         scores = self._merged_work("held_out", *sizes)
         if not scores.height:
             return []
-        return over_trainers(scores, self.evaluations["version"], self._task_sign).get_columns()
+        columns = over_trainers(scores, self.evaluations["version"], self._task_sign)
+        share = columns.drop_in_place("count") / self.run.condition.trainers
+        return [*columns, share.alias(SCORED_SHARE)]
 
     @property
     def _task_sign(self) -> int:

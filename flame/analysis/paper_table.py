@@ -23,6 +23,7 @@ from flame.analysis.measures import COLUMN_TITLES, LOSS_DROPS, MEASURES
 from flame.analysis.opened import OpenedRun
 from flame.analysis.paired import Difference, SpeedUp, paired_difference, speed_up
 from flame.analysis.row_names import ABSENT
+from flame.analysis.scored_clients import notes_on_scored_clients
 from flame.analysis.seeds import OverSeeds
 from flame.analysis.settings import as_text, describe
 from flame.analysis.stalls import STALLED, notes_on_stalls, word_for_missed
@@ -391,6 +392,10 @@ def make_table(
     notes += meaning_notes([(name, run.meaning) for name, arm in named for run in arm], metrics)
     notes += _notes_on_metrics(runs, metrics, finals, target, budget)
     reaching = main_metric(runs)
+    held_out_target = target if reaching == "held_out" else None
+    if held_out_target is not None or any(column.startswith("held_out") for column in shown):
+        for name, arm in zip(map(_row_name, labels), arms, strict=True):
+            notes += notes_on_scored_clients(name, arm, held_out_target, budget, window)
     if target is not None:
         missing = _missing_costs(runs)
         if any(_starts_at(run, target, reaching) for run in runs):

@@ -53,3 +53,17 @@ def test_a_sweep_says_if_it_lacks_the_clients_scores(tmp_path, monkeypatch):
     (tmp_path / "experiments.yaml").write_text(unscored)
     printed = CliRunner().invoke(app, ["sweep", "rates"]).stdout
     assert "scores are of the server's model" in printed
+
+
+def test_a_table_says_how_few_clients_have_a_personal_score(tmp_path):
+    settings = {"clients": 8, "eval": {"held_out": 0.25}, "stop": {"rounds": 2}, "runs": tmp_path}
+    settings |= {"task": "toy", "world": flame.World(pool=0), "seeds": [1]}
+    few = flame.experiment(["fedavg", "local_only"], clients_per_round=2, **settings)
+    trained = few[1].frame("trainer_round")["trainer"].n_unique()
+    assert few[1].curve()["held_out_share"].to_list()[-2:] == [2 / 8, trained / 8]
+    note = "local_only: held-out scores are only of the clients that have trained, as few as "
+    assert f"{note}{100 * trained / 8:g} % at the end, and 25 % at the target" in few.table(0).notes
+    assert f"{note}25 % within 1 rounds" in few.table(budget={"rounds": 1}).notes
+    assert "have trained" not in str(few.table(metrics=["loss"]))
+    every = flame.experiment(["local_only"], clients_per_round=8, **settings)
+    assert "have trained" not in str(every.table(0))
