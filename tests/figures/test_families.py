@@ -15,6 +15,7 @@ from flame.analysis.seeds import band
 from flame.figures.canvas import panel, whiskers
 from flame.figures.families.bars import Bar, draw_bars, whisker
 from flame.figures.families.learning import cut_curve, rolling
+from flame.figures.families.sweep import Sweep
 from flame.figures.looks import REGISTRY, SPARE, assign_looks
 from flame.figures.scene import Style
 from flame.figures.units import QUANTITIES, number
@@ -179,6 +180,13 @@ def test_a_map_shows_every_mean_of_its_sweep(figs: Callable[..., Path], home: Pa
     expected = [[sum(peaks[lr, goal]) / 2 for lr in (0.1, 1.0)] for goal in (1, 2)]
     np.testing.assert_allclose(grid, expected)
     assert {f"{value:#.3g}" for row in expected for value in row} <= words(figure)
+
+
+def test_a_sweeps_lone_point_has_whiskers_in_place_of_a_band():
+    lone = {"lr": [0.1], "baseline": ["ditto"], "mean": [10.0], "low": [2.0], "high": [19.0]}
+    _, axes = panel()
+    Sweep(family="sweep", sweep="rates", x="lr")._lines(axes, pl.DataFrame(lone), 1.0)
+    assert axes.collections[0].get_segments()[0].tolist() == [[0.1, 2.0], [0.1, 19.0]]
 
 
 CURVE = pl.DataFrame({"score": [0.2, 0.6, 0.5, 0.3, 0.3], "loss": [2.0, 1.0, 0.9, 1.5, 1.6]})

@@ -196,7 +196,10 @@ class Sweep(Family):
                 "marker": look.marker,
                 "label": title + _describe(row, self.y),
             }
-            if numeric:
+            if numeric and held.height == 1:  # a band would have no width
+                spread = whiskers(mean, low, high)
+                axes.errorbar(held[self.x], mean, spread, linestyle=look.line, capsize=2, **form)
+            elif numeric:
                 axes.fill_between(
                     held[self.x].to_numpy(), low, high, color=look.colour, alpha=0.18, linewidth=0
                 )
