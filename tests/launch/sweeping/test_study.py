@@ -66,6 +66,13 @@ def test_python_keeps_all_runs_of_the_file_and_pool_0_is_one_process(caplog, mon
     assert len({json.loads(file.read_text())["pid"] for file in launchers}) == 1
 
 
+def test_what_would_refuse_the_winners_runs_is_said_before_the_tuning():
+    tune = RATES | {"override": {"fedprox": {"method.mu": [0.1]}}}
+    write(baselines=["fedavg", "fedprox"], override={"fedprox": {"stop": {"rounds": 4}}}, tune=tune)
+    assert "`stop` differs between the baselines" in command("run", "main", "--dry-run")
+    assert "`stop` differs" not in command("run", "main", "--dry-run", "--force")
+
+
 @pytest.mark.slow
 def test_a_baseline_of_a_file_may_have_the_name_of_unnamed_ones():
     write(baselines=["custom"])
