@@ -115,7 +115,7 @@ class Run(ListsMembers):
 
     def client_scores(self) -> pl.DataFrame:
         """Return the score of each client on its own test set, as a polars frame with the columns
-        commits, trainer and score. A shared model needs `eval.per_client`.
+        `commits`, `trainer` and `score`. A shared model needs `eval.per_client`.
         """
         return LearningRun(RunDir(self.path)).client_scores()
 
