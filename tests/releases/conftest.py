@@ -16,6 +16,7 @@ BETWEEN_FIRST_AND_LAST = {
     "df67ec3",
     "f425406",
     "86b741a",
+    "b486dfb",
 }
 
 
