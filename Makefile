@@ -29,11 +29,13 @@ setup: $(READY)
 
 data: $(R8)
 
+# The pip of constraints.txt needs half the time of the one that comes with Python 3.11.
 # flwr comes without its requirements: it wants an older typer than amqtt 0.12 does, for a command
 # line that isn't used here.
 $(READY): pyproject.toml constraints.txt
 	@$(PYTHON) -c '$(IS_RECENT)'
 	$(PYTHON) -m venv $(VENV)
+	$(PIP) pip
 	$(PIP) --editable '.[dev,docs]'
 	$(PIP) --no-deps flwr
 	touch $@
@@ -41,6 +43,7 @@ $(READY): pyproject.toml constraints.txt
 $(VENV)/.runs: pyproject.toml constraints.txt
 	@$(PYTHON) -c '$(IS_RECENT)'
 	$(PYTHON) -m venv $(VENV)
+	$(PIP) pip
 	$(PIP) --no-compile --editable .
 	touch $@
 
