@@ -164,7 +164,10 @@ def test_a_scheduler_shows_no_size_that_its_rounds_never_had(tmp_path, level):
         == 0
     )
     table = results.table()
-    assert flame.open_runs(tmp_path / "saved").table().cells() == table.cells()
+    # A folder's rows are in the order in which its runs began, and these began side by side.
+    saved = flame.open_runs(tmp_path / "saved").table()
+    assert saved.cells() == flame.open_runs(tmp_path).table().cells()
+    assert sorted(saved.cells()) == sorted(table.cells())
     assert [row[1] for row in table.cells()] == ["clients_per_round", "2", "-"]
     assert table.frame["goal"].to_list() == [2, 1]
     assert [*results.named_arms()] == ["fedavg goal=2", "WaitsForAll+async goal=1"]
