@@ -29,7 +29,7 @@ setup: $(READY)
 
 data: $(R8)
 
-# The pip of constraints.txt needs half the time of the one that comes with Python 3.11.
+# pip is upgraded first, because the one that comes with Python 3.11 is much slower.
 # flwr comes without its requirements: it wants an older typer than amqtt 0.12 does, for a command
 # line that isn't used here.
 $(READY): pyproject.toml constraints.txt
