@@ -20,6 +20,11 @@ BETWEEN_FIRST_AND_LAST = {
 }
 
 
+def promised(releases=RELEASES) -> set[str]:
+    """Return the lines of `surface.py` that these releases have added."""
+    return {line for name in releases for line in (HERE / f"{name}.txt").read_text().splitlines()}
+
+
 @pytest.fixture(
     params=[
         pytest.param(name, marks=pytest.mark.slow) if name in BETWEEN_FIRST_AND_LAST else name

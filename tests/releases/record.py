@@ -12,9 +12,8 @@ import tarfile
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+from tests.releases.conftest import HERE, RELEASES, promised
 from tests.waiting import COMMAND_S
-
-HERE = Path(__file__).parent
 
 WRITE = """
 import json, signal, sys
@@ -84,8 +83,11 @@ def record(commit: str, work: Path) -> None:
     registry = min(tree.glob("**/experiments.yaml"), key=lambda path: len(path.parts))
     shutil.copy(registry, stored / "theirs.yaml")
     (work / "write.py").write_text(WRITE)
-    command = [sys.executable, work / "write.py", tree, HERE / f"{commit}.txt"]
+    command = [sys.executable, work / "write.py", tree, work / "promises.txt"]
     subprocess.run(command, cwd=stored, env=environment, check=True, timeout=COMMAND_S)
+    known = promised(name for name in RELEASES if name != commit)
+    added = sorted({*(work / "promises.txt").read_text().splitlines()} - known)
+    (HERE / f"{commit}.txt").write_text("".join(f"{line}\n" for line in added))
     with tarfile.open(HERE / f"{commit}.tar.xz", "w:xz") as archive:
         for file in sorted(filter(Path.is_file, stored.rglob("*"))):
             name = file.relative_to(stored)

@@ -2,14 +2,18 @@
 
     name      flame.config:Condition.tier       can be imported, and has that member
     argument  flame:run world 1                 is taken by name, and at that position
+    argument  flame:Results.table budget -      is taken by name
     flag      data prepare --from               is accepted
     field     agg_round.variance Float64        is read from stored telemetry, with that type
 
-The listing also runs under earlier releases, so it uses only what all of them have.
+The listing also runs under earlier releases, so it uses only what all of them have. A release's file
+has the lines that no earlier one has.
 """
 
+import dis
 import inspect
 import re
+from dataclasses import is_dataclass
 from importlib import import_module
 from pathlib import Path
 
@@ -23,12 +27,14 @@ from flame.telemetry.columns import KINDS, schema
 KINDS_OF_POLICY = ("aggregate", "commit", "perturb", "rate", "select", "server_opt", "sizes")
 PARSERS = {"parity": "parity.cli", "diff": "parity.reports.diff"}
 IMPORT = re.compile(r"^\s*from ((?:flame|parity)[\w.]*) import ([\w, ]+)$", re.MULTILINE)
-REFERENCE = re.compile(r"^::: (flame[\w.]*)\.(\w+)$", re.MULTILINE)
+REFERENCE = re.compile(r"^(?::::|###) (flame[\w.]*)\.(\w+)$", re.MULTILINE)
+ATTRIBUTE = re.compile(r"^\| `(\w+)` \|", re.MULTILINE)
+OUTSIDE_ALL = ("log", "Client", "Reply", "Server")
 
 
 def promises(tree: Path) -> list[str]:
     """Return the lines of the release in `tree`, which must be the one that is imported."""
-    lines = {*flags(), *fields()}
+    lines = {*flags(), *fields(), *_documented(tree)}
     for where in _public_names(tree):
         lines.add(f"name {where}")
         found = find(where)
@@ -41,7 +47,7 @@ def promises(tree: Path) -> list[str]:
 
 def _public_names(tree: Path) -> set[str]:
     names = {f"flame:{name}" for name in getattr(flame, "__all__", ("run", "Run"))}
-    names |= {"flame:log"} if hasattr(flame, "log") else set()
+    names |= {f"flame:{name}" for name in OUTSIDE_ALL if hasattr(flame, name)}
     for package in ("config", "data", *(f"policies.{kind}" for kind in KINDS_OF_POLICY)):
         if (tree / "flame" / package.replace(".", "/")).is_dir():
             listed = import_module(f"flame.{package}").__all__
@@ -52,6 +58,22 @@ def _public_names(tree: Path) -> set[str]:
         for module, listed in IMPORT.findall(text) + REFERENCE.findall(text):
             names.update(f"{module}:{name.split()[0]}" for name in listed.split(","))
     return names
+
+
+def _documented(tree: Path):
+    """Yield the attributes that the reference describes, and the arguments of its methods."""
+    for page in tree.glob("docs/reference/*.md"):
+        _, *parts = REFERENCE.split(page.read_text("utf-8"))
+        for module, name, text in zip(parts[::3], parts[1::3], parts[2::3], strict=True):
+            if not inspect.isclass(found := find(where := f"{module}:{name}")):
+                continue
+            head, *methods = text.split(f"\n#### {name}.")
+            yield from (f"name {where}.{attribute}" for attribute in ATTRIBUTE.findall(head))
+            if page.stem == "interfaces" and (is_dataclass(found) or issubclass(found, tuple)):
+                yield from (f"argument {where} {each}" for each in arguments(found))
+            for method in (each.split()[0] for each in methods):
+                taken = arguments(getattr(found, method))
+                yield from (f"argument {where}.{method} {each}" for each in taken)
 
 
 def find(where: str):
@@ -69,6 +91,7 @@ def arguments(function) -> list[str]:
     return [
         f"{name} {place if each.kind is each.POSITIONAL_OR_KEYWORD else '-'}"
         for place, (name, each) in enumerate(inspect.signature(function).parameters.items())
+        if name != "self"
     ]
 
 
@@ -119,15 +142,20 @@ def _is_offered(kind: str, where: str, argument: str = "") -> bool:
     name, _, member = path.partition(".")
     try:
         found = find(f"{module}:{name}")
+        if kind == "argument":
+            taken = arguments(getattr(found, member) if member else found)
+            return any(f"{each} ".startswith(argument.rstrip("-")) for each in taken)
     except (ImportError, AttributeError):
         return False
-    if kind == "argument":
-        return any(f"{each} ".startswith(argument.rstrip("-")) for each in arguments(found))
     return not member or member in members(found) or _instances_have(found, member)
 
 
 def _instances_have(kind: type, member: str) -> bool:
     if not hasattr(kind, "model_construct"):
-        return False
+        defined = (each for base in kind.__mro__ for each in vars(base).values())
+        steps = (
+            step for each in filter(inspect.isfunction, defined) for step in dis.Bytecode(each)
+        )
+        return any((step.opname, step.argval) == ("STORE_ATTR", member) for step in steps)
     concrete = kind.__subclasses__()[0] if inspect.isabstract(kind) else kind
     return hasattr(concrete.model_construct(), member)

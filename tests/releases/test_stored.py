@@ -1,4 +1,4 @@
-"""What each release has stored opens whole and goes on, and what it offered is still there."""
+"""What each release has stored opens whole and goes on."""
 
 import json
 import sys
@@ -19,8 +19,6 @@ from flame.tasks.text.data import load as load_rows
 from flame.telemetry.rundir import RunDir
 from tests.pairs.support import SAME_RESULTS, report_of
 from tests.releases.commands import command
-from tests.releases.conftest import HERE
-from tests.releases.surface import broken
 
 
 def run_of(folder, kind):
@@ -29,24 +27,6 @@ def run_of(folder, kind):
 
 def models(path):
     return RunDir(path).telemetry.frame("agg_round")["model"].to_list()
-
-
-@pytest.mark.warns("is deprecated; use", release="40803a5")
-def test_names_arguments_flags_and_fields_are_still_there(release):
-    assert broken((HERE / f"{release}.txt").read_text().splitlines()) == []
-
-
-def test_each_kind_of_broken_promise_is_found():
-    lines = [
-        "name flame:Gone",
-        "name flame:Run.gone",
-        "argument flame:run gone -",
-        "argument flame:run world 0",
-        "flag run --gone",
-        "field agg_round.gone Int64",
-        "field agg_round.variance String",
-    ]
-    assert broken(lines) == lines
 
 
 @pytest.mark.slow_except("40803a5")
