@@ -6,8 +6,8 @@
     flag      data prepare --from               is accepted
     field     agg_round.variance Float64        is read from stored telemetry, with that type
 
-The listing also runs under earlier releases, so it uses only what all of them have. A release's file
-has the lines that no earlier one has.
+The listing also runs under earlier releases, so it uses only what all of them have. A release's
+file has the lines that no earlier one has.
 """
 
 import dis
