@@ -40,7 +40,8 @@ SUBJECTS = {
     " stop eval seed",
     "Rounds and asynchrony": "loop buffer_size concurrency over_select deadline_s stragglers"
     " dropouts refill sizes",
-    "The server": "select aggregate server_opt rate staleness staleness_unit commit payload"
+    "The server": "select same_clients aggregate server_opt rate staleness staleness_unit commit"
+    " payload"
     " start_from changes",
     "Devices and absences": "delays speed_variation system_model availability awareness"
     " population streaming"

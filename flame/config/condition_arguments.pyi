@@ -38,6 +38,7 @@ class ConditionArguments(EarlierArguments, total=False):
     refill: Literal["at_close", "at_arrival", "at_arrival_distinct"]
     sizes: Choice
     select: Choice
+    same_clients: bool
     staleness: Choice
     staleness_unit: Literal["version", "cycle", "stamp"]
     rate: Choice

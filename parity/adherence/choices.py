@@ -1,7 +1,7 @@
 """The selections of a run, each with what the selector knew at that moment."""
 
 from collections import defaultdict
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from heapq import merge
@@ -38,6 +38,8 @@ class RecordedChoice:
     accepted, missed: each trainer's last accepted update, and the last time that it was too slow.
     last_chosen: the cycle in which this selector last chose a trainer.
     samples: of the trainers for which the records have that number.
+    earlier: number of earlier selections in its cycle.
+    drawn_from: all trainers with `same_clients`; otherwise None.
     """
 
     number: int
@@ -61,6 +63,8 @@ class RecordedChoice:
     samples: Mapping[str, int]
     goal: int
     percentile: float | None
+    earlier: int = 0
+    drawn_from: Sequence[str] | None = None
 
 
 def choices_of(run: Run) -> Iterator[RecordedChoice]:
@@ -69,6 +73,7 @@ def choices_of(run: Run) -> Iterator[RecordedChoice]:
     news, assigned, samples = _news(run), _assigned(run), _samples(run)
     coming, last_chosen = next(news, None), dict[str, int]()
     before: dict[str, Any] = {"cycle": None, "policy": None}
+    earlier = 0
     # Of a user's subclass of `DpMean`, a stored condition has only the settings.
     is_private = hasattr(run.condition.aggregate, "secret_file")
     for number, row in enumerate(run.frame("selection").sort("_seq").iter_rows(named=True)):
@@ -78,6 +83,7 @@ def choices_of(run: Run) -> Iterator[RecordedChoice]:
             coming = next(news, None)
         if row["policy"] != before["policy"]:
             last_chosen = {}
+        earlier = earlier + 1 if row["cycle"] == before["cycle"] else 0
         yield RecordedChoice(
             number,
             row["cycle"],
@@ -100,6 +106,8 @@ def choices_of(run: Run) -> Iterator[RecordedChoice]:
             samples=samples,
             goal=run.condition.goal,
             percentile=row["percentile"],
+            earlier=earlier,
+            drawn_from=run.condition.nodes if run.condition.same_clients else None,
         )
         last_chosen.update(dict.fromkeys(row["chosen"], row["cycle"]))
         before = row

@@ -4,7 +4,7 @@ Selectors that draw at random are repeated exactly. Of those that score trainers
 scores are held against what the trainers have reported (`parity.adherence.scores`).
 """
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from itertools import count
 from math import log
@@ -110,20 +110,45 @@ def _uniformly(rule: Any, choice: RecordedChoice) -> Iterator[str]:
 
 
 def _at_random(rule: Any, choice: RecordedChoice) -> Iterator[str]:
+    if choice.drawn_from is None or rule.every != "cycle":
+        return _by_turn(rule, choice)
+    path = "cohort", choice.cycle, choice.earlier
+    if rule.by == "samples":
+        return _by_samples(choice, *path)
+    return _first_of_all(choice, choice.drawn_from, key=derive(choice.seed, *path))
+
+
+def _first_of_all(choice: RecordedChoice, nodes: Sequence[str], key: int) -> Iterator[str]:
+    """Repeat the shuffle of `same_clients`: no eligible trainer comes before a chosen one."""
+    if len(choice.chosen) >= choice.eligible:
+        return
+    stream, chosen = np.random.Philox(key=key), [*map(nodes.index, choice.chosen)]
+    drawn = np.empty(0, np.uint64)
+    while not np.isin(chosen, drawn).all():
+        drawn = np.append(drawn, stream.random_raw(len(drawn) + 64) % np.uint64(len(nodes)))
+    numbers, firsts = np.unique(drawn, return_index=True)
+    is_chosen = np.isin(numbers, chosen)
+    passed = numbers[~is_chosen & (firsts < firsts[is_chosen].max(initial=0))]
+    is_too_many = len(passed) > len(nodes) - choice.eligible
+    if is_too_many or (len(passed) and np.isin([*map(nodes.index, _pool(choice))], passed).any()):
+        yield f"draws other trainers with this seed than {_names(choice.chosen)}"
+
+
+def _by_turn(rule: Any, choice: RecordedChoice) -> Iterator[str]:
     turns = {"cycle": choice.number, "commit": choice.version, "round": choice.round}
     turn = turns[rule.every] if rule.every in turns else choice.version // rule.every
     if rule.by == "samples":
-        return _by_samples(choice, turn)
+        return _by_samples(choice, "select", turn)
     if rule.every == "cycle":
         return _uniformly(rule, choice)
     ranked = sorted(_pool(choice), key=lambda node: derive(choice.seed, "select", turn, node))
     return _compare(choice, ranked)
 
 
-def _by_samples(choice: RecordedChoice, turn: int) -> Iterator[str]:
+def _by_samples(choice: RecordedChoice, *path: int | str) -> Iterator[str]:
     """Repeat the race among the trainers whose number of samples is known."""
     races = {
-        node: log((derive(choice.seed, "select", turn, node) + 1.0) / 2.0**64) / samples
+        node: log((derive(choice.seed, *path, node) + 1.0) / 2.0**64) / samples
         for node in _pool(choice)
         if (samples := choice.samples.get(node))
     }
@@ -154,7 +179,7 @@ def _by_coins(rule: Any, choice: RecordedChoice) -> Iterator[str]:
 
 def _with_replacement(rule: Any, choice: RecordedChoice) -> Iterator[str]:
     if not choice.opens_cycle:
-        yield from _at_random(Random(by=rule.by), choice)
+        yield from _by_turn(Random(by=rule.by), choice)
         return
     numbers = [derive(choice.seed, "select", choice.number, draw) for draw in range(choice.goal)]
     if rule.by == "uniform":

@@ -225,6 +225,7 @@ OTHERS: dict[str, list[Any]] = {
     "kernels": ["float32", "bfloat16", "int16", "fused"],
     "refill": ["at_arrival"],
     "over_select": [1.3],
+    "same_clients": [True],
     "deadline_s": [5],
     "stragglers": ["drop", "carry"],
     "dropouts": ["drop"],

@@ -5,9 +5,14 @@ takes O(want) steps whatever the number of trainers. `every: round` orders the t
 derived from (round, name) and takes the first ones. So the cohort stays the same for a whole lap,
 and a trainer that drops out is replaced by the next in order. `every: commit` does the same for
 each model version, which is what FwdLLM's paper calls a round, and `every: 150` for 150 of them.
+
+The usual draw picks places in the list of free trainers, whose order follows the arrivals. With
+`same_clients`, `every: cycle` instead takes the first free ones of a shuffle of all trainers. That
+shuffle is the order in which they first appear in an endless stream of uniform draws. So it takes
+about `want` x N / free steps, which NumPy takes many at a time.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from itertools import islice
 from typing import Literal
 
@@ -17,9 +22,12 @@ from pydantic import PositiveInt
 from flame.core.rng import derive
 from flame.policies.policy import Policy
 from flame.policies.select.draw import draw_by_samples
-from flame.policies.select.view import SelectView
+from flame.policies.select.view import CommonDraw, FreeColumns, SelectView
 from flame.policies.traits import DpSafe, Trait, declares
 from flame.tensors.draws import derive_by_name
+
+MOST_AT_ONCE = 1 << 16
+"""Draws of the stream that are in memory at a time."""
 
 
 @declares(Trait.DP_SAFE, Trait.IMPARTIAL)
@@ -36,12 +44,20 @@ class Random(Policy):
     by: DpSafe[Literal["uniform", "samples"]] = "uniform"
 
     def choose(self, view: SelectView, want: int, state: None) -> tuple[list[str], None]:
+        if view._common is not None and self.every == "cycle":
+            return sorted(self._draw_in_common(view, want, view._common)), state
         if self.by == "samples":
             return sorted(self._draw_by_samples(view, want)), state
         chosen = uniform(view, want) if self.every == "cycle" else self._rank(view, want)
         return sorted(chosen), state
 
     def scores(self, state: None) -> None: ...
+
+    def _draw_in_common(self, view: SelectView, want: int, common: CommonDraw) -> list[str]:
+        path = "cohort", view.progress.cycle, common.earlier
+        if self.by == "samples":
+            return draw_by_samples(view, want, *path)
+        return _first_free(common.trainers, view.free, want, key=derive(view.seed, *path))
 
     def _turn(self, view: SelectView) -> int:
         at = view.progress
@@ -70,3 +86,20 @@ def shuffled(view: SelectView) -> Iterator[str]:
         other = place + derive(view.seed, "select", view.ordinal, place) % (size - place)
         yield view.free[moved.get(other, other)]
         moved[other] = moved.get(place, place)
+
+
+def _first_free(trainers: Sequence[str], free: Sequence[str], want: int, *, key: int) -> list[str]:
+    """Return up to `want` free trainers: the first in the shuffle of all that has this key."""
+    if isinstance(free, FreeColumns):
+        places = free.places()
+    else:  # a user's selector has narrowed the view
+        free, places = [*dict.fromkeys(free)], np.full(len(trainers), -1, np.intc)
+        places[[*map(trainers.index, free)]] = range(len(free))
+    if want >= len(free):
+        return [*free]
+    stream, found = np.random.Philox(key=key), dict[int, None]()
+    at_once = min(2 * want * len(trainers) // len(free), MOST_AT_ONCE)
+    while len(found) < want:
+        drawn = places[stream.random_raw(at_once) % np.uint64(len(trainers))]
+        found.update(dict.fromkeys(drawn[drawn >= 0].tolist()))
+    return [free[place] for place in islice(found, max(want, 0))]

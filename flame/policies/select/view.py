@@ -159,6 +159,17 @@ class FreeColumns(Sequence[str]):
     def samples(self) -> Vector:
         """Return their numbers of samples."""
 
+    @abstractmethod
+    def places(self) -> NDArray[np.intc]:
+        """Return the place among them of every trainer (N,); negative if it isn't free."""
+
+
+class CommonDraw(NamedTuple):
+    """What `same_clients` draws from: all trainers, and the earlier selections of this cycle."""
+
+    trainers: Sequence[str]
+    earlier: int
+
 
 def always(node: str, start: int, end: int) -> bool:
     """Default for `SelectView.stays`: no trainer is ever away."""
@@ -208,6 +219,8 @@ class SelectView:
     _old_forecasts: bool = False
     _change_with_jobs: Container[Callable[[str], int]] = ()
     """Those of the two costs that change for a trainer only with its own jobs."""
+    _common: CommonDraw | None = None
+    """None without `same_clients`."""
 
     def table(self) -> Table:
         """Return `nodes` and `free` as columns, for a selector that looks at every trainer."""

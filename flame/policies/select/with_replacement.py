@@ -5,6 +5,7 @@ twice (`flame.roles.cycle.as_drawn`). So a round may have fewer than `goal` uplo
 `combine` of an algorithm gets that reply twice.
 """
 
+from dataclasses import replace
 from typing import Literal
 
 import numpy as np
@@ -41,6 +42,6 @@ class WithReplacement(CohortRule):
 
     def choose(self, view: SelectView, want: int, state: None) -> tuple[list[str], None]:
         """Select others for those that drop out. Each of them counts once."""
-        return Random(by=self.by).choose(view, want, state)
+        return Random(by=self.by).choose(replace(view, _common=None), want, state)
 
     def scores(self, state: None) -> None: ...

@@ -54,6 +54,9 @@ class FreeNodes(FreeColumns):
     def samples(self) -> Vector:
         return self._all_samples[self._numbers()]
 
+    def places(self) -> NDArray[np.intc]:
+        return np.frombuffer(self._places, np.intc)
+
     @property
     def fingerprint(self) -> str:
         """Sixteen hex digits that depend on the members, not on their order.
