@@ -16,6 +16,7 @@ import polars as pl
 
 from flame.config import Condition
 from flame.errors import unknown
+from flame.policies.commit import Variance
 from flame.policies.server_log import PREFIX, TAKEN
 from parity.adherence.commits import REASONS
 from parity.adherence.findings import is_users
@@ -28,6 +29,7 @@ Exercised = Mapping[str, int | None]
 
 ALL = "all"
 """Requires every mechanism that the condition has, but no number of `flame.log`."""
+UNUSED_RATES = "`aggregate` never reads `view.rates`"
 OWN_RULE = "own_rule"
 RULES = ("variance", "plateau", "cap", "pool_size", "n_eff", "agg_goal", OWN_RULE)
 """The commit rules. Each acts when it is the reason of a commit."""
@@ -51,10 +53,11 @@ def exercised_by(pair: Pair, window: Window) -> Exercised:
     """Count the mechanisms that the condition switches on, and any other that has acted."""
     conditions = pair.real.derived(conditions_of).values()
     found: dict[str, int | None] = {}
+    idle = without_effect(pair)
     for name, mechanism in MECHANISMS.items():
         runs = [run for run in pair.runs if run.level == "full" or not mechanism.is_detailed]
         count = min((mechanism.count(run, window) for run in runs), default=None)
-        if count or any(map(mechanism.is_on, conditions)):
+        if name not in idle and (count or any(map(mechanism.is_on, conditions))):
             found[name] = count
     real, sim = (_commits_by_rule(run, window) for run in pair.runs)
     for rule in (rule for condition in conditions for rule in condition.commit):
@@ -62,6 +65,13 @@ def exercised_by(pair: Pair, window: Window) -> Exercised:
         found[name] = min(real[name], sim[name])
     real, sim = (_nonzero_logged(run, window) for run in pair.runs)
     return found | {name: min(real[name], sim[name]) for name in sorted({*real, *sim})}
+
+
+def without_effect(pair: Pair) -> list[str]:
+    """Return the mechanisms whose weights nothing has used. `all` doesn't require them."""
+    conditions = pair.real.derived(conditions_of).values()
+    is_on = any(map(MECHANISMS["grad_aware"].is_on, conditions))
+    return ["grad_aware"] if is_on and any(map(_has_unused_rates, pair.runs)) else []
 
 
 def is_logged(name: str) -> bool:
@@ -156,8 +166,15 @@ def _suppressed_resends(run: Run, window: Window) -> int:
     return bare.join(after_weights, on="id", how="anti").height
 
 
+def _has_unused_rates(run: Run) -> bool:
+    """Whether neither the aggregation nor a weighted variance has used the updates' weights."""
+    rules = (rule for each in run.derived(conditions_of).values() for rule in each.commit)
+    is_ignored = run.frame("run_end", "ignores_rates")["ignores_rates"].any()
+    return is_ignored and not any(isinstance(rule, Variance) and rule.weighted for rule in rules)
+
+
 def _weighed_down(run: Run, window: Window) -> int:
-    return int(window.in_cycles(run.rounds)["gated"].sum())
+    return 0 if _has_unused_rates(run) else int(window.in_cycles(run.rounds)["gated"].sum())
 
 
 def _absences(run: Run, window: Window) -> int:

@@ -15,7 +15,7 @@ from flame.telemetry.accounting import hints_for_pin
 from flame.telemetry.rundir import RunDir
 from parity.engine import Options, failing_own_rungs
 from parity.evidence import BY_RULES, Pair, Run, window_of
-from parity.exercised import exercised_by, is_logged, unmet
+from parity.exercised import UNUSED_RATES, exercised_by, is_logged, unmet, without_effect
 from parity.explainer.pinned import pin_difference
 from parity.invariants.check import LAWS, check_laws
 from parity.pin import RENEW, lines_of, read_pin, shortened, write_pin
@@ -106,6 +106,8 @@ def why_simulation_fails(simulation: Path, options: Options) -> str | None:
     counts = exercised_by(alone, window)
     if untested := unmet(options.require, counts):
         lines.append(f"These are required, but never acted (UNTESTED): {', '.join(untested)}.")
+    for name in (each for each in untested if each in without_effect(alone)):
+        lines.append(f"`{name}` has no effect, since {UNUSED_RATES}.")
     for name in (each for each in untested if is_logged(each) and each not in counts):
         logged = ", ".join(filter(is_logged, counts)) or "nothing"
         lines.append(f"`{name}` was never logged, so it may be misspelt. The run logged {logged}.")

@@ -25,6 +25,7 @@ from flame.core.progress import Progress
 from flame.core.rng import derive
 from flame.methods.cost import Cost
 from flame.policies.aggregate import AggregateRule, AggregateView
+from flame.policies.aggregate.watched import RateWatch
 from flame.policies.commit import AggGoal
 from flame.policies.policy import Policy
 from flame.policies.server_opt import Sgd
@@ -160,13 +161,14 @@ class Server:
     seed: int
     rule: AggregateRule
     expected: float
+    _rate_watch: RateWatch | None = field(default=None, compare=False, repr=False)
 
     def aggregate(
         self, vectors: Sequence[Vector], rates: Sequence[float], shares: Sequence[float]
     ) -> Vector:
         """Combine vectors into one (p,) by the condition's `aggregate` rule."""
         view = AggregateView(vectors, rates, shares, self.expected, self.progress, self.seed)
-        return self.rule.combine(view)
+        return self.rule.combine(self._rate_watch.watched(view) if self._rate_watch else view)
 
 
 NUMBER = Spec("float64", (1,), exact=True)

@@ -9,7 +9,14 @@ from dataclasses import dataclass
 from parity.derived.endings import why_incomplete
 from parity.engine import Report, Result, statistical
 from parity.evidence import BY_RULES
-from parity.exercised import MECHANISMS, RULES, is_logged, unseen_plug_ins
+from parity.exercised import (
+    MECHANISMS,
+    RULES,
+    UNUSED_RATES,
+    is_logged,
+    unseen_plug_ins,
+    without_effect,
+)
 from parity.explainer.difference import place_of
 from parity.reports.lag import PARTS
 from parity.rung import LOGICAL, VerdictName
@@ -69,18 +76,20 @@ def coverage(report: Report) -> Sentence:
         acted["commits"] += f" ({', '.join(reasons)})"
     logged = [f"{name} ({count})" for name, count in counts.items() if count and is_logged(name)]
     unseen = unseen_plug_ins(report.pair.sim, report.window)
-    absent = [name for name in report.unmet if name not in counts]
+    idle = without_effect(report.pair)
+    absent = [name for name in report.unmet if name not in (*counts, *idle)]
     parts = {
         "Exercised": [*acted.values()],
         "Logged other than zero": logged,
         "Not seen to act" + ", apart from logged numbers" * bool(logged): unseen,
         "Untested": [name for name, count in counts.items() if count == 0],
+        f"Without effect, since {UNUSED_RATES}": idle,
         "Only `--level full` records": [name for name, count in counts.items() if count is None],
         "Required, but not switched on": [name for name in absent if not is_logged(name)],
         "Required, but never logged": [*filter(is_logged, absent)],
     }
     text = " ".join(f"{title}: {', '.join(items)}." for title, items in parts.items() if items)
-    have_all_acted = all(counts.values()) and not unseen
+    have_all_acted = all(counts.values()) and not unseen and not idle
     return Sentence(text, False if report.unmet else have_all_acted or None)
 
 

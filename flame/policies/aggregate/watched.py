@@ -1,0 +1,54 @@
+"""Finds out whether an aggregation rule leaves the weights of the updates unused.
+
+A rule gets a view that counts how often `rates` is read. `dataclasses.replace` reads it too, but
+only to fill a copy. So a copy with the same rates takes that read back, and goes on counting.
+"""
+
+from dataclasses import InitVar, dataclass
+from typing import Any
+
+from flame.policies.aggregate.view import AggregateView
+
+
+class RateWatch:
+    """What the aggregation of one run has done with its rates so far."""
+
+    def __init__(self) -> None:
+        self.had_weights = False
+        self.rates: object = None
+        """Those of the latest commit."""
+        self.reads = 0
+
+    @property
+    def are_ignored(self) -> bool:
+        """Whether the rule was given rates other than 1, and has never asked for any."""
+        return self.had_weights and not self.reads
+
+    def watched(self, view: AggregateView) -> AggregateView:
+        """Return the view to give to the rule."""
+        if self.reads:
+            return view
+        self.had_weights = self.had_weights or any(rate != 1 for rate in view.rates)
+        self.rates = view.rates
+        watched = WatchedView(
+            view.vectors, view.rates, view.shares, view.expected, view.progress, view.seed
+        )
+        vars(watched)["_watch"] = self
+        return watched
+
+
+@dataclass(frozen=True)
+class WatchedView(AggregateView):
+    """A view that reports to a watch. That is no field, so `asdict` gives the usual ones."""
+
+    _watch: InitVar[RateWatch | None] = None
+
+    def __post_init__(self, _watch: RateWatch | None) -> None:
+        if _watch is not None and self.rates is _watch.rates:
+            _watch.reads -= 1
+            vars(self)["_watch"] = _watch
+
+    def __getattribute__(self, name: str) -> Any:
+        if name == "rates" and (watch := vars(self).get("_watch")):
+            watch.reads += 1
+        return super().__getattribute__(name)

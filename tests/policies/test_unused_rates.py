@@ -1,0 +1,79 @@
+"""A run records that its aggregation has left the weights unused, and a gate believes it."""
+
+import pickle
+from dataclasses import asdict, replace
+
+import numpy as np
+import pytest
+
+import flame
+from flame.core.progress import Progress
+from flame.policies.aggregate import AggregateRule, AggregateView, ClipEach, Mean, Median
+from flame.policies.aggregate.watched import RateWatch
+from flame.telemetry.rundir import RunDir
+from parity.evidence import Pair, Run, window_of
+from parity.exercised import exercised_by, unmet
+
+FLUXTUNE = {"baseline": "fluxtune", "task": "toy", "trainers": 8, "goal": 3, "concurrency": 6}
+FLUXTUNE |= {"commit": [{"type": "cap", "max": 2}], "stop": {"rounds": 4}}
+FLUXTUNE |= {"delays": {"values": [1, 2, 3, 5]}}
+WEIGHTED = [{"type": "variance", "threshold": 0.5, "weighted": True}, {"type": "cap", "max": 3}]
+
+
+class Forgetful(AggregateRule):
+    def combine(self, view):
+        return np.mean(view.vectors, axis=0)
+
+
+def view_of(rates):
+    return AggregateView([np.ones(2), np.zeros(2)], rates, [1.0, 1.0], 2.0, Progress())
+
+
+@pytest.mark.parametrize(
+    ("combine", "is_ignored"),
+    [
+        (Mean().combine, False),
+        (Median().combine, True),
+        (ClipEach(norm=1).combine, False),
+        (ClipEach(norm=1, before=Median()).combine, True),
+        (lambda view: replace(replace(view, seed=2), seed=3), True),
+        (lambda view: replace(replace(view, seed=2), seed=3).rates, False),
+        (lambda view: Mean().combine(replace(view, rates=[1.0, 1.0])), True),
+        (lambda view: replace(view, rates=[rate**2 for rate in view.rates]), False),
+        (lambda view: Median().combine(replace(view, shares=view.rates)), False),
+        (lambda view: Mean().combine(AggregateView(**asdict(view))), False),
+        (lambda view: Mean().combine(pickle.loads(pickle.dumps(view))), False),
+    ],
+)
+def test_a_copy_of_the_view_is_no_asking(combine, is_ignored):
+    watch = RateWatch()
+    for _ in range(2):
+        combine(watch.watched(view_of([0.5, 1.0])))
+    assert watch.are_ignored == is_ignored
+
+
+def test_weights_of_one_need_no_reader_and_one_reading_is_enough():
+    watch = RateWatch()
+    watch.watched(view_of([1.0, 1.0]))
+    assert not watch.are_ignored
+    assert watch.watched(view_of([1.0, 1.0])).rates == [1.0, 1.0]
+    watch.watched(view_of([0.5, 1.0]))
+    assert not watch.are_ignored
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("settings", "recorded", "untested"),
+    [
+        ({}, None, []),
+        ({"aggregate": Forgetful()}, True, ["grad_aware"]),
+        ({"aggregate": Forgetful(), "commit": WEIGHTED}, True, []),
+    ],
+)
+def test_a_gate_counts_only_weights_that_were_used(settings, recorded, untested, tmp_path):
+    run = flame.run(flame.Condition(**FLUXTUNE | settings), runs=tmp_path)
+    pair = Pair(Run("real", RunDir(run.path)), Run("sim", RunDir(run.path)))
+    counts = exercised_by(pair, window_of(pair, None))
+    assert run.frame("run_end")["ignores_rates"].item() == recorded
+    assert unmet("grad_aware", counts) == untested
+    assert "grad_aware" not in unmet("all", counts)
