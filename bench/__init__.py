@@ -2,6 +2,6 @@
 
 from pathlib import Path
 
-# A command also works without its folder, as earlier releases had it: `python -m bench.crowds`.
+# A command also works without its folder, as earlier releases had it: `python -m bench.swarm`.
 FOLDERS = ("faults", "manual", "original", "real", "references", "speed")
 __path__ += [str(Path(__file__).with_name(folder)) for folder in FOLDERS]
