@@ -1,0 +1,5 @@
+"""`python -m flame`: the same as `flame`."""
+
+from flame.cli import main
+
+main()
