@@ -8,11 +8,12 @@ from flame.policies.aggregate.dp import DpMean
 from flame.policies.aggregate.geometric_median import GeometricMedian
 from flame.policies.aggregate.krum import Krum, MultiKrum
 from flame.policies.aggregate.mean import Mean
+from flame.policies.aggregate.plain import PlainAggregation
 from flame.policies.aggregate.view import AggregateRule, AggregateView
 from flame.policies.plugins import slot
 
 Aggregate = Annotated[
-    ClipEach | DpMean | GeometricMedian | Krum | Mean | Median | MultiKrum | TrimmedMean,
+    ClipEach | DpMean | PlainAggregation,
     *slot("aggregation rule", AggregateRule, "flame.policies.aggregate.AggregateRule"),
 ]
 

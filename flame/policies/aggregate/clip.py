@@ -5,16 +5,14 @@ from typing import Annotated, Literal
 
 from pydantic import PositiveFloat
 
-from flame.policies.aggregate.by_coordinate import Median, TrimmedMean
-from flame.policies.aggregate.geometric_median import GeometricMedian
-from flame.policies.aggregate.krum import Krum, MultiKrum
 from flame.policies.aggregate.mean import Mean
+from flame.policies.aggregate.plain import PlainAggregation
 from flame.policies.aggregate.view import AggregateRule, AggregateView
 from flame.policies.plugins import slot
 from flame.vectors import Vector, clip_norm
 
 Plain = Annotated[
-    GeometricMedian | Krum | Mean | Median | MultiKrum | TrimmedMean,
+    PlainAggregation,
     *slot("aggregation rule", AggregateRule, "flame.policies.aggregate.AggregateRule"),
 ]
 
