@@ -1,11 +1,18 @@
 """Modelled network delays: latency plus bytes over bandwidth, in whole nanoseconds."""
 
+import json
+from contextlib import suppress
+from pathlib import Path
+
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from pydantic import ValidationError
 
+import flame
 from flame.config.condition import Wan
+from flame.errors import ConfigError
+from flame.telemetry.rundir import RunDir
 
 SIZES = st.integers(0, 10**10)
 
@@ -39,3 +46,53 @@ def test_more_bytes_never_take_less_time(one: int, other: int, rate: float) -> N
 def test_invalid_numbers_are_refused(wrong: dict[str, float]) -> None:
     with pytest.raises(ValidationError):
         Wan.model_validate(wrong)
+
+
+KINDS_OF_LINK = {
+    "constant": {"network": {"up_mbit": 1}},
+    "list of rates": {"network": {"up_mbit": [1, 2]}},
+    "rates of devices": {
+        "network": {"of_devices": True},
+        "delays": {"registry": "phones.json", "per_pass": {}},
+    },
+    "trace": {"network": {"up_trace": "link.csv"}},
+    "server's link": {"network": {"server_up_mbit": 1}},
+    "system model's rate": {"network": {}, "system_model": f"{__name__}:OneMbit"},
+}
+CHOOSE_THE_KIND = {"of_devices", "trace_offset_s"}.union(
+    *((f"{way}_mbit", f"{way}_trace", f"server_{way}_mbit") for way in ("down", "up"))
+)
+SLOWER = {"seconds": 0.5}
+"""For each other field, a value that makes an upload take another time."""
+
+
+class OneMbit(flame.SystemModel):
+    def apply(self, jobs):
+        for job in jobs:
+            job.up_mbit = 1
+
+
+def end_of_first_round(settings, **network):
+    condition = flame.Condition(
+        **settings | {"network": settings["network"] | network},
+        baseline="fedavg",
+        task="surrogate",
+        clients=2,
+        stop={"rounds": 1},
+    )
+    run = flame.run(condition, flame.World(pool=0), runs="runs")
+    return RunDir(run.path).telemetry.frame("agg_round")["stamp_ns"][0]
+
+
+@pytest.mark.parametrize("kind", KINDS_OF_LINK)
+@pytest.mark.parametrize("field", sorted(Wan.model_fields.keys() - CHOOSE_THE_KIND))
+def test_a_field_acts_on_each_kind_of_link_or_is_refused(field, kind, tmp_path, monkeypatch):
+    assert field in SLOWER, f"give `{field}` a value in `SLOWER`"
+    monkeypatch.chdir(tmp_path)
+    Path("link.csv").write_text("seconds,mbit\n0,1\n1,2\n")
+    phones = {name: {"computation": 10, "communication": 1000} for name in "12"}
+    Path("phones.json").write_text(json.dumps(phones))
+    usual = end_of_first_round(KINDS_OF_LINK[kind])
+    with suppress(ConfigError):
+        changed = end_of_first_round(KINDS_OF_LINK[kind], **{field: SLOWER[field]})
+        assert changed != usual, f"`network.{field}` is ignored; see flame/roles/timing/links.py"

@@ -375,7 +375,7 @@ def _usual_network(
             constant = files[condition.nodes.index(node) % len(files)].mean_mbit
         return min(filter(None, (constant, condition.wan.server_mbits.get(way))), default=None)
 
-    return Wan(seconds=condition.wan.seconds, down_mbit=mbit("down"), up_mbit=mbit("up"))
+    return condition.wan.model_copy(update={"down_mbit": mbit("down"), "up_mbit": mbit("up")})
 
 
 def traces_of_links(wan: Wan) -> dict[Direction, list[LinkTrace]]:
@@ -406,7 +406,7 @@ def _network(wan: Wan, nodes: Sequence[str], mbits: Sequence[float], node: str) 
     own = mbits[number % len(mbits)] if mbits else None
     limits = (wan.mbit("down", number), own), (wan.mbit("up", number), own)
     down, up = (min(filter(None, both), default=None) for both in limits)
-    return Wan(seconds=wan.seconds, down_mbit=down, up_mbit=up)
+    return wan.model_copy(update={"down_mbit": down, "up_mbit": up})
 
 
 def _in_turn(nodes: Sequence[str], values: Sequence[float], factor: float, node: str) -> float:
