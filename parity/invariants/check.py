@@ -160,8 +160,7 @@ def _ending(run: Run) -> CheckResult:
 
 def _closes(run: Run) -> CheckResult:
     cycles = run.rounds["cycle"].to_list()
-    faults = [] if len(cycles) >= 2 else [f"{len(cycles)} closed cycles"]
-    faults += [
+    faults = [
         f"cycle {cycle} is followed by {after}"
         for cycle, after in pairwise(cycles)
         if after != cycle + 1
@@ -268,7 +267,7 @@ LAWS: tuple[Law, ...] = (
         check_required_fields,
         has_rung=True,
     ),
-    Law("closes", "there are at least two closed cycles, numbered without a gap", _closes),
+    Law("closes", "the closed cycles are numbered without a gap", _closes),
     Law("progress", "bins, iterations and model versions advance as they should", _progress),
     Law("clock", "clocks and stamps never go back", _clock),
     Law("vclock", "the virtual clock never goes back", check_clock_order, has_rung=True),

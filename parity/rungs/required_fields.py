@@ -123,13 +123,18 @@ def required_fields(pair: Pair, window: Window) -> Finding:
 
 
 def check_required_fields(run: Run) -> CheckResult:
-    """Check that `run` has all fields that it must write."""
+    """Check that `run` has all fields that it must write.
+
+    A run that has ended before its first cycle closed may lack whole kinds of records.
+    """
     written = LEVELS.index(run.dir.world.level)
+    ended_at_once = run.verdict is not None and not run.verdict.cycles
     required = [
         need
         for need in REQUIRED
         if LEVELS.index(level(_kind(need))) <= written
         and need.when(run)
+        and not (ended_at_once and run.frame(_kind(need)).is_empty())
         and (need.under is None or any(map(need.under, run.derived(conditions_of).values())))
     ]
     faults = [fault for fault in (_absence(run, need) for need in required) if fault]

@@ -7,6 +7,7 @@ from unittest.mock import patch
 
 import pytest
 
+import flame
 from flame.config import Condition
 from flame.core.progress import Progress
 from flame.core.time import SECOND
@@ -188,10 +189,18 @@ def test_a_trainer_must_answer_what_it_received(tmp_path: Path) -> None:
     assert _ruling(run, "alternation").result.faults == ["`t0` sent id 9, it had nothing to answer"]
 
 
-def test_one_close_is_too_few(tmp_path: Path) -> None:
+def test_a_run_that_ends_with_its_first_cycle_breaks_no_law(tmp_path: Path) -> None:
     run = write_run(tmp_path, condition(stop={"cycles": 1}), "sim")
-    assert _ruling(run, "closes").result.faults == ["1 closed cycles"]
+    assert _ruling(run, "closes").holds
+    assert [ruling.law.name for ruling in check_run(run) if ruling.holds is False] == []
     assert _ruling(run, "gaps").holds is None
+
+
+def test_a_run_that_ends_within_its_first_cycle_breaks_no_law(tmp_path: Path) -> None:
+    brief = Condition(baseline="fedavg", stop={"runtime_s": 0.001})
+    run = RunDir(flame.run(brief, flame.World(pool=0), runs=tmp_path).path)
+    assert run.verdict.cycles == 0
+    assert [ruling.law.name for ruling in check_run(run) if ruling.holds is False] == []
 
 
 def test_used_policies_are_read_from_the_telemetry(tmp_path: Path) -> None:
