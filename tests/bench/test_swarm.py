@@ -110,10 +110,11 @@ def never_drawn(kind, files):
     return sorted(missing)
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize(
-    "kind", sorted(classes_under(Condition), key=repr), ids=lambda kind: kind.__name__
-)
+SETTINGS = sorted(classes_under(Condition) - {Condition}, key=repr)
+SETTINGS.append(pytest.param(Condition, marks=pytest.mark.slow))
+
+
+@pytest.mark.parametrize("kind", SETTINGS, ids=lambda kind: kind.__name__)
 def test_every_setting_is_drawn(kind, files):
     assert never_drawn(kind, files) == [], "add a row to `VALUES` in bench/faults/swarm/values.py"
 

@@ -8,12 +8,11 @@ from bench.manual import sizes
 from tests.docs.pages import ROOT
 
 PATH = re.compile(r"`((?:flame|parity|tests|bench|docs)/[\w./]+)`")
-TO_BE_WRITTEN = {"flame/policies/select/least_used.py"}
 
 
 @pytest.mark.parametrize("page", ["CONTRIBUTING.md", "docs/architecture.md"])
 def test_each_path_exists(page):
-    paths = set(PATH.findall((ROOT / page).read_text())) - TO_BE_WRITTEN
+    paths = set(PATH.findall((ROOT / page).read_text()))
     assert len(paths) > 10
     assert [path for path in paths if not (ROOT / path).exists()] == []
 
