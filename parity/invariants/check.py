@@ -88,11 +88,9 @@ def check_run(run: RunDir) -> list[Ruling]:
 
 def check_laws(run: Run, laws: Iterable[Law]) -> CheckResult:
     """Check a run against some laws, as a gate does. Each fault begins with the name of its law."""
-    excused = {  # a gate takes runs that diverge, and those of one cycle, like any others
-        "evaluations": run.verdict is not None and run.verdict.verdict == "DIVERGED",
-        "closes": run.rounds.height == 1,
-    }
-    wanted = [law for law in laws if not excused.get(law.name)]
+    # A gate takes runs that diverge like any others.
+    has_diverged = run.verdict is not None and run.verdict.verdict == "DIVERGED"
+    wanted = [law for law in laws if not (has_diverged and law.name == "evaluations")]
     results = {law.name: law.check(run) for law in wanted if not _unwritten(law, run.dir)}
     faults = [f"`{name}`: {fault}" for name, result in results.items() for fault in result.faults]
     return CheckResult(sum(result.n for result in results.values()), faults)
