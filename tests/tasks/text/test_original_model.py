@@ -1,6 +1,6 @@
 """The settings for the original's model, against transformers' own layers with hooks.
 
-`python -m bench.adapters_library` compares the real model with the library adapters.
+`python -m bench.original.library` compares the real model with the library adapters.
 """
 
 import numpy as np
