@@ -147,4 +147,5 @@ def _column(measure: Measure, group: tuple[str, ...], places: Sequence[int | Non
         differences=pick(measure.differences),
         speed_ups=pick(measure.speed_ups),
         missed=pick(measure.missed),
+        spans=pick(measure.spans),
     )

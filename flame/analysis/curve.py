@@ -70,11 +70,11 @@ def last(curve: pl.DataFrame) -> float | None:
 
 
 def first_at_score(
-    curve: pl.DataFrame, score: float, window: int = 1, sign: int = 1
+    curve: pl.DataFrame, score: float, window: int = 1, sign: int = 1, metric: str = "score"
 ) -> dict[str, Any]:
     """Return the evaluation with which `window` in a row had first reached `score`; else empty."""
     curve = trained(curve)
-    is_reached = (sign * pl.col("score")).rolling_min(window) >= sign * score
+    is_reached = (sign * pl.col(metric)).rolling_min(window) >= sign * score
     reached = curve.filter(is_reached) if curve.height else curve
     return reached.row(0, named=True) if reached.height else {}
 

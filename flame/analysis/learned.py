@@ -17,10 +17,12 @@ from flame.analysis.cost_rules import CostRule
 from flame.analysis.held_out import SCORED_SHARE, last_scores, over_trainers
 from flame.analysis.ledger import KINDS, Ledger
 from flame.analysis.meaning import ScoreMeaning, meaning_of
+from flame.analysis.observed import LIMITED, ObservedRun, ObservedTarget
 from flame.analysis.server_columns import built_in_columns, logged_columns
 from flame.analysis.variance import drawn_decay
 from flame.config.wording.described import may_schedule
-from flame.core.direction import is_error, sign_of
+from flame.config.wording.words import is_in_rounds
+from flame.core.direction import SERVER_SCORE, SERVER_VALIDATION, is_error, sign_of
 from flame.core.time import SECOND
 from flame.costs import OPTIONAL, TARGET_COLUMNS
 from flame.errors import ConfigError
@@ -29,7 +31,7 @@ from flame.policies.server_log import BUILT_IN
 from flame.telemetry.accounting import changed_measures, has_inherited_rule, has_read_joules
 from flame.telemetry.answer_scores import read_answer_scores
 from flame.telemetry.audited import doubts_on_costs
-from flame.telemetry.curve_file import CurveFile
+from flame.telemetry.curve_file import UNFINISHED, CurveFile
 from flame.telemetry.final_scores import with_final
 from flame.telemetry.rundir import RunDir
 
@@ -481,13 +483,28 @@ class LearningRun:
         )
         return Cost.of(closed.row(-1, named=True)) if closed.height else Cost(0, 0, 0, 0.0)
 
+    @property
+    def observed(self) -> ObservedRun:
+        """What it has observed, and what it hasn't."""
+        ending, condition = self.run.verdict, self.run.condition
+        verdict, commits = (ending.verdict, ending.commits) if ending else (UNFINISHED, 0)
+        limits = {name: getattr(condition.stop, name) for name in LIMITED}
+        return ObservedRun(
+            self.curve, verdict, commits, limits, bool(self.final_row), is_in_rounds(condition)
+        )
+
+    def reaching(self, score: float, metric: str = "score") -> ObservedTarget:
+        """Return what it has observed of a target of a `main_metric`."""
+        sign = self.sign if metric == "score" else self._task_sign
+        return self.observed.of_target(score, metric, sign, self.window)
+
     def reached(self, score: float) -> int | None:
         """Return the stamp of the first evaluation that reached `score`; None if none did."""
         return curves.stamp_at_score(self.evaluations, score, self.window, self.sign)
 
     def cost_to(self, score: float) -> Cost:
         """Return the cost until `score` was first reached. All values are None if it never was."""
-        row = curves.first_at_score(self.curve, score, self.window, self.sign)
+        row = self.reaching(score).row
         return Cost.of(row) if row and self._full else NOTHING
 
     def to_reach(self, score: float, cost: str, metric: str = "score") -> float | None:
@@ -495,8 +512,7 @@ class LearningRun:
         `flame.costs`. None if it never was, or if the run's telemetry is too little for it.
         """
         self.check_recorded(TARGET_COLUMNS[cost])
-        scored = self.scored_by(metric)
-        return curves.cost_to(scored.curve, score, TARGET_COLUMNS[cost], self.window, scored.sign)
+        return self.reaching(score, metric).row.get(TARGET_COLUMNS[cost])
 
     def check_recorded(self, column: str) -> None:
         """Raise ConfigError for an optional cost that this run doesn't have."""
@@ -510,6 +526,23 @@ class LearningRun:
     def peak(self) -> float | None:
         """Return the best score."""
         return curves.peak(self.evaluations, self.sign)
+
+    def at_best_validation(self) -> float | None:
+        """Return the test score of the earliest trained evaluation with the best validation score.
+
+        It is None unless both are of one model. So personal models have `personal_validation` and
+        `held_out`, and an algorithm with its own score needs its own `validation_score`.
+        """
+        curve, chosen_by, tested = curves.trained(self.curve), "validation_score", "score"
+        if self.is_personal and self.score == self.task_score:
+            chosen_by, tested = "personal_validation", "held_out"
+        elif self.score != self.task_score or SERVER_SCORE in curve:
+            chosen_by = chosen_by if SERVER_VALIDATION in curve else ""
+        if chosen_by not in curve or tested not in curve:
+            return None
+        rows = curve.drop_nulls(chosen_by).select(chosen_by, tested).rows()
+        score: float | None = max(rows, key=lambda row: self.sign * row[0])[1] if rows else None
+        return score
 
     def loss_drop(self, wide: int = 1) -> float | None:
         """Return by how much the loss fell, from `first_loss` to the last `wide` evaluations."""

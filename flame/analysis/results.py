@@ -32,7 +32,7 @@ from flame.analysis.opened import (
     read_runs,
     with_one_meaning,
 )
-from flame.analysis.paired import LEVEL, apart, reference_of
+from flame.analysis.paired import apart, notes_on_signs, reference_of
 from flame.analysis.paper_table import (
     Table,
     frame_of,
@@ -98,10 +98,6 @@ INTERNAL = ("version", "stamp_ns")
 RATES = ("method.lr",)
 """They are named of a reference even if all rows share them."""
 HIGHEST = "without a direction, the best arm is that with the highest"
-SPEED_UPS = (
-    f"×: the reference's mean cost over the row's ({100 * LEVEL:g} % confidence interval);"
-    " >: the reference missed the target"
-)
 
 
 def open_runs(
@@ -373,14 +369,16 @@ class Results(ListsMembers, Sequence["Run"]):
         target: add rounds, time and traffic until the score first reached it; also work, memory
             and energy if all runs have recorded them, and `passes` if they are among the metrics.
         metrics: columns of the curves, taken at the last evaluation; or measures of a whole run,
-            such as `peak`, `sustained` or `loss_drop`. By default score and loss, `held_out` for
-            personal models, and `epsilon`. With a target, `rounds`, `time`, `traffic`, `work`,
-            `memory`, `energy`, `uplink` and `downlink` choose among the costs to it.
+            such as `at_best_validation`, `peak`, `sustained` or `loss_drop`. By default score and
+            loss, `held_out` for personal models, and `epsilon`. With a target, `rounds`, `time`,
+            `traffic`, `work`, `memory`, `energy`, `uplink` and `downlink` choose among the costs
+            to it.
         versus: a baseline, or settings as for `where`. The other arms then show their mean
             difference from that arm, seed by seed, with its 95 % confidence interval.
         speedup: show their costs to the target as the reference's mean cost divided by their own,
             with its 95 % confidence interval. If the reference missed the target, all that it has
-            spent gives a lower bound.
+            spent gives a bound for these seeds, whose interval has no upper end. Intervals also
+            hold each value that the rounds between two evaluations allow.
         window: the evaluations in a row that must reach the target, as in a figs.yaml.
         columns: settings that go across, such as `["task.data", "partition.alpha"]`. The metrics
             are then by default the score, and the time to a target.
@@ -390,8 +388,8 @@ class Results(ListsMembers, Sequence["Run"]):
             `columns`.
         budget: take the metrics at the last evaluation within these costs, such as
             `{"energy": 20}`: `time` in seconds, `traffic`, `uplink` or `downlink` in bytes,
-            `energy` in joules, `work`, `passes` or `rounds`. The metric is then by default the
-            score. Costs to a target and measures of a whole run ignore the budget.
+            `energy` in joules, `work`, `passes`, `rounds` or `epsilon`. The metric is then by
+            default the score. Costs to a target and measures of a whole run ignore the budget.
         """
         if window < 1 or (window > 1 and target is None):
             hint = "give both, such as `--target 0.8 --window 2`"
@@ -411,23 +409,24 @@ class Results(ListsMembers, Sequence["Run"]):
         notes, references = [*self._notes, *parted._grouped[1]], list[Seeds]()
         if others := parted._with_other_inputs():
             notes.append(f"rows with other inputs than your latest run: {', '.join(others)}")
+        wanted = {"baseline": versus} if isinstance(versus, str) else versus or {}
+        notes, on_references = list(dict.fromkeys(notes)), list[str]()
         if versus is not None:
-            wanted = {"baseline": versus} if isinstance(versus, str) else versus
-            references, more = parted._references(wanted)
-            notes += [*more, *[SPEED_UPS] * speedup]
-        notes = list(dict.fromkeys(notes))
+            references, on_references = parted._references(wanted)
         table = make_table(
             parted._arms,
             parted._labels,
             metrics,
             target,
-            notes,
+            [*notes, *dict.fromkeys(on_references)],
             references,
             speedup=speedup,
             window=window,
             budget=within,
             renamed=parted._renamed(labels or {}),
         )
+        compared = [cell for measure in table._measures for cell in measure.comparisons() if cell]
+        table.notes[len(notes) : len(notes)] = notes_on_signs(compared, _in_words(wanted))
         if across:
             return in_columns(table, parted._arms, across, bold=bold is None or bold)
         return in_bold(table, parted._arms) if bold else table
@@ -480,9 +479,8 @@ class Results(ListsMembers, Sequence["Run"]):
         """Return the arm that each arm is compared with, and what a reader must know of them."""
         paths, named = set(self.where(wanted).paths), [*map(self._setting, wanted)]
         candidates = [arm for arm in self._arms if arm[0].path in paths]
-        words = " ".join(f"{name}={as_text(value)}" for name, value in wanted.items())
         if not candidates:
-            raise ConfigError(f"no finished run has `{words}`", "see `flame runs`")
+            raise ConfigError(f"no finished run has `{_in_words(wanted)}`", "see `flame runs`")
         differing = list(dict.fromkeys(name for label in self._labels for name in label))
         differing = [name for name in differing if name != SETTING]
         references = [
@@ -490,10 +488,7 @@ class Results(ListsMembers, Sequence["Run"]):
             for arm in self._arms
         ]
         shared = [name for name in differing if is_below(name, COMMON) and name not in named]
-        notes = [
-            f"+, -: mean paired difference from `{words}` ({100 * LEVEL:g} % confidence interval)"
-        ]
-        notes += self._settings_of_references(references, named)
+        notes = self._settings_of_references(references, named)
         for name, arm, reference in zip(self.named_arms(), self._arms, references, strict=True):
             seeds = {run.settings["seed"] for run in reference}
             pairs = sum(run.settings["seed"] in seeds for run in arm)
@@ -675,6 +670,10 @@ class Results(ListsMembers, Sequence["Run"]):
         return pl.DataFrame(
             [*settings.select(front), *values.rename(taken), *settings.select(rest)]
         )
+
+
+def _in_words(settings: Mapping[str, Any]) -> str:
+    return " ".join(f"{name}={as_text(value)}" for name, value in settings.items())
 
 
 def _on_fewer_seeds(better: Seeds, winner: Seeds, metric: str) -> str:

@@ -16,12 +16,14 @@ def costs_to_targets(run: RunDir) -> Record:
     value for each score. A cost that the run hasn't recorded is absent. `last` has the measures of
     the last evaluation, and `notes` what a table would say of its basis. `held_out` has
     scores and costs of the clients' own models, which count beside any run that `is_personal`.
+    `missed` is the table's word for a target that the run hasn't reached.
 
     Raises TelemetryError.
     """
     opened = open_run(run)
+    words = {"missed": opened.observed.word_for_missed}
     if not opened.curve.height:
-        return {"scores": [], "costs": {}, "last": {}, "sign": opened.sign, "notes": []}
+        return {"scores": [], "costs": {}, "last": {}, "sign": opened.sign, "notes": [], **words}
     found, metrics = _costs_by_score(opened, "score"), usual_metrics([opened])
     if "held_out" in opened.curve.columns:
         metrics.append("held_out")
@@ -34,7 +36,7 @@ def costs_to_targets(run: RunDir) -> Record:
         for name in (*metrics, *found["costs"])
     }
     notes = [*opened.basis.extremes.values()] if opened.basis and opened.is_whole else []
-    return found | {"last": last, "notes": notes}
+    return found | {"last": last, "notes": notes, **words}
 
 
 def _costs_by_score(opened: OpenedRun, metric: str) -> Record:

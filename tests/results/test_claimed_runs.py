@@ -1,6 +1,6 @@
 """A table has the runs that it claims, and says against which one it compares."""
 
-from math import exp
+from math import exp, inf
 from pathlib import Path
 
 import pytest
@@ -105,15 +105,15 @@ def test_a_speed_up_is_a_ratio_of_means_or_a_bound(results, lr):
     target = fast.filter(rounds=2)["score"].max()
     rounds = results.where(baseline="is fast").finals(target)["rounds_to_target"].mean()
     # The slow rate spends three rounds of 4 s in vain.
-    cell = "4.00× (4.00, 4.00)" if lr == 0.2 else f"> {12 / rounds:.2f}×"
+    bound = 12 / rounds
+    cell = "4.00× (4.00, 4.00)" if lr == 0.2 else f"> {bound:.2f}× ({bound:.2f}, inf)"
     reference = {"baseline": "fedavg", "method.lr": lr}
     table = results.table(target, ["time"], versus=reference, speedup=True)
     assert table.cells()[-1][-1] == cell
     assert table.frame["time_to_target_speedup_is_bound"][-1] is (lr != 0.2)
     assert cell.replace("×", r"$\times$").lstrip(">") in table.latex()
-    for end in ("low", "high"):
-        wanted = pytest.approx(4) if lr == 0.2 else None
-        assert table.frame[f"time_to_target_speedup_{end}"][-1] == wanted
+    ends = table.frame["time_to_target_speedup_low", "time_to_target_speedup_high"].row(-1)
+    assert ends == pytest.approx((4, 4) if lr == 0.2 else (bound, inf))
 
 
 @pytest.mark.parametrize(

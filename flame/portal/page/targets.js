@@ -31,16 +31,14 @@ function usualTarget(runs) {
 const costsTo = (runs, column, target) => runs.map(({ reaching: { scores, costs, sign } }) =>
   costs[column]?.values[scores.findIndex((score) => sign * score >= sign * target)]).filter((value) => value != null);
 
-const ENDED_BY_RULE = { STALLED: "stalled", STOPPED_EARLY: "stopped" };
 const hasStalled = (run) => run.meta.verdict?.[0] === "STALLED";
 
 /** Mean and deviation if all seeds reached the target; `-` if one hasn't recorded this cost. */
 function costText(runs, column, target, text) {
   if (!runs.every(({ targets }) => targets.costs[column] || !targets.scores.length)) return "-";
   const known = costsTo(runs, column, target);
-  const word = runs.every((run) => run.meta.verdict) ? "never" : "not yet";
   const short = runs.filter((run) => !costsTo([run], column, target).length);
-  const missed = [...new Set(short.map((run) => ENDED_BY_RULE[run.meta.verdict?.[0]] ?? word))].sort().join(" or ");
+  const missed = [...new Set(short.map((run) => run.targets.missed))].sort().join(" or ");
   if (!known.length) return missed;
   if (known.length < runs.length) return `${missed} in ${runs.length - known.length} of ${runs.length}`;
   return text(mean(known)) + (known.length > 1 ? `\n± ${text(deviationOf(known))}` : "");

@@ -1,0 +1,243 @@
+"""A table claims no more than its runs have observed, and says what is missing."""
+
+import pickle
+from dataclasses import replace
+from math import inf
+
+import numpy as np
+import polars as pl
+import pytest
+
+import flame
+from flame.analysis.paired import SpeedUp
+from flame.analysis.paper_table import Measure, Table
+from flame.analysis.results import Results
+from flame.launch.results.exporting import export_curves
+from flame.portal.targets import costs_to_targets
+from flame.telemetry.rundir import RunDir
+from tests.refusals import assert_refused
+from tests.results.seeing_less import LIMIT, breaches, made_up, moulds, seen
+
+ROUNDS = np.arange(1, 21)
+
+
+@pytest.fixture(scope="module")
+def arms(tmp_path_factory):
+    return moulds(tmp_path_factory.mktemp("runs"))
+
+
+def study(arms, *, gains=(0.05, 0.08), prices=(1, 1), seeds=(1, 2), **less):
+    """In each round of FedAvg and FedProx, the score rises by a gain, and the time by a price."""
+    return Results(
+        [
+            seen(made_up(mould, gain * ROUNDS, price * ROUNDS, seed), **less)
+            for mould, gain, price in zip(arms, gains, prices, strict=True)
+            for seed in seeds
+        ]
+    )
+
+
+def interval(table, key):
+    return table.frame.select(key, f"{key}_low", f"{key}_high").row(1)
+
+
+def on_gaps(table):
+    notes = [note for note in table.notes if "unscored" in note]
+    assert len(notes) <= 1
+    return "".join(notes)
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_a_table_that_has_seen_less_claims_nothing_else(arms, seed):
+    assert not breaches(arms, seed)
+
+
+@pytest.mark.parametrize(
+    ("every", "window", "reference", "own"),
+    [  # FedAvg has 0.62 from round 13 on, and FedProx from round 8 on
+        (1, 1, (13, 13), (8, 8)),
+        (1, 3, (15, 15), (10, 10)),
+        (5, 1, (11, 15), (6, 10)),
+        (5, 2, (12, 20), (7, 15)),
+        (10, 1, (11, 20), (1, 10)),
+    ],
+)
+def test_an_interval_holds_each_cost_that_unscored_rounds_allow(
+    arms, every, window, reference, own
+):
+    results = study(arms, prices=(3, 2), every=every)
+    theirs, its = 3 * np.array(reference), 2 * np.array(own)
+    options = {"metrics": "time", "versus": "fedavg", "window": window}
+    factors = interval(results.table(0.62, speedup=True, **options), "time_to_target_speedup")
+    assert factors == pytest.approx((theirs[1] / its[1], theirs[0] / its[1], theirs[1] / its[0]))
+    gaps = interval(results.table(0.62, **options), "time_to_target_diff")
+    assert gaps == pytest.approx((its[1] - theirs[1], its[0] - theirs[1], its[1] - theirs[0]))
+
+
+def test_the_interval_within_a_budget_holds_the_scores_up_to_the_next_evaluation(arms):
+    table = study(arms, prices=(1, 2), every=5).table(budget={"time": 14}, versus="fedavg")
+    # FedAvg was scored at 0.5 and then 0.75, and FedProx at 0.4 and then 0.8.
+    assert interval(table, "score_diff") == pytest.approx((-0.1, 0.4 - 0.75, 0.8 - 0.5))
+
+
+def test_memory_is_that_of_the_earlier_evaluation_or_the_first(arms):
+    run = seen(made_up(arms[0], 0.05 * ROUNDS, ROUNDS), every=5)
+    run = replace(run, curve=run.curve.with_columns(peak_bytes=100 * pl.col("commits")))
+    assert run.reaching(0.62).span("peak_bytes") == (1000, 1500)
+    assert run.reaching(0.1).span("peak_bytes") == (500, 500)
+
+
+def test_a_bound_has_a_lower_end_and_a_single_seed_no_interval(arms):
+    options = {"metrics": "time", "versus": "fedavg", "speedup": True}
+    table = study(arms, every=5).table(1.1, **options)
+    assert table.cells()[2][-1] == "> 1.33× (1.33, inf)"
+    assert interval(table, "time_to_target_speedup") == (20 / 15, 20 / 15, inf)
+    assert study(arms, every=5, seeds=[1]).table(1.1, **options).cells()[2][-1] == "> 1.33×"
+
+
+def test_a_reference_that_was_at_the_target_too_briefly_may_have_reached_it(arms):
+    table = study(arms, every=5).table(0.77, "time", versus="fedavg", speedup=True, window=2)
+    assert table.cells()[1][-1] == "never"  # only round 20 shows it; 16 and 17 would have
+    assert interval(table, "time_to_target_speedup") == pytest.approx((20 / 15, 17 / 15, inf))
+    assert "hide a reached target" in on_gaps(table)
+
+
+@pytest.mark.parametrize(
+    ("less", "options", "said"),
+    [
+        ({}, {"target": 0.62, "window": 3, "bold": True}, ""),
+        ({"every": 2}, {"target": 0.62, "bold": True}, ""),
+        ({"every": 5}, {"target": 0.62}, "are up to 40 % of those to the target"),
+        ({"every": 5}, {"target": 2}, ""),
+        ({"every": 3}, {"target": 2}, "could hide a reached target"),
+        ({"every": 3, "verdict": "DIVERGED"}, {"target": 2}, ""),
+        ({}, {"budget": {"time": 2.9}, "bold": True}, ""),
+        ({"every": 5}, {"budget": {"rounds": 10}, "bold": True}, ""),
+        ({"every": 5}, {"budget": {"time": 11}}, ""),
+        ({"every": 5}, {"budget": {"time": 12.5}}, "take up to 20 % of the budget"),
+        ({"every": 5}, {"budget": {"time": 100}}, ""),
+    ],
+)
+def test_one_note_says_how_much_is_unscored(arms, less, options, said):
+    note = on_gaps(study(arms, **less).table(**options))
+    assert note.removeprefix("unscored rounds ").partition(";")[0] == said
+
+
+@pytest.mark.parametrize("layout", [{"bold": True}, {"columns": "task"}])
+@pytest.mark.parametrize(
+    "options",
+    [{"target": 0.89, "metrics": "time"}, {"budget": {"time": 19}}, {"metrics": "sustained"}],
+)
+def test_a_close_bold_mark_is_noted_however_few_rounds_are_unscored(arms, options, layout):
+    close, clear = (study(arms, gains=(0.05, gain), every=2) for gain in (0.051, 0.08))
+    assert on_gaps(close.table(**options, **layout)).startswith("unscored rounds could move a bold")
+    assert not on_gaps(close.table(**options))
+    assert not on_gaps(clear.table(**options, **layout))
+    assert not on_gaps(study(arms, gains=(0.05, 0.051)).table(**options, **layout))
+
+
+@pytest.mark.parametrize("verdict", ["CONVERGED", "STOPPED_EARLY"])
+def test_runs_that_were_stopped_say_so_once(arms, verdict):
+    results = study(arms, until=7, every=2, verdict=verdict)
+    assert results.table(0.9, "time").cells()[1][-1] == "stopped"
+    later, stopped = (note for note in results.table().notes if "of 4 runs" in note)
+    assert stopped.startswith("4 of 4 runs were stopped before their limit")
+    assert later.startswith("4 of 4 runs were last evaluated before their end, as at round 6 of 7")
+    for options in ({"target": 0.2, "metrics": "time"}, {"budget": {"rounds": 4}}):
+        assert not any("stopped" in note for note in results.table(**options).notes)
+
+
+def test_a_run_that_converges_at_its_limit_was_not_stopped_before_it(arms):
+    run = made_up(arms[0], np.linspace(0, 1, LIMIT), range(LIMIT), verdict="CONVERGED")
+    assert not Results([run]).table().notes
+    sooner = seen(run, until=20)
+    assert Results([sooner]).table().notes
+    assert (
+        not Results([replace(sooner, settings={**run.settings, "stop.runtime_s": 19})])
+        .table()
+        .notes
+    )
+
+
+@pytest.mark.parametrize(
+    ("options", "signs"),
+    [
+        ({"target": 0.6, "metrics": "time", "speedup": True}, ["×"]),
+        ({"target": 1.1, "metrics": ["score", "time"], "speedup": True}, ["+, -", "×", ">"]),
+        ({"target": 0.6, "metrics": "time"}, ["+, -"]),
+        ({"target": 9, "metrics": "time", "speedup": True}, []),
+    ],
+)
+def test_a_table_explains_only_the_signs_that_it_has(arms, options, signs):
+    notes = " ".join(study(arms).table(versus="fedavg", **options).notes)
+    assert [sign for sign in ("+, -", "×", ">") if f"{sign}:" in notes] == signs
+    assert ("`baseline=fedavg`" in notes) == bool(signs)
+
+
+def test_the_portal_has_the_tables_word(tmp_path):
+    stop = {"rounds": 5, "target": {"at_least": 0.01, "window": 1}}
+    run = flame.run(flame.Condition(baseline="fedavg", stop=stop), runs=tmp_path)
+    word = flame.open_runs(run).table(0.99, "time").cells()[1][-1]
+    assert word == costs_to_targets(RunDir(run.path))["missed"] == "stopped"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("final", [False, True])
+def test_curve_files_have_the_intervals_and_notes_of_their_runs(tmp_path, final):
+    results = flame.experiment(
+        ["fedavg", "fedbuff"],
+        seeds=[1, 2],
+        runs=tmp_path / "runs",
+        delays={"lognormal": {}},
+        eval={"every": 4, "seconds": 3.0, "initial": True, "final": final},
+        stop={"rounds": 50, "target": {"at_least": 0.7, "window": 1}},
+    )
+    [*export_curves([tmp_path / "runs"], tmp_path / "curves")]
+    of_runs, of_files = (
+        each.table(0.7, ["score", "time"], versus="fedavg", speedup=True, bold=True)
+        for each in (results, flame.open_runs(tmp_path / "curves"))
+    )
+    assert of_files.frame.sort("baseline").equals(of_runs.frame)
+    assert of_files.notes == of_runs.notes
+    assert on_gaps(of_runs)
+    assert any("stopped before their limit" in note for note in of_runs.notes)
+
+
+@pytest.mark.slow
+def test_a_budget_of_privacy_takes_the_last_evaluation_within_it(tmp_path):
+    shared = {"baseline": "fedavg", "stop": {"rounds": 6}, "eval": {"initial": True}}
+    private = flame.Condition(aggregate={"type": "dp", "noise_multiplier": 2}, **shared)
+    run = flame.run(private, runs=tmp_path)
+    epsilons, scores = run.curve().filter(pl.col("rounds") > 0).select("epsilon", "score")
+    limit = (epsilons[2] + epsilons[3]) / 2
+    table = flame.open_runs(run).table(budget={"epsilon": limit})
+    assert table.frame["score_mean"][0] == scores[2]
+    assert table.cells()[0][-1] == f"accuracy within epsilon {limit:g}"
+    plain = flame.open_runs(flame.run(flame.Condition(**shared), runs=tmp_path))
+    assert_refused(lambda: plain.table(budget={"epsilon": 1}), "`aggregate: dp`")
+
+
+class Earlier:
+    """Pickles as an object of a class whose fields were slots, and fewer."""
+
+    def __init__(self, kind, state):
+        self._reduced = object.__new__, (kind,), state
+
+    def __reduce__(self):
+        return self._reduced
+
+
+@pytest.mark.parametrize(
+    ("factor", "added", "cell"),
+    [([2.0, False], [], "2.00×"), ([2.0, False, 1.5, 2.5], [()], "2.00× (1.50, 2.50)")],
+    ids=["0.11", "0.12"],
+)
+def test_a_table_that_an_earlier_release_has_pickled_is_shown(factor, added, cell):
+    fields = ["time", "time", [[4.0], [2.0]], (), True, (), [None, Earlier(SpeedUp, factor)]]
+    measure = Earlier(Measure, [*fields, [-1, -1], (), [[0, 1]], *added])
+    labels = [{"baseline": name, "seeds": 1} for name in ("slow", "fast")]
+    state = {"_labels": labels, "_measures": [measure], "_is_async": False, "notes": []}
+    table = pickle.loads(pickle.dumps(Earlier(Table, state)))
+    for each in (table, pickle.loads(pickle.dumps(table))):
+        assert f"**{cell}**" in each.markdown()
+        assert each.frame["time_speedup"][1] == 2
