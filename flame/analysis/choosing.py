@@ -9,10 +9,13 @@ from pydantic_core import to_jsonable_python
 
 from flame.analysis.cost_rules import notes_on_ranking
 from flame.analysis.learned import not_recorded
+from flame.analysis.observed import Span, could_overtake, mean_span
 from flame.analysis.opened import OpenedRun, open_run
 from flame.analysis.paper_table import heading, metric_column
 from flame.analysis.tuning import (
+    AT_ONE_SCORE,
     Seeds,
+    are_at_one_score,
     best_arm,
     chosen_on_test_set,
     edges,
@@ -23,7 +26,7 @@ from flame.analysis.tuning import (
 )
 from flame.config.checks.differences import is_below
 from flame.config.files.sweeps import Point, describe_point
-from flame.config.files.tune import COST_COLUMNS, Search
+from flame.config.files.tune import COST_COLUMNS, Search, Tune
 from flame.config.fingerprint import SHARED, condition_fp, seedless_fp
 from flame.costs import OPTIONAL
 from flame.errors import ConfigError, reading_runs
@@ -37,6 +40,10 @@ ON_THE_EDGE = " is on the edge of its grid, so a better value may lie beyond it"
 OUT_OF_REACH = " with all tuning seeds, so the best score has won; run longer, or lower the target"
 TIED = " ties with another point, and has won as the earlier one in the grid"
 UNREPORTED = " is tuned by its personal models, but tables show these only with `eval.held_out`"
+BY_A_COST = f"{AT_ONE_SCORE} in `tune.by`"
+BETWEEN_EVALUATIONS = "in the tuning, unscored rounds could change a winner; lower `eval.every`"
+ONLY_NOTED = (BY_A_COST, BETWEEN_EVALUATIONS)
+"""Tables note these doubts, but nothing warns of them."""
 
 
 def choose(search: Search, ends: Sequence[RunDir | str]) -> tuple[Point, Winner]:
@@ -105,6 +112,8 @@ def _best_point(search: Search, ends: Sequence[RunDir | str]) -> tuple[Point, st
             by = f"{tune.by} to {goal}"
         else:
             doubts.append(f"{name}: no point reached {goal}{OUT_OF_REACH}")
+        doubts += [BETWEEN_EVALUATIONS] * _could_lose(best, arms.values(), metric, tune)
+    doubts += [BY_A_COST] * (by == title and are_at_one_score(arms.values(), metric))
 
     point = next(each for each in points if arms.get(id(each)) is best)
     if best_arm(reversed(arms.values()), metric, tune=tune) is not best:
@@ -113,6 +122,16 @@ def _best_point(search: Search, ends: Sequence[RunDir | str]) -> tuple[Point, st
         for setting in edges(point, points):
             doubts.append(f"{name}: {describe_point({setting: point[setting]})}{ON_THE_EDGE}")
     return point, by, [*doubts, *_doubts_on_method(search, runs, metric)]
+
+
+def _could_lose(best: Seeds, arms: Iterable[Seeds], metric: str, tune: Tune) -> bool:
+    """Whether another point may have reached the target more cheaply, between two evaluations."""
+
+    def span(arm: Seeds) -> Span | None:
+        seen = (run.reaching(tune.target or 0.0, metric, tune.window) for run in arm)
+        return mean_span(each.span(COST_COLUMNS[tune.by], interpolates=False) for each in seen)
+
+    return any(could_overtake(span(arm), span(best), -1) for arm in arms if arm is not best)
 
 
 def _doubts_on_method(search: Search, runs: Seeds, metric: str) -> Iterator[str]:
@@ -133,9 +152,10 @@ def _doubts_on_method(search: Search, runs: Seeds, metric: str) -> Iterator[str]
 
 
 def joined_doubts(winners: Iterable[Winner]) -> list[str]:
-    """Return one sentence for each kind of doubt, with all baselines that it concerns."""
+    """Return one warning for each kind of doubt, with all baselines that it concerns."""
     subjects = defaultdict[str, list[str]](list)
-    for doubt in dict.fromkeys(doubt for winner in winners for doubt in winner.doubts):
+    doubts = (doubt for winner in winners for doubt in winner.doubts if doubt not in ONLY_NOTED)
+    for doubt in dict.fromkeys(doubts):
         kind = next(filter(doubt.endswith, (ON_THE_EDGE, OUT_OF_REACH, TIED, UNREPORTED)), doubt)
         subjects[kind].append(doubt.removesuffix(kind))
     return [

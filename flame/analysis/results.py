@@ -52,10 +52,12 @@ from flame.analysis.settings import (
     sort_key,
 )
 from flame.analysis.tuning import (
+    AT_ONE_SCORE,
     FEWER_SEEDS,
     NOT_TUNED,
     ON_THE_TEST_SET,
     Seeds,
+    are_at_one_score,
     best_arm,
     chosen_on_test_set,
     into_rivals,
@@ -272,6 +274,7 @@ class Results(ListsMembers, Sequence["Run"]):
                     notes.append(f"{HIGHEST} `{by}`; give `lowest`, or {how_to_declare(by)}")
                 winner = best_arm(rivals, by, lowest=lowest)
                 winners += winner or ()
+                notes += [AT_ONE_SCORE] * are_at_one_score(rivals, by)
                 if winner and (better := passed_over(rivals, winner, by, lowest=lowest)):
                     notes.append(_on_fewer_seeds(better, winner, by))
                 if winner is None:

@@ -11,6 +11,7 @@ from functools import partial
 from math import inf
 from typing import NamedTuple
 
+from flame.analysis.observed import CONVERGED
 from flame.analysis.opened import COSTS, FAILED, OpenedRun
 from flame.analysis.seeds import OverSeeds
 from flame.analysis.settings import COMMON, Settings, as_text, describe, differing
@@ -28,6 +29,10 @@ NOT_TUNED = (*COMMON, "start_from", "method.type")
 """Settings in which rivals agree, with all that is below them."""
 ON_THE_TEST_SET = "the best settings were chosen on the test set, which flatters their test scores"
 FEWER_SEEDS = "more seeds win, so a better mean was passed over"
+AT_ONE_SCORE = (
+    "`stop.target` has ended several rivals at about one score, so chance may have chosen the"
+    " winner; choose by a cost to that target, such as `rounds`"
+)
 
 
 class Standing(NamedTuple):
@@ -191,6 +196,14 @@ def passed_over(
     ]
     best = errors.index(min(error for error in errors if error is not None))
     return rivals[best] if best else None
+
+
+def are_at_one_score(arms: Iterable[Seeds], metric: str) -> bool:
+    """Whether their target has ended several rivals, so that their last scores tell little."""
+    ended = (
+        any(run.verdict == CONVERGED and run.observed.is_stopped for run in arm) for arm in arms
+    )
+    return metric not in COSTS and sum(ended) > 1
 
 
 def ranked_by(metric: str, tune: Tune | None) -> list[str]:
