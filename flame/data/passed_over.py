@@ -15,6 +15,7 @@ from flame.data.splits import (
     HasData,
     are_held_out,
     ending_of,
+    is_named_for_training,
     listed,
     own_tables,
     split_named,
@@ -68,6 +69,13 @@ def point_out_siblings(read: Sequence[Path]) -> None:
                 f"{listed(files)} is passed over, since its folder has tables of another kind; save"
                 " all alike, or give a pattern with `*`"
             )
+
+
+def point_out_unnamed(read: Sequence[Path]) -> None:
+    """Name files such as `extra.csv`, which are read with `train.csv`."""
+    unnamed = [file for file in read if not is_named_for_training(file)]
+    if 0 < len(unnamed) < len(read) and not split_named(unnamed[0].parent):
+        _log(f"{listed(unnamed)} is trained on too, since its name gives no split")
 
 
 def point_out_splits(folder: Path, loaded: Iterable[str]) -> None:

@@ -2,6 +2,10 @@
 
 As on Hugging Face, a word in the name of a file or a folder gives its split: `train.csv`,
 `dev.jsonl`, `test-00000-of-00002.parquet`, `test/`. So do `testset.csv` and `newsTestData.csv`.
+
+Some names only hint at held-out rows: `validate.csv`, `held_out.csv`, `test-dev.csv`. Beside a file
+for training, these are the validation set. If there is one already, they are the split `held_out`,
+which nothing uses by itself. Without a file for training they may be a client's, and are unnamed.
 """
 
 import re
@@ -21,6 +25,7 @@ WORDS = {
     "test": {"test", "testing", "eval", "evaluation", "holdout", "heldout"},
 }
 HELD_OUT = ("validation", "test")
+HINTED = "held_out"
 
 HasData = Callable[[Sequence[Path]], bool]
 """Says whether the tables of a subfolder are data, and not logs or results."""
@@ -57,17 +62,17 @@ def splits_of(path: Path, has_data: HasData = are_named_as_data) -> dict[str, li
     if not path.is_dir():
         return {}
     own = own_tables(path)
-    if not are_held_out(own):
+    if not are_held_out([file for file in own if not _is_hinted(file)]):
         return by_split(own)
     found: dict[str, list[Path]] = {}
     for file in own:
-        found.setdefault(str(split_named(file)), []).append(file)
+        found.setdefault(split_named(file) or HINTED, []).append(file)
     for folder in in_order(filter(Path.is_dir, path.iterdir())):
         split = split_named(folder)
         files = _tables_in(folder) if split and split not in map(split_named, own) else []
         if files and (not own or has_data(files)):
             found.setdefault(str(split), []).extend(files)
-    return found if "train" in found or not own else by_split(own)
+    return _with_validation(found) if "train" in found or not own else by_split(own)
 
 
 def own_tables(folder: Path) -> list[Path]:
@@ -89,10 +94,39 @@ def files_to_test_on(path: Path) -> list[Path]:
 
 def by_split(files: Sequence[Path]) -> dict[str, list[Path]]:
     """Group files of several splits; empty if they are of one. Unnamed ones are for training."""
-    found: dict[str, list[Path]] = {}
-    for file in files:
-        found.setdefault(split_named(file) or "train", []).append(file)
+    found = grouped(files)
     return found if len(found) > 1 else {}
+
+
+def grouped(files: Sequence[Path]) -> dict[str, list[Path]]:
+    """Group files by their splits, even if they have only one."""
+    found: dict[str, list[Path]] = {}
+    has_training = any(map(is_named_for_training, files))
+    for file in files:
+        found.setdefault(_split_of(file, has_training), []).append(file)
+    return _with_validation(found)
+
+
+def _split_of(file: Path, has_training: bool) -> str:
+    return HINTED if has_training and _is_hinted(file) else split_named(file) or "train"
+
+
+def _with_validation(splits: dict[str, list[Path]]) -> dict[str, list[Path]]:
+    if HINTED in splits and "validation" not in splits:
+        splits["validation"] = splits.pop(HINTED)
+    return splits
+
+
+def is_named_for_training(file: Path) -> bool:
+    """Whether its name has a word for training, as also that of `train_val.csv` has."""
+    return bool(_words(file) & WORDS["train"])
+
+
+def _is_hinted(file: Path) -> bool:
+    words = _words(file)
+    has_word = words & {"validate", *WORDS["validation"], *WORDS["test"]}
+    has_hint = bool(has_word) or words >= {"held", "out"} or words >= {"hold", "out"}
+    return has_hint and not split_named(file) and not is_named_for_training(file)
 
 
 def split_named(path: Path) -> str | None:
@@ -109,7 +143,8 @@ def other_splits(path: Path, split: str | None) -> dict[str, tuple[Path, str | N
     that aren't for validation or testing have none.
     """
     if split is not None:
-        names = splits_of(path) or by_split(files_of(path)) if split in HELD_OUT else {}
+        is_held_out = split in (*HELD_OUT, HINTED)
+        names = splits_of(path) or by_split(files_of(path)) if is_held_out else {}
         return {name: (path, name) for name in names if name != split}
     place = path.absolute()
     for part in (place.parent, place):
@@ -147,7 +182,7 @@ def _title(path: Path) -> set[str]:
 
 def one_file_of_each_set(files: Sequence[Path]) -> list[Path]:
     """Shards are one set, but `dev_matched.tsv` and `dev_mismatched.tsv` are two."""
-    places = (file if split_named(file) else file.parent for file in files)
+    places = (each if split_named(each) or _is_hinted(each) else each.parent for each in files)
     return [*{re.sub(r"-[\da-f]{8,}|\d+", "", each.name): each for each in places}.values()]
 
 
@@ -165,13 +200,21 @@ def _further_splits(folder: Path, tables: Sequence[Path]) -> list[Path]:
     """Return the files of splits that `tables` lack, such as `test.csv` beside `train.jsonl`."""
     further: list[Path] = []
     for files in tables_by_kind(folder):
-        covered = {split_named(file) or "train" for file in (*tables, *further)}
-        for file in files:
-            split = split_named(file)
-            is_metadata = split is None and ending_of(file) == ".json"
-            if not is_metadata and (split or "train") not in covered:
-                further.append(file)
+        has_training = any(map(is_named_for_training, (*tables, *further, *files)))
+        covered = {_split_of(file, has_training) for file in (*tables, *further)}
+        further += [
+            file
+            for file in files
+            if _split_of(file, has_training) not in covered and not _may_be_no_data(file)
+        ]
     return further
+
+
+def _may_be_no_data(file: Path) -> bool:
+    """Such as `info.json`, or `validate_log.csv` beside data of another kind."""
+    title = _title(Path(file.name.partition(".")[0])) - {"validate", "held", "hold", "out"}
+    is_metadata = split_named(file) is None and ending_of(file) == ".json"
+    return is_metadata or (_is_hinted(file) and bool(title))
 
 
 def tables_by_kind(folder: Path) -> list[list[Path]]:

@@ -29,7 +29,7 @@ from flame.data.files import (
     silent,
 )
 from flame.data.owners import BY_FILE, file_owners
-from flame.data.passed_over import point_out_folders, point_out_siblings
+from flame.data.passed_over import point_out_folders, point_out_siblings, point_out_unnamed
 from flame.data.records import Record, column_of, nested_value, records_of
 from flame.data.splits import (
     HasData,
@@ -37,6 +37,7 @@ from flame.data.splits import (
     by_split,
     files_of,
     files_to_test_on,
+    grouped,
     listed,
     one_file_of_each_set,
     split_named,
@@ -193,12 +194,11 @@ def files_of_split(
             )
         return files
     splits = splits_of(path, lambda files: are_named_as_data(files) or has_data(files))
-    if not splits:
-        for file in files_of(path):
-            splits.setdefault(split_named(file) or "train", []).append(file)
+    splits = splits or grouped(files_of(path))
     if split not in splits:
         what = f"`{path}` has no split `{split}`"
         raise ConfigError(what, f"give as `split=` one of {', '.join(splits)}, all")
+    point_out_unnamed(splits[split])
     return splits[split]
 
 
@@ -238,6 +238,7 @@ def train_and_test_files(
         say(f"{listed(unused)} is left out; the test rows are those of {listed(test)}")
     point_out_folders(path, train, [*train, *test, *unused], has_data, say)
     of_folders = train if path.is_dir() else []
+    point_out_unnamed(of_folders)
     point_out_siblings([*of_folders, *test] if (test_path or path).is_dir() else of_folders)
     if mixed := by_split(train):
         held_out = mixed.get("test") or mixed["validation"]

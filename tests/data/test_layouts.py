@@ -81,6 +81,46 @@ def test_other_data_that_are_passed_over_are_logged(train, other, named, caplog)
     assert first.startswith(f"`{Path('set', named)}` is passed over")
 
 
+@pytest.mark.parametrize(
+    ("train", "test", "others"),
+    [
+        ("train.jsonl", "validate.jsonl", ""),
+        ("train.jsonl", "HeldOut_site.jsonl", ""),
+        ("train.jsonl", "hold-out.jsonl.gz", ""),
+        ("train_val.jsonl", "test-dev.jsonl", ""),
+        ("train.jsonl.gz", "held_out_site.jsonl", ""),
+        ("train/a.jsonl", "validate.jsonl", ""),
+        ("train.jsonl", "test.jsonl", "held_out.jsonl"),
+        ("train.jsonl", "valid.jsonl", "held_out.jsonl eval_dev.jsonl"),
+        ("train.jsonl", "train.jsonl", "validate_log.jsonl.gz eval_dev.json"),
+        ("held_out_site.jsonl north.jsonl", "test.jsonl", ""),
+        ("held_out.jsonl", "held_out.jsonl", ""),
+    ],
+)
+def test_a_hinted_name_is_for_validation_only_beside_a_file_for_training(train, test, others):
+    assert used(f"{train} {test} {others}") == (train, test, [])
+
+
+@pytest.mark.parametrize("path", ["set", "set/*.jsonl"])
+def test_a_reader_gives_hinted_files_as_validation_or_as_a_split_of_their_own(path):
+    def read(split):
+        return files_in(read_columns(path, split=split).values("t"))
+
+    folder_of("train.jsonl test.jsonl held_out.jsonl")
+    assert [*map(read, ("train", "validation"))] == ["train.jsonl", "held_out.jsonl"]
+    folder_of("dev.jsonl")
+    assert [*map(read, ("validation", "held_out"))] == ["dev.jsonl", "held_out.jsonl"]
+    assert read("all") == "dev.jsonl held_out.jsonl test.jsonl train.jsonl"
+
+
+def test_an_unnamed_file_beside_one_for_training_is_trained_on_and_logged(caplog):
+    assert used("train.jsonl threshold_out.jsonl")[0] == "threshold_out.jsonl train.jsonl"
+    assert read_columns("set", split="train").size == 40
+    first, second = caplog.messages
+    assert first == second
+    assert first.startswith(f"`{Path('set', 'threshold_out.jsonl')}` is trained on too")
+
+
 def test_a_folder_for_training_without_the_columns_is_only_logged(caplog):
     assert used("dev_1.jsonl training_logs/a.jsonl") == ("dev_1.jsonl", "dev_1.jsonl", [])
     assert "training_logs` is passed over" in caplog.text
