@@ -12,9 +12,11 @@ import torch
 
 from flame.core.tensor import Tensor
 from flame.errors import ConfigError
+from flame.tasks.pytorch.base_models import are_other_models
 from flame.tasks.pytorch.saved import converted, load_saved
 
 PREFIX = "base_model.model."
+BASE = "base_model_name_or_path"
 SCALE = ("r", "rank_pattern", "lora_alpha", "alpha_pattern", "use_rslora", "alpha", "scaling")
 KIND = ("peft_type", "use_dora", "alora_invocation_tokens", "trainable_token_indices")
 CHANGE_THE_BASE = ("pissa", "olora", "corda", "astra", "loftq", "lora_ga")
@@ -133,13 +135,17 @@ def _check_config(
     ]
     own, path = _settings(vars(config), further), file.with_name("adapter_config.json")
     try:
-        saved = _settings({**vars(type(config)), **json.loads(path.read_bytes())}, further)
+        written = json.loads(path.read_bytes())
+        saved = _settings({**vars(type(config)), **written}, further)
     except FileNotFoundError:
         if scale := _listed(own, [name for name in SCALE if own[name]]):
             warn(f"`{file}` has no `{path.name}` beside it, so its scale is assumed: {scale}")
         return
     except (OSError, ValueError, TypeError) as error:
         raise ConfigError(f"`{path}` can't be read: {error}", "save the adapter again") from None
+    bases = written.get(BASE), vars(config).get(BASE)
+    if all(bases) and are_other_models(*map(str, bases)):
+        warn(f"`{file}` is an adapter of `{bases[0]}`, but the model's base is `{bases[1]}`")
     others = [name for name in own if own[name] != saved[name]]
     layers = {key.partition(".lora_")[0] for key in keys if ".lora_" in key}
     if own["peft_type"] == "LORA" and all(_are_alike(saved, own, layer) for layer in layers):
@@ -157,9 +163,10 @@ def _check_config(
 
 def _settings(config: Mapping[str, Any], further: list[str]) -> dict[str, Any]:
     """Return what decides the meaning of the weights, with False for what is unset."""
-    init = str(config.get("peft_type") == "LORA" and config.get("init_lora_weights"))
+    init = str(config.get("peft_type") == "LORA" and config.get("init_lora_weights")).lower()
     found = {name: config.get(name) or False for name in (*KIND, *SCALE)}
     found |= {name: config.get(name) for name in further}
+    found["layer_replication"] = [*map(list, config.get("layer_replication") or ())] or False
     return found | {"init_lora_weights": init if init.startswith(CHANGE_THE_BASE) else True}
 
 

@@ -1,11 +1,13 @@
 """A run starts from an adapter as peft saves it, or says why that would be another model."""
 
+import json
 from pathlib import Path
 
 import peft
 import pytest
 import torch
 from peft import LoraConfig, get_peft_model
+from safetensors.torch import save_file
 from torch import nn
 
 from flame.config.fingerprint import run_fp
@@ -46,6 +48,7 @@ def started(path="adapter", **changes):
         ({}, {"path": "adapter/adapter_model.safetensors"}),
         ({"is_safe": False}, {"name": "mine", "lora_dropout": 0.1}),
         ({"use_rslora": True}, {"lora_alpha": 16}),
+        ({"init_lora_weights": "OLoRA"}, {"init_lora_weights": "olora"}),
         [{"use_dora": True, "modules_to_save": ["2"]}] * 2,
         [{"bias": "all", "rank_pattern": {"1": 2}, "alpha_pattern": {"0": 3}}] * 2,
     ],
@@ -66,6 +69,7 @@ def test_the_model_computes_what_the_saved_one_did(then, now):
         ({"rank_pattern": {"1": 3}}, "rank_pattern"),
         ({"use_dora": True}, "`use_dora: true`"),
         ({"init_lora_weights": "olora"}, "init_lora_weights"),
+        ({"init_lora_weights": "OLoRA"}, "init_lora_weights"),
         ({"target_modules": ["0", "1", "2"]}, "unused: the model has no such tensor"),
         ({"modules_to_save": ["2"]}, "unused: it is frozen"),
         ({"target_modules": ["0"]}, "lacks `1.lora_A.weight`"),
@@ -143,3 +147,54 @@ def test_other_weights_in_the_folder_make_another_run():
     before = run_fp(begun := condition("toy", start_from="adapter"))
     saved(r=2)
     assert run_fp(begun) != before
+
+
+def edit_config(**changes):
+    path = Path("adapter/adapter_config.json")
+    path.write_text(json.dumps(json.loads(path.read_text()) | changes))
+
+
+def started_with(**config):
+    def model():
+        made = adapted()
+        vars(made.peft_config["default"]).update(config)
+        return made
+
+    return learner(task(model=model), start_from="adapter")
+
+
+def test_replicated_layers_are_refused_only_if_the_model_has_others():
+    saved()
+    edit_config(layer_replication=[[0, 2], [1, 3]])
+    assert_refused(started, "`layer_replication: [[0, 2], [1, 3]]`")
+    assert started_with(layer_replication=[(0, 2), (1, 3)]).trial_warnings == []
+
+
+@pytest.mark.parametrize(
+    ("then", "now", "warns"),
+    [
+        ("base", "tuned", True),
+        ("base", "shards", False),
+        ("base", "narrow", False),
+        ("base", "org/other", False),
+        ("/gone/from/here", "base", False),
+        ("org/Bert", "mirror/bert", False),
+        ("bert", "org/bert-instruct", True),
+        ("bert", "hub/models--org--bert/snapshots/0a1b", False),
+        ("org/roberta", "hub/models--org--bert/snapshots/0a1b", True),
+        (None, "base", False),
+    ],
+)
+def test_another_base_model_gets_a_warning_and_a_copy_does_not(then, now, warns):
+    saved()
+    for folder in ("base", "tuned", "shards", "narrow", "hub/models--org--bert/snapshots/0a1b"):
+        Path(folder).mkdir(parents=True)
+    weights = {"a": torch.linspace(0, 1, 7), "b": torch.linspace(1, 2, 7)}
+    save_file(weights, "base/model.safetensors")
+    torch.save(weights | {"b": weights["b"] + 1e-4}, "tuned/pytorch_model.bin")
+    save_file({"a": weights["a"]}, "shards/model-1.safetensors")
+    save_file({"b": weights["b"], "head": torch.ones(1)}, "shards/model-2.safetensors")
+    save_file({name: each.bfloat16() for name, each in weights.items()}, "narrow/model.safetensors")
+    edit_config(base_model_name_or_path=then)
+    warnings = started_with(base_model_name_or_path=now).trial_warnings
+    assert [f"`{then}`" in each and f"`{now}`" in each for each in warnings] == [True] * warns
