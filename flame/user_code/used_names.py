@@ -44,6 +44,12 @@ def unread(names: Iterable[str], files: list[str], module: str) -> set[str]:
     return left
 
 
+def is_read_nearby(name: str) -> bool:
+    """Whether a file in the working folder, or one level below, reads this attribute."""
+    files = (file for pattern in ("[!.]*.py", "[!.]*/*.py") for file in Path.cwd().glob(pattern))
+    return any(name in text and name in _read_in(text) for text in map(text_of, map(str, files)))
+
+
 def _texts(files: list[str], module: str) -> Iterator[str]:
     """Yield these files, the script or the cells, the files beside them, and all that they import.
 

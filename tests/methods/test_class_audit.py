@@ -109,3 +109,28 @@ def test_a_guess_is_logged_and_fails_no_strict_gate(caplog, tmp_path, monkeypatc
     monkeypatch.syspath_prepend(tmp_path)
     warn_of_classes(flame.Condition(task="toy", method="sketching:Mine", stop={"rounds": 1}))
     assert "`Mine.sketch` is never called" in caplog.text
+
+
+@pytest.mark.parametrize(
+    ("body", "is_warning"),
+    [
+        ("epochs: int = 5", True),
+        ("batch_size: int = 5", True),
+        ("def loss_fn(self, outputs, y): ...", True),
+        ("@staticmethod\ndef criterion(outputs, y): ...", True),
+        ("def criterion(self, a, b, c): ...\ndef loss(self, outputs, y): ...", False),
+        ("patience: int = 5", False),
+    ],
+)
+def test_a_tasks_unused_member_for_training_warns_unless_a_script_nearby_reads_it(
+    body, is_warning, tmp_path, monkeypatch
+):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr("flame.user_code.used_names.walk_stack", lambda frame: ())  # not pytest's
+    (scripts := tmp_path / "scripts").mkdir()
+    (scripts / "broken.py").write_text("epochs batch_size loss_fn criterion (")
+    (said,) = said_of(tmp_path, "Task", body)
+    assert isinstance(said, Guess) != is_warning
+    (scripts / "central.py").write_text("it.epochs, it.batch_size, it.loss_fn, it.criterion")
+    (said,) = said_of(tmp_path, "Task", body)
+    assert isinstance(said, Guess)
