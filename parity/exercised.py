@@ -17,7 +17,7 @@ import polars as pl
 from flame.config import Condition
 from flame.errors import unknown
 from flame.policies.commit import Variance
-from flame.policies.server_log import PREFIX, TAKEN
+from flame.policies.server_log import PREFIX, is_logged
 from parity.adherence.commits import REASONS
 from parity.adherence.findings import is_users
 from parity.derived.changes import condition_in, conditions_of
@@ -72,11 +72,6 @@ def without_effect(pair: Pair) -> list[str]:
     conditions = pair.real.derived(conditions_of).values()
     is_on = any(map(MECHANISMS["grad_aware"].is_on, conditions))
     return ["grad_aware"] if is_on and any(map(_has_unused_rates, pair.runs)) else []
-
-
-def is_logged(name: str) -> bool:
-    """Whether `flame.log` can make a column of this name."""
-    return name.startswith(PREFIX) and name not in TAKEN
 
 
 def unseen_plug_ins(run: Run, window: Window) -> list[str]:

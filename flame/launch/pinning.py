@@ -10,12 +10,13 @@ from pydantic import TypeAdapter, ValidationError
 from flame.analysis.figure_numbers import Numbers
 from flame.config.files.yaml_files import read_file
 from flame.errors import ConfigError
+from flame.policies.server_log import is_logged
 from flame.system.durable import write_durably
 from flame.telemetry.accounting import hints_for_pin
 from flame.telemetry.rundir import RunDir
 from parity.engine import Options, failing_own_rungs
 from parity.evidence import BY_RULES, Pair, Run, window_of
-from parity.exercised import UNUSED_RATES, exercised_by, is_logged, unmet, without_effect
+from parity.exercised import UNUSED_RATES, exercised_by, unmet, without_effect
 from parity.explainer.pinned import pin_difference
 from parity.invariants.check import LAWS, check_laws
 from parity.pin import RENEW, lines_of, read_pin, shortened, write_pin

@@ -4,7 +4,7 @@ They are summed up for each cycle, in `agg_round.server_log`. They decide nothin
 measured times, so nothing that compares runs reads them.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from contextvars import ContextVar
 from math import isfinite
@@ -12,6 +12,7 @@ from numbers import Real
 from typing import Any
 
 from flame.core.compute import ServerLog
+from flame.core.direction import declared_directions
 from flame.errors import ConfigError
 
 PREFIX = "server_"
@@ -34,7 +35,8 @@ def log(**numbers: Any) -> None:
     """Record numbers in a server's plug-in, or in `send`, `schedule` or `combine`.
 
     Each name becomes the curve's column `server_<name>`: the mean of its values since the previous
-    row, or null if there was none or one wasn't finite. Outside a run, nothing is recorded.
+    row, or null if there was none or one wasn't finite. Outside a run, nothing is recorded. A class
+    declares the column's direction with `lower_is_better = {"server_<name>": True}`.
 
     numbers: single numbers or booleans, also of NumPy or PyTorch.
 
@@ -49,6 +51,21 @@ def log(**numbers: Any) -> None:
         number = _as_number(name, value)
         if target is not None:
             add_log(target, {PREFIX + name: (number, 1, int(abs(number) > 0))})
+
+
+def logged_directions(plug_ins: Iterable[object]) -> dict[str, bool]:
+    """Return whether less is better, for each logged column that a plug-in's mapping names.
+
+    Any other `lower_is_better` of a plug-in is a setting of its own, and says nothing of the score.
+    """
+    owners = (each for each in plug_ins if isinstance(getattr(each, "lower_is_better", 0), Mapping))
+    declared = declared_directions(*owners).items()
+    return {name: is_lower for name, is_lower in declared if is_logged(name)}
+
+
+def is_logged(name: str) -> bool:
+    """Whether `flame.log` can make a column of this name."""
+    return name.startswith(PREFIX) and name not in TAKEN
 
 
 def name_taken(column: str, owner: str) -> ConfigError:

@@ -1,7 +1,8 @@
 """What becomes of an attribute that a user's class has without an annotation."""
 
+from collections.abc import Mapping
 from inspect import isfunction
-from typing import Annotated, Any
+from typing import Annotated, Any, ClassVar
 
 from pydantic import BaseModel, Field
 from pydantic.fields import FieldInfo
@@ -29,6 +30,9 @@ def settle_unannotated(kind: type[BaseModel]) -> None:
         if name in known or name.startswith("_"):
             continue
         field = inherited.get(name) if name != "type" else None
+        if field is None and name == "lower_is_better" and isinstance(value, Mapping):
+            kind.__annotations__[name] = ClassVar  # the directions of what a plug-in logs
+            continue
         if field and isfunction(value) and "Callable" not in str(field.annotation):
             warn_user(
                 f"`{kind.__name__}.{name}` is a function, but that name is reserved for a setting;"

@@ -6,6 +6,7 @@ of a rung, and says so if that rung failed, was skipped or raised an error.
 
 from dataclasses import dataclass
 
+from flame.policies.server_log import is_logged
 from parity.derived.endings import why_incomplete
 from parity.engine import Report, Result, statistical
 from parity.evidence import BY_RULES
@@ -13,7 +14,6 @@ from parity.exercised import (
     MECHANISMS,
     RULES,
     UNUSED_RATES,
-    is_logged,
     unseen_plug_ins,
     without_effect,
 )

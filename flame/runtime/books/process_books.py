@@ -26,6 +26,8 @@ from flame.core.messages import AGGREGATOR, Presence
 from flame.core.profile import Profile
 from flame.core.tensor import digest_of
 from flame.core.time import in_seconds
+from flame.policies.plugins import outside
+from flame.policies.server_log import logged_directions
 from flame.roles.aggregator import Aggregator
 from flame.runtime.books.blobs import Pack
 from flame.runtime.books.journal import Header, Inputs, Journal, JournalPlace, NoJournal
@@ -151,7 +153,9 @@ def run_meta(
     if nodes is None:
         lists_trainers = world.level == "full" and condition.trainers <= LISTED
         nodes = [AGGREGATOR, *(condition.nodes if lists_trainers else ())]
-    directions = declared_directions(condition.task, condition.method, score=facts.score)
+    plug_ins = (each for phase in condition.phases.values() for each in outside(phase))
+    directions = logged_directions(plug_ins)
+    directions |= declared_directions(condition.task, condition.method, score=facts.score)
     # Clients keep the task's score, even if an algorithm's own one takes the name `score`.
     if (of_task := declared_directions(condition.task).get("score")) is not None:
         directions.setdefault(facts.score, of_task)
