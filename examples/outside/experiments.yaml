@@ -19,6 +19,14 @@ baselines:
 
   settled_r2: {extends: settled, rate: felix}
 
+  settled_off:
+    extends: fluxtune
+    commit:
+      - {type: variance, threshold: 0.3}
+      - {type: "settled:Settled", enabled: false}
+      - {type: plateau, patience: 3, eps: 0.15}
+      - {type: cap, max: 20}
+
 run_sets:
   turns:
     about: Tries a client selector and a weighting of updates from taking_turns.py, on synthetic data
@@ -46,7 +54,7 @@ run_sets:
     baselines: [fluxtune]
     seeds: [1]
 
-  settling:
+  settling: &settling
     about: FluxTune with and without settled.py and grad-aware weights, on synthetic data
     task: toy
     trainers: 8
@@ -57,3 +65,9 @@ run_sets:
     stop: {cycles: 60}
     baselines: [fluxtune_r2, fluxtune, settled_r2, settled]
     seeds: [1, 2, 3]
+
+  flag-off:
+    <<: *settling
+    about: FluxTune, and FluxTune with the flag of settled.py off, which must be the same
+    baselines: [fluxtune, settled_off]
+    seeds: [1]

@@ -7,11 +7,18 @@ from parity.rung import INV, failed, passed, rung
 
 
 class Settled(flame.Policy):
-    """cos: the cosine between the pool's sums at two closes in a row, from which it commits."""
+    """Commits once the pool's sum has stopped turning.
+
+    cos: the cosine between the pool's sums at two closes in a row, from which it commits.
+    enabled: if false, it leaves every decision to the other rules.
+    """
 
     cos: float = 0.8
+    enabled: bool = True
 
     def reason(self, view, state):
+        if not self.enabled:
+            return None, state
         total = np.sum(view.vectors, axis=0)
         direction = total / (np.linalg.norm(total) or 1)
         if view.iteration == 0:

@@ -1,12 +1,12 @@
 """The first difference of two runs in words: where, which quantity, and what decided it."""
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Literal
 
 from flame.config.wording.words import is_in_rounds
 from flame.telemetry.mismatch import Mismatch
 from parity.derived.changes import condition_in
-from parity.evidence import Pair
+from parity.evidence import Pair, Run
 from parity.explainer.computations import why_results_differ
 from parity.explainer.deciders import DECIDERS, UNKNOWN, Decider, settings_and_code
 from parity.explainer.earliest import Plain, Split
@@ -36,6 +36,7 @@ class Difference:
     text: all of that as a sentence.
     settings, code: what decides the quantity.
     findings: sentences on what else is known of the two values.
+    settings_by_run: if the runs differ in `settings`, those of each under its name.
     """
 
     cycle: int
@@ -46,6 +47,7 @@ class Difference:
     settings: tuple[str, ...]
     code: tuple[str, ...]
     findings: tuple[str, ...] = ()
+    settings_by_run: dict[str, tuple[str, ...]] = field(default_factory=dict, compare=False)
 
     @property
     def source(self) -> Literal["server", "computation", "transport"]:
@@ -56,10 +58,15 @@ class Difference:
 
     def lines(self) -> list[str]:
         """Return what differs, what to look at, and what else was found."""
-        settings = ", ".join(f"`{setting}`" for setting in self.settings)
+        of_each = (f"{_quoted(its)} in {name}" for name, its in self.settings_by_run.items() if its)
+        settings = ", and from ".join(of_each) or _quoted(self.settings)
         look = f"{'; look' if settings else 'Look'} at {', '.join(self.code)}."
         decided = f"That follows from {settings}{look}" if settings else look
         return [self.text, decided, *self.findings]
+
+
+def _quoted(settings: tuple[str, ...]) -> str:
+    return ", ".join(f"`{setting}`" for setting in settings)
 
 
 def place_of(pair: Pair, cycle: int) -> str:
@@ -94,11 +101,16 @@ def describe_split(
         if split.in_transit is not None:
             name = names[split.in_transit is pair.sim]
             text = f"the transport changed {subject} in {name}: {values[0]} became {values[1]}"
-    settings, code = _decided(pair, split.cycle, deciders)
+    (settings, code), (theirs, their_code) = (
+        _decided(run, split.cycle, deciders) for run in pair.runs
+    )
+    code = (*dict.fromkeys([*code, *their_code]),)
     if split.in_transit is not None:
-        settings, code = (), TRANSPORTS[split.in_transit.dir.world.kind]
+        settings, theirs, code = (), (), TRANSPORTS[split.in_transit.dir.world.kind]
     sentence = f"In {place_of(pair, split.cycle)}, {text}."
     first = Difference(split.cycle, client, quantity, values, sentence, settings, code)
+    if settings != theirs:
+        first = replace(first, settings_by_run={names[0]: settings, names[1]: theirs})
     findings = [split.mismatch and last_digits(split.mismatch)]
     if same_inputs and first.source == "computation":
         findings.append(why_results_differ(pair, names, parts[0]))
@@ -106,9 +118,9 @@ def describe_split(
 
 
 def _decided(
-    pair: Pair, cycle: int, deciders: list[Decider]
+    run: Run, cycle: int, deciders: list[Decider]
 ) -> tuple[tuple[str, ...], tuple[str, ...]]:
-    found = [settings_and_code(each, condition_in(pair.real, cycle)) for each in deciders]
+    found = [settings_and_code(each, condition_in(run, cycle)) for each in deciders]
     settings = dict.fromkeys(setting for each, _ in found for setting in each)
     return tuple(settings), tuple(dict.fromkeys(file for _, each in found for file in each))
 
