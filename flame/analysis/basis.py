@@ -6,6 +6,7 @@ import polars as pl
 
 from flame.analysis.curve import in_sequence
 from flame.config.rounds import pools_samples
+from flame.config.wording.words import is_in_rounds
 from flame.core.time import in_seconds
 from flame.telemetry.rundir import RunDir
 
@@ -67,13 +68,26 @@ class Basis:
 
 def basis_of(run: RunDir) -> Basis | None:
     """Return what a run rests on; None before its first round. Raises TelemetryError."""
-    rounds = in_sequence(run.telemetry.frame("agg_round", "_seq", "stamp_ns", "cohort"))
+    rounds = in_sequence(
+        run.telemetry.frame("agg_round", "_seq", "stamp_ns", "cohort", "committed")
+    )
+    if is_in_rounds(run.condition) and not rounds["committed"].all():
+        rounds = _without_steps(rounds)
     if not rounds.height:
         return None
     updates = _updates(rounds)
     clients = run.condition.trainers
     trained = clients if pools_samples(run.condition) else updates["trainer"].n_unique()
     return Basis(trained, clients, updates.height, _long_round(run, rounds))
+
+
+def _without_steps(closes: pl.DataFrame) -> pl.DataFrame:
+    """Count the updates of a scheduler's calls that are no rounds with the round that follows."""
+    version = pl.col("committed").cum_sum() - pl.col("committed")
+    rounds = closes.group_by(version.alias("version"), maintain_order=True).agg(
+        pl.last("stamp_ns", "committed"), pl.col("cohort").explode().drop_nulls()
+    )
+    return rounds.filter("committed")
 
 
 def _updates(rounds: pl.DataFrame) -> pl.DataFrame:

@@ -132,6 +132,25 @@ def scheduler_misfit(condition: Any) -> str | None:
     return None
 
 
+def step_misfit(condition: Any) -> str | None:
+    """Return what a call that is no round can't run with, as `reason; remedy`; None if nothing."""
+    if isinstance(condition.aggregate, DpMean):
+        return (
+            f"`aggregate: {condition.aggregate.type}` has one noise for each round, but `schedule`"
+            " makes a `server.call` that is no round; use `aggregate: mean`"
+        )
+    remedies = {
+        "changes": condition.changes and "remove it",
+        "stop.cycles": condition.stop.cycles and "give `stop.rounds` instead",
+        "staleness: exact": condition.staleness.type == "exact" and "use `staleness: same_bin`",
+        "staleness_unit: cycle": condition.staleness_unit == "cycle" and "remove it",
+    }
+    for setting, remedy in remedies.items():
+        if remedy:
+            return f"`{setting}` would also count each `server.call` that is no round; {remedy}"
+    return None
+
+
 def deadline_misfit(condition: Any) -> str | None:
     """Return why the deadline can't work, as `reason; remedy`; None if it can."""
     if condition.deadline_s is None:

@@ -151,7 +151,8 @@ class Limits(Frozen):
         three times.
     respawns: how often a worker, the broker or the aggregator is started again.
     session_expiry_s: how long a run's own broker keeps messages for a client that is away.
-    max_rejects: updates without a close after which the run is STARVED; None for 10 C.
+    max_rejects: updates without a close after which the run is STARVED; None for 10 C. A
+        scheduler's calls that are no rounds may use 300 times as many between two rounds.
     chunk_bytes: largest part in which a message is sent. MQTT packets have at most 256 MiB.
     compute_s: longest wall time for the work of one trainer.
     """

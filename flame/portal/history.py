@@ -303,7 +303,9 @@ class History:
         for job in part:
             slot = slots.get(job.id)
             bars[job.client] += bars_of(job, slot, now) if slot else ()
-            drawn[job.client].append(drawn_job(job, slot, now))
+            drawn[job.client].append(
+                drawn_job(job, slot, now, in_rounds=self.derivation.is_in_rounds)
+            )
         return {
             "bars": bars,
             "jobs": drawn,

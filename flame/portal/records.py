@@ -19,6 +19,7 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
 from flame.config.condition import Condition
+from flame.config.wording.words import is_in_rounds
 from flame.core.compute import ServerLog
 from flame.policies.server_log import means_of
 from flame.portal.alerts import Alerts, Counted, Event
@@ -67,6 +68,7 @@ class Derivation:
 
     def __init__(self, condition: Condition, start: float, *, waits: bool) -> None:
         self.nodes, self.start, self._waits = list(condition.nodes), start, waits
+        self.is_in_rounds = is_in_rounds(condition)
         self._may_leave = condition.availability.trace != "syn_0"
         self.costs = CycleCosts(condition, MOST_BARS)
         self.alerts = Alerts()
@@ -248,6 +250,8 @@ class Derivation:
                 self._window[member["trainer"]].append(
                     {"accepts": (1, 1), "staleness": (member["staleness"], 1)}
                 )
+        if not record["committed"] and self.is_in_rounds:
+            return  # what a scheduler's step has cost counts with the next round
         if at["round"] != self._round:
             yield from self._close_lap(line)
         self._round = at["round"]

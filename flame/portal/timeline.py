@@ -19,11 +19,15 @@ SLOT_ENDINGS = {
 }
 
 
-def drawn_job(job: TimedJob, slot: Slot | None, now: int) -> list[Any]:
-    """Return id, cycle, the endings of job and slot, and phase, begin and end of each span."""
+def drawn_job(job: TimedJob, slot: Slot | None, now: int, *, in_rounds: bool) -> list[Any]:
+    """Return id, cycle, the endings of job and slot, and phase, begin and end of each span.
+
+    in_rounds: whether to count only the cycles that are rounds.
+    """
+    cycle = job.at.model_version if in_rounds else job.at.cycle
     spans = [[span.phase, *_seconds(span.begin_ns, span.end_ns)] for span in cut_at(job.spans, now)]
     ending = job.ending if (job.ended or 0) <= now or job.id is None else "open"
-    return [job.id, job.at.cycle, ending, slot and _ending_of(slot), spans]
+    return [job.id, cycle, ending, slot and _ending_of(slot), spans]
 
 
 def bars_of(job: TimedJob, slot: Slot, now: int) -> Iterator[list[Any]]:

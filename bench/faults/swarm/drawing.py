@@ -95,6 +95,10 @@ class ConditionDrawer:
         if chance < 0.08:
             method = rng.choice(values.OWN_ALGORITHMS) | {"steps": 2}
             return {"task": rng.choice(values.OWN_TASKS), "method": method}
+        if chance > 0.88:
+            method = {"type": rng.choice(values.OWN_SCHEDULERS), "steps": 2}
+            stop = {"cycles": None, "commits": DRAW}
+            return {"task": rng.choice(values.OWN_TASKS), "method": method, "stop": stop}
         task = {"type": "toy"}
         if chance < 0.23:
             task = rng.choice(values.OWN_TASKS) if chance < 0.18 else {"type": "surrogate"}

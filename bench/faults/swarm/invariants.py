@@ -6,6 +6,7 @@ from math import inf, isclose
 from typing import Any
 
 from bench.faults.swarm.outcomes import RunHistory
+from flame import Scheduler
 from flame.config import Condition
 from flame.config.fleet.availability import traces
 from flame.core.time import seconds
@@ -60,7 +61,8 @@ def _cohorts(condition: Condition, history: RunHistory) -> Iterator[Fault]:
     used = [each["id"] for close in kinds["agg_round"] for each in close["cohort"]]
     if used != accepted[: len(used)]:
         yield "cohorts", "they aren't the accepted updates in their order"
-    may_vary = condition.deadline_s or condition.dropouts == "drop"
+    is_scheduled = isinstance(condition.method, Scheduler)
+    may_vary = condition.deadline_s or condition.dropouts == "drop" or is_scheduled
     for close in () if may_vary or condition.stragglers == "carry" else kinds["agg_round"]:
         if len(close["cohort"]) != close["goal"] and not _has_all_who_stay(
             condition, history, close
@@ -136,7 +138,10 @@ def wrong_curve(history: RunHistory, curve: list[dict[str, Any]]) -> Iterator[Fa
 
 def _traffic_until(history: RunHistory, version: int) -> dict[str, int]:
     """Add up what the server had dealt with when it made this version."""
-    sizes = {(c["direction"], c["id"]): c["message_bytes"] for c in history.by_kind["comm"]}
+    sizes = {
+        (each["direction"], each["id"]): each["counted_bytes"] or each["message_bytes"]
+        for each in history.by_kind["comm"]
+    }
     totals = {"down_bytes": 0, "up_bytes": 0}
     for record in history.records:
         if "at" not in record or record["at"]["model_version"] >= version:

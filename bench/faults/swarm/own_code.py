@@ -77,6 +77,44 @@ class Uneven(flame.Algorithm):
         return flame.Message(server.weights, steps=1 + (client + server.version) % 3)
 
 
+class Stepping(flame.Scheduler):
+    """Gathers replies in calls that are no rounds, and makes its rounds in all possible ways."""
+
+    def start(self, server):
+        server.state = {name: torch.zeros_like(w) for name, w in server.parameters.items()}
+
+    def schedule(self, server):
+        notes = server.notes
+        for job in server.arrived:
+            way, waits, is_held = torch.randint(6, (3,), generator=server.generator).tolist()
+            server.held |= {job.client} if is_held % 2 else set()
+            if way > 1:
+                server.call(self.gather, server.waiting, 0.5, waits=waits % 2)
+                notes["gathered"] = notes.get("gathered", 0) + 1
+        if notes.get("gathered", 0) >= server.goal:
+            if server.waiting:
+                server.combine(server.waiting)
+            else:
+                server.call(self.publish, [], is_round=True)
+            server.call(self.forget, [])
+            notes["gathered"], server.held = 0, []
+        if len(server.held) >= len(server.present) - 1 or not server.working:
+            server.held = []
+
+    def gather(self, server, replies, share):
+        for name, change in server.mean_change(replies).items():
+            if name in server.state:
+                server.state[name] += share * change + 1e-3 * torch.randn(change.shape)
+        server.charge(seconds=0.01 * (server.version % 2), bytes=10)
+
+    def publish(self, server, replies):
+        for name, change in server.state.items():
+            server.weights[name] += change
+
+    def forget(self, server, replies):
+        self.start(server)
+
+
 class LongestWaiting(flame.Policy):
     """A selector with a state: it takes those who have waited longest."""
 
@@ -90,7 +128,7 @@ class LongestWaiting(flame.Policy):
 
 
 class Erratic(flame.SystemModel):
-    """Draws all that a system model may change, and keeps both kinds of notes."""
+    """Draws the times, rates, watts and turns of jobs, and keeps both kinds of notes."""
 
     def apply(self, jobs):
         for job in jobs:
@@ -102,6 +140,18 @@ class Erratic(flame.SystemModel):
             if job.rng.random() < 0.5:
                 job.send_at_s = job.ready_s + job.shared.get("pause_s", 0)
                 job.shared["pause_s"] = job.work_s
+
+
+class Resizing(Erratic):
+    """Also draws the sizes of messages, and the server's time for a reply."""
+
+    def apply(self, jobs):
+        for job in jobs:
+            down, up, server = job.rng.choice([0, 0.3, 1, 4], 3)
+            job.down_bytes = down * job.down_bytes + job.rng.choice([0, 20])
+            if not job.is_question:
+                job.up_bytes, job.server_s = up * job.up_bytes, server / 20
+        super().apply(jobs)
 
 
 class Halving(flame.Policy):

@@ -185,7 +185,10 @@ def _jittered(condition: Condition, straight: RunHistory, did: list[str]) -> Ite
 
 def _shorter(condition: Condition, straight: RunHistory, rng: Random) -> dict[str, int]:
     """Return a limit that ends the run before its last cycle; none if it is too short for that."""
-    closes = straight.by_kind["agg_round"][:-1]
+    closes = straight.by_kind["agg_round"]
+    if isinstance(condition.method, flame.Scheduler):  # no limit ends a run between two rounds
+        closes = [close for close in closes if close["committed"]]
+    closes = closes[:-1]
     if not closes:
         return {}
     last = rng.choice(closes[1:] or closes)

@@ -13,6 +13,7 @@ from pathlib import Path
 DRAW = ...
 OWN = f"{Path(__file__).with_name('own_code.py')}:"
 WATTS = {"computing": 2.0, "sending": 1.0, "receiving": 0.5, "waiting": 0.1}
+RESIZING = {"type": f"{OWN}Resizing", "watts": WATTS}
 
 OUTAGES = ["t0", "t3", "w1", "broker", "aggregator"]
 
@@ -96,7 +97,8 @@ VALUES = {
     "Condition.system_model": [
         {"type": "plain"},
         f"{OWN}Erratic",
-        *2 * [{"type": f"{OWN}Erratic", "watts": WATTS}],
+        {"type": f"{OWN}Erratic", "watts": WATTS},
+        *2 * [RESIZING],
     ],
     **{f"Watts.{phase}": [watts] for phase, watts in WATTS.items()},
     "SpeedVariation.sd": [0.3, 1.0],
@@ -235,6 +237,8 @@ OWN_ALGORITHMS = [
     {"type": f"{OWN}Remembering"},
     {"type": f"{OWN}Remembering", "charge_s": 0.3},
 ]
+OWN_SCHEDULERS = [f"{OWN}Stepping"]
+"""They make calls that are no rounds, and so can't stop by cycles."""
 
 TRACES = ["syn_10", "syn_20", "syn_50", "syn_50", "phone_2st", "phone_3st_50", "phone_3st_75"]
 STARTS = {
@@ -292,6 +296,8 @@ TOGETHER = [
     {"availability": DRAW, "deadline_s": DRAW, "stragglers": "carry"},
     {"eval": {"held_out": DRAW, "per_client": True, "initial": True}},
     {"eval": {"seconds": DRAW, "blocks": True}, "population": DRAW},
+    {"system_model": RESIZING, "wan": DRAW},
+    {"system_model": RESIZING, "select": {"type": "power_of_choice"}},
 ]
 """Settings of a condition that need each other, or that chance would rarely bring together."""
 

@@ -43,6 +43,7 @@ if TYPE_CHECKING:
 
 NUMBERS = ("cycles", "commits", "score", "held_out", "time", "energy", "wall")
 SPARE = ("commits", "wall", "cycles", "seed", "score")
+SPARE_IN_ROUNDS = ("wall", "commits", "seed", "score")
 """Columns to drop on a narrow terminal, in this order."""
 
 
@@ -280,12 +281,13 @@ def closing_table(pairs: list[Pair], console: Console) -> Table:
     shown |= {"world": "mode", "wall": "wall time"}
     shown |= {"time": "simulated time" if console.width >= 80 else "time"}
     if all(is_in_rounds(end.condition) for end in ends):
-        shown |= {"cycles": "rounds"}
-        titles.remove("commits")
+        shown |= {"commits": "rounds"}
+        titles.remove("cycles")
     titles = [title for title in titles if any(title in row for row in rows)]
     cells = [[row.get(title, "-" * (title in NUMBERS)) for title in titles] for row in rows]
     folded = "parity" if "parity" in titles else "reason"
-    return table(console, titles, cells, SPARE, NUMBERS, folded=folded, shown=shown)
+    spare = SPARE if "cycles" in titles else SPARE_IN_ROUNDS
+    return table(console, titles, cells, spare, NUMBERS, folded=folded, shown=shown)
 
 
 def _cells(end: Outcome) -> dict[str, Text | str]:

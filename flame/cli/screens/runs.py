@@ -81,11 +81,11 @@ def show_runs(
         console.print(f"no {'such ' if only or verdicts else ''}runs in {runs}")
         return
     titles = ["algorithm", "seed", "verdict", "cycles", "score", *TIMES, "run_fp"]
-    rows = [[*_algorithm_and_seed(path), *_row(path)] for path in paths]
+    settings, in_rounds = _differences(paths)
+    rows = [[*_algorithm_and_seed(path), *_row(path, in_rounds=in_rounds)] for path in paths]
     if sizes:
         titles.append("size")
         rows = [[*row, format_bytes(size_of(path))] for row, path in zip(rows, paths, strict=True)]
-    settings, in_rounds = _differences(paths)
     headings = {"run_fp": "fingerprint"} | ({"cycles": "rounds"} if in_rounds else {})
     spare, numbers = ("cycles", *TIMES, "run_fp"), ("seed", "cycles", "score", *TIMES, "size")
     drawn = table(console, titles, rows, spare, numbers, shown=headings)
@@ -133,7 +133,7 @@ def _algorithm_and_seed(path: Path) -> list[str]:
     return [condition.name, str(condition.seed)]
 
 
-def _row(path: Path) -> list[Text | str]:
+def _row(path: Path, *, in_rounds: bool) -> list[Text | str]:
     verdict = verdict_of(path)
     try:
         run = RunDir(path)
@@ -144,7 +144,7 @@ def _row(path: Path) -> list[Text | str]:
         return [_style(verdict), *["-"] * 4, fingerprint]
     return [
         _style(verdict),
-        str(stored.cycles),
+        str(stored.commits if in_rounds else stored.cycles),
         "-" if (score := last_score(path)) is None else f"{score:.3f}",
         span(stored.wall_s),
         span(stored.virtual_s),

@@ -5,6 +5,7 @@ from time import monotonic
 
 from flame.config.condition import Condition
 from flame.config.stops import STOPPED_EARLY, StopRules
+from flame.config.wording.described import may_schedule
 from flame.config.wording.words import in_rounds
 from flame.core.progress import Progress
 from flame.core.time import in_seconds
@@ -54,6 +55,7 @@ class Applies:
 
     cycles: a cycle may close without a commit.
     bins: the method works on bins, so a commit isn't called a round.
+    steps: a scheduler may close cycles that are no rounds, and that don't count.
     """
 
     cycles: bool = True
@@ -61,6 +63,7 @@ class Applies:
     scores: bool = True
     in_flight: bool = True
     goal: int = 0
+    steps: bool = False
 
     @classmethod
     def to(cls, condition: Condition) -> "Applies":
@@ -71,6 +74,7 @@ class Applies:
             scores=bool(condition.eval.every),
             in_flight=condition.loop == "async",
             goal=condition.goal,
+            steps=may_schedule(condition),
         )
 
     def worded(self, verdict: str, reason: str) -> str:
@@ -90,10 +94,10 @@ def columns(state: State, rules: StopRules, applies: Applies = ALL) -> list[str]
     left = state.left_s(rules)
     at, limit = state.at, min(filter(None, (rules.cycles, rules.commits)), default=0)
     counts = [f"cycle {at.cycle}{of}", f"commit {at.model_version}{commits}"]
-    if not applies.cycles and at.cycle == at.model_version:
+    if not applies.cycles and (at.cycle == at.model_version or applies.steps):
         counted = "cycle" if rules.cycles else "commit"
         word = counted if applies.bins else "round"
-        counts = [f"{word} {at.cycle}{f'/{limit}' if limit else ''}"]
+        counts = [f"{word} {at.model_version}{f'/{limit}' if limit else ''}"]
     name = state.score_name or "score"
     scores = {name: state.score, "loss": state.loss} if applies.scores else {}
     return [
@@ -130,7 +134,7 @@ class Stateful(Ui):
     def closed(self, now_ns: int, wall_s: float, at: Progress, in_flight: int) -> None:
         state = self.state
         state.now_ns, state.wall_s, state.at, state.in_flight = now_ns, wall_s, at, in_flight
-        state.updates = at.cycle * self.applies.goal
+        state.updates = (at.model_version if self.applies.steps else at.cycle) * self.applies.goal
         self._maybe_show()
 
     def scored(self, score: float, loss: float) -> None:

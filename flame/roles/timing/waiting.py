@@ -1,7 +1,8 @@
 """The waiting of clients whose updates were accepted.
 
 A client waits from its update's arrival until that is combined, or until the client is free or
-gone. It isn't free while it keeps its row (`refill`), or while a scheduler holds it.
+gone. It isn't free while it keeps its row (`refill`), or while a scheduler holds it. After a
+`server.call` with `waits`, it waits until it is free, although its update is used.
 """
 
 from collections.abc import Iterable

@@ -51,6 +51,7 @@ class LearnerFacts:
     cached: bytes that caches add to each process with a learner.
     has_norms: whether the model has normalisation layers or buffers.
     forks: whether a pool can start at once, as forks of the run's process.
+    round_size: as in `TrialNotes`.
     """
 
     fault: ConfigError | None = None
@@ -74,6 +75,7 @@ class LearnerFacts:
     has_norms: bool = False
     work: CountedWork | None = None
     forks: bool = True
+    round_size: tuple[float, float] | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -156,6 +158,7 @@ def _with_notes(measured: LearnerFacts, notes: TrialNotes) -> LearnerFacts:
         device_bytes=notes.device_bytes,
         aggregator_bytes=notes.aggregator_bytes,
         work=notes.work,
+        round_size=notes.round_size,
     )
 
 

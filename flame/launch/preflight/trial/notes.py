@@ -52,7 +52,9 @@ class TrialNotes:
     work: the counted operations, if the condition needs them.
     saving: the job that has saved the most time under `delays`, until it is verified.
     refuted_saving: as in `Facts`.
-    rounds: how often an algorithm has combined replies.
+    rounds: how many an algorithm has made.
+    has_steps: whether a scheduler has made a call that is no round.
+    round_size: then the updates and the modelled seconds of a round, on average.
     used: the settings that it has used there (`Combined.used`).
     has_differed: whether a job gave another result when it was computed again.
     is_fedavg: whether it was compared with FedAvg, and never differed.
@@ -68,6 +70,8 @@ class TrialNotes:
     saving: SavingJob | None = None
     refuted_saving: str | None = None
     rounds: int = 0
+    has_steps: bool = False
+    round_size: tuple[float, float] | None = None
     used: set[str] = field(default_factory=set)
     has_differed: bool = False
     is_fedavg: bool = False
