@@ -12,5 +12,6 @@ __version__ = "0.12.0"
 
 # `__init__.pyi` lists the public names. Each is imported when it is first used.
 __getattr__, __dir__, __all__ = lazy_loader.attach_stub(__name__, __file__)
-__all__.remove("log")  # or `from flame import *` would hide that of `math`
+# `from flame import *` would hide the `log` of `math`, or a user's own `Client`.
+__all__ = [name for name in __all__ if name not in ("log", "Client", "Reply", "Server")]
 _ROOTS.update({"": lambda: __getattr__("Condition"), "World.": lambda: __getattr__("World")})

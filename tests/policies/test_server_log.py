@@ -209,8 +209,10 @@ def test_a_misspelt_number_gets_those_that_were_logged(straight):
     assert "server_flat" in said.partition("`server_flta` was never logged")[2]
 
 
-def test_importing_all_names_hides_no_logarithm():
-    assert "log" in {*dir(flame)} - {*flame.__all__}
+def test_importing_all_names_hides_no_logarithm_and_no_class_of_the_user():
+    assert {*dir(flame)} - {*flame.__all__} == {"log", "Client", "Reply", "Server"}
+    for name in ("Client", "Reply", "Server"):
+        assert getattr(flame, name).__module__.startswith("flame.methods.algorithm.")
 
 
 def test_values_that_cancel_count_as_other_than_zero():
