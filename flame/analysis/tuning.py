@@ -81,7 +81,7 @@ def tuning_metric(runs: Sequence[OpenedRun], by: str = "score") -> str:
     of the reported model. The server's weights say nothing about personal models, nor about an
     algorithm's own score.
     """
-    known = {name for run in runs for name in run.curve.columns}
+    known = {name for run in runs for name in (*run.curve.columns, *run.final_row)}
     if by != "score" and all(by != run.score_name for run in runs):
         validated = f"validation_{by}"
         return validated if validated in known and not repeats_test_values(runs, validated) else by

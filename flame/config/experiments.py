@@ -81,6 +81,7 @@ class Resolved:
 
     note: that of its baseline, and what flame has assumed for it.
     cautions: warnings about what the flags won't achieve.
+    written: for a run of a tuning, its condition before flame has changed `stop` and `eval`.
     """
 
     run_set: str
@@ -88,6 +89,15 @@ class Resolved:
     changed: Mapping[str, str]
     note: str = ""
     cautions: Sequence[str] = ()
+    written: Condition | None = None
+
+
+def resolved_trials(search: Search) -> list[tuple[Point, Resolved]]:
+    """Return the runs that tune a baseline."""
+    return [
+        (point, Resolved(search.run_set + SUFFIX, trial, {}, written=written))
+        for (point, trial), (_, written) in zip(search.trials, search.written, strict=True)
+    ]
 
 
 class Experiments:
@@ -249,8 +259,7 @@ class Experiments:
         Raises ConfigError.
         """
         if tuned := self.tunings.get(name.replace("_", "-")):
-            trials = (trial for search in self.searches(tuned) for trial in search.trials)
-            return [(point, Resolved(tuned + SUFFIX, each, {})) for point, each in trials]
+            return [trial for search in self.searches(tuned) for trial in resolved_trials(search)]
         chosen = self.sweeps.get(name.replace("_", "-"))
         if chosen is None:
             raise unknown("sweep", name, list(self.sweeps), self._searched)

@@ -9,9 +9,9 @@ from os import strerror
 from pathlib import Path
 
 from flame.config.condition import Condition
-from flame.config.experiments import Resolved
+from flame.config.experiments import Resolved, resolved_trials
 from flame.config.files.sweeps import Point, describe_point
-from flame.config.files.tune import SUFFIX, Search
+from flame.config.files.tune import Search
 from flame.config.world import RAY, World
 from flame.errors import ConfigError
 from flame.launch.carrying_out import run_set_of
@@ -112,11 +112,7 @@ class Arm:
 
 def trial_arms(search: Search) -> list[Arm]:
     """Return the runs that tune a baseline."""
-    run_set = search.run_set + SUFFIX
-    return [
-        Arm(point, Resolved(run_set, each, {}), tunes=search.run_set)
-        for point, each in search.trials
-    ]
+    return [Arm(point, each, tunes=search.run_set) for point, each in resolved_trials(search)]
 
 
 def with_uncompared_of(line: str, arms: Sequence[Arm]) -> str:
