@@ -8,7 +8,7 @@ from pathlib import Path
 
 from flame.config.condition import Condition
 from flame.config.plug_in_code import code_with_values, run_fps, with_digests
-from flame.config.stops import Stall, StopRules
+from flame.config.stops import STOPPED_EARLY, Stall, StopRules
 from flame.config.world import World
 from flame.errors import TelemetryError
 from flame.launch.resumption.earlier_run import EXTENDABLE, stops_later, with_stop
@@ -21,6 +21,9 @@ from flame.telemetry.origin import Origin, origin_of_code
 from flame.user_code.code import Code
 
 UNSTALLED = ("CONVERGED", "DID_NOT_CONVERGE", "DIVERGED", "STARVED")
+SHORTER = (*EXTENDABLE, "CONVERGED", STOPPED_EARLY, "STALLED")
+"""A run that a rule has ended is extended too, and not kept: its row needs the higher limit, and
+with `eval.seconds` the rule may have acted only after the lower one."""
 
 
 @dataclass(frozen=True)
@@ -106,7 +109,7 @@ class RunRequest:
         if not (stops_later(stop, self.condition.stop) and self._fits_with(stop, run)):
             return False
         verdict = run.verdict
-        return verdict is not None and verdict.verdict in EXTENDABLE and verdict.cycles > 0
+        return verdict is not None and verdict.verdict in SHORTER and verdict.cycles > 0
 
     def _is_guarded(self, run: StoredRun) -> bool:
         """Release 0.7 gave trials the usual guard against stalls, which mostly hasn't acted."""
