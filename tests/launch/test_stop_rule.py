@@ -179,7 +179,7 @@ def test_an_extension_remembers_the_evaluations(last_round, blobs, short_by):
         ({"rule": RULE, "rounds": 4}, False, {"rule": RULE}, True),
         ({"rule": RULE, "rounds": 4}, True, {"rule": RULE}, False),
         ({"rule": RULE}, True, {"rule": RULE}, False),
-        ({"rule": RULE}, False, {"rule": RULE, "rounds": 50}, False),
+        ({"rule": RULE}, False, {"rule": RULE, "rounds": 50}, True),
         ({"rounds": 4}, False, {"rule": RULE}, False),
         ({"rule": {"type": RULE, "evaluations": 6}, "rounds": 4}, False, {"rule": RULE}, False),
     ],
@@ -236,6 +236,16 @@ def test_on_validation_rows_it_sees_nothing_of_the_test_set():
     assert seen == [(score, score, loss) for score, loss in rows[:2]]
     with pytest.raises(KeyError, match="reads `mcc`, but it can see only"):
         SEEN[0].evaluations[0].metrics["mcc"]
+
+
+def test_a_rule_that_reads_epsilon_is_pointed_to_the_budget():
+    flame.run(condition(Watching(), rounds=2))
+    [view], pointer = SEEN, "--budget epsilon="
+    with pytest.raises(KeyError, match=pointer):
+        view.evaluations[0].metrics["epsilon"]
+    for seen in (view, view.evaluations[0]):
+        with pytest.raises(AttributeError, match=pointer):
+            seen.epsilon  # noqa: B018
 
 
 @pytest.mark.slow

@@ -199,7 +199,8 @@ def table(
         list[str] | None,
         typer.Option(
             metavar="COST=N",
-            help="Show the last score within energy=20 (J), time (s), traffic (B), passes, rounds.",
+            help="Show the last score within energy=20 (J), time (s), traffic (B), passes, rounds,"
+            " epsilon.",
         ),
     ] = None,
 ) -> None:
