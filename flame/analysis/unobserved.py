@@ -42,7 +42,7 @@ def note_on_stops(runs: Sequence[ObservedRun]) -> Iterator[str]:
         after = " to ".join(map(str, dict.fromkeys([rounds[0], rounds[-1]])))
         yield (
             f"{len(stopped)} of {len(runs)} runs were stopped before their limit, so their final"
-            f" values are those of {_step(stopped[0])} {after}"
+            f" values are those after {after} {_step(stopped[0])}{'s' * (rounds[-1] > 1)}"
         )
 
 

@@ -59,7 +59,8 @@ class Stall(Frozen):
     """The run has stalled if no evaluation made progress for `window_s` of stamp time.
 
     A slow run may have a single evaluation in that time. So at the default window, the last 30
-    evaluations must also be without progress, and so must the last half of all evaluations.
+    evaluations must also be without progress, and so must the last half of all evaluations. A
+    written window of 7200 s acts as the default one.
 
     on: what counts as progress.
     min_delta: minimum improvement of the score, absolute.

@@ -246,6 +246,8 @@ def test_a_rule_that_reads_epsilon_is_pointed_to_the_budget():
     for seen in (view, view.evaluations[0]):
         with pytest.raises(AttributeError, match=pointer):
             seen.epsilon  # noqa: B018
+    stop = {"rounds": 2, "target": {"metric": "epsilon", "at_least": 3}}
+    assert_refused(lambda: flame.run(condition(stop=stop)), pointer)
 
 
 @pytest.mark.slow
