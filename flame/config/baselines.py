@@ -99,10 +99,8 @@ def with_baseline(given: Fields) -> Fields:
     fields, label = modern(given), given.get("baseline")
     if not isinstance(label, str) or label == UNNAMED or fields.keys() >= DUMPED:
         return fields
-    known = shipped_baselines()
-    if Path(FILE).is_file() and not is_shipped(Path(FILE)):
-        known = known | extended(_baselines_of(Path(FILE)), known)
-    name = label if label in known else {_letters(key): key for key in known}.get(_letters(label))
+    known = _known_baselines()
+    name = _name_among(known, label)
     if name is None:
         _say_it_is_a_label(label, fields, [*known])
         return fields
@@ -111,6 +109,23 @@ def with_baseline(given: Fields) -> Fields:
     if kind and is_open and given.keys() & OF_ANY_METHOD:
         fields["method"] = _for_method(kind, fields["method"], given)
     return _over(known[name], spelled_out(fields))
+
+
+def baseline_fields(label: str) -> Fields:
+    """Return the fields of the baseline that a condition's label names; none for a mere label."""
+    known = {} if label == UNNAMED else _known_baselines()
+    return known.get(_name_among(known, label) or "", {})
+
+
+def _known_baselines() -> dict[str, Fields]:
+    known = shipped_baselines()
+    if Path(FILE).is_file() and not is_shipped(Path(FILE)):
+        return known | extended(_baselines_of(Path(FILE)), known)
+    return known
+
+
+def _name_among(known: Mapping[str, Fields], label: str) -> str | None:
+    return label if label in known else {_letters(key): key for key in known}.get(_letters(label))
 
 
 def _for_method(kind: str, method: Fields, given: Fields) -> Fields:

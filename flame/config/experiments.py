@@ -18,8 +18,8 @@ a run-set has no underscore, and no part of a baseline's name may look like one 
 """
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from functools import cache, partial
 from pathlib import Path
 from typing import Any, TypeVar
@@ -82,6 +82,7 @@ class Resolved:
     note: that of its baseline, and what flame has assumed for it.
     cautions: warnings about what the flags won't achieve.
     written: for a run of a tuning, its condition before flame has changed `stop` and `eval`.
+    own: the fields of its baseline. given: the fields that the experiment or a flag sets over them.
     """
 
     run_set: str
@@ -90,6 +91,8 @@ class Resolved:
     note: str = ""
     cautions: Sequence[str] = ()
     written: Condition | None = None
+    own: Mapping[str, Any] = field(default_factory=dict)
+    given: Collection[str] = ()
 
 
 def resolved_trials(search: Search) -> list[tuple[Point, Resolved]]:
@@ -340,7 +343,10 @@ class Experiments:
         condition = condition_of(plain, where)
         cautions = [*cut_short(condition.stop, _stop_flags(patches)), *_surprises(layers, patches)]
         notes = filter(None, (self.notes[baseline], concurrency_note(plain, condition.loop)))
-        return Resolved(run_set.name, condition, changed, "; ".join(notes), cautions)
+        note, given = "; ".join(notes), {*run_set.shared, *changed}
+        return Resolved(
+            run_set.name, condition, changed, note, cautions, own=own.values, given=given
+        )
 
 
 def _stop_flags(patches: Sequence[Patch]) -> dict[str, str]:

@@ -114,6 +114,8 @@ def check(plans: Sequence[Plan], flags: MakingFlags) -> Findings:
 
 
 def _show_problems(found: Findings, err: Console, flags: MakingFlags) -> None:
+    for note in found.twins:
+        say(f"note: {note}")
     for caution in found.cautions:
         say(f"warning: {caution}")
     if found.issues:

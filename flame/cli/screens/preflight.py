@@ -54,7 +54,7 @@ def show(plan: Plan, found: Findings, console: Console, *, force: bool = False) 
     console.print(grid_of(shared_rows(plan)))
     _header(console, "baselines")
     _print_table(plan, console)
-    for note in plan.notes:
+    for note in (*plan.notes, *found.twins):
         console.print(Text.assemble(("  note     ", "cyan"), note))
     for caution in found.cautions:
         console.print(Text.assemble(("  warning  ", "yellow"), caution))

@@ -77,7 +77,7 @@ def _rows(plan: Plan, found: Findings) -> Iterator[tuple[str, str]]:
     yield from (row for row in machine_rows(plan, found) if row[0] in ("busy", "off"))
     if len(shared_fps(conditions)) > 1:
         yield "warning", "the baselines can't be compared: they differ in more than policies"
-    yield from (("note", note) for note in plan.notes)
+    yield from (("note", note) for note in (*plan.notes, *found.twins))
     yield from (("warning", caution) for caution in found.cautions)
 
 
