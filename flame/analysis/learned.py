@@ -6,6 +6,7 @@ from copy import copy
 from dataclasses import dataclass
 from functools import cached_property
 from typing import Any, Literal, Protocol
+from zlib import crc32
 
 import orjson
 import polars as pl
@@ -157,6 +158,13 @@ class LearningRun:
     def rounds(self) -> pl.DataFrame:
         """The records `agg_round`, in order."""
         return curves.in_sequence(self.run.telemetry.frame("agg_round"))
+
+    @cached_property
+    def first_cohorts(self) -> list[int]:
+        """A checksum of the clients of each of its first five cycles."""
+        cohorts = self.rounds["cohort"].head(5).to_list()
+        names = (sorted(member["trainer"] for member in cohort) for cohort in cohorts)
+        return [crc32(" ".join(each).encode()) for each in names]
 
     @cached_property
     def end(self) -> int:

@@ -96,6 +96,7 @@ class SavedValues:
     final_row: dict[str, int | float | None] = field(default_factory=dict)
     cost_rule: CostRule | None = None
     server_means: dict[str, float | None] = field(default_factory=dict)
+    first_cohorts: list[int] = field(default_factory=list)
 
 
 _TABLE, _VALUES = TypeAdapter(SavedTable), TypeAdapter(SavedValues)
@@ -115,6 +116,7 @@ class SavedRun(LearningRun):
         )
         self.meaning = saved.meaning or ScoreMeaning(kernels=unknown)
         self.cost_rule = saved.cost_rule or replace(self.cost_rule, uncut=uncut_measures(run))
+        self.first_cohorts = saved.first_cohorts
         self.is_personal, self.has_bins = saved.is_personal, saved.has_bins
         self.first_loss, self.whole_cost = saved.first_loss, saved.whole_cost
         self.traffic, self.activity, self.audit = saved.traffic, saved.activity, saved.audit
@@ -219,6 +221,7 @@ def _values(learned: LearningRun) -> SavedValues:
         learned.final_row,
         learned.cost_rule,
         learned.server_means,
+        learned.first_cohorts,
     )
 
 
