@@ -11,6 +11,7 @@ run_sets:
     partition: {type: dirichlet, alpha: 1.0}
     clients: 10
     clients_per_round: 5
+    same_clients: true   # with one seed, all baselines draw the same ones
     delays: {values: [0.015, 0.018, 0.02, 0.024, 0.03]}   # seconds of a training step, device by device
     stop: {rounds: 12}
     baselines: [fedavg, clipped]   # fedavg comes with flame
