@@ -3,6 +3,8 @@
     name      flame.config:Condition.tier       can be imported, and has that member
     argument  flame:run world 1                 is taken by name, and at that position
     argument  flame:Results.table budget -      is taken by name
+    default   flame:pair free False             has that value unless it is given
+    setting   rule:saturation.warm_up 450       is a key of that setting and type, with that default
     flag      data prepare --from               is accepted
     field     agg_round.variance Float64        is read from stored telemetry, with that type
 
@@ -16,11 +18,14 @@ import re
 from dataclasses import is_dataclass
 from importlib import import_module
 from pathlib import Path
+from typing import get_args
 
 import polars as pl
 import typer
+from pydantic import BaseModel
 
 import flame
+from flame.config import Condition, World
 from flame.launch.cli import app
 from flame.telemetry.columns import KINDS, schema
 
@@ -30,18 +35,20 @@ IMPORT = re.compile(r"^\s*from ((?:flame|parity)[\w.]*) import ([\w, ]+)$", re.M
 REFERENCE = re.compile(r"^(?::::|###) (flame[\w.]*)\.(\w+)$", re.MULTILINE)
 ATTRIBUTE = re.compile(r"^\| `(\w+)` \|", re.MULTILINE)
 OUTSIDE_ALL = ("log", "Client", "Reply", "Server")
+OF_SEQUENCES = ("__getitem__", "__iter__", "__len__")
+PLAIN = bool | int | float | str | None
 
 
 def promises(tree: Path) -> list[str]:
     """Return the lines of the release in `tree`, which must be the one that is imported."""
-    lines = {*flags(), *fields(), *_documented(tree)}
+    lines = {*flags(), *fields(), *settings(), *_documented(tree)}
     for where in _public_names(tree):
         lines.add(f"name {where}")
         found = find(where)
         if inspect.isclass(found):
             lines.update(f"name {where}.{member}" for member in members(found))
         elif inspect.isfunction(found):
-            lines.update(f"argument {where} {each}" for each in arguments(found))
+            lines.update(_signature(where, found))
     return sorted(lines)
 
 
@@ -70,10 +77,14 @@ def _documented(tree: Path):
             head, *methods = text.split(f"\n#### {name}.")
             yield from (f"name {where}.{attribute}" for attribute in ATTRIBUTE.findall(head))
             if page.stem == "interfaces" and (is_dataclass(found) or issubclass(found, tuple)):
-                yield from (f"argument {where} {each}" for each in arguments(found))
+                yield from _signature(where, found)
             for method in (each.split()[0] for each in methods):
-                taken = arguments(getattr(found, method))
-                yield from (f"argument {where}.{method} {each}" for each in taken)
+                yield from _signature(f"{where}.{method}", getattr(found, method))
+
+
+def _signature(where: str, function):
+    yield from (f"argument {where} {each}" for each in arguments(function))
+    yield from (f"default {where} {each}" for each in defaults(function))
 
 
 def find(where: str):
@@ -84,7 +95,8 @@ def find(where: str):
 def members(kind: type) -> set[str]:
     own = [base for base in kind.__mro__ if base.__module__.startswith(("flame", "parity"))]
     names = {name for base in own for name in (*vars(base), *inspect.get_annotations(base))}
-    return {name for name in names if name[0].islower() and name != "model_config"}
+    public = {name for name in names if name[0].islower() and name != "model_config"}
+    return public | names.intersection(OF_SEQUENCES)
 
 
 def arguments(function) -> list[str]:
@@ -93,6 +105,33 @@ def arguments(function) -> list[str]:
         for place, (name, each) in enumerate(inspect.signature(function).parameters.items())
         if name != "self"
     ]
+
+
+def defaults(function) -> list[str]:
+    taken = inspect.signature(function).parameters.values()
+    return [f"{each.name} {each.default!r}" for each in taken if isinstance(each.default, PLAIN)]
+
+
+def settings() -> set[str]:
+    """A class of settings is named as in YAML, since its name in Python may change."""
+    lines, seen, todo = set(), set(), [("condition", Condition), ("world", World)]
+    while todo:
+        seen.add(place := todo.pop())
+        setting, kind = place
+        choice = f":{kind.model_fields['type'].default}" if "type" in kind.model_fields else ""
+        for name, field in kind.model_fields.items():
+            default = getattr(field.default, "type", field.default)
+            shown = repr(default) if isinstance(default, PLAIN) else "-"
+            lines.add(f"setting {setting}{choice}.{name} {shown}")
+            todo += {(name, inner) for inner in _classes(field.annotation)} - seen
+    return lines
+
+
+def _classes(annotation):
+    if inspect.isclass(annotation) and issubclass(annotation, BaseModel):
+        yield annotation
+    for part in get_args(annotation):
+        yield from _classes(part)
 
 
 def flags() -> set[str]:
@@ -131,22 +170,25 @@ def broken(lines: list[str]) -> list[str]:
     """Return the promises that this tree doesn't keep."""
     from flame.migrations.telemetry import with_old_columns
 
-    listed = flags() | fields(with_old_columns)
+    listed = flags() | fields(with_old_columns) | settings()
     return [line for line in lines if line not in listed and not _is_offered(*line.split(" ", 2))]
 
 
 def _is_offered(kind: str, where: str, argument: str = "") -> bool:
-    if kind not in ("name", "argument"):
+    if kind not in ("name", "argument", "default"):
         return False
     module, _, path = where.partition(":")
     name, _, member = path.partition(".")
     try:
         found = find(f"{module}:{name}")
-        if kind == "argument":
-            taken = arguments(getattr(found, member) if member else found)
-            return any(f"{each} ".startswith(argument.rstrip("-")) for each in taken)
+        called = getattr(found, member) if member and kind != "name" else found
     except (ImportError, AttributeError):
         return False
+    if kind == "argument":
+        start = f"{argument} ".removesuffix("- ")
+        return any(f"{each} ".startswith(start) for each in arguments(called))
+    if kind == "default":
+        return argument in defaults(called)
     return not member or member in members(found) or _instances_have(found, member)
 
 

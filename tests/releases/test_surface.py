@@ -26,6 +26,9 @@ def test_the_next_release_will_promise_each_entry_of_the_reference():
     assert "name flame.analysis.paper_table:Table.notes" in lines
     assert "argument flame:Results.table budget -" in lines
     assert "argument flame:Message work 1" in lines
+    assert "name flame:Results.__len__" in lines
+    assert "default flame:pair free False" in lines
+    assert "setting rule:saturation.warm_up 450" in lines
     assert broken(lines) == []
 
 
@@ -39,6 +42,9 @@ def test_each_kind_of_broken_promise_is_found():
         "argument flame:Run.gone out -",
         "argument flame:Results.table gone -",
         "argument flame:Message work 0",
+        "default flame:pair free True",
+        "setting rule:saturation.gone 450",
+        "setting rule:saturation.warm_up 45",
         "flag run --gone",
         "field agg_round.gone Int64",
         "field agg_round.variance String",
