@@ -96,6 +96,8 @@ def why_simulation_fails(simulation: Path, options: Options) -> str | None:
     run = _opened(simulation)
     if run.verdict is not None and run.verdict.verdict not in BY_RULES:
         return f"The simulation ended as {run.verdict.verdict}: {run.verdict.reason}"
+    if run.rounds.is_empty():
+        return "The simulation ended before its first round did, so there is nothing to check."
     if faults := check_laws(run, LAWS).faults:
         return f"The simulation breaks the invariant {faults[0]}\n`flame check` shows all."
     alone = Pair(Run("real", run.dir), run)

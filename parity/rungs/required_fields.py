@@ -123,22 +123,26 @@ def required_fields(pair: Pair, window: Window) -> Finding:
 
 
 def check_required_fields(run: Run) -> CheckResult:
-    """Check that `run` has all fields that it must write.
-
-    A run that has ended before its first cycle closed may lack whole kinds of records.
-    """
+    """Check that `run` has all fields that it must write."""
     written = LEVELS.index(run.dir.world.level)
-    ended_at_once = run.verdict is not None and not run.verdict.cycles
     required = [
         need
         for need in REQUIRED
         if LEVELS.index(level(_kind(need))) <= written
         and need.when(run)
-        and not (ended_at_once and run.frame(_kind(need)).is_empty())
+        and not _ended_before(run, _kind(need))
         and (need.under is None or any(map(need.under, run.derived(conditions_of).values())))
     ]
     faults = [fault for fault in (_absence(run, need) for need in required) if fault]
     return CheckResult(len(required), faults)
+
+
+def _ended_before(run: Run, kind: str) -> bool:
+    """Whether a run has no record of a kind because it ended within its first cycle."""
+    end = run.verdict
+    if end is None or end.cycles or kind in ("run_meta", "run_end"):
+        return False
+    return (kind == "agg_round" or not end.accepts) and run.frame(kind).is_empty()
 
 
 def _absence(run: Run, need: RequiredField) -> str | None:

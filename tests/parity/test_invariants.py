@@ -11,9 +11,12 @@ import flame
 from flame.config import Condition
 from flame.core.progress import Progress
 from flame.core.time import SECOND
+from flame.launch.pinning import why_simulation_fails
 from flame.telemetry.records import Comm, Fault, Peer, RunEnd
 from flame.telemetry.rundir import RunDir
 from parity.cli import main
+from parity.engine import Options
+from parity.evidence import Run
 from parity.invariants.check import LAWS, Ruling, check_run, used_names
 from tests.parity.edits import Edit, Line, cycle_is
 from tests.parity.fixtures import asynchronous, away, condition, fidelity, write_run
@@ -201,6 +204,19 @@ def test_a_run_that_ends_within_its_first_cycle_breaks_no_law(tmp_path: Path) ->
     run = RunDir(flame.run(brief, flame.World(pool=0), runs=tmp_path).path)
     assert run.verdict.cycles == 0
     assert [ruling.law.name for ruling in check_run(run) if ruling.holds is False] == []
+    assert "nothing to check" in why_simulation_fails(run.path, Options())
+
+
+@pytest.mark.parametrize("kind", ["run_meta", "dispatch", "accepted"])
+def test_such_a_run_still_needs_the_records_of_what_it_did(kind, tmp_path, monkeypatch) -> None:
+    settings = {"clients": 2, "delays": {"values": [0.001, 50]}, "stop": {"runtime_s": 10}}
+    run = flame.run(Condition(baseline="fedavg", **settings), flame.World(pool=0), runs=tmp_path)
+    assert _ruling(RunDir(run.path), "fields").holds
+    frame = Run.frame
+    monkeypatch.setattr(
+        Run, "frame", lambda *asked: frame(*asked).clear() if asked[1] == kind else frame(*asked)
+    )
+    assert f"there is no {kind} record" in _ruling(RunDir(run.path), "fields").result.faults[0]
 
 
 def test_used_policies_are_read_from_the_telemetry(tmp_path: Path) -> None:
