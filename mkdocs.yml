@@ -68,6 +68,7 @@ nav:
       - examples/algorithms/README.md
       - examples/recipes/README.md
       - examples/systems/README.md
+      - examples/tiers/README.md
       - examples/async_cifar10/README.md
       - examples/fwdllm/README.md
       - examples/phones/README.md

@@ -342,7 +342,7 @@ class Experiments:
         }
         condition = condition_of(plain, where)
         cautions = [*cut_short(condition.stop, _stop_flags(patches)), *_surprises(layers, patches)]
-        notes = filter(None, (self.notes[baseline], concurrency_note(plain, condition.loop)))
+        notes = filter(None, (self.notes[baseline], concurrency_note(plain, condition)))
         note, given = "; ".join(notes), {*run_set.shared, *changed}
         return Resolved(
             run_set.name, condition, changed, note, cautions, own=own.values, given=given

@@ -78,10 +78,11 @@ def as_stored(layer: Mapping[str, Any], where: str = "") -> dict[str, Any]:
     return renamed(layer, where) | implied_by(layer)
 
 
-def concurrency_note(merged: Mapping[str, Any], loop: str) -> str:
+def concurrency_note(merged: Mapping[str, Any], condition: Any) -> str:
     """Return a note if only `clients_per_round` limits an asynchronous loop, else an empty text."""
-    count = merged.get("concurrency")
-    if loop != "async" or not isinstance(count, ImpliedConcurrency):
+    count, method = merged.get("concurrency"), condition.method
+    draws_rounds = hasattr(method, "schedule") and "goal" not in method.defaults
+    if condition.loop != "async" or draws_rounds or not isinstance(count, ImpliedConcurrency):
         return ""
     return (
         f"`{PER_ROUND}: {count}` also limits an asynchronous loop to {count} clients at work;"

@@ -40,6 +40,7 @@ PARSED_ONLY = {
     "python sites.py": "tests/tasks/pytorch/test_tables.py runs it",
     "python wireless.py": "tests/roles/test_system_model.py runs it",
     "python ringmaster.py": "tests/roles/test_system_model.py runs it",
+    "python costs.py": "trains for minutes; tests/tiers/test_page.py",
     "python compare.py": "tests/methods/test_flower.py, tests/docs/test_papers.py",
     "flame data prepare": "downloads; tests/cli/test_origins.py",
     "flame run pictures --set task.data=": "needs pictures; tests/tasks/test_pictures.py",

@@ -10,7 +10,7 @@ from tests.methods.algorithm.small import condition, said
 from tests.methods.algorithm.test_calls import Relay
 from tests.methods.algorithm.test_schedulers import assert_lawful
 
-pytestmark = pytest.mark.filterwarnings("error::UserWarning:flame")
+pytestmark = pytest.mark.filterwarnings("error::UserWarning")
 slow = pytest.mark.slow
 MODEL_BYTES = 4 * (8 * 16 + 16 + 16 * 4 + 4)
 LINKS = {"down_mbit": 8, "up_mbit": 0.8}

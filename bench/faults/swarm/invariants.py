@@ -59,9 +59,10 @@ def _cohorts(condition: Condition, history: RunHistory) -> Iterator[Fault]:
     kinds = history.by_kind
     accepted = [each["id"] for each in kinds["accepted"] if each["accepted"]]
     used = [each["id"] for close in kinds["agg_round"] for each in close["cohort"]]
+    if is_scheduled := isinstance(condition.method, Scheduler):  # it may take them in any order
+        accepted.sort(key=lambda key: used.index(key) if key in used else inf)
     if used != accepted[: len(used)]:
         yield "cohorts", "they aren't the accepted updates in their order"
-    is_scheduled = isinstance(condition.method, Scheduler)
     may_vary = condition.deadline_s or condition.dropouts == "drop" or is_scheduled
     for close in () if may_vary or condition.stragglers == "carry" else kinds["agg_round"]:
         if len(close["cohort"]) != close["goal"] and not _has_all_who_stay(

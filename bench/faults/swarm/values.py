@@ -237,7 +237,7 @@ OWN_ALGORITHMS = [
     {"type": f"{OWN}Remembering"},
     {"type": f"{OWN}Remembering", "charge_s": 0.3},
 ]
-OWN_SCHEDULERS = [f"{OWN}Stepping"]
+OWN_SCHEDULERS = [*2 * [f"{OWN}Stepping"], "flame.examples.tiers.hierarchy:Hierarchy"]
 """They make calls that are no rounds, and so can't stop by cycles."""
 
 TRACES = ["syn_10", "syn_20", "syn_50", "syn_50", "phone_2st", "phone_3st_50", "phone_3st_75"]

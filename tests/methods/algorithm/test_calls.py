@@ -26,7 +26,7 @@ from flame.telemetry.rundir import RunDir
 from tests.methods.algorithm.small import condition, said, weights
 from tests.methods.algorithm.test_schedulers import assert_lawful
 
-pytestmark = pytest.mark.filterwarnings("error::UserWarning:flame")
+pytestmark = pytest.mark.filterwarnings("error::UserWarning")
 slow = pytest.mark.slow
 TIMED = {"delays": {"values": [1.0, 2.0, 3.0, 4.0]}, "system_model": {"watts": WATTS}}
 

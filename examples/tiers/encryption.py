@@ -1,0 +1,103 @@
+"""What homomorphic encryption (CKKS) and secure aggregation cost in time, bytes and energy.
+
+Nothing is encrypted or rounded, so the models are those of a plain run with the same order of
+events. All sizes of ciphertexts and all times here are assumed; measure those of your own library.
+"""
+
+from math import ceil, log2
+
+from pydantic import Field, NonNegativeFloat, PositiveInt
+
+import flame
+from flame.errors import ConfigError
+from flame.policies.select import CohortRule
+
+NUMBER_BYTES = 4
+
+
+class Encrypted(flame.SystemModel):
+    """A scheme in which the server adds up whole vectors that it can't read."""
+
+    is_dense: bool = False  # vouches for an algorithm whose replies look sparse
+
+    def check(self, job):
+        payload, method = job.condition.payload, job.condition.method
+        if payload.up.type != "full" or payload.down.type == "delta" or payload.wire_dtype != "f32":
+            self.refuse("sparse or rounded messages", "remove the setting `payload`")
+        if not isinstance(method, flame.Algorithm) or self.is_dense or job.is_question:
+            return
+        has_own_send = type(method).send is not flame.Algorithm.send
+        if has_own_send and not 0 < job.down_bytes <= 2 * job.up_bytes:
+            sizes = f"a reply of {job.up_bytes} bytes to a message of {job.down_bytes}"
+            self.refuse(f"sparse uploads, as {sizes} seems to be", "if it isn't, give `is_dense`")
+
+    def refuse(self, what, remedy):
+        raise ConfigError(f"`{type(self).__name__}` can't model {what}", remedy)
+
+
+class Ckks(Encrypted):
+    """The model and the updates travel as ciphertexts, under any algorithm."""
+
+    slots: PositiveInt = 4096  # the numbers in one ciphertext
+    ciphertext_bytes: PositiveInt = 331_000
+    crypt_s: NonNegativeFloat = 0.015  # a client's time to decrypt one, and to encrypt one
+    add_s: NonNegativeFloat = 0.002  # the server's time to weigh and add one
+
+    def apply(self, jobs):
+        for job in jobs:
+            self.check(job)
+            down, up = self.ciphertexts(job.down_bytes), self.ciphertexts(job.up_bytes)
+            job.down_bytes, job.up_bytes = down * self.ciphertext_bytes, up * self.ciphertext_bytes
+            job.work_s += (down if job.is_question else up) * self.crypt_s
+            job.server_s = up * self.add_s
+
+    def ciphertexts(self, size):
+        return ceil(size / NUMBER_BYTES / self.slots)
+
+
+class SecureAggregation(Encrypted):
+    """The protocol of Bonawitz et al. (CCS 2017), for an honest but curious server.
+
+    Its four exchanges are folded into one job, which has all their bytes and work. The latencies
+    of the three further ones lengthen its computing, at the watts of the radio. So clients wait
+    for each other only once. One that replaces another counts as if it had been there all along.
+    """
+
+    bits: PositiveInt = 16  # of each number, before the room for the sum
+    agree_s: NonNegativeFloat = 1e-3  # to agree on one secret
+    mask_s: NonNegativeFloat = 1e-6  # to make one number of a mask, on a client or the server
+    dropouts: float = Field(0.0, ge=0, lt=1)  # the share of clients that the server must unmask
+
+    def apply(self, jobs):
+        for job in jobs:
+            self.check(job)
+            if not job.is_question:
+                self.protect(job, *self.cohort(job.condition, len(jobs)))
+
+    def cohort(self, condition, sent_together):
+        """Return how many clients begin a round, and how many of them don't finish it."""
+        asked = min(condition.start.concurrency, condition.trainers)
+        counts_late = condition.stragglers == "carry" or (
+            condition.stragglers == "keep" and asked > condition.goal
+        )
+        if condition.loop != "sync" or isinstance(condition.method, flame.Scheduler):
+            self.refuse("asynchronous rounds or a scheduler", "use synchronous rounds, or `Ckks`")
+        if isinstance(condition.select, CohortRule):  # such as Poisson sampling
+            return sent_together, self.dropouts * sent_together
+        if counts_late or condition.sizes.type != "static":
+            remedy = "give `stragglers: drop` and `sizes: static`"
+            self.refuse("updates that count in later rounds, or changing sizes", remedy)
+        return asked, max(asked - condition.goal, self.dropouts * asked)
+
+    def protect(self, job, clients, lost):
+        numbers, others = ceil(job.up_bytes / NUMBER_BYTES), clients - 1
+        masked = ceil(numbers * ceil(log2(clients * (2**self.bits - 1) + 1)) / 8)
+        job.down_bytes += 64 * others + 64 * others  # their two keys, and their two shares
+        job.up_bytes = 64 + 64 * others + masked + 32 * clients  # keys, shares, vector, unmasking
+        job.server_s = (1 + lost) * numbers * self.mask_s
+        work_s = job.work_s + 2 * others * self.agree_s + clients * numbers * self.mask_s
+        each_way_s = 3 * job.condition.wan.seconds
+        job.work_s = work_s + 2 * each_way_s
+        if job.watts:
+            radio = each_way_s * (job.watts["receiving"] + job.watts["sending"])
+            job.watts["computing"] = (work_s * job.watts["computing"] + radio) / job.work_s

@@ -1,0 +1,109 @@
+"""SplitFed V1 (arXiv 2004.12088): clients compute the first layers, and the server the others.
+
+For each batch a client sends activations, and gets their gradient back. That is one job. A round
+ends when all its clients have sent their layers. The server has a copy of its own layers for each
+client, and works for all of them at once.
+
+A job can't keep its graph for the next one, so it repeats the forward pass. With `hardware` that
+is counted, which makes the clients' work up to half too high. With `delays` it isn't.
+"""
+
+import torch
+from pydantic import NonNegativeFloat, PositiveFloat, PositiveInt
+from torch import nn
+
+import flame
+
+NOT_REPEATABLE = ("Dropout", "BatchNorm")
+
+
+class SplitLearning(flame.Scheduler):
+    defaults = {**flame.Algorithm.defaults, "loop": "async"}  # `clients_per_round` as in FedAvg
+    cut: PositiveInt = 2  # the layers of an `nn.Sequential` that clients compute
+    exchanges: PositiveInt = 10  # the batches of a client in a round
+    front_work: PositiveFloat = 0.1  # these layers' share of a step, without `hardware`
+    server_s: NonNegativeFloat = 0.0  # for a batch, during which that client waits
+
+    def start(self, server):
+        model = server.model()
+        if not isinstance(model, nn.Sequential) or self.cut >= len(model):
+            raise ValueError(f"it needs an `nn.Sequential` with more than {self.cut} layers")
+        front, (x, y) = model[: self.cut], next(server.batches())
+        if any(kind in type(each).__name__ for each in front.modules() for kind in NOT_REPEATABLE):
+            raise ValueError("clients can't repeat a pass with dropout or batch norm; lower `cut`")
+        server.state = {
+            "done": torch.zeros(server.clients, dtype=torch.long),  # the batches of this round
+            "is front": torch.tensor([name in front.state_dict() for name in server.weights]),
+            "sample bytes": torch.tensor(front(x[:1]).nbytes + y[:1].nbytes),
+        }
+
+    def schedule(self, server):
+        ready_s = server.notes  # for each client of this round, when it may get its next message
+        for job in server.arrived:
+            if server.state["done"][job.client] < self.exchanges:
+                server.call(self.train_back, [job], waits=True)
+                ready_s[job.client] = server.time_s + self.server_s
+                if self.server_s:
+                    server.wake(ready_s[job.client])
+        unfinished = (ready_s.keys() & server.present) - {job.client for job in server.waiting}
+        if not unfinished:
+            if server.waiting:
+                server.combine(server.waiting)
+            order = torch.randperm(len(server.present), generator=server.generator)
+            unfinished = {server.present[place] for place in order[: server.goal]}
+            ready_s.clear()
+            ready_s.update(dict.fromkeys(sorted(unfinished), 0))
+        free = {client for client in unfinished if ready_s[client] <= server.time_s}
+        server.held = set(range(server.clients)) - free
+
+    def send(self, server, client):
+        weights = zip(server.weights.items(), server.state["is front"], strict=True)
+        front = dict(item for item, is_front in weights if is_front)
+        samples = server.profile(client).samples
+        batch = samples if self.batch_size == "full" else min(self.batch_size, samples)
+        done, size = server.state["done"][client], batch * int(server.state["sample bytes"])
+        if done == 0:  # a forward pass is a third of a step
+            tensors, work = front, 1 / 3
+        elif done < self.exchanges:
+            tensors, work = {"gradient": server.state[f"gradient {client}"]}, 1
+        else:
+            tensors, work = {"last": server.state[f"gradient {client}"]}, 2 / 3
+            size = sum(weight.nbytes for weight in front.values())
+        return flame.Message(tensors, work=work * self.front_work, steps=1, reply_bytes=size)
+
+    def fit(self, client):
+        front, (x, y) = client.model[: self.cut], next(client.batches())
+        client.log(loss=0.0)  # only the server knows the loss
+        for name in {"gradient", "last"} & client.received.keys():
+            client.load(client.state.get("front", {}))  # the state is empty while flame counts
+            activations = front(client.state.get("x", x))
+            client.step((activations * client.received[name][: len(activations)]).sum())
+        client.state = {"front": front.state_dict(), "x": x}
+        if "last" in client.received:
+            return front.state_dict()
+        return {"activations": front(x).detach(), "y": y}
+
+    def train_back(self, server, replies):
+        (reply,) = replies
+        client, activations = reply.client, reply["activations"].clone().requires_grad_()
+        has_copy = server.state["done"][client] > 0
+        back = server.model(self.back_of(server, client) if has_copy else None)[self.cut :].train()
+        loss = getattr(server.task, "loss", nn.functional.cross_entropy)  # of a `flame.Task`
+        loss(back(activations), reply["y"]).mean().backward()
+        torch.optim.SGD(back.parameters(), self.lr).step()
+        for name in back.state_dict().keys() & server.weights.keys():
+            server.state[f"{client} {name}"] = back.state_dict()[name]
+        server.state[f"gradient {client}"] = activations.grad
+        server.state["done"][client] += 1
+
+    def combine(self, server, replies):
+        models = [{**reply, **self.back_of(server, reply.client)} for reply in replies]
+        shares = [reply.share / sum(each.share for each in replies) for reply in replies]
+        for name in server.weights:
+            server.weights[name] = sum(s * m[name] for s, m in zip(shares, models, strict=True))
+        server.state = {k: server.state[k] for k in ("done", "is front", "sample bytes")}
+        server.state["done"].zero_()
+
+    def back_of(self, server, client):
+        names = (name for name in server.weights if f"{client} {name}" in server.state)
+        return {name: server.state[f"{client} {name}"] for name in names}

@@ -1,0 +1,99 @@
+"""Random parameters for each example, as a condition and as the rows of its plain loop."""
+
+from dataclasses import replace
+from random import Random
+
+import flame
+from flame.examples.algorithms.handwriting import Digits
+from flame.examples.tiers.encryption import Ckks, SecureAggregation
+from flame.examples.tiers.hierarchy import Hierarchy
+from flame.examples.tiers.peers import DirectLinks, Gossip, Ring
+from flame.examples.tiers.split_learning import SplitLearning
+from tests.tiers import cost_loops
+
+PHASES = {"computing": (1, 5), "sending": (0.5, 2), "receiving": (0.2, 1), "waiting": (0.05, 0.3)}
+
+
+def _edges(rng, fleet, *, cloud_waits):
+    own = {
+        "edge_rounds": rng.randint(2, 3),
+        "cloud_mbit": [rng.uniform(0.3, 5) for _ in range(rng.randint(2, 3))],
+        "cloud_latency_s": rng.uniform(0, 0.3),
+        "cloud_waits": cloud_waits,
+    }
+    method = Hierarchy(steps=1, edges=len(own["cloud_mbit"]), **own)
+    return {"method": method}, cost_loops.edges(fleet, 3 if cloud_waits else 7, **own)
+
+
+def _ckks(rng, fleet, *, is_buffered):
+    clients = len(fleet.job_s)
+    own = {"slots": rng.choice([2048, 4096]), "ciphertext_bytes": rng.randint(80_000, 400_000)}
+    own |= {"crypt_s": rng.uniform(0, 0.03), "add_s": rng.uniform(0, 0.02)}
+    goal = rng.randint(2, 3) if is_buffered else clients
+    settings = {"baseline": "fedbuff" if is_buffered else "fedavg", "goal": goal}
+    settings |= {"concurrency": clients, "system_model": Ckks(watts=fleet.watts, **own)}
+    return settings, cost_loops.ckks(fleet, 6 if is_buffered else 3, goal=goal, **own)
+
+
+def _secure(rng, fleet, *, has_equal_links=False, dropped=0):
+    if has_equal_links:
+        fleet.up_mbit = fleet.up_mbit[:1]
+    own = {"agree_s": rng.uniform(0, 4e-3), "mask_s": rng.uniform(0, 3e-6)}
+    clients = len(fleet.job_s)
+    settings = {"baseline": "fedavg", "goal": clients - dropped, "concurrency": clients}
+    settings |= {"stragglers": "drop", "system_model": SecureAggregation(watts=fleet.watts, **own)}
+    return settings, cost_loops.secure_aggregation(fleet, 3, goal=clients - dropped, **own)
+
+
+def _split(rng, fleet):
+    own = {"batch_size": rng.randint(5, 30), "exchanges": rng.randint(2, 4)}
+    own["server_s"], share = rng.choice([0, rng.uniform(0, 0.05)]), rng.uniform(0.1, 1)
+    front = replace(fleet, job_s=[share * each for each in fleet.job_s])
+    return {"method": SplitLearning(front_work=share, **own)}, cost_loops.split(front, 2, **own)
+
+
+def _peers(rng, fleet, *, method, loop, models):
+    fleet.up_mbit = fleet.up_mbit[:1]
+    links = DirectLinks(watts=fleet.watts, mbit=fleet.up_mbit[0], latency_s=fleet.latency_s)
+    settings = {"method": method(steps=1), "system_model": links, "network": {}, "goal": 1}
+    return settings, loop(fleet, models)
+
+
+EXAMPLES = {
+    "edges": (_edges, {"cloud_waits": True}),
+    "asynchronous edges": (_edges, {"cloud_waits": False}),
+    "ckks": (_ckks, {"is_buffered": False}),
+    "buffered ckks": (_ckks, {"is_buffered": True}),
+    "secure": (_secure, {"has_equal_links": True}),
+    "secure on unequal links": (_secure, {}),
+    "secure with a dropout": (_secure, {"dropped": 1}),
+    "split": (_split, {}),
+    "ring": (_peers, {"method": Ring, "loop": cost_loops.ring, "models": 5}),
+    "gossip": (_peers, {"method": Gossip, "loop": cost_loops.gossip, "models": 20}),
+}
+
+
+def drawn(name, seed, **changes):
+    """Return a condition of an example, and the rows that its curve should have."""
+    rng = Random(f"{name} {seed}")
+    fleet = cost_loops.Fleet(
+        job_s=[round(rng.uniform(0.02, 1), 6) for _ in range(rng.randint(4, 7))],
+        latency_s=round(rng.uniform(0.005, 0.05), 6),
+        down_mbit=rng.uniform(2, 20),
+        up_mbit=[rng.uniform(0.2, 3) for _ in range(3)],
+        watts={phase: rng.uniform(*limits) for phase, limits in PHASES.items()},
+    )
+    make, options = EXAMPLES[name]
+    own, rows = make(rng, fleet, **options)
+    links = {"down_mbit": fleet.down_mbit, "up_mbit": fleet.up_mbit}
+    settings = {
+        "task": Digits(),
+        "method": {"steps": 1},
+        "clients": len(fleet.job_s),
+        "goal": len(fleet.job_s),
+        "delays": {"values": fleet.job_s},
+        "network": {"seconds": fleet.latency_s, **links},
+        "system_model": {"watts": fleet.watts},
+        "stop": {"rounds": len(rows)},
+    }
+    return flame.Condition(**settings | own | changes), rows
