@@ -36,6 +36,7 @@ from flame.portal.history import (
 from flame.portal.page import Theme, render
 from flame.portal.prometheus import exposition
 from flame.portal.records import ROOT, Record
+from flame.portal.scores import read_scores
 from flame.portal.targets import costs_to_targets
 from flame.telemetry.final_scores import NAME as FINAL
 from flame.telemetry.rundir import RunDir
@@ -100,7 +101,7 @@ class Observed:
     def __init__(self, path: Path, is_going: Callable[[], bool]) -> None:
         self.history = History(RunDir(path))
         self.clients: set[Client] = set()
-        self._is_going = is_going
+        self._is_going, self._waiting = is_going, 0
         self._reading: asyncio.Task[None] | None = None
         self._ready = asyncio.Event()
         self._targets: tuple[tuple[int, bool], Record] | None = None
@@ -120,8 +121,12 @@ class Observed:
             self._ready.clear()
             self._reading = asyncio.create_task(self._read())
         waiting = asyncio.create_task(self._ready.wait())
-        await asyncio.wait({waiting, self._reading}, return_when=asyncio.FIRST_COMPLETED)
-        waiting.cancel()
+        self._waiting += 1
+        try:
+            await asyncio.wait({waiting, self._reading}, return_when=asyncio.FIRST_COMPLETED)
+        finally:
+            self._waiting -= 1
+            waiting.cancel()
         if self._reading.done():
             self._reading.result()  # a corrupt line is raised here
         return self.history
@@ -148,6 +153,11 @@ class Observed:
             for client in reading:
                 if client.path == path:
                     client.put(events)
+
+    @property
+    def is_wanted(self) -> bool:
+        """Whether a stream is open, or a request waits for the reading."""
+        return bool(self.clients or self._waiting)
 
     @property
     def is_over(self) -> bool:
@@ -179,6 +189,7 @@ class Portal:
             "/paths": self.paths,
             "/node": self.node,
             "/history": self.records,
+            "/scores": self.scores,
             "/lanes": self.lanes,
             "/targets": self.targets,
             "/parity": self.parity,
@@ -225,6 +236,11 @@ class Portal:
         history = await self._open(request)
         most = _number(request, "n", MOST_ROWS) if "n" in request.query_params else None
         return _json(history.since(_path(request), _number(request, "after", 0), most))
+
+    async def scores(self, request: Request) -> Response:
+        """What the overview draws of a run. It needs no reader, and so displaces none."""
+        path = self._path_of(request.query_params.get("run", ""))
+        return _json(await asyncio.to_thread(read_scores, RunDir(path)))
 
     async def lanes(self, request: Request) -> Response:
         history, begin = await self._open(request), request.query_params.get("begin")
@@ -296,16 +312,21 @@ class Portal:
     def _observe(self, request: Request) -> Observed:
         return self._observe_named(request.query_params.get("run", ""))
 
-    def _observe_named(self, name: str) -> Observed:
-        """Return the reader of a run. Raises UnknownRunError."""
+    def _path_of(self, name: str) -> Path:
+        """Raises UnknownRunError."""
         path = self._sources.runs().get(name)
         if path is None:
             raise UnknownRunError(name)
+        return path
+
+    def _observe_named(self, name: str) -> Observed:
+        """Return the reader of a run. Raises UnknownRunError."""
+        path = self._path_of(name)
         found = self._observed.pop(name, None)
         if found is None:
             found = Observed(path, lambda: self._sources.verdict(path) == "GOING")
         self._observed[name] = found  # the last one was used last
-        for old in [each for each, run in self._observed.items() if not run.clients][:-KEPT]:
+        for old in [each for each, run in self._observed.items() if not run.is_wanted][:-KEPT]:
             self._observed.pop(old).close()
         return found
 

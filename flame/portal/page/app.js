@@ -152,14 +152,14 @@ async function drawNewest(index, place) {
   const newest = reported.reduce((a, b) => (a.run > b.run ? a : b), reported[0]);
   const ids = reported.filter((run) => run.run_set === newest.run_set).map((run) => run.run);
   if (!ids.length || ids.length > MOST_DRAWN) return;
-  const runs = await Promise.all(ids.map((id) => source.open(id)));
-  await Promise.all(runs.map(async (run) => { run.nodes.root = await source.look(run, "root"); }));
+  place.append(h("p", { role: "status" }, quiet(`Loading the curves of ${plural(ids.length, "run")}…`)));
+  const runs = await Promise.all(ids.map((id) => source.scores(id)));
   if (!place.isConnected) return;
   const made = scoreCard({ runs, groups: group(runs), path: "root", look: { axes: AXES, smooth: 0 } });
   made.element.id = "newest";
   made.element.prepend(h("h2", {}, h("a", { href: address({ runs: ids.join() }) }, newest.run_set)));
   if (reported.some((run) => ids.includes(run.run) && isPersonal(run))) made.element.append(personalNote());
-  place.append(made.element);
+  place.replaceChildren(made.element);
   made.update();
   closing.push(made.close);
 }
@@ -167,7 +167,8 @@ async function drawNewest(index, place) {
 function showIndex(index) {
   header("", "");
   const curves = h("div");
-  drawNewest(index, curves).catch(() => {}); // the list says which runs can't be read
+  drawNewest(index, curves).catch((error) =>
+    curves.replaceChildren(h("p", { class: "note", role: "alert" }, `The curves can't be shown: ${error.message}`)));
   main.replaceChildren(h("h1", {}, "Runs"), curves, listCard(index).element,
     ...source.refused.map((reason) => h("p", { class: "note" }, `Not compared: ${reason}`)));
   const look = async () => JSON.stringify(await source.index()) !== JSON.stringify(index) && refresh();
@@ -184,4 +185,5 @@ function refresh() {
 
 addEventListener("hashchange", refresh);
 dark.addEventListener("change", refresh);
+narrow.addEventListener("change", () => document.getElementById("index") && refresh());
 refresh();

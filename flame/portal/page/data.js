@@ -39,7 +39,8 @@ class Rows {
   /** The place of each row on an axis. An evaluation has the sums so far, and the first model has cost nothing. */
   places(rows, axis) {
     const parts = SUMMED[axis];
-    if (!this.cycles.concat(this.laps).some((row) => (parts ? row.m[parts[0]] : row[axis]) != null)) return [];
+    const known = this.cycles.concat(this.laps, axis === "vt" ? rows : []); // the overview has only evaluations
+    if (!known.some((row) => (parts ? row.m[parts[0]] : row[axis]) != null)) return [];
     if (!parts) return rows.map((row) => row[axis] ?? (row.version === 0 ? 0 : null));
     const amount = (values) => parts.reduce((sum, part) => sum + (values[part] || 0), 0) / (axis === "hours" ? 3600 : 1);
     let sum = 0;
@@ -133,6 +134,7 @@ class Archive {
   }
 
   async open(id) { return this.runs.get(id); }
+  async scores(id) { return this.runs.get(id); }
 
   async lanes(run, path) {
     const { children } = run.nodes[path], { lanes } = run.packed;
@@ -175,6 +177,14 @@ class Server {
   async open(id) {
     if (!this.runs.has(id)) this.runs.set(id, new Run(await this.get("meta", { run: id })));
     return this.runs.get(id);
+  }
+
+  /** A run with only its evaluations, which are quick to read. */
+  async scores(id) {
+    const found = await this.get("scores", { run: id }), run = new Run(found.meta);
+    found.records.forEach((record) => run.add(record));
+    run.addFinal(found);
+    return run;
   }
 
   async parity(ids) {

@@ -49,21 +49,25 @@ function fmt(value, unit = "", precision = 3) {
   return `${digits(value / 1000 ** power, precision)} ${["", "k", "M", "G", "T", "P", "E"][power]}${unit}`;
 }
 
-/** Return what formats the values of a column. All get the unit of the smallest, so that they compare at a glance. */
+/** Return what formats the values of a column. All get the unit of the smallest, so that they compare
+ * at a glance. Times get no unit below a second if any is longer. */
 function inOneUnit(values, unit = "") {
   const prefixed = ["", "k", "M", "G", "T", "P", "E"].map((prefix, power) => [1000 ** power, prefix + unit]);
   const units = unit === "s" ? [[1e-6, "µs"], [1e-3, "ms"], [1, "s"], [60, "min"], [3600, "h"]]
     : ["B", "FLOP", "J"].includes(unit) && prefixed;
   const sizes = values.filter((value) => Number.isFinite(value) && value).map(Math.abs);
   if (!units || !sizes.length) return (value) => fmt(value, unit);
-  const least = sizes.reduce((a, b) => Math.min(a, b));
+  const floor = unit === "s" && sizes.some((each) => each >= 1) ? 1 : 0;
+  const least = Math.max(floor, sizes.reduce((a, b) => Math.min(a, b)));
   const [size, name] = units.findLast(([each]) => least >= (unit === "s" && each > 1 ? 2 : 1) * each) || units[0];
   return (value) => (Number.isFinite(value) ? `${digits(value / size)} ${name}` : "-");
 }
 
-/** The labels of an axis, with as many digits as tell them apart. */
+/** The labels of an axis, with as many digits as tell them apart. Times all have the form of the longest. */
 function tickLabels(values, unit, precision = 3) {
-  const labels = values.map((value) => (value == null ? "" : fmt(value, unit, precision)));
+  const longest = Math.max(...values.map(Math.abs));
+  const text = (value) => (unit === "s" ? duration(value, precision, longest) : fmt(value, unit, precision));
+  const labels = values.map((value) => (value == null ? "" : text(value)));
   const repeats = labels.some((label, place) => label && label === labels[place - 1]);
   return repeats && precision < 9 ? tickLabels(values, unit, precision + 1) : labels;
 }
@@ -75,11 +79,12 @@ function digits(value, precision = 3) {
   return Math.abs(value) < 1e-4 ? value.toExponential(precision - 1) : String(Number(value.toPrecision(precision)));
 }
 
-function duration(seconds, precision) {
-  if (seconds && Math.abs(seconds) < 1e-3) return `${digits(seconds * 1e6, precision)} µs`;
-  if (seconds && Math.abs(seconds) < 1) return `${digits(seconds * 1e3, precision)} ms`;
-  if (seconds < 120 || precision > 3) return `${digits(seconds, precision)} s`;
+/** size: chooses the form. */
+function duration(seconds, precision, size = Math.abs(seconds)) {
+  if (size && size < 1e-3) return `${digits(seconds * 1e6, precision)} µs`;
+  if (size && size < 1) return `${digits(seconds * 1e3, precision)} ms`;
+  if (size < 120 || seconds < 0 || precision > 3) return `${digits(seconds, precision)} s`;
   const [hours, minutes, rest] = [seconds / 3600, (seconds / 60) % 60, seconds % 60].map(Math.floor);
   const two = (part) => String(part).padStart(2, "0");
-  return hours ? `${hours}:${two(minutes)}:${two(rest)}` : `${minutes}:${two(rest)}`;
+  return size >= 3600 ? `${hours}:${two(minutes)}:${two(rest)}` : `${minutes}:${two(rest)}`;
 }

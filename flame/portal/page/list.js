@@ -1,6 +1,7 @@
 // The list of runs, with the settings in which they differ. Its filter and order are part of the address.
 
 const MOST_LISTED = 500;
+const narrow = matchMedia("(max-width: 700px)");
 const settingText = (value) => (typeof value === "string" ? value : JSON.stringify(value) ?? "-");
 
 function groupBy(items, keyOf) {
@@ -111,7 +112,7 @@ function columnsOf(index, settings, isByArm) {
   const column = (name, value, show = (entry) => settingText(value(entry))) =>
     ({ name, title: name === "world" ? "mode" : usualName(name, index), value, show });
   const measured = (name, value, unit) => {
-    const text = inOneUnit(index.map(value), unit);
+    const text = inOneUnit(unit === "s" ? index.flatMap((run) => [run.time, run.wall_s]) : index.map(value), unit);
     return column(name, value, (entry) => text(value(entry)));
   };
   const title = (entry) => [h("a", { href: address({ runs: entry.runs.join() }) }, entry.baseline || entry.run),
@@ -124,12 +125,13 @@ function columnsOf(index, settings, isByArm) {
     const both = entry.world === "real" ? [entry.run, twin.run] : [twin.run, entry.run];
     return h("a", { href: address({ runs: both.join() }) }, entry.outcome || `with its ${twin.world} twin`);
   };
+  const which = [...settings.map((name) => column(name, (entry) => entry.condition?.[name])),
+    isByArm ? column("seeds", (entry) => entry.runs.length) : column("seed", (entry) => entry.seed)];
+  const scores = [column("score", (entry) => entry.score, scoreText),
+    ...(index.some(isPersonal) ? [column("held_out", (entry) => costOf(entry, "held_out"), heldOutText)] : [])];
   const shared = [
     column("baseline", (entry) => entry.baseline, title),
-    ...settings.map((name) => column(name, (entry) => entry.condition?.[name])),
-    isByArm ? column("seeds", (entry) => entry.runs.length) : column("seed", (entry) => entry.seed),
-    column("score", (entry) => entry.score, scoreText),
-    ...(index.some(isPersonal) ? [column("held_out", (entry) => costOf(entry, "held_out"), heldOutText)] : []),
+    ...(narrow.matches ? [...scores, ...which] : [...which, ...scores]),
     ...Object.entries({ time: "s", energy: "J" }).filter(([name]) => index.some((run) => run[name] != null))
       .map(([name, unit]) => measured(name, (entry) => costOf(entry, name), unit)),
     column("ended", (entry) => entry.verdict?.[0].toLowerCase(), (entry) => ending(entry.verdict)),

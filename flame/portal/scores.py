@@ -1,0 +1,33 @@
+"""The scores of a run for the overview. Only its evaluations are read, which are few."""
+
+import orjson
+
+from flame.portal.history import MOST_POINTS, History
+from flame.portal.records import ROOT, Record
+from flame.portal.thinning import thinned
+from flame.telemetry.final_scores import last_evaluation
+from flame.telemetry.reader import files_of, quick_frame
+from flame.telemetry.rundir import RunDir
+
+
+def read_scores(run: RunDir) -> Record:
+    """Return the run's `meta`, the thinned rows of its evaluations, and that of `eval.final`.
+
+    The rows have their time, but no costs. Raises TelemetryError.
+    """
+    history, rows = History(run), []
+    derivation = history.derivation
+    if run.ended or files_of(run.path / "telemetry"):  # else it is just starting
+        metas, evaluations = (
+            quick_frame(run.path, kind) if run.ended else run.telemetry.frame(kind)
+            for kind in ("run_meta", "agg_eval")
+        )
+        score = str(metas["score"].drop_nulls().last() or derivation.score)
+        for record in evaluations.sort("_seq").iter_rows(named=True):
+            metrics = orjson.loads(record["metrics"] or "{}")
+            score = "score" if score in metrics else score  # an algorithm's own took its place
+            rows.append(derivation.evaluation(record | {"metrics": metrics}) | {"path": ROOT})
+        derivation.score = score
+    last = last_evaluation(run) if run.condition.eval.final and run.ended else {}
+    final = derivation.evaluation(last) if last else None
+    return {"meta": history.meta(), "records": thinned(rows, MOST_POINTS), "final": final}
