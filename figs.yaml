@@ -21,6 +21,7 @@ looks:
   fluxtune: {own: true}
 
 figures:
+  main: {family: row, panels: [accuracy-time, loss-time, time-to-target]}
   accuracy-time: {family: learning, arms: &systems [fwdllm, fwdllm_plus, fluxtune], x: time, laps: false, caption: &time-model Time has a price for every pass}
   accuracy-passes: {family: learning, arms: *systems, x: passes, log_x: true, laps: false}
   loss-time: {family: learning, arms: *systems, x: time, y: loss, laps: false, caption: *time-model}

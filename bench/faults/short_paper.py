@@ -6,6 +6,7 @@ gate.
 """
 
 import os
+from operator import attrgetter
 from pathlib import Path
 from typing import Any
 
@@ -98,7 +99,7 @@ def drawn_numbers(runs: Path) -> np.ndarray:
     arms = ArmSet(figs, runs, given, blind=False).all
     shown = [arm for arm in arms if arm.key in (*SYSTEMS, "fluxtune_r4")]
     found = []
-    for figure in figs.figures.values():
+    for figure in filter(attrgetter("of_arms"), figs.figures.values()):  # a row repeats others
         for axes in figure.draw(Scene(shown, TARGET)).figure.axes:
             found += [line.get_xydata() for line in axes.lines]
             found += [bar.get_bbox().get_points() for bar in axes.patches]

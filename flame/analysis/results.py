@@ -82,6 +82,8 @@ from flame.telemetry.winners import FOLDER as TUNING
 from flame.telemetry.winners import is_revision
 
 if TYPE_CHECKING:
+    from matplotlib.axes import Axes
+
     from flame.figures.drawing import Drawing
     from flame.launch.ended_run import Run
 
@@ -527,6 +529,8 @@ class Results(ListsMembers, Sequence["Run"]):
         x_label: str | None = None,
         y_label: str | None = None,
         published: Mapping[str, Any] | None = None,
+        ax: "Axes | None" = None,
+        legend: bool = True,
     ) -> "Drawing":
         """Draw a curve for each arm: the mean of its seeds, and a band from lowest to highest.
 
@@ -537,6 +541,9 @@ class Results(ListsMembers, Sequence["Run"]):
         x_label, y_label: of the axes.
         published: curves to draw beside them, by their labels: `{"paper": "paper.csv"}`.
         target: a score to mark with a line.
+        ax: matplotlib's axes to draw into, in your own style. Arms keep their colours.
+        legend: whether to add one. Without it, the lines are labelled by the arms' names alone,
+            for a legend of your own.
         """
         from flame.figures.drawing import draw_curves
 
@@ -545,7 +552,8 @@ class Results(ListsMembers, Sequence["Run"]):
                 warn_user(note, ComparisonWarning)
         options = {"x_label": x_label, "y_label": y_label, "published": dict(published or {})}
         shown = self if labels else self._by_rule([x or "time", y or "score"])
-        return draw_curves(shown.named_arms(), x, y, target, labels, shown._caveats(), **options)
+        arms, caveats = shown.named_arms(), shown._caveats()
+        return draw_curves(arms, x, y, target, labels, caveats, ax=ax, legend=legend, **options)
 
     def _caveats(self) -> dict[str, list[str]]:
         """Return what a legend has to say after the names of arms."""

@@ -2,7 +2,9 @@
 
 import glob
 import os
+from collections import Counter
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from itertools import combinations
 from pathlib import Path
 
@@ -12,6 +14,7 @@ from flame.analysis.learned import LearningRun
 from flame.analysis.saved import read_learning
 from flame.config.experiments import Experiments
 from flame.errors import ComparisonWarning, ConfigError, reading_runs, unknown
+from flame.figures.blinding import hide, names_in
 from flame.figures.families import Family
 from flame.figures.looks import Look, assign_looks
 from flame.figures.scene import StyledArm
@@ -62,31 +65,41 @@ class ArmSet:
         self._order = [key for key in figs.arms if key in runs_of]
         named = _look_names(self._order, figs, runs_of)
         looks = assign_looks(list(dict.fromkeys(named.values())), figs.looks)
+        of_arms = {key: looks[named[key]] for key in self._order}
+        self.looks = _baseline_looks(figs, looks, of_arms, runs_of)
+        """Those of the baselines of sweeps, which agree with those of the arms."""
+        given = [(look, figs.arms[key].label) for key, look in of_arms.items()]
+        given += [(look, name) for name, look in (looks | self.looks).items()]
+        self.aliases = {
+            name: look.shown(blind=True)
+            for look, other in given
+            for name in (look.name, other)
+            if blind and look.own and name and not names_in(look.shown(blind=True), [name])
+        }
+        """The names that `blind` replaces."""
         self._shown = {
             key: StyledArm(
                 key,
-                _label(key, figs, named[key], looks[named[key]], blind=blind),
-                looks[named[key]],
+                self._label(figs.arms[key], look, blind=blind),
+                look,
                 runs_of[key],
                 figs.arms[key].published_peak,
                 figs.arms[key].published_peak_s,
             )
-            for key in self._order
+            for key, look in of_arms.items()
         }
-        self.hidden_names = {
-            name
-            for key, look in ((key, looks[named[key]]) for key in self._order)
-            if blind and look.own
-            for name in (look.name, figs.arms[key].label)
-            if name and name != self._shown[key].name
-        }
-        """The names that `blind` has replaced."""
         for key, learned in runs_of.items():
             one_arm(
                 f"arms.{key}",
                 [each.run for each in learned],
                 "choose runs of one condition with `dirs` or `seeds`",
             )
+
+    def _label(self, arm: Arm, look: Look, *, blind: bool) -> str:
+        """A blind name wins over a label, which may give the system away."""
+        if blind and look.own:
+            return look.shown(blind=True)
+        return arm.label or hide(look.name, self.aliases)
 
     @property
     def all(self) -> list[StyledArm]:
@@ -130,10 +143,27 @@ class ArmSet:
         return arms
 
 
-def _label(key: str, figs: Figs, name: str, look: Look, *, blind: bool) -> str:
-    """A blind name wins over a label, which may give the system away."""
-    usual = look.shown(blind=blind) if name in figs.looks else key
-    return usual if blind and look.own else figs.arms[key].label or usual
+def _baseline_looks(
+    figs: Figs,
+    assigned: Mapping[str, Look],
+    of_arms: Mapping[str, Look],
+    runs: Mapping[str, Sequence[LearningRun]],
+) -> dict[str, Look]:
+    """Return a look for each baseline of a sweep: that of the arm with its name, its own, that of
+    the only arm that runs it, or a spare one. No arm changes its look for them.
+    """
+    baselines = {key: runs[key][0].run.condition.baseline for key in of_arms}
+    counts = Counter(baselines.values())
+    shared = {
+        name: replace(of_arms[key], name=name) if of_arms[key].name == key else of_arms[key]
+        for key, name in baselines.items()
+        if counts[name] == 1 and name not in figs.looks
+    }
+    shared |= {**assigned, **of_arms}
+    swept = figs.swept_baselines()
+    others = [name for name in swept if name not in shared]
+    looks = assign_looks([*assigned, *others], {**figs.looks, **assigned}) | shared
+    return {name: looks[name] for name in swept}
 
 
 def _look_names(

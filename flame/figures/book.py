@@ -9,6 +9,7 @@ Only the folder's name contains a date, so the same runs and file give the same 
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from operator import attrgetter
 from pathlib import Path
 from shutil import copytree, rmtree
 from typing import Any
@@ -19,11 +20,12 @@ from matplotlib.text import Text
 from flame.analysis.tables import check_into
 from flame.errors import ComparisonWarning, ConfigError, reading_runs, unknown
 from flame.figures.arms import ArmSet, Given
-from flame.figures.canvas import save
-from flame.figures.differences import describe_differences
-from flame.figures.families import Family
-from flame.figures.scene import Picture, Scene, Style, StyledArm
+from flame.figures.blinding import names_in
+from flame.figures.canvas import Sheet, save
+from flame.figures.families.row import Row
+from flame.figures.scene import Picture, Scene, Style, StyledArm, as_notes, differ_in_seeds
 from flame.figures.spec import Figs
+from flame.figures.styles import styled
 from flame.folders import make_dated_folder
 from flame.system.durable import move
 from flame.system.quoting import markdown_cell
@@ -72,12 +74,9 @@ def make(
     audits = [f"{run.run.label}: {run.audit}" for arm in cast.all for run in arm.runs if run.audit]
     for remark in (*remarks, *old_tunings(list_runs(stored)), *audits):
         warn_user(remark, ComparisonWarning)
+    book = Book(figs, cast, wanted.style, runs)
     pictures = {
-        name: _draw(
-            name, figs, cast, Scene((), style=wanted.style, registry=figs.registry, folder=runs)
-        )
-        for name in names
-        if cast.can_show(figs.figures[name])
+        name: book.draw(name) for name in names if all(map(cast.can_show, figs.panels(name)))
     }
     if cast.absent:
         absent = f"arms without runs so far: {', '.join(cast.absent)}"
@@ -85,13 +84,15 @@ def make(
             raise ConfigError(f"no figure can be drawn; {absent}", "check their `dirs`")
         undrawn = ", ".join(name for name in names if name not in pictures)
         warn_user(absent + (undrawn and f"; not drawn: {undrawn}"), ComparisonWarning)
-    for warning in _warnings(figs, cast, pictures, blind=wanted.style.blind):
+    for warning in (*book.warnings, *_warnings(figs, cast, pictures, blind=wanted.style.blind)):
         warn_user(warning, ComparisonWarning)
     folder = make_dated_folder(out)
     for name, picture in pictures.items():
-        for path in save(picture.figure, folder, name):
+        with styled(figs.styles[name]):
+            files = save(picture.figure, folder, name)
+        for path in files:
             say(str(path))
-    (folder / "captions.md").write_text(_captions(figs, pictures), encoding="utf-8")
+    (folder / "captions.md").write_text(_captions(pictures), encoding="utf-8")
     (folder / "sources.json").write_bytes(
         orjson.dumps(_sources(cast, wanted), option=orjson.OPT_INDENT_2 | orjson.OPT_APPEND_NEWLINE)
     )
@@ -106,18 +107,59 @@ def _choose_figures(figs: Figs, only: Sequence[str]) -> list[str]:
     return [name for name in figs.figures if not only or name in only]
 
 
-def _draw(name: str, figs: Figs, cast: ArmSet, scene: Scene) -> Picture:
-    figure: Family = figs.figures[name]
-    arms = cast.of(name, figure) if figure.of_arms else []
-    try:
-        with reading_runs("give the directories of its runs, or leave this figure out"):
-            picture = figure.picture(
-                replace(scene, arms=arms, target=figs.target(figure), home=figs.folder)
-            )
-    except ConfigError as error:
-        raise ConfigError(f"figures.{name}: {error.what}", error.hint) from None
-    parts = (picture.caption, describe_differences(arms), picture.warning, _unfinished(arms))
-    return replace(picture, caption="; ".join(filter(None, parts)).replace("`", ""))
+class Book:
+    """Draws the figures of a file. warnings: what limits those drawn so far, each once."""
+
+    def __init__(self, figs: Figs, cast: ArmSet, style: Style, runs: Path) -> None:
+        self._figs, self._cast = figs, cast
+        self._scene = Scene(
+            (),
+            style=style,
+            registry=figs.registry,
+            folder=runs,
+            home=figs.folder,
+            looks=cast.looks,
+            aliases=cast.aliases,
+            draw_panel=self._draw_on,
+        )
+        self.warnings: dict[str, None] = {}
+
+    def draw(self, name: str) -> Picture:
+        """Return a figure with its whole caption. Raises ConfigError."""
+        figs = self._figs
+        if not isinstance(figs.figures[name], Row):
+            return self._draw_on(name, Sheet(figs.styles[name], legend="inside"))
+        panels = filter(attrgetter("of_arms"), figs.panels(name))
+        arms = [arm for panel in panels for arm in self._cast.of(name, panel)]
+        return self._draw_on(name, Sheet(figs.styles[name], names_seeds=differ_in_seeds(arms)))
+
+    def _draw_on(self, name: str, sheet: Sheet) -> Picture:
+        figure = self._figs.figures[name]
+        arms = self._cast.of(name, figure) if figure.of_arms else []
+        scene = replace(self._scene, arms=arms, target=self._figs.target(figure), sheet=sheet)
+        try:
+            with reading_runs("give the directories of its runs, or leave this figure out"):
+                picture = figure.picture(scene)
+        except ConfigError as error:
+            raise ConfigError(f"figures.{name}: {error.what}", error.hint) from None
+        if picture.warning:
+            self.warnings[picture.warning] = None
+        own = [_as_sentence(figure.caption)] if figure.caption.strip() else []
+        notes = [*figure.differences(scene), *as_notes(picture.warning, _unfinished(arms))]
+        is_escaped = isinstance(figure, Row)  # its sentences are those of its panels
+        told = picture.sentences if is_escaped else map(_as_markdown, picture.sentences)
+        return replace(picture, sentences=[*own, *told, *map(_as_markdown, notes)])
+
+
+def _as_markdown(sentence: str) -> str:
+    return markdown_cell(sentence.replace("`", ""))
+
+
+def _as_sentence(text: str) -> str:
+    """A first word such as `eGFR` or `n` keeps its letters."""
+    first, text = text.split(maxsplit=1)[0], text.strip()
+    is_word = first.islower() and first != "n"
+    return (text[0].upper() + text[1:] if is_word else text) + "." * (text[-1] not in ".?!")
 
 
 def _unfinished(arms: Sequence[StyledArm]) -> str:
@@ -128,36 +170,30 @@ def _unfinished(arms: Sequence[StyledArm]) -> str:
 def _warnings(
     figs: Figs, cast: ArmSet, pictures: dict[str, Picture], *, blind: bool
 ) -> Iterator[str]:
-    yield from filter(None, dict.fromkeys(picture.warning for picture in pictures.values()))
     if unfinished := _unfinished(cast.all):
         yield unfinished
-    if blind and not any(arm.look.own for arm in cast.all):
+    looks = (*cast.looks.values(), *(arm.look for arm in cast.all))
+    if blind and not any(look.own for look in looks):
         yield (
             "--blind has hidden nothing, since no arm is marked as your own; write"
             f" `looks: {{NAME: {{own: true}}}}` in {figs.path.name}"
         )
     for name, picture in pictures.items():
         texts = [text.get_text() for text in picture.figure.findobj(Text)]
-        shown = " ".join([*texts, picture.caption, figs.figures[name].caption])
-        for hidden in sorted(cast.hidden_names):
-            if hidden in shown:
-                yield f"--blind has left `{hidden}` in figures.{name}; change that label or caption"
+        for hidden in names_in(" ".join([name, *texts, picture.caption]), cast.aliases)[:1]:
+            yield (
+                f"--blind has left `{hidden}` in figures.{name}; change that label, title or"
+                " caption, or the figure's name"
+            )
+        if picture.misfits:
+            yield (
+                f"figures.{name} doesn't fit: `{'`, `'.join(picture.misfits[:3])}` would overlap or"
+                " be cut off; use fewer arms or panels, shorter names, or a larger `figure.figsize`"
+            )
 
 
-def _captions(figs: Figs, pictures: dict[str, Picture]) -> str:
-    captions = [
-        ". ".join(
-            part
-            for part in (figs.figures[name].caption.rstrip("."), markdown_cell(picture.caption))
-            if part
-        )
-        for name, picture in pictures.items()
-    ]
-    return "\n".join(
-        f"**{name}**:"
-        f" {caption if caption.startswith('n ') else caption[:1].upper() + caption[1:]}.\n"
-        for name, caption in zip(pictures, captions, strict=True)
-    )
+def _captions(pictures: dict[str, Picture]) -> str:
+    return "\n".join(f"**{name}**: {picture.caption}\n" for name, picture in pictures.items())
 
 
 def _sources(cast: ArmSet, wanted: Choice) -> dict[str, Any]:

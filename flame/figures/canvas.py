@@ -1,100 +1,106 @@
-"""Creates a panel at column width, and saves it.
+"""Creates panels at column width, draws curves and notes, and saves figures.
 
-Files contain no date, library version or random id, so the same figure gives the same bytes. The
-font subsetter only respects SOURCE_DATE_EPOCH.
+Files contain no name, date, library version or random id, so the same figure gives the same bytes.
+The font subsetter only respects SOURCE_DATE_EPOCH.
 """
 
 import os
-import textwrap
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
+from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any
+from typing import Any, Literal
 
 import numpy as np
+from matplotlib import rcParams
 from matplotlib.axes import Axes
 from matplotlib.backends.backend_agg import FigureCanvasAgg
 from matplotlib.figure import Figure
-from matplotlib.legend import Legend
+from matplotlib.text import Annotation
 
-from flame.figures import looks
-from flame.figures.literal import FORMULA, keep_dollars, keep_underscores
+from flame.errors import ConfigError
+from flame.figures.literal import keep_dollars
+from flame.figures.looks import Look
+from flame.figures.styles import RcParams, note_size
 
+COLUMN = 3.3
+"""Width of a column in inches."""
 EPOCH = {"SOURCE_DATE_EPOCH": "0"}
-LEGEND_INCHES = 0.6
-"""A higher legend makes the figure higher, and not its panel smaller."""
-FULL_LINE = 0.9
-"""The share of a line that a wrapped name may fill, since its letters differ in width."""
-BACKING = {"boxstyle": "round,pad=0.15", "facecolor": "white", "edgecolor": "none", "alpha": 0.85}
+BACKING = {"boxstyle": "round,pad=0.1", "facecolor": "white", "edgecolor": "none", "alpha": 0.85}
 """The box behind a value that is written on a bar."""
+REFERENCE: dict[str, Any] = {"color": "#555555", "lw": 0.5, "ls": (0, (4, 2)), "zorder": 1}
+"""The line of a target or a threshold."""
+MARKED = 12
+"""A curve of up to so many points has a marker on each."""
 
 Point = tuple[float, float]
 
 
-def panel(height: float = 2.2) -> tuple[Figure, Axes]:
-    """Return a figure of one column's width with one panel. height: in inches."""
-    figure, [axes] = panels(1, height)
-    return figure, axes
+@dataclass(frozen=True, slots=True)
+class Sheet:
+    """Where a figure is drawn.
 
-
-def panels(
-    count: int, height: float, ratios: Sequence[float] | None = None
-) -> tuple[Figure, list[Axes]]:
-    """Return a figure with panels one above the other. pyplot doesn't know of it.
-
-    ratios: of their heights; by default they are equal.
+    style: the user's rcParams.
+    legend: `inside` stands for above if there is no free place. With `none`, names may go into a
+        legend that several panels share, so they have no numbers of one panel.
+    axes: those of a row or of a script, whose owner chooses the style and finishes the figure.
+    parts: those of stacked bars that a row has drawn so far, so that each gets its own fill.
+    names_seeds: whether arms in other panels differ in their number of seeds.
     """
-    looks.use()
-    figure = Figure(figsize=(looks.COLUMN, height))
-    FigureCanvasAgg(figure)
-    return figure, list(
-        figure.subplots(count, squeeze=False, sharex=True, height_ratios=ratios)[:, 0]
-    )
+
+    style: RcParams = field(default_factory=dict)
+    legend: Literal["above", "inside", "none"] = "above"
+    axes: Axes | None = None
+    parts: list[str] | None = None
+    names_seeds: bool = False
+
+    def figure(self, width: float, height: float) -> Figure:
+        """Return a figure of these inches, unless the style has a size. pyplot doesn't know it."""
+        size = self.style.get("figure.figsize", (width, height))
+        figure = Figure(figsize=size, layout="constrained")
+        FigureCanvasAgg(figure)
+        return figure
+
+    def panel(self, height: float = 2.2) -> Axes:
+        """Return a panel of one column's width. height: in inches."""
+        return self.axes or self.figure(COLUMN, height).subplots()
+
+    def stack(
+        self, reason: str, count: int, height: float, ratios: Sequence[float] | None = None
+    ) -> list[Axes]:
+        """Return panels one above the other. Raises ConfigError if only one pair of axes is given.
+
+        reason: why there are several. ratios: of their heights; by default they are equal.
+        """
+        if count == 1:
+            return [self.panel(height)]
+        self.refuse_more_axes(reason)
+        return list(self.figure(COLUMN, height).subplots(count, sharex=True, height_ratios=ratios))
+
+    def refuse_more_axes(self, reason: str) -> None:
+        """Raise ConfigError in a panel of a row."""
+        if self.axes is not None:
+            what = f"a panel of a row has one pair of axes, but this figure has {reason}"
+            raise ConfigError(what, "leave it out of `panels`")
 
 
-def legend_above(
-    figure: Figure, axes: Axes, columns: int = 2, extra: Sequence[tuple[Any, str]] = ()
-) -> None:
-    """Add a legend above the panel, in fewer columns if its names are too long."""
-    keep_underscores(axes)
-    handles, labels = axes.get_legend_handles_labels()
-    handles = [*handles, *(handle for handle, _ in extra)]
-    labels = [*labels, *(label for _, label in extra)]
-    if not handles:
-        return
-    for tried in range(columns, 0, -1):
-        legend = figure.legend(
-            handles, labels, loc="outside upper center", ncols=tried, columnspacing=1.2
-        )
-        keep_dollars(figure)
-        if tried == 1 or legend.get_window_extent().width <= figure.bbox.width:
-            break
-        legend.remove()
-    _wrap_names(legend, figure.bbox.width)
-    height = legend.get_window_extent().height / figure.dpi
-    figure.set_figheight(figure.get_figheight() + max(0.0, height - LEGEND_INCHES))
+def draw_line(axes: Axes, x: Any, y: Any, look: Look, label: str, **more: Any) -> None:
+    """Draw a curve in a look. The markers of a long one avoid those of the curves before it."""
+    every = (0.04 + 0.06 * (len(axes.get_legend_handles_labels()[0]) % 3), 0.18)
+    own = {"marker": look.marker, "markevery": every if len(x) > MARKED else None, "label": label}
+    axes.plot(x, y, color=look.colour, linestyle=look.line, linewidth=look.width, **own | more)
 
 
-def _wrap_names(legend: Legend, pixels: float) -> None:
-    """Break the names that make a legend wider than this. A formula has to stay on one line."""
-    widths = {text: text.get_window_extent().width for text in legend.get_texts()}
-    room = max(widths.values()) + pixels - legend.get_window_extent().width
-    for text, width in widths.items():
-        name = text.get_text()
-        if width > room and not FORMULA.search(name):
-            letters = int(FULL_LINE * len(name) * room / width)
-            text.set_text("\n".join(textwrap.fill(line, letters) for line in name.splitlines()))
+def annotate(axes: Axes, text: str, at: Point, offset: Point, **more: Any) -> Annotation:
+    """Write a note beside a point. offset: in points."""
+    more |= {"size": note_size(), "linespacing": 1.0, "in_layout": False}
+    return axes.annotate(text, at, xytext=offset, textcoords="offset points", **more)
 
 
-def draw_line(axes: Axes, x: Any, y: Any, look: looks.Look, label: str, **more: Any) -> None:
-    """Draw a curve in a look, by default with about six markers."""
-    more = {"marker": look.marker, "markevery": max(1, len(x) // 6), "label": label, **more}
-    axes.plot(x, y, color=look.colour, linestyle=look.line, linewidth=look.width, **more)
-
-
-def annotate(axes: Axes, text: str, at: Point, offset: Point, **more: Any) -> None:
-    """Write a small text beside a point. offset: in points."""
-    axes.annotate(text, at, xytext=offset, textcoords="offset points", fontsize=6, **more)
+def begin_title(axes: Axes, start: str, separator: str) -> None:
+    """Write something before a panel's title, wherever the style has that."""
+    title = axes.get_title(rcParams["axes.titlelocation"])
+    axes.set_title(separator.join(filter(None, [start, title])))
 
 
 def whiskers(mean: Any, low: Any, high: Any) -> list[Any]:
@@ -116,7 +122,7 @@ def save(figure: Figure, folder: Path, name: str) -> list[Path]:
 def write(figure: Figure, file: Path) -> None:
     """Write one file, in the format of its suffix."""
     metadata = {
-        ".pdf": {"CreationDate": None, "Creator": "flame", "Producer": "flame", "Title": file.stem},
+        ".pdf": {"CreationDate": None, "Creator": "flame", "Producer": "flame"},
         ".png": {"Software": "flame"},
     }
     keep_dollars(figure)

@@ -1,24 +1,26 @@
 """Learning curves for scripts and notebooks, which keep their own settings of matplotlib."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from contextlib import AbstractContextManager, nullcontext
+from dataclasses import dataclass, field, replace
 from io import BytesIO
 from pathlib import Path
 from typing import Any
 
-import matplotlib as mpl
+from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 
 from flame.analysis.saved import read_learning
 from flame.config.errors import explaining
 from flame.costs import FULL_AXES
 from flame.errors import ConfigError, unknown
-from flame.figures import looks
-from flame.figures.canvas import write
+from flame.figures.canvas import Sheet, write
 from flame.figures.families.learning import USUAL, Learning
+from flame.figures.labels import label_line
 from flame.figures.literal import keep_dollars
 from flame.figures.page import with_looks
-from flame.figures.scene import Scene
+from flame.figures.scene import Picture, Scene, as_notes
+from flame.figures.styles import styled
 from flame.figures.units import QUANTITIES
 from flame.system.members import ListsMembers
 from flame.telemetry.curve_file import run_at
@@ -38,6 +40,7 @@ class Drawing(ListsMembers):
 
     figure: Figure
     caption: str
+    _has_users_style: bool = field(default=False, repr=False)
 
     def save(self, file: Path | str) -> None:
         """Write the figure, as PDF, PNG or SVG by the file's suffix.
@@ -45,16 +48,17 @@ class Drawing(ListsMembers):
         file: the path to write to.
         """
         Path(file).parent.mkdir(parents=True, exist_ok=True)
-        with mpl.rc_context():
-            looks.use()
+        with self._style():
             write(self.figure, Path(file))
 
     def _repr_png_(self) -> tuple[bytes, dict[str, Any]]:
         image = BytesIO()
-        with mpl.rc_context():
-            looks.use()
+        with self._style():
             self.figure.savefig(image, format="png")
         return image.getvalue(), {"width": SCREEN_PIXELS}
+
+    def _style(self) -> AbstractContextManager[None]:
+        return nullcontext() if self._has_users_style else styled()
 
 
 def draw_curves(
@@ -64,17 +68,24 @@ def draw_curves(
     target: float | None,
     labels: Mapping[str, str] | None = None,
     caveats: Mapping[str, Sequence[str]] | None = None,
+    *,
+    ax: Axes | None = None,
+    legend: bool = True,
     **options: Any,
 ) -> Drawing:
     """Draw the runs of each name as one curve. Raises ConfigError.
 
     labels: replace names in the legend. caveats: follow names there, in brackets.
+    ax, legend: as for `Results.plot`.
     options: further fields of `Learning`.
     """
     labels, caveats = labels or {}, caveats or {}
     for name in labels:
         if name not in arms:
             raise unknown("arm", name, list(arms), " in `labels`")
+    if ax is not None and not isinstance(ax, Axes):
+        what = f"`ax` must be one of matplotlib's Axes, but its type is `{type(ax).__name__}`"
+        raise ConfigError(what, "give a single panel, as from `figure, ax = plt.subplots()`")
     if x is not None and x not in QUANTITIES:
         raise unknown("axis", x, list(QUANTITIES), "")
     joined = SameCode(path for paths in arms.values() for path in paths).joined
@@ -83,17 +94,30 @@ def draw_curves(
         for name, paths in arms.items()
     }
     ends = {name: f" ({', '.join(words)})" for name, words in caveats.items()}
-    styled = [
+    named = [
         replace(arm, name=labels.get(arm.key, arm.name + ends.get(arm.key, "")))
         for arm in with_looks(runs)
     ]
-    scene = Scene(styled, target)
+    scene = Scene(named, target, sheet=Sheet(legend="above" if legend else "none", axes=ax))
     if x in FULL_AXES and not scene.has_full_telemetry:
         raise ConfigError(f"a curve over `{x}` needs telemetry `full`", "run with --level full")
     fields = {"x": x or scene.usual_axis, "y": y or USUAL, **options}
     with explaining(Learning, fields):
         family = Learning.model_validate(fields)
-    with mpl.rc_context():
-        picture = family.picture(scene)
-        keep_dollars(picture.figure)
-    return Drawing(picture.figure, "; ".join(filter(None, [picture.caption, picture.warning])))
+    picture = family.picture(scene)
+    if ax is not None:
+        _finish_panel(picture, has_legend=legend)
+    caption = " ".join([*picture.sentences, *as_notes(picture.warning)])
+    return Drawing(picture.figure, caption, ax is not None)
+
+
+def _finish_panel(picture: Picture, *, has_legend: bool) -> None:
+    """The script goes on drawing, so matplotlib chooses the legend's place only when it saves."""
+    (axes,) = picture.axes
+    keep_dollars(axes)
+    if picture.lines:
+        picture.figure.draw_without_rendering()
+    for line in picture.lines:
+        label_line(*line)
+    if has_legend:
+        keep_dollars(axes.legend(*zip(*picture.entries, strict=True)))

@@ -1,10 +1,12 @@
 """Draws names as they are written: matplotlib has its own meaning for `$` and a leading `_`."""
 
 import re
+import textwrap
+from collections.abc import Container
 from typing import Any
 
+from matplotlib.artist import Artist
 from matplotlib.axes import Axes
-from matplotlib.figure import Figure
 from matplotlib.mathtext import MathTextParser
 from matplotlib.text import Text
 
@@ -14,9 +16,9 @@ UNNAMED = re.compile(r"_(child\d+|container\d+|no_?legend_)?")
 """The labels that matplotlib gives to what isn't meant for a legend."""
 
 
-def keep_dollars(figure: Figure) -> None:
+def keep_dollars(artist: Artist) -> None:
     """Let only valid formulas be typeset. Call it before the figure is laid out."""
-    for text in figure.findobj(Text):
+    for text in artist.findobj(Text):
         if "$" in text.get_text() and not _has_formulas(text.get_text()):
             text.set_parse_math(False)
 
@@ -30,9 +32,30 @@ def _has_formulas(text: str) -> bool:
     return "$" not in FORMULA.sub("", text.replace(r"\$", ""))
 
 
-def keep_underscores(axes: Axes) -> None:
-    """Keep names such as `_old` in the legend, behind a space without width."""
+def keep_underscores(axes: Axes, foreign: Container[Any] = ()) -> None:
+    """Keep names such as `_old` in the legend, behind a space without width.
+
+    foreign: what flame hasn't drawn, and where the user means to hide that name.
+    """
     drawn: list[Any] = [*axes.lines, *axes.collections, *axes.patches, *axes.containers]
     for each in drawn:
-        if (label := str(each.get_label())).startswith("_") and not UNNAMED.fullmatch(label):
+        label = str(each.get_label())
+        if label.startswith("_") and not UNNAMED.fullmatch(label) and each not in foreign:
             each.set_label(f"\u200b{label}")
+
+
+def wrap(text: Text, length: float, *, splits_words: bool = False) -> str:
+    """Return a text in lines of at most this many pixels, as far as it can be broken.
+
+    A formula has to stay on one line.
+    """
+    whole = lines = text.get_text()
+    for letters in () if FORMULA.search(whole) else range(len(whole) - 1, 2, -1):
+        box = text.get_window_extent()
+        if (box.height if text.get_rotation() == 90 else box.width) <= length:
+            break
+        parts = whole.splitlines()
+        lines = "\n".join(textwrap.fill(p, letters, break_long_words=splits_words) for p in parts)
+        text.set_text(lines)
+    text.set_text(whole)
+    return lines

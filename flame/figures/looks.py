@@ -1,49 +1,21 @@
-"""The style of figures. A baseline has the same name, colour, line and marker in every figure,
-unless another curve has its colour there.
+"""The looks of arms. A baseline has the same name, colour, line and marker in every figure, unless
+another arm has its colour.
 
 Colours are those of Okabe and Ito, and two of Paul Tol. Neighbours in the registry also differ in
-line and marker, and bars have hatches, so that figures work without colour.
+line and marker, and bars have their names, so that figures work without colour.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 
 import matplotlib as mpl
+from matplotlib.colors import to_hex, to_rgb
 from matplotlib.markers import MarkerStyle
 
-COLUMN = 3.3
-"""Width of a column in inches."""
-
-RC = {
-    "figure.figsize": (COLUMN, 2.2),
-    "figure.dpi": 100,
-    "savefig.dpi": 300,
-    "figure.constrained_layout.use": True,
-    "pdf.fonttype": 42,
-    "ps.fonttype": 42,
-    "pdf.compression": 6,
-    "font.family": "DejaVu Sans",
-    "font.size": 7.5,
-    "axes.labelsize": 7.5,
-    "axes.titlesize": 7.5,
-    "xtick.labelsize": 7,
-    "ytick.labelsize": 7,
-    "legend.fontsize": 6.5,
-    "axes.spines.top": False,
-    "axes.spines.right": False,
-    "axes.grid": True,
-    "grid.alpha": 0.25,
-    "grid.linewidth": 0.5,
-    "axes.axisbelow": True,
-    "lines.linewidth": 1.2,
-    "lines.markersize": 3.5,
-    "hatch.linewidth": 0.5,
-    "legend.frameon": False,
-    "legend.handlelength": 2.6,
-}
-
-OWN_WIDTH = 1.9
-"""Line width of the paper's own system."""
+OWN_WIDTH = 1.4
+"""Line width of the paper's own system, over that of the others."""
+TINT = 0.45
+"""The share of its colour in a bar that isn't emphasised. The rest is white."""
 
 HATCHES = ("", "////", "....", "xxxx", "----", "\\\\\\\\", "++++", "oooo")
 
@@ -63,6 +35,7 @@ class Look:
     name: in legends.
     blind: name for anonymous review.
     own: whether it is the paper's own system, which is emphasised.
+    has_chosen_colour: whether the user has set its colour.
     """
 
     name: str
@@ -71,11 +44,20 @@ class Look:
     marker: str
     own: bool = False
     blind: str | None = None
+    has_chosen_colour: bool = False
 
     @property
     def width(self) -> float:
         """Line width."""
-        return OWN_WIDTH if self.own else 1.2
+        return float(mpl.rcParams["lines.linewidth"]) * (OWN_WIDTH if self.own else 1)
+
+    @property
+    def fill(self) -> str:
+        """The colour within its bars."""
+        if self.own or self.has_chosen_colour:
+            return self.colour
+        red, green, blue = (1 - TINT * (1 - part) for part in to_rgb(self.colour))
+        return to_hex((red, green, blue))
 
     def shown(self, *, blind: bool) -> str:
         """Return the name to show."""
@@ -90,8 +72,8 @@ WINE, OLIVE = "#882255", "#999933"
 REGISTRY = {
     "fluxtune_stable": Look("FluxTune-S", BLUE, "-", "o", own=True, blind="Ours"),
     "fluxtune_gate": Look("FluxTune-G", SKY, "--", "v", own=True, blind="Ours (gate)"),
-    "fluxtune": Look("FluxTune", VERMILION, "--", "s"),
-    "fluxtune_r1": Look("R1", ORANGE, ":", "<"),
+    "fluxtune": Look("FluxTune", VERMILION, "-", "D"),
+    "fluxtune_r1": Look("R1", BLUE, ":", "<"),
     "fluxtune_r2": Look("R2", GREEN, "-.", ">"),
     "fluxtune_r3": Look("R3", PURPLE, (0, (5, 1, 1, 1)), "d"),  # type: ignore[arg-type]
     "fluxtune_resend": Look("FluxTune (resends)", GREY, ":", "+"),
@@ -99,9 +81,9 @@ REGISTRY = {
     "fluxtune_bp": Look("FluxTune-S (backprop)", GREY, "-", "P", own=True, blind="Ours (backprop)"),
     "fluxtune_simplified": Look("FluxTune (simplified)", BLUE, "-.", "v"),
     "fluxtune_annealed": Look("FluxTune (annealed)", GREEN, "-", "*"),
-    "fwdllm": Look("FwdLLM", BLACK, "-.", "D"),
+    "fwdllm": Look("FwdLLM", BLACK, "--", "o"),
     "fwdllm_paper": Look("FwdLLM (paper)", GREEN, "-", "X"),
-    "fwdllm_plus": Look("FwdLLM++", ORANGE, ":", "^"),
+    "fwdllm_plus": Look("FwdLLM++", SKY, "-.", "^"),
     "fedbuff_forward": Look("FedBuff-FG", PURPLE, "-", "h"),
     "fedbuff_forward_lap": Look("FedBuff-FG (by lap)", SKY, "--", "h"),
     "felix_forward": Look("Felix-FG", GREEN, "-", "p"),
@@ -140,7 +122,7 @@ SPARE = (
 """Styles for other baselines, in turn."""
 
 
-def assign_looks(keys: Iterable[str], known: dict[str, Look]) -> dict[str, Look]:
+def assign_looks(keys: Iterable[str], known: Mapping[str, Look]) -> dict[str, Look]:
     """Return a look for each key: its own, or a spare one. Up to ten differ in their colour, unless
     the user has chosen the same.
     """
@@ -149,7 +131,8 @@ def assign_looks(keys: Iterable[str], known: dict[str, Look]) -> dict[str, Look]
     taken = {(look.colour, look.marker) for look in found.values()}
     colours = {look.colour for look in found.values()}
     spare = [look for look in SPARE if (look.colour, look.marker) not in taken] or list(SPARE)
-    spare.sort(key=lambda look: look.colour in colours)
+    markers = {look.marker for look in found.values()}
+    spare.sort(key=lambda look: (look.colour in colours, look.marker in markers))
     for number, key in enumerate(key for key in keys if key not in known):
         found[key] = replace(spare[number % len(spare)], name=key)
     for key in reversed(keys) if len(keys) <= len(SPARE) else ():
@@ -158,9 +141,3 @@ def assign_looks(keys: Iterable[str], known: dict[str, Look]) -> dict[str, Look]
             free = next(look.colour for look in SPARE if look.colour not in used)
             found[key] = replace(found[key], colour=free)
     return found
-
-
-def use() -> None:
-    """Give matplotlib only this style."""
-    mpl.rcdefaults()
-    mpl.rcParams.update(RC)  # type: ignore[arg-type]

@@ -19,14 +19,17 @@ from flame.analysis.tables import into
 from flame.costs import FULL_AXES
 from flame.errors import ComparisonWarning, ConfigError, reading_runs
 from flame.figures.arms import split_name
-from flame.figures.canvas import draw_line, legend_above, panel, save
+from flame.figures.canvas import COLUMN, Sheet, draw_line, save
 from flame.figures.families.bars import ProductivityBars
 from flame.figures.families.distributions import Busy, Engagements
 from flame.figures.families.family import Family
 from flame.figures.families.learning import Learning
 from flame.figures.families.stacked import Bytes, Utilisation, draw_rows
+from flame.figures.layout import finish
+from flame.figures.legends import entries_of, legend_above
 from flame.figures.looks import REGISTRY, SPARE, assign_looks
 from flame.figures.scene import Scene, StyledArm
+from flame.figures.styles import styled
 from flame.migrations.deprecation import old_names
 from flame.policies.usual_names import usual_path
 from flame.system.warning import warn_user
@@ -104,12 +107,12 @@ def with_looks(arms: Mapping[str, Sequence[LearningRun]]) -> list[StyledArm]:
     }
     looks = assign_looks(list(unique.values()), REGISTRY)
     rests = {name: re.sub(r" goal=\d+", "", name) for name in arms}
-    styled = []
+    found = []
     for name, runs in arms.items():
         is_needless = rests[name] != name and [*rests.values()].count(rests[name]) == 1
         shown = rests[name] if is_needless and runs[0].ignores_goal else name
-        styled.append(StyledArm(name, _printed(shown, runs[0]), looks[unique[name]], runs))
-    return styled
+        found.append(StyledArm(name, _printed(shown, runs[0]), looks[unique[name]], runs))
+    return found
 
 
 def _printed(name: str, run: LearningRun) -> str:
@@ -133,7 +136,9 @@ def draw(pictures: Mapping[str, Family], scene: Scene, out: Path) -> Iterator[Pa
             picture = family.picture(scene)
             if picture.warning:
                 warn_user(picture.warning, ComparisonWarning)
-            yield from save(picture.figure, out, name)
+            with styled():
+                files = save(picture.figure, out, name)
+            yield from files
 
 
 def plot_run(run: LearningRun, out: Path, target: float | None = None) -> list[Path]:
@@ -147,6 +152,7 @@ def plot_run(run: LearningRun, out: Path, target: float | None = None) -> list[P
     return [*files, out / "summary.json"]
 
 
+@styled()
 def plot_phases(arms: Mapping[str, Sequence[LearningRun]], out: Path) -> list[Path]:
     """Draw the share of each phase in the measured time, for each run."""
     tables = {
@@ -160,17 +166,17 @@ def plot_phases(arms: Mapping[str, Sequence[LearningRun]], out: Path) -> list[Pa
         for name, table in tables.items()
     ]
     parts = list(dict.fromkeys(part for _, values in rows for part in values))
-    figure, axes = panel(0.9 + 0.26 * max(2, len(rows)))
-    draw_rows(axes, rows, parts)
-    axes.set_xlabel("share of measured time (%)")
-    legend_above(figure, axes, 3)
-    return save(figure, into(out), "step-timing")
+    picture = draw_rows(Sheet(), 0.9 + 0.26 * max(2, len(rows)), rows, parts)
+    picture.axes[0].set_xlabel("share of measured time (%)")
+    return save(finish(picture, Sheet()).figure, into(out), "step-timing")
 
 
+@styled()
 def plot_shares(clients: pl.DataFrame, out: Path, name: str) -> list[Path]:
     """Draw the class shares of each trainer as a map."""
     grid = clients.pivot(on="class", index="client", values="share", maintain_order=True)
-    figure, axes = panel(0.9 + 0.16 * max(6, min(30, grid.height)))
+    figure = Sheet().figure(COLUMN, 0.9 + 0.16 * max(6, min(30, grid.height)))
+    axes = figure.subplots()
     image = axes.imshow(
         grid.drop("client").to_numpy(), cmap="cividis", vmin=0, vmax=1, aspect="auto"
     )
@@ -184,9 +190,11 @@ def plot_shares(clients: pl.DataFrame, out: Path, name: str) -> list[Path]:
     return save(figure, out, name)
 
 
+@styled()
 def plot_skew(cohorts: Mapping[str, pl.DataFrame], drops: pl.DataFrame, out: Path) -> list[Path]:
     """Draw the skew of the cohorts behind each commit, and by how much the score fell."""
-    figure, axes = panel(2.5)
+    figure = Sheet().figure(COLUMN, 2.5)
+    axes = figure.subplots()
     beside = axes.twinx()
     beside.bar(
         drops["version"].to_numpy(),
@@ -209,7 +217,8 @@ def plot_skew(cohorts: Mapping[str, pl.DataFrame], drops: pl.DataFrame, out: Pat
     axes.set_xlabel("commits (count)")
     axes.set_ylabel("skew of the cohort (total variation)")
     axes.set_ylim(bottom=0)
-    legend_above(figure, axes, 3)
+    if entries := entries_of(axes):
+        legend_above(figure, entries)
     return save(figure, out, "skew")
 
 

@@ -7,17 +7,20 @@ import numpy as np
 from matplotlib.ticker import MaxNLocator
 from numpy.typing import NDArray
 
-from flame.figures.canvas import panel, save
+from flame.figures.canvas import COLUMN, Sheet, save
+from flame.figures.styles import styled
 
 NAMED = 40
 """Classes that the axis has room for."""
 
 
+@styled()
 def plot_partition(
     counts: NDArray[np.int64], classes: Sequence[str], out: Path, name: str
 ) -> list[Path]:
     """Draw counts (trainers, classes) as a map, and return the files."""
-    figure, axes = panel(0.9 + 0.16 * np.clip(len(classes), 6, NAMED))
+    figure = Sheet().figure(COLUMN, 0.9 + 0.16 * np.clip(len(classes), 6, NAMED))
+    axes = figure.subplots()
     image = axes.imshow(counts.T, cmap="Blues", vmin=0, aspect="auto")
     figure.colorbar(image, ax=axes, label="samples (count)")
     every = -(-len(classes) // NAMED)

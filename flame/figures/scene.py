@@ -1,12 +1,15 @@
 """The input of a figure: its arms and style."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import chain, cycle
 from pathlib import Path
 from typing import Literal
 
+from matplotlib.axes import Axes
 from matplotlib.figure import Figure
+from matplotlib.patches import Rectangle
+from matplotlib.text import Text
 
 from flame.analysis.activity import Activity
 from flame.analysis.cost_rules import by_rule, with_rule
@@ -15,7 +18,10 @@ from flame.analysis.measures import COLUMN_TITLES
 from flame.config.experiments import Experiments
 from flame.config.wording.words import is_in_rounds
 from flame.errors import ConfigError
-from flame.figures.looks import SPARE, Look
+from flame.figures.blinding import Aliases
+from flame.figures.canvas import Sheet
+from flame.figures.legends import Entry
+from flame.figures.looks import REGISTRY, SPARE, Look
 from flame.policies.server_log import BUILT_IN
 from flame.telemetry.experiment import is_finished
 
@@ -46,11 +52,6 @@ class StyledArm:
         """Whether their stop rules have ended all its runs."""
         return all(is_finished(learned.run) for learned in self.runs)
 
-    @property
-    def label(self) -> str:
-        """Its name and number of seeds."""
-        return f"{self.name} (n={len(self.runs)})"
-
 
 @dataclass(frozen=True, slots=True)
 class Style:
@@ -78,6 +79,9 @@ class Style:
 class Scene:
     """The input of a figure. target: a score; registry, folder: for sweeps.
     home: the folder in which the paths of files begin.
+    looks: of the baselines of sweeps.
+    aliases: of the names that `style.blind` hides.
+    draw_panel: draws another figure of the file, by its name.
     """
 
     arms: Sequence[StyledArm]
@@ -86,6 +90,19 @@ class Scene:
     registry: Experiments | None = None
     folder: Path | None = None
     home: Path = Path()
+    looks: Mapping[str, Look] = field(default_factory=lambda: REGISTRY)
+    aliases: Aliases = field(default_factory=dict)
+    sheet: Sheet = field(default_factory=Sheet)
+    draw_panel: "Callable[[str, Sheet], Picture] | None" = None
+
+    def label(self, arm: StyledArm, numbers: str = "") -> str:
+        """Return an arm's name for a legend, with its seeds if the arms differ in them.
+
+        numbers: what the panel's own legend says after it.
+        """
+        names_seeds = self.sheet.names_seeds or differ_in_seeds(self.arms)
+        seeds = f" (n={len(arm.runs)})" * names_seeds
+        return arm.name + seeds + numbers * (self.sheet.legend != "none")
 
     @property
     def usual_metric(self) -> str:
@@ -135,11 +152,45 @@ class Scene:
 
 @dataclass(frozen=True, slots=True)
 class Picture:
-    """A figure and its caption. warning: what limits its numbers; it belongs into the caption."""
+    """The panels of a figure, with its caption and what `flame.figures.layout` has to place.
 
-    figure: Figure
-    caption: str
+    sentences: of the caption.
+    warning: what limits its numbers; it belongs into the caption.
+    entries: of the legend.
+    lines: horizontal lines to label, each with its panel, its height, and wordings to choose from.
+    inner: values that are shown only if they fit into their bars.
+    limited: the axes, `x` or `y`, whose upper limits the user has set.
+    misfits: the texts that overlap or are cut off in the finished figure.
+    """
+
+    axes: Sequence[Axes]
+    sentences: Sequence[str] = ()
     warning: str | None = None
+    entries: Sequence[Entry] = ()
+    lines: Sequence[tuple[Axes, float, Sequence[str]]] = ()
+    inner: Sequence[tuple[Text, Rectangle]] = ()
+    limited: Sequence[tuple[Axes, str]] = ()
+    misfits: Sequence[str] = ()
+
+    @property
+    def figure(self) -> Figure:
+        """The whole figure, also if the panels are in a subfigure."""
+        return self.axes[0].figure.figure
+
+    @property
+    def caption(self) -> str:
+        """What it shows."""
+        return " ".join(self.sentences)
+
+
+def differ_in_seeds(arms: Sequence[StyledArm]) -> bool:
+    """Whether the arms have different numbers of seeds."""
+    return len({len(arm.runs) for arm in arms}) > 1
+
+
+def as_notes(*notes: str | None) -> list[str]:
+    """Write warnings for a caption. They may begin with a name, which must keep its letters."""
+    return [f"Note: {note.removesuffix('.')}." for note in notes if note]
 
 
 def parts_by_rule(arms: Sequence[StyledArm], measures: Sequence[str]) -> Iterator[list[StyledArm]]:
@@ -155,9 +206,9 @@ def parts_by_rule(arms: Sequence[StyledArm], measures: Sequence[str]) -> Iterato
 
 
 def describe_seeds(arms: Sequence[StyledArm]) -> str:
-    """Return `n = 3 seeds`, or the number for each arm."""
-    counts = {len(arm.runs) for arm in arms}
-    if len(counts) == 1:
-        n = counts.pop()
-        return f"n = {n} seed{'s' if n > 1 else ''}"
-    return "seeds: " + ", ".join(f"{arm.name} n = {len(arm.runs)}" for arm in arms)
+    """Say how many seeds the arms have."""
+    if differ_in_seeds(arms):
+        each = ", ".join(f"{arm.name} n = {len(arm.runs)}" for arm in arms)
+        return f"The arms differ in their seeds: {each}."
+    n = len(arms[0].runs)
+    return f"Results are of n = {n} seed{'s' if n > 1 else ''}."

@@ -3,6 +3,7 @@
     runs: runs                          # folder of run directories; paths are relative to this file
     experiments: experiments.yaml       # if there is one
     target: 0.84                        # a score; a figure may have its own
+    style: {font.size: 9}               # matplotlib's; a figure may have its own
     arms:
       fwdllm: {run_set: main}           # each seed's newest simulation; the key is the baseline
       ours: {run_set: main, baseline: fluxtune_stable, look: fluxtune_stable}
@@ -12,6 +13,7 @@
     figures:
       accuracy-time: {family: learning, x: time}
       cost: {family: bars, cost: passes, arms: [fwdllm, ours]}
+      main: {family: row, panels: [accuracy-time, cost]}
 
 Everything is checked before anything is read or drawn.
 """
@@ -19,6 +21,7 @@ Everything is checked before anything is read or drawn.
 import glob
 import re
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, Literal, Self, TypeVar
@@ -31,12 +34,14 @@ from flame.config.experiments import Experiments, load, shipped
 from flame.config.files.yaml_files import read_file
 from flame.errors import ConfigError, check_mapping, shown, unknown
 from flame.figures.families import FAMILIES, Family
+from flame.figures.families.row import Row
 from flame.figures.families.sweep import Sweep
 from flame.figures.looks import MARKERS, REGISTRY, Look
 from flame.figures.original import translated
+from flame.figures.styles import Styles, read_styles
 from flame.policies.policy import Frozen
 
-KEYS = ("runs", "experiments", "target", "window", "arms", "looks", "figures")
+KEYS = ("runs", "experiments", "target", "window", "style", "arms", "looks", "figures")
 M = TypeVar("M", bound=BaseModel)
 COLOUR = re.compile(r"#[0-9A-Fa-f]{6}")
 NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]*")
@@ -127,12 +132,18 @@ class Head(Frozen):
     runs: the folder of runs, relative to this file.
     experiments: the file of experiments, if there is one.
     target: the score to reach; a figure may have its own.
+    style: matplotlib's rcParams, the name of one of its styles, a local `.mplstyle` file, or a list
+        of these, of which the later ones win. They lie over flame's look, which `default` removes.
+        `figure.figsize` fixes the size in inches, and a row takes it only from its own `style`.
+        `font.size` scales all texts, and `legend.loc` chooses a place within the panel. Colours of
+        arms come from `looks`. `text.usetex`, `backend` and `figure.hooks` are refused.
     """
 
     runs: str = "runs"
     experiments: str = "experiments.yaml"
     target: float | None = Field(default=None, gt=0, le=1)
     window: int = Field(default=1, gt=0)
+    style: Styles = ()
 
 
 class Figs:
@@ -140,6 +151,7 @@ class Figs:
 
     folder: base of its relative paths.
     registry: the experiments.yaml that it names, or the shipped one; None if no figure needs it.
+    styles: the user's rcParams of each figure.
     """
 
     def __init__(self, path: Path, target: float | None = None) -> None:
@@ -166,6 +178,8 @@ class Figs:
         self.figures = {
             name: _figure(name, block) for name, block in self._blocks(sections, "figures")
         }
+        shared = read_styles(self.head.style, self.folder, f" in the `style` of {path.name}")
+        self.styles = {name: self._style(name, shared) for name in self.figures}
         self.registry = self._load_registry()
         if not self.figures:
             raise ConfigError(
@@ -178,10 +192,16 @@ class Figs:
             if arm.look is not None and arm.look not in self.looks:
                 raise unknown("look", arm.look, list(self.looks), f" in arms.{key}")
 
+    def _style(self, name: str, shared: Mapping[str, Any]) -> dict[str, Any]:
+        figure, style = self.figures[name], dict(shared)
+        if isinstance(figure, Row):
+            style.pop("figure.figsize", None)  # that is the size of single figures
+        return style | read_styles(figure.style, self.folder, f" in figures.{name}.style")
+
     def _load_registry(self) -> Experiments | None:
         """Load the run-sets and sweeps, if an arm or a figure needs them."""
         file = self.folder / self.head.experiments
-        wanted = any(not figure.of_arms for figure in self.figures.values()) or any(
+        wanted = any(isinstance(figure, Sweep) for figure in self.figures.values()) or any(
             arm.run_set is not None for arm in self.arms.values()
         )
         if not wanted:
@@ -212,6 +232,12 @@ class Figs:
             raise ConfigError(
                 f"figures.{name}: `window` has no effect on a sweep", "draw it from another file"
             )
+        for panel in figure.panels if isinstance(figure, Row) else ():
+            if panel not in self.figures:
+                raise unknown("figure", panel, list(self.figures), f" in figures.{name}.panels")
+            if isinstance(self.figures[panel], Row):
+                what = f"figures.{name}: a panel has one pair of axes, but `{panel}` is a row"
+                raise ConfigError(what, "list its panels instead")
         for arm in figure.arms or ():
             if arm not in self.arms:
                 raise unknown("arm", arm, list(self.arms), f" in figures.{name}")
@@ -227,6 +253,24 @@ class Figs:
                 f"figures.{name} has no arms",
                 "add `arms` to the file, such as `arms: {fwdllm: {run_set: main}}`",
             )
+
+    def panels(self, name: str) -> list[Family]:
+        """Return the figures in a row, or else the figure itself."""
+        figure = self.figures[name]
+        return (
+            [self.figures[each] for each in figure.panels] if isinstance(figure, Row) else [figure]
+        )
+
+    def swept_baselines(self) -> list[str]:
+        """Return the baselines of all sweeps in the file."""
+        found = set[str]()
+        for figure in self.figures.values():
+            if isinstance(figure, Sweep) and self.registry is not None:
+                with suppress(ConfigError):  # drawing that figure raises it, and others can go on
+                    found |= {
+                        run.condition.baseline for _, run in self.registry.swept(figure.sweep)
+                    }
+        return sorted(found)
 
     def target(self, figure: Family) -> float | None:
         """Return the target score of a figure."""
@@ -276,6 +320,7 @@ def _looks(given: Mapping[str, Appearance]) -> dict[str, Look]:
     """Return the registry with the changes of the file."""
     changed = {name: appearance.model_dump(exclude_none=True) for name, appearance in given.items()}
     for name, fields in changed.items():
+        fields["has_chosen_colour"] = "colour" in fields
         missing = [key for key in ("colour", "line", "marker") if key not in fields]
         if name not in REGISTRY and missing:
             raise ConfigError(

@@ -4,9 +4,9 @@ from pathlib import Path
 
 from matplotlib.figure import Figure
 
-from flame.config.experiments import load
 from flame.figures.arms import ArmSet
-from flame.figures.scene import Picture, Scene, Style
+from flame.figures.book import Book
+from flame.figures.scene import Picture, Style
 from flame.figures.spec import Figs
 
 
@@ -15,15 +15,7 @@ def drawn(file: Path, name: str, style: Style | None = None) -> Picture:
     figs = Figs(file)
     style = style or Style()
     cast = ArmSet(figs, figs.folder / figs.head.runs, {}, blind=style.blind)
-    figure = figs.figures[name]
-    scene = Scene(
-        cast.of(name, figure) if figure.of_arms else [],
-        figs.target(figure),
-        style,
-        load(figs.folder / figs.head.experiments),
-        figs.folder / figs.head.runs,
-    )
-    return figure.draw(scene)
+    return Book(figs, cast, style, figs.folder / figs.head.runs).draw(name)
 
 
 def words(figure: Figure) -> set[str]:

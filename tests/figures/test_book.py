@@ -91,7 +91,7 @@ def _inflated(stream: bytes) -> bytes:
 def test_captions_and_sources_describe_the_figure(pages: Path, home: Path) -> None:
     captions = (pages / "captions.md").read_text()
     assert (
-        "**one**: What it learns. n = 3 seeds: mean, and a band from the lowest to the highest"
+        "**one**: What it learns. Results are of n = 3 seeds. Lines are means, and bands run from"
         in captions
     )
     assert "8 of 8 simulations have a value" in captions

@@ -42,9 +42,9 @@ def figs(folder, arms, **figure):
 @pytest.mark.parametrize(
     ("arms", "ending"),
     [
-        ("ab", ": n = 1 seed.\n"),
-        ("abc", "; concurrency is 3 (a, b) or 6 (c).\n"),
-        ("ad", "; dropouts is wait (a) or drop (d).\n"),
+        ("ab", ": Results are of n = 1 seed.\n"),
+        ("abc", ". The concurrency is 3 (a, b) or 6 (c).\n"),
+        ("ad", ". The setting dropouts is wait (a) or drop (d).\n"),
     ],
     ids=["only_the_baseline", "a_number", "a_choice_of_one_baseline"],
 )

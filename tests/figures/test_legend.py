@@ -2,16 +2,18 @@
 
 import pytest
 
-from flame.figures.canvas import legend_above, panel
+from flame.figures.canvas import Sheet
+from flame.figures.legends import entries_of, legend_above
 
 LONG = "FedAvg clients_per_round=4 deadline_s=null stragglers=keep method.lr=0.1 (n=2)"
 
 
 def legend_of(*names):
-    figure, axes = panel()
+    axes = Sheet().panel()
+    figure = axes.figure
     for name in names:
         axes.plot([0, 1], label=name)
-    legend_above(figure, axes)
+    legend_above(figure, entries_of(axes))
     figure.draw_without_rendering()
     (legend,) = figure.legends
     is_inside = figure.bbox.count_contains(legend.get_window_extent().corners()) == 4

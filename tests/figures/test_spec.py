@@ -149,7 +149,7 @@ def test_looks_change_only_the_given_fields(figs: Callable[..., Path]) -> None:
             },
         )
     ).looks
-    assert (looks["fwdllm"].name, looks["fwdllm"].marker) == ("Theirs", "D")
+    assert (looks["fwdllm"].name, looks["fwdllm"].marker) == ("Theirs", "o")
     assert (looks["new"].name, looks["new"].colour) == ("new", "#123456")
 
 

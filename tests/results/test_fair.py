@@ -15,8 +15,9 @@ from flame.analysis.paired import paired_difference
 from flame.cli import app
 from flame.errors import ComparisonWarning, ConfigError
 from flame.figures.book import Choice, make
-from flame.figures.canvas import panel
+from flame.figures.canvas import Sheet
 from flame.figures.families.bars import Bar, draw_bars
+from flame.figures.looks import SPARE
 from flame.figures.published import Published
 from tests.figures.reading import drawn, words
 
@@ -167,11 +168,11 @@ def test_a_reference_is_never_guessed(tmp_path):
 
 
 def test_an_arm_with_a_seed_that_missed_the_target_has_no_bar():
-    figure, axes = panel()
-    bars = [Bar("all", [10, 10, 30], "black", ""), Bar("some", [10, 10, None], "black", "")]
+    axes = Sheet().panel()
+    bars = [Bar("all", [10, 10, 30], SPARE[0]), Bar("some", [10, 10, None], SPARE[0])]
     draw_bars(axes, bars, 1.0, "never")
     assert {round(patch.get_center()[0]) for patch in axes.patches} == {0}
-    assert "never in\n1 of 3" in words(figure)
+    assert "never\nin 1 of 3" in words(axes.figure)
 
 
 @pytest.mark.parametrize(
@@ -232,7 +233,7 @@ def test_figures_take_labels_and_a_published_curve(project, tmp_path):
         drawn(file, "one").figure,
     ):
         assert {"step", "right", "Li"} <= words(figure)
-        assert any(text.startswith("plain (n=") for text in words(figure))
+        assert "plain" in words(figure)
         assert figure.axes[0].lines[-1].get_xydata().tolist() == [[1, 0.5], [3.9, 0.75], [4, 1.002]]
     file.write_text(file.read_text().replace(str(tmp_path / "a.csv"), "a.csv"))
     folder = make(file, tmp_path / "figures", Choice(), print)

@@ -50,6 +50,7 @@ FIGURES = {
 }
 NEEDING_A_GRID = {"ablation", "sweep"}
 NEEDING_HARDWARE = {"client_energy"}
+NEEDING_PANELS = {"row"}
 
 
 @pytest.fixture(scope="module")
@@ -77,7 +78,7 @@ def typed(command):
 
 
 def test_every_family_of_figures_draws_them():
-    families = FAMILIES.keys() - NEEDING_A_GRID - NEEDING_HARDWARE
+    families = FAMILIES.keys() - NEEDING_A_GRID - NEEDING_HARDWARE - NEEDING_PANELS
     figs = {
         "runs": "runs",
         "target": 0.2,

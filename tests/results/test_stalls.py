@@ -127,4 +127,4 @@ def test_a_sweeps_caption_counts_the_runs_that_stalled(tmp_path, monkeypatch):
     (figs := tmp_path / "figs.yaml").write_text(FIGS)
     caption = drawn(figs, "guards").caption
     assert "1 of 2 runs stalled" in caption
-    assert "`stall: null`" in caption
+    assert "stall: null" in caption

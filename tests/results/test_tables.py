@@ -236,7 +236,10 @@ def test_a_figure_of_fedavg_has_rounds_and_nothing_but_its_curves(project, store
     assert all(tick == round(tick) for tick in axes.get_xticks())
     means = stored[stored["method.lr"] == 0.27].groupby("baseline").score.mean()
     assert [line.get_ydata()[-1] for line in axes.lines] == pytest.approx([*means])
-    assert drawing.caption == "n = 2 seeds: mean, and a band from the lowest to the highest"
+    assert drawing.caption == (
+        "Results are of n = 2 seeds."
+        " Lines are means, and bands run from the lowest seed to the highest."
+    )
     with pytest.raises(ConfigError, match="unknown axis"):
         flame.open_runs(project / "runs").plot(x="epochs")
 

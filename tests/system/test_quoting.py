@@ -11,7 +11,8 @@ import flame
 from flame.analysis.tables import markdown, write_csv
 from flame.cli.consoles import out, table
 from flame.figures.arms import split_name
-from flame.figures.canvas import legend_above, panel, save
+from flame.figures.canvas import Sheet, save
+from flame.figures.legends import entries_of, legend_above
 from flame.system.quoting import shell_word
 from flame.telemetry.rundir import RunDir
 
@@ -39,10 +40,11 @@ def test_in_csv(tmp_path):
 
 @pytest.mark.slow
 def test_in_a_figure(tmp_path):
-    figure, axes = panel()
+    axes = Sheet().panel()
+    figure = axes.figure
     for name in ("$x_$", "$5 or $6", r"$\alpha$", "_old", None):
         axes.plot([0, 1], label=name)
-    legend_above(figure, axes)
+    legend_above(figure, entries_of(axes))
     save(figure, tmp_path, "a")
     *dollars, last = figure.legends[0].get_texts()
     assert [each.get_parse_math() for each in dollars] == [False, False, True]

@@ -5,6 +5,7 @@ from flame.figures.families.bars import Bars, ProductivityBars
 from flame.figures.families.distributions import Busy, ClientEnergy, Engagements, Participation
 from flame.figures.families.family import Family
 from flame.figures.families.learning import Learning
+from flame.figures.families.row import Row
 from flame.figures.families.sessions import Sessions
 from flame.figures.families.stacked import Bytes, CommitRules, Utilisation
 from flame.figures.families.sweep import Sweep
@@ -25,6 +26,7 @@ FAMILIES: dict[str, type[Family]] = {
     "commit_rules": CommitRules,
     "ablation": Ablation,
     "sweep": Sweep,
+    "row": Row,
 }
 
 __all__ = ["FAMILIES", "Family"]

@@ -14,8 +14,9 @@ from flame.analysis.measures import MEASURES
 from flame.analysis.seeds import OverSeeds
 from flame.costs import JOULES, SECONDS
 from flame.errors import ConfigError
-from flame.figures.canvas import annotate, draw_line, legend_above, panel, panels
+from flame.figures.canvas import BACKING, annotate, draw_line
 from flame.figures.families.family import Family
+from flame.figures.legends import entries_of
 from flame.figures.scene import Picture, Scene, StyledArm, describe_seeds
 from flame.figures.units import Quantity, number
 
@@ -36,41 +37,43 @@ class Busy(Family):
     needs_full: ClassVar[bool] = True
     measures: ClassVar[list[str]] = ["busy_median"]
 
-    def draw(self, scene: Scene) -> Picture:
+    def sketch(self, scene: Scene) -> Picture:
         is_real = all(run.run.world.kind == "real" for arm in scene.arms for run in arm.runs)
         name = "server_busy_measured" if is_real else "server_busy"
         servers = [_mean(name, arm) for arm in scene.arms]
         has_server = any(share is not None for share in servers)
         lower = 0.25 + 0.16 * len(scene.arms)
-        figure, (axes, *below) = (
-            panels(2, 2.2 + lower, (1.4, lower)) if has_server else panels(1, 2.3)
+        axes, *below = (
+            scene.sheet.stack("a second pair for the server", 2, 2.2 + lower, (1.4, lower))
+            if has_server
+            else [scene.sheet.panel(2.3)]
         )
         for arm in scene.arms:
             seeds = [activity.busy for activity in arm.activities]
             median = _median(arm, "busy_median", lambda share: f"{number(100 * share)} %")
-            _draw_cumulative(axes, arm, seeds, 0.01, median)
+            _draw_cumulative(axes, arm, seeds, 0.01, scene.label(arm, median))
         word = "client" if scene.is_in_rounds else "trainer"
         axes.set_ylabel(f"share of {word}s (fraction)")
         axes.set_xlim(-2, 102)
         (axes, *below)[-1].set_xlabel("busy share of the time (%)")
         if has_server:
             _draw_servers(below[0], scene.arms, servers)
-            server = f"bars: the server's {'measured' if is_real else 'modelled'} work"
+            server = f"Bars are the server's {'measured' if is_real else 'modelled'} work."
         else:
-            annotate(axes, "server: its work takes no modelled time", (100, 0), (0, 4), ha="right")
-            server = "these runs model no time for the server (`server.charge`, `eval.seconds`)"
-        legend_above(figure, axes, 1)
-        told = f"share of the time that each {word} computes; {server}"
-        return Picture(figure, f"{told}; {describe_seeds(scene.arms)}")
+            server = "These runs model no time for the server."
+        told = [f"Curves show the share of the time that each {word} computes.", server]
+        return Picture(
+            [axes, *below], [*told, describe_seeds(scene.arms)], entries=entries_of(axes)
+        )
 
 
 def _draw_servers(axes: Axes, arms: Sequence[StyledArm], shares: Sequence[float | None]) -> None:
     for place, (arm, share) in enumerate(zip(arms, shares, strict=True)):
         percent = 100 * (share or 0.0)
-        axes.barh(place, percent, 0.7, color=arm.look.colour)
+        axes.barh(place, percent, 0.7, color=arm.look.fill, edgecolor=arm.look.colour)
         text = f"{arm.name}: " + ("not modelled" if share is None else f"{number(percent)} %")
-        inside = {"ha": "right", "color": "white"} if percent > 60 else {}
-        annotate(axes, text, (percent, place), (-2 if inside else 2, 0), va="center", **inside)
+        inside = {"ha": "right", "bbox": BACKING} if percent > 55 else {}
+        annotate(axes, text, (percent, place), (-3 if inside else 2, 0), va="center", **inside)
     axes.set_yticks([])
     axes.invert_yaxis()
     axes.set_ylabel("server")
@@ -85,30 +88,29 @@ class Engagements(Family):
     needs_full: ClassVar[bool] = True
     measures: ClassVar[list[str]] = ["engagement_median"]
 
-    def draw(self, scene: Scene) -> Picture:
+    def sketch(self, scene: Scene) -> Picture:
         seeds = [[activity.engagement_s for activity in arm.activities] for arm in scene.arms]
         every = [seed for arm in seeds for seed in arm]
         lengths = [length for seed in every for length in seed.percentiles if length]
         is_wide = bool(lengths) and max(lengths) > WIDE * min(lengths)
         size, unit = LENGTH.scale([] if is_wide else lengths)
-        figure, axes = panel(2.3)
+        axes = scene.sheet.panel(2.3)
         for arm, its in zip(scene.arms, seeds, strict=True):
             is_bound = any(2 * seed.unfinished > seed.count for seed in its)
             median = _median(arm, "engagement_median", _duration, "at least " * is_bound)
-            _draw_cumulative(axes, arm, its, size, median)
+            _draw_cumulative(axes, arm, its, size, scene.label(arm, median))
         if is_wide:
             axes.set_xscale("log")
         axes.set_xlabel(LENGTH.label(unit))
         axes.set_ylabel("share of engagements (fraction)")
-        legend_above(figure, axes, 1)
         unfinished, count = sum(s.unfinished for s in every), sum(s.count for s in every)
-        told = "time from the selection of a client until it is free again"
+        told = ["An engagement lasts from the selection of a client until it is free again."]
         if unfinished:
-            told += (
-                f"; {unfinished} of {count} engagements outlasted their run, and count as lower"
-                " bounds (Kaplan-Meier)"
+            told.append(
+                f"Of {count} engagements, {unfinished} outlasted their run, and count as lower"
+                " bounds (Kaplan-Meier)."
             )
-        return Picture(figure, f"{told}; {describe_seeds(scene.arms)}")
+        return Picture([axes], [*told, describe_seeds(scene.arms)], entries=entries_of(axes))
 
 
 class ClientEnergy(Family):
@@ -118,7 +120,7 @@ class ClientEnergy(Family):
     needs_full: ClassVar[bool] = True
     measures: ClassVar[list[str]] = ["energy"]
 
-    def draw(self, scene: Scene) -> Picture:
+    def sketch(self, scene: Scene) -> Picture:
         seeds = [[each.joules for each in arm.activities if each.joules] for arm in scene.arms]
         for arm, its in zip(scene.arms, seeds, strict=True):
             if len(its) < len(arm.runs):
@@ -127,15 +129,17 @@ class ClientEnergy(Family):
                     "run them with this version, and with `hardware` that has `watts`",
                 )
         size, unit = ENERGY.scale([seed.percentiles[-1] for its in seeds for seed in its])
-        figure, axes = panel(2.3)
+        axes = scene.sheet.panel(2.3)
         for arm, its in zip(scene.arms, seeds, strict=True):
             median = fmean(seed.at(50) or 0.0 for seed in its) / size
-            _draw_cumulative(axes, arm, its, size, f"{arm.label}, median {number(median)} {unit}")
+            label = scene.label(arm, f", median {number(median)} {unit}")
+            _draw_cumulative(axes, arm, its, size, label)
         axes.set_xlabel(ENERGY.label(unit))
         axes.set_ylabel("share of clients (fraction)")
-        legend_above(figure, axes, 1)
-        told = "energy of each client until the end of its run, also of those never selected"
-        return Picture(figure, f"{told}; {describe_seeds(scene.arms)}")
+        told = (
+            "Energy counts until the end of a run, also that of clients that were never selected."
+        )
+        return Picture([axes], [told, describe_seeds(scene.arms)], entries=entries_of(axes))
 
 
 class Participation(Family):
@@ -145,8 +149,8 @@ class Participation(Family):
     needs_full: ClassVar[bool] = True
     measures: ClassVar[list[str]] = ["participation"]
 
-    def draw(self, scene: Scene) -> Picture:
-        figure, axes = panel(2.3)
+    def sketch(self, scene: Scene) -> Picture:
+        axes = scene.sheet.panel(2.3)
         for arm in scene.arms:
             seeds = [each.assignments for each in arm.activities if each.assignments]
             if len(seeds) < len(arm.runs):
@@ -155,12 +159,12 @@ class Participation(Family):
                     "save them again with `flame export curve`",
                 )
             median = fmean(seed.at(50) or 0.0 for seed in seeds)
-            _draw_cumulative(axes, arm, seeds, 1.0, f"{arm.label}, lower median {number(median)}")
+            label = scene.label(arm, f", lower median {number(median)}")
+            _draw_cumulative(axes, arm, seeds, 1.0, label)
         axes.set_xlabel("assignments of a client (count)")
         axes.set_ylabel("share of clients (fraction)")
-        legend_above(figure, axes, 1)
-        told = "how often each client was selected, with dropped jobs and unselected clients"
-        return Picture(figure, f"{told}; {describe_seeds(scene.arms)}")
+        told = "Assignments include dropped jobs, and clients that were never selected count too."
+        return Picture([axes], [told, describe_seeds(scene.arms)], entries=entries_of(axes))
 
 
 def _draw_cumulative(
@@ -176,9 +180,9 @@ def _mean(measure: str, arm: StyledArm) -> float | None:
 
 
 def _median(arm: StyledArm, measure: str, text: Callable[[float], str], before: str = "") -> str:
-    """Return the arm's label with the number that tables have: the mean of its seeds' medians."""
+    """Return for a legend the number that tables have: the mean of the seeds' medians."""
     median = _mean(measure, arm)
-    return arm.label if median is None else f"{arm.label}, median {before}{text(median)}"
+    return "" if median is None else f", median {before}{text(median)}"
 
 
 def _duration(seconds: float) -> str:

@@ -2,13 +2,20 @@
 
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
+from contextlib import nullcontext
 from dataclasses import replace
+from itertools import product
 
 from pydantic import Field
 
 from flame.analysis.cost_rules import notes_on_rules
 from flame.analysis.stalls import STALLED, notes_on_stalls
+from flame.errors import ConfigError
+from flame.figures.axes_settings import AxesSettings
+from flame.figures.differences import describe_differences
+from flame.figures.layout import finish
 from flame.figures.scene import Picture, Scene, StyledArm, parts_by_rule
+from flame.figures.styles import Styles, styled
 from flame.migrations.switches import legacy_settings
 from flame.policies.policy import Frozen
 
@@ -20,12 +27,16 @@ class Family(Frozen, ABC):
     target: replaces the file's.
     mixed: allow arms with different conditions.
     caption: start of the caption.
+    style: as that of the file, and over it.
+    axes: its labels, limits, scales, ticks and title, such as `{ylim: [0.5, 1], title: Accuracy}`.
     """
 
     arms: tuple[str, ...] | None = None
     target: float | None = Field(default=None, gt=0, le=1)
     mixed: bool = False
     caption: str = ""
+    style: Styles = ()
+    axes: AxesSettings | None = None
 
     @property
     def of_arms(self) -> bool:
@@ -59,6 +70,29 @@ class Family(Frozen, ABC):
     def _parted(self, arms: Sequence[StyledArm]) -> list[StyledArm]:
         return [part for parts in parts_by_rule(arms, self.measures) for part in parts]
 
-    @abstractmethod
     def draw(self, scene: Scene) -> Picture:
-        """Draw the figure. Raises ConfigError if data are missing."""
+        """Draw the figure on the scene's sheet. Raises ConfigError if data are missing."""
+        is_whole = scene.sheet.axes is None
+        with styled(scene.sheet.style) if is_whole else nullcontext():
+            picture = self._adjusted(self.sketch(scene))
+            return finish(picture, scene.sheet) if is_whole else picture
+
+    def _adjusted(self, picture: Picture) -> Picture:
+        """Apply the user's `axes`."""
+        if self.axes is None:
+            return picture
+        try:
+            self.axes.apply(picture.axes)
+        except ValueError as error:
+            raise ConfigError(str(error), "correct `axes`") from None
+        limits = {"x": self.axes.xlim, "y": self.axes.ylim}
+        names = [name for name, ends in limits.items() if ends and ends[1] is not None]
+        return replace(picture, limited=[*picture.limited, *product(picture.axes, names)])
+
+    def differences(self, scene: Scene) -> list[str]:
+        """Say in which settings the arms differ."""
+        return describe_differences(scene.arms, scene.aliases)
+
+    @abstractmethod
+    def sketch(self, scene: Scene) -> Picture:
+        """Draw the data, and leave legend and labels of lines to `draw`. Raises ConfigError."""

@@ -22,9 +22,9 @@ from flame.analysis.learned import NORMS, LearningRun
 from flame.analysis.seeds import OverSeeds, band, band_over_peak
 from flame.costs import COST_AXES, Axis, column_of
 from flame.errors import ConfigError, unknown
-from flame.figures.canvas import draw_line, legend_above, panels
+from flame.figures.canvas import REFERENCE, draw_line
 from flame.figures.families.family import Family
-from flame.figures.labels import label_line
+from flame.figures.legends import entries_of
 from flame.figures.looks import Look
 from flame.figures.published import Published
 from flame.figures.scene import CutoffMode, Picture, Scene, StyledArm, describe_seeds
@@ -77,17 +77,23 @@ class Learning(Family):
     def measures(self) -> list[str]:
         return [self.x, "score" if self.y == USUAL else self.y, *filter(None, [self.below])]
 
-    def draw(self, scene: Scene) -> Picture:
+    def sketch(self, scene: Scene) -> Picture:
         if self.y == USUAL:
-            return self.model_copy(update={"y": scene.usual_metric}).draw(scene)
+            return self.model_copy(update={"y": scene.usual_metric}).sketch(scene)
         for learned in (run for arm in scene.arms for run in arm.runs):
             if (column := column_of(self.y, learned.curve.columns)) != self.y:
                 learned.check_recorded(column)
                 quantity = QUANTITIES[self.y]
                 label = self.y_label or quantity.label(quantity.scales[0][1])
-                return self.model_copy(update={"y": column, "y_label": label}).draw(scene)
+                return self.model_copy(update={"y": column, "y_label": label}).sketch(scene)
             _check_has(learned, self.y)
-        figure, (axes, *lower) = panels(2, 3.9, (3, 2)) if self.below else panels(1, 2.5)
+        sheet = scene.sheet
+        foreign = sheet.axes.get_children() if sheet.axes else []
+        axes, *lower = (
+            sheet.stack("a second pair for `below`", 2, 3.9, (3, 2))
+            if self.below
+            else [sheet.panel(2.5)]
+        )
         drawn = {arm.key: self._band(arm, scene.style.cutoff) for arm in scene.arms}
         quantity = QUANTITIES["rounds" if self.x == "commits" and scene.is_in_rounds else self.x]
         has_marks = self.y == "score" and (
@@ -100,7 +106,7 @@ class Learning(Family):
         marks = []
         for arm in scene.arms:
             table = drawn[arm.key]
-            label = _with_peaks(arm) if has_marks else arm.label
+            label = scene.label(arm, _peak_values(arm) * has_marks)
             self._arm(axes, arm, label, table, size, scene.style.smooth)
             if has_marks and table.height:
                 self._peaks(axes, arm, size)
@@ -115,25 +121,14 @@ class Learning(Family):
         elif quantity.column == "commits":
             axes.xaxis.set_major_locator(MaxNLocator("auto", steps=[1, 2, 5, 10], integer=True))
         target = scene.target if self.y in ("score", scene.usual_metric) else None
-        told = (
-            _target(axes, target, [mark for mark in marks if mark is not None])
-            if target is not None
-            else []
-        )
-        figure.axes[-1].set_xlabel(self.x_label or quantity.label(unit))
+        sustained = [mark for mark in marks if mark is not None]
+        lines = [] if target is None else [(axes, target, _target(axes, target, sustained))]
+        [axes, *lower][-1].set_xlabel(self.x_label or quantity.label(unit))
         axes.set_ylabel(self.y_label or scene.measure(self.y))
-        columns = 3 if len(scene.arms) + len(self.published) == 3 and not has_marks else 2
-        keys = _keys(has_sustained=bool(marks), has_published=has_published)
-        legend_above(figure, axes, columns, keys if has_marks else ())
-        if target is not None:
-            label_line(
-                figure,
-                axes,
-                target,
-                told,
-                [line for line in axes.lines if line.get_zorder() >= CURVES],
-            )
-        return Picture(figure, self._caption(scene, has_marks, laps))
+        keys = _keys(has_sustained=bool(marks), has_published=has_published) * has_marks
+        caption = self._caption(scene, has_marks, laps, target)
+        entries = [*entries_of(axes, foreign), *keys]
+        return Picture([axes, *lower], caption, entries=entries, lines=lines)
 
     def _draw_plain(self, axes: Axes, scene: Scene, size: float) -> None:
         """Draw the arms without any marks. A number that only some arms log is drawn for those."""
@@ -142,7 +137,7 @@ class Learning(Family):
             for learned in arm.runs:
                 _check_has(learned, self.y)
             table = self._band(arm, scene.style.cutoff)
-            self._arm(axes, arm, arm.label, table, size, scene.style.smooth)
+            self._arm(axes, arm, arm.name, table, size, scene.style.smooth)
         axes.set_ylabel(scene.measure(self.y))
 
     def _draw_published(self, axes: Axes, scene: Scene, size: float) -> None:
@@ -184,7 +179,7 @@ class Learning(Family):
                 arm.look.line,
                 color=arm.look.colour,
                 marker=arm.look.marker,
-                label=f"{arm.label}, nothing to show",
+                label=f"{label}, nothing to show",
             )
             return
         x, line, order = x / size, mean, 3 if arm.look.own else 2
@@ -265,7 +260,7 @@ class Learning(Family):
                 axes.axvline(
                     end / size, color="#7f7f7f", linewidth=0.6, linestyle=(0, (1, 2)), zorder=0
                 )
-            return "dotted lines"
+            return "Dotted lines"
         for arm in scene.arms:
             last = drawn[arm.key]["x"].to_numpy().max(initial=0.0)
             places = [end / size for end in ends.get(arm.key, []) if end <= last]
@@ -278,7 +273,7 @@ class Learning(Family):
                 transform=axes.get_xaxis_transform(),
                 zorder=1,
             )
-        return "ticks on the lower edge"
+        return "Ticks on the lower edge"
 
     def _is_shortened(self, arm: StyledArm) -> bool:
         """Whether some of its seeds go on visibly beyond the end of its curve."""
@@ -287,46 +282,47 @@ class Learning(Family):
         is_peak = self.x in COST_AXES and COST_AXES[self.x].total == "max"
         return not is_peak and bool(ends) and min(ends) < 0.99 * max(ends)
 
-    def _caption(self, scene: Scene, has_marks: bool, laps: str) -> str:
-        seeds = max(len(arm.runs) for arm in scene.arms)
-        told = [
-            describe_seeds(scene.arms)
-            + (": mean, and a band from the lowest to the highest" if seeds > 1 else "")
-        ]
+    def _caption(self, scene: Scene, has_marks: bool, laps: str, target: float | None) -> list[str]:
+        has_seeds = any(len(arm.runs) > 1 for arm in scene.arms)
+        told = [describe_seeds(scene.arms)]
+        if has_seeds:
+            told.append("Lines are means, and bands run from the lowest seed to the highest.")
         if shortened := [arm.name for arm in scene.arms if self._is_shortened(arm)]:
             which = "" if len(shortened) == len(scene.arms) else f" ({', '.join(shortened)})"
-            told.append(f"a curve ends with its shortest seed{which}")
-        if seeds > 1 and scene.target is not None and self.y in ("score", scene.usual_metric):
-            told.append("the line may cross the target elsewhere than the seeds do on average")
+            told.append(f"A curve ends with its shortest seed{which}.")
+        if target is not None:
+            crossing = ", which a mean may cross elsewhere than its seeds do on average"
+            told.append(f"The horizontal line is the target of {target:g}{crossing * has_seeds}.")
         if self.published:
-            told.append("black and dotted: published values")
+            told.append("Black and dotted lines are published values.")
         if has_marks:
-            told.append("star: mean of the seeds' peaks")
+            told.append("A star is the mean of the seeds' peaks.")
         if has_marks and self.marks:
             told.append(
-                "bar at the end: sustained score (mean over the last hundred commits, at most a"
-                " third); a signed number beside a target: that score minus the target"
+                "The bar at a curve's end is its sustained score: the mean over the last hundred"
+                " commits, at most a third. A signed number beside a target is that score minus the"
+                " target."
             )
         if laps:
-            told.append(f"{laps}: ends of laps")
-        points = "evaluations" if seeds == 1 else "points, one wherever any seed was evaluated"
+            told.append(f"{laps} are the ends of laps.")
+        points = "points, one wherever any seed was evaluated" if has_seeds else "evaluations"
         if 0 < scene.style.smooth < 1:
             told.append(
-                f"line: exponential average with weight {scene.style.smooth:g} over {points}, for"
-                " the eye; thin: raw values"
+                f"Lines are smoothed by an exponential average with weight {scene.style.smooth:g}"
+                f" over {points}. Thin lines are the raw values."
             )
         elif scene.style.smooth > 1:
             width = int(scene.style.smooth) // 2 * 2 + 1  # the window is centred
             told.append(
-                f"line: running mean of {width} {points}, for the eye; thin and shaded: raw values"
-                " and their envelope"
+                f"Lines are smoothed by a running mean of {width} {points}. Thin lines and shades"
+                " are the raw values and their envelope."
             )
         if scene.style.cutoff != "none":
-            cut = f"each {'seed' if seeds > 1 else 'curve'} is cut at {CUT[scene.style.cutoff]}"
+            cut = f"Each {'seed' if has_seeds else 'curve'} is cut at {CUT[scene.style.cutoff]}"
             cut += " on the server's test set" * (self.y == "held_out")
-            told.append(cut + ", and a curve ends with the earliest" * (seeds > 1))
-            told += ["bars are of whole runs"] if has_marks and self.marks else []
-        return "; ".join(told)
+            told.append(cut + ", and a curve ends with the earliest" * has_seeds + ".")
+            told += ["The bars are of whole runs."] if has_marks and self.marks else []
+        return told
 
 
 def _check_has(learned: LearningRun, metric: str) -> None:
@@ -372,21 +368,21 @@ def _has_long_laps(arm: StyledArm) -> bool:
 
 def _target(axes: Axes, target: float, marks: list[tuple[StyledArm, float]]) -> list[str]:
     """Draw the target. Returns possible labels with the gap to it, longest first."""
-    axes.axhline(target, color="black", linewidth=0.7, linestyle=(0, (4, 2)), zorder=1)
+    axes.axhline(target, **REFERENCE)
     own = [mark for mark in marks if mark[0].look.own] or marks
     line = f"target {target:g}"
     if not own:
-        return [line]
+        return [line, "target"]
     arm, lasting = max(own, key=lambda mark: mark[0].runs[0].sign * mark[1])
     gap = f"{lasting - target:+.3f}"
-    return [f"{line}, {arm.name} {gap}", f"{line}, {gap}", line]
+    return [f"{line}, {arm.name} {gap}", f"{line}, {gap}", line, "target"]
 
 
-def _with_peaks(arm: StyledArm) -> str:
+def _peak_values(arm: StyledArm) -> str:
     peak = OverSeeds(run.peak() for run in arm.runs).mean
     own = "" if peak is None else f", peak {peak:.3f}"
     published = "" if arm.published_peak is None else f" (published {arm.published_peak:.3f})"
-    return arm.label + own + published
+    return own + published
 
 
 def _keys(*, has_sustained: bool, has_published: bool) -> list[tuple[Line2D, str]]:

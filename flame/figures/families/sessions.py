@@ -12,9 +12,10 @@ import polars as pl
 from flame.analysis.sessions import sessions
 from flame.costs import SECONDS
 from flame.errors import ConfigError
-from flame.figures.canvas import draw_line, legend_above, panel
+from flame.figures.canvas import draw_line
 from flame.figures.families.family import Family
-from flame.figures.scene import Picture, Scene, StyledArm, describe_seeds
+from flame.figures.legends import entries_of
+from flame.figures.scene import Picture, Scene, describe_seeds
 from flame.figures.units import Quantity
 
 LENGTH = Quantity("length_s", "length of a session, simulated time", SECONDS)
@@ -29,7 +30,7 @@ class Sessions(Family):
     of: Literal["length", "uploads"] = "length"
     needs_full: ClassVar[bool] = True
 
-    def draw(self, scene: Scene) -> Picture:
+    def sketch(self, scene: Scene) -> Picture:
         tables = {arm.key: pl.concat([sessions(run) for run in arm.runs]) for arm in scene.arms}
         shown = {
             key: table.filter(~pl.col("cut")) if self.of == "length" else table
@@ -44,11 +45,11 @@ class Sessions(Family):
         column = "length_s" if self.of == "length" else "uploads"
         longest = [float(table[column].max()) for table in shown.values() if table.height]  # type: ignore[arg-type]
         size, unit = LENGTH.scale(longest) if self.of == "length" else (1.0, "count")
-        figure, axes = panel()
+        axes = scene.sheet.panel()
         for arm in scene.arms:
             values = np.sort(shown[arm.key][column].to_numpy()) / size
             shares = np.arange(1, len(values) + 1) / max(1, len(values))
-            label = _label(arm, len(values))
+            label = scene.label(arm, f", {len(values)} sessions")
             draw_line(axes, values, shares, arm.look, label, drawstyle="steps-post")
         shortest = [float(table[column].to_numpy().min()) for table in shown.values() if len(table)]
         if self.of == "length" and max(longest) > WIDE * min(shortest):
@@ -58,17 +59,12 @@ class Sessions(Family):
             LENGTH.label(unit) if self.of == "length" else "accepted uploads of a session (count)"
         )
         axes.set_ylabel("share of sessions (fraction)")
-        legend_above(figure, axes, 1)
         held = sum(table.height for table in tables.values())
         left = held - sum(table.height for table in shown.values())
-        told = (
-            f"; {left} of {held} sessions were cut by the run and are left out; long ones are"
-            " cut most often, so a shorter run shows shorter sessions"
-            if self.of == "length"
-            else ""
-        )
-        return Picture(figure, f"client sessions, {describe_seeds(scene.arms)}{told}")
-
-
-def _label(arm: StyledArm, count: int) -> str:
-    return f"{arm.name} ({count} sessions, n={len(arm.runs)})"
+        told = ["In a session, a client is online.", describe_seeds(scene.arms)]
+        if self.of == "length":
+            told.append(
+                f"Of {held} sessions, {left} were cut by the run and are left out. Long ones are"
+                " cut most often, so a shorter run shows shorter sessions."
+            )
+        return Picture([axes], told, entries=entries_of(axes))

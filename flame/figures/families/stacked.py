@@ -1,27 +1,27 @@
 """Stacked bars, a row per arm: how trainers spent their time, bytes by kind, and commits by rule.
 
-Parts differ in grey and hatch, so that colours always stand for arms.
+Parts differ in grey, and from the fourth on also in hatch,
+so that colours always stand for arms.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
 from statistics import fmean
-from typing import ClassVar, Literal
-
-from matplotlib.axes import Axes
-from matplotlib.figure import Figure
+from typing import Any, ClassVar, Literal
 
 from flame.analysis.activity import SHARES
 from flame.analysis.ledger import KINDS_SENT
 from flame.errors import ConfigError
-from flame.figures.canvas import BACKING, annotate, legend_above, panel
+from flame.figures.canvas import BACKING, Sheet, annotate
 from flame.figures.families.family import Family
+from flame.figures.legends import entries_of
 from flame.figures.looks import HATCHES
 from flame.figures.scene import Picture, Scene, StyledArm, describe_seeds
 from flame.figures.units import QUANTITIES, number
 
-FILLS = ("#4d4d4d", "#d9d9d9", "#ffffff", "#969696", "#efefef", "#bdbdbd")
-WIDE = 0.12
-"""Minimum size of a part to show its value, as a fraction of the longest row."""
+FILLS = ("#4d4d4d", "#b3b3b3", "#ffffff", "#969696", "#efefef", "#d9d9d9")
+PLAIN = 3
+"""So many parts need no hatch."""
 
 RULES = {"natural": "variance gate", "plateau": "plateau", "cap": "cap", "pool_size": "pool size"}
 """The words for the reasons of commits."""
@@ -30,40 +30,32 @@ Row = tuple[str, Mapping[str, float]]
 """A name, and the length of each part."""
 
 
-def draw_rows(axes: Axes, rows: Sequence[Row], parts: Sequence[str]) -> None:
-    """Draw a row per name."""
-    most = max((sum(values.values()) for _, values in rows), default=1.0) or 1.0
-    for number_of, part in enumerate(parts):
-        lengths = [values.get(part, 0.0) for _, values in rows]
-        lefts = [sum(values.get(before, 0.0) for before in parts[:number_of]) for _, values in rows]
-        fill = FILLS[number_of % len(FILLS)]
-        hatch = HATCHES[number_of % len(HATCHES)]
-        axes.barh(
-            range(len(rows)),
-            lengths,
-            0.7,
-            lefts,
-            color=fill,
-            hatch=hatch,
-            edgecolor="black",
-            linewidth=0.5,
-            label=part,
-        )
-        for place, (length, left) in enumerate(zip(lengths, lefts, strict=True)):
-            if length > WIDE * most:
-                axes.text(
-                    left + length / 2,
-                    place,
-                    number(length),
-                    ha="center",
-                    va="center",
-                    fontsize=6,
-                    bbox=BACKING,
-                )
+def draw_rows(sheet: Sheet, height: float, rows: Sequence[Row], parts: Sequence[str]) -> Picture:
+    """Draw a row per name. height: in inches."""
+    axes, inner = sheet.panel(height), []
+    known = [] if sheet.parts is None else sheet.parts
+    known += [part for part in parts if part not in known]
+    lefts = [0.0] * len(rows)
+    for part in parts:
+        lengths, turn = [values.get(part, 0.0) for _, values in rows], known.index(part)
+        hatch = HATCHES[1 + (turn - PLAIN) % (len(HATCHES) - 1)] if turn >= PLAIN else ""
+        fill: dict[str, Any] = {
+            "color": FILLS[turn % len(FILLS)],
+            "hatch": hatch,
+            "edgecolor": "black",
+        }
+        bars = axes.barh(range(len(rows)), lengths, 0.7, lefts, lw=0.5, label=part, **fill)
+        ink = {"color": "black" if turn else "white", "bbox": BACKING if hatch else None}
+        for bar, length in zip(bars, lengths, strict=True):
+            middle = {"ha": "center", "va": "center_baseline"}
+            value = annotate(axes, number(length), bar.get_center(), (0, 0), **middle, **ink)
+            inner.append((value, bar))
+        lefts = [left + length for left, length in zip(lefts, lengths, strict=True)]
     axes.set_yticks(range(len(rows)), [name for name, _ in rows])
     axes.invert_yaxis()
-    axes.set_xlim(0, most * 1.02)
+    axes.set_xlim(0, 1.02 * (max(lefts, default=0.0) or 1.0))
     axes.grid(visible=False, axis="y")
+    return Picture([axes], entries=entries_of(axes), inner=inner)
 
 
 class Utilisation(Family):
@@ -75,31 +67,27 @@ class Utilisation(Family):
     needs_full: ClassVar[bool] = True
     measures: ClassVar[list[str]] = ["utilisation"]
 
-    def draw(self, scene: Scene) -> Picture:
+    def sketch(self, scene: Scene) -> Picture:
         trainers = _per_trainer(scene.arms[0]) if len(scene.arms) == 1 else []
         rows = trainers or [
-            (arm.label, _means([each.shares for each in arm.activities])) for arm in scene.arms
+            (scene.label(arm), _means([each.shares for each in arm.activities]))
+            for arm in scene.arms
         ]
         is_away = any(values.get("away") for _, values in rows)
         parts = [part for part in SHARES if part != "away" or is_away]
-        figure, axes = panel(0.8 + 0.22 * max(3, len(rows)))
-        draw_rows(
-            axes,
-            [
-                (name, {part: 100 * share for part, share in values.items()})
-                for name, values in rows
-            ],
-            parts,
-        )
-        axes.set_xlabel("share of simulated time (%)")
+        percents = [(name, {part: 100 * x for part, x in row.items()}) for name, row in rows]
+        picture = draw_rows(scene.sheet, 0.8 + 0.22 * max(3, len(rows)), percents, parts)
+        picture.axes[0].set_xlabel("share of simulated time (%)")
         word = "client" if scene.is_in_rounds else "trainer"
         if trainers:
-            axes.set_ylabel(f"{word} (name)")
-        legend_above(figure, axes, 4)
-        who = f"{word}s of {scene.arms[0].name}" if trainers else f"mean over {word}s"
-        who += "; waiting: selected, but not computing; idle: not selected"
-        away = "; away: by trace or not there, and not computing" if "away" in parts else ""
-        return Picture(figure, f"{who}; {describe_seeds(scene.arms)}{away}")
+            picture.axes[0].set_ylabel(f"{word} (name)")
+        who = f"the {word}s of {scene.arms[0].name}" if trainers else f"means over the {word}s"
+        told = [
+            f"Bars are {who}.",
+            f"A waiting {word} is selected but doesn't compute, and an idle one isn't selected.",
+            *["One that is away is offline or has left, and doesn't compute."] * is_away,
+        ]
+        return replace(picture, sentences=[*told, describe_seeds(scene.arms)])
 
 
 def _means(seeds: Sequence[Mapping[str, float]]) -> dict[str, float]:
@@ -112,18 +100,17 @@ def _per_trainer(arm: StyledArm) -> list[Row]:
     return [(node, _means([seed[node] for seed in seeds if node in seed])) for node in seeds[0]]
 
 
-def _draw_totals(rows: Sequence[Row], parts: Sequence[str], size: float, label: str) -> Figure:
-    """Draw rows in a unit of this size, each with its total."""
+def _draw_totals(
+    scene: Scene, rows: Sequence[Row], parts: Sequence[str], size: float, label: str, what: str
+) -> Picture:
+    """Draw rows in a unit of this size, each with its total. what: they show, for the caption."""
     scaled = [(name, {part: x / size for part, x in values.items()}) for name, values in rows]
-    figure, axes = panel(1.0 + 0.26 * max(2, len(rows)))
-    draw_rows(axes, scaled, parts)
-    totals = [sum(values.values()) for _, values in scaled]
-    for place, total in enumerate(totals):
-        annotate(axes, number(total), (total, place), (2, 0), va="center")
-    axes.set_xlim(0, 1.16 * (max(totals) or 1.0))
-    axes.set_xlabel(label)
-    legend_above(figure, axes, 3)
-    return figure
+    picture = draw_rows(scene.sheet, 1.0 + 0.26 * max(2, len(rows)), scaled, parts)
+    for place, total in enumerate(sum(values.values()) for _, values in scaled):
+        annotate(picture.axes[0], number(total), (total, place), (2, 0), va="center_baseline")
+    picture.axes[0].set_xlabel(label)
+    told = f"Bars are the mean {what}, and have their totals at their ends."
+    return replace(picture, sentences=[told, describe_seeds(scene.arms)])
 
 
 class Bytes(Family):
@@ -133,8 +120,8 @@ class Bytes(Family):
     needs_full: ClassVar[bool] = True
     measures: ClassVar[list[str]] = ["traffic"]
 
-    def draw(self, scene: Scene) -> Picture:
-        rows = [(arm.label, _means([run.traffic for run in arm.runs])) for arm in scene.arms]
+    def sketch(self, scene: Scene) -> Picture:
+        rows = [(scene.label(arm), _means([run.traffic for run in arm.runs])) for arm in scene.arms]
         parts = _in_order(rows, KINDS_SENT.values())
         runs = [run for arm in scene.arms for run in arm.runs]
         until = "the last evaluation" if all(run.curve.height for run in runs) else "the end"
@@ -144,11 +131,8 @@ class Bytes(Family):
                 "use runs with telemetry `full` (`--level full`)",
             )
         size, unit = QUANTITIES["bytes"].scale([sum(values.values()) for _, values in rows])
-        return Picture(
-            _draw_totals(rows, parts, size, f"bytes until {until} ({unit})"),
-            f"bytes by what was sent, mean over {describe_seeds(scene.arms)}; at the end of a bar:"
-            " its total",
-        )
+        label = f"bytes until {until} ({unit})"
+        return _draw_totals(scene, rows, parts, size, label, "bytes by what was sent")
 
 
 class CommitRules(Family):
@@ -156,16 +140,15 @@ class CommitRules(Family):
 
     family: Literal["commit_rules"] = "commit_rules"
 
-    def draw(self, scene: Scene) -> Picture:
+    def sketch(self, scene: Scene) -> Picture:
         rows = []
         for arm in scene.arms:
             counts = _means([run.commits_by_rule for run in arm.runs])
-            rows.append((arm.label, {RULES.get(rule, rule): n for rule, n in counts.items()}))
-        return Picture(
-            _draw_totals(rows, _in_order(rows, RULES.values()), 1.0, "commits of a run (count)"),
-            f"commits by the rule that made them, mean over {describe_seeds(scene.arms)}; at the"
-            " end of a bar: its total",
-        )
+            rows.append(
+                (scene.label(arm), {RULES.get(rule, rule): n for rule, n in counts.items()})
+            )
+        parts, what = _in_order(rows, RULES.values()), "commits by the rule that made them"
+        return _draw_totals(scene, rows, parts, 1.0, "commits of a run (count)", what)
 
 
 def _in_order(rows: Sequence[Row], usual: Iterable[str]) -> list[str]:

@@ -20,10 +20,12 @@ from flame.analysis.stalls import MAY_LEARN_MORE, STALLED
 from flame.analysis.swept import cells, swept
 from flame.costs import COSTS_TO, TARGET_COLUMNS
 from flame.errors import ConfigError
-from flame.figures.canvas import legend_above, panels, whiskers
+from flame.figures.blinding import hide
+from flame.figures.canvas import annotate, whiskers
 from flame.figures.families.family import Family
-from flame.figures.looks import REGISTRY, assign_looks
-from flame.figures.scene import Picture, Scene
+from flame.figures.legends import entries_of
+from flame.figures.looks import assign_looks
+from flame.figures.scene import Picture, Scene, as_notes
 from flame.figures.units import QUANTITIES, number
 from flame.telemetry.rundir import RunDir
 
@@ -69,7 +71,7 @@ class Sweep(Family):
     def needs_target(self) -> bool:
         return self.z in COSTS_TO
 
-    def draw(self, scene: Scene) -> Picture:
+    def sketch(self, scene: Scene) -> Picture:
         if scene.registry is None or scene.folder is None:
             raise ConfigError(
                 "a sweep needs experiments.yaml and the folder of its runs",
@@ -91,48 +93,51 @@ class Sweep(Family):
         parts = {"": table}
         if len(baselines) > 1 and "baseline" not in (self.x, self.y):
             parts = {name: table.filter(pl.col("baseline") == name) for name in baselines}
-        figure, all_axes = panels(len(parts), 2.5 + 1.3 * (len(parts) - 1))
         kind = self.kind or ("lines" if self.y == "baseline" else "map")
+        if kind == "map":
+            scene.sheet.refuse_more_axes("a second pair for the colour bar of its map")
+        height = 2.5 + 1.3 * (len(parts) - 1)
+        all_axes = scene.sheet.stack("a pair for each baseline", len(parts), height)
         means = table["mean"].drop_nulls().to_numpy() / size
         shades = Normalize(means.min(), means.max()) if len(means) else Normalize(0, 1)
         for axes, (name, part) in zip(all_axes, parts.items(), strict=True):
-            axes.set_title(_describe(name, "baseline"))
+            axes.set_title(_describe(name, "baseline", scene))
             if kind == "map":
-                image = self._map(axes, part, size, shades)
+                image = self._map(scene, axes, part, size, shades)
             else:
-                self._lines(axes, part, size)
+                self._lines(scene, axes, part, size)
         if kind == "map":
-            figure.colorbar(image, ax=all_axes, label=label)
+            all_axes[0].figure.colorbar(image, ax=all_axes, label=label)
         else:
             all_axes[len(all_axes) // 2].set_ylabel(label)
-            legend_above(figure, all_axes[0], 3 if self.y == "baseline" else 2)
         field = self.x if self.y == "baseline" else f"{self.x} (as set)"
         all_axes[-1].set_xlabel(self.x_label or field)
         note = None
         if self.z in LOSS_DROPS:
             found = (RunDir(scene.folder / name) for name in runs["run"].drop_nulls())
             note = loss_drop_note(map(LearningRun, found))
-        return Picture(figure, self._caption(runs, table, kind), note)
+        told = self._caption(runs, table, kind, hide(self.sweep, scene.aliases))
+        return Picture(all_axes, told, note, entries_of(all_axes[0]))
 
-    def _caption(self, runs: pl.DataFrame, table: pl.DataFrame, kind: str) -> str:
+    def _caption(self, runs: pl.DataFrame, table: pl.DataFrame, kind: str, name: str) -> list[str]:
         there, all_of = int(table["n"].sum()), int(table["of"].sum())
-        notes = [
-            f"sweep {self.sweep}: mean over {_seeds(table)}",
-            f"{there} of {all_of} simulations have a value",
+        told = [
+            f"Values are means over {_seeds(table)}.",
+            f"In the sweep {name}, {there} of {all_of} simulations have a value.",
         ]
         if kind == "lines" and (table["of"] > 1).any():
-            notes.append("bands or whiskers: lowest to highest")
+            told.append("Bands or whiskers run from the lowest seed to the highest.")
         if kind == "map" and there < all_of:
-            notes.append("hatched: not all of them")
+            told.append("A cell is hatched where one has none.")
         elif there < all_of and table[self.x].dtype.is_numeric():
-            notes.append("lines skip the points at which one has none")
+            told.append("Lines skip the points at which one has none.")
         if failed := runs.drop_nulls("value")["verdict"].is_in(FAILED).sum():
-            notes.append(f"{failed} of the values are of runs that diverged or starved")
+            told.append(f"Of the values, {failed} are of runs that diverged or starved.")
         if stalled := (runs["verdict"] == STALLED).sum():
-            notes += [f"{stalled} of {all_of} runs stalled", MAY_LEARN_MORE]
-        if self.z in ("last", *OF_THE_SCORE, *COSTS_TO) and runs["whose"][0]:
-            notes.append(runs["whose"][0])
-        return "; ".join(notes)
+            told += as_notes(f"{stalled} of {all_of} runs stalled; {MAY_LEARN_MORE}")
+        if self.z in ("last", *OF_THE_SCORE, *COSTS_TO):
+            told += as_notes(runs["whose"][0])
+        return told
 
     def _scale(self, table: pl.DataFrame, target: float | None, score: str) -> tuple[float, str]:
         if self.z == "last":
@@ -145,7 +150,9 @@ class Sweep(Family):
         until = f" to {target:g}" if self.needs_target else ""
         return size, f"{quantity.words}{until} ({unit})"
 
-    def _map(self, axes: Axes, table: pl.DataFrame, size: float, shades: Normalize) -> Any:
+    def _map(
+        self, scene: Scene, axes: Axes, table: pl.DataFrame, size: float, shades: Normalize
+    ) -> Any:
         columns, rows = (table[axis].unique().sort().to_list() for axis in (self.x, self.y))
         grid = np.full((len(rows), len(columns)), np.nan)
         for x, y, mean in table.select(self.x, self.y, "mean").iter_rows():
@@ -165,27 +172,21 @@ class Sweep(Family):
                     )
                 )
             else:
-                axes.text(
-                    column,
-                    row,
-                    _digits(value),
-                    ha="center",
-                    va="center",
-                    fontsize=7,
-                    color="white" if shades(value) < 0.5 else "black",
-                )
-        axes.set_xticks(range(len(columns)), [_describe(value, self.x) for value in columns])
-        axes.set_yticks(range(len(rows)), [_describe(value, self.y) for value in rows])
+                ink = "white" if shades(value) < 0.5 else "black"
+                middle = {"ha": "center", "va": "center"}
+                annotate(axes, _digits(value), (column, row), (0, 0), color=ink, **middle)
+        axes.set_xticks(range(len(columns)), [_describe(value, self.x, scene) for value in columns])
+        axes.set_yticks(range(len(rows)), [_describe(value, self.y, scene) for value in rows])
         axes.set_ylabel(self.y_label or f"{self.y} (as set)")
         axes.grid(visible=False)
         return image
 
-    def _lines(self, axes: Axes, table: pl.DataFrame, size: float) -> None:
+    def _lines(self, scene: Scene, axes: Axes, table: pl.DataFrame, size: float) -> None:
         """Draw a line with a band for each y; if x isn't numeric, points with whiskers."""
         columns, rows = (table[axis].unique().sort().to_list() for axis in (self.x, self.y))
         numeric = table[self.x].dtype.is_numeric()
         is_by_baseline = self.y == "baseline"
-        looks = assign_looks([str(row) for row in rows], REGISTRY if is_by_baseline else {})
+        looks = assign_looks(map(str, rows), scene.looks if is_by_baseline else {})
         title = "" if is_by_baseline else f"{self.y_label or self.y}: "
         for number_of, row in enumerate(rows):
             look = looks[str(row)]
@@ -194,7 +195,8 @@ class Sweep(Family):
             form: dict[str, Any] = {
                 "color": look.colour,
                 "marker": look.marker,
-                "label": title + _describe(row, self.y),
+                "linewidth": look.width,
+                "label": title + _describe(row, self.y, scene),
             }
             if numeric and held.height == 1:  # a band would have no width
                 spread = whiskers(mean, low, high)
@@ -214,10 +216,12 @@ class Sweep(Family):
         if numeric and min(columns) > 0 and max(columns) / min(columns) > 20:
             axes.set_xscale("log")
         if numeric and len(columns) <= MOST_TICKS and axes.get_xscale() == "log":
-            axes.set_xticks(columns, [_describe(value, self.x) for value in columns])
+            axes.set_xticks(columns, [_describe(value, self.x, scene) for value in columns])
             axes.minorticks_off()
         if not numeric:
-            axes.set_xticks(range(len(columns)), [_describe(name, self.x) for name in columns])
+            axes.set_xticks(
+                range(len(columns)), [_describe(name, self.x, scene) for name in columns]
+            )
             axes.set_xlim(-0.5, len(columns) - 0.5)
 
 
@@ -226,16 +230,14 @@ def _digits(value: float) -> str:
     return number(value) if abs(value) >= 100 else f"{value:#.3g}"
 
 
-def _describe(value: Any, field: str) -> str:
-    if field == "baseline" and value in REGISTRY:
-        return REGISTRY[value].name
-    return (
-        f"{value:g}"
-        if isinstance(value, int | float) and not isinstance(value, bool)
-        else str(value)
-    )
+def _describe(value: Any, field: str, scene: Scene) -> str:
+    if field == "baseline" and value in scene.looks:
+        look = scene.looks[value]
+        return look.shown(blind=scene.style.blind) if look.own else hide(look.name, scene.aliases)
+    is_number = isinstance(value, int | float) and not isinstance(value, bool)
+    return f"{value:g}" if is_number else hide(str(value), scene.aliases)
 
 
 def _seeds(table: pl.DataFrame) -> str:
     counts = sorted(set(table["of"].to_list()))
-    return f"n = {' or '.join(str(count) for count in counts)} seeds"
+    return f"n = {' or '.join(str(count) for count in counts)} seed{'s' * (counts != [1])}"

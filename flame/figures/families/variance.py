@@ -14,9 +14,9 @@ from pydantic import PositiveInt
 
 from flame.analysis.variance import drawn_decay
 from flame.errors import ConfigError
-from flame.figures.canvas import draw_line, legend_above, panel
+from flame.figures.canvas import REFERENCE, draw_line
 from flame.figures.families.family import Family
-from flame.figures.labels import label_line
+from flame.figures.legends import entries_of
 from flame.figures.scene import Picture, Scene, StyledArm, describe_seeds
 
 
@@ -29,28 +29,25 @@ class VarianceDecay(Family):
     bins: PositiveInt | None = None
     least: PositiveInt = 3
 
-    def draw(self, scene: Scene) -> Picture:
+    def sketch(self, scene: Scene) -> Picture:
         tables = {arm.key: self._table(arm) for arm in scene.arms}
         if not any(table.height for table in tables.values()):
             raise ConfigError(
                 f"no {self.least} bins of these runs have a variance at one iteration",
                 "lower `least`, or use longer runs",
             )
-        figure, axes = panel(2.4)
+        axes = scene.sheet.panel(2.4)
         for arm in scene.arms:
             n, low, median, high = (
                 tables[arm.key][name].to_numpy() for name in ("n", "low", "median", "high")
             )
             axes.fill_between(n, low, high, color=arm.look.colour, alpha=0.18, linewidth=0)
-            draw_line(axes, n, median, arm.look, arm.label, markevery=0.15 if len(n) > 8 else None)
+            draw_line(axes, n, median, arm.look, scene.label(arm))
         self._law(axes, next(table for table in tables.values() if table.height))
-        labels = {}
-        for threshold in sorted(
-            {value for arm in scene.arms for run in arm.runs for value in run.thresholds}
-        ):
-            axes.axhline(threshold, color="black", linewidth=0.7, linestyle=(0, (4, 2)))
-            text = f"threshold {threshold:g}"
-            labels[threshold] = text
+        runs = (run for arm in scene.arms for run in arm.runs)
+        thresholds = sorted({value for run in runs for value in run.thresholds})
+        for threshold in thresholds:
+            axes.axhline(threshold, **REFERENCE)
         axes.set_xscale("log")
         axes.set_yscale("log")
         for axis in (axes.xaxis, axes.yaxis):
@@ -60,16 +57,16 @@ class VarianceDecay(Family):
             axis.set_minor_locator(NullLocator())
         axes.set_xlabel("uploads in the pool of a bin (count)")
         axes.set_ylabel("variance V (per coordinate)")
-        legend_above(figure, axes)
-        curves = [line for line in axes.lines if line.get_marker() != "None"]
-        for threshold, text in labels.items():
-            label_line(figure, axes, threshold, [text], curves)
         which = f"the first {self.bins} bins of each run" if self.bins else "all bins"
-        told = (
-            f"median over {which} of V relative to the bin's first V, times the median first V;"
-            f" shaded: quartiles; points of fewer than {self.least} bins are left out"
-        )
-        return Picture(figure, f"{told}; thin: V ~ 1/n; {describe_seeds(scene.arms)}")
+        told = [
+            f"A line is the median over {which} of V relative to the bin's first V, times the"
+            " median first V, and its band has the quartiles.",
+            f"Points of fewer than {self.least} bins are left out.",
+            "The thin line falls as 1/n.",
+            describe_seeds(scene.arms),
+        ]
+        lines = [(axes, each, [f"threshold {each:g}", f"{each:g}"]) for each in thresholds]
+        return Picture([axes], told, entries=entries_of(axes), lines=lines)
 
     def _table(self, arm: StyledArm) -> pl.DataFrame:
         seeds = [

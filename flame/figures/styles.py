@@ -1,0 +1,158 @@
+"""The rcParams of figures: flame's own, and over them those that a figs.yaml asks for.
+
+A style never reaches `matplotlib.style.use`, which would fetch an address or import a package.
+"""
+
+import logging
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+import matplotlib as mpl
+from matplotlib.font_manager import FontProperties, findfont
+from matplotlib.style import available, library
+
+from flame.errors import ConfigError, unknown
+
+Styles = str | dict[str, Any] | tuple[str | dict[str, Any], ...]
+"""rcParams, a style's name or file, or a list of these."""
+RcParams = Mapping[str, Any]
+
+OF_FILES = {
+    "savefig.dpi": 300,
+    "pdf.fonttype": 42,
+    "ps.fonttype": 42,
+    "text.hinting": "none",  # so a text is as wide in all formats as it was measured
+}
+LOOK = {
+    "font.family": ["STIXGeneral", "DejaVu Sans"],  # like Times, and both come with matplotlib
+    "mathtext.fontset": "stix",
+    "font.size": 8,
+    "axes.titlesize": "medium",
+    "axes.titlepad": 4,
+    "axes.labelpad": 3,
+    "axes.formatter.min_exponent": 4,
+    "axes.spines.top": False,
+    "axes.spines.right": False,
+    "axes.grid": True,
+    "grid.alpha": 0.25,
+    "grid.linewidth": 0.5,
+    "axes.axisbelow": True,
+    "axes.linewidth": 0.6,
+    "xtick.major.width": 0.6,
+    "ytick.major.width": 0.6,
+    "xtick.major.pad": 2.5,
+    "ytick.major.pad": 2.5,
+    "lines.linewidth": 1.0,
+    "lines.markersize": 2.8,
+    "lines.dashed_pattern": (4.5, 1.2),
+    "lines.dashdot_pattern": (6, 1, 1, 1),
+    "hatch.linewidth": 0.5,
+    "legend.frameon": False,
+    "legend.handlelength": 2.6,
+    "legend.handletextpad": 0.6,
+    "legend.columnspacing": 1.2,
+    "legend.labelspacing": 0.2,
+    "legend.borderpad": 0.2,
+    "legend.borderaxespad": 0.3,
+}
+REFUSED = {
+    "text.usetex": "LaTeX would run names and labels as code; write formulas as `$x^2$`",
+    "backend": "it imports a module, and the suffix of a file chooses its format",
+    "figure.hooks": "it imports modules",
+}
+
+
+@contextmanager
+def styled(style: RcParams | None = None) -> Iterator[None]:
+    """Give matplotlib only flame's style, and this one over it, for a block."""
+    own: dict[Any, Any] = OF_FILES | LOOK
+    if style and "font.family" in style:
+        del own["mathtext.fontset"]  # it suits only flame's font
+    with mpl.rc_context():
+        mpl.rcdefaults()
+        mpl.rcParams.update(own | dict(style or {}))
+        yield
+
+
+def note_size() -> float:
+    """Return the size of notes within a panel, in points."""
+    return 0.9 * float(mpl.rcParams["font.size"])
+
+
+def read_styles(styles: Styles, folder: Path, where: str) -> dict[str, Any]:
+    """Return the rcParams of styles, of which the later ones win. Raises ConfigError.
+
+    folder: in which the paths of files begin. where: such as ` in figures.main`.
+    """
+    found: dict[str, Any] = {}
+    for style in styles if isinstance(styles, tuple) else [styles]:
+        given = _named(style, folder, where) if isinstance(style, str) else style
+        found |= {key: _checked(key, value, where) for key, value in given.items()}
+    return found
+
+
+def _named(name: str, folder: Path, where: str) -> Mapping[Any, Any]:
+    if name == "default":
+        return {key: mpl.rcParamsDefault[key] for key in LOOK}  # type: ignore[index]
+    if name in library:
+        return library[name]
+    try:
+        with _raising_complaints():
+            return mpl.rc_params_from_file(
+                folder / name, fail_on_error=True, use_default_template=False
+            )
+    except OSError:
+        hint = unknown("style", name, ["default", *available], where).hint
+        what = (
+            f"the style `{name}`{where} is neither matplotlib's nor a local file that can be read"
+        )
+        raise ConfigError(what, hint) from None
+    except ValueError as error:
+        raise ConfigError(f"the style `{folder / name}`: {error}", "correct that line") from None
+
+
+@contextmanager
+def _raising_complaints() -> Iterator[None]:
+    """matplotlib only logs a misspelt line of a file, and goes on without it."""
+
+    def refuse(record: logging.LogRecord) -> bool:
+        if record.levelno >= logging.WARNING:
+            raise ValueError(record.getMessage().strip().splitlines()[0])
+        return True
+
+    logger = logging.getLogger("matplotlib")
+    logger.addFilter(refuse)
+    try:
+        yield
+    finally:
+        logger.removeFilter(refuse)
+
+
+def _checked(key: str, value: Any, where: str) -> Any:
+    """Return a value as matplotlib reads it."""
+    if key in REFUSED and (value or key == "backend"):
+        raise ConfigError(f"a style can't set `{key}`{where}: {REFUSED[key]}", "remove it")
+    if key not in mpl.rcParams:
+        raise unknown("rcParam", key, [*mpl.rcParams], where)
+    try:
+        value = mpl.rcParams.validate[key](value)
+        if key == "figure.figsize" and not all(0 < inches < 100 for inches in value):
+            raise ValueError("it is a width and a height in inches")
+    except (TypeError, ValueError) as error:
+        raise ConfigError(f"`{key}`{where}: {error}", "see matplotlib's rcParams") from None
+    if key != "font.family":
+        return value
+    if installed := [*filter(_is_installed, value)]:
+        return installed
+    hint = "STIXGeneral resembles Times, and comes with matplotlib, as DejaVu Sans does"
+    raise ConfigError(f"the font `{', '.join(value)}`{where} isn't installed", hint)
+
+
+def _is_installed(family: str) -> bool:
+    try:
+        findfont(FontProperties(family=[family]), fallback_to_default=False)
+    except ValueError:
+        return False
+    return True

@@ -1,0 +1,149 @@
+"""A figure takes matplotlib's styles and some settings of its axes, also in a script's panel."""
+
+import matplotlib as mpl
+import matplotlib.pyplot as plt
+import pytest
+from matplotlib.colors import to_hex
+
+import flame
+from flame.errors import ConfigError
+from flame.figures.book import Choice, make
+from flame.figures.spec import Figs
+from flame.figures.styles import read_styles
+from tests.figures.measuring import faults, printed
+from tests.figures.reading import drawn, words
+
+TWO = {"family": "learning", "arms": ["fwdllm", "fluxtune_stable"], "laps": False}
+
+
+def test_later_styles_win(tmp_path):
+    (tmp_path / "mine.mplstyle").write_text("font.size: 9  # points\ntext.usetex: False\n")
+    style = read_styles(("ggplot", "mine.mplstyle", {"axes.grid": "off"}), tmp_path, "")
+    assert (style["axes.facecolor"], style["font.size"], style["axes.grid"]) == (
+        "#E5E5E5",
+        9,
+        False,
+    )
+    assert read_styles("default", tmp_path, "")["font.size"] == mpl.rcParamsDefault["font.size"]
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "text.usetex: true",
+        "backend: module://absent",
+        "figure.hooks: absent:hook",
+        "font.sise: 9",
+        "font.size: huge",
+        "font.family: No Such Font",
+        "figure.figsize: 0, 2",
+    ],
+)
+def test_a_wrong_rc_param_is_refused_also_in_a_file(tmp_path, line):
+    key, value = line.split(": ")
+    (tmp_path / "mine.mplstyle").write_text(line)
+    for style in ({key: value}, "mine.mplstyle"):
+        with pytest.raises(ConfigError, match=f"{key}|{value}"):
+            read_styles(style, tmp_path, "")
+
+
+@pytest.mark.parametrize(
+    "name", ["http://127.0.0.1:9/a.mplstyle", "file:///a.mplstyle", "absent.style", "ggplott", ""]
+)
+def test_a_name_is_of_the_library_or_a_local_file(tmp_path, monkeypatch, name):
+    monkeypatch.delattr("matplotlib.style.use")
+    monkeypatch.delattr("urllib.request.urlopen")
+    with pytest.raises(ConfigError, match="neither matplotlib's nor a local file"):
+        read_styles(name, tmp_path, "")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("axes", [{"facecolor": "red"}, {"ylim": [1, 1]}, {"yscale": "function"}])
+def test_other_settings_of_axes_are_refused(figs, axes):
+    with pytest.raises(ConfigError, match=r"figures\.one"):
+        Figs(figs({"one": TWO | {"axes": axes}}))
+
+
+@pytest.mark.slow
+def test_a_figures_style_lies_over_the_files_and_none_stays(figs, tmp_path):
+    own = {"figure.figsize": [4, 2], "legend.loc": "upper left"}
+    figures = {"own": TWO | {"style": own}, "row": {"family": "row", "panels": ["own", "own"]}}
+    file = figs(figures, style={"font.size": 10, "figure.figsize": [5, 3]})
+    with mpl.rc_context({"font.size": 20}):
+        before = dict(mpl.rcParams)
+        make(file, tmp_path / "out", Choice(), print)
+        figure, row = (drawn(file, name).figure for name in figures)
+        assert dict(mpl.rcParams) == before
+    assert [each.get_size_inches().tolist() for each in (figure, row)] == [[4, 2], [7, 2.1]]
+    assert {size for _, size, _ in printed(figure, {"font.size": 10})} == {9, 10}
+    box, frame = figure.legends[0].get_window_extent(), figure.axes[0].bbox
+    assert 0 < box.x0 - frame.x0 < 20
+    assert 0 < frame.y1 - box.y1 < 20
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("limits", [[-2, 0.7], [0.2, 3]])
+def test_the_legend_finds_the_place_that_the_limits_leave(figs, limits):
+    axes = {"ylim": limits, "title": "$5 or $6", "xticks": [0, 1], "xticklabels": ["a", "$\\no$"]}
+    figure = drawn(figs({"one": TWO | {"axes": axes}}), "one").figure
+    (panel,), (legend,) = figure.axes, figure.legends
+    assert panel.get_ylim() == tuple(limits)
+    assert {"$5 or $6", "a", "$\\no$"} <= {text for text, _, _ in printed(figure)}
+    low, high = panel.transData.inverted().transform(legend.get_window_extent())[:, 1]
+    assert limits[0] < low < high < limits[1]
+    assert high < panel.dataLim.y0 or low > panel.dataLim.y1
+
+
+@pytest.mark.slow
+def test_two_panels_share_the_settings_of_x_only(figs):
+    axes = {"xlabel": "X", "ylabel": "Y", "xlim": [1, None], "ylim": [0, 1]}
+    upper, lower = drawn(figs({"one": TWO | {"below": "loss", "axes": axes}}), "one").figure.axes
+    assert [each.get_xlabel() for each in (upper, lower)] == ["", "X"]
+    assert [each.get_ylabel() for each in (upper, lower)] == ["Y", "loss (nats)"]
+    assert upper.get_xlim()[0] == lower.get_xlim()[0] == 1
+    assert upper.get_ylim() == (0, 1) != lower.get_ylim()
+
+
+@pytest.mark.slow
+def test_a_bar_that_is_missing_is_explained_on_any_scale(figs):
+    bars = {
+        "family": "bars",
+        "arms": TWO["arms"],
+        "target": 1,
+        "axes": {"yscale": "log", "ylim": [1, 100]},
+    }
+    lines = printed(drawn(figs({"one": bars}), "one").figure)
+    assert sum(text.startswith(">") for text, _, _ in lines) == 2
+
+
+@pytest.mark.slow
+def test_a_script_draws_into_its_own_panels_in_its_own_style(home, tmp_path):
+    results = flame.open_runs(home / "runs", run_set="paper")
+    with plt.style.context({"font.size": 11, "lines.linewidth": 2, "axes.facecolor": "#eeeeee"}):
+        before = dict(mpl.rcParams)
+        figure = plt.figure(figsize=(8, 3), layout="constrained")
+        left, right = figure.subfigures().subplots(1, 2)
+        right.plot([0], [0.4], label="_mine")
+        results.plot("time", ax=left, legend=False)
+        drawing = results.plot("time", target=0.45, ax=right, labels={"fwdllm": "_old"})
+        drawing.save(tmp_path / "row.pdf")
+        assert dict(mpl.rcParams) == before
+    assert drawing.figure is figure
+    assert (figure.get_size_inches().tolist(), figure.legends) == ([8, 3], [])
+    assert (left.get_legend(), left.xaxis.label.get_size()) == (None, 11)
+    assert to_hex(left.get_facecolor()) == "#eeeeee"
+    lines = dict(zip(*reversed(left.get_legend_handles_labels()), strict=True))
+    assert (set(lines), lines["FwdLLM"].get_linewidth()) == ({"FwdLLM", "FluxTune-S"}, 2)
+    names = {text.get_text().partition(",")[0] for text in right.get_legend().get_texts()}
+    assert names == {"\u200b_old", "FluxTune-S", "peak"}
+    with pytest.raises(ConfigError, match="single panel"):
+        results.plot(ax=[left, right])
+
+
+@pytest.mark.slow
+def test_without_axes_the_legend_is_above_or_absent(home):
+    results = flame.open_runs(home / "runs", run_set="paper")
+    figure = results.plot("time", "loss").figure
+    assert faults(figure) == []
+    assert figure.legends[0].get_window_extent().y0 > figure.axes[0].bbox.y1
+    assert "FwdLLM" not in words(results.plot("time", "loss", legend=False).figure)
