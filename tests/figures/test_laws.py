@@ -88,7 +88,7 @@ def file_of(figs, study, case, names, panels=0, **own):
         experiments=str(study / "experiments.yaml"),
         arms={key: {"run_set": "main"} for key in keys},
         looks=looks,
-        target=0.3,
+        target=0.14,
     )
 
 
