@@ -13,6 +13,7 @@ from flame.policies.aggregate.watched import RateWatch
 from flame.telemetry.rundir import RunDir
 from parity.evidence import Pair, Run, window_of
 from parity.exercised import exercised_by, unmet
+from tests.methods.algorithm.small import Small
 
 FLUXTUNE = {"baseline": "fluxtune", "task": "toy", "trainers": 8, "goal": 3, "concurrency": 6}
 FLUXTUNE |= {"commit": [{"type": "cap", "max": 2}], "stop": {"rounds": 4}}
@@ -77,3 +78,25 @@ def test_a_gate_counts_only_weights_that_were_used(settings, recorded, untested,
     assert run.frame("run_end")["ignores_rates"].item() == recorded
     assert unmet("grad_aware", counts) == untested
     assert "grad_aware" not in unmet("all", counts)
+
+
+class OwnWeighting(flame.Algorithm):
+    def combine(self, server, replies):
+        super().combine(server, [reply for reply in replies if reply.rate > 0])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("kind", "aggregate", "recorded"),
+    [
+        (flame.Algorithm, Forgetful(), True),
+        (flame.Algorithm, "mean", None),
+        (flame.Algorithm, ClipEach(norm=9), None),
+        (OwnWeighting, Forgetful(), None),
+    ],
+)
+def test_an_algorithms_run_records_it_too(kind, aggregate, recorded, tmp_path):
+    settings = {"task": Small(), "baseline": "fedbuff", "clients": 4, "buffer_size": 2}
+    settings |= {"concurrency": 4, "delays": {"values": [1, 2, 3, 5]}, "stop": {"rounds": 4}}
+    condition = flame.Condition(**settings, method=kind(steps=1), aggregate=aggregate)
+    assert flame.run(condition, runs=tmp_path).frame("run_end")["ignores_rates"].item() == recorded

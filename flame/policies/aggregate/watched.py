@@ -24,6 +24,16 @@ class RateWatch:
         """Whether the rule was given rates other than 1, and has never asked for any."""
         return self.had_weights and not self.reads
 
+    @property
+    def finding(self) -> bool | None:
+        """Whether rates were ignored; None if none were read, and none other than 1 given."""
+        return self.are_ignored if self.had_weights or self.reads else None
+
+    def add(self, finding: bool | None) -> None:
+        """Take over the `finding` of an aggregation in another process."""
+        self.had_weights = self.had_weights or finding is True
+        self.reads += finding is False
+
     def watched(self, view: AggregateView) -> AggregateView:
         """Return the view to give to the rule."""
         if self.reads:
