@@ -16,6 +16,7 @@ from flame.analysis.finished import by_fingerprint
 from flame.analysis.learned import main_metric, not_recorded, whose_scores
 from flame.analysis.opened import OpenedRun, open_run
 from flame.analysis.seeds import OverSeeds
+from flame.analysis.unobserved import notes_for_caption
 from flame.config.condition import Condition
 from flame.config.experiments import Experiments
 from flame.config.fingerprint import run_fp
@@ -42,7 +43,8 @@ def swept(
     target: float | None = None,
 ) -> pl.DataFrame:
     """Return a row per simulation: a column per axis, baseline, seed, and `value`; null if it has
-    none. It also has the run's `verdict`, the sweep's main `metric`, and `whose` scores these are.
+    none. It also has the run's `verdict`, the sweep's main `metric`, `whose` scores these are,
+    and notes on what is `missing` from its curves.
 
     Raises ConfigError.
     """
@@ -69,11 +71,16 @@ def swept(
                 "verdict": run.verdict if run else "",
             }
         )
+    made = [*filter(None, runs)]
+    is_cost = measure in COSTS_TO and target is not None
+    reaching = [run.reaching(target or 0.0, metric) for run in made] if is_cost else None
+    missing = notes_for_caption([run.observed for run in made], reaching)
     table = pl.DataFrame(rows, infer_schema_length=None).with_columns(
         pl.col("value").cast(pl.Float64),
         pl.col("run").cast(pl.String),
         metric=pl.lit(metric),
-        whose=pl.lit(whose_scores([*filter(None, runs)])),
+        whose=pl.lit(whose_scores(made)),
+        missing=pl.lit(missing, pl.List(pl.String)),
     )
     if table["run"].null_count() == table.height:
         raise ConfigError(

@@ -14,6 +14,17 @@ OF_THE_ROUNDS, OF_A_BUDGET = 1 / 5, 1 / 10
 """Unscored rounds are noted if they exceed this share, or if they could change a conclusion."""
 
 
+def notes_for_caption(
+    runs: Sequence[ObservedRun], reaching: Sequence[ObservedTarget] | None
+) -> list[str]:
+    """Return the notes of a figure. reaching: for one of costs to a target, else None."""
+    if reaching is None:
+        return [*note_on_last_model(runs), *note_on_stops(runs)]
+    short = sum(run.is_stopped and not its.row for run, its in zip(runs, reaching, strict=True))
+    stopped = f"{short} of {len(runs)} runs were stopped before they reached the target"
+    return [*[stopped] * bool(short), *note_on_gaps(gaps_to_target(reaching))]
+
+
 def gaps_to_target(runs: Sequence[ObservedTarget]) -> Iterator[str]:
     """Yield what unscored rounds do to the costs to a target, for `note_on_gaps`."""
     if (share := max((run.unscored_share for run in runs), default=0)) > OF_THE_ROUNDS:

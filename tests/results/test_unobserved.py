@@ -7,14 +7,17 @@ from math import inf
 import numpy as np
 import polars as pl
 import pytest
+from typer.testing import CliRunner
 
 import flame
 from flame.analysis.paired import SpeedUp
 from flame.analysis.paper_table import Measure, Table
 from flame.analysis.results import Results
+from flame.cli import app
 from flame.launch.results.exporting import export_curves
 from flame.portal.targets import costs_to_targets
 from flame.telemetry.rundir import RunDir
+from tests.figures.reading import drawn, words
 from tests.refusals import assert_refused
 from tests.results.seeing_less import LIMIT, breaches, made_up, moulds, seen
 
@@ -215,6 +218,46 @@ def test_a_budget_of_privacy_takes_the_last_evaluation_within_it(tmp_path):
     assert table.cells()[0][-1] == f"accuracy within epsilon {limit:g}"
     plain = flame.open_runs(flame.run(flame.Condition(**shared), runs=tmp_path))
     assert_refused(lambda: plain.table(budget={"epsilon": 1}), "`aggregate: dp`")
+
+
+EXPERIMENTS = """
+run_sets:
+  mine: {task: toy, eval: {every: 5}, stop: {rounds: 20, target: {at_least: 0.1, window: 1}},
+         baselines: [fedavg], seeds: [1]}
+sweeps:
+  rates: {run_set: mine, grid: {method.lr: [0.02, 0.03]}}
+"""
+FIGS = """
+arms:
+  fedavg: {run_set: mine}
+figures:
+  early: {family: bars, target: 0.1}
+  missed: {family: bars, target: 0.999}
+  curve: {family: learning}
+  swept-last: {family: sweep, sweep: rates, x: method.lr, z: last}
+  swept-early: {family: sweep, sweep: rates, x: method.lr, z: time_to, target: 0.1}
+"""
+
+
+@pytest.mark.slow
+def test_captions_say_what_is_missing_without_a_warning(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "experiments.yaml").write_text(EXPERIMENTS)
+    (figs := tmp_path / "figs.yaml").write_text(FIGS)
+    for command in (["sweep", "rates"], ["run", "mine"]):
+        assert CliRunner().invoke(app, command).exit_code == 0
+    notes = {
+        "early": "unscored rounds are up to 80 % of those to the target",
+        "swept-early": "unscored rounds are up to 80 % of those to the target",
+        "missed": "1 of 1 runs were stopped before they reached the target",
+        "curve": "1 of 1 runs were stopped before their limit",
+        "swept-last": "2 of 2 runs were stopped before their limit",
+    }
+    for name, note in notes.items():
+        picture = drawn(figs, name)
+        assert (picture.caption.count("Note:"), picture.warning) == (1, None)
+        assert note in picture.caption
+        assert any(word.startswith("> ") for word in words(picture.figure)) == (name == "missed")
 
 
 class Earlier:

@@ -9,12 +9,14 @@ from itertools import product
 from pydantic import Field
 
 from flame.analysis.cost_rules import notes_on_rules
-from flame.analysis.stalls import STALLED, notes_on_stalls
+from flame.analysis.observed import STALLED
+from flame.analysis.stalls import notes_on_stalls
+from flame.analysis.unobserved import notes_for_caption
 from flame.errors import ConfigError
 from flame.figures.axes_settings import AxesSettings
 from flame.figures.differences import describe_differences
 from flame.figures.layout import finish
-from flame.figures.scene import Picture, Scene, StyledArm, parts_by_rule
+from flame.figures.scene import Picture, Scene, StyledArm, as_notes, parts_by_rule
 from flame.figures.styles import Styles, styled
 from flame.migrations.switches import legacy_settings
 from flame.policies.policy import Frozen
@@ -65,7 +67,15 @@ class Family(Frozen, ABC):
         runs = (run.run for arm in scene.arms for run in arm.runs)
         stalled = (run for run in runs if run.verdict and run.verdict.verdict == STALLED)
         notes += notes_on_stalls(legacy_settings(run.condition) for run in stalled)
-        return replace(picture, warning="; ".join(filter(None, [picture.warning, *notes])) or None)
+        warning = "; ".join(filter(None, [picture.warning, *notes])) or None
+        sentences = [*picture.sentences, *as_notes(*self._unobserved(scene))]
+        return replace(picture, sentences=sentences, warning=warning)
+
+    def _unobserved(self, scene: Scene) -> list[str]:
+        runs = [run for arm in self._parted(scene.arms) for run in arm.runs]
+        target, metric = scene.target or 0.0, scene.usual_metric
+        reaching = [run.reaching(target, metric) for run in runs] if self.needs_target else None
+        return notes_for_caption([run.observed for run in runs], reaching)
 
     def _parted(self, arms: Sequence[StyledArm]) -> list[StyledArm]:
         return [part for parts in parts_by_rule(arms, self.measures) for part in parts]

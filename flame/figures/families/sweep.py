@@ -15,8 +15,9 @@ from pydantic import model_validator
 
 from flame.analysis.learned import LearningRun, loss_drop_note
 from flame.analysis.measures import COLUMN_TITLES, LOSS_DROPS, MEASURES, OF_THE_SCORE
+from flame.analysis.observed import STALLED
 from flame.analysis.opened import FAILED
-from flame.analysis.stalls import MAY_LEARN_MORE, STALLED
+from flame.analysis.stalls import MAY_LEARN_MORE
 from flame.analysis.swept import cells, swept
 from flame.costs import COSTS_TO, TARGET_COLUMNS
 from flame.errors import ConfigError
@@ -137,7 +138,7 @@ class Sweep(Family):
             told += as_notes(f"{stalled} of {all_of} runs stalled; {MAY_LEARN_MORE}")
         if self.z in ("last", *OF_THE_SCORE, *COSTS_TO):
             told += as_notes(runs["whose"][0])
-        return told
+        return [*told, *as_notes(*runs["missing"][0])]
 
     def _scale(self, table: pl.DataFrame, target: float | None, score: str) -> tuple[float, str]:
         if self.z == "last":
