@@ -150,6 +150,12 @@ def test_runs_that_were_stopped_say_so_once(arms, verdict):
         assert not any("stopped" in note for note in results.table(**options).notes)
 
 
+def test_a_cost_that_was_not_recorded_is_no_missed_target(arms):
+    run = made_up(arms[0], 0.05 * ROUNDS, ROUNDS)
+    results = Results([replace(run, curve=run.curve.with_columns(timed_up_bytes=None))])
+    assert [results.table(target, "uplink").cells()[1][-1] for target in (0.5, 2)] == ["-", "never"]
+
+
 def test_a_run_that_converges_at_its_limit_was_not_stopped_before_it(arms):
     run = made_up(arms[0], np.linspace(0, 1, LIMIT), range(LIMIT), verdict="CONVERGED")
     assert not Results([run]).table().notes
