@@ -127,11 +127,12 @@ class Book:
     def draw(self, name: str) -> Picture:
         """Return a figure with its whole caption. Raises ConfigError."""
         figs = self._figs
+        style = {"figure.dpi": 300} | figs.styles[name]  # at 100, texts measure a tenth too wide
         if not isinstance(figs.figures[name], Row):
-            return self._draw_on(name, Sheet(figs.styles[name], legend="inside"))
+            return self._draw_on(name, Sheet(style, legend="inside"))
         panels = filter(attrgetter("of_arms"), figs.panels(name))
         arms = [arm for panel in panels for arm in self._cast.of(name, panel)]
-        return self._draw_on(name, Sheet(figs.styles[name], names_seeds=differ_in_seeds(arms)))
+        return self._draw_on(name, Sheet(style, names_seeds=differ_in_seeds(arms)))
 
     def _draw_on(self, name: str, sheet: Sheet) -> Picture:
         figure = self._figs.figures[name]

@@ -64,12 +64,11 @@ def finish(picture: Picture, sheet: Sheet) -> Picture:
         wrong = attempt(1.0)
         if _wrap_labels(figure, wrong):
             wrong = attempt(1.0)
-        counts = {1.0: len(wrong)}
-        for growth in () if is_fixed else GROWTH[1:]:
-            if wrong:
-                counts[growth] = len(wrong := attempt(growth))
         if wrong and not is_fixed:
-            wrong = attempt(min(counts, key=counts.__getitem__))
+            least = len(attempt(GROWTH[-1]))  # so texts that no height mends cost only one try
+            for growth in GROWTH[1:] if least < len(wrong) else GROWTH[:1]:
+                if len(wrong := attempt(growth)) <= least:
+                    break
     return replace(picture, misfits=[" ".join(text.get_text().split()) for text in wrong])
 
 
@@ -82,9 +81,7 @@ def _arrange(
         value.set_visible(False)
     for axes in picture.axes:
         _wrap_side_names(axes, figure.bbox.width / axes.get_gridspec().ncols)  # type: ignore[union-attr]
-    _lay_out(figure)
-    for axes, texts in names.items():
-        _fit_names(axes, texts, figure)
+    _fit_names(figure, names)
     _fit_notes(picture)
     legend = None
     if entries and sheet.legend == "inside":
@@ -132,27 +129,27 @@ def _wrap_side_names(axes: Axes, width: float) -> None:
             axes.set_yticklabels(texts, linespacing=1.0)
 
 
-def _fit_names(axes: Axes, names: Sequence[str], figure: Figure) -> None:
-    """Write names under a panel on one line, on several, or slanted, so that none touch."""
-    gap = pixels(axes, GAP)
-    for angle in (0, 30, 45, 90):
-        if angle == 0 and axes.get_xticklabels()[0].get_rotation():
-            _write_names(axes, names, 0)
-            _lay_out(figure)
-        texts = _write_names(axes, names, angle)
-        if angle == 0 and colliding(tick_texts(axes.xaxis), gap):
-            wrapped = [wrap(text, _slot(axes) - gap) for text in texts]
-            if all(name.count("\n") < MOST_LINES for name in wrapped):
-                _write_names(axes, wrapped, angle)
-        if angle:
-            _lay_out(figure)
-        if not colliding(tick_texts(axes.xaxis), gap):
-            break
+def _fit_names(figure: Figure, names: dict[Axes, list[str]]) -> None:
+    """Write names under each panel on one line, on several, or slanted, so that none touch."""
+    gap = pixels(figure, GAP)
+    for axes, own in names.items():
+        _write_names(axes, [""] * len(own), 0)  # long ones would narrow the panel before they wrap
     _lay_out(figure)
+    for axes, own in names.items():
+        _write_names(axes, own, 0)
+    for angle in (0, 30, 45, 90):
+        crowded = [axes for axes in names if colliding(tick_texts(axes.xaxis), gap)]
+        for axes in crowded:
+            texts = _write_names(axes, names[axes], angle)
+            lines = [wrap(text, _slot(axes) - gap) for text in texts if angle == 0]
+            if lines and all(name.count("\n") < MOST_LINES for name in lines):
+                _write_names(axes, lines, angle)
+        if crowded or (names and angle == 0):
+            _lay_out(figure)
 
 
 def _write_names(axes: Axes, names: Sequence[str], angle: int) -> list[Text]:
-    ha, va = ("right", "center_baseline") if angle else ("center", "top")
+    ha, va = "right" if angle else "center", "center" if angle == 90 else "top"
     return axes.set_xticklabels(
         names, linespacing=1.0, rotation=angle, rotation_mode="anchor", ha=ha, va=va
     )
@@ -175,6 +172,7 @@ def _fit_notes(picture: Picture) -> None:
         for name in "xy":
             if (axes, name) not in picture.limited and not axes.images:
                 _extend(axes, name)
+    if any(map(notes_of, picture.axes)):
         _lay_out(picture.figure)
 
 

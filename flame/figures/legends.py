@@ -51,6 +51,8 @@ def legend_above(figure: Figure, entries: Sequence[Entry]) -> Legend:
 def legend_at(figure: Figure, axes: Axes, entries: Sequence[Entry], **place: Any) -> Legend:
     """Add a legend within a panel, by default at the style's `legend.loc`."""
     place.setdefault("loc", rcParams["legend.loc"])
+    if axes.containers:  # its keys would pass for single points or bars
+        place["frameon"] = True
     legend = _add(
         figure, entries, bbox_to_anchor=(0, 0, 1, 1), bbox_transform=axes.transAxes, **place
     )

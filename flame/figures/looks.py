@@ -35,7 +35,7 @@ class Look:
     name: in legends.
     blind: name for anonymous review.
     own: whether it is the paper's own system, which is emphasised.
-    has_chosen_colour: whether the user has set its colour.
+    chosen: the fields that the user has set. Such a look is never given another colour.
     """
 
     name: str
@@ -44,7 +44,7 @@ class Look:
     marker: str
     own: bool = False
     blind: str | None = None
-    has_chosen_colour: bool = False
+    chosen: frozenset[str] = frozenset()
 
     @property
     def width(self) -> float:
@@ -54,7 +54,7 @@ class Look:
     @property
     def fill(self) -> str:
         """The colour within its bars."""
-        if self.own or self.has_chosen_colour:
+        if self.own or "colour" in self.chosen:
             return self.colour
         red, green, blue = (1 - TINT * (1 - part) for part in to_rgb(self.colour))
         return to_hex((red, green, blue))

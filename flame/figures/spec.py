@@ -320,7 +320,7 @@ def _looks(given: Mapping[str, Appearance]) -> dict[str, Look]:
     """Return the registry with the changes of the file."""
     changed = {name: appearance.model_dump(exclude_none=True) for name, appearance in given.items()}
     for name, fields in changed.items():
-        fields["has_chosen_colour"] = "colour" in fields
+        fields["chosen"] = frozenset(fields)
         missing = [key for key in ("colour", "line", "marker") if key not in fields]
         if name not in REGISTRY and missing:
             raise ConfigError(

@@ -19,12 +19,7 @@ Styles = str | dict[str, Any] | tuple[str | dict[str, Any], ...]
 """rcParams, a style's name or file, or a list of these."""
 RcParams = Mapping[str, Any]
 
-OF_FILES = {
-    "savefig.dpi": 300,
-    "pdf.fonttype": 42,
-    "ps.fonttype": 42,
-    "text.hinting": "none",  # so a text is as wide in all formats as it was measured
-}
+OF_FILES = {"savefig.dpi": 300, "pdf.fonttype": 42, "ps.fonttype": 42}
 LOOK = {
     "font.family": ["STIXGeneral", "DejaVu Sans"],  # like Times, and both come with matplotlib
     "mathtext.fontset": "stix",

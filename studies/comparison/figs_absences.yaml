@@ -15,7 +15,7 @@ looks:
   fwdllm: {line: "-"}
   fwdllm-absences: {name: FwdLLM with absences, colour: "#000000", line: ":", marker: x}
   fwdllm_plus: {line: "-"}
-  plus-absences: {name: FwdLLM++ with absences, colour: "#E69F00", line: ":", marker: x}
+  plus-absences: {name: FwdLLM++ with absences, colour: "#56B4E9", line: ":", marker: x}
   fluxtune: {line: "-"}
   fluxtune-absences: {name: FluxTune with absences, colour: "#D55E00", line: ":", marker: x}
 

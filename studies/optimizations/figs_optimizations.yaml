@@ -8,9 +8,9 @@ window: 2
 
 arms:
   fluxtune_r1: {dirs: ["curves/*_optimizations_fluxtune_r1_n100_*"]}
-  gate: {dirs: ["curves/*_optimizations-uncapped_fluxtune_r1_n100_*"]}
-  uncapped-r3: {dirs: ["curves/*_optimizations-uncapped_fluxtune_r3_n100_*"]}
-  plateau: {dirs: ["curves/*_optimizations-apart_fluxtune_r2_n100_*"]}
+  gate: {dirs: ["curves/*_optimizations-uncapped_fluxtune_r1_n100_*"], label: "R1, no cap"}
+  uncapped-r3: {dirs: ["curves/*_optimizations-uncapped_fluxtune_r3_n100_*"], label: "R3, no cap"}
+  plateau: {dirs: ["curves/*_optimizations-apart_fluxtune_r2_n100_*"], label: "R2, no cap"}
   fluxtune_r2: {dirs: ["curves/*_optimizations_fluxtune_r2_n100_*"]}
   fluxtune_r3: {dirs: ["curves/*_optimizations_fluxtune_r3_n100_*"]}
   r4: {dirs: ["curves/*_optimizations_fluxtune_n100_*"], look: fluxtune, label: R4}

@@ -14,6 +14,7 @@ from flame.figures.arms import ArmSet, parse_arms
 from flame.figures.book import Choice, make
 from flame.figures.families.learning import Learning
 from flame.figures.families.sweep import Sweep
+from flame.figures.looks import REGISTRY
 from flame.figures.spec import Figs
 from tests.refusals import assert_refused
 
@@ -297,3 +298,22 @@ def test_a_run_without_telemetry_is_named(
         assert_refused(
             lambda file=file: make(file, tmp_path / "out", Choice(), print), "_sim`", "telemetry"
         )
+
+
+def test_a_look_that_the_file_sets_keeps_its_colour_beside_an_equal_one(figs, home):
+    usual = REGISTRY["fwdllm"]
+    twin = {"colour": usual.colour, "line": ":", "marker": "x"}
+    held = Figs(figs(ONE, looks={"fwdllm": {"line": usual.line}, "again": twin}))
+    colours = {arm.key: arm.look.colour for arm in ArmSet(held, home / "runs", {}, blind=False).all}
+    assert colours["fwdllm"] == colours["again"] == usual.colour
+
+
+def test_a_sweep_has_the_colour_of_the_arm_that_runs_its_baseline(figs, home):
+    arms = {
+        "first": {"run_set": "paper", "baseline": "fwdllm"},
+        "other": {"run_set": "paper", "baseline": "fwdllm"},
+    }
+    arms["mine"] = {"run_set": "tiny", "baseline": "one"}
+    sweep = {"family": "sweep", "sweep": "steps", "x": "goal"}
+    cast = ArmSet(Figs(figs({"sweep": sweep}, arms=arms)), home / "runs", {}, blind=False)
+    assert (cast.looks["one"].name, cast.looks["one"].colour) == ("one", cast.all[2].look.colour)
