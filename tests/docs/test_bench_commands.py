@@ -33,6 +33,7 @@ SMALLEST = {
 """The arguments of each command, and a pattern of what it prints."""
 LEFT_OUT = {
     "manual.tutorial": "`write` changes the checkout; tests/results/test_notebook.py has its parts",
+    "original.cifar": "one seed takes minutes, and its records have a fixed size",
     "original.records": "one seed takes a minute, and tests/schedules simulates its records",
     "peers.study": "its smallest size is a whole study, which takes minutes",
     "references.authors": "one seed takes most of a minute, and its records have a fixed size",
