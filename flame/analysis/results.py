@@ -82,8 +82,6 @@ from flame.telemetry.winners import FOLDER as TUNING
 from flame.telemetry.winners import is_revision
 
 if TYPE_CHECKING:
-    from matplotlib.axes import Axes
-
     from flame.figures.drawing import Drawing
     from flame.launch.ended_run import Run
 
@@ -529,7 +527,7 @@ class Results(ListsMembers, Sequence["Run"]):
         x_label: str | None = None,
         y_label: str | None = None,
         published: Mapping[str, Any] | None = None,
-        ax: "Axes | None" = None,
+        ax: Any = None,
         legend: bool = True,
     ) -> "Drawing":
         """Draw a curve for each arm: the mean of its seeds, and a band from lowest to highest.
@@ -541,7 +539,7 @@ class Results(ListsMembers, Sequence["Run"]):
         x_label, y_label: of the axes.
         published: curves to draw beside them, by their labels: `{"paper": "paper.csv"}`.
         target: a score to mark with a line.
-        ax: matplotlib's axes to draw into, in your own style. Arms keep their colours.
+        ax: matplotlib's `Axes` to draw into, in your own style. Arms keep their colours.
         legend: whether to add one. Without it, the lines are labelled by the arms' names alone,
             for a legend of your own.
         """
