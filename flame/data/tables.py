@@ -154,7 +154,7 @@ def read_columns(
     *,
     header: bool = True,
 ) -> Table:
-    """Read a table.
+    """Read a table. The result's `frame` has it in polars, and `values(column)` gives a list.
 
     path: a file, a folder of files, or a pattern such as `news/train-*.parquet`.
     columns: those that it must have. Letter case, spaces, `_` and `-` needn't match. A name such
@@ -190,7 +190,7 @@ def files_of_split(
         if split is None and by_split(files):
             warn_user(
                 f"`{path}` has the splits {', '.join(by_split(files))}, and all are read as one"
-                ' table. Give `split="train"` or `split="test"`, or `split="all"` to keep that'
+                ' table. Give one of them as `split=`, or `split="all"` to keep that'
             )
         return files
     splits = splits_of(path, lambda files: are_named_as_data(files) or has_data(files))

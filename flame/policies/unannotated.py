@@ -63,6 +63,8 @@ def _refusal(kind: type, name: str, value: Any, settings: list[str]) -> ConfigEr
     if type(value) in PLAIN:
         text = repr(value) if len(repr(value)) < 40 else "..."
         remedy = f"For a setting of your own, write `{name}: {type(value).__name__} = {text}`"
+        if name == "lower_is_better":
+            remedy = f'For a logged number, write a dict, as in `{{"server_cos": True}}`. {remedy}'
     else:
         remedy = f"For a constant of your own, write `{name}: typing.ClassVar = ...`"
         remedy += called_functions(kind)

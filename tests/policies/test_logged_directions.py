@@ -36,7 +36,7 @@ def test_only_a_mapping_counts_and_only_for_logged_columns():
 def test_it_is_a_setting_only_with_an_annotation():
     assert "lower_is_better" not in Scaled().model_dump()
     assert WithOtherDefault(lower_is_better=False).model_dump()["lower_is_better"] is False
-    with pytest.raises(ConfigError, match="has no annotation"):
+    with pytest.raises(ConfigError, match=r"has no annotation(.|\n)*write a dict"):
 
         class WithBareFlag(flame.Policy):
             lower_is_better = True
