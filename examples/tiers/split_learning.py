@@ -19,6 +19,7 @@ NOT_REPEATABLE = ("Dropout", "BatchNorm")
 
 class SplitLearning(flame.Scheduler):
     defaults = {**flame.Algorithm.defaults, "loop": "async"}  # `clients_per_round` as in FedAvg
+    steps: PositiveInt = 1  # a job has one batch
     cut: PositiveInt = 2  # the layers of an `nn.Sequential` that clients compute
     exchanges: PositiveInt = 10  # the batches of a client in a round
     front_work: PositiveFloat = 0.1  # these layers' share of a step, without `hardware`

@@ -1,10 +1,13 @@
 """Each example for real, killed and resumed, extended, and among other settings."""
 
+import warnings
+
 import pytest
 
 import flame
 from bench.faults.swarm.conservation import broken_balances
 from bench.faults.swarm.values import WATTS
+from flame.examples.algorithms.handwriting import Digits
 from flame.examples.tiers.hierarchy import Hierarchy
 from flame.examples.tiers.split_learning import SplitLearning
 from flame.launch.resumption.resume_command import resume_run
@@ -80,7 +83,44 @@ def test_edges_and_split_learning_go_on(method, crossed):
     assert_lawful(run)
 
 
-def test_edges_take_the_median_and_the_rate_of_their_own_replies():
+class Personal(Hierarchy):
+    personal = True
+
+
+@pytest.mark.warns("rough")
+def test_edges_run_with_personal_models_on_hardware():
+    settings = {"clients": 6, "hardware": "phones", "eval": {"held_out": 0.2}}
+    method = Personal(steps=1)
+    run = flame.run(flame.Condition(task=Digits(), method=method, stop={"rounds": 2}, **settings))
+    assert run.curve()["held_out"].count() == 2
+    assert [*broken_balances(run)] == []
+
+
+def test_edges_are_tuned():
+    arms, grid = [Hierarchy(steps=5)], {"method.lr": [1e-4, 0.3]}
+    settings = {"task": Digits(), "clients": 4, "stop": {"rounds": 2}}
+    with warnings.catch_warnings(record=True):  # the winner lies at an end of the grid
+        warnings.simplefilter("always")
+        results = flame.experiment(arms, seeds=[1], tune={"grid": grid}, **settings)
+    assert results.table(metrics=["score"]).frame["score_mean"][0] > 0.4
+
+
+def test_a_rate_sees_the_staleness_of_a_clients_job():
+    run = flame.run(digits(method=METHODS["asynchronous edges"], rate="fedbuff"))
+    accepted = run.frame("accepted").join(run.frame("dispatch"), "id")
+    missed = accepted["model_version"] - accepted["model_version_right"]
+    assert accepted["staleness"].to_list() == missed.to_list()
+    assert missed.max() > 0
+
+
+def test_uploads_and_the_servers_cycles_count_all_that_a_round_has_had():
+    run = flame.run(digits(method=METHODS["edges"]))
+    assert run.curve()["uploads"].to_list() == [12, 24, 36]
+    means, answers = 2, 2  # of the edges, and to them after each round
+    assert run.cycles == 3 * (means + 1) + 2 * answers
+
+
+def test_edges_take_the_median_of_their_own_replies():
     run = flame.run(digits(method=METHODS["asynchronous edges"], aggregate="median"))
     mean = flame.run(digits(method=METHODS["asynchronous edges"]))
     assert run.curve()["loss"][-1] != mean.curve()["loss"][-1]
