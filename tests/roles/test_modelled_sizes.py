@@ -6,9 +6,8 @@ import flame
 from bench.faults.swarm.conservation import broken_balances
 from bench.faults.swarm.values import WATTS
 from flame.errors import ConfigError
-from tests.methods.algorithm.small import condition, said
-from tests.methods.algorithm.test_calls import Relay
-from tests.methods.algorithm.test_schedulers import assert_lawful
+from tests.methods.algorithm.relay import Relay
+from tests.methods.algorithm.small import assert_lawful, condition, said
 
 pytestmark = pytest.mark.filterwarnings("error::UserWarning")
 slow = pytest.mark.slow

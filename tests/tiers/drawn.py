@@ -97,3 +97,8 @@ def drawn(name, seed, **changes):
         "stop": {"rounds": len(rows)},
     }
     return flame.Condition(**settings | own | changes), rows
+
+
+def digits(**settings):
+    usual = {"task": Digits(), "clients": 6, "stop": {"rounds": 3}}
+    return flame.Condition(**usual | {"delays": {"values": [0.01, 0.05, 0.02, 0.2]}} | settings)

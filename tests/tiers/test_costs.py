@@ -15,11 +15,10 @@ from flame.examples.tiers.peers import DirectLinks, Ring
 from flame.examples.tiers.split_learning import SplitLearning
 from flame.portal.history import History
 from flame.telemetry.rundir import RunDir
-from tests.methods.algorithm.test_schedulers import assert_lawful
-from tests.portal.test_costs import assert_as_curve
+from tests.methods.algorithm.small import assert_lawful
 from tests.tiers import cost_loops
 from tests.tiers.cost_loops import SIZE, WEIGHTS
-from tests.tiers.drawn import EXAMPLES, drawn
+from tests.tiers.drawn import EXAMPLES, digits, drawn
 
 pytestmark = pytest.mark.filterwarnings("error::UserWarning")
 slow = pytest.mark.slow
@@ -31,11 +30,6 @@ FOLDED = {
 
 Only flame counts the part of an upload that a dropout has sent, beside three or more whole ones.
 """
-
-
-def digits(**settings):
-    usual = {"task": Digits(), "clients": 6, "stop": {"rounds": 3}}
-    return flame.Condition(**usual | {"delays": {"values": [0.01, 0.05, 0.02, 0.2]}} | settings)
 
 
 def gaps_of(run, rows):
@@ -94,7 +88,9 @@ def test_all_views_count_ciphertexts(settings):
     assert 0 < headers < 400 * (jobs.height + arrived)
     assert last["traffic"] == jobs["down_bytes"].sum() + jobs["up_bytes"].sum()
     assert messages["message_bytes"].max() < SIZE + 400
-    assert_as_curve(History(RunDir(run.path)).load(), run.curve())
+    portal = History(RunDir(run.path)).load().node("root")["total"]
+    assert portal["bytes_down"] + portal["bytes_up"] == last["traffic"]
+    assert [*broken_balances(run)] == []
     assert_lawful(run)
 
 

@@ -14,10 +14,8 @@ from flame.launch.resumption.resume_command import resume_run
 from flame.launch.run import resume
 from flame.launch.ui import Ui
 from tests.launch.interrupted import cut_short
-from tests.methods.algorithm.small import digests
-from tests.methods.algorithm.test_schedulers import assert_lawful
-from tests.tiers.drawn import EXAMPLES, drawn
-from tests.tiers.test_costs import digits
+from tests.methods.algorithm.small import assert_lawful, digests
+from tests.tiers.drawn import EXAMPLES, digits, drawn
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("error::UserWarning")]
 NAMES = [name for name in EXAMPLES if name not in ("secure", "secure on unequal links")]

@@ -23,48 +23,12 @@ from flame.policies.aggregate import DpMean
 from flame.portal.history import History
 from flame.roles import scheduling
 from flame.telemetry.rundir import RunDir
-from tests.methods.algorithm.small import condition, said, weights
-from tests.methods.algorithm.test_schedulers import assert_lawful
+from tests.methods.algorithm.relay import Relay
+from tests.methods.algorithm.small import assert_lawful, condition, said, weights
 
 pytestmark = pytest.mark.filterwarnings("error::UserWarning")
 slow = pytest.mark.slow
 TIMED = {"delays": {"values": [1.0, 2.0, 3.0, 4.0]}, "system_model": {"watts": WATTS}}
-
-
-class Relay(flame.Scheduler):
-    """FedAvg in three calls: each reply is noted, a round takes their mean, and it is copied."""
-
-    waits: bool = False
-
-    def start(self, server):
-        self.copy_model(server, [])
-
-    def schedule(self, server):
-        for job in server.arrived:
-            server.call(self.note, [job], job.client, waits=self.waits)
-            server.held |= {job.client}
-        if len(server.held) == server.goal:
-            server.call(self.average, [], tuple(sorted(server.held)), is_round=True)
-            server.call(self.copy_model, [])
-            server.held = []
-
-    def send(self, server, client):
-        return {name[6:]: w for name, w in server.state.items() if name.startswith("model ")}
-
-    def note(self, server, replies, client):
-        server.state |= {f"{client} {name}": w for name, w in server.mean(replies).items()}
-        server.state[f"{client} share"] = torch.tensor(float(replies[0].share))
-
-    def average(self, server, replies, clients):
-        shares = {client: server.state[f"{client} share"] for client in clients}
-        server.weights = {
-            name: sum(share * server.state[f"{c} {name}"] for c, share in shares.items())
-            / sum(shares.values())
-            for name in self.send(server, 0)
-        }
-
-    def copy_model(self, server, replies):
-        server.state = {f"model {name}": w.clone() for name, w in server.weights.items()}
 
 
 RELAY = Relay(steps=1)
@@ -312,7 +276,9 @@ def test_present_follows_joins_and_the_leave_of_a_held_client():
 @slow
 def test_screens_and_the_portal_count_rounds(tmp_path):
     file = {
-        "baselines": {"relay": {"method": {"type": f"{__name__}:Relay", "steps": 1}, "goal": 4}},
+        "baselines": {
+            "relay": {"method": {"type": f"{Relay.__module__}:Relay", "steps": 1}, "goal": 4}
+        },
         "run_sets": {
             "one": {
                 "task": "tests.methods.algorithm.small:Small",

@@ -15,15 +15,13 @@ from flame.examples.algorithms.fedcompass import FedCompass
 from flame.examples.algorithms.papaya import Papaya
 from flame.examples.algorithms.timelyfl import TimelyFl
 from flame.launch.run import resume
-from flame.runtime.replay import replay
 from flame.telemetry.rundir import RunDir
 from parity.derived.rounds import wrong_cohorts
 from parity.evidence import Run
-from parity.invariants.check import check_run
 from tests.launch.interrupted import cut_short
 from tests.methods.algorithm import in_simpy
 from tests.methods.algorithm.in_simpy import LR, SIZES, STEP_S, condition
-from tests.methods.algorithm.small import digests
+from tests.methods.algorithm.small import assert_lawful, digests
 
 pytestmark = pytest.mark.filterwarnings("error::UserWarning:flame")
 LOCAL, SD = {"lr": LR, "batch_size": 100}, 0.3
@@ -62,16 +60,6 @@ MUST_HAPPEN = {
     "fedat": [],
     "papaya": ["cancelled"],
 }
-
-
-def assert_lawful(run):
-    rulings = check_run(RunDir(run.path))
-    assert not [
-        (each.law.name, each.result.faults, each.broke)
-        for each in rulings
-        if each.holds is False or each.broke
-    ]
-    assert not [node for node in replay(run.path) if node.difference or node.skipped]
 
 
 @pytest.mark.slow_except(
