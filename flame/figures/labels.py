@@ -23,7 +23,8 @@ MARGIN = 1.4
 def label_line(axes: Axes, height: float, wordings: Sequence[str]) -> Annotation:
     """Label the line at `height` where the label overlaps the fewest texts, curves and the rest.
 
-    wordings: the first one with enough room is used.
+    wordings: the first one with enough room is used. The last only leaves out what the axis shows,
+        so it alone is also taken to spare a band.
 
     Call this after everything else is drawn and laid out.
     """
@@ -43,7 +44,9 @@ def label_line(axes: Axes, height: float, wordings: Sequence[str]) -> Annotation
         around = box.padded(pixels(axes, MARGIN))
         covered = [count_covered(around, each) for each in (texts, curves, others)]
         is_outside = box.x0 < frame.x0 or box.x1 > frame.x1 or box.y0 < frame.y0
-        return is_outside, any(covered), *covered[:2], -len(words), covered[2], box.y1 > frame.y1
+        rank = wordings.index(words)
+        order = (min(rank, len(wordings) - 2), bool(covered[2]), rank, covered[2])
+        return is_outside, *covered[:2], *order, box.y1 > frame.y1
 
     place(min(product(wordings, (True, False), PLACES), key=place))
     label.set_visible(min(axes.get_ylim()) <= height <= max(axes.get_ylim()))

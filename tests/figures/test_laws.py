@@ -127,6 +127,8 @@ def test_four_names_of_twelve_letters_fit_a_row_of_three(figs, study, case, name
 
 def test_a_fuller_row_says_that_it_does_not_fit(figs, study, tmp_path):
     file = file_of(figs, study, "bars", numbered(NAMES["words"], 30, 8), panels=7)
+    fixed = "family: row\n    style: {figure.figsize: [7, 2]}"  # which spares the tries of heights
+    file.write_text(file.read_text().replace("family: row", fixed))
     with pytest.warns(match="figures.one doesn't fit: `"):
         make(file, tmp_path / "out", Choice(only=["one"]), print)
 
