@@ -73,6 +73,6 @@ def _have_drawn_others(run: OpenedRun, reference: OpenedRun) -> bool:
         all(its.get(name) == theirs.get(name) for name in OF_THE_DRAW)
         and all(AT_RANDOM.items() <= each.items() for each in both)
         and all(each["concurrency"] < each["trainers"] for each in both)
-        and not all(each["same_clients"] for each in both)
+        and not all(each.get("same_clients") for each in both)
         and any(map(ne, run.first_cohorts, reference.first_cohorts))
     )

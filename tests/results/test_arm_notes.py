@@ -101,3 +101,11 @@ def test_other_random_cohorts_are_noted_under_versus(shared, other, is_noted, tm
         found = notes(source, COHORTS, versus="fedavg")
         assert [note.startswith(other["baseline"]) for note in found] == [True] * is_noted
     assert not notes(runs, COHORTS)
+
+
+def test_results_that_were_pickled_before_the_setting_existed_still_give_a_table(tmp_path):
+    results = flame.open_runs(runs_of(tmp_path, [{}, {"baseline": "scaffold"}], [1]))
+    cells = results.table(versus="fedavg").csv()
+    for run in results._runs:
+        del run.settings["same_clients"], vars(run)["first_cohorts"]
+    assert results.table(versus="fedavg").csv() == cells
