@@ -2,7 +2,6 @@
 
 import re
 from collections.abc import Iterator, Mapping
-from contextlib import suppress
 from pathlib import Path
 
 import torch
@@ -21,11 +20,12 @@ def are_other_models(one: str, other: str) -> bool:
 
     Of a folder and a name nothing is known, since a copy may be called anything.
     """
-    if Path(one).is_dir() and Path(other).is_dir():
-        with suppress(ConfigError, OSError):  # the adapter doesn't need these files
+    try:
+        if Path(one).is_dir() and Path(other).is_dir():
             return not Path(one).samefile(other) and _have_other_weights(Path(one), Path(other))
+        names = {_name_on_hub(one), _name_on_hub(other)}
+    except (ConfigError, OSError):  # the adapter doesn't need its base, which may be another user's
         return False
-    names = {_name_on_hub(one), _name_on_hub(other)}
     return len(names) > 1 and None not in names
 
 

@@ -1,5 +1,6 @@
 """A run starts from an adapter as peft saves it, or says why that would be another model."""
 
+import errno
 import json
 from pathlib import Path
 
@@ -198,3 +199,15 @@ def test_another_base_model_gets_a_warning_and_a_copy_does_not(then, now, warns)
     edit_config(base_model_name_or_path=then)
     warnings = started_with(base_model_name_or_path=now).trial_warnings
     assert [f"`{then}`" in each and f"`{now}`" in each for each in warnings] == [True] * warns
+
+
+def test_an_adapter_may_name_a_base_that_this_user_cannot_reach(monkeypatch):
+    def stat(path, real=Path.stat, **options):
+        if "colleague" in path.parts:
+            raise PermissionError(errno.EACCES, "Permission denied")
+        return real(path, **options)
+
+    saved()
+    edit_config(base_model_name_or_path="/home/colleague/bert")
+    monkeypatch.setattr(Path, "stat", stat)
+    assert started_with(base_model_name_or_path="org/bert").trial_warnings == []
