@@ -49,7 +49,7 @@ DECIDERS: dict[str, Decider] = {
     "selection.eligible_fp": FREE._replace(words="the set of trainers neither busy nor away"),
     "selection.pending": Decider("the number of updates that wait for a close", "goal", CYCLE),
     "selection.policy": Decider("the selector", "select", DISPATCHER),
-    "selection.chosen": Decider("the choice of trainers", "select seed", DISPATCHER),
+    "selection.chosen": Decider("the choice of trainers", "select seed same_clients", DISPATCHER),
     "selection.scores": Decider("a score of the selector", "select", DISPATCHER),
     "poll": Decider("asks for losses", "select", DISPATCHER),
     "dispatch": Decider("assigns work", "select concurrency", DISPATCHER),
@@ -179,7 +179,7 @@ def settings_and_code(decider: Decider, condition: Condition) -> tuple[list[str]
             settings.append(f"{name}: {', '.join(policy.type for policy in policies)}")
             code += [] if settings[1:] else map(_source_of, policies)
             own += (policy.type for policy in policies if ":" in policy.type)
-        elif value is not None:
+        elif value is not None and value is not False:  # a switch is named only if it is on
             settings.append(f"{name}: {value}" if isinstance(value, str | int | float) else name)
     if decider.module == MODEL and ":" in (method := condition.method.type):
         own = [

@@ -101,6 +101,12 @@ def test_one_that_acts_is_named_with_the_settings_of_both(
     assert f"and from `{settings[1]}`" in " ".join(capsys.readouterr().out.split())
 
 
+def test_another_draw_is_traced_to_same_clients(tmp_path, capsys):
+    assert main([*map(str, runs_of(tmp_path, FEDAVG, {"same_clients": True})), "--json"]) == 1
+    usual, common = orjson.loads(capsys.readouterr().out)["first"]["settings_by_run"].values()
+    assert (usual, common) == (["select: random", "seed: 1"], [*usual, "same_clients: True"])
+
+
 def test_nothing_is_left_out_for_other_numbers_nor_among_a_users_names(tmp_path):
     def pair(changed):
         one, other = map(RunDir, runs_of(tmp_path, FLUXTUNE, changed))
