@@ -172,7 +172,7 @@ def settings_and_code(decider: Decider, condition: Condition) -> tuple[list[str]
     """Return the settings with their values, and the code: the user's, or else flame's."""
     settings, code, own = list[str](), list[str](), list[str]()
     for name in decider.settings.split():
-        value = reduce(getattr, name.split("."), condition)
+        value: object = reduce(getattr, name.split("."), condition)
         parts = value if isinstance(value, tuple) else (value,)
         policies = [part for part in parts if hasattr(part, "type")]
         if policies:
