@@ -12,6 +12,7 @@ from flame import vectors
 from flame.core.compute import Work
 from flame.core.tensor import Tensor
 from flame.runtime.compute.learner import Learner
+from flame.runtime.replay import replay
 from flame.tensors.results import ResultTensor, as_results
 from tests.runtime.wide import models, wide
 
@@ -43,6 +44,21 @@ def test_equality_does_not_depend_on_the_hash(protocol):
     again = pickle.loads(pickle.dumps(result, protocol))
     assert again.digest == result.digest != model.digest
     assert len({model, result, again, vectors.tensor(np.ones(300_001, "f4"))}) == 2
+
+
+@pytest.mark.slow
+def test_a_run_that_encodes_its_messages_replays(tmp_path):
+    """The server's state goes out with the digest of a result, and is decoded without it."""
+    condition = flame.Condition(
+        task="tests.runtime.wide:Wide",
+        baseline="fedkseed",
+        method={"steps": 1},
+        clients=2,
+        eval={"initial": True},
+        stop={"rounds": 1},
+    )
+    run = flame.run(condition, flame.World(wire="roundtrip"), runs=tmp_path)
+    assert {node.difference for node in replay(run.path)} == {None}
 
 
 @pytest.mark.slow

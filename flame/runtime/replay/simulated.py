@@ -52,7 +52,13 @@ def simulated_steps(results: Results, path: Path) -> Iterator[Stepped]:
     records = _Telemetry(run.telemetry.lines(), run.world.level, journal)
     executor = FromJournal(results, journal.result_of)
     simulation = roles.simulation(
-        run.path, executor, journal, records, watcher=journal, latency=latency
+        run.path,
+        executor,
+        journal,
+        records,
+        watcher=journal,
+        latency=latency,
+        wire_roundtrip=run.world.wire == "roundtrip",  # a decoded tensor may have another digest
     )
     end = run.verdict
     has_crashed = end is None or end.verdict == "CRASH" or end.accepts is None
