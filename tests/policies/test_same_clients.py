@@ -18,18 +18,8 @@ from flame.roles.candidates.free_nodes import FreeNodes
 from flame.telemetry.rundir import RunDir
 from parity.adherence.selections import check_selections
 from parity.evidence import Run
+from tests.policies.uneven import UNEVEN
 
-UNEVEN = {
-    "task": {"type": "toy", "features": 4, "samples": 24},
-    "baseline": "fedavg",
-    "trainers": 20,
-    "goal": 4,
-    "concurrency": 4,
-    "stop": {"cycles": 8},
-    "eval": {"every": 0},
-    "delays": {"values": [1, 5, 2, 3]},
-    "network": {"down_mbit": 20, "up_mbit": [0.0001, 0.0003, 5, 0.0002, 20]},
-}
 AWAY = {"availability": {"trace": "syn_20", "time_scale": 2000}}
 
 

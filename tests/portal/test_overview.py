@@ -15,8 +15,8 @@ from flame.portal.history import History
 from flame.portal.records import ROOT
 from flame.telemetry.rundir import RunDir
 from tests.parity.fixtures import asynchronous, write_run
+from tests.portal.asking import Growing, get
 from tests.portal.browsing import needs_chromium
-from tests.portal.test_server import Growing, get
 from tests.waiting import EVENT_S
 
 pytestmark = pytest.mark.slow

@@ -8,7 +8,7 @@ import flame
 from flame.analysis.saved import curve_text
 from flame.policies.aggregate import AggregateRule, Mean
 from flame.telemetry.rundir import RunDir
-from tests.policies.test_same_clients import UNEVEN
+from tests.policies.uneven import UNEVEN
 
 pytestmark = pytest.mark.slow
 
