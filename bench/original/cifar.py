@@ -7,7 +7,7 @@ lib/python/examples/async_cifar10:
 
     2025    the markers of the figures in eurosys26_expts/plots/paper, at 6ef1133
     2026    the reports experiments/parity_*.json, at a303d01 and be1d63f; the later ones are from
-            PARITY.md, at bc02236. A model has transcribed these, and guessed their settings.
+            its page on parity, at bc02236. A model has transcribed these, and guessed the settings.
 """
 
 from argparse import ArgumentParser
