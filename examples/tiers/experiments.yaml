@@ -3,6 +3,9 @@ baselines:
   hierfavg:
     method: {type: "flame.examples.tiers.hierarchy:Hierarchy", edges: 3, edge_rounds: 4}
   hifl: {extends: hierfavg, method: {cloud_waits: false}}
+  fedavg_ckks: {extends: fedavg}
+  d_psgd:
+    method: {type: "flame.examples.tiers.peers:Ring"}
   split_learning:
     method: {type: "flame.examples.tiers.split_learning:SplitLearning", exchanges: 5}
 
@@ -28,6 +31,29 @@ run_sets:
     network: {seconds: 0.02, down_mbit: 20, up_mbit: 10}
     stop: {rounds: 10}
     baselines: [fedavg, fedbuff]
+    seeds: [1]
+  plain-and-encrypted:
+    about: Compares FedAvg with and without CKKS, on the same clients
+    task: "flame.examples.algorithms.handwriting:Digits"
+    method: {lr: 0.2, steps: 5}
+    clients: 20
+    same_clients: true
+    delays: {values: [0.01, 0.02, 0.03, 0.04]}
+    network: {seconds: 0.02, down_mbit: 20, up_mbit: 10}
+    stop: {rounds: 10}
+    baselines: [fedavg, fedavg_ckks]
+    override:
+      fedavg_ckks: {system_model: "flame.examples.tiers.encryption:Ckks"}
+    seeds: [1]
+  peers:
+    about: Trains six peers on a ring, without a server
+    task: "flame.examples.algorithms.handwriting:Digits"
+    system_model: "flame.examples.tiers.peers:DirectLinks"
+    method: {lr: 0.2, steps: 5}
+    clients: 6
+    delays: {values: [0.01, 0.02, 0.03]}
+    stop: {rounds: 5}
+    baselines: [d_psgd]
     seeds: [1]
   split:
     about: Runs three rounds of split learning on phones

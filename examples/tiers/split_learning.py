@@ -13,6 +13,7 @@ from pydantic import NonNegativeFloat, PositiveFloat, PositiveInt
 from torch import nn
 
 import flame
+from flame.errors import ConfigError
 
 NOT_REPEATABLE = ("Dropout", "BatchNorm")
 
@@ -28,10 +29,12 @@ class SplitLearning(flame.Scheduler):
     def start(self, server):
         model = server.model()
         if not isinstance(model, nn.Sequential) or self.cut >= len(model):
-            raise ValueError(f"it needs an `nn.Sequential` with more than {self.cut} layers")
+            remedy = "give an `nn.Sequential` with more layers, or lower `cut`"
+            raise ConfigError(f"the model can't be split after {self.cut} layers", remedy)
         front, (x, y) = model[: self.cut], next(server.batches())
         if any(kind in type(each).__name__ for each in front.modules() for kind in NOT_REPEATABLE):
-            raise ValueError("clients can't repeat a pass with dropout or batch norm; lower `cut`")
+            what = "clients can't repeat a pass with dropout or batch norm"
+            raise ConfigError(what, "lower `cut`")
         server.state = {
             "done": torch.zeros(server.clients, dtype=torch.long),  # the batches of this round
             "is front": torch.tensor([name in front.state_dict() for name in server.weights]),
