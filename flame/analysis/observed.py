@@ -149,8 +149,13 @@ class ObservedRun:
         row = curves.first_at_score(curve, target, window, sign, metric)
         # A run that has failed or was cut short has a note of its own.
         end = row.get("commits", self.commits if self.verdict in ORDERLY else rounds.max() or 0)
-        is_short = (sign * curve[metric] < sign * target).fill_null(True)
-        earliest = max(rounds.filter(is_short & (rounds <= end)), default=0) + window
+        are_short = (sign * curve[metric] < sign * target).fill_null(True)
+        earliest, was_short = window, True
+        for at, is_short in zip(rounds, are_short, strict=True):
+            # If no streak counts, one that broke off may have been long enough in unscored rounds.
+            if at > end or (not row and not was_short and at > earliest):
+                break
+            earliest, was_short = at + window if is_short else earliest, is_short
         if earliest > end:
             return ObservedTarget({}, None, {}, {})
         return ObservedTarget(

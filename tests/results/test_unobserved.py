@@ -106,6 +106,18 @@ def test_a_reference_that_was_at_the_target_too_briefly_may_have_reached_it(arms
 
 
 @pytest.mark.parametrize(
+    ("every", "window", "earliest"), [(5, 2, 7), (5, 9, 14), (5, 10, None), (1, 4, None)]
+)
+def test_a_streak_that_broke_off_may_have_been_long_enough(arms, every, window, earliest):
+    scores = np.where(abs(ROUNDS - 10) <= 1, 0.9, 0.5)  # at the target in the rounds 9 to 11
+    run = seen(made_up(arms[0], scores, ROUNDS), every)
+    table = Results([run]).table(0.8, "time", window=window)
+    assert table.cells()[1][-1] == "never"
+    assert run.reaching(0.8, window=window).earliest == earliest
+    assert ("hide a reached target" in on_gaps(table)) == bool(earliest)
+
+
+@pytest.mark.parametrize(
     ("less", "options", "said"),
     [
         ({}, {"target": 0.62, "window": 3, "bold": True}, ""),
