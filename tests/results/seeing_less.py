@@ -9,7 +9,11 @@ version has seen less: its curves are thinned, or end early with some verdict. T
   a cell gives the cause;
 - if an interval of the second table excludes 1, or 0 for a difference, the first table's mean lies
   on the same side. Only scores of runs that ended early may leave that to a note, since nothing
-  bounds what they would have learned. Of a bound, only the lower end is a claim.
+  bounds what they would have learned. Of a bound, only the lower end is a claim;
+- an interval of rounds or of scores, which needs no interpolation, even holds that mean.
+
+In most studies the arms are close and their seeds agree, since only then can rounding to an
+evaluation turn a result around.
 """
 
 import sys
@@ -26,8 +30,10 @@ from flame.analysis.results import Results
 
 LIMIT = 40
 ENDINGS = ("CONVERGED", "STOPPED_EARLY", "STALLED", "DIVERGED", "STARVED")
-OF_AN_ENDING = ("stopped", "ended", "before their end", *ENDINGS)
-CAUSES = ("unscored", "no evaluation", *OF_AN_ENDING)
+# The words of the notes that give a cause, for each kind of table.
+OF_A_MISS = ("hide a reached target", *ENDINGS)
+OF_A_BUDGET = ("no evaluation", "ended sooner")
+OF_THE_END = ("stopped", "before their end", *ENDINGS)
 
 
 def moulds(folder):
@@ -63,18 +69,19 @@ def seen(run, every=1, until=None, verdict=None):
 
 def _study(arms, rng, sign):
     rounds, seeds, runs = int(rng.integers(20, LIMIT + 1)), int(rng.choice([1, 2, 3, 3])), []
+    usual, (apart, noise) = rng.uniform(5, 11), rng.choice([(0.4, 0.03), (0.4, 0.1), (1, 0.4)])
     for mould in arms:
-        pace, price, top = rng.uniform(4, 14), rng.uniform(0.7, 1.4), rng.uniform(0.8, 0.95)
+        pace, price, top = (usual, 1, 0.88) * (1 + apart * rng.uniform(-1, 1, 3) * (0.5, 0.3, 0.08))
         for seed in range(seeds):
-            scores = top * (1 - np.exp(-np.cumsum(rng.gamma(4, 0.25, rounds)) / pace))
-            times = np.cumsum(price * rng.lognormal(0, 0.4, rounds))
+            gains, prices = rng.lognormal(0, noise, (2, rounds))
+            scores, times = top * (1 - np.exp(-np.cumsum(gains) / pace)), np.cumsum(price * prices)
             runs.append(made_up(mould, sign * scores, times, seed, sign=sign))
     return runs
 
 
 def _seeing_less(runs, rng, sign):
-    every, level = int(rng.choice([1, 2, 3, 5, 10])), rng.uniform(0.55, 0.85)
-    verdict = str(rng.choice(ENDINGS)) if every == 1 or rng.random() < 0.5 else None
+    every, level = int(rng.choice([1, 2, 3, 5, 5, 10])), rng.uniform(0.55, 0.85)
+    verdict = str(rng.choice(ENDINGS)) if every == 1 or rng.random() < 0.4 else None
     lag = int(rng.choice([0, 0, 2]))  # as with `eval.seconds`
     for run in runs:
         thinned = seen(run, every)
@@ -87,44 +94,45 @@ def _bold(table):
     return {row for row, line in enumerate(table.markdown().splitlines()[2:4]) if "**" in line}
 
 
-def _breaches(first, second, key, neutral):
+def _breaches(first, second, key, causes):
     notes = " ".join({*second.notes} - {*first.notes})
     was, now = ([row[-1] for row in table.cells()[1:]] for table in (first, second))
-    is_noted = any(word in notes for word in CAUSES)
+    is_noted = any(word in notes for word in causes)
     has_word = any(word in cell for cell in now for word in ("stopped", "stalled"))
     for old, new in zip(was, now, strict=True):
         if "never" in new and "never" not in old and not is_noted:
             yield "never"
-    if not _bold(second) <= _bold(first) and not (is_noted or has_word):
+    if not _bold(second) <= _bold(first) and not (is_noted or has_word or "bold mark" in notes):
         yield "bold"
     whole, less = (table.frame.row(1, named=True) for table in (first, second))
     mean, low, high = whole[key], less[f"{key}_low"], less[f"{key}_high"]
-    is_excused = "target" not in key and any(word in notes for word in OF_AN_ENDING)
-    if mean is None or low is None or is_excused:
+    if mean is None or low is None or (key == "score_diff" and is_noted):
         return
-    high = inf if less.get(f"{key}_is_bound") else high
+    high, neutral = inf if less.get(f"{key}_is_bound") else high, int(key.endswith("speedup"))
     if mean <= neutral < low or high < neutral <= mean:
         yield "interval"
+    if not key.startswith("time") and not low - 1e-9 <= mean <= high + 1e-9:
+        yield "mean outside"
 
 
 def breaches(arms, seed):
     """Return how the study of a seed breaks the law."""
     rng = np.random.default_rng(seed)
-    sign = int(rng.choice([1, -1]))
+    sign, cost = int(rng.choice([1, -1])), str(rng.choice(["time", "rounds"]))
     whole = _study(arms, rng, sign)
     both = Results(whole), Results([*_seeing_less(whole, rng, sign)])
     goal = {"target": sign * rng.uniform(0.5, 0.85), "window": int(rng.choice([1, 1, 2, 3]))}
     tables = [
-        ({**goal, "metrics": "time", "speedup": True}, "time_to_target_speedup", 1),
-        ({**goal, "metrics": "time"}, "time_to_target_diff", 0),
-        ({"budget": {"time": rng.uniform(8, 25)}}, "score_diff", 0),
-        ({"metrics": "score"}, "score_diff", 0),
+        ({**goal, "metrics": cost, "speedup": True}, f"{cost}_to_target_speedup", OF_A_MISS),
+        ({**goal, "metrics": cost}, f"{cost}_to_target_diff", OF_A_MISS),
+        ({"budget": {"time": rng.uniform(5, 15)}}, "score_diff", OF_A_BUDGET),
+        ({"metrics": "score"}, "score_diff", OF_THE_END),
     ]
     return [
         f"{breach} with {options}"
-        for options, key, neutral in tables
+        for options, key, causes in tables
         for breach in _breaches(
-            *(each.table(versus="fedavg", bold=True, **options) for each in both), key, neutral
+            *(each.table(versus="fedavg", bold=True, **options) for each in both), key, causes
         )
     ]
 
