@@ -17,7 +17,7 @@ OF_THE_ROUNDS, OF_A_BUDGET = 1 / 5, 1 / 10
 def notes_for_caption(
     runs: Sequence[ObservedRun], reaching: Sequence[ObservedTarget] | None
 ) -> list[str]:
-    """Return the notes of a figure. reaching: for one of costs to a target, else None."""
+    """Return the notes of a figure of evaluations. reaching: for costs to a target, else None."""
     if reaching is None:
         return [*note_on_last_model(runs), *note_on_stops(runs)]
     short = sum(run.is_stopped and not its.row for run, its in zip(runs, reaching, strict=True))
@@ -52,8 +52,9 @@ def note_on_stops(runs: Sequence[ObservedRun]) -> Iterator[str]:
         rounds = sorted(run.commits for run in stopped)
         after = " to ".join(map(str, dict.fromkeys([rounds[0], rounds[-1]])))
         yield (
-            f"{len(stopped)} of {len(runs)} runs were stopped before their limit, so their final"
-            f" values are those after {after} {_step(stopped[0])}{'s' * (rounds[-1] > 1)}"
+            f"{len(stopped)} of {len(runs)} runs were stopped before their limit, after {after}"
+            f" {_step(stopped[0])}{'s' * (rounds[-1] > 1)},"
+            " so their final values are of less training"
         )
 
 

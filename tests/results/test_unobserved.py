@@ -156,7 +156,7 @@ def test_runs_that_were_stopped_say_so_once(arms, verdict):
     results = study(arms, until=7, every=2, verdict=verdict)
     assert results.table(0.9, "time").cells()[1][-1] == "stopped"
     later, stopped = (note for note in results.table().notes if "of 4 runs" in note)
-    assert stopped.startswith("4 of 4 runs were stopped before their limit")
+    assert stopped.startswith("4 of 4 runs were stopped before their limit, after 7 rounds,")
     assert later.startswith("4 of 4 runs were last evaluated before their end, as at round 6 of 7")
     for options in ({"target": 0.2, "metrics": "time"}, {"budget": {"rounds": 4}}):
         assert not any("stopped" in note for note in results.table(**options).notes)
@@ -276,6 +276,19 @@ def test_captions_say_what_is_missing_without_a_warning(tmp_path, monkeypatch):
         assert (picture.caption.count("Note:"), picture.warning) == (1, None)
         assert note in picture.caption
         assert any(word.startswith("> ") for word in words(picture.figure)) == (name == "missed")
+
+
+@pytest.mark.slow
+def test_only_figures_of_evaluations_note_that_the_last_round_is_unscored(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    flame.experiment("fedavg", seeds=[1], run_set="mine", eval={"every": 2}, stop={"rounds": 3})
+    (tmp_path / "experiments.yaml").write_text(
+        "run_sets: {mine: {eval: {every: 2}, stop: {rounds: 3}, baselines: [fedavg], seeds: [1]}}"
+    )
+    noted = {"learning": True, "productivity": True, "bytes": True, "participation": False}
+    figures = "".join(f"  {name}: {{family: {name}}}\n" for name in noted)
+    (figs := tmp_path / "figs.yaml").write_text(FIGS.partition("  early")[0] + figures)
+    assert {name: "before their end" in drawn(figs, name).caption for name in noted} == noted
 
 
 class Earlier:

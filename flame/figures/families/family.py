@@ -5,13 +5,14 @@ from collections.abc import Sequence
 from contextlib import nullcontext
 from dataclasses import replace
 from itertools import product
+from typing import ClassVar
 
 from pydantic import Field
 
 from flame.analysis.cost_rules import notes_on_rules
 from flame.analysis.observed import STALLED
 from flame.analysis.stalls import notes_on_stalls
-from flame.analysis.unobserved import notes_for_caption
+from flame.analysis.unobserved import note_on_stops, notes_for_caption
 from flame.errors import ConfigError
 from flame.figures.axes_settings import AxesSettings
 from flame.figures.differences import describe_differences
@@ -39,6 +40,8 @@ class Family(Frozen, ABC):
     caption: str = ""
     style: Styles = ()
     axes: AxesSettings | None = None
+    _shows_evaluations: ClassVar[bool] = False
+    """Whether its numbers are those of evaluations, and not of all that a run did."""
 
     @property
     def of_arms(self) -> bool:
@@ -73,9 +76,12 @@ class Family(Frozen, ABC):
 
     def _unobserved(self, scene: Scene) -> list[str]:
         runs = [run for arm in self._parted(scene.arms) for run in arm.runs]
+        observed = [run.observed for run in runs]
+        if not self._shows_evaluations:
+            return [*note_on_stops(observed)]
         target, metric = scene.target or 0.0, scene.usual_metric
         reaching = [run.reaching(target, metric) for run in runs] if self.needs_target else None
-        return notes_for_caption([run.observed for run in runs], reaching)
+        return notes_for_caption(observed, reaching)
 
     def _parted(self, arms: Sequence[StyledArm]) -> list[StyledArm]:
         return [part for parts in parts_by_rule(arms, self.measures) for part in parts]

@@ -8,7 +8,7 @@ score (a bar), and name its gap to the target.
 
 from itertools import cycle
 from statistics import fmean
-from typing import Any, Literal
+from typing import Any, ClassVar, Literal
 
 import numpy as np
 import polars as pl
@@ -72,6 +72,7 @@ class Learning(Family):
     y_label: str | None = None
     published: dict[str, Published] = {}
     below: str | None = None
+    _shows_evaluations: ClassVar[bool] = True
 
     @property
     def measures(self) -> list[str]:

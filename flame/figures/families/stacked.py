@@ -119,6 +119,7 @@ class Bytes(Family):
     family: Literal["bytes"] = "bytes"
     needs_full: ClassVar[bool] = True
     measures: ClassVar[list[str]] = ["traffic"]
+    _shows_evaluations: ClassVar[bool] = True
 
     def sketch(self, scene: Scene) -> Picture:
         rows = [(scene.label(arm), _means([run.traffic for run in arm.runs])) for arm in scene.arms]
