@@ -180,7 +180,8 @@ class LearningRun:
     @cached_property
     def score(self) -> str:
         """Name of its score: that of the task's, or `score` if an algorithm has its own."""
-        return "score" if self.task_score in self._recorded_metrics else self.task_score
+        is_own = not self.evaluations.height and SERVER_SCORE in self.final_row
+        return "score" if is_own or self.task_score in self._recorded_metrics else self.task_score
 
     @cached_property
     def task_score(self) -> str:

@@ -89,7 +89,8 @@ def tuning_metric(runs: Sequence[OpenedRun], by: str = "score") -> str:
         for name in filter(known.__contains__, ("personal_validation", "held_out")):
             return name
     own = [run for run in runs if run.score_name != run.task_score or SERVER_SCORE in run.curve]
-    if any(run.curve.height and SERVER_VALIDATION not in run.curve for run in own):
+    scored = (run.curve.columns if run.curve.height else run.final_row for run in own)
+    if any(columns and SERVER_VALIDATION not in columns for columns in scored):
         return "score"
     is_validated = "validation_score" in known and not repeats_test_values(runs, "validation_score")
     return "validation_score" if is_validated else "score"

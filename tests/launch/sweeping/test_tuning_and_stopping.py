@@ -11,6 +11,7 @@ from flame.cli import app
 from flame.telemetry.origin import origin_of
 from flame.telemetry.rundir import RunDir
 from tests.refusals import assert_refused
+from tests.results.forecasting import Declared
 
 SHARED = {"clients": 4, "goal": 2, "concurrency": 2, "eval": {"validation": 0.3}, "seeds": [1]}
 RATES = {"grid": {"method.lr": [0.003, 0.1]}}
@@ -99,6 +100,19 @@ def test_a_sparse_grid_has_the_last_scores_of_a_dense_one(algorithm, every, metr
 def test_a_grid_with_only_a_final_evaluation_is_still_ranked_on_validation_rows():
     notes = study(tune={"every": 9}, eval={"validation": 0.3, "rows": 64}).table().notes
     assert notes[0].startswith("tuned by validation accuracy")
+
+
+class OwnScore(flame.Algorithm):
+    def evaluate(self, server):
+        return {"score": 0.5}
+
+
+@pytest.mark.slow
+@pytest.mark.filterwarnings("ignore:.*(test set|ties with|edge of)")
+def test_a_grid_with_only_a_final_evaluation_is_ranked_by_an_algorithms_own_score():
+    evaluation = {"validation": 0.3, "rows": 8}
+    notes = study(OwnScore, {"every": 9}, task=Declared(), eval=evaluation).table().notes
+    assert notes[0].startswith("tuned by score")
 
 
 @pytest.mark.parametrize(
