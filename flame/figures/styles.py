@@ -3,7 +3,8 @@
 A style never reaches `matplotlib.style.use`, which would fetch an address or import a package.
 """
 
-import logging
+import os
+import re
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
@@ -13,6 +14,7 @@ import matplotlib as mpl
 from matplotlib.font_manager import FontProperties, findfont
 from matplotlib.style import available, library
 
+from flame.data.files import WRITTEN_BYTES, decode_text, read_bytes
 from flame.errors import ConfigError, unknown
 
 Styles = str | dict[str, Any] | tuple[str | dict[str, Any], ...]
@@ -57,6 +59,9 @@ REFUSED = {
     "backend": "it imports a module, and the suffix of a file chooses its format",
     "figure.hooks": "it imports modules",
 }
+COMMENT = re.compile(r'("[^"]*")|#.*')
+"""In a style's file. A `#` in quotes begins none."""
+QUOTED = re.compile(r'^"(.*)"$')
 
 
 @contextmanager
@@ -84,7 +89,15 @@ def read_styles(styles: Styles, folder: Path, where: str) -> dict[str, Any]:
     found: dict[str, Any] = {}
     for style in styles if isinstance(styles, tuple) else [styles]:
         given = _named(style, folder, where) if isinstance(style, str) else style
-        found |= {key: _checked(key, value, where) for key, value in given.items()}
+        place = f" in `{style}`" if isinstance(style, str) else where
+        found |= {key: _checked(key, value, place) for key, value in given.items()}
+    if families := found.get("font.family"):
+        with styled(found):  # it may say what `serif` stands for
+            found["font.family"] = [*filter(_is_installed, families)]
+        if not found["font.family"]:
+            fonts = (font for family in families for font in found.get(f"font.{family}", [family]))
+            hint = "STIXGeneral resembles Times, and comes with matplotlib, as DejaVu Sans does"
+            raise ConfigError(f"the font `{', '.join(fonts)}`{where} isn't installed", hint)
     return found
 
 
@@ -93,56 +106,31 @@ def _named(name: str, folder: Path, where: str) -> Mapping[Any, Any]:
         return {key: mpl.rcParamsDefault[key] for key in LOOK}  # type: ignore[index]
     if name in library:
         return library[name]
-    try:
-        with _raising_complaints():
-            return mpl.rc_params_from_file(
-                folder / name, fail_on_error=True, use_default_template=False
-            )
-    except OSError:
+    if not os.path.isfile(folder / name):
         hint = unknown("style", name, ["default", *available], where).hint
-        what = (
-            f"the style `{name}`{where} is neither matplotlib's nor a local file that can be read"
+        raise ConfigError(
+            f"the style `{name}`{where} is neither matplotlib's nor a local file", hint
         )
-        raise ConfigError(what, hint) from None
-    except ValueError as error:
-        raise ConfigError(f"the style `{folder / name}`: {error}", "correct that line") from None
-
-
-@contextmanager
-def _raising_complaints() -> Iterator[None]:
-    """matplotlib only logs a misspelt line of a file, and goes on without it."""
-
-    def refuse(record: logging.LogRecord) -> bool:
-        if record.levelno >= logging.WARNING:
-            raise ValueError(record.getMessage().strip().splitlines()[0])
-        return True
-
-    logger = logging.getLogger("matplotlib")
-    logger.addFilter(refuse)
-    try:
-        yield
-    finally:
-        logger.removeFilter(refuse)
+    # matplotlib's reader only logs a wrong line, and takes no byte order mark
+    text = decode_text(read_bytes(folder / name, WRITTEN_BYTES), name)
+    lines = (COMMENT.sub(r"\1", line).strip() for line in text.splitlines())
+    pairs = (line.partition(":") for line in lines if line)
+    return {key.strip(): QUOTED.sub(r"\1", value.strip()) for key, _, value in pairs}
 
 
 def _checked(key: str, value: Any, where: str) -> Any:
     """Return a value as matplotlib reads it."""
-    if key in REFUSED and (value or key == "backend"):
-        raise ConfigError(f"a style can't set `{key}`{where}: {REFUSED[key]}", "remove it")
     if key not in mpl.rcParams:
         raise unknown("rcParam", key, [*mpl.rcParams], where)
     try:
-        value = mpl.rcParams.validate[key](value)
+        value = key == "backend" or mpl.rcParams.validate[key](value)
         if key == "figure.figsize" and not all(0 < inches < 100 for inches in value):
             raise ValueError("it is a width and a height in inches")
     except (TypeError, ValueError) as error:
         raise ConfigError(f"`{key}`{where}: {error}", "see matplotlib's rcParams") from None
-    if key != "font.family":
-        return value
-    if installed := [*filter(_is_installed, value)]:
-        return installed
-    hint = "STIXGeneral resembles Times, and comes with matplotlib, as DejaVu Sans does"
-    raise ConfigError(f"the font `{', '.join(value)}`{where} isn't installed", hint)
+    if key in REFUSED and value:
+        raise ConfigError(f"a style can't set `{key}`{where}: {REFUSED[key]}", "remove it")
+    return value
 
 
 def _is_installed(family: str) -> bool:

@@ -1,5 +1,7 @@
 """A figure takes matplotlib's styles and some settings of its axes, also in a script's panel."""
 
+from pathlib import Path
+
 import matplotlib as mpl
 import matplotlib.pyplot as plt
 import pytest
@@ -25,6 +27,25 @@ def test_later_styles_win(tmp_path):
         False,
     )
     assert read_styles("default", tmp_path, "")["font.size"] == mpl.rcParamsDefault["font.size"]
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+def test_a_style_may_be_saved_by_windows(tmp_path, encoding):
+    text = 'font.size : 9  # "é"\r\n\r\n# axes.grid: True\r\naxes.facecolor: "#eeeeee" # grey\r\n'
+    (tmp_path / "mine.mplstyle").write_bytes(text.encode(encoding))
+    style = read_styles("mine.mplstyle", tmp_path, "")
+    assert style == {"font.size": 9, "axes.facecolor": "#eeeeee"}
+
+
+def test_the_files_of_the_library_are_read_as_by_matplotlib():
+    folder = Path(mpl.get_data_path(), "stylelib")
+    for name in ("classic", "ggplot", "Solarize_Light2", "seaborn-v0_8"):
+        assert read_styles(f"{name}.mplstyle", folder, "") == read_styles(name, folder, "")
+
+
+def test_a_missing_font_is_refused_also_behind_its_kind(tmp_path):
+    with pytest.raises(ConfigError, match="`No Such Font` isn't installed"):
+        read_styles({"font.family": "serif", "font.serif": ["No Such Font"]}, tmp_path, "")
 
 
 @pytest.mark.parametrize(
