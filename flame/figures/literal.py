@@ -7,6 +7,7 @@ from typing import Any
 
 from matplotlib.artist import Artist
 from matplotlib.axes import Axes
+from matplotlib.font_manager import findfont, get_font
 from matplotlib.mathtext import MathTextParser
 from matplotlib.text import Text
 
@@ -19,17 +20,26 @@ UNNAMED = re.compile(r"_(child\d+|container\d+|no_?legend_)?")
 def keep_dollars(artist: Artist) -> None:
     """Let only valid formulas be typeset. Call it before the figure is laid out."""
     for text in artist.findobj(Text):
-        if "$" in text.get_text() and not _has_formulas(text.get_text()):
-            text.set_parse_math(False)
+        if "$" in text.get_text():
+            _choose_font(text)
+            if not _has_formulas(text):
+                text.set_parse_math(False)
 
 
-def _has_formulas(text: str) -> bool:
+def _choose_font(text: Text) -> None:
+    """Beside a formula, matplotlib doesn't look for missing letters in the next font."""
+    known = get_font(findfont(text.get_fontproperties())).get_charmap()
+    if any(ord(letter) not in known for letter in text.get_text().replace("\n", "")):
+        text.set_fontfamily(text.get_fontfamily()[-1])
+
+
+def _has_formulas(text: Text) -> bool:
     try:
-        for line in text.splitlines():
-            MathTextParser("path").parse(line)
+        for line in text.get_text().splitlines():
+            MathTextParser("path").parse(line, prop=text.get_fontproperties())
     except (ValueError, RecursionError):
         return False
-    return "$" not in FORMULA.sub("", text.replace(r"\$", ""))
+    return "$" not in FORMULA.sub("", text.get_text().replace(r"\$", ""))
 
 
 def keep_underscores(axes: Axes, foreign: Container[Any] = ()) -> None:

@@ -10,8 +10,9 @@ from matplotlib.colors import to_hex
 import flame
 from flame.errors import ConfigError
 from flame.figures.book import Choice, make
+from flame.figures.canvas import Sheet, write
 from flame.figures.spec import Figs
-from flame.figures.styles import read_styles
+from flame.figures.styles import read_styles, styled
 from tests.figures.measuring import faults, printed
 from tests.figures.reading import drawn, words
 
@@ -46,6 +47,15 @@ def test_the_files_of_the_library_are_read_as_by_matplotlib():
 def test_a_missing_font_is_refused_also_behind_its_kind(tmp_path):
     with pytest.raises(ConfigError, match="`No Such Font` isn't installed"):
         read_styles({"font.family": "serif", "font.serif": ["No Such Font"]}, tmp_path, "")
+
+
+def test_a_formula_may_stand_beside_letters_that_the_first_font_lacks(caplog, tmp_path):
+    with styled():
+        axes = Sheet().panel()
+        titles = [axes.set_title("Việt Հայ $x^2$"), axes.set_xlabel("Жук $x^2$")]
+        write(axes.figure, tmp_path / "one.pdf")
+    assert [title.get_fontname() for title in titles] == ["DejaVu Sans", "STIXGeneral"]
+    assert "dummy symbol" not in caplog.text
 
 
 @pytest.mark.parametrize(
