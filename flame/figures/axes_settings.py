@@ -41,7 +41,7 @@ class AxesSettings(Frozen):
     @model_validator(mode="after")
     def _two_ends(self) -> Self:
         for limits in filter(None, (self.xlim, self.ylim)):
-            if limits[0] == limits[1]:
+            if limits[0] is not None and limits[0] == limits[1]:
                 raise ValueError("the two ends of an axis are equal; give two different ones")
         return self
 

@@ -32,6 +32,8 @@ REFERENCE: dict[str, Any] = {"color": "#555555", "lw": 0.5, "ls": (0, (4, 2)), "
 """The line of a target or a threshold."""
 MARKED = 12
 """A curve of up to so many points has a marker on each."""
+DIVERGED = 1e3
+"""matplotlib may fail to space markers along a curve with larger values, or with NaN."""
 
 Point = tuple[float, float]
 
@@ -86,7 +88,8 @@ class Sheet:
 
 def draw_line(axes: Axes, x: Any, y: Any, look: Look, label: str, **more: Any) -> None:
     """Draw a curve in a look. The markers of a long one avoid those of the curves before it."""
-    every = (0.04 + 0.06 * (len(axes.get_legend_handles_labels()[0]) % 3), 0.18)
+    spaced = (0.04 + 0.06 * (len(axes.get_legend_handles_labels()[0]) % 3), 0.18)
+    every = spaced if np.all(np.abs(y) < DIVERGED) else len(x) // 6
     own = {"marker": look.marker, "markevery": every if len(x) > MARKED else None, "label": label}
     axes.plot(x, y, color=look.colour, linestyle=look.line, linewidth=look.width, **own | more)
 

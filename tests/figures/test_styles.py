@@ -9,8 +9,10 @@ from matplotlib.colors import to_hex
 
 import flame
 from flame.errors import ConfigError
+from flame.figures.axes_settings import AxesSettings
 from flame.figures.book import Choice, make
-from flame.figures.canvas import Sheet, write
+from flame.figures.canvas import Sheet, draw_line, write
+from flame.figures.looks import SPARE
 from flame.figures.spec import Figs
 from flame.figures.styles import read_styles, styled
 from tests.figures.measuring import faults, printed
@@ -56,6 +58,15 @@ def test_a_formula_may_stand_beside_letters_that_the_first_font_lacks(caplog, tm
         write(axes.figure, tmp_path / "one.pdf")
     assert [title.get_fontname() for title in titles] == ["DejaVu Sans", "STIXGeneral"]
     assert "dummy symbol" not in caplog.text
+
+
+@pytest.mark.parametrize("y", [[float("nan")] * 20, [1.0] * 19 + [1e12]], ids=["nan", "huge"])
+def test_a_diverged_curve_is_drawn_within_limits(y):
+    axes = Sheet().panel()
+    draw_line(axes, range(20), y, SPARE[0], "diverged")
+    AxesSettings(xlim=(None, None), ylim=(0, 3)).apply([axes])
+    axes.figure.draw_without_rendering()
+    assert axes.lines[0].get_markevery() == 3
 
 
 @pytest.mark.parametrize(
