@@ -34,10 +34,13 @@ def test_a_curve_is_the_mean_of_its_seeds_with_peak_sustained_and_gap(
     figs: Callable[..., Path], home: Path
 ) -> None:
     plain = {"family": "learning", "x": "commits", "arms": ["fluxtune_stable"]}
-    file = figs({"plain": plain, "marked": plain | {"marks": True}})
+    roomy = plain | {"axes": {"xlim": [-4, None]}}
+    file = figs({"plain": roomy, "tight": plain, "marked": plain | {"marks": True}})
     usual, figure = drawn(file, "plain").figure, drawn(file, "marked").figure
-    assert words(usual) & {"peak", "sustained"} == {"peak"}
-    assert words(usual) & {"target 0.45", "target"}
+    assert words(usual) & {"peak", "sustained", "target 0.45"} == {"peak", "target 0.45"}
+    tight = drawn(file, "tight")  # the whole label would lie on the band
+    assert words(tight.figure) & {"target", "target 0.45"} == {"target"}
+    assert "target of 0.45" in tight.caption
     assert all(line.get_linewidth() < 3 for line in usual.axes[0].lines)
     found = runs(home, "fluxtune_stable")
     table = band([each.curve for each in found], "commits", "score")

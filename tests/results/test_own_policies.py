@@ -45,12 +45,12 @@ ARMS = {
 FIGURES = {
     "bars": {"cost": "time"},
     "productivity": {"per": "gb"},
+    "row": {"panels": ["learning", "bars"]},
     "sessions": {"of": "uploads"},
     "variance": {"least": 1, "arms": ["own_method", "own_policies"]},
 }
 NEEDING_A_GRID = {"ablation", "sweep"}
 NEEDING_HARDWARE = {"client_energy"}
-NEEDING_PANELS = {"row"}
 
 
 @pytest.fixture(scope="module")
@@ -78,7 +78,7 @@ def typed(command):
 
 
 def test_every_family_of_figures_draws_them():
-    families = FAMILIES.keys() - NEEDING_A_GRID - NEEDING_HARDWARE - NEEDING_PANELS
+    families = FAMILIES.keys() - NEEDING_A_GRID - NEEDING_HARDWARE
     figs = {
         "runs": "runs",
         "target": 0.2,
