@@ -13,6 +13,7 @@ from flame.config.files.yaml_files import read_file
 from tests.waiting import COMMAND_S
 
 SMALLEST = {
+    "faults.crowded_figures": ("ablation", "4 of 4 figures fit"),
     "faults.explainer": ("--each 1 --causes LOGIC", "LOGIC"),
     "faults.free_runs": ("1", "1 of 1 twins are equal"),
     "faults.kill_matrix": ("--blow 'KILL worker' --moment middle", "1 blows"),
