@@ -90,18 +90,22 @@ class ObservedBudget:
     row: its last evaluation within the budget.
     after: the next one, if unscored rounds before that may be within the budget; else empty.
     used: the share of the budget that `row` has used.
+    limits: the budget, by column.
     """
 
     row: Row
     after: Row
     used: float
+    limits: Mapping[str, float]
 
     def span(self, column: str) -> Span | None:
-        """Return between which values a column was when the budget ran out."""
-        if (last := self.row.get(column)) is None:
-            return None
-        following = last if self.after.get(column) is None else self.after[column]
-        return min(last, following), max(last, following)
+        """Return between which values a column was when the budget ran out.
+
+        If the first evaluation came too late, that one is all that is known.
+        """
+        values = (row[column] for row in (self.row, self.after) if row.get(column) is not None)
+        ends = [min(value, self.limits.get(column, inf)) for value in values]
+        return (min(ends), max(ends)) if ends else None
 
 
 @dataclass(frozen=True, slots=True)
@@ -165,13 +169,13 @@ class ObservedRun:
     def of_budget(self, limits: Mapping[str, float]) -> ObservedBudget:
         """Return how far it got within limits on columns of its curve, which all hold."""
         if not self.curve.height:
-            return ObservedBudget({}, {}, 0.0)
+            return ObservedBudget({}, {}, 0.0, limits)
         within = (pl.col(column) <= limit * (1 + ROUNDING) for column, limit in limits.items())
         places = self.curve.select(pl.all_horizontal(within).arg_true()).to_series()
         row, after = _rows_around(self.curve, places[-1] + 1 if len(places) else 0)
         used = used_share(row, limits) if row else 0.0
         has_gap = after.get("commits", 0) > row.get("commits", 0) + 1 and used < 1 - ROUNDING
-        return ObservedBudget(row, after if has_gap else {}, used)
+        return ObservedBudget(row, after if has_gap else {}, used, limits)
 
     def sustained_span(self) -> Span | None:
         """Return the span of the sustained score, which is a mean over scored rounds only."""

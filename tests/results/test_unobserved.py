@@ -83,6 +83,19 @@ def test_the_interval_within_a_budget_holds_the_scores_up_to_the_next_evaluation
     assert interval(table, "score_diff") == pytest.approx((-0.1, 0.4 - 0.75, 0.8 - 0.5))
 
 
+def test_no_interval_within_a_budget_holds_a_cost_beyond_it(arms):
+    options = {"budget": {"time": 14}, "versus": "fedavg", "metrics": "time"}
+    table = study(arms, prices=(1, 2), every=5).table(**options)
+    assert interval(table, "time_diff") == pytest.approx((0, 10 - 14, 14 - 10))
+
+
+def test_a_row_without_an_evaluation_within_the_budget_could_be_the_best(arms):
+    table = study(arms, gains=(0.01, 0.08), prices=(1, 2), every=5).table(
+        budget={"time": 9}, bold=True
+    )
+    assert "could move a bold mark" in on_gaps(table)
+
+
 def test_memory_is_that_of_the_earlier_evaluation_or_the_first(arms):
     run = seen(made_up(arms[0], 0.05 * ROUNDS, ROUNDS), every=5)
     run = replace(run, curve=run.curve.with_columns(peak_bytes=100 * pl.col("commits")))
