@@ -1,10 +1,12 @@
 """A system model's `job.down_bytes`, `job.up_bytes` and `job.server_s`, against counts by hand."""
 
+import numpy as np
 import pytest
 
 import flame
 from bench.faults.swarm.conservation import broken_balances
 from bench.faults.swarm.values import WATTS
+from flame.config.fleet.system_model import PlannedJob
 from flame.errors import ConfigError
 from tests.methods.algorithm.relay import Relay
 from tests.methods.algorithm.small import assert_lawful, condition, said
@@ -42,6 +44,13 @@ def fedavg(model, **settings):
 def assert_balanced(run):
     assert [*broken_balances(run)] == []
     assert_lawful(run)
+
+
+def test_a_user_can_build_a_job_with_the_fields_of_release_0_12():
+    rng = np.random.default_rng(0)
+    job = PlannedJob(0, 0, 1, 0, 0.0, 100, 200, 1, False, {}, rng, {}, {}, lambda _: 0.0, 1.0, None)
+    Scaled(up=3).apply([job])
+    assert (job.down_bytes, job.up_bytes) == (100, 600)
 
 
 @pytest.mark.slow_except("34-100")
