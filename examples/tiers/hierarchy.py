@@ -2,13 +2,14 @@
 
 The first is HierFAVG (arXiv 1905.06641), and the second is like HiFL (arXiv 2301.06447). A round is
 a model of the cloud. `network` is the link between client and edge, and client i belongs to edge
-i % edges. The edges share `clients_per_round`, and each draws at least one of its own clients.
+i % edges. The edges share `clients_per_round`, and each draws its part from its own clients.
 """
 
 import torch
 from pydantic import Field, NonNegativeFloat, PositiveFloat, PositiveInt
 
 import flame
+from flame.errors import ConfigError
 
 
 class Hierarchy(flame.Scheduler):
@@ -23,6 +24,8 @@ class Hierarchy(flame.Scheduler):
 
     # ---- when things happen. An edge is receiving, training, sending, or idle without clients.
     def schedule(self, server):
+        if server.goal < min(self.edges, server.clients):  # they would wait for each other's slots
+            raise ConfigError("each edge needs a client", "raise `clients_per_round` to `edges`")
         if not server.notes:  # all edges have the first model
             server.held = range(server.clients)
             server.notes = {e: {"phase": "receiving", "until_s": 0} for e in range(self.edges)}
@@ -47,7 +50,7 @@ class Hierarchy(flame.Scheduler):
         if done:
             server.call(self.average_at_edge, done, edge)
         order = torch.randperm(len(members), generator=server.generator)
-        count = len(range(edge, max(server.goal, self.edges), self.edges))
+        count = len(range(edge, server.goal, self.edges))
         server.held -= {members[place] for place in order[:count]}
         note["phase"] = "training" if members else "idle"
 

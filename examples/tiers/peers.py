@@ -34,6 +34,8 @@ class DirectLinks(flame.SystemModel):
             raise ConfigError("`DirectLinks` has no server", "use it with `Ring` or `Gossip`")
         if condition.wan != type(condition.wan)():
             raise ConfigError("`network` would add to `DirectLinks`", "remove it")
+        if condition.payload.up.type != "full" or condition.payload.wire_dtype != "f32":
+            raise ConfigError("peers swap whole, unrounded models", "remove the setting `payload`")
         if condition.population.joins or condition.population.leaves or condition.trainers < 3:
             raise ConfigError("a ring needs three or more peers that stay", "remove `population`")
 

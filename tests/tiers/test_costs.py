@@ -156,6 +156,16 @@ def test_clients_that_edges_dont_draw_spend_nothing():
     assert run.curve()["energy"][-1] == pytest.approx(3 * of_round)
 
 
+@slow
+def test_edges_dont_queue_for_too_few_slots():
+    method = Hierarchy(steps=1, edges=3, cloud_latency_s=0, cloud_mbit=[1e9])
+    settings = {"method": method, "delays": {"values": [1.0]}}
+    run = flame.run(digits(clients_per_round=3, **settings))
+    assert run.curve()["time"].to_list() == pytest.approx([2, 4, 6])
+    with pytest.raises(ConfigError, match="each edge needs a client"):
+        flame.run(digits(clients_per_round=2, **settings))
+
+
 class Deep(Digits):
     def model(self):
         hidden = [layer for _ in range(2) for layer in (nn.Linear(64, 64), nn.ReLU())]
@@ -182,6 +192,8 @@ def test_split_learning_with_hardware_counts_one_more_forward_pass(cut, too_high
     [
         ({"network": {"seconds": 0.1}}, "`network` would add"),
         ({"population": {"leaves": {"t1": 1}}}, "peers that stay"),
+        ({"payload": {"up": "top_k"}}, "whole, unrounded models"),
+        ({"payload": {"wire_dtype": "bf16"}}, "whole, unrounded models"),
         ({"clients": 2}, "three or more"),
         ({"method": flame.FedAvg()}, "has no server"),
         ({"server_opt": {"type": "adam", "lr": 0.1}}, "`server_opt: adam` has no effect"),
