@@ -27,6 +27,9 @@ class SplitLearning(flame.Scheduler):
     server_s: NonNegativeFloat = 0.0  # for a batch, during which that client waits
 
     def start(self, server):
+        if self.steps > 1 or self.max_grad_norm or self.optimizer != type(self.optimizer)():
+            remedy = "give `exchanges`, and no `steps`, `optimizer` or `max_grad_norm`"
+            raise ConfigError("split learning takes one plain SGD step for each exchange", remedy)
         model = server.model()
         if not isinstance(model, nn.Sequential) or self.cut >= len(model):
             remedy = "give an `nn.Sequential` with more layers, or lower `cut`"

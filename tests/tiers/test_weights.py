@@ -115,6 +115,13 @@ def test_split_learning_takes_batch_norm_only_at_the_server():
         flame.run(condition(SplitLearning(cut=2), **settings))
 
 
+@slow
+@pytest.mark.parametrize("local", [{"steps": 5}, {"optimizer": "Adam"}, {"max_grad_norm": 1}])
+def test_split_learning_refuses_other_steps_than_its_own(local):
+    with pytest.raises(ConfigError, match="one plain SGD step for each exchange"):
+        flame.run(condition(SplitLearning(cut=1, **local)))
+
+
 def on_ring(method, rounds):
     links = DirectLinks(mbit=1e6, latency_s=0.107)
     settings = {"goal": 1, "concurrency": 4, "system_model": links, **DELAYS}
