@@ -103,7 +103,9 @@ class World(Frozen):
         as the work, the cores, the GPUs and the memory make useful.
     executor: `stacked` to compute the gradients of many trainers in one call, which helps small
         models; `ray` for the Ray cluster of this host, `ray://HOST` for that of another one; or
-        your own executor class (`my_pkg.module:Name`).
+        your own executor class (`my_pkg.module:Name`). Stacking helps most with plain SGD and the
+        default loss. It switches itself off for your own algorithms, for `streaming`, for models
+        with dropout, batch norm or `augment`, and if it would change the rounding.
     allow_rounding: keep `executor: stacked` on where it changes the last bits of an exact run.
     gpus: share of a GPU that Ray gives each computation.
     latency: file of `flame calibrate`, from which a simulation draws latencies; None for none.
