@@ -91,22 +91,12 @@ def _arrange(
         legend = legend_above(figure, entries)
         excess = legend.get_window_extent().height / figure.dpi - LEGEND_INCHES
         figure.set_figheight(figure.get_figheight() + (0.0 if is_fixed else max(0.0, excess)))
-        _lay_out(figure)
+        figure.draw_without_rendering()
         _fit_notes(picture)
     for value, bar in picture.inner:
         value.set_visible(True)
         value.set_visible(value.get_window_extent().width < bar.get_window_extent().width)
     return [*filter(None, [legend]), *(label_line(*line) for line in picture.lines)]
-
-
-def _lay_out(figure: Figure) -> None:
-    """A text that is centred on a panel moves with it, so one pass isn't enough."""
-    engine = figure.get_layout_engine()
-    assert engine is not None
-    for _ in range(2):
-        engine.execute(figure)
-    for axes in figure.axes:
-        axes.get_tightbbox()  # it moves labels and titles to their panel, as drawing would
 
 
 def _wrap_labels(figure: Figure, wrong: Sequence[Text]) -> bool:
@@ -134,7 +124,7 @@ def _fit_names(figure: Figure, names: dict[Axes, list[str]]) -> None:
     gap = pixels(figure, GAP)
     for axes, own in names.items():
         _write_names(axes, [""] * len(own), 0)  # long ones would narrow the panel before they wrap
-    _lay_out(figure)
+    figure.draw_without_rendering()
     for axes, own in names.items():
         _write_names(axes, own, 0)
     for angle in (0, 30, 45, 90):
@@ -145,7 +135,7 @@ def _fit_names(figure: Figure, names: dict[Axes, list[str]]) -> None:
             if lines and all(name.count("\n") < MOST_LINES for name in lines):
                 _write_names(axes, lines, angle)
         if crowded or (names and angle == 0):
-            _lay_out(figure)
+            figure.draw_without_rendering()
 
 
 def _write_names(axes: Axes, names: Sequence[str], angle: int) -> list[Text]:
@@ -173,7 +163,7 @@ def _fit_notes(picture: Picture) -> None:
             if (axes, name) not in picture.limited and not axes.images:
                 _extend(axes, name)
     if any(map(notes_of, picture.axes)):
-        _lay_out(picture.figure)
+        picture.figure.draw_without_rendering()
 
 
 def _extend(axes: Axes, name: str) -> None:

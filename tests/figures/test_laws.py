@@ -58,6 +58,13 @@ def test_only_the_sources_keep_the_name(study, tmp_path):
     assert [file.name for file in files] == ["sources.json"]
 
 
+def test_a_figure_grows_if_its_names_need_that(study):
+    larger = {"font.size": 12}
+    figure = drawn(file_of(study, "utilisation", numbered(WORDS, 30, 4), (), larger), "one").figure
+    assert figure.get_figheight() > 2
+    assert faults(figure, larger) == []
+
+
 @pytest.mark.warns("constrained_layout not applied")
 def test_a_fuller_row_says_that_it_does_not_fit(study, tmp_path):
     fixed = {"figure.figsize": [3, 2]}  # which spares the tries of heights
