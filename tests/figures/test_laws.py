@@ -7,6 +7,7 @@ import pytest
 from matplotlib.colors import to_hex
 from matplotlib.figure import Figure
 
+from flame.analysis.learned import LearningRun
 from flame.figures.book import Choice, make
 from flame.figures.canvas import write
 from flame.figures.scene import Style
@@ -56,6 +57,12 @@ def test_only_the_sources_keep_the_name(study, tmp_path):
     folder = make(file, tmp_path / "out", Choice(only=["one"], style=BLIND), print)
     files = [file for file in folder.iterdir() if b"zebra" in file.read_bytes().lower()]
     assert [file.name for file in files] == ["sources.json"]
+
+
+def test_a_commit_rule_that_is_named_after_the_system_is_hidden(study, monkeypatch):
+    monkeypatch.setattr(LearningRun, "commits_by_rule", {"zebra_gate": 3, "cap": 1})
+    figure = drawn(file_of(study, "commit_rules", ["Zebra", "B"], **OWN), "one", BLIND).figure
+    assert [text.get_text() for text in figure.legends[0].get_texts()] == ["cap", "Anon_gate"]
 
 
 def test_a_figure_grows_if_its_names_need_that(study):

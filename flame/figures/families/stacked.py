@@ -12,6 +12,7 @@ from typing import Any, ClassVar, Literal
 from flame.analysis.activity import SHARES
 from flame.analysis.ledger import KINDS_SENT
 from flame.errors import ConfigError
+from flame.figures.blinding import hide
 from flame.figures.canvas import BACKING, Sheet, annotate
 from flame.figures.families.family import Family
 from flame.figures.legends import entries_of
@@ -145,9 +146,8 @@ class CommitRules(Family):
         rows = []
         for arm in scene.arms:
             counts = _means([run.commits_by_rule for run in arm.runs])
-            rows.append(
-                (scene.label(arm), {RULES.get(rule, rule): n for rule, n in counts.items()})
-            )
+            named = {RULES.get(rule) or hide(rule, scene.aliases): n for rule, n in counts.items()}
+            rows.append((scene.label(arm), named))
         parts, what = _in_order(rows, RULES.values()), "commits by the rule that made them"
         return _draw_totals(scene, rows, parts, 1.0, "commits of a run (count)", what)
 
