@@ -7,6 +7,7 @@ line and marker, and bars have their names, so that figures work without colour.
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
+from itertools import cycle
 
 import matplotlib as mpl
 from matplotlib.colors import to_hex, to_rgb
@@ -16,6 +17,7 @@ OWN_WIDTH = 1.4
 """Line width of the paper's own system, over that of the others."""
 TINT = 0.45
 """The share of its colour in a bar that isn't emphasised. The rest is white."""
+STROKE = ("colour", "line", "marker")
 
 HATCHES = ("", "////", "....", "xxxx", "----", "\\\\\\\\", "++++", "oooo")
 
@@ -33,15 +35,16 @@ class Look:
     """How a baseline is shown.
 
     name: in legends.
+    colour, line, marker: `assign_looks` fills in those that are empty.
     blind: name for anonymous review.
     own: whether it is the paper's own system, which is emphasised.
     chosen: the fields that the user has set. Such a look is never given another colour.
     """
 
     name: str
-    colour: str
-    line: str
-    marker: str
+    colour: str = ""
+    line: str = ""
+    marker: str = ""
     own: bool = False
     blind: str | None = None
     chosen: frozenset[str] = frozenset()
@@ -133,8 +136,12 @@ def assign_looks(keys: Iterable[str], known: Mapping[str, Look]) -> dict[str, Lo
     spare = [look for look in SPARE if (look.colour, look.marker) not in taken] or list(SPARE)
     markers = {look.marker for look in found.values()}
     spare.sort(key=lambda look: (look.colour in colours, look.marker in markers))
-    for number, key in enumerate(key for key in keys if key not in known):
-        found[key] = replace(spare[number % len(spare)], name=key)
+    spares = cycle(spare)
+    for key in keys:
+        look = found.get(key, Look(key))
+        if lacking := [field for field in STROKE if not getattr(look, field)]:
+            other = next(spares)
+            found[key] = replace(look, **{field: getattr(other, field) for field in lacking})
     for key in reversed(keys) if len(keys) <= len(SPARE) else ():
         used = [look.colour for look in found.values()]
         if found[key] == REGISTRY.get(key) and used.count(found[key].colour) > 1:

@@ -36,7 +36,7 @@ from flame.errors import ConfigError, check_mapping, shown, unknown
 from flame.figures.families import FAMILIES, Family
 from flame.figures.families.row import Row
 from flame.figures.families.sweep import Sweep
-from flame.figures.looks import MARKERS, REGISTRY, Look
+from flame.figures.looks import MARKERS, REGISTRY, STROKE, Look
 from flame.figures.original import translated
 from flame.figures.styles import Styles, read_styles
 from flame.policies.policy import Frozen
@@ -92,7 +92,7 @@ class Arm(Frozen):
 
 
 class Appearance(Frozen):
-    """Changes to a look. Other values come from the registry.
+    """Changes to the look of an arm or a baseline. What is left out, flame chooses.
 
     own: whether it is the paper's own system. That is emphasised, and `--blind` replaces its name.
     blind: the name that `--blind` gives it; by default `Ours`.
@@ -191,6 +191,15 @@ class Figs:
         for key, arm in self.arms.items():
             if arm.look is not None and arm.look not in self.looks:
                 raise unknown("look", arm.look, list(self.looks), f" in arms.{key}")
+        self._check_looks()
+
+    def _check_looks(self) -> None:
+        """A look that only changes another must name one, or a typing error would go unseen."""
+        used = [name for key, arm in self.arms.items() for name in (key, arm.look, arm.baseline)]
+        known = [*filter(None, used), *self.swept_baselines(), *REGISTRY]
+        for name, look in self.looks.items():
+            if name not in known and not look.chosen.issuperset(STROKE):
+                raise unknown("arm or baseline", name, [*dict.fromkeys(known)], " in `looks`")
 
     def _style(self, name: str, shared: Mapping[str, Any]) -> dict[str, Any]:
         figure, style = self.figures[name], dict(shared)
@@ -318,27 +327,8 @@ def _parse(model: type[M], block: Any, where: str) -> M:
 
 def _looks(given: Mapping[str, Appearance]) -> dict[str, Look]:
     """Return the registry with the changes of the file."""
-    changed = {name: appearance.model_dump(exclude_none=True) for name, appearance in given.items()}
-    for name, fields in changed.items():
-        fields["chosen"] = frozenset(fields)
-        missing = [key for key in ("colour", "line", "marker") if key not in fields]
-        if name not in REGISTRY and missing:
-            raise ConfigError(
-                f"looks.{name} has no `{missing[0]}`, and there is no baseline with that name to"
-                " take it from",
-                f"set `colour`, `line` and `marker`, or use one of {', '.join(REGISTRY)}",
-            )
-    new = {
-        name: Look(**({"name": name} | fields))
-        for name, fields in changed.items()
-        if name not in REGISTRY
-    }
-    return (
-        REGISTRY
-        | {
-            name: replace(REGISTRY[name], **fields)
-            for name, fields in changed.items()
-            if name in REGISTRY
-        }
-        | new
-    )
+    looks = dict(REGISTRY)
+    for name, appearance in given.items():
+        fields = appearance.model_dump(exclude_none=True)
+        looks[name] = replace(looks.get(name, Look(name)), **fields, chosen=frozenset(fields))
+    return looks

@@ -81,7 +81,7 @@ WRONG_SECTIONS: list[tuple[dict[str, Any], list[str]]] = [
         (look(marker=marker), ["looks.fwdllm", "`marker`", f"`{marker}`"])
         for marker in ("Q", "oo", " ")
     ),
-    ({"looks": {"new": {"name": "New"}}}, ["looks.new", "`colour`"]),
+    ({"looks": {"new": {"name": "New"}}}, ["`looks`", "`new`"]),
 ]
 
 
