@@ -23,6 +23,7 @@ from flame.figures.arms import ArmSet, Given
 from flame.figures.blinding import names_in
 from flame.figures.canvas import Sheet, save
 from flame.figures.families.row import Row
+from flame.figures.overlaps import beyond_limits, has_tall_names
 from flame.figures.scene import Picture, Scene, Style, StyledArm, as_notes, differ_in_seeds
 from flame.figures.spec import Figs
 from flame.figures.styles import styled
@@ -186,6 +187,16 @@ def _warnings(
                 f"--blind has left `{hidden}` in figures.{name}; change that label, title or"
                 " caption, or the figure's name"
             )
+        with styled(figs.styles[name]):
+            beyond = [text for axes in picture.axes for text in beyond_limits(axes)]
+            is_squeezed = any(map(has_tall_names, picture.axes))
+        if beyond and any(figure.axes for figure in (figs.figures[name], *figs.panels(name))):
+            yield (
+                f"figures.{name}: `{'`, `'.join(beyond[:3])}` can't be seen within the limits of"
+                " `axes`; widen them, in the unit that the axis shows"
+            )
+        if is_squeezed:
+            yield f"figures.{name}: the names are taller than the plot; give shorter `label`s"
         if picture.misfits:
             yield (
                 f"figures.{name} doesn't fit: `{'`, `'.join(picture.misfits[:3])}` would overlap or"

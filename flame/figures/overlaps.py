@@ -79,7 +79,27 @@ def misplaced(figure: Figure) -> list[Text]:
             texts += [*tick_texts(axis), axis.label, axis.get_offset_text()]
     texts = [text for text in texts if text.get_visible() and text.get_text()]
     cut = (text for text in texts if not is_within(text.get_window_extent(), figure.bbox))
-    return [*dict.fromkeys([*colliding(texts), *cut])]
+    # In a panel's corner, the boxes of two ticks may meet where digits have no ink.
+    of_x = {text for axes in figure.axes for text in tick_texts(axes.xaxis)}
+    of_y = {text for axes in figure.axes for text in tick_texts(axes.yaxis)}
+    without_x, without_y = ([text for text in texts if text not in ticks] for ticks in (of_x, of_y))
+    return [*dict.fromkeys([*colliding(without_x), *colliding(without_y), *cut])]
+
+
+def beyond_limits(axes: Axes) -> list[str]:
+    """Return the values, and the names of whole curves, that a panel's limits hide."""
+    shown = notes_of(axes)
+    values = [text.get_text() for text in axes.texts if text.get_visible() and text not in shown]
+    curves = [line for line in axes.lines if len(line.get_path().vertices)]
+    names = [str(line.get_label()) for line in curves if not count_covered(axes.bbox, [line])]
+    return [" ".join(text.split()) for text in (*values, *names) if not text.startswith("_")]
+
+
+def has_tall_names(axes: Axes) -> bool:
+    """Whether the names under a panel take more height than it has."""
+    return any(
+        text.get_window_extent().height > axes.bbox.height for text in tick_texts(axes.xaxis)
+    )
 
 
 def is_within(box: Bbox, frame: BboxBase) -> bool:
