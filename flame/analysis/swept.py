@@ -88,6 +88,11 @@ def swept(
             f"run it: `flame sweep {shell_word(name)}`",
         )
     notes = notes_on_rules([*points.values()], [measure.removesuffix("_to")], RANKED_TOGETHER)
+    if lacking := table["run"].null_count():
+        notes.append(
+            f"{lacking} of {table.height} simulations aren't in `{folder}`;"
+            f" `flame sweep {shell_word(name)}` makes them"
+        )
     for note in (*notes_on_code([run.shown for run in runs if run]), *notes):
         warn_user(f"sweep `{name}`: {note}", ComparisonWarning)
     return table

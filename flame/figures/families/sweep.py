@@ -193,11 +193,12 @@ class Sweep(Family):
             look = looks[str(row)]
             held = table.filter((pl.col(self.y) == row) & pl.col("mean").is_not_null()).sort(self.x)
             mean, low, high = (held[name].to_numpy() / size for name in ("mean", "low", "high"))
+            is_empty = not held.height and scene.sheet.legend != "none"
             form: dict[str, Any] = {
                 "color": look.colour,
                 "marker": look.marker,
                 "linewidth": look.width,
-                "label": title + _describe(row, self.y, scene),
+                "label": title + _describe(row, self.y, scene) + ", nothing to show" * is_empty,
             }
             if numeric and held.height == 1:  # a band would have no width
                 spread = whiskers(mean, low, high)
