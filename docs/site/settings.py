@@ -121,7 +121,8 @@ def describe_model(section: Section, model: Model) -> Iterator[str]:
         yield settings_table(section.prefix, rows)
         return
     yield settings_table(section.prefix, [row for row in rows if row not in shared])
-    names = ", ".join(f"`{row.setting}`" for row in shared)
+    refused = getattr(model, "_refused", ())
+    names = ", ".join(f"`{row.setting}`" for row in shared if row.setting not in refused)
     yield f"As in [`{choices(first)[0]}`]({LINKS[first]}): {names}."
 
 

@@ -73,6 +73,7 @@ def test_two_curves_with_one_look_are_named(figs, home):
         ("row", {}, "`row` is a row"),
         ("kost", {}, "unknown figure `kost`"),
         ("cost", {"target": 0.5}, "`target` has no effect"),
+        ("cost", {"style": {"legend.loc": "lower center"}}, "`legend.loc` has no effect"),
     ],
 )
 def test_what_is_no_panel_is_refused(figs, panel, fields, reason):

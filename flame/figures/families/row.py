@@ -21,7 +21,8 @@ class Row(Family):
     """Other figures side by side, as wide as a page, with one legend and the letters (a), (b), (c).
 
     A panel keeps its `axes` and its caption, and takes the row's `style`. The row's own `axes` are
-    for all panels. The legend has only names, without peaks or medians.
+    for all panels. The legend stands above them, whatever `legend.loc` says, and has only
+    names, without peaks or medians.
 
     panels: the names of these figures, from the left. Each must have a single pair of axes.
     """
@@ -29,11 +30,15 @@ class Row(Family):
     family: Literal["row"] = "row"
     panels: tuple[str, ...] = Field(min_length=1, max_length=len(ascii_lowercase))
     of_arms: ClassVar[bool] = False
+    _refused: ClassVar[tuple[str, ...]] = ("arms", "mixed", "target")
 
     @model_validator(mode="after")
     def _without_arms(self) -> Self:
-        for key in sorted({"arms", "target", "mixed"} & self.model_fields_set):
+        for key in sorted(self.model_fields_set.intersection(self._refused)):
             raise ValueError(f"`{key}` has no effect on a row; set it in the figures of its panels")
+        styles = self.style if isinstance(self.style, tuple) else [self.style]
+        if any(isinstance(style, dict) and "legend.loc" in style for style in styles):
+            raise ValueError("`legend.loc` has no effect on a row; remove it: the legend is above")
         return self
 
     def sketch(self, scene: Scene) -> Picture:
