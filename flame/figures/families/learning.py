@@ -22,7 +22,7 @@ from flame.analysis.learned import NORMS, LearningRun
 from flame.analysis.seeds import OverSeeds, band, band_over_peak
 from flame.costs import COST_AXES, Axis, column_of
 from flame.errors import ConfigError, unknown
-from flame.figures.canvas import REFERENCE, draw_line
+from flame.figures.canvas import MARKED, REFERENCE, draw_line
 from flame.figures.families.family import Family
 from flame.figures.legends import entries_of
 from flame.figures.looks import Look
@@ -200,7 +200,11 @@ class Learning(Family):
             axes.fill_between(
                 x, low, high, color=arm.look.colour, alpha=0.18, linewidth=0, zorder=order - 1
             )
-        draw_line(axes, x, line, arm.look, label, zorder=order)
+        more: dict[str, Any] = {"zorder": order}
+        evaluations = max(run.curve_with(self.y).height for run in arm.runs)
+        if evaluations < len(x) <= MARKED:  # each seed adds its own x, close to those of the others
+            more["markevery"] = np.linspace(0, len(x) - 1, evaluations).round().astype(int).tolist()
+        draw_line(axes, x, line, arm.look, label, **more)
 
     def _peaks(self, axes: Axes, arm: StyledArm, size: float) -> None:
         """Mark the peak as tables have it, and a published one."""
