@@ -90,7 +90,7 @@ def beyond_limits(axes: Axes) -> list[str]:
     """Return the values, and the names of whole curves, that a panel's limits hide."""
     shown = notes_of(axes)
     values = [text.get_text() for text in axes.texts if text.get_visible() and text not in shown]
-    curves = [line for line in axes.lines if len(line.get_path().vertices)]
+    curves = [line for line in axes.lines if len(line.get_path())]
     names = [str(line.get_label()) for line in curves if not count_covered(axes.bbox, [line])]
     return [" ".join(text.split()) for text in (*values, *names) if not text.startswith("_")]
 
