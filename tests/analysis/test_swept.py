@@ -49,7 +49,8 @@ def runs(registry: Experiments, tmp_path_factory: pytest.TempPathFactory) -> Pat
 def test_each_point_has_its_runs_and_a_missing_run_gives_no_mean(
     registry: Experiments, runs: Path
 ) -> None:
-    table = swept(registry, "steps", runs, AXES, "peak")
+    with pytest.warns(match="of 4 simulations aren't in"):
+        table = swept(registry, "steps", runs, AXES, "peak")
     assert table.select(*AXES, "seed").rows() == [
         ("sgd", 2, 1),
         ("sgd", 2, 2),
@@ -75,7 +76,8 @@ def test_a_run_that_the_sweep_doesnt_count_isnt_shown(registry, runs, tmp_path):
     copytree(own, tmp_path / own.name)
     newer = RunDir(copytree(own, tmp_path / f"2999{own.name[4:]}"))
     Edit(newer).stored(lambda stored: stored["world"].update(latency="testbed.json"))
-    table = swept(registry, "steps", tmp_path, AXES, "peak")
+    with pytest.warns(match="of 4 simulations aren't in"):
+        table = swept(registry, "steps", tmp_path, AXES, "peak")
     assert table["run"].drop_nulls().to_list() == [own.name]
 
 
@@ -84,7 +86,8 @@ def test_a_run_that_the_sweep_doesnt_count_isnt_shown(registry, runs, tmp_path):
     "measure", ["sustained", "peak", "loss_drop", "time_to", "passes_to", "bytes_to"]
 )
 def test_measures_are_those_of_the_run(registry: Experiments, runs: Path, measure: str) -> None:
-    value = swept(registry, "steps", runs, AXES, measure, 0.2)["value"][0]
+    with pytest.warns(match="of 4 simulations aren't in"):
+        value = swept(registry, "steps", runs, AXES, measure, 0.2)["value"][0]
     found = next(iter(sorted(runs.iterdir())))
     learned = LearningRun(RunDir(found))
     at = learned.reached(0.2)
