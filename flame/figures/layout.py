@@ -39,7 +39,7 @@ GAP = 2.5
 """Between texts that stand side by side, in points."""
 NAME_SHARE = 0.42
 """Of a panel's width, what the names at its side may take."""
-MOST_LINES = 4
+MOST_LINES = 6
 """Of a name under a bar."""
 
 

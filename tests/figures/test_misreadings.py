@@ -101,3 +101,12 @@ def test_a_short_curve_has_a_marker_for_each_evaluation(figs, monkeypatch):
     assert (
         len(line.get_markevery()) == max(run.curve.height for run in runs) < len(line.get_xdata())
     )
+
+
+@pytest.mark.slow
+def test_a_long_name_of_short_words_stays_upright(figs, home):
+    long = arms(home)["again"] | {"label": "FedAvg with server momentum (McMahan et al., 2017)"}
+    file = figs({"cost": {"family": "bars"}}, arms=arms(home) | {"again": long})
+    name = drawn(file, "cost").axes[0].get_xticklabels()[2]
+    assert name.get_rotation() == 0
+    assert name.get_text().count("\n") >= 4
