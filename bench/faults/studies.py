@@ -225,7 +225,7 @@ def a_number_is_the_same_everywhere(draw: random.Random) -> None:
     bars = _axes(arms, family="ablation", parts=["a", "b"], measure=name, mixed=True).patches
     check("ablation", name, [bar.get_height() for bar in bars])
     lines = _axes(arms, family="learning", x="rounds", mixed=True).lines
-    curves = [line for line in lines if "(n=" in line.get_label()]
+    curves = [line for line in lines if not line.get_label().startswith("_")]
     check("learning curve", "last", [line.get_ydata()[-1] for line in curves])
 
 
