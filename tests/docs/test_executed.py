@@ -62,6 +62,7 @@ PARSED_ONLY = {
     "flame sweep forward-rates": "needs a clone; tests/hardware/test_study.py",
     "flame sweep backprop-rates": "needs a clone; tests/hardware/test_study.py",
     "flame plot": "needs runs of its page; bench/manual/walkthroughs.py",
+    "flame diff off/": "needs the runs of its page; examples/outside/test_settled.py",
     "flame portal": "serves until Ctrl-C; tests/portal/test_command.py",
     "flame workers": "needs that broker; tests/pairs/test_staying.py",
     "FLAME_WORKER_KEY=": "serves until Ctrl-C; tests/pairs/test_staying.py",
