@@ -73,6 +73,7 @@ def test_a_figure_grows_if_its_names_need_that(study):
 
 
 @pytest.mark.warns("constrained_layout not applied")
+@pytest.mark.warns("the names are taller than the plot")
 def test_a_fuller_row_says_that_it_does_not_fit(study, tmp_path):
     fixed = {"figure.figsize": [3, 2]}  # which spares the tries of heights
     file = file_of(study, "bars", numbered(WORDS, 30, 4), ["bars"] * 2, fixed)
