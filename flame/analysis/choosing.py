@@ -11,7 +11,7 @@ from flame.analysis.cost_rules import notes_on_ranking
 from flame.analysis.learned import not_recorded
 from flame.analysis.observed import Span, could_overtake, mean_span
 from flame.analysis.opened import OpenedRun, open_run
-from flame.analysis.paper_table import heading, metric_column
+from flame.analysis.table_metrics import heading, metric_column
 from flame.analysis.tuning import (
     AT_ONE_SCORE,
     Seeds,

@@ -33,14 +33,7 @@ from flame.analysis.opened import (
     with_one_meaning,
 )
 from flame.analysis.paired import apart, notes_on_signs, reference_of
-from flame.analysis.paper_table import (
-    Table,
-    frame_of,
-    make_table,
-    metric_column,
-    shown_columns,
-    target_costs,
-)
+from flame.analysis.paper_table import Table, frame_of
 from flame.analysis.row_names import ABSENT, labelled, unused_goals
 from flame.analysis.seeds import OverSeeds
 from flame.analysis.settings import (
@@ -51,6 +44,8 @@ from flame.analysis.settings import (
     differing,
     sort_key,
 )
+from flame.analysis.table_making import make_table
+from flame.analysis.table_metrics import metric_column, shown_columns, target_costs
 from flame.analysis.tuning import (
     AT_ONE_SCORE,
     FEWER_SEEDS,

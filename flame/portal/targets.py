@@ -4,7 +4,7 @@ import polars as pl
 
 from flame.analysis.curve import trained
 from flame.analysis.opened import OpenedRun, open_run
-from flame.analysis.paper_table import TITLES, heading, target_costs, usual_metrics
+from flame.analysis.table_metrics import TITLES, heading, target_costs, usual_metrics
 from flame.portal.records import Record
 from flame.telemetry.rundir import RunDir
 

@@ -16,8 +16,10 @@ from flame.analysis.comparison import same_condition
 from flame.analysis.cost_rules import named_by_rule
 from flame.analysis.finished import Own, finished_runs, own
 from flame.analysis.opened import read_runs
-from flame.analysis.paper_table import Table, make_table, shown_columns
+from flame.analysis.paper_table import Table
 from flame.analysis.results import Results, read_results
+from flame.analysis.table_making import make_table
+from flame.analysis.table_metrics import shown_columns
 from flame.analysis.tables import check_into
 from flame.cli import consoles
 from flame.cli.consoles import say

@@ -8,8 +8,8 @@ from statistics import fmean
 from flame.analysis.cost_rules import notes_on_ranking
 from flame.analysis.learned import main_metric, whose_scores
 from flame.analysis.opened import OpenedRun, open_run
-from flame.analysis.paper_table import heading
 from flame.analysis.seeds import OverSeeds
+from flame.analysis.table_metrics import heading
 from flame.analysis.tuning import (
     Seeds,
     best_arm,
