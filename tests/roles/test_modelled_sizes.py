@@ -70,6 +70,11 @@ def test_time_joules_and_traffic_follow_the_sizes(down, up):
     assert_balanced(run)
 
 
+def test_a_runs_time_has_the_servers_seconds_of_an_unscored_last_round():
+    run = flame.run(fedavg(Scaled(server_s=(0.1,)), network={}, eval={"every": 2}))
+    assert run.virtual_s == pytest.approx(3 * (1 + 4 * 0.1))
+
+
 @slow
 def test_the_servers_link_follows_the_sizes():
     run = flame.run(fedavg(Scaled(up=100), network={"server_up_mbit": 0.8}))

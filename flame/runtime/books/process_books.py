@@ -228,7 +228,7 @@ def write_condition(
 
 def verdict_of(aggregator: Aggregator, verdict: str, reason: str, wall_s: float) -> Verdict:
     """Return the verdict of a run, given its aggregator."""
-    at, virtual = aggregator.cycle.progress, in_seconds(aggregator.inbox.frontier)
+    at, virtual = aggregator.cycle.progress, in_seconds(aggregator.free_at)
     return Verdict(
         verdict,
         reason,
