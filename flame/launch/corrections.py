@@ -7,6 +7,7 @@ from flame.config.rounds import waits_for_all
 from flame.methods.torch_method import TorchMethod
 from flame.runtime.books.journal import read
 from flame.tasks.task import Facts
+from flame.telemetry.flame_code import FlameCode
 from flame.telemetry.refuted_saving import read_refuted_saving
 from flame.telemetry.replays import CorruptJournal
 from flame.telemetry.rundir import RunDir
@@ -34,12 +35,16 @@ def corrected_costs(run: RunDir) -> list[str]:
 
 def corrected_data(run: RunDir, other_inputs: list[str]) -> str:
     """Return what to add to a refusal for these inputs, if a correction may be its cause."""
-    may_apply = run.condition.task.type == "images" and "other data" in other_inputs
-    if not may_apply or _began_with(run, "corrected_costs"):
+    if "other data" not in other_inputs or not FlameCode(run.flame_version).is_before("0.13"):
         return ""
+    if run.condition.task.type == "images" and not _began_with(run, "corrected_costs"):
+        return (
+            "; flame has since corrected how it finds the labels and splits of images, so make the"
+            " run again if its files are unchanged"
+        )
     return (
-        "; flame has since corrected how it finds the labels and splits of images, so make the run"
-        " again if its files are unchanged"
+        "; if it trained on a file such as `validate.csv` or `held_out.csv`, which flame now holds"
+        " out, make the run again, or add `_train` to that file's name to go on training on it"
     )
 
 
