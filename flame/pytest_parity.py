@@ -22,6 +22,8 @@ if TYPE_CHECKING:
 
 Ladder = Callable[..., Any]
 """Returns the `Report` of a pair, or the `Run` of a simulation alone."""
+_USERS = pytest.StashKey[dict[Path, str]]()
+"""The last test of this session that has used each pin."""
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -70,11 +72,12 @@ def parity_ladder(request: pytest.FixtureRequest, tmp_path: Path) -> Ladder:
         simulation, result, failure = _judge(condition, real, sim, runs, options)
         changed = None
         if pinned is not None:
-            pin = request.path.parent / pinned
+            pin, clash = _take_pin(request, pinned)
             changed = why_pin_fails(pin, simulation, options.get("rounding", PIN_ROUNDING))
             if changed and may_renew and not failure:  # a broken result is never pinned
-                renew_pin(pin, simulation)
-                changed = None
+                changed = clash
+                if not clash:
+                    renew_pin(pin, simulation)
         if changed or failure:
             pytest.fail("\n\n".join(filter(None, (changed, failure))), pytrace=False)
         return result
@@ -102,15 +105,24 @@ def parity_measures(request: pytest.FixtureRequest) -> Callable[..., None]:
         from flame.analysis.figure_numbers import figure_numbers
         from flame.launch.pinning import renew_numbers, why_numbers_differ
 
-        pin = request.path.parent / pinned
+        pin, clash = _take_pin(request, pinned)
         paths = [run.path for run in runs]
         numbers = figure_numbers(paths, target, window)
         if changed := why_numbers_differ(pin, numbers, rounding, paths):
             if not request.config.getoption("--parity-pin"):
                 pytest.fail(changed, pytrace=False)
+            if clash:
+                pytest.fail(clash, pytrace=False)
             renew_numbers(pin, numbers)
 
     return measures
+
+
+def _take_pin(request: pytest.FixtureRequest, pinned: Path | str) -> tuple[Path, str | None]:
+    """Return a pin's path, and why it may not be renewed, if an earlier call has used it."""
+    pin, users = request.path.parent / pinned, request.config.stash.setdefault(_USERS, {})
+    earlier, users[pin.resolve()] = users.get(pin.resolve()), request.node.nodeid
+    return pin, earlier and f"`{earlier}` has used `{pin}` already; give each result its own pin."
 
 
 def _judge(

@@ -198,6 +198,21 @@ def test_diff_takes_a_pin_on_either_side(fluxtune):
     assert diff(PINS / "fwdllm.pin", PINS / "fluxtune.pin")[0] == 2
 
 
+def test_no_result_overwrites_the_pin_of_another(request, monkeypatch, tmp_path):
+    monkeypatch.setattr(request.config.option, "parity_pin", True)
+    ladder, measures = map(request.getfixturevalue, ("parity_ladder", "parity_measures"))
+    toy = {"task": "toy", "baseline": "fedavg", "stop": {"rounds": 2}}
+    pin, numbers = tmp_path / "a.pin", tmp_path / "a.yaml"
+    for _ in range(2):  # the same result may share it
+        run = ladder(toy, real=False, pinned=pin)
+        measures([run], pinned=numbers, target=0.0)
+    before = pin.read_bytes(), numbers.read_bytes()
+    assert "give each result its own pin" in failure_of(ladder, toy | {"seed": 2}, pin)
+    with pytest.raises(pytest.fail.Exception, match="give each result its own pin"):
+        measures([run], pinned=numbers, target=0.0, window=2)
+    assert (pin.read_bytes(), numbers.read_bytes()) == before
+
+
 @pytest.mark.slow
 def test_only_the_flag_writes_a_pin_and_only_of_a_sound_result(tmp_path):
     def pytest_says(rounds, *flags, require=()):
