@@ -32,7 +32,7 @@ from parity.custom_rungs import with_rungs
 from parity.derived.code import changed_code
 from parity.derived.replayed import allow_training
 from parity.evidence import Pair, Run, Window, kinds_of, window_of
-from parity.exercised import Exercised, exercised_by, parse_required, unmet
+from parity.exercised import Exercised, exercised_by, parse_required, unmet, without_effect
 from parity.explainer.explain import SEQUENCES, explain
 from parity.explainer.lag import Lag, lag_of
 from parity.explainer.story import Story
@@ -189,7 +189,8 @@ def check(
     _enforce(report, options)
     _replay_if_different(report)
     report.exercised = exercised_by(evidence, window)
-    report.unmet = unmet(options.require, report.exercised)
+    idle = without_effect(evidence, report.exercised)
+    report.unmet = unmet(options.require, report.exercised, idle)
     _blame(report, ladder)
     _explain(report)
     report.seconds = perf_counter() - start

@@ -6,7 +6,7 @@ Stale updates, resends and absences need the telemetry level `full`.
 """
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Container, Iterable, Mapping
 from dataclasses import dataclass
 from operator import attrgetter
 
@@ -15,8 +15,9 @@ import orjson
 import polars as pl
 
 from flame.config import Condition
+from flame.config.rounds import waits_for_all
 from flame.errors import unknown
-from flame.policies.commit import Variance
+from flame.policies.commit import AggGoal, Variance
 from flame.policies.server_log import PREFIX, is_logged
 from parity.adherence.commits import REASONS
 from parity.adherence.findings import is_users
@@ -29,7 +30,6 @@ Exercised = Mapping[str, int | None]
 
 ALL = "all"
 """Requires every mechanism that the condition has, but no number of `flame.log`."""
-UNUSED_RATES = "`aggregate` never reads `view.rates`"
 OWN_RULE = "own_rule"
 RULES = ("variance", "plateau", "cap", "pool_size", "n_eff", "agg_goal", OWN_RULE)
 """The commit rules. Each acts when it is the reason of a commit."""
@@ -53,11 +53,10 @@ def exercised_by(pair: Pair, window: Window) -> Exercised:
     """Count the mechanisms that the condition switches on, and any other that has acted."""
     conditions = pair.real.derived(conditions_of).values()
     found: dict[str, int | None] = {}
-    idle = without_effect(pair)
     for name, mechanism in MECHANISMS.items():
         runs = [run for run in pair.runs if run.level == "full" or not mechanism.is_detailed]
         count = min((mechanism.count(run, window) for run in runs), default=None)
-        if name not in idle and (count or any(map(mechanism.is_on, conditions))):
+        if count or any(map(mechanism.is_on, conditions)):
             found[name] = count
     real, sim = (_commits_by_rule(run, window) for run in pair.runs)
     for rule in (rule for condition in conditions for rule in condition.commit):
@@ -67,11 +66,14 @@ def exercised_by(pair: Pair, window: Window) -> Exercised:
     return found | {name: min(real[name], sim[name]) for name in sorted({*real, *sim})}
 
 
-def without_effect(pair: Pair) -> list[str]:
-    """Return the mechanisms whose weights nothing has used. `all` doesn't require them."""
-    conditions = pair.real.derived(conditions_of).values()
-    is_on = any(map(MECHANISMS["grad_aware"].is_on, conditions))
-    return ["grad_aware"] if is_on and any(map(_has_unused_rates, pair.runs)) else []
+def without_effect(pair: Pair, exercised: Exercised) -> dict[str, str]:
+    """Return the mechanisms that are on but can't act, and why. `all` doesn't require them."""
+    conditions, found = pair.real.derived(conditions_of).values(), {}
+    if any(map(_has_unused_rates, pair.runs)):
+        found["grad_aware"] = "`aggregate` never reads `view.rates`"
+    if all(waits_for_all(each) and each.commit == (AggGoal(),) for each in conditions):
+        found["suppressed_resends"] = "each round sends a new model"
+    return {name: why for name, why in found.items() if not exercised.get(name, True)}
 
 
 def unseen_plug_ins(run: Run, window: Window) -> list[str]:
@@ -103,10 +105,12 @@ def parse_required(names: str | Iterable[str]) -> tuple[str, ...]:
     return required
 
 
-def unmet(required: str | Iterable[str], exercised: Exercised) -> list[str]:
+def unmet(
+    required: str | Iterable[str], exercised: Exercised, idle: Container[str] = ()
+) -> list[str]:
     """Return the required mechanisms that aren't known to have acted, also if they were off."""
     names = parse_required(required)
-    mechanisms = (name for name in exercised if not is_logged(name))
+    mechanisms = (name for name in exercised if not is_logged(name) and name not in idle)
     wanted = dict.fromkeys([*mechanisms, *names] if ALL in names else names)
     return [name for name in wanted if name != ALL and not exercised.get(name)]
 

@@ -16,7 +16,7 @@ from flame.telemetry.accounting import hints_for_pin
 from flame.telemetry.rundir import RunDir
 from parity.engine import Options, failing_own_rungs
 from parity.evidence import BY_RULES, Pair, Run, window_of
-from parity.exercised import UNUSED_RATES, exercised_by, unmet, without_effect
+from parity.exercised import exercised_by, unmet, without_effect
 from parity.explainer.pinned import pin_difference
 from parity.invariants.check import LAWS, check_laws
 from parity.pin import RENEW, lines_of, read_pin, shortened, write_pin
@@ -107,10 +107,10 @@ def why_simulation_fails(simulation: Path, options: Options) -> str | None:
         for result in failing_own_rungs(alone, window, options)
     ]
     counts = exercised_by(alone, window)
-    if untested := unmet(options.require, counts):
+    idle = without_effect(alone, counts)
+    if untested := unmet(options.require, counts, idle):
         lines.append(f"These are required, but never acted (UNTESTED): {', '.join(untested)}.")
-    for name in (each for each in untested if each in without_effect(alone)):
-        lines.append(f"`{name}` has no effect, since {UNUSED_RATES}.")
+    lines += [f"`{name}` has no effect, since {idle[name]}." for name in untested if name in idle]
     for name in (each for each in untested if is_logged(each) and each not in counts):
         logged = ", ".join(filter(is_logged, counts)) or "nothing"
         lines.append(f"`{name}` was never logged, so it may be misspelt. The run logged {logged}.")

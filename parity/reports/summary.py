@@ -10,13 +10,7 @@ from flame.policies.server_log import is_logged
 from parity.derived.endings import why_incomplete
 from parity.engine import Report, Result, statistical
 from parity.evidence import BY_RULES
-from parity.exercised import (
-    MECHANISMS,
-    RULES,
-    UNUSED_RATES,
-    unseen_plug_ins,
-    without_effect,
-)
+from parity.exercised import MECHANISMS, RULES, unseen_plug_ins, without_effect
 from parity.explainer.difference import place_of
 from parity.reports.lag import PARTS
 from parity.rung import LOGICAL, VerdictName
@@ -76,20 +70,20 @@ def coverage(report: Report) -> Sentence:
         acted["commits"] += f" ({', '.join(reasons)})"
     logged = [f"{name} ({count})" for name, count in counts.items() if count and is_logged(name)]
     unseen = unseen_plug_ins(report.pair.sim, report.window)
-    idle = without_effect(report.pair)
-    absent = [name for name in report.unmet if name not in (*counts, *idle)]
+    idle = without_effect(report.pair, counts)
+    absent = [name for name in report.unmet if name not in counts]
     parts = {
         "Exercised": [*acted.values()],
         "Logged other than zero": logged,
         "Not seen to act" + ", apart from logged numbers" * bool(logged): unseen,
-        "Untested": [name for name, count in counts.items() if count == 0],
-        f"Without effect, since {UNUSED_RATES}": idle,
+        "Untested": [name for name, count in counts.items() if count == 0 and name not in idle],
+        **{f"Without effect, since {why}": [name] for name, why in idle.items()},
         "Only `--level full` records": [name for name, count in counts.items() if count is None],
         "Required, but not switched on": [name for name in absent if not is_logged(name)],
         "Required, but never logged": [*filter(is_logged, absent)],
     }
     text = " ".join(f"{title}: {', '.join(items)}." for title, items in parts.items() if items)
-    have_all_acted = all(counts.values()) and not unseen and not idle
+    have_all_acted = all(counts.values()) and not unseen
     return Sentence(text, False if report.unmet else have_all_acted or None)
 
 

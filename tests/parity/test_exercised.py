@@ -9,6 +9,7 @@ import flame
 from flame.config.experiments import shipped
 from flame.errors import ConfigError
 from flame.examples.fwdllm.test_gate import ASYNCHRONOUS, SHARED
+from flame.launch.pinning import why_simulation_fails
 from flame.telemetry.records import Comm
 from flame.telemetry.rundir import RunDir
 from parity.cli import main
@@ -44,6 +45,17 @@ def test_the_counts_agree_with_other_records(tmp_path):
     }
     assert unmet("all", counts_of(run)) == []
     assert unmet("all", counts_of(run, max_bin=0)) == ["stale_updates", "plateau", "cap"]
+
+
+def test_all_requires_no_suppressed_resend_of_rounds_that_each_have_a_new_model(tmp_path):
+    def failure(require, **settings):
+        usual = {"task": "toy", "baseline": "fedavg", "stop": {"rounds": 1}}
+        run = flame.run(flame.Condition(**usual | settings), runs=tmp_path)
+        return why_simulation_fails(run.path, Options(require=require))
+
+    assert failure("all") is None
+    assert "each round sends a new model" in failure("suppressed_resends")
+    assert "(UNTESTED): suppressed_resends" in failure("all", commit=[{"type": "cap", "max": 1}])
 
 
 @pytest.mark.slow

@@ -12,7 +12,7 @@ from flame.policies.aggregate import AggregateRule, AggregateView, ClipEach, Mea
 from flame.policies.aggregate.watched import RateWatch
 from flame.telemetry.rundir import RunDir
 from parity.evidence import Pair, Run, window_of
-from parity.exercised import exercised_by, unmet
+from parity.exercised import exercised_by, unmet, without_effect
 from tests.methods.algorithm.small import Small
 
 FLUXTUNE = {"baseline": "fluxtune", "task": "toy", "trainers": 8, "goal": 3, "concurrency": 6}
@@ -77,7 +77,8 @@ def test_a_gate_counts_only_weights_that_were_used(settings, recorded, untested,
     counts = exercised_by(pair, window_of(pair, None))
     assert run.frame("run_end")["ignores_rates"].item() == recorded
     assert unmet("grad_aware", counts) == untested
-    assert "grad_aware" not in unmet("all", counts)
+    assert "grad_aware" not in unmet("all", counts, without_effect(pair, counts))
+    assert (counts["grad_aware"] == 0) == bool(untested)
 
 
 class OwnWeighting(flame.Algorithm):
