@@ -65,6 +65,30 @@ def test_torchmetrics_and_scikit_learn_agree():
     assert evaluate(learner(streamed, **SEVENS)).score == pytest.approx(evaluate(made).score)
 
 
+@pytest.mark.parametrize("chunk_bytes", [100, evaluation.CHUNK_BYTES])
+@pytest.mark.parametrize(
+    "errors", [lambda outputs: outputs[:, 0].abs(), torch.abs, lambda outputs: outputs.tolist()]
+)
+def test_a_score_for_each_sample_counts_with_its_mean(monkeypatch, errors, chunk_bytes):
+    monkeypatch.setattr(evaluation, "CHUNK_BYTES", chunk_bytes)
+    own = task(metrics=lambda outputs, y: {"error": errors(outputs), "one": 1})
+    made = learner(own, eval={"batch_size": 7, "held_out": 0.5})
+    found, model = evaluate(made), first_model(made)
+    assert (made.task.facts.score, found.metrics["one"]) == ("error", 1)
+    for score, rows in [
+        (found.score, slice(40, 80)),
+        (work(made).held_out, made.task.held_out("t1")),
+    ]:
+        assert score == pytest.approx(np.asarray(errors(model(X[rows]))).mean())
+
+
+@pytest.mark.parametrize("classes", [2, 40])  # as many as flame tries, and as the test set has
+def test_a_value_for_each_class_keeps_its_columns(classes):
+    made = learner(task(metrics=lambda outputs, y: {"share": np.arange(classes)}))
+    found = evaluate(made)
+    assert (made.task.facts.score, found.score, found.metrics["share_1"]) == ("share_0", 0, 1)
+
+
 def test_large_outputs_come_in_chunks_only_for_means(monkeypatch):
     sizes = []
 

@@ -297,9 +297,26 @@ class _Own:
         if model.criterion:
             defaults.received = outputs, y, predictions(outputs, model.prediction), model.criterion
         try:
-            return _numbers(self._metrics(outputs, y))
+            found = self._metrics(outputs, y)
         finally:
             defaults.received = None
+        numbers, name = _numbers(found), next(iter(found))
+        if str(name) not in numbers and self._is_per_sample(name, outputs, y):
+            values = np.array([*_numbers({name: found[name]}).values()], np.float64)
+            return _numbers({**found, name: values.mean()})
+        return numbers
+
+    def _is_per_sample(self, name: str, outputs: Any, y: Any) -> bool:
+        """Whether a vector grows with the samples. One for each class may be as long by chance."""
+
+        def length(rows: list[int]) -> int:
+            some = map_tensors(lambda each: each[rows] if each.dim() else each, (outputs, y))
+            return len(_numbers({name: self._metrics(*some)[name]}))
+
+        try:
+            return length([0, -1] * 2) > length([0, -1])
+        except Exception:  # user code may raise anything, as for samples of one class
+            return False
 
     def _close_chunk(self) -> None:
         rows, joined = sum(self._sizes), self._take()
