@@ -55,6 +55,13 @@ class Look:
         return float(mpl.rcParams["lines.linewidth"]) * (OWN_WIDTH if self.own else 1)
 
     @property
+    def ink(self) -> str:
+        """The colour of its lines. In a style with light texts, black would vanish."""
+        is_dark_style = min(to_rgb(mpl.rcParams["text.color"])) > 0.5
+        is_flames_black = self.colour == BLACK and "colour" not in self.chosen
+        return "#ffffff" if is_dark_style and is_flames_black else self.colour
+
+    @property
     def fill(self) -> str:
         """The colour within its bars."""
         if self.own or "colour" in self.chosen:

@@ -1,5 +1,6 @@
 """A figure takes matplotlib's styles and some settings of its axes, also in a script's panel."""
 
+from dataclasses import replace
 from pathlib import Path
 
 import matplotlib as mpl
@@ -11,8 +12,8 @@ import flame
 from flame.errors import ConfigError
 from flame.figures.axes_settings import AxesSettings
 from flame.figures.book import Choice, make
-from flame.figures.canvas import Sheet, draw_line, write
-from flame.figures.looks import SPARE
+from flame.figures.canvas import BACKING, Sheet, annotate, draw_line, write
+from flame.figures.looks import BLACK, REGISTRY, SPARE
 from flame.figures.spec import Figs
 from flame.figures.styles import read_styles, styled
 from tests.figures.measuring import faults, printed
@@ -67,6 +68,22 @@ def test_a_diverged_curve_is_drawn_within_limits(y):
     AxesSettings(xlim=(None, None), ylim=(0, 3)).apply([axes])
     axes.figure.draw_without_rendering()
     assert axes.lines[0].get_markevery() == 3
+
+
+@pytest.mark.parametrize(
+    ("name", "chosen", "ink"),
+    [
+        ("dark_background", [], "#ffffff"),
+        ("dark_background", ["colour"], BLACK),
+        ("bmh", [], BLACK),
+    ],
+)
+def test_black_arms_and_backed_values_can_be_seen_in_a_dark_style(tmp_path, name, chosen, ink):
+    with styled(read_styles(name, tmp_path, "")):
+        axes = Sheet().panel()
+        draw_line(axes, [0], [0], replace(REGISTRY["fedavg"], chosen=frozenset(chosen)), "FedAvg")
+        value = annotate(axes, "1", (0, 0), (0, 0), bbox=BACKING)
+    assert (axes.lines[0].get_color(), to_hex(value.get_color())) == (ink, BLACK)
 
 
 @pytest.mark.parametrize(

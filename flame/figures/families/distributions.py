@@ -70,7 +70,7 @@ class Busy(Family):
 def _draw_servers(axes: Axes, arms: Sequence[StyledArm], shares: Sequence[float | None]) -> None:
     for place, (arm, share) in enumerate(zip(arms, shares, strict=True)):
         percent = 100 * (share or 0.0)
-        axes.barh(place, percent, 0.7, color=arm.look.fill, edgecolor=arm.look.colour)
+        axes.barh(place, percent, 0.7, color=arm.look.fill, edgecolor=arm.look.ink)
         text = f"{arm.name}: " + ("not modelled" if share is None else f"{number(percent)} %")
         inside = {"ha": "right", "bbox": BACKING} if percent > 55 else {}
         annotate(axes, text, (percent, place), (-3 if inside else 2, 0), va="center", **inside)

@@ -178,14 +178,14 @@ class Learning(Family):
                 [],
                 [],
                 arm.look.line,
-                color=arm.look.colour,
+                color=arm.look.ink,
                 marker=arm.look.marker,
                 label=f"{label}, nothing to show",
             )
             return
         x, line, order = x / size, mean, 3 if arm.look.own else 2
         if smooth not in (0, 1):
-            axes.plot(x, mean, "-", color=arm.look.colour, linewidth=0.4, alpha=0.6, zorder=order)
+            axes.plot(x, mean, "-", color=arm.look.ink, linewidth=0.4, alpha=0.6, zorder=order)
         if 0 < smooth < 1:
             line = (
                 pl.Series(mean).fill_nan(None).ewm_mean(alpha=1 - smooth, adjust=False).to_numpy()
@@ -195,10 +195,10 @@ class Learning(Family):
             low = rolling(low, int(smooth), np.min)
             high = rolling(high, int(smooth), np.max)
         if len(arm.runs) > 1 and len(x) == 1:  # a band would have no width
-            axes.vlines(x, low, high, color=arm.look.colour, linewidth=0.8, zorder=order - 1)
+            axes.vlines(x, low, high, color=arm.look.ink, linewidth=0.8, zorder=order - 1)
         elif len(arm.runs) > 1 or smooth > 1:
             axes.fill_between(
-                x, low, high, color=arm.look.colour, alpha=0.18, linewidth=0, zorder=order - 1
+                x, low, high, color=arm.look.ink, alpha=0.18, linewidth=0, zorder=order - 1
             )
         more: dict[str, Any] = {"zorder": order}
         evaluations = max(run.curve_with(self.y).height for run in arm.runs)
@@ -208,7 +208,7 @@ class Learning(Family):
 
     def _peaks(self, axes: Axes, arm: StyledArm, size: float) -> None:
         """Mark the peak as tables have it, and a published one."""
-        column, colour = QUANTITIES[self.x].column, arm.look.colour
+        column, colour = QUANTITIES[self.x].column, arm.look.ink
         x = OverSeeds(curves.cost_to_peak(run.curve, column, run.sign) for run in arm.runs).mean
         peak = OverSeeds(run.peak() for run in arm.runs).mean
         if x is not None and peak is not None:
@@ -235,7 +235,7 @@ class Learning(Family):
             [begin, x[-1]],
             [fmean(known)] * 2,
             "-",
-            color=arm.look.colour,
+            color=arm.look.ink,
             linewidth=3,
             alpha=0.55,
             solid_capstyle="butt",
@@ -273,7 +273,7 @@ class Learning(Family):
                 places,
                 [0.0] * len(places),
                 "|",
-                color=arm.look.colour,
+                color=arm.look.ink,
                 markersize=9,
                 transform=axes.get_xaxis_transform(),
                 zorder=1,
@@ -299,7 +299,7 @@ class Learning(Family):
             crossing = ", which a mean may cross elsewhere than its seeds do on average"
             told.append(f"The horizontal line is the target of {target:g}{crossing * has_seeds}.")
         if self.published:
-            told.append("Black and dotted lines are published values.")
+            told.append("Dotted lines with white markers are published values.")
         if has_marks:
             told.append("A star is the mean of the seeds' peaks.")
         if has_marks and self.marks:

@@ -195,7 +195,7 @@ class Sweep(Family):
             mean, low, high = (held[name].to_numpy() / size for name in ("mean", "low", "high"))
             is_empty = not held.height and scene.sheet.legend != "none"
             form: dict[str, Any] = {
-                "color": look.colour,
+                "color": look.ink,
                 "marker": look.marker,
                 "linewidth": look.width,
                 "label": title + _describe(row, self.y, scene) + ", nothing to show" * is_empty,
@@ -205,7 +205,7 @@ class Sweep(Family):
                 axes.errorbar(held[self.x], mean, spread, linestyle=look.line, capsize=2, **form)
             elif numeric:
                 axes.fill_between(
-                    held[self.x].to_numpy(), low, high, color=look.colour, alpha=0.18, linewidth=0
+                    held[self.x].to_numpy(), low, high, color=look.ink, alpha=0.18, linewidth=0
                 )
                 axes.plot(held[self.x].to_numpy(), mean, linestyle=look.line, **form)
             else:

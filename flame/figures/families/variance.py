@@ -41,7 +41,7 @@ class VarianceDecay(Family):
             n, low, median, high = (
                 tables[arm.key][name].to_numpy() for name in ("n", "low", "median", "high")
             )
-            axes.fill_between(n, low, high, color=arm.look.colour, alpha=0.18, linewidth=0)
+            axes.fill_between(n, low, high, color=arm.look.ink, alpha=0.18, linewidth=0)
             draw_line(axes, n, median, arm.look, scene.label(arm))
         self._law(axes, next(table for table in tables.values() if table.height))
         runs = (run for arm in scene.arms for run in arm.runs)
