@@ -77,3 +77,4 @@ class AxesSettings(Frozen):
             if axis.get_scale() == "log" and any(end is not None and end <= 0 for end in limits):
                 raise ValueError(f"`{name}lim` of a logarithmic axis must be above 0")
             axes.set(**{f"{name}lim": limits})
+        axis.get_ticklocs()  # it raises if a logarithmic axis has nothing to show

@@ -206,3 +206,12 @@ def test_without_axes_the_legend_is_above_or_absent(home):
     assert faults(figure) == []
     assert figure.legends[0].get_window_extent().y0 > figure.axes[0].bbox.y1
     assert "FwdLLM" not in words(results.plot("time", "loss", legend=False).figure)
+
+
+def test_a_logarithmic_axis_without_a_point_is_refused_before_the_layout():
+    axes = Sheet().panel()
+    draw_line(axes, [], [], SPARE[0], "nothing to show")
+    axes.axhline(0.5)
+    axes.set_xlim(left=0)
+    with pytest.raises(ValueError, match="log-scaled"):
+        AxesSettings(xscale="log").apply([axes])
