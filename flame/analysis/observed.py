@@ -6,7 +6,8 @@ got to a target, or why it didn't, so that none of them claims more. `flame.anal
 the notes on what is missing.
 
 Between two evaluations, the score is taken to lie between theirs, and all rounds to cost the same.
-So only the curve is needed, and curve files give the same answers as their runs.
+So only the curve is needed, and curve files give the same answers as their runs. A note says if the
+scores swing too much for that.
 """
 
 from bisect import bisect
@@ -48,12 +49,16 @@ class ObservedTarget:
     row: the evaluation that showed it; empty if the run missed the target.
     earliest: the first round that could have shown it if each had been scored; None if none could.
     before, after: the last evaluation up to that round, and the next one.
+    shortfall: the least by which an earlier evaluation after unscored rounds missed the target.
+    fall: the most by which its score got worse from one evaluation to the next.
     """
 
     row: Row
     earliest: int | None
     before: Row
     after: Row
+    shortfall: float = inf
+    fall: float = 0.0
 
     @property
     def is_hidden(self) -> bool:
@@ -160,11 +165,14 @@ class ObservedRun:
             if at > end or (not row and not was_short and at > earliest):
                 break
             earliest, was_short = at + window if is_short else earliest, is_short
+        lacking = (sign * (target - curve[metric])).fill_nan(None)
+        is_after_gap = rounds - rounds.shift(fill_value=0) > 1
+        shortfall = min(lacking.filter(is_after_gap & (rounds <= end) & (lacking > 0)), default=inf)
+        fall = max(lacking.drop_nulls().diff().drop_nulls(), default=0.0)
         if earliest > end:
-            return ObservedTarget({}, None, {}, {})
-        return ObservedTarget(
-            row, earliest, *_rows_around(curve, bisect(rounds.to_list(), earliest))
-        )
+            return ObservedTarget({}, None, {}, {}, shortfall, fall)
+        around = _rows_around(curve, bisect(rounds.to_list(), earliest))
+        return ObservedTarget(row, earliest, *around, shortfall, fall)
 
     def of_budget(self, limits: Mapping[str, float]) -> ObservedBudget:
         """Return how far it got within limits on columns of its curve, which all hold."""

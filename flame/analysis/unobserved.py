@@ -31,6 +31,10 @@ def gaps_to_target(runs: Sequence[ObservedTarget]) -> Iterator[str]:
         yield f"are up to {100 * share:.0f} % of those to the target"
     if any(run.is_hidden for run in runs):
         yield "could hide a reached target"
+    # One sparse curve seldom shows how far a score swings, so all of them count.
+    fall = max((run.fall for run in runs), default=0)
+    if any(run.shortfall < fall for run in runs):
+        yield "may have been at the target before any evaluation was, since scores also fall"
 
 
 def gaps_in_budget(runs: Sequence[ObservedBudget]) -> Iterator[str]:

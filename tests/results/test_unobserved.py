@@ -151,6 +151,26 @@ def test_one_note_says_how_much_is_unscored(arms, less, options, said):
     assert note.removeprefix("unscored rounds ").partition(";")[0] == said
 
 
+@pytest.mark.parametrize("sign", [1, -1])
+@pytest.mark.parametrize(
+    ("every", "target", "dip", "is_noted"),
+    [
+        (2, 0.81, 0.13, True),  # round 16 lacks 0.01, and the other run falls by 0.03
+        (2, 0.81, 0.05, False),
+        (2, 0.85, 0.13, False),
+        (1, 0.81, 0.13, False),
+        (2, 1.01, 0.13, True),
+    ],
+)
+def test_a_near_miss_is_noted_if_any_score_falls_by_more(arms, sign, every, target, dip, is_noted):
+    curves = 0.05 * ROUNDS, 0.05 * ROUNDS - dip * (ROUNDS == 4)
+    runs = [
+        seen(made_up(arms[0], sign * scores, ROUNDS, seed, sign=sign), every)
+        for seed, scores in enumerate(curves)
+    ]
+    assert ("scores also fall" in on_gaps(Results(runs).table(sign * target))) == is_noted
+
+
 @pytest.mark.parametrize("layout", [{"bold": True}, {"columns": "task"}])
 @pytest.mark.parametrize(
     "options",
