@@ -5,6 +5,8 @@ a model of the cloud. `network` is the link between client and edge, and client 
 i % edges. The edges share `clients_per_round`, and each draws its part from its own clients.
 """
 
+from random import Random
+
 import torch
 from pydantic import Field, NonNegativeFloat, PositiveFloat, PositiveInt
 
@@ -28,7 +30,8 @@ class Hierarchy(flame.Scheduler):
             raise ConfigError("each edge needs a client", "raise `clients_per_round` to `edges`")
         if not server.notes:  # all edges have the first model
             server.held = range(server.clients)
-            server.notes = {e: {"phase": "receiving", "until_s": 0} for e in range(self.edges)}
+            first = {"phase": "receiving", "until_s": 0, "draws": 0}
+            server.notes = {edge: dict(first) for edge in range(self.edges)}
         server.held |= {job.client for job in server.working}  # one job for each draw
         for edge, note in server.notes.items():
             members = [client for client in server.present if client % self.edges == edge]
@@ -49,9 +52,9 @@ class Hierarchy(flame.Scheduler):
             return
         if done:
             server.call(self.average_at_edge, done, edge)
-        order = torch.randperm(len(members), generator=server.generator)
-        count = len(range(edge, server.goal, self.edges))
-        server.held -= {members[place] for place in order[:count]}
+        note["draws"] += 1  # `server.generator` would give an arm with other times other clients
+        order = Random(f"{server.seed} {edge} {note['draws']}").sample(members, len(members))
+        server.held -= set(order[: len(range(edge, server.goal, self.edges))])
         note["phase"] = "training" if members else "idle"
 
     def schedule_cloud(self, server):

@@ -157,6 +157,16 @@ def test_clients_that_edges_dont_draw_spend_nothing():
 
 
 @slow
+def test_edges_draw_the_same_clients_whatever_their_messages_cost():
+    def clients(**changes):
+        settings = {"clients": 12, "clients_per_round": 4, "network": {"up_mbit": [1, 5, 20]}}
+        jobs = flame.run(digits(method=Hierarchy(steps=1), **settings | changes)).frame("job")
+        return sorted(jobs.select("version", "client").rows())
+
+    assert clients() == clients(system_model=Ckks(add_s=0)) != clients(seed=7)
+
+
+@slow
 def test_edges_dont_queue_for_too_few_slots():
     method = Hierarchy(steps=1, edges=3, cloud_latency_s=0, cloud_mbit=[1e9])
     settings = {"method": method, "delays": {"values": [1.0]}}
