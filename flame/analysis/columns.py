@@ -12,7 +12,15 @@ from flame.analysis.cost_rules import SETTING
 from flame.analysis.measures import COLUMN_TITLES, MEASURES
 from flame.analysis.paper_table import Measure, Table
 from flame.analysis.row_names import ABSENT, Label
-from flame.analysis.settings import COMMON, OF_AN_ALGORITHM, as_text, describe, sort_key
+from flame.analysis.settings import (
+    COMMON,
+    OF_AN_ALGORITHM,
+    as_text,
+    describe,
+    listed,
+    sort_key,
+    value_of,
+)
 from flame.analysis.tuning import Seeds, with_equal_inputs
 from flame.config.checks.differences import is_below
 from flame.core.direction import how_to_declare
@@ -39,7 +47,7 @@ def in_columns(
     if "baseline" in names and any("baseline" in cells for cells in table._renamed):
         raise ConfigError("`labels` rename rows, but the baselines go across", "leave out one")
     settings = [arm[0].settings for arm in arms]
-    groups = [tuple(_title(name, each.get(name)) for name in names) for each in settings]
+    groups = [tuple(_title(name, value_of(each, name)) for name in names) for each in settings]
     labels = [_label(label, arm, names) for label, arm in zip(table._labels, arms, strict=True)]
     cells = [(group, label.get("baseline")) for group, label in zip(groups, labels, strict=True)]
     shown = {"baseline", CODE_COLUMN, SETTING, *_varying(labels, cells)}
@@ -108,7 +116,7 @@ def _contests(arms: Mapping[int, Seeds]) -> tuple[list[list[int]], list[str]]:
     for arm in arms.values():
         alike[describe(arm[0].settings, unlike) + arm[0].shown_rule].append(arm)
     unlike += [SETTING] * (len({run.shown_rule for run in runs}) > 1)
-    notes = [f"only rows with the same `{'`, `'.join(unlike)}` compete for bold"] * bool(unlike)
+    notes = [f"only rows with the same {listed(unlike)} compete for bold"] * bool(unlike)
     groups = (group for each in alike.values() for group in with_equal_inputs(each))
     return [[row for row in arms if arms[row] in group] for group in groups], notes
 
@@ -122,7 +130,7 @@ def _title(name: str, value: Any) -> str:
 
 def _label(label: Label, arm: Seeds, across: Sequence[str]) -> Label:
     tuned = arm[0].winner.tuned if arm[0].winner else ()
-    kept = (name for name in label if name not in (*across, "seeds"))
+    kept = (name for name in label if not is_below(name, (*across, "seeds")))
     return {name: TUNED if is_below(name, tuned) else label[name] for name in kept}
 
 

@@ -42,7 +42,9 @@ from flame.analysis.settings import (
     as_text,
     describe,
     differing,
+    listed,
     sort_key,
+    value_of,
 )
 from flame.analysis.table_making import make_table
 from flame.analysis.table_metrics import metric_column, shown_columns, target_costs
@@ -208,11 +210,11 @@ class Results(ListsMembers, Sequence["Run"]):
             if name == "seed":
                 runs = _of_seeds(runs, wanted)
                 continue
-            there = dict.fromkeys(as_text(run.settings.get(name)) for run in runs)
+            there = dict.fromkeys(as_text(value_of(run.settings, name)) for run in runs)
             runs = [
                 run
                 for run in runs
-                if _is_equal(run.settings.get(name), wanted)
+                if _is_equal(value_of(run.settings, name), wanted)
                 or (name == "baseline" and run.baseline == wanted)
             ]
             if not runs:
@@ -381,7 +383,8 @@ class Results(ListsMembers, Sequence["Run"]):
         columns: settings that go across, such as `["task.data", "partition.alpha"]`. The metrics
             are then by default the score, and the time to a target.
         labels: what to call rows, by their names in `named_arms()` or by their baselines. Rows
-            with one label stay apart, and `frame` keeps the baselines.
+            with one label stay apart, and `frame` keeps the baselines. The label of a setting
+            renames its column, and an empty one hides it, as in `{"system_model": ""}`.
         bold: mark the best of each column in LaTeX, Markdown and notebooks; by default only with
             `columns`.
         budget: take the metrics at the last evaluation within these costs, such as
@@ -409,8 +412,10 @@ class Results(ListsMembers, Sequence["Run"]):
             notes.append(f"rows with other inputs than your latest run: {', '.join(others)}")
         wanted = {"baseline": versus} if isinstance(versus, str) else versus or {}
         notes, on_references = list(dict.fromkeys(notes)), list[str]()
+        of_rows, titles = parted._split_labels(labels or {})
+        renamed = parted._renamed(of_rows)
         if versus is not None:
-            references, on_references = parted._references(wanted)
+            references, on_references = parted._references(wanted, renamed)
         table = make_table(
             parted._arms,
             parted._labels,
@@ -421,13 +426,26 @@ class Results(ListsMembers, Sequence["Run"]):
             speedup=speedup,
             window=window,
             budget=within,
-            renamed=parted._renamed(labels or {}),
+            renamed=renamed,
         )
         compared = [cell for measure in table._measures for cell in measure.comparisons() if cell]
         table.notes[len(notes) : len(notes)] = notes_on_signs(compared, _in_words(wanted))
         if across:
-            return in_columns(table, parted._arms, across, bold=bold is None or bold)
-        return in_bold(table, parted._arms) if bold else table
+            table = in_columns(table, parted._arms, across, bold=bold is None or bold)
+        elif bold:
+            table = in_bold(table, parted._arms)
+        table._titles = titles
+        return table
+
+    def _split_labels(self, labels: Mapping[str, str]) -> tuple[dict[str, str], dict[str, str]]:
+        """Return the labels of rows, and those of the columns of settings."""
+        columns = {"seeds"}.union(*self._labels)
+        of_rows, titles = dict(labels), dict[str, str]()
+        for key in labels:
+            below = [name for name in columns if is_below(name, [stored_path(key)])]
+            if below and not any(key == label["baseline"] for label in self._labels):
+                titles |= dict.fromkeys(below, of_rows.pop(key))
+        return of_rows, titles
 
     def _renamed(self, labels: Mapping[str, str]) -> list[dict[str, str]]:
         """Return the cells of each arm that show something else than its settings."""
@@ -473,7 +491,9 @@ class Results(ListsMembers, Sequence["Run"]):
         ]
         return Table(rows, [], tuning_notes(self._arms))
 
-    def _references(self, wanted: Mapping[str, Any]) -> tuple[list[Seeds], list[str]]:
+    def _references(
+        self, wanted: Mapping[str, Any], renamed: Sequence[Mapping[str, str]]
+    ) -> tuple[list[Seeds], list[str]]:
         """Return the arm that each arm is compared with, and what a reader must know of them."""
         paths, named = set(self.where(wanted).paths), [*map(self._setting, wanted)]
         candidates = [arm for arm in self._arms if arm[0].path in paths]
@@ -485,27 +505,34 @@ class Results(ListsMembers, Sequence["Run"]):
             arm if arm in candidates else reference_of(arm, candidates, differing, named)
             for arm in self._arms
         ]
-        shared = [name for name in differing if is_below(name, COMMON) and name not in named]
-        notes = self._settings_of_references(references, named)
-        for name, arm, reference in zip(self.named_arms(), self._arms, references, strict=True):
+        shared = [
+            name for name in differing if is_below(name, COMMON) and not is_below(name, named)
+        ]
+        labels = [cells.get("baseline") for cells in renamed]
+        rows = [
+            label if label and labels.count(label) == 1 else name
+            for name, label in zip(self.named_arms(), labels, strict=True)
+        ]
+        notes = self._settings_of_references(rows, references, named)
+        for name, arm, reference in zip(rows, self._arms, references, strict=True):
             seeds = {run.settings["seed"] for run in reference}
             pairs = sum(run.settings["seed"] in seeds for run in arm)
             if pairs < max(len(arm), len(reference)):
                 notes.append(f"{name}: seeds in common with its reference: {pairs}")
             if other := apart(arm, reference, shared):
-                notes.append(f"{name}: its reference has another `{'`, `'.join(other)}`")
+                notes.append(f"{name}: its reference has another {listed(other)}")
         return references, notes
 
     def _settings_of_references(
-        self, references: Sequence[Seeds], named: Sequence[str]
+        self, rows: Sequence[str], references: Sequence[Seeds], named: Sequence[str]
     ) -> list[str]:
         """Say which row each reference is, since a badly tuned one flatters the others."""
         compared = defaultdict[str, list[str]](list)
-        for name, arm, reference in zip(self.named_arms(), self._arms, references, strict=True):
+        for name, arm, reference in zip(rows, self._arms, references, strict=True):
             settings = reference[0].settings
             tuned = reference[0].winner.point if reference[0].winner else {}
             shown = dict.fromkeys([*self.differing, *map(stored_path, tuned), *RATES])
-            words = describe(settings, [each for each in shown if each not in named])
+            words = describe(settings, [each for each in shown if not is_below(each, named)])
             if arm is not reference and words:
                 compared[f"`{settings['baseline']}` with {words}"].append(name)
         if len(compared) == 1:

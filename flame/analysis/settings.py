@@ -5,7 +5,7 @@ from collections import defaultdict
 from collections.abc import Hashable, Iterable, Mapping, Sequence
 from typing import Any
 
-from flame.config.checks.differences import flat_settings
+from flame.config.checks.differences import flat_settings, is_below
 from flame.config.fingerprint import SHARED
 from flame.policies.usual_names import usual_path
 from flame.telemetry.experiment import world_settings
@@ -29,6 +29,21 @@ def settings_of(run: RunDir) -> dict[str, Any]:
     fields |= {"run_set": run.name.run_set if run.name else "", "world": run.world.kind}
     fields["baseline"] = run.condition.name
     return fields | world_settings(run)
+
+
+def value_of(run: Settings, name: str) -> Any:
+    """Return the value of a setting. If it has parts in this run, that is its type or all parts."""
+    if name in run:
+        return run[name]
+    parts = {key.removeprefix(f"{name}."): run[key] for key in run if is_below(key, [name])}
+    return parts.get("type", parts or None)
+
+
+def listed(names: Sequence[str]) -> str:
+    """List settings that differ, for a note. If a policy's type is one, its parts are implied."""
+    policies = [name.removesuffix(".type") for name in names if name.endswith(".type")]
+    shown = (name for name in names if name.endswith(".type") or not is_below(name, policies))
+    return ", ".join(f"`{name}`" for name in shown)
 
 
 def differing(runs: Sequence[Settings]) -> list[str]:

@@ -169,7 +169,8 @@ def table(
         list[str] | None,
         typer.Option(
             metavar="BASELINE | A.B=VALUE",
-            help="Show differences from this row, seed by seed, with intervals. Repeatable.",
+            help="Show differences from this row, seed by seed, with intervals. Repeat it to name"
+            " more settings of the row.",
         ),
     ] = None,
     speedup: Annotated[
@@ -189,7 +190,10 @@ def table(
     ] = None,
     labels: Annotated[
         list[str] | None,
-        typer.Option(metavar="ROW=TEXT", help="Rename a row or a baseline. Repeatable."),
+        typer.Option(
+            metavar="ROW=TEXT",
+            help="Rename a row, a baseline or a setting's column; `SETTING=` hides it. Repeatable.",
+        ),
     ] = None,
     bold: Annotated[
         bool | None,

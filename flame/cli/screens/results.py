@@ -25,6 +25,7 @@ from flame.cli import consoles
 from flame.cli.consoles import say
 from flame.config.experiments import load, parse_seeds
 from flame.errors import ConfigError, unknown
+from flame.policies.usual_names import usual_path
 from flame.telemetry.sweep_mark import swept_seeds_note
 from flame.telemetry.winners import Winners
 
@@ -77,7 +78,11 @@ def _name_and_value(
 def _labels(given: str, results: Results) -> dict[str, str]:
     """Split at the names of rows, since these may have a `=`, and their labels also a comma."""
     names = {*results.named_arms(), *(arm[0].settings["baseline"] for arm in results._arms)}
-    known = "|".join(map(re.escape, sorted(names, key=len, reverse=True)))
+    rows = map(re.escape, sorted(names, key=len, reverse=True))
+    sections = {name.partition(".")[0] for label in results._labels for name in label}
+    usual = {usual_path(name, is_async=each) for name in sections for each in (True, False)}
+    # After a space, a setting belongs to a row's label, as in `FedAvg, clients=10`.
+    known = "|".join([*rows, *(rf"(?<! ){name}[\w.]*" for name in {"seeds", *sections, *usual})])
     unread, *parts = re.split(rf"(?:^|, *)({known})=", given)
     if unread:
         hint = f"write it like `--labels fedavg=FedAvg`; the rows are {', '.join(sorted(names))}"
@@ -96,7 +101,12 @@ def _limit(given: str) -> tuple[str, float]:
 
 def _reference(versus: Sequence[str], results: Results) -> dict[str, Any] | None:
     """Return the settings of `--versus`. A bare name is that of a baseline."""
-    pairs = (each.split("=", 1) if "=" in each else ("baseline", each) for each in versus)
+    pairs = [each.split("=", 1) if "=" in each else ("baseline", each) for each in versus]
+    if len(dict(pairs)) < len(pairs):
+        say(
+            "`--versus` names a setting twice, and only its last value counts; for several"
+            " references, name what they share, as in `--versus system_model=null`"
+        )
     return {name: _value(text, results, name) for name, text in pairs} or None
 
 
