@@ -31,7 +31,7 @@ main()
 """
 STUDY = """
 run_sets:
-  long: {task: toy, stop: {rounds: 300}, baselines: [fedavg], seeds: [1]}
+  long: {task: toy, stop: {rounds: 3000}, baselines: [fedavg], seeds: [1]}
 sweeps:
   rates: {run_set: long, grid: {method.lr: [0.1, 0.2, 0.3]}}
 """
