@@ -55,9 +55,9 @@ def test_a_copy_of_the_view_is_no_asking(combine, is_ignored):
 
 def test_weights_of_one_need_no_reader_and_one_reading_is_enough():
     watch = RateWatch()
-    watch.watched(view_of([1.0, 1.0]))
+    assert type(watch.watched(view_of([1.0, 1.0]))) is AggregateView
     assert not watch.are_ignored
-    assert watch.watched(view_of([1.0, 1.0])).rates == [1.0, 1.0]
+    assert watch.watched(view_of([0.5, 1.0])).rates == [0.5, 1.0]
     watch.watched(view_of([0.5, 1.0]))
     assert not watch.are_ignored
 
@@ -101,3 +101,10 @@ def test_an_algorithms_run_records_it_too(kind, aggregate, recorded, tmp_path):
     settings |= {"concurrency": 4, "delays": {"values": [1, 2, 3, 5]}, "stop": {"rounds": 4}}
     condition = flame.Condition(**settings, method=kind(steps=1), aggregate=aggregate)
     assert flame.run(condition, runs=tmp_path).frame("run_end")["ignores_rates"].item() == recorded
+
+
+def test_a_rule_that_reads_only_weights_of_one_has_ignored_the_others():
+    watch = RateWatch()
+    Mean().combine(watch.watched(view_of([1.0, 1.0])))
+    Median().combine(watch.watched(view_of([0.5, 1.0])))
+    assert watch.are_ignored

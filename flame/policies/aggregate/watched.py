@@ -1,7 +1,8 @@
 """Finds out whether an aggregation rule leaves the weights of the updates unused.
 
-A rule gets a view that counts how often `rates` is read. `dataclasses.replace` reads it too, but
-only to fill a copy. So a copy with the same rates takes that read back, and goes on counting.
+With weights other than 1, a rule gets a view that counts how often `rates` is read.
+`dataclasses.replace` reads it too, but only to fill a copy. So a copy with the same rates takes
+that read back, and goes on counting.
 """
 
 from dataclasses import InitVar, dataclass
@@ -21,13 +22,13 @@ class RateWatch:
 
     @property
     def are_ignored(self) -> bool:
-        """Whether the rule was given rates other than 1, and has never asked for any."""
+        """Whether the rule was given rates other than 1, and has never asked for such."""
         return self.had_weights and not self.reads
 
     @property
     def finding(self) -> bool | None:
-        """Whether rates were ignored; None if none were read, and none other than 1 given."""
-        return self.are_ignored if self.had_weights or self.reads else None
+        """Whether rates were ignored; None if none other than 1 were given."""
+        return self.are_ignored if self.had_weights else None
 
     def add(self, finding: bool | None) -> None:
         """Take over the `finding` of an aggregation in another process."""
@@ -36,10 +37,9 @@ class RateWatch:
 
     def watched(self, view: AggregateView) -> AggregateView:
         """Return the view to give to the rule."""
-        if self.reads:
+        if self.reads or all(rate == 1 for rate in view.rates):
             return view
-        self.had_weights = self.had_weights or any(rate != 1 for rate in view.rates)
-        self.rates = view.rates
+        self.had_weights, self.rates = True, view.rates
         watched = WatchedView(
             view.vectors, view.rates, view.shares, view.expected, view.progress, view.seed
         )
