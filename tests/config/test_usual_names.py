@@ -177,3 +177,12 @@ def test_editors_and_help_know_each_setting(monkeypatch):
     for name, each in Condition.model_fields.items():
         if get_origin(each.annotation) is Literal:
             assert {*get_args(typed[name])} == {*get_args(each.annotation)}, name
+
+
+class WithSchedule(flame.FedAvg):
+    schedule: str = "cosine"
+
+
+def test_a_setting_called_schedule_makes_no_scheduler():
+    with pytest.warns(AlgorithmWarning, match="also limits an asynchronous loop"):
+        Condition(method=WithSchedule(), loop="async", clients_per_round=3, stop={"rounds": 1})
