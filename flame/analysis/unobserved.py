@@ -28,7 +28,7 @@ def notes_for_caption(
 def gaps_to_target(runs: Sequence[ObservedTarget]) -> Iterator[str]:
     """Yield what unscored rounds do to the costs to a target, for `note_on_gaps`."""
     if (share := max((run.unscored_share for run in runs), default=0)) > OF_THE_ROUNDS:
-        yield f"are up to {100 * share:.0f} % of those to the target"
+        yield f"could hide that a run reached the target in up to {100 * share:.0f} % fewer rounds"
     if any(run.is_hidden for run in runs):
         yield "could hide a reached target"
     # One sparse curve seldom shows how far a score swings, so all of them count.

@@ -135,7 +135,11 @@ def test_a_streak_that_broke_off_may_have_been_long_enough(arms, every, window, 
     [
         ({}, {"target": 0.62, "window": 3, "bold": True}, ""),
         ({"every": 2}, {"target": 0.62, "bold": True}, ""),
-        ({"every": 5}, {"target": 0.62}, "are up to 40 % of those to the target"),
+        (
+            {"every": 5},
+            {"target": 0.62},
+            "could hide that a run reached the target in up to 40 % fewer rounds",
+        ),
         ({"every": 5}, {"target": 2}, ""),
         ({"every": 3}, {"target": 2}, "could hide a reached target"),
         ({"every": 3, "verdict": "DIVERGED"}, {"target": 2}, ""),
@@ -298,8 +302,8 @@ def test_captions_say_what_is_missing_without_a_warning(tmp_path, monkeypatch):
     for command in (["sweep", "rates"], ["run", "mine"]):
         assert CliRunner().invoke(app, command).exit_code == 0
     notes = {
-        "early": "unscored rounds are up to 80 % of those to the target",
-        "swept-early": "unscored rounds are up to 80 % of those to the target",
+        "early": "reached the target in up to 80 % fewer rounds",
+        "swept-early": "reached the target in up to 80 % fewer rounds",
         "missed": "1 of 1 runs were stopped before they reached the target",
         "curve": "1 of 1 runs were stopped before their limit",
         "swept-last": "2 of 2 runs were stopped before their limit",
