@@ -11,6 +11,7 @@ from flame.analysis.cost_notes import notes_on_bytes
 from flame.analysis.cost_rules import have_one_rule, notes_on_rules
 from flame.analysis.learned import main_metric
 from flame.analysis.meaning import meaning_notes
+from flame.analysis.measures import MEASURES
 from flame.analysis.observed import Span, mean_span, words_for_missed
 from flame.analysis.opened import OpenedRun
 from flame.analysis.paired import paired_difference, speed_up, widened
@@ -64,6 +65,8 @@ class _MeasureMaker:
         if self._budget and is_in_curves(column, self._runs):
             return self._within(key, column, self._budget)
         found = self._measure(key, column, methodcaller("final", column))
+        if column in MEASURES and column.endswith("_to_peak"):  # a low peak is reached soon
+            return replace(found, signs=[0] * len(self._arms))
         if column != "sustained":
             return found
         return replace(found, spans=self._spans(lambda run: run.observed.sustained_span()))

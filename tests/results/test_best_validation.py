@@ -74,3 +74,13 @@ def test_without_both_scores_of_one_model_a_note_says_what_is_needed(tmp_path, s
     table = flame.open_runs(run_of(tmp_path, **settings)).table(metrics=MEASURE)
     assert table.cells()[1][-1] == "-"
     assert any(f"1 of 1 runs lack `{MEASURE}`" in note for note in table.notes)
+
+
+def test_an_early_but_low_peak_is_not_bold(tmp_path):
+    for lr in (1e-9, 0.1):
+        run_of(tmp_path, baseline="fedavg", method={"lr": lr}, stop={"rounds": 4})
+    table = flame.open_runs(tmp_path).table(metrics=["peak", "time_to_peak"], bold=True)
+    assert table.frame["time_to_peak_mean"].arg_min() == table.frame["peak_mean"].arg_min()
+    rows = (row.split("|")[-3:-1] for row in table.markdown().splitlines()[2:4])
+    assert [["**" in cell for cell in row] for row in rows] == [[False, False], [True, False]]
+    assert not any("direction" in note for note in table.notes)
