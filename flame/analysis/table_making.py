@@ -11,7 +11,7 @@ from flame.analysis.cost_notes import notes_on_bytes
 from flame.analysis.cost_rules import have_one_rule, notes_on_rules
 from flame.analysis.learned import main_metric
 from flame.analysis.meaning import meaning_notes
-from flame.analysis.measures import MEASURES
+from flame.analysis.measures import AT_BEST_VALIDATION, MEASURES
 from flame.analysis.observed import Span, mean_span, words_for_missed
 from flame.analysis.opened import OpenedRun
 from flame.analysis.paired import paired_difference, speed_up, widened
@@ -64,6 +64,9 @@ class _MeasureMaker:
         """Return a measure of whole runs, or a column at the end or within the budget."""
         if self._budget and is_in_curves(column, self._runs):
             return self._within(key, column, self._budget)
+        if column == AT_BEST_VALIDATION:  # all rows must be tested on the same samples
+            metric = main_metric(self._runs)
+            return self._measure(key, column, methodcaller("reported", column, metric))
         found = self._measure(key, column, methodcaller("final", column))
         if column in MEASURES and column.endswith("_to_peak"):  # a low peak is reached soon
             return replace(found, signs=[0] * len(self._arms))

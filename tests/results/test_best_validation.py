@@ -84,3 +84,15 @@ def test_an_early_but_low_peak_is_not_bold(tmp_path):
     rows = (row.split("|")[-3:-1] for row in table.markdown().splitlines()[2:4])
     assert [["**" in cell for cell in row] for row in rows] == [[False, False], [True, False]]
     assert not any("direction" in note for note in table.notes)
+
+
+def test_beside_personal_models_all_rows_are_tested_on_held_out_samples(tmp_path):
+    shared, own = (run_of(tmp_path, baseline=name) for name in ("fedavg", "ditto"))
+    table = flame.open_runs(tmp_path).table(metrics=MEASURE)
+    found = dict(table.frame["baseline", f"{MEASURE}_mean"].rows())
+    assert found == {
+        "fedavg": by_hand(shared, "validation_score", "held_out", 1),
+        "ditto": by_hand(own, "personal_validation", "held_out", 1),
+    }
+    assert found["fedavg"] != by_hand(shared, "validation_score", "score", 1)
+    assert any("`held_out`, for all rows" in note for note in table.notes)
