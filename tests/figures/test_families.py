@@ -152,7 +152,7 @@ def test_equal_seeds_have_a_whisker_of_length_zero(
             True,
         ]
         whisker(axes, 0, mean, value, value, "black")
-    draw_bars(axes, [Bar("one", [value] * 3, SPARE[0])], 1.0, "never")
+    draw_bars(axes, [Bar("one", [value] * 3, SPARE[0])], 1.0)
 
 
 def test_shares_are_those_of_the_trainers(figs: Callable[..., Path], home: Path) -> None:

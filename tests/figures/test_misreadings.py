@@ -76,7 +76,7 @@ def test_the_ticks_in_a_corner_are_no_misfits():
 
 def test_a_missed_target_stands_above_the_bars():
     axes, look = panel(), REGISTRY["fedavg"]
-    draw_bars(axes, [Bar("a", [20.0], look), Bar("b", [None], look, "> 72 kB")], 1.0, "never")
+    draw_bars(axes, [Bar("a", [20.0], look), Bar("b", [None], look, "> 72 kB")], 1.0)
     assert axes.texts[1].get_text() == "> 72 kB"
     assert axes.texts[1].get_window_extent().y1 > axes.patches[0].get_window_extent().y1
 

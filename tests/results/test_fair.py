@@ -169,8 +169,8 @@ def test_a_reference_is_never_guessed(tmp_path):
 
 def test_an_arm_with_a_seed_that_missed_the_target_has_no_bar():
     axes = Sheet().panel()
-    bars = [Bar("all", [10, 10, 30], SPARE[0]), Bar("some", [10, 10, None], SPARE[0])]
-    draw_bars(axes, bars, 1.0, "never")
+    bars = [Bar("all", [10, 10, 30], SPARE[0]), Bar("some", [10, 10, None], SPARE[0], "never")]
+    draw_bars(axes, bars, 1.0)
     assert {round(patch.get_center()[0]) for patch in axes.patches} == {0}
     assert "never\nin 1 of 3" in words(axes.figure)
 
