@@ -62,10 +62,10 @@ class ArmSet:
         runs_of |= {key: [_open(key, path) for path in paths] for key, paths in instead.items()}
         for each in (each for learned in runs_of.values() for each in learned):
             each.window = figs.head.window
-        self._order = [key for key in figs.arms if key in runs_of]
-        named = _look_names(self._order, figs, runs_of)
+        order = [key for key in figs.arms if key in runs_of]
+        named = _look_names(order, figs, runs_of)
         looks = assign_looks(list(dict.fromkeys(named.values())), figs.looks)
-        of_arms = {key: looks[named[key]] for key in self._order}
+        of_arms = {key: looks[named[key]] for key in order}
         self.looks = _baseline_looks(figs, looks, of_arms, runs_of)
         """Those of the baselines of sweeps, which agree with those of the arms."""
         given = [(look, figs.arms[key].label) for key, look in of_arms.items()]
@@ -88,6 +88,8 @@ class ArmSet:
             )
             for key, look in of_arms.items()
         }
+        self.all = [*self._shown.values()]
+        """Every arm, in order."""
         for key, learned in runs_of.items():
             one_arm(
                 f"arms.{key}",
@@ -101,22 +103,17 @@ class ArmSet:
             return look.shown(blind=True)
         return arm.label or hide(look.name, self.aliases)
 
-    @property
-    def all(self) -> list[StyledArm]:
-        """Every arm, in order."""
-        return [self._shown[key] for key in self._order]
-
     def can_show(self, figure: Family) -> bool:
         """Whether the arms that a figure needs have runs."""
         has_listed = set(figure.arms or ()).isdisjoint(self.absent)
-        return not figure.of_arms or (has_listed and bool(self._order))
+        return not figure.of_arms or (has_listed and bool(self.all))
 
     def of(self, name: str, figure: Family) -> list[StyledArm]:
         """Return the arms of a figure.
 
         Raises ConfigError if they can't be shown together, or lack what the figure shows.
         """
-        arms = [self._shown[key] for key in figure.arms or self._order]
+        arms = [self._shown[key] for key in figure.arms or self._shown]
         runs = [learned.run for arm in arms for learned in arm.runs]
         if not figure.mixed:
             try:

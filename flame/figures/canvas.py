@@ -25,7 +25,7 @@ from flame.figures.styles import RcParams, note_size
 
 COLUMN = 3.3
 """Width of a column in inches."""
-EPOCH = {"SOURCE_DATE_EPOCH": "0"}
+EPOCH = "SOURCE_DATE_EPOCH"
 BACKING = {"boxstyle": "round,pad=0.1", "facecolor": "white", "edgecolor": "none", "alpha": 0.85}
 """The box behind a value that is written on a bar."""
 REFERENCE: dict[str, Any] = {"color": "#555555", "lw": 0.5, "ls": (0, (4, 2)), "zorder": 1}
@@ -137,13 +137,11 @@ def write(figure: Figure, file: Path) -> None:
 
 @contextmanager
 def _fixed_date() -> Iterator[None]:
-    before = {key: os.environ.get(key) for key in EPOCH}
-    os.environ.update(EPOCH)
+    before = os.environ.get(EPOCH)
+    os.environ[EPOCH] = "0"
     try:
         yield
     finally:
-        for key, value in before.items():
-            if value is None:
-                del os.environ[key]
-            else:
-                os.environ[key] = value
+        os.environ.pop(EPOCH, None)
+        if before is not None:
+            os.environ[EPOCH] = before

@@ -128,11 +128,9 @@ def _printed(name: str, run: LearningRun) -> str:
 def draw(pictures: Mapping[str, Family], scene: Scene, out: Path) -> Iterator[Path]:
     """Draw and save all figures for which the telemetry is sufficient."""
     into(out)
-    full = scene.has_full_telemetry
     for name, family in pictures.items():
-        if (full or not family.needs_full) and not (
-            isinstance(family, Learning) and family.x in FULL_AXES and not full
-        ):
+        needs_full = family.needs_full or (isinstance(family, Learning) and family.x in FULL_AXES)
+        if scene.has_full_telemetry or not needs_full:
             picture = family.picture(scene)
             if picture.warning:
                 warn_user(picture.warning, ComparisonWarning)

@@ -4,7 +4,7 @@ A point is the mean over seeds. If a simulation is missing, or one never reached
 cell is hatched. With one field each baseline is a line, and with two it has a panel.
 """
 
-from typing import TYPE_CHECKING, Any, Literal
+from typing import TYPE_CHECKING, Any, ClassVar, Literal
 
 import numpy as np
 import polars as pl
@@ -55,6 +55,7 @@ class Sweep(Family):
     kind: Literal["map", "lines"] | None = None
     x_label: str | None = None
     y_label: str | None = None
+    of_arms: ClassVar[bool] = False
 
     @model_validator(mode="after")
     def _two_axes(self) -> "Sweep":
@@ -63,10 +64,6 @@ class Sweep(Family):
         if self.arms is not None:
             raise ValueError("a sweep uses its own simulations, so `arms` has no effect; remove it")
         return self
-
-    @property
-    def of_arms(self) -> bool:
-        return False
 
     @property
     def needs_target(self) -> bool:

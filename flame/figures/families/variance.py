@@ -43,7 +43,9 @@ class VarianceDecay(Family):
             )
             axes.fill_between(n, low, high, color=arm.look.ink, alpha=0.18, linewidth=0)
             draw_line(axes, n, median, arm.look, scene.label(arm))
-        self._law(axes, next(table for table in tables.values() if table.height))
+        drawn = next(table for table in tables.values() if table.height)
+        first, last, start = drawn["n"][0], drawn["n"][-1], drawn["median"][0]
+        axes.plot([first, last], [start, start * first / last], color="#7f7f7f", lw=0.6, zorder=0)
         runs = (run for arm in scene.arms for run in arm.runs)
         thresholds = sorted({value for run in runs for value in run.thresholds})
         for threshold in thresholds:
@@ -78,14 +80,3 @@ class VarianceDecay(Family):
             pl.col("n", "low", "median", "high").mean(), pl.col("bins").sum(), seeds=pl.len()
         )
         return means.filter(pl.col("bins") >= self.least, seeds=len(seeds)).sort("iteration")
-
-    @staticmethod
-    def _law(axes: object, table: pl.DataFrame) -> None:
-        first, last = table["n"].item(0), table["n"].item(-1)
-        axes.plot(  # type: ignore[attr-defined]
-            [first, last],
-            [table["median"].item(0), table["median"].item(0) * first / last],
-            color="#7f7f7f",
-            linewidth=0.6,
-            zorder=0,
-        )
