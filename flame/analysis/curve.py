@@ -79,11 +79,6 @@ def first_at_score(
     return reached.row(0, named=True) if reached.height else {}
 
 
-def stamp_at_score(curve: pl.DataFrame, score: float, window: int = 1, sign: int = 1) -> int | None:
-    """Return the stamp (ns) of `first_at_score`."""
-    return first_at_score(curve, score, window, sign).get("stamp_ns")
-
-
 def cost_to(
     curve: pl.DataFrame, score: float, column: str, window: int = 1, sign: int = 1
 ) -> float | None:

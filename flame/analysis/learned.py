@@ -509,7 +509,8 @@ class LearningRun:
 
     def reached(self, score: float) -> int | None:
         """Return the stamp of the first evaluation that reached `score`; None if none did."""
-        return curves.stamp_at_score(self.evaluations, score, self.window, self.sign)
+        row = curves.first_at_score(self.evaluations, score, self.window, self.sign)
+        return row.get("stamp_ns")
 
     def cost_to(self, score: float) -> Cost:
         """Return the cost until `score` was first reached. All values are None if it never was."""

@@ -73,12 +73,12 @@ def test_an_empty_curve_has_no_values() -> None:
         0,
         *[None] * 4,
     )
-    assert curve.stamp_at_score(empty, 0.0) is None
+    assert curve.cost_to(empty, 0.0, "stamp_ns") is None
 
 
 def test_a_score_is_reached_at_the_first_evaluation_at_or_over_it() -> None:
     table = of([0.1, 0.5, 0.4, 0.6])
-    assert [curve.stamp_at_score(table, target) for target in (0.5, 0.55, 0.61)] == [
+    assert [curve.cost_to(table, target, "stamp_ns") for target in (0.5, 0.55, 0.61)] == [
         2 * 10**9,
         4 * 10**9,
         None,
