@@ -19,6 +19,11 @@ def frames(data: bytes, sequence: int = 0, piece_bytes: int = 4) -> list[bytes]:
     return list(split([data], SENDER, sequence, piece_bytes))
 
 
+def unfinished(reassembly: Reassembly) -> tuple[int, int]:
+    """Return the number of unfinished messages, and their size in memory."""
+    return len(reassembly._open), reassembly._held
+
+
 def feed(reassembly: Reassembly, packets: list[bytes], now: float = 0.0) -> list[bytes]:
     """Return the reassembled messages, in order."""
     taken = [reassembly.take(parse(packet), now) for packet in packets]
@@ -41,7 +46,7 @@ def test_any_order_and_any_number_of_copies_give_each_message_once(
     rng.shuffle(packets)
     reassembly = Reassembly()
     assert sorted(feed(reassembly, packets)) == sorted(messages)
-    assert reassembly.unfinished == (0, 0)
+    assert unfinished(reassembly) == (0, 0)
 
 
 def test_empty_data_is_one_chunk() -> None:
@@ -98,7 +103,7 @@ def test_the_number_of_incomplete_messages_is_limited() -> None:
         ChunkError, match=r"dropped 1 unfinished messages: 1 of 2 chunks after 0\.0 s"
     ):
         feed(reassembly, frames(b"abcdefgh", 3)[:1])
-    assert reassembly.unfinished[0] == 3
+    assert unfinished(reassembly)[0] == 3
     assert feed(reassembly, frames(b"abcdefgh", 3)[1:]) == [b"abcdefgh"]
 
 
@@ -113,10 +118,10 @@ def test_the_memory_for_incomplete_messages_is_limited(piece: bytes) -> None:
         for index in range(11)
     ]
     assert feed(reassembly, packets[:10]) == []
-    assert reassembly.unfinished == (1, bound)
+    assert unfinished(reassembly) == (1, bound)
     with pytest.raises(ChunkError, match="11 of 4294967295 chunks"):
         feed(reassembly, packets[10:])
-    assert reassembly.unfinished == (0, 0)
+    assert unfinished(reassembly) == (0, 0)
 
 
 def test_incomplete_messages_are_dropped_after_some_time() -> None:
@@ -125,7 +130,7 @@ def test_incomplete_messages_are_dropped_after_some_time() -> None:
     assert feed(reassembly, frames(b"abcdefgh", 1)[:1], now=5.0) == []
     with pytest.raises(ChunkError, match=r"1 of 2 chunks after 5\.1 s"):
         feed(reassembly, frames(b"abcdefgh", 2)[:1], now=5.1)
-    assert reassembly.unfinished[0] == 2
+    assert unfinished(reassembly)[0] == 2
 
 
 def test_the_memory_of_complete_messages_is_limited() -> None:

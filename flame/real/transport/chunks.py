@@ -151,11 +151,6 @@ class Reassembly:
         self._make_room(now)
         return None
 
-    @property
-    def unfinished(self) -> tuple[int, int]:
-        """Number of unfinished messages, and their size in memory."""
-        return len(self._open), self._held
-
     def progress(self, key: MessageId) -> tuple[int, int]:
         """Return the bytes that an unfinished message has, and about how many it will have."""
         if (entry := self._open.get(key)) is None:
