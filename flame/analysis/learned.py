@@ -324,7 +324,8 @@ class LearningRun:
         if metric == "score" or not self.curve.height:
             return self
         other = copy(self)
-        other.curve, other.sign = self.curve.with_columns(score=metric), self._task_sign
+        curve = self.curve.drop(SERVER_VALIDATION, strict=False)  # it vouches for the own score
+        other.curve, other.sign = curve.with_columns(score=metric), self._task_sign
         other.evaluations = self.evaluations.with_columns(score=self.curve[metric])
         return other
 

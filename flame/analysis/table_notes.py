@@ -82,7 +82,8 @@ def notes_on_metrics(
 def _on_best_validation(runs: Sequence[OpenedRun]) -> Iterator[str]:
     """Say which runs lack that measure, and which have it of other models or samples."""
     evaluated = [run for run in runs if run.curve.height]
-    lacking = [run for run in evaluated if run.final(AT_BEST_VALIDATION) is None]
+    metric = main_metric(runs)
+    lacking = [run for run in evaluated if run.reported(AT_BEST_VALIDATION, metric) is None]
     if lacking:
         yield (
             f"{len(lacking)} of {len(runs)} runs lack `{AT_BEST_VALIDATION}`, which needs"
@@ -90,7 +91,7 @@ def _on_best_validation(runs: Sequence[OpenedRun]) -> Iterator[str]:
             " personal models also need `eval.held_out`"
         )
     personal = (run for run in evaluated if run.is_personal and run.score_name == run.task_score)
-    if main_metric(runs) != "score":
+    if metric != "score":
         yield f"with personal models, `{AT_BEST_VALIDATION}` is of `held_out`, for all rows"
     elif names := ", ".join(dict.fromkeys(run.settings["baseline"] for run in personal)):
         yield f"{names}: `{AT_BEST_VALIDATION}` is of personal models, on their held-out samples"

@@ -96,3 +96,19 @@ def test_beside_personal_models_all_rows_are_tested_on_held_out_samples(tmp_path
     }
     assert found["fedavg"] != by_hand(shared, "validation_score", "score", 1)
     assert any("`held_out`, for all rows" in note for note in table.notes)
+
+
+class OwnError(flame.Algorithm):
+    def evaluate(self, server):
+        return {"score": server.score() + 1}
+
+
+@pytest.mark.slow
+def test_an_own_validation_score_chooses_no_held_out_score(tmp_path):
+    own = run_of(tmp_path, method=OwnError(), task=Declared())
+    alone = flame.open_runs(own).table(metrics=MEASURE)
+    assert alone.frame[f"{MEASURE}_mean"][0] == by_hand(own, "validation_score", "score", -1)
+    run_of(tmp_path, baseline="ditto", task=Declared())
+    table = flame.open_runs(tmp_path).table(metrics=MEASURE)
+    assert table.frame[f"{MEASURE}_mean"].null_count() == 1
+    assert any(f"1 of 2 runs lack `{MEASURE}`" in note for note in table.notes)
