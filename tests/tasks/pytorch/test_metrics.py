@@ -82,7 +82,15 @@ def test_a_score_for_each_sample_counts_with_its_mean(monkeypatch, errors, chunk
         assert score == pytest.approx(np.asarray(errors(model(X[rows]))).mean())
 
 
-@pytest.mark.parametrize("classes", [2, 40])  # as many as flame tries, and as the test set has
+@pytest.mark.parametrize("label", [0, 1])
+def test_a_score_for_some_samples_counts_with_its_mean(label):
+    y = torch.where(torch.isin(torch.arange(len(Y)), torch.tensor([40, 79])), 0, Y)
+    made = learner(task(y=y, metrics=lambda outputs, y: {"error": outputs[y == label, 0]}))
+    expected = first_model(made)(X[40:])[y[40:] == label, 0].mean()
+    assert evaluate(made).score == pytest.approx(float(expected))
+
+
+@pytest.mark.parametrize("classes", [20, 40])  # as many as flame tries, and as the test set has
 def test_a_value_for_each_class_keeps_its_columns(classes):
     made = learner(task(metrics=lambda outputs, y: {"share": np.arange(classes)}))
     found = evaluate(made)

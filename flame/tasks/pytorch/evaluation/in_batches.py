@@ -309,12 +309,15 @@ class _Own:
     def _is_per_sample(self, name: str, outputs: Any, y: Any) -> bool:
         """Whether a vector grows with the samples. One for each class may be as long by chance."""
 
-        def length(rows: list[int]) -> int:
-            some = map_tensors(lambda each: each[rows] if each.dim() else each, (outputs, y))
+        def sample(each: torch.Tensor, times: int) -> torch.Tensor:
+            return torch.cat([each[:: 1 + len(each) // 32]] * times) if each.dim() else each
+
+        def length(times: int) -> int:
+            some = map_tensors(lambda each: sample(each, times), (outputs, y))
             return len(_numbers({name: self._metrics(*some)[name]}))
 
         try:
-            return length([0, -1] * 2) > length([0, -1])
+            return length(2) > length(1)
         except Exception:  # user code may raise anything, as for samples of one class
             return False
 
