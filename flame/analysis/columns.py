@@ -130,7 +130,7 @@ def _title(name: str, value: Any) -> str:
 
 def _label(label: Label, arm: Seeds, across: Sequence[str]) -> Label:
     tuned = arm[0].winner.tuned if arm[0].winner else ()
-    kept = (name for name in label if not is_below(name, (*across, "seeds")))
+    kept = (name for name in label if name not in (*across, "seeds"))
     return {name: TUNED if is_below(name, tuned) else label[name] for name in kept}
 
 

@@ -496,6 +496,9 @@ class Results(ListsMembers, Sequence["Run"]):
     ) -> tuple[list[Seeds], list[str]]:
         """Return the arm that each arm is compared with, and what a reader must know of them."""
         paths, named = set(self.where(wanted).paths), [*map(self._setting, wanted)]
+        for settings in (arm[0].settings for arm in self._arms):
+            in_parts = [name for name in named if name not in settings]  # a list of rules has both
+            named += [name for name in settings if is_below(name, in_parts) and name not in named]
         candidates = [arm for arm in self._arms if arm[0].path in paths]
         if not candidates:
             raise ConfigError(f"no finished run has `{_in_words(wanted)}`", "see `flame runs`")
@@ -505,9 +508,7 @@ class Results(ListsMembers, Sequence["Run"]):
             arm if arm in candidates else reference_of(arm, candidates, differing, named)
             for arm in self._arms
         ]
-        shared = [
-            name for name in differing if is_below(name, COMMON) and not is_below(name, named)
-        ]
+        shared = [name for name in differing if is_below(name, COMMON) and name not in named]
         labels = [cells.get("baseline") for cells in renamed]
         rows = [
             label if label and labels.count(label) == 1 else name
@@ -532,7 +533,7 @@ class Results(ListsMembers, Sequence["Run"]):
             settings = reference[0].settings
             tuned = reference[0].winner.point if reference[0].winner else {}
             shown = dict.fromkeys([*self.differing, *map(stored_path, tuned), *RATES])
-            words = describe(settings, [each for each in shown if not is_below(each, named)])
+            words = describe(settings, [each for each in shown if each not in named])
             if arm is not reference and words:
                 compared[f"`{settings['baseline']}` with {words}"].append(name)
         if len(compared) == 1:

@@ -6,6 +6,7 @@ from typer.testing import CliRunner
 import flame
 from flame.analysis.paired import SpeedUp
 from flame.cli import app
+from flame.errors import ConfigError
 
 EXPERIMENTS = """
 baselines:
@@ -62,6 +63,35 @@ def test_each_variant_is_compared_with_its_own_baseline(runs):
     expected = [None, times[1] - times[0], None, times[3] - times[2]]
     assert [*table.frame["time_diff"]] == pytest.approx(expected)
     assert any(note.startswith("the reference of Slow is `fedavg`") for note in table.notes)
+
+
+def test_the_same_policies_make_no_reference_of_a_row_with_other_data(tmp_path):
+    def run(run_set, clients, lr, **more):
+        method, stop = {"type": "fedavg", "lr": lr}, {"rounds": 1}
+        given = {"clients": clients, "clients_per_round": 2, "method": method, "stop": stop}
+        flame.run(flame.Condition(task="toy", **given, **more), run_set=run_set, runs=tmp_path)
+
+    run("a", 4, 0.1)
+    run("b", 6, 0.3)
+    run("c", 4, 0.3, system_model={"type": "flame.examples.tiers.encryption:Ckks"})
+    frame = flame.open_runs(tmp_path).table(metrics="loss", versus={"system_model": None}).frame
+    losses = flame.open_runs(tmp_path).finals()["loss"]
+    assert frame["loss_diff"][2] == pytest.approx(losses[2] - losses[0])
+    run("d", 4, 0.2)
+    with pytest.raises(ConfigError, match="no single reference"):
+        flame.open_runs(tmp_path).table(versus={"system_model": None})
+
+
+def test_a_list_of_rules_leaves_their_settings_to_the_rows(tmp_path):
+    for most in (2, 3):
+        for first in ([], [{"type": "variance", "threshold": 1e9}]):
+            commit = [*first, {"type": "cap", "max": most}]
+            given = {"task": "toy", "clients": 4, "commit": commit, "stop": {"commits": 1}}
+            flame.run(flame.Condition(baseline="fwdllm", **given), runs=tmp_path)
+    results = flame.open_runs(tmp_path)
+    assert [*results.table(columns="commit").frame["commit.cap.max"]] == [2, 3]
+    notes = results.table(versus={"commit": ["cap"]}).notes
+    assert any(note.endswith("max=3 is `fwdllm` with commit.cap.max=3") for note in notes)
 
 
 def test_labels_rename_and_hide_the_columns_of_settings(runs):
