@@ -37,8 +37,6 @@ from flame.user_code.detached import (
 from flame.user_code.modules import Module, Modules, file_of, read_modules, with_parents
 from flame.user_code.values import values_now
 
-TICK_S = 0.02
-"""The time of a file may lag behind the clock by this much."""
 ATTEMPTS = 3
 
 
@@ -239,7 +237,8 @@ def _runs(copy: Module) -> bool:
     if module not in _FINDER.sources:
         with suppress(OSError):
             source, status = copy.path.read_bytes(), copy.path.stat()
-            is_older = max(status.st_mtime, status.st_ctime) + TICK_S < _imported_at(copy.name)
+            written_by = max(status.st_mtime, status.st_ctime) + first_import.TICK_S
+            is_older = written_by < _imported_at(copy.name)
             if is_older and not _may_have_old_bytecode(module, status.st_mtime):
                 _FINDER.sources[module] = Module(copy.name, copy.path, source)
     known = _FINDER.sources.get(module)
