@@ -40,7 +40,7 @@ class Ckks(Encrypted):
 
     slots: PositiveInt = 4096  # the numbers in one ciphertext
     ciphertext_bytes: PositiveInt = 331_000
-    crypt_s: NonNegativeFloat = 0.015  # a client's time to decrypt one, and to encrypt one
+    crypt_s: NonNegativeFloat = 0.015  # a client's time for decrypting one plus encrypting one
     add_s: NonNegativeFloat = 0.002  # the server's time to weigh and add one
 
     def apply(self, jobs):

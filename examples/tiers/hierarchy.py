@@ -30,7 +30,7 @@ class Hierarchy(flame.Scheduler):
             raise ConfigError("each edge needs a client", "raise `clients_per_round` to `edges`")
         if not server.notes:  # all edges have the first model
             server.held = range(server.clients)
-            first = {"phase": "receiving", "until_s": 0, "draws": 0}
+            first = {"phase": "receiving", "until_s": 0, "draws": 0, "drawn_s": 0}
             server.notes = {edge: dict(first) for edge in range(self.edges)}
         server.held |= {job.client for job in server.working}  # one job for each draw
         for edge, note in server.notes.items():
@@ -52,7 +52,9 @@ class Hierarchy(flame.Scheduler):
             return
         if done:
             server.call(self.average_at_edge, done, edge)
-        note["draws"] += 1  # `server.generator` would give an arm with other times other clients
+        # With `server.generator`, each further call of `schedule` would change the draw.
+        note["draws"] += bool(done) or note["drawn_s"] < server.time_s
+        note["drawn_s"] = server.time_s
         order = Random(f"{server.seed} {edge} {note['draws']}").sample(members, len(members))
         server.held -= set(order[: len(range(edge, server.goal, self.edges))])
         note["phase"] = "training" if members else "idle"

@@ -167,6 +167,19 @@ def test_edges_draw_the_same_clients_whatever_their_messages_cost():
 
 
 @slow
+def test_edges_draw_the_same_clients_however_often_they_send():
+    def clients(edge_rounds):
+        method, rounds = Hierarchy(steps=1, edge_rounds=edge_rounds), 4 // edge_rounds
+        run = flame.run(
+            digits(method=method, clients=12, clients_per_round=2, stop={"rounds": rounds})
+        )
+        drawn = [int(name[1:]) for name in run.frame("job").sort("job")["client"]]
+        return sorted(drawn, key=lambda client: client % 2)
+
+    assert clients(1) == clients(2) == clients(4)
+
+
+@slow
 def test_edges_dont_queue_for_too_few_slots():
     method = Hierarchy(steps=1, edges=3, cloud_latency_s=0, cloud_mbit=[1e9])
     settings = {"method": method, "delays": {"values": [1.0]}}
