@@ -168,7 +168,7 @@ class ObservedRun:
         lacking = (sign * (target - curve[metric])).fill_nan(None)
         is_after_gap = rounds - rounds.shift(fill_value=0) > 1
         shortfall = min(lacking.filter(is_after_gap & (rounds <= end) & (lacking > 0)), default=inf)
-        fall = max(lacking.drop_nulls().diff().drop_nulls(), default=0.0)
+        fall = max(lacking.drop_nulls().diff().fill_nan(None).drop_nulls(), default=0.0)
         if earliest > end:
             return ObservedTarget({}, None, {}, {}, shortfall, fall)
         around = _rows_around(curve, bisect(rounds.to_list(), earliest))

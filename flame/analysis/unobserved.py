@@ -28,13 +28,16 @@ def notes_for_caption(
 def gaps_to_target(runs: Sequence[ObservedTarget]) -> Iterator[str]:
     """Yield what unscored rounds do to the costs to a target, for `note_on_gaps`."""
     if (share := max((run.unscored_share for run in runs), default=0)) > OF_THE_ROUNDS:
-        yield f"could hide that a run reached the target in up to {100 * share:.0f} % fewer rounds"
+        yield (
+            f"could hide that a run reached the target in up to {100 * share:.0f} % fewer rounds"
+            " (or still fewer, if its score is noisy)"
+        )
     if any(run.is_hidden for run in runs):
         yield "could hide a reached target"
     # One sparse curve seldom shows how far a score swings, so all of them count.
     fall = max((run.fall for run in runs), default=0)
     if any(run.shortfall < fall for run in runs):
-        yield "may have been at the target before any evaluation was, since scores also fall"
+        yield "could hide a brief stay at the target, since scores also fall"
 
 
 def gaps_in_budget(runs: Sequence[ObservedBudget]) -> Iterator[str]:

@@ -138,7 +138,8 @@ def test_a_streak_that_broke_off_may_have_been_long_enough(arms, every, window, 
         (
             {"every": 5},
             {"target": 0.62},
-            "could hide that a run reached the target in up to 40 % fewer rounds",
+            "could hide that a run reached the target in up to 40 % fewer rounds"
+            " (or still fewer, if its score is noisy)",
         ),
         ({"every": 5}, {"target": 2}, ""),
         ({"every": 3}, {"target": 2}, "could hide a reached target"),
