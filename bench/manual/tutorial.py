@@ -25,7 +25,7 @@ ROOT = Path(__file__).parents[2]
 PAGE, NOTEBOOK = ROOT / "docs" / "start.md", ROOT / "examples" / "start.ipynb"
 BEGIN, END = "## From an idea to a figure", "## Where to go next"
 CODE = re.compile(r"^```python[^\n]*\n(.*?)\n```$", re.MULTILINE | re.DOTALL)
-OUTPUTS = re.compile(r"^```text\n([^`]*)```\n|^!\[.*\n", re.MULTILINE)
+OUTPUTS = re.compile(r"^```text\n((?:.*\n)*?)```\n|^!\[.*\n", re.MULTILINE)
 """The printed text and the picture of the page, which the notebook computes."""
 WAIT_S = 1200
 
