@@ -51,6 +51,7 @@ PARSED_ONLY = {
     "flame run orders": "takes a minute; bench/manual/walkthroughs.py",
     "flame data show orders": "needs the files of its page; bench/manual/walkthroughs.py",
     "flame table --run-set comparison": "needs its runs; tests/figures/test_one_definition.py",
+    "flame table --target 0.7 --versus": "needs the runs of its page; tests/tiers/test_page.py",
     "expt_scripts/make_paper_figs.py": "runs for minutes; tests/figures/test_missing_runs.py",
     "expt_scripts/run_sequential.sh": "runs for minutes; tests/cli/test_run_sequential.py",
     "expt_scripts/run_parity.py": "is `flame parity`; tests/parity/test_cli.py",

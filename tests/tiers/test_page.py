@@ -1,9 +1,13 @@
-"""The command of examples/tiers, on one seed and one link."""
+"""The commands of examples/tiers, on one seed and one link."""
 
+import re
 from pathlib import Path
+from shutil import copy
 
 import pytest
+from typer.testing import CliRunner
 
+from flame.cli import app
 from flame.examples.tiers import costs
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("error::UserWarning")]
@@ -18,3 +22,16 @@ def test_edges_pay_on_a_slow_link_and_encryption_costs(capsys, monkeypatch):
     assert seconds["0.3 Mbit/s, 1 edge round"] < seconds["0.3 Mbit/s, no edges"] / 2
     assert seconds["FedAvg"] < seconds["FedAvg, secure aggregation"] < seconds["FedAvg, CKKS"]
     assert Path("costs.png").stat().st_size
+
+
+def test_the_table_of_plain_and_encrypted_runs_has_a_factor_and_no_class():
+    folder = Path(costs.__file__).parent
+    copy(folder / "experiments.yaml", ".")
+    commands = re.search(r"flame (run plain-.*)\n +flame (.*)", (folder / "README.md").read_text())
+    for command in commands.groups():
+        done = CliRunner().invoke(app, command, env={"COLUMNS": "200"})
+        assert done.exit_code == 0, done.output
+    [row] = (line for line in done.output.splitlines() if line.startswith(" fedavg_ckks "))
+    assert "1.00×" in row  # the rounds
+    assert "0.0294×" in row  # the traffic
+    assert "Ckks" not in row
