@@ -508,7 +508,10 @@ class Results(ListsMembers, Sequence["Run"]):
             arm if arm in candidates else reference_of(arm, candidates, differing, named)
             for arm in self._arms
         ]
-        shared = [name for name in differing if is_below(name, COMMON) and name not in named]
+        meant = [name.removesuffix(".type") for name in named]  # parts come with their type
+        shared = [
+            each for each in differing if is_below(each, COMMON) and not is_below(each, meant)
+        ]
         labels = [cells.get("baseline") for cells in renamed]
         rows = [
             label if label and labels.count(label) == 1 else name
