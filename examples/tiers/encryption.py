@@ -5,6 +5,7 @@ events. All sizes of ciphertexts and all times here are assumed; measure those o
 """
 
 from math import ceil, log2
+from warnings import warn
 
 from pydantic import Field, NonNegativeFloat, PositiveInt
 
@@ -47,6 +48,10 @@ class Ckks(Encrypted):
         for job in jobs:
             self.check(job)
             down, up = self.ciphertexts(job.down_bytes), self.ciphertexts(job.up_bytes)
+            if getattr(job.condition.method, "cloud_expansion", None) == 1 and job.up_bytes:
+                factor = up * self.ciphertext_bytes / job.up_bytes
+                remedy = f"give the edges `cloud_expansion: {factor:.4g}` to count ciphertexts"
+                warn(f"the links to the cloud carry plain models; {remedy}", stacklevel=1)
             job.down_bytes, job.up_bytes = down * self.ciphertext_bytes, up * self.ciphertext_bytes
             job.work_s += (down if job.is_question else up) * self.crypt_s
             job.server_s = up * self.add_s

@@ -143,6 +143,8 @@ def test_edges_under_ckks_pay_for_both_links():
     assert (last["uplink"], last["server_bytes"]) == (36 * 662_000, 10 * 662_000)
     with pytest.warns(UserWarning, match="has stopped all clients"):
         flame.run(digits(method=method, system_model=Ckks()))
+    with pytest.warns(UserWarning, match=f"`cloud_expansion: {662_000 / SIZE:.4g}`"):
+        flame.run(digits(method=Hierarchy(steps=1), system_model=Ckks(add_s=0)))
 
 
 @slow
@@ -160,7 +162,8 @@ def test_clients_that_edges_dont_draw_spend_nothing():
 def test_edges_draw_the_same_clients_whatever_their_messages_cost():
     def clients(**changes):
         settings = {"clients": 12, "clients_per_round": 4, "network": {"up_mbit": [1, 5, 20]}}
-        jobs = flame.run(digits(method=Hierarchy(steps=1), **settings | changes)).frame("job")
+        method = Hierarchy(steps=1, cloud_expansion=2)
+        jobs = flame.run(digits(method=method, **settings | changes)).frame("job")
         return sorted(jobs.select("version", "client").rows())
 
     assert clients() == clients(system_model=Ckks(add_s=0)) != clients(seed=7)
