@@ -102,7 +102,7 @@ def _limit(given: str) -> tuple[str, float]:
 def _reference(versus: Sequence[str], results: Results) -> dict[str, Any] | None:
     """Return the settings of `--versus`. A bare name is that of a baseline."""
     pairs = [each.split("=", 1) if "=" in each else ("baseline", each) for each in versus]
-    if len(dict(pairs)) < len(pairs):
+    if len({name for name, _ in pairs}) < len(pairs):
         say(
             "`--versus` names a setting twice, and only its last value counts; for several"
             " references, name what they share, as in `--versus system_model=null`"
