@@ -17,6 +17,7 @@ BETWEEN_FIRST_AND_LAST = {
     "f425406",
     "86b741a",
     "b486dfb",
+    "b5083e9",
 }
 
 
