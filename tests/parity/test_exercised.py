@@ -47,6 +47,7 @@ def test_the_counts_agree_with_other_records(tmp_path):
     assert unmet("all", counts_of(run, max_bin=0)) == ["stale_updates", "plateau", "cap"]
 
 
+@pytest.mark.slow
 def test_all_requires_no_suppressed_resend_of_rounds_that_each_have_a_new_model(tmp_path):
     def failure(require, **settings):
         usual = {"task": "toy", "baseline": "fedavg", "stop": {"rounds": 1}}

@@ -198,6 +198,7 @@ def test_diff_takes_a_pin_on_either_side(fluxtune):
     assert diff(PINS / "fwdllm.pin", PINS / "fluxtune.pin")[0] == 2
 
 
+@pytest.mark.slow
 def test_no_result_overwrites_the_pin_of_another(request, monkeypatch, tmp_path):
     monkeypatch.setattr(request.config.option, "parity_pin", True)
     ladder, measures = map(request.getfixturevalue, ("parity_ladder", "parity_measures"))

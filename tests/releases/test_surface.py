@@ -4,7 +4,6 @@ from pathlib import Path
 
 import pytest
 
-from docs.site.reference import API, INTERFACES
 from flame.analysis.paper_table import Table
 from flame.policies.stop import StopView
 from tests.releases.conftest import promised
@@ -18,7 +17,10 @@ def test_names_arguments_flags_and_fields_are_still_there():
     assert broken(sorted(promised())) == []
 
 
+@pytest.mark.slow
 def test_the_next_release_will_promise_each_entry_of_the_reference():
+    from docs.site.reference import API, INTERFACES  # that parses all of flame
+
     lines = promises(ROOT)
     entries = [name for page in (API, INTERFACES) for names in page.values() for name in names]
     names = ["name " + ":".join(f"flame.{entry}".rsplit(".", 1)) for entry in entries]

@@ -86,6 +86,7 @@ def test_an_early_but_low_peak_is_not_bold(tmp_path):
     assert not any("direction" in note for note in table.notes)
 
 
+@pytest.mark.slow
 def test_beside_personal_models_all_rows_are_tested_on_held_out_samples(tmp_path):
     shared, own = (run_of(tmp_path, baseline=name) for name in ("fedavg", "ditto"))
     table = flame.open_runs(tmp_path).table(metrics=MEASURE)

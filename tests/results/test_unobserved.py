@@ -24,6 +24,12 @@ from tests.results.seeing_less import LIMIT, breaches, made_up, moulds, seen
 ROUNDS = np.arange(1, 21)
 
 
+@pytest.fixture(autouse=True)
+def empty_folder(tmp_path, monkeypatch):
+    """Each table would read the checkout's experiments.yaml for the notes of its baselines."""
+    monkeypatch.chdir(tmp_path)
+
+
 @pytest.fixture(scope="module")
 def arms(tmp_path_factory):
     return moulds(tmp_path_factory.mktemp("runs"))

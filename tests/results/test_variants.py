@@ -65,6 +65,7 @@ def test_each_variant_is_compared_with_its_own_baseline(runs):
     assert any(note.startswith("the reference of Slow is `fedavg`") for note in table.notes)
 
 
+@pytest.mark.slow
 def test_the_same_policies_make_no_reference_of_a_row_with_other_data(tmp_path):
     def run(run_set, clients, lr, **more):
         method, stop = {"type": "fedavg", "lr": lr}, {"rounds": 1}
@@ -82,6 +83,7 @@ def test_the_same_policies_make_no_reference_of_a_row_with_other_data(tmp_path):
         flame.open_runs(tmp_path).table(versus={"system_model": None})
 
 
+@pytest.mark.slow
 def test_a_list_of_rules_leaves_their_settings_to_the_rows(tmp_path):
     for most in (2, 3):
         for first in ([], [{"type": "variance", "threshold": 1e9}]):
