@@ -29,7 +29,7 @@ SMALLEST = {
     "references.links": ("cost", "1000 at work, async"),
     "references.system_models": ("", "Little's law"),
     "speed.surrogate_scale": ("--clients 2000 --accepts 300", "2000 .* MB"),
-    "speed.waiting": ("--models cnn --steps 1 --ways run --repeats 1", r"OwnFit, run: \d"),
+    "speed.waiting": ("--models cnn --steps 1 --ways run --repeats 1", r"own fit, run: \d"),
 }
 """The arguments of each command, and a pattern of what it prints."""
 LEFT_OUT = {
