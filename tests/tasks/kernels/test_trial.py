@@ -108,15 +108,20 @@ class BelowFrozen(Probe):
         return nn.Sequential(nn.Linear(6, 16), nn.Linear(16, 2).requires_grad_(False))
 
 
-@pytest.mark.parametrize(("h", "warnings"), [(1e-2, 0), (2e-6, 1)])
-def test_a_step_that_is_lost_in_integers_is_named(verdicts, monkeypatch, h, warnings):
+# The noise of one step depends on the processor's rounding, and may happen to be small.
+@pytest.mark.parametrize(("steps", "warnings"), [([1e-2, 1e-4], 0), ([2e-6, 1e-6, 5e-7], 1)])
+def test_a_step_that_is_lost_in_integers_is_named(verdicts, monkeypatch, steps, warnings):
     if why := integers.INT16.why_missing():
         pytest.skip(why)
     # That check refuses such a step only if its one probe happens to be far off.
     monkeypatch.setattr("flame.methods.forward_gradient.self_check", lambda *_: None)
-    method = {"type": "forward_gradient", "estimator": {"type": "central_difference", "h": h}}
-    said = Learner(condition(BelowFrozen(), "int16", method)).trial_warnings
-    assert sum("of a central difference is rounding" in text for text in said) == warnings
+
+    def warnings_at(h):
+        method = {"type": "forward_gradient", "estimator": {"type": "central_difference", "h": h}}
+        said = Learner(condition(BelowFrozen(), "int16", method)).trial_warnings
+        return sum("of a central difference is rounding" in text for text in said)
+
+    assert max(map(warnings_at, steps)) == warnings
 
 
 def test_a_setting_without_effect_is_noted(verdicts):
