@@ -88,6 +88,5 @@ nav:
       - reference/rungs.md
       - reference/telemetry.md
       - reference/glossary.md
-      - upgrading.md
       - CHANGELOG.md
       - CONTRIBUTING.md

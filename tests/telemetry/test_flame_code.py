@@ -167,7 +167,7 @@ def test_a_file_that_is_gone_counts():
 
 
 def test_another_release_is_named_in_place_of_its_files(monkeypatch):
-    assert "flame 0.5.0; see docs/upgrading.md" in str(code_edits([FlameCode("0.5.0+1234")]))
+    assert "flame 0.5.0; see CHANGELOG.md" in str(code_edits([FlameCode("0.5.0+1234")]))
     monkeypatch.setattr("flame.__version__", "9.0.0")
     assert not after_edit("flame/cli/entry.py", lambda text: text + b"A = 1")
     edits = after_edit(POLICY, lambda text: text + b"A = 1")
