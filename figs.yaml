@@ -1,5 +1,5 @@
 # FwdLLM, FwdLLM++ and FluxTune on Reuters news: `expt_scripts/make_paper_figs.py figs.yaml`, or `flame figs`.
-# Time has a price for every pass; docs/fluxtune.md#two-time-models also has the original's delays.
+# Time has a price for every pass; studies/comparison/README.md also has the original's delays.
 # It offers to make the runs that are missing. Every key: docs/reference/settings.md#figsyaml.
 
 runs: runs

@@ -54,9 +54,9 @@ validation:
 nav:
   - Overview: README.md
   - Guides:
-      - Begin: [start.md, platforms.md]
+      - Begin: [start.md]
       - Set up a study: [tasks.md, images.md, devices.md, algorithms.md, own-algorithm.md]
-      - Get results: [experiments.md, results.md, identity.md]
+      - Get results: [experiments.md, speed.md, results.md, identity.md]
       - Tune a language model: [language-models.md, fluxtune.md]
       - Run for real: [parity.md, hosts.md]
       - Judge flame: [validation.md, architecture.md]
@@ -85,6 +85,8 @@ nav:
       - reference/commands.md
       - reference/api.md
       - reference/interfaces.md
+      - reference/texts.md
+      - reference/machines.md
       - reference/rungs.md
       - reference/telemetry.md
       - reference/glossary.md

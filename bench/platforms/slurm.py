@@ -42,7 +42,7 @@ def array(trial: PlatformTrial) -> Iterator[str]:
     trial.install()
     (trial.project / "experiments.yaml").write_text(EXPERIMENT)
     (trial.project / "slow.py").write_text(SELECTOR)
-    (trial.project / "study.sh").write_text(trial.example("docs/experiments.md", "bash"))
+    (trial.project / "study.sh").write_text(trial.example("docs/speed.md", "bash"))
     script, cluster = trial.script("slurm"), trial.setups / "slurm"
     (cluster / "jobs.log").unlink(missing_ok=True)
     try:

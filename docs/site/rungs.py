@@ -32,15 +32,104 @@ distance. A tolerance in percent is relative to the real run.
 A cycle closes with K accepted updates, while at most C trainers are in flight. D is the modelled
 duration of a job. The [glossary](glossary.md) has the other words.
 """
+RULES = """\
+## Stages
+
+| stages | what they compare | for example |
+|---|---|---|
+| foundations | data, first weights and replays | `initial_state` |
+| clock | how time passes | `clock-rate`: the cycles in a second, and the simulation's speed |
+| availability, selection | who is online, and who is chosen | `residence`: a client has one job \
+at a time. FluxTune's authors call this check R1 |
+| training, delivery | jobs and their updates | `job_duration` |
+| sequence | the order of decisions | `cohort_sequence`: the same clients in each cycle |
+| learning, outcome, budget | variances, scores and the end | `convergence` |
+
+## Tolerances
+
+Processors, GPUs and versions of PyTorch differ in their last bits. So a pair may differ by a
+thousandth if its runs had different processors or versions, or used a GPU. `--rounding` changes
+that tolerance. Keep it well below 0.01, because a learning rate that is 1 % off can cause that
+much. Long training amplifies rounding beyond any tolerance, so compare short runs. A dataset that
+PyTorch generates or normalises can also differ between processors, and the tolerance never applies
+to data.
+
+In a pin, decisions, counts and times must be equal. Computed numbers may differ by a
+ten-thousandth, and the score by two test samples. `rounding=0.001` allows more.
+
+## Statistics
+
+With `commit_order: arrival` and `pacing: relative`, a pair is in the *fidelity tier*, and is
+compared by statistics. Short runs leave many of them undecided. If one fails, look first at the
+rungs of the stage `clock`. Then repeat the real run, to learn how much real runs differ among
+themselves:
+
+    flame replicate REAL -n 3
+    flame parity REAL SIM --floor runs/replicates
+
+A statistic now fails only if its difference exceeds both its tolerance and the spread of the real
+runs, and is unlikely to be chance. If the runs are too short or too noisy to tell, it is shown as
+SKIP. You can also measure the latency of the real messages, and add it to a simulation with the
+same settings:
+
+    flame calibrate REAL --out calibrated.json
+    flame run toy --latency calibrated.json --draw 7
+
+## Mechanisms
+
+`require` takes these names, and `report.exercised` has their counts. If you name a mechanism that
+the settings switch off, the pair fails.
+
+| name | what is counted |
+|---|---|
+| `commits`, `evaluations` | steps of the model, and evaluations after them |
+| `variance`, `plateau`, `cap`, `pool_size`, `n_eff`, `agg_goal`, `own_rule` | commits that this \
+rule caused |
+| `stale_updates` | updates for an older model, whether accepted or not |
+| `suppressed_resends` | downloads that were skipped because the client already had the weights. \
+A needless download fails the pair, except after a lost message or a restart. `all` doesn't \
+require it if each round sends a new model |
+| `grad_aware` | updates that got less weight because of their direction. They count only if the \
+server uses these weights |
+| `absences` | updates and selections that an offline client affected |
+| `sizes` | changes of `buffer_size` or `concurrency` |
+| `server_<name>` | values of `flame.log` other than zero; `all` ignores them |
+
+The report also names your plug-ins that it hasn't seen act. Your own `rate` is seen only if it
+returns a `Weight` with `gated=True`.
+
+If a commit rule stays untested, another rule always triggers before it. The variance gate acts
+sooner with a higher `threshold`, the plateau rule with a higher `eps`, and the cap with a lower
+`max`. To find suitable values quickly, run only the simulation.
+`flame.run(condition).frame("agg_round")` has each cycle's `variance`, and the `reason` of each
+commit, which is `natural` for the variance gate.
+
+## Limits of the commands
+
+- `flame parity --json` follows [a schema](parity.schema.json). An edit of your own code doesn't
+  make a pair `OUTDATED`, but gets a warning.
+- `--trace` follows only the first 200 passes through a line. A global variable that your code
+  changes may differ from the very start, because flame tries your code before a simulation.
+- `flame diff` also compares the clients' records, the last scores and the personal models.
+- `flame check` exits with 1 if an invariant is broken, which a busy machine alone never causes. It
+  also exits with 1 for a run that diverged, which a parity gate accepts.
+"""
 DECISIONS = "[different decisions](../parity.md#different-decisions)"
 SLOW = "[a slow machine](../parity.md#a-slow-machine)"
-PACE = "[a different pace](../parity.md#a-different-pace)"
+PACE = "[a different pace](#statistics)"
 
 
 def page() -> str:
     """The whole page."""
     return "\n".join(
-        [HEAD, *_table(), "", *(line for rung in LADDER.rungs for line in _entry(rung))]
+        [
+            HEAD,
+            RULES,
+            "## The ladder\n",
+            *_table(),
+            "",
+            *(line for rung in LADDER.rungs for line in _entry(rung)),
+        ]
     )
 
 

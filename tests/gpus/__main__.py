@@ -1,4 +1,4 @@
-"""Checks flame on a device (docs/experiments.md#gpus).
+"""Checks flame on a device (docs/speed.md#gpus).
 
 python -m tests.gpus [auto | cuda:1 | cuda:all | mps | cpu | pretended] [OPTIONS OF PYTEST]
 

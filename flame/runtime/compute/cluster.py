@@ -1,4 +1,4 @@
-"""Runs tasks on a Ray cluster: `flame run ... --executor ray` (docs/experiments.md#clusters).
+"""Runs tasks on a Ray cluster: `flame run ... --executor ray` (docs/speed.md#clusters).
 
 Ray chooses the processes, moves the tensors, and repeats the tasks of a process or host that was
 lost. Each model version is stored once, and each process creates its learner once. Results come

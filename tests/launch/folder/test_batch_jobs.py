@@ -105,7 +105,7 @@ def test_a_key_is_read_without_writing(tmp_path, monkeypatch):
 @pytest.mark.parametrize("how", ["--pool 1", "--mode real --workers 1 --no-wait"])
 def test_the_job_script_of_the_docs_continues_after_term_to_all(how, tmp_path):
     """The job has a long TMPDIR, and no home to store a key in."""
-    page = (Path(__file__).parents[3] / "docs" / "experiments.md").read_text()
+    page = (Path(__file__).parents[3] / "docs" / "speed.md").read_text()
     script = re.search(r"```bash\n(.*?)```", page, re.DOTALL)[1]
     script = script.replace("run main", "run toy --only fwdllm --runs runs/job")
     script = script.replace("--yes", f"--yes --force --set stop.cycles=150 --checkpoint 1 {how}")
