@@ -55,8 +55,8 @@ nav:
   - Overview: README.md
   - Guides:
       - Begin: [start.md]
-      - Set up a study: [tasks.md, images.md, devices.md, algorithms.md, own-algorithm.md]
-      - Get results: [experiments.md, speed.md, results.md, identity.md]
+      - Set up a study: [tasks.md, devices.md, algorithms.md, own-algorithm.md]
+      - Get results: [experiments.md, speed.md, results.md]
       - Tune a language model: [language-models.md, fluxtune.md]
       - Run for real: [parity.md, hosts.md]
       - Judge flame: [validation.md, architecture.md]
@@ -87,6 +87,8 @@ nav:
       - reference/interfaces.md
       - reference/texts.md
       - reference/machines.md
+      - reference/measures.md
+      - reference/reuse.md
       - reference/rungs.md
       - reference/telemetry.md
       - reference/glossary.md

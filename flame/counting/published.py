@@ -20,7 +20,7 @@ from flame.system.long_loops import track
 from flame.tasks.generators import seeded
 from flame.tasks.pytorch.nested import tensors
 
-DOCS = "see docs/devices.md#times-that-others-have-measured"
+DOCS = "see docs/reference/settings.md#hardware-files"
 
 
 class PublishedStep(Frozen):

@@ -2,6 +2,17 @@
 
 A file has one device, or under `devices` a population, whose members take what they lack from the
 rest of the file. `like` takes what is lacking from a device that comes with flame.
+Each member of a population has a `name` and a `share`.
+
+`flame hardware fit` makes such a file from step times that others have measured. `model` names a
+function that returns the module, and `arguments` are its keywords. `trains: []` is a forward pass,
+and `tokens: true` makes the input token ids.
+
+    source: Table 2 of the paper
+    defaults: {model: "my_models:build", input: [16, 3, 224, 224]}
+    steps:
+      - {arguments: {depth: 18}, seconds: 5.8, family: resnet}    # SGD on all weights
+      - {arguments: {depth: 18}, seconds: 2.1, family: resnet, trains: ["fc.*"]}
 """
 
 import json

@@ -19,6 +19,15 @@ HOLD = "leave the client without work by putting it into `server.held` of a `fla
 class Message:
     """What one client is sent, with the cost of its answer.
 
+    With `delays.per_pass`, set `forward_passes` and `backward_passes` in your class to the passes
+    of one step. If later rounds make extra passes, declare their cost with `work`.
+
+    flame measures what a client has done by the passes through `client.model` and its copies. If
+    the round waits for all replies, that is charged. With asynchrony, deadlines, a scheduler, or
+    dropouts that aren't waited for, the declared steps and bytes are charged and reported as upper
+    bounds, and a larger reply is refused. With `hardware`, flame does notice if `fit` always trains
+    on a part of each batch, and charges less for a step.
+
     tensors: by name. Those with the name and shape of a weight are loaded into the client's model.
     work: time of its work, as a multiple of what these steps take with the whole model. With
         `hardware`, the counted operations take the place of the `work` of the first rounds.

@@ -6,6 +6,17 @@ K is the expected number of uploads, not the actual one.
 
 `flame.roles.accountant` counts the privacy that a run spends, and chooses the seed of the noise.
 
+The gain from `select: poisson` is lost for a round in which the server had to select a substitute.
+It is lost for all rounds with `deadline_s`, `dropouts`, `availability.abandon_s` or
+`population.leaves`. It assumes that an observer doesn't learn who took part, or how many. The times
+of rounds can tell that, and so can an algorithm's own `send` or `combine`.
+
+If a draw selects nobody, the model gets only noise in that round, as Opacus assumes. A second draw
+gives the round its clients and costs, but their updates have the weight 0, and they keep no state
+of it. The run's last line counts such rounds. With a setting that loses the gain for all rounds,
+the second draw counts as any other.
+
+Epsilon includes what was spent on a private model that flame has saved, if a run starts from it.
 A `start_from` file without a record of its privacy counts as public, unless it lies in the folder
 of a private run. Forks spend privacy of their own, and so do the commits that a resumed run in
 arrival order repeats. With a secret, hosts that round differently get different noise.

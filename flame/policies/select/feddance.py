@@ -13,7 +13,8 @@ The K trainers with the largest U are selected:
 
 A trainer without an accepted answer gets the mean I of the last cohort; one with fewer than two
 accuracies gets its mean A, or the minimum if that is undefined. A selection looks at 50 stamps for
-each free trainer that may win.
+each free trainer that may win. It needs a classification task, and an extra forward pass in each
+step.
 
 The paper is "FedDance: Efficient Participant Selection for Federated Learning in Highly Dynamic
 Environments". The original FluxTune has this selector too.

@@ -3,6 +3,10 @@
 A cohort is a multiset. A trainer that is drawn twice trains once, and the commit takes its update
 twice (`flame.roles.cycle.as_drawn`). So a round may have fewer than `goal` uploads, and the
 `combine` of an algorithm gets that reply twice.
+
+It needs synchronous rounds. If it draws by samples, all updates weigh the same by default, so that
+sizes count once. If `random` draws by samples, no `method.shares` is exact. There `uniform` suits
+few clients of many, and `samples` nearly all.
 """
 
 from dataclasses import replace
