@@ -10,6 +10,7 @@ import pytest
 
 import flame
 from flame.roles.updates import sums
+from flame.vectors import BLOCK, half_variance, same_bytes
 from tests.determinism.study import simulate
 from tests.determinism.trace import difference
 
@@ -65,3 +66,15 @@ def test_an_upload_whose_array_is_used_again_is_added_at_once():
         reused[:] = value
         summed.add(SimpleNamespace(delta=reused, rate=1.0, samples=1, sent={}))
     assert summed.take_mean(float)[0].tolist() == [3.0] * 3
+
+
+def test_sparse_and_dense_uploads_give_the_bits_of_the_dense_sums():
+    draws, shape = np.random.default_rng(0), (10, 20 * BLOCK + 1)
+    rows = draws.standard_normal(shape, np.float32)
+    rows[:9] *= draws.random(shape)[:9] < 0.02
+    rows.flags.writeable = False
+    summed = sums.Sums(flame.FedAvg(), len(rows))
+    for row in rows:
+        summed.add(SimpleNamespace(delta=row, rate=0.3, samples=1, sent={}))
+    assert summed.take_variance() == half_variance([*rows])
+    assert same_bytes(summed.take_mean(float)[0], sum(0.3 * row for row in rows.astype(float)) / 10)
