@@ -19,7 +19,7 @@ from pydantic import Field, PositiveFloat
 
 from flame.policies.policy import Policy
 from flame.policies.server_opt.step import StepView, Wide, descend, wide
-from flame.vectors import Vector
+from flame.vectors import Vector, elementwise
 
 Form = Literal["torch", "paper"]
 Beta = Annotated[float, Field(ge=0, lt=1)]
@@ -42,8 +42,11 @@ class Adaptive(Policy):
     def step(
         self, theta: Vector, aggregate: Vector, view: StepView, state: Any
     ) -> tuple[Vector, Any]:
+        def moved(x: Vector, first: Any, second: Any) -> Vector:
+            return descend(x, self.lr * first / (np.sqrt(second) + self.tau))
+
         first, second, state = self.moments(wide(aggregate), state)
-        return descend(theta, self.lr * first / (np.sqrt(second) + self.tau)), state
+        return elementwise(moved, theta, first, second), state
 
     @abstractmethod
     def moments(self, g: Wide, state: Any) -> tuple[Wide, Wide, Any]:

@@ -18,7 +18,7 @@ from pydantic import Field, PositiveFloat, PositiveInt
 
 from flame.policies.policy import Policy
 from flame.policies.server_opt.step import StepView, Wide, descend, wide
-from flame.vectors import Vector
+from flame.vectors import Vector, elementwise
 
 
 class Momentum(Policy):
@@ -42,9 +42,14 @@ class Momentum(Policy):
     def step(
         self, theta: Vector, aggregate: Vector, view: StepView, state: Wide | None
     ) -> tuple[Vector, Wide]:
-        g = wide(aggregate)
-        ball = g if state is None else self.beta * state + g
-        return descend(theta, self.lr * self._along(g, ball)), ball
+        def rolled(before: Vector, g: Vector) -> Vector:
+            return self.beta * before + wide(g)
+
+        def moved(x: Vector, g: Vector, ball: Vector) -> Vector:
+            return descend(x, self.lr * self._along(wide(g), ball))
+
+        ball: Any = wide(aggregate) if state is None else elementwise(rolled, state, aggregate)
+        return elementwise(moved, theta, aggregate, ball), ball
 
     def _along(self, g: Any, ball: Any) -> Any:
         return ball
