@@ -91,6 +91,17 @@ def texts(length, letters, classes=3):
     return draw
 
 
+def ragged_texts(longest, letters, classes):
+    """Texts of 24 letters in the median, filled up with -1."""
+
+    def draw(count):
+        x, y = texts(longest, letters, classes)(count)
+        lengths = torch.empty(count, 1).log_normal_(np.log(24), 0.6)
+        return x.masked_fill(torch.arange(longest) > lengths, -1), y
+
+    return draw
+
+
 class Lora(nn.Module):
     def __init__(self, inputs, outputs, rank):
         super().__init__()
@@ -133,6 +144,13 @@ class Transformer(nn.Module):
 
     def forward(self, x):
         return self.head(self.layers(self.words(x)).mean(1))
+
+
+class TrimmingTransformer(Transformer):
+    """Cuts a batch to its longest text, so that its products have ever new shapes."""
+
+    def forward(self, x):
+        return super().forward(x[:, (x >= 0).any(0)].clamp(min=0))
 
 
 class Block(nn.Module):
@@ -286,6 +304,19 @@ WORKLOADS = {
         samples=32,
         batch=8,
         test=64,
+        lr=0.002,
+        optimizer={"type": "AdamW"},
+        eval_batch=32,
+        checked_steps=3,
+    ),
+    "ragged-lora": Workload(
+        model=partial(TrimmingTransformer, 1000, 256, 3, 8, 4),
+        data=ragged_texts(200, 1000, 4),
+        clients=12,
+        cohort=2,
+        samples=28,
+        batch=8,
+        test=32,
         lr=0.002,
         optimizer={"type": "AdamW"},
         eval_batch=32,

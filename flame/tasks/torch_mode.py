@@ -39,6 +39,7 @@ class TorchMode:
     tf32: whether cuDNN may round the inputs of convolutions and RNNs to 10 bits.
     warnings: gets a sentence when an operation has no deterministic kernel.
     matmul_precision: as in `World`.
+    products: as in `OpenTask`.
     """
 
     device: str = "cpu"
@@ -46,6 +47,7 @@ class TorchMode:
     tf32: bool = False
     warnings: list[str] = field(default_factory=list)
     matmul_precision: str | None = None
+    products: Callable[[], AbstractContextManager[None]] = nullcontext
     _is_strict: bool = True
 
     def switched(self, *, opening: bool = False) -> AbstractContextManager[None]:
@@ -55,7 +57,7 @@ class TorchMode:
             return nullcontext()
         if self.device == "cpu" and threads == 1 and self._is_strict and not self.matmul_precision:
             sys.modules["torch"].set_num_threads(1)  # this affects the calling thread only
-            return nullcontext()
+            return self.products()
         return self._switched(threads)
 
     def compute(self, call: Callable[[], T], *, opening: bool = False) -> T:
@@ -105,6 +107,7 @@ class TorchMode:
         with ExitStack() as undo:
             undo.callback(torch.set_num_threads, torch.get_num_threads())
             torch.set_num_threads(threads)
+            undo.enter_context(self.products())
             if self.matmul_precision not in (None, before := chosen_precision()):
                 undo.callback(torch.set_float32_matmul_precision, before or "highest")
                 torch.set_float32_matmul_precision(str(self.matmul_precision))

@@ -61,9 +61,9 @@ class FloatProduct(Product):
         return result.resize_(*x.shape[:-1], result.shape[-1]).float()
 
 
-def padded_rows(rows: int) -> int:
+def padded_rows(rows: int, digits: int = ROW_DIGITS) -> int:
     """Return the next number of rows that has a routine of its own."""
-    step = 1 << max(0, rows.bit_length() - ROW_DIGITS)
+    step = 1 << max(0, rows.bit_length() - digits)
     return -(-rows // step) * step
 
 
