@@ -120,7 +120,8 @@ class Spill:
     def result(self, node: str, result: Result) -> Result:
         """Return a result with what its trainer keeps in the right place."""
         if isinstance(result, Worked) and result.kept:
-            return replace(result, kept=self.memory(node, result.kept))
+            kept = self.memory(node, result.kept)
+            return result if kept is result.kept else replace(result, kept=kept)
         return result
 
     def memory(self, node: str, kept: dict[str, Tensor]) -> dict[str, Tensor]:
