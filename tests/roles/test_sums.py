@@ -71,7 +71,7 @@ def test_an_upload_whose_array_is_used_again_is_added_at_once():
 def test_sparse_and_dense_uploads_give_the_bits_of_the_dense_sums():
     draws, shape = np.random.default_rng(0), (10, 20 * BLOCK + 1)
     rows = draws.standard_normal(shape, np.float32)
-    rows[:9] *= draws.random(shape)[:9] < 0.02
+    rows[::3] *= draws.random(shape)[::3] < 0.02  # some come alone, and some behind dense ones
     rows.flags.writeable = False
     summed = sums.Sums(flame.FedAvg(), len(rows))
     for row in rows:
