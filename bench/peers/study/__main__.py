@@ -19,8 +19,7 @@ from time import perf_counter
 
 from bench.peers.launch import LIMIT_S, ROOT, private_home, python_of
 
-NAMES = {"torch": "plain loops", "flame": "flame", "plain": "flame, plain"}
-NAMES |= {"pfl": "pfl", "flower": "Flower"}
+NAMES = {"torch": "plain loops", "flame": "flame", "pfl": "pfl", "flower": "Flower"}
 ROWS = 3
 
 
@@ -47,10 +46,10 @@ def study(entry: str) -> tuple[float, list[float]]:
     return seconds, [float(row.split()[-1]) for row in done.stdout.splitlines()[-ROWS:]]
 
 
-def ratio(turns: list[dict], own: str, other: str) -> str:
-    if own == other or own not in turns[0]:
+def ratio(turns: list[dict], other: str) -> str:
+    if other == "flame" or "flame" not in turns[0]:
         return ""
-    ratios = [turn[own][0] / turn[other][0] for turn in turns]
+    ratios = [turn["flame"][0] / turn[other][0] for turn in turns]
     return f"{median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f})"
 
 
@@ -63,15 +62,12 @@ def main() -> int:
         python_of(entry)
     turns = [{entry: study(entry) for entry in asked.entries} for _ in range(asked.turns)]
     print(f"{len(os.sched_getaffinity(0))} cores, {asked.turns} turns\n")
-    print(
-        "| simulator | wall time, s | flame takes | plain takes | losses |\n|---|---|---|---|---|"
-    )
+    print("| simulator | wall time, s | flame takes | losses |\n|---|---|---|---|")
     expected, is_wrong = turns[0][asked.entries[0]][1], False
     for entry in asked.entries:
         seconds, losses = [turn[entry][0] for turn in turns], turns[0][entry][1]
-        ratios = " | ".join(ratio(turns, own, entry) for own in ("flame", "plain"))
         shown = " ".join(f"{loss:.3f}" for loss in losses)
-        print(f"| {NAMES[entry]} | {median(seconds):.1f} | {ratios} | {shown} |")
+        print(f"| {NAMES[entry]} | {median(seconds):.1f} | {ratio(turns, entry)} | {shown} |")
         is_wrong |= not all(
             isclose(*both, abs_tol=0.002) for both in zip(losses, expected, strict=True)
         )
