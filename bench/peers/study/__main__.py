@@ -28,6 +28,7 @@ def study(entry: str) -> tuple[float, list[float]]:
     with TemporaryDirectory() as folder:
         environment = private_home(Path(folder)) | {"PYTHONPATH": str(ROOT)}
         environment |= {"RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER": "0"}  # keeps Ray on the loopback
+        environment |= {"NUMBA_CACHE_DIR": folder}  # so that the time includes compiling
         environment.pop("PYTHONDONTWRITEBYTECODE", None)
         command = [python_of(entry), "-m", f"bench.peers.study.on_{entry}"]
         begun = perf_counter()
