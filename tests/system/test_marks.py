@@ -26,7 +26,7 @@ def test_the_code_of_each_cache_exists():
         (POLICY, b"A = 1", set()),
         (NETWORK, b"# a comment", set()),
         (NETWORK, b"A = 1", {"token ids", "frozen layers"}),
-        ("flame/tasks/kernels/integers.c", b"int a;", {"frozen layers", "trial of int16"}),
+        ("flame/tasks/kernels/integers.py", b"a = 1", {"frozen layers", "trial of int16"}),
     ],
 )
 def test_an_edit_refills_only_the_caches_of_its_file(file, addition, refilled):

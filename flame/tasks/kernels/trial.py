@@ -35,7 +35,7 @@ TOLERANCE = {torch.float32: 1e-5, torch.bfloat16: 1e-2, torch.int16: 1e-3}
 @cache
 def verdict(product: Product) -> str:
     """Return PASSED, or why the product isn't used."""
-    if why := product.why_missing():  # not kept, since a compiler may come or go
+    if why := product.why_missing():  # not kept, since an installation may be mended
         return why
     path = _verdict_file(product)
     if kept := _read(path):

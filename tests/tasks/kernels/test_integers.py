@@ -1,9 +1,5 @@
-"""Products in 16-bit integers against float64, and under the compiler's sanitizers."""
+"""Products in 16-bit integers against float64."""
 
-import os
-import subprocess
-import sys
-from pathlib import Path
 from random import Random
 
 import pytest
@@ -12,13 +8,12 @@ from torch.nn.functional import linear
 
 from flame.tasks.kernels import integers
 from flame.tasks.kernels.integers import INT16
-from tests.waiting import COMMAND_S
+
+pytestmark = pytest.mark.slow  # numba takes a moment to start
 
 
 @pytest.fixture(autouse=True)
-def compiled():
-    if why := INT16.why_missing():
-        pytest.skip(f"`kernels: int16` is missing: {why}")
+def seeded():
     torch.manual_seed(0)
 
 
@@ -26,7 +21,6 @@ def product(x, weight, bias=None):
     return INT16.multiply(x, INT16.prepare(weight), bias)
 
 
-@pytest.mark.slow
 def test_any_shape_and_scale_is_within_the_error_of_rounding():
     random = Random(1)
     for _ in range(400):
@@ -80,26 +74,3 @@ def test_neither_other_rows_nor_threads_change_a_bit(monkeypatch):
 def test_an_input_of_another_width_is_refused():
     with pytest.raises(RuntimeError, match=r"8 inputs got the shape \(3, 7\)"):
         product(torch.ones(3, 7), torch.ones(4, 8))
-
-
-@pytest.mark.slow
-def test_these_tests_are_clean_under_sanitizers():
-    compiler = os.environ.get("CC") or "cc"
-    runtime = subprocess.getoutput(f"{compiler} -print-file-name=libasan.so")
-    if not Path(runtime).is_file():
-        pytest.skip("the compiler has no address sanitizer")
-    sanitized = {
-        "CC": f"{compiler} -fsanitize=address,undefined -fno-sanitize-recover=all",
-        "LD_PRELOAD": f"{runtime} libstdc++.so.6",  # for the exceptions of torch
-        "ASAN_OPTIONS": "detect_leaks=0",
-    }
-    done = subprocess.run(
-        [sys.executable, "-m", "pytest", __file__, "-s", "-m", "not slow", "--noconftest"],
-        env=os.environ | sanitized,
-        capture_output=True,
-        text=True,
-        check=False,
-        timeout=COMMAND_S,
-    )
-    assert done.returncode == 0, done.stdout + done.stderr
-    assert "skipped" not in done.stdout

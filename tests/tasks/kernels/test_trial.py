@@ -1,7 +1,8 @@
 """Which kernels are chosen, what a run says about them, and that all processes choose alike."""
 
 import os
-from functools import cache
+from functools import partial
+from importlib import import_module
 from unittest.mock import Mock
 
 import numpy as np
@@ -73,15 +74,12 @@ def test_later_processes_follow_the_first_verdict(link, monkeypatch, tmp_path):
     assert in_new_process(product) == "it is too slow"
 
 
-@pytest.mark.slow_except("no-such-compiler")
-@pytest.mark.parametrize("compiler", ["no-such-compiler", "cc -mno-avx2"])
-def test_integers_fall_back_whatever_an_earlier_trial_found(monkeypatch, compiler):
-    monkeypatch.setenv("CC", compiler)
-    monkeypatch.setattr(integers, "library", cache(integers.library.__wrapped__))
+def test_integers_fall_back_whatever_an_earlier_trial_found(monkeypatch):
+    monkeypatch.setattr(integers, "_loops", partial(import_module, "no_such_numba"))
     monkeypatch.setattr(trial, "_read", lambda path: trial.PASSED)
     monkeypatch.setattr("flame.tasks.kernels.verdict", trial.verdict.__wrapped__)
     (note,) = choose_kernels(Setting(1, (), None, kernels="int16")).notes
-    assert "uses packed float32 here (not int16: it needs a C compiler and a processor" in note
+    assert "uses packed float32 here (not int16: numba fails with ModuleNotFoundError" in note
 
 
 @pytest.mark.slow
@@ -111,8 +109,6 @@ class BelowFrozen(Probe):
 # The noise of one step depends on the processor's rounding, and may happen to be small.
 @pytest.mark.parametrize(("steps", "warnings"), [([1e-2, 1e-4], 0), ([2e-6, 1e-6, 5e-7], 1)])
 def test_a_step_that_is_lost_in_integers_is_named(verdicts, monkeypatch, steps, warnings):
-    if why := integers.INT16.why_missing():
-        pytest.skip(why)
     # That check refuses such a step only if its one probe happens to be far off.
     monkeypatch.setattr("flame.methods.forward_gradient.self_check", lambda *_: None)
 
@@ -145,8 +141,6 @@ class WithoutGradients(flame.Algorithm):
 @pytest.mark.slow
 @pytest.mark.parametrize("method", [DeComFl(probes=1), WithoutGradients()])
 def test_any_method_without_gradients_is_warned_of_16_bits(verdicts, tmp_path, method):
-    if why := integers.INT16.why_missing():
-        pytest.skip(why)
     with pytest.warns(TaskWarning, match="a difference of two losses may be rounding") as said:
         run = flame.run(condition(BelowFrozen(), "int16", method), runs=tmp_path)
     assert flame.open_runs(run).table().notes[-1 - len(said) :] == [
