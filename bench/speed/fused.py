@@ -2,7 +2,8 @@
 
     python -m bench.speed.fused
 
-For AVX2, set CC="cc -mno-avx512f", ATEN_CPU_CAPABILITY=avx2 and ONEDNN_MAX_CPU_ISA=AVX2.
+For AVX2, set NUMBA_CPU_FEATURES=+avx2,+fma, NUMBA_CPU_NAME=haswell, ATEN_CPU_CAPABILITY=avx2
+and ONEDNN_MAX_CPU_ISA=AVX2.
 """
 
 from copy import deepcopy

@@ -22,14 +22,16 @@ from torch.nn.functional import pad
 
 from flame.tasks.kernels.products import PACKED_FLOAT32, padded_rows
 
-LARGE = 1 << 22
+LARGE = 1 << 23
 """The multiplications from which oneDNN gains more than its call costs."""
+WORTH_DETOUR = 1 << 25
+"""Those that a model's largest product needs, as its small ones then go through Python too."""
 NARROWEST, FEWEST_TERMS = 8, 128
 """The least size of any side, and the least rows of a batch for the gradient of a weight."""
 DIGITS = 3
 """The binary digits to which the rows of a batch are rounded up."""
 TOKENS = 16
-"""The rows that a sample is taken to have in a model of sequences."""
+"""The rows that a sample is taken to have in a transformer."""
 REPLACED = "mm", "mm.out", "addmm", "addmm.out"
 
 Shapes = frozenset[tuple[int, ...]]
@@ -45,10 +47,10 @@ def gaining_shapes(module: nn.Module, batch: int) -> Shapes:
         for each in part.parameters(recurse=False)
         if each.dim() == 2 and each.dtype == torch.float32 and min(each.shape) >= NARROWEST
     }
-    has_tokens = any(isinstance(part, nn.Embedding | nn.MultiheadAttention) for part in parts)
+    has_tokens = any(type(part).__name__.endswith(("LayerNorm", "RMSNorm")) for part in parts)
     rows = batch * (TOKENS if has_tokens else 1)
-    is_large = rows >= NARROWEST and any(rows * high * wide >= LARGE for high, wide in shapes)
-    if not (is_large and _suits_processor() and _works()):
+    is_large = any(rows * high * wide >= WORTH_DETOUR for high, wide in shapes)
+    if not (is_large and rows >= NARROWEST and _suits_processor() and _works()):
         return frozenset()
     return frozenset(shapes | {each[::-1] for each in shapes})
 

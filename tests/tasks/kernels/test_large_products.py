@@ -35,6 +35,7 @@ def taken(monkeypatch):
         return multiply(self, x, *others)
 
     monkeypatch.setattr(products, "_suits_processor", lambda: True)
+    monkeypatch.setattr(products, "LARGE", 1 << 22)  # so that the tests are quick
     monkeypatch.setattr(kind, "multiply_rows", noting)
     torch.manual_seed(0)
     return shapes
@@ -202,11 +203,11 @@ def test_another_thread_keeps_torchs_bits_while_jobs_begin_and_end(taken):
 @pytest.mark.parametrize(
     ("layers", "batch", "shapes"),
     [
-        ([nn.Linear(256, 192)], 128, SHAPES),
-        ([nn.Linear(256, 192)], 32, set()),
-        ([nn.Linear(256, 192).double()], 128, set()),
-        ([nn.Embedding(9, 256), nn.Linear(256, 192), nn.Linear(192, 3)], 8, SHAPES),
-        ([nn.Embedding(9999, 64), nn.LSTM(64, 256)], 32, set()),
+        ([nn.Linear(256, 192)], 1024, SHAPES),
+        ([nn.Linear(784, 200)], 128, set()),
+        ([nn.Linear(256, 192).double()], 1024, set()),
+        ([nn.LayerNorm(256), nn.Linear(256, 192), nn.Linear(192, 3)], 64, SHAPES),
+        ([nn.Embedding(9999, 64), nn.LSTM(64, 256)], 1024, set()),
     ],
 )
 def test_only_models_with_large_products_take_the_detour(layers, batch, shapes):
@@ -215,13 +216,13 @@ def test_only_models_with_large_products_take_the_detour(layers, batch, shapes):
 
 class Wide(flame.Task):
     def model(self):
-        return nn.Sequential(nn.Linear(600, 256), nn.ReLU(), nn.Linear(256, 3))
+        return nn.Sequential(nn.Linear(1024, 256), nn.ReLU(), nn.Linear(256, 3))
 
     def train(self):
-        return torch.randn(300, 600), torch.arange(300) % 3
+        return torch.randn(300, 1024), torch.arange(300) % 3
 
     def test(self):
-        return torch.rand(40, 600), torch.arange(40) % 3
+        return torch.rand(40, 1024), torch.arange(40) % 3
 
 
 def condition(rounds=2, **more):
@@ -244,7 +245,7 @@ def test_plain_keeps_torchs_products(tmp_path, taken):
 def test_a_run_repeats_resumes_and_leaves_nothing(tmp_path, taken):
     straight = flame.run(condition(6), runs=tmp_path / "straight")
     assert straight.frame("run_meta")["kernels"][0].endswith(LARGE_PRODUCTS)
-    assert {(160, 600), (256, 160)} <= {*taken}
+    assert {(160, 1024), (256, 160)} <= {*taken}
     assert not is_replaced()
     flame.run(condition(2), runs=tmp_path)
     assert models(flame.run(condition(6), runs=tmp_path, resume=True)) == models(straight)
