@@ -7,7 +7,6 @@ from textwrap import dedent
 from typing import NamedTuple
 
 from flame.policies.setting_index import ARGUMENT
-from flame.policies.usual_names import in_usual_words
 
 PAGE = re.compile(r"docs/([\w/-]+\.md(?:#[\w-]+)?)")
 PYTHON = re.compile(r"\bflame\.\w+[()]")
@@ -41,8 +40,7 @@ def parse(text: str | None) -> Docstring:
 
 
 def prose(text: str) -> str:
-    text = PAGE.sub(r"[\1](../\1)", " ".join(text.split()))
-    return in_usual_words(text)
+    return PAGE.sub(r"[\1](../\1)", " ".join(text.split()))
 
 
 def capitalized(text: str) -> str:

@@ -71,7 +71,7 @@ def on_equal_terms(rows: Sequence[int], scales: Sequence[Units]) -> list[list[in
 def _work_of_a_delay(run: OpenedRun) -> Hashable:
     """None unless the time rests on the default delays alone."""
     settings = run.settings
-    modelled = ("hardware", "system_model", "wan.", "delays.per_pass", "delays.computing_s")
+    modelled = ("hardware", "system_model", "network.", "delays.per_pass", "delays.computing_s")
     if any(value and name.startswith(modelled) for name, value in settings.items()):
         return None
     # A user's class is stored without its parent, so its settings must tell the family.
@@ -85,9 +85,9 @@ def _work_of_a_delay(run: OpenedRun) -> Hashable:
 
 
 def _stops_by_rounds(run: OpenedRun) -> bool:
-    limits = ("commits", "cycles", "accepts", "runtime_s")
+    limits = ("rounds", "cycles", "accepts", "runtime_s")
     given = {name for name in limits if run.settings.get(f"stop.{name}")}
-    return bool(given) and given <= {"commits", "cycles"}
+    return bool(given) and given <= {"rounds", "cycles"}
 
 
 def _is_one_update(run: OpenedRun) -> bool | None:
@@ -95,6 +95,6 @@ def _is_one_update(run: OpenedRun) -> bool | None:
     settings = run.settings
     if run.ignores_goal:
         return None
-    if settings["goal"] > 1:
+    if settings["buffer_size"] > 1:
         return False
     return True if "method.epochs" in settings and settings["loop"] == "async" else None

@@ -8,7 +8,7 @@ from typing import Any
 from pydantic import BaseModel, ValidationError
 
 from flame.errors import ConfigError
-from flame.policies.usual_names import usual_path
+from flame.policies.usual_names import shown_path
 from flame.policies.validation import Place, explain, unknown_key
 
 __all__ = ["POLICIES", "ConfigError", "Place", "explain", "explaining", "unknown_key"]
@@ -45,10 +45,10 @@ def explaining(
     except ValidationError as error:
         found = explain(error, model, data, where)
         raise ConfigError(
-            re.sub(r"^`([\w.]+)`", _with_usual_name, found.what), found.hint
+            re.sub(r"^`([\w.]+)`", _with_both_names, found.what), found.hint
         ) from None
 
 
-def _with_usual_name(quoted: re.Match[str]) -> str:
-    usual = usual_path(quoted[1])
+def _with_both_names(quoted: re.Match[str]) -> str:
+    usual = shown_path(quoted[1])
     return quoted[0] if usual == quoted[1] else f"`{usual}` or {quoted[0]}"

@@ -15,6 +15,7 @@ from flame.policies.aggregate.clip import ClipEach
 from flame.policies.commit import Cap, Variance
 from flame.policies.lineage import acting_type
 from flame.policies.select import All, CohortRule, Random, WithReplacement
+from flame.policies.usual_names import defaults_of
 
 GATE, CAP = (Variance(threshold=0.1),), Cap(max=60)
 """The default `commit` of forward gradients. Without the cap, a bin might never end."""
@@ -30,9 +31,9 @@ def following_defaults(condition: Any) -> dict[str, Any]:
     if (
         condition.hardware
         and (not condition.system_model or is_only_a_rule(condition.system_model))
-        and "wan" not in condition.model_fields_set
+        and "network" not in condition.model_fields_set
     ):
-        defaults["wan"] = usual_network(condition.hardware, condition.trainers)
+        defaults["network"] = usual_network(condition.hardware, condition.clients)
     unwritten = {name: defaults[name] for name in defaults.keys() - condition.model_fields_set}
     method = condition.method
     is_drawn_again = isinstance(condition.select, WithReplacement)
@@ -48,7 +49,7 @@ def gets_no_cap(condition: Any) -> bool:
 
 
 def _sizes(condition: Any) -> Iterator[tuple[str, Any]]:
-    method, written, clients = condition.method, condition.model_fields_set, condition.trainers
+    method, written, clients = condition.method, condition.model_fields_set, condition.clients
     if (
         acting_type(condition.sizes) != "static"
         or method.pools_samples
@@ -56,13 +57,13 @@ def _sizes(condition: Any) -> Iterator[tuple[str, Any]]:
     ):
         return
     if isinstance(condition.select, All) and "select" in written:
-        if condition.over_select == 1 or "goal" not in written:  # or else that says how many
+        if condition.over_select == 1 or "buffer_size" not in written:  # or else that says how many
             yield "concurrency", max(clients, condition.concurrency)
         has_slots_for_all = "concurrency" not in written or condition.concurrency >= clients
-        if has_slots_for_all and "goal" not in method.defaults:
-            yield "goal", clients
+        if has_slots_for_all and "buffer_size" not in defaults_of(method):
+            yield "buffer_size", clients
     elif "concurrency" not in written and _is_round_of_goal(condition):
-        yield "concurrency", condition.goal
+        yield "concurrency", condition.buffer_size
         if isinstance(condition.select, All):  # it was chosen since all had a slot
             yield "select", Random()
 
@@ -70,7 +71,7 @@ def _sizes(condition: Any) -> Iterator[tuple[str, Any]]:
 def _is_round_of_goal(condition: Any) -> bool:
     """Whether a round should ask just the clients that it needs, and wouldn't."""
     keeps_stragglers = condition.loop == "sync" and condition.stragglers == "keep"
-    asks_others = condition.goal != min(condition.concurrency, condition.trainers)
+    asks_others = condition.buffer_size != min(condition.concurrency, condition.clients)
     return keeps_stragglers and asks_others and not isinstance(condition.select, CohortRule)
 
 
@@ -78,6 +79,8 @@ def weighs_drawn_by_size(condition: Any) -> bool:
     """Whether clients are drawn by their sizes, for a mean that takes their `shares`."""
     select, aggregate = condition.select, condition.aggregate
     rule = aggregate.before if isinstance(aggregate, ClipEach) else aggregate
-    takes_all = isinstance(select, Random) and condition.goal >= condition.trainers
-    is_drawn = getattr(select, "by", None) == "samples" and condition.goal > 1 and not takes_all
+    takes_all = isinstance(select, Random) and condition.buffer_size >= condition.clients
+    is_drawn = (
+        getattr(select, "by", None) == "samples" and condition.buffer_size > 1 and not takes_all
+    )
     return is_drawn and acting_type(rule) in ("mean", "geometric_median")

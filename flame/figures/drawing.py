@@ -10,6 +10,7 @@ from typing import Any
 from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 
+from flame.analysis.row_names import by_arm
 from flame.analysis.saved import read_learning
 from flame.config.errors import explaining
 from flame.costs import FULL_AXES
@@ -79,7 +80,7 @@ def draw_curves(
     ax, legend: as for `Results.plot`.
     options: further fields of `Learning`.
     """
-    labels, caveats = labels or {}, caveats or {}
+    labels, caveats = by_arm(labels or {}, arms), caveats or {}
     for name in labels:
         if name not in arms:
             raise unknown("arm", name, list(arms), " in `labels`")

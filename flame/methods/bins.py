@@ -33,7 +33,7 @@ class OnBins(Method):
             raise ConfigError(
                 f"the smallest trainer has {samples} samples, less than one bin of"
                 f" `method.batch_size` {self.batch_size}",
-                "lower `method.batch_size` or `trainers`, or give more data",
+                "lower `method.batch_size` or `clients`, or give more data",
             )
         return min(samples // self.batch_size, self.max_bins or samples)
 

@@ -110,7 +110,7 @@ class BlockWriter(Writer):
                     raise ConfigError(
                         f"`{column.name}` of a `{kind}` record doesn't fit into 64 bits, which hold"
                         " 292 years of modelled time",
-                        "check the units of `delays`, `wan` and `eval.seconds`",
+                        "check the units of `delays`, `network` and `eval.seconds`",
                     ) from None
                 why = str(error).partition("\n")[0]
                 raise TypeError(f"`{column.name}` of a `{kind}` record is invalid: {why}") from None

@@ -248,11 +248,8 @@ def _share_at_cap(run: Run, budget: float) -> float | None:
     verdict, stop = run.verdict, run.condition.stop
     if verdict is None or verdict.verdict not in AT_A_BOUND:
         return None
-    caps = {
-        name: cap
-        for name in ("cycles", "commits", "accepts")
-        if (cap := getattr(stop, name)) is not None
-    }
+    limits = {"cycles": stop.cycles, "commits": stop.rounds, "accepts": stop.accepts}
+    caps = {name: cap for name, cap in limits.items() if cap is not None}
     reached = any((getattr(verdict, name) or 0) >= cap for name, cap in caps.items())
     return verdict.virtual_s / budget if reached else None
 

@@ -32,7 +32,7 @@ def _no_method(condition: Condition) -> Iterator[ConfigError]:
 
 
 def _only_the_first(condition: Condition) -> Iterator[ConfigError]:
-    clients, slots = condition.trainers, condition.start.concurrency
+    clients, slots = condition.clients, condition.start.concurrency
     is_plain = (condition.loop, condition.stragglers, acting_type(condition.sizes)) == PLAIN_ROUNDS
     takes_the_same = is_plain and not condition.method.pools_samples
     if (
@@ -50,8 +50,8 @@ def _only_the_first(condition: Condition) -> Iterator[ConfigError]:
 
 def _free_transfers(condition: Condition) -> Iterator[ConfigError]:
     may_set_links = condition.system_model and not is_only_a_rule(condition.system_model)
-    is_chosen = "wan" in condition.model_fields_set or may_set_links
-    if condition.hardware and not is_chosen and condition.wan == Wan():
+    is_chosen = "network" in condition.model_fields_set or may_set_links
+    if condition.hardware and not is_chosen and condition.network == Wan():
         try:
             groups = read_hardware(condition.hardware)
         except ConfigError:  # another check reports the file

@@ -53,7 +53,7 @@ def _used_clients(run: RunDir, condition: Condition) -> list[int] | None:
     names.update(frame("dispatch", "trainer")["trainer"])
     names.update(frame("poll", "trainers")["trainers"].explode())
     clients = [number for number, name in enumerate(condition.nodes) if name in names]
-    return clients if 2 * len(clients) <= condition.trainers else None
+    return clients if 2 * len(clients) <= condition.clients else None
 
 
 def _digests(

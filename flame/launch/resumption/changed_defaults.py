@@ -11,7 +11,7 @@ from flame.config.checks.differences import as_counted
 from flame.config.condition import Condition
 from flame.errors import ConfigError, TelemetryError
 from flame.launch.resumption.request import RunRequest
-from flame.policies.usual_names import usual_path
+from flame.policies.usual_names import shown_path
 from flame.telemetry.origin import baseline_digest, flame_edits, origin_of
 from flame.telemetry.rundir import RunDir
 
@@ -36,7 +36,7 @@ def with_former_defaults(request: RunRequest) -> tuple[RunDir, str] | None:
     run, wanted = min(found, key=lambda each: (bool(each[0].corrections), len(each[1])))
     is_async = run.condition.loop == "async"
     written = (
-        f"`{usual_path('.'.join(path), is_async=is_async)}: {_as_yaml(value)}`"
+        f"`{shown_path('.'.join(path), is_async=is_async)}: {_as_yaml(value)}`"
         for path, value in wanted.items()
     )
     return run, ", ".join(written)

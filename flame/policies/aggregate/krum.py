@@ -37,8 +37,8 @@ class Krum(AggregateRule):
             return None
         return (
             f"`aggregate: {self.type}` with `attackers: {self.attackers}` needs at least {least}"
-            f" uploads, but a commit may have only {uploads}; raise `goal` to {least}, or lower"
-            " `attackers`"
+            f" uploads, but a commit may have only {uploads}; raise `buffer_size` to {least}, or"
+            " lower `attackers`"
         )
 
 
@@ -61,7 +61,7 @@ class MultiKrum(Krum):
         if self.keep is not None and self.keep > uploads:
             return (
                 f"`aggregate: multi_krum` keeps {self.keep} uploads, but a commit may have only"
-                f" {uploads}; lower `keep`, or raise `goal`"
+                f" {uploads}; lower `keep`, or raise `buffer_size`"
             )
         return super().misfit(uploads)
 

@@ -1,7 +1,7 @@
 """Sampling with replacement, which many proofs of convergence assume (Li et al., ICLR 2020).
 
 A cohort is a multiset. A trainer that is drawn twice trains once, and the commit takes its update
-twice (`flame.roles.cycle.as_drawn`). So a round may have fewer than `goal` uploads, and the
+twice (`flame.roles.cycle.as_drawn`). So a round may have fewer than `buffer_size` uploads, and the
 `combine` of an algorithm gets that reply twice.
 
 It needs synchronous rounds. If it draws by samples, all updates weigh the same by default, so that
@@ -22,8 +22,8 @@ from flame.policies.traits import Trait, declares
 
 @declares(Trait.IMPARTIAL)
 class WithReplacement(CohortRule):
-    """Draw `goal` times among the free trainers. One that is drawn twice trains once, and its
-    update counts twice.
+    """Draw `buffer_size` times among the free trainers. One that is drawn twice trains once, and
+    its update counts twice.
 
     by: all have the same chance (`uniform`), or one in proportion to their `samples`.
     """
@@ -41,7 +41,7 @@ class WithReplacement(CohortRule):
         return sorted(view.free[place] for place in by_name[drawn])
 
     def expected(self, trainers: int) -> float:
-        """A selector doesn't know `goal`. `Condition.expected_uploads` has the true number."""
+        """A selector doesn't know `buffer_size`. `Condition.expected_uploads` is the true one."""
         return 1.0
 
     def choose(self, view: SelectView, want: int, state: None) -> tuple[list[str], None]:

@@ -10,7 +10,7 @@ from flame.policies.traits import Trait, declares
 
 @declares(Trait.DP_SAFE)
 class Static(Policy):
-    """K = `goal`, C = `concurrency`."""
+    """K = `buffer_size`, C = `concurrency`."""
 
     type: Literal["static"] = "static"
 

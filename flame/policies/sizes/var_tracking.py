@@ -105,19 +105,19 @@ class VarTracking(Policy):
         if not self.goal_min <= k <= self.goal_max:
             given = f"`sizes.goal_min` = {self.goal_min} .. `sizes.goal_max` = {self.goal_max}"
             return (
-                f"`goal` K = {k} is outside {given}; choose a `goal` within these bounds, or other"
-                " bounds"
+                f"`buffer_size` K = {k} is outside {given}; choose a `buffer_size` within these"
+                " bounds, or other bounds"
             )
         if self.goal_max > trainers:
             return (
-                f"`sizes.goal_max` = {self.goal_max} is over `trainers` N = {trainers}: such a"
+                f"`sizes.goal_max` = {self.goal_max} is over `clients` N = {trainers}: such a"
                 f" cycle could never close; lower it (`goal_max: {trainers}`) or raise N"
-                f" (`trainers: {self.goal_max}`)"
+                f" (`clients: {self.goal_max}`)"
             )
         if self.concurrency_max and high > trainers:
             return (
-                f"`sizes.concurrency_max` = {high} is over `trainers` N = {trainers}: slots would"
-                f" stay empty; lower it (`concurrency_max: {trainers}`) or raise N (`trainers:"
+                f"`sizes.concurrency_max` = {high} is over `clients` N = {trainers}: slots would"
+                f" stay empty; lower it (`concurrency_max: {trainers}`) or raise N (`clients:"
                 f" {high}`)"
             )
         if high < self.goal_max:

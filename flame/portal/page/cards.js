@@ -306,7 +306,7 @@ function conditionCard({ runs }) {
   const settings = runs.map((run) => run.meta.condition), names = (each) => [...new Set(each.flatMap(Object.keys))];
   const rows = [facts, settings].flatMap((each) => names(each).map((name) => {
     const values = each.map((one) => said(one[name]));
-    return row(usualName(name, runs.map((run) => run.meta)), values, each === settings && new Set(values).size > 1 && "apart");
+    return row(shownName(name, runs.map((run) => run.meta)), values, each === settings && new Set(values).size > 1 && "apart");
   })).sort((a, b) => b.matches(".apart") - a.matches(".apart"));
   return card("condition", "Condition", [h("div", { class: "row" }, filterOf("condition", rows)),
     table(["", ...runs.map(named)], rows, "log")]);

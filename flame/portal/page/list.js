@@ -32,12 +32,11 @@ function differingSettings(metas) {
   return names.filter((name) => found.has(name));
 }
 
-const USUAL_NAMES = data("usual");
-const usualName = (name, metas) => name.replace(/^(stop\.)?\w+/,
-  (stored) => USUAL_NAMES[stored]?.[Number(metas.every((meta) => meta.is_async))] ?? stored);
+const shownName = (name, metas) =>
+  (name === "buffer_size" && !metas.every((meta) => meta.is_async) ? "clients_per_round" : name);
 
 const describeSettings = (meta, names) => names.filter((name) => name in (meta.condition || {}))
-  .map((name) => `${usualName(name, [meta])}=${settingText(meta.condition[name])}`).join(" ");
+  .map((name) => `${shownName(name, [meta])}=${settingText(meta.condition[name])}`).join(" ");
 
 /** An entry for each condition: the mean over its reported runs (`flame.portal.choices`). */
 function armsOf(index) {
@@ -119,7 +118,7 @@ function twinLink(entry, index) {
 /** A column has a name, a title, the value by which it sorts and filters, and what it shows. */
 function columnsOf(index, settings, isByArm) {
   const column = (name, value, show = (entry) => settingText(value(entry))) =>
-    ({ name, title: name === "world" ? "mode" : usualName(name, index), value, show });
+    ({ name, title: name === "world" ? "mode" : shownName(name, index), value, show });
   const measured = (name, value, unit) => {
     const text = inOneUnit(unit === "s" ? index.flatMap((run) => [run.time, run.wall_s]) : index.map(value), unit);
     return column(name, value, (entry) => text(value(entry)));
@@ -162,7 +161,7 @@ function meantBy(name, entry, columns) {
   const shown = columns.filter((column) => isMeant(column.name, column.title)).map((column) => [column.name, column.value(entry)]);
   if (shown.some(([, value]) => value != null)) return shown.filter(([, value]) => value != null);
   const settings = Object.entries({ run_set: entry.run_set, ...entry.condition });
-  return [...shown, ...settings.filter(([key]) => isMeant(key, usualName(key, [entry])))];
+  return [...shown, ...settings.filter(([key]) => isMeant(key, shownName(key, [entry])))];
 }
 
 function fits(entry, { word, name, test, wanted }, columns) {

@@ -16,12 +16,12 @@ MOST_OUTAGE = 0.2
 
 def check_outages(condition: Condition) -> None:
     """Raise ConfigError if traces with outages meet a limit of the server that they can reach."""
-    network = condition.wan
+    network = condition.network
     for way in sorted(network.traces.keys() & network.server_mbits.keys()):
         traces = traces_of_links(network)[way]
         share = fmean(trace.outage_share for trace in traces)
         while_up = fmean(trace.mean_mbit / (1 - min(trace.outage_share, 0.999)) for trace in traces)
-        at_work = min(condition.concurrency, condition.trainers)
+        at_work = min(condition.concurrency, condition.clients)
         if share > MOST_OUTAGE and at_work * while_up > network.server_mbits[way]:
             raise ConfigError(
                 f"`network.{way}_trace` is down for {100 * share:.0f} % of the time, which"

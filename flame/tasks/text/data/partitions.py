@@ -83,7 +83,7 @@ def parts_of(held: Prepared, rule: PartitionRule, clients: int) -> list[Position
         count = sum(len(part) > 0 for part in parts)
         raise ConfigError(
             f"the partition `{name}` has {count} clients with training rows, not {clients}",
-            f"give `trainers: {count}` and `partition: {{type: stored, name: {name}}}`",
+            f"give `clients: {count}` and `partition: {{type: stored, name: {name}}}`",
         )
     return parts
 
