@@ -29,8 +29,8 @@ T = TypeVar("T")
 
 PLAIN: dict[str, Any] = {
     "task": {"type": "surrogate", "parameters": 2, "bins": 3},
-    "trainers": 3,
-    "goal": 2,
+    "clients": 3,
+    "buffer_size": 2,
     "concurrency": 3,
     "delays": {"values": [1, 2, 3, 4, 5, 6]},
     "loop": "async",

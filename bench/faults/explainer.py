@@ -44,8 +44,8 @@ PLAIN_MAINS = fleet.worker_main, fleet.aggregator_main
 
 APART: dict[str, Any] = {
     "baseline": "apart",
-    "trainers": 4,
-    "goal": 4,
+    "clients": 4,
+    "buffer_size": 4,
     "concurrency": 4,
     "loop": "sync",
     "staleness": "exact",
@@ -163,7 +163,7 @@ class Study:
                 shape, number, what=lambda sim: {"what": "drop", "id": accepted_id(sim, cycle, 1)}
             )
         shape = APART | {
-            "goal": 3,
+            "buffer_size": 3,
             "delays": {"values": [0.6, 1.3, 2.0, 4.95]},
             "stop": {"cycles": 4, "wall_s": 60.0},
         }
@@ -185,7 +185,7 @@ class Study:
         if number % 2:
             shape = QUICK | {
                 "limits": QUICK["limits"] | {"respawns": 0},
-                "goal": 2,
+                "buffer_size": 2,
                 "concurrency": 4,
             }
             ui = Harm(self.runs, 2 + number, kill_worker)

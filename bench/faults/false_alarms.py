@@ -53,19 +53,19 @@ A user sees their failures too, so they count, and the table names them.
 """
 
 TOY: dict[str, Any] = {
-    "trainers": 10, "commit_order": "arrival", "pacing": "relative", "eval": {"rows": 256},
+    "clients": 10, "commit_order": "arrival", "pacing": "relative", "eval": {"rows": 256},
     "delays": {"values": [0.15, 0.2, 0.25, 0.25, 0.3, 0.3, 0.4, 0.5, 0.5, 0.6]},
 }  # fmt: skip
 SHAPES: dict[str, dict[str, Any]] = {
     "async": {
-        "goal": 3,
+        "buffer_size": 3,
         "concurrency": 6,
         "loop": "async",
         "select": "random",
         "commit": ["agg_goal"],
     },
     "sync": {
-        "goal": 5,
+        "buffer_size": 5,
         "concurrency": 5,
         "loop": "sync",
         "select": "random",
@@ -74,7 +74,7 @@ SHAPES: dict[str, dict[str, Any]] = {
         "commit": [{"type": "variance", "threshold": 0.3}, {"type": "cap", "max": 6}],
     },
     "phones": {
-        "goal": 3,
+        "buffer_size": 3,
         "concurrency": 6,
         "loop": "async",
         "select": "all",

@@ -24,7 +24,7 @@ from tests.pairs import support
 from tests.pairs.support import ASYNC, GATED, LOCAL, PHONES, SCAFFOLD, SCALARS, Harm
 
 METHODS: dict[str, dict[str, Any]] = {
-    "fwdllm": GATED | {"goal": 3, "staleness": "accept"},
+    "fwdllm": GATED | {"buffer_size": 3, "staleness": "accept"},
     "fluxtune": ASYNC | {"select": "async_oort", "rate": "grad_aware", "commit": GATED["commit"]},
     "seeds only": SCALARS,
     "backprop": ASYNC | {"method": "backprop"},

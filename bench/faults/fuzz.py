@@ -57,7 +57,7 @@ EXPERIMENTS = b"""
 baselines:
   mine: {extends: fedavg, rate: felix}
 run_sets:
-  small: {task: toy, trainers: 4, baselines: [mine, fedbuff], seeds: [1, 2], stop: {cycles: 5}}
+  small: {task: toy, clients: 4, baselines: [mine, fedbuff], seeds: [1, 2], stop: {cycles: 5}}
 sweeps:
   rates: {run_set: small, axes: {server_opt.lr: [0.1, 1.0]}}
 """
@@ -124,7 +124,7 @@ def readers(folder: Path) -> dict[str, Reader]:
 
 
 def _readers_of_files(folder: Path) -> dict[str, Reader]:
-    condition = flame.Condition(task="toy", trainers=3, goal=2, stop={"cycles": 3})
+    condition = flame.Condition(task="toy", clients=3, buffer_size=2, stop={"cycles": 3})
     run = flame.run(condition, runs=folder).path
     forget_checksums(run)  # they would name every change
     [blocks], [steps] = (run / "telemetry").glob("*.blocks"), (run / "journal").glob("*.jsonl")

@@ -11,7 +11,7 @@ A bug is a file in bench/planted, or anywhere else:
         old: "return self._condition.rate"
         new: "return Constant()"
     cause: ["`rate", weight]     # patterns that the first five lines must all contain
-    condition: {goal: 4}         # optional: replaces settings of CONDITION
+    condition: {buffer_size: 4}         # optional: replaces settings of CONDITION
     wait: false                  # optional: true if the bug is about time
     in_replay: false             # optional: true if the comparison runs the edited source too
 
@@ -44,8 +44,8 @@ FIRST_LINES, TIMEOUT_S = 5, 600
 CONDITION = {
     "baseline": "fluxtune",
     "task": "toy",
-    "trainers": 10,
-    "goal": 3,
+    "clients": 10,
+    "buffer_size": 3,
     "concurrency": 6,
     "delays": {"values": [0.45, 0.6, 0.75, 0.75, 0.9, 0.9, 1.2, 1.5, 1.5, 1.8]},
     "availability": {"abandon_s": 1.4},

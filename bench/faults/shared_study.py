@@ -47,7 +47,7 @@ sys.addaudithook(
     lambda event, about: event == "open" and "condition.json" in str(about[0]) and opened.append(1)
 )
 results = flame.experiment(
-    "fedavg", seeds=range(1, runs // 10 + 1), select="mine:Mortal", trainers=3, goal=2,
+    "fedavg", seeds=range(1, runs // 10 + 1), select="mine:Mortal", clients=3, buffer_size=2,
     concurrency=2, eval={"validation": 0.3}, stop={"rounds": 4}, world=flame.World(checkpoint=1),
     tune={"grid": {"method.lr": [(n + 1) / runs for n in range(runs - runs // 10)]}},
 )

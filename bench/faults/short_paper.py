@@ -31,11 +31,11 @@ SHORT = {
     "task.data": "news",
     "task.tokens": 12,
     "method.max_bins": 2,
-    "trainers": 7,
-    "goal": 3,
+    "clients": 7,
+    "buffer_size": 3,
     "eval.rows": 16,
     "availability": {"trace": "syn_50", "time_scale": 40},
-    "stop.commits": 3,
+    "stop.rounds": 3,
     "stop.cycles": 36,
     "commit.0.threshold": 1.0,
     "kernels": "float32",
@@ -77,7 +77,7 @@ def simulate(data: Path, runs: Path) -> None:
 def simulate_original(data: Path, runs: Path) -> None:
     """Make one commit of `original-cpu`, which needs DistilBERT."""
     os.environ["FLAME_DATA"] = str(data)
-    once = {"stop.commits": 1, "stop.cycles": 3, "eval.every": 1, "kernels": "int16"}
+    once = {"stop.rounds": 1, "stop.cycles": 3, "eval.every": 1, "kernels": "int16"}
     for name in ("fwdllm", "fluxtune"):
         flame.run(_shortened("original-cpu", name, once), runs=runs)
 

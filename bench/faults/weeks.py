@@ -76,8 +76,8 @@ class Signs(flame.Task):
 """
 SHARED = {
     "task": "week_task:Signs",
-    "trainers": 2,
-    "goal": 2,
+    "clients": 2,
+    "buffer_size": 2,
     "concurrency": 2,
     "eval": {"validation": 0.4},
     "stop": {"rounds": 2},

@@ -40,7 +40,7 @@ def pairs(runs: Path, *names: str) -> bool:
     for resolved in [*known.resolve("algorithms"), *known.resolve("adapters")]:
         condition = resolved.condition
         if condition.baseline in names or (not names and condition.baseline != "fedavg"):
-            stop = condition.stop.model_copy(update={"commits": 3})
+            stop = condition.stop.model_copy(update={"rounds": 3})
             short = condition.model_copy(update={"stop": stop})
             pair = flame.pair(short, runs=runs, wait=False, workers=1)
             verdicts.append(pair.verdict)
@@ -134,7 +134,7 @@ def wire(runs: Path) -> bool:
         condition = flame.Condition(
             task={"type": f"{EXAMPLES}.handwriting:Digits", "lora": lora},
             method=method | {"steps": STEPS},
-            **dict.fromkeys(("trainers", "goal", "concurrency"), 4),
+            **dict.fromkeys(("clients", "buffer_size", "concurrency"), 4),
             delays={"values": [PASS_S], "per_pass": {"batch_size": 10}},
             stop={"rounds": ROUNDS},
         )

@@ -32,7 +32,7 @@ TEXTS = "text,label\n" + "a warm and funny film,good\na dull and endless mess,ba
 RUN_SET = """run_sets:
   films:
     task: {type: text, data: films, tokens: 8, trainable: {type: adapter, last_layers: 1}}
-    <<: {trainers: 2, goal: 2, concurrency: 2, stop: {cycles: 1}, seeds: [1]}
+    <<: {clients: 2, buffer_size: 2, concurrency: 2, stop: {cycles: 1}, seeds: [1]}
     hardware: [raspberry_pi_5, phones]
     baselines: [fwdllm]
 """

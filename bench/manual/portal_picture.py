@@ -49,11 +49,11 @@ def main() -> None:
         baseline="fedbuff",
         task="examples/digits/my_digits.py:Digits",
         method={"epochs": 2},
-        trainers=20,
-        goal=4,
+        clients=20,
+        buffer_size=4,
         concurrency=6,
         hardware="phones",
-        wan={"down_mbit": 2, "up_mbit": 0.5},
+        network={"down_mbit": 2, "up_mbit": 0.5},
         stop={"rounds": 40},
     )
     with TemporaryDirectory() as runs:

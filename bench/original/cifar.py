@@ -31,8 +31,8 @@ CLIENTS_BY_DELAY_S = Counter({
 # fmt: on
 SHARED = {
     "task": {"type": "toy", "samples": 165, "classes": 10},
-    "trainers": 300,
-    "goal": 10,
+    "clients": 300,
+    "buffer_size": 10,
     "method": {"epochs": 1, "batch_size": 2048},
     "delays": {"values": [*CLIENTS_BY_DELAY_S.elements()]},
     "eval": {"every": 0},
@@ -71,7 +71,7 @@ class RecordedPace:
             **SHARED,
             **self.settings,
             availability={"trace": self.trace},
-            stop={"commits": last},
+            stop={"rounds": last},
             seed=seed,
         )
         with TemporaryDirectory() as runs:

@@ -64,7 +64,7 @@ class InTurn(Ui):
 def main(commits=4):
     literal = Learner(fluxtune("original", rows=TIMED_ROWS))
     short = fluxtune("original-cpu", every=0)
-    short = short.model_copy(update={"stop": short.stop.model_copy(update={"commits": commits})})
+    short = short.model_copy(update={"stop": short.stop.model_copy(update={"rounds": commits})})
     timer = InTurn(literal)
     with TemporaryDirectory() as runs:
         run = flame.run(short, flame.World(blobs="none"), runs=runs, ui=timer)

@@ -17,7 +17,7 @@ FLAME = [Path(sys.executable).with_name("flame")]
 SHORT = [
     *("run", "original-cpu", "--only", "fluxtune", "--yes", "--pool", "0"),
     *("--trainers", "4", "--agg-goal", "2", "--concurrency", "3"),
-    *("--set", "commit.cap.max=3", "--set", "stop.commits=4", "--set", "stop.target=null"),
+    *("--set", "commit.cap.max=3", "--set", "stop.rounds=4", "--set", "stop.target=null"),
     *("--set", "eval.rows=16", "--set", "eval.every=2"),
 ]
 PAIR = ["--mode", "both", "--no-wait", "--workers", "1"]

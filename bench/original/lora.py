@@ -32,7 +32,7 @@ CORPUS = Path(__file__).parents[2] / "data" / "r8" / "r8_corpus.parquet"
 
 def open_task(texts, kernels):
     task = flame.Generative(model=MODEL, data=str(texts), text="text", tokens=TOKENS)
-    sizes = {"trainers": 1, "goal": 1, "concurrency": 1, "stop": {"commits": 1}}
+    sizes = {"clients": 1, "buffer_size": 1, "concurrency": 1, "stop": {"rounds": 1}}
     return Learner(flame.Condition(task=task, method="local_sgd", kernels=kernels, **sizes)).task
 
 

@@ -27,14 +27,14 @@ SHARED = {
     "task": {"type": "toy", "samples": 256},
     "partition": {"type": "niid_label", "alpha": 1.0},
     "method": {"estimator": {"type": "from_gradient", "compare_every": 0}},
-    "trainers": 100,
-    "goal": GOAL,
+    "clients": 100,
+    "buffer_size": GOAL,
     "concurrency": 30,
     "delays": shipped().run_set("recorded-fluxtune").shared["delays"],
     "eval": {"every": 0},
 }
 IN_ROUNDS = {"concurrency": GOAL}
-WITH_TRANSFERS = {"wan": {"seconds": 0.06}}
+WITH_TRANSFERS = {"network": {"seconds": 0.06}}
 """The original's simulation adds 0.12 s to each update of FluxTune."""
 COHORT_QUANTILES = [4, 4, 7, 8, 10, 11, 15, 15, 22, 28]
 ASSUMED = """\
@@ -87,7 +87,7 @@ RECORDS = (
                 IN_ROUNDS | {"delays": {"factor": 4.78}}),
     RecordedRun("a11", "FedBuff", "fedbuff_forward", 100, 3910, 3084),
     RecordedRun("a13", "FedBuff with a fixed cohort", "fedbuff_forward_lap", 100, 4200, 3367,
-                {"trainers": 30, "delays": {"values": COHORT_QUANTILES}}),
+                {"clients": 30, "delays": {"values": COHORT_QUANTILES}}),
 )
 # fmt: on
 

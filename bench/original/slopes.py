@@ -52,7 +52,11 @@ def exact(bins: int = 2, probes: int = 3) -> bool:
 
 def charged() -> bool:
     """Compare the costs of whole runs, with time that follows passes and bytes."""
-    timing = ("delays.per_pass={batch_size: 8}", "wan={down_mbit: 1, up_mbit: 1}", "stop.cycles=60")
+    timing = (
+        "delays.per_pass={batch_size: 8}",
+        "network={down_mbit: 1, up_mbit: 1}",
+        "stop.cycles=60",
+    )
     all_equal = True
     for baseline in ("fwdllm", "fwdllm_plus", "fluxtune"):
         for device in ("forward_ad", "central_difference"):
@@ -73,7 +77,7 @@ def cores(baseline: str, commits: int) -> bool:
     """Time a run without its start-up. It evaluates as many rows per commit as the whole run."""
     usual = condition_of("original-cpu", baseline).eval
     rows = usual.rows * commits // usual.every
-    settings = (f"stop={{commits: {commits}}}", f"eval.rows={rows}", f"eval.every={commits}")
+    settings = (f"stop={{rounds: {commits}}}", f"eval.rows={rows}", f"eval.every={commits}")
     condition, seconds, results = condition_of("original-cpu", baseline, *settings), [], []
     for name, pool in (("two cores", "auto"), ("one core", 0)):
         with TemporaryDirectory() as folder:

@@ -44,11 +44,11 @@ def condition_of(job: Job) -> flame.Condition:
             steps=work.steps,
             batch_size=work.batch[0],
         ),
-        trainers=work.clients,
+        clients=work.clients,
         concurrency=work.clients,
-        goal=work.goal or work.clients,
+        buffer_size=work.goal or work.clients,
         eval={"every": 0},
-        stop={"commits": job.rounds},
+        stop={"rounds": job.rounds},
         **(asynchronous if work.goal else {}),
     )
 

@@ -13,7 +13,7 @@ EXPERIMENT = """
 run_sets:
   arm:
     task: {type: "my_task:Digits", hidden: 16}
-    <<: {trainers: 4, goal: 2, concurrency: 2, stop: {cycles: 12}, seeds: [1]}
+    <<: {clients: 4, buffer_size: 2, concurrency: 2, stop: {cycles: 12}, seeds: [1]}
     delays: {values: [0.1, 0.13, 0.17, 0.2]}
     limits: {ready_wait_s: 1800, grace_s: 300, compute_s: 1800}  # emulation is slow
     baselines: [fedkseed, fluxtune]

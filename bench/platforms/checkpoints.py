@@ -36,7 +36,7 @@ def share_of_time(trial: PlatformTrial) -> Iterator[str]:
         return has_written
 
     (file := trial.folder / "wide.py").write_text(TASK)
-    sizes = {"trainers": 10, "goal": 3, "concurrency": 3, "stop": {"rounds": ROUNDS}}
+    sizes = {"clients": 10, "buffer_size": 3, "concurrency": 3, "stop": {"rounds": ROUNDS}}
     method = {"lr": 0.01, "batch_size": 64}
     condition = flame.Condition(baseline="fedavg", task=f"{file}:Wide", method=method, **sizes)
     with patch.object(Checkpoints, "keep", timed):

@@ -12,7 +12,7 @@ ROUNDS, RUNS = 30, 6
 EXPERIMENT = f"""
 run_sets:
   main:
-    <<: {{task: toy, trainers: 10, goal: 5, concurrency: 5, select: "slow:Slow"}}
+    <<: {{task: toy, clients: 10, buffer_size: 5, concurrency: 5, select: "slow:Slow"}}
     stop: {{rounds: {ROUNDS}}}
     baselines: [fedavg]
     seeds: [1, 2, 3]

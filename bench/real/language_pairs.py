@@ -12,8 +12,8 @@ import flame
 from flame.config.experiments import load
 
 SHORT = {
-    "trainers": 4,
-    "goal": 2,
+    "clients": 4,
+    "buffer_size": 2,
     "concurrency": 2,
     "stop": {"cycles": 2},
     "eval": {"rows": 4},
@@ -31,8 +31,8 @@ def e2e_condition(data, **fields):
         answer="ref",
         chat_template=False,
     )
-    usual = {"stop": {"commits": 2}, "eval": {"rows": 32}, "commit": [{"type": "agg_goal"}]}
-    return flame.Condition(task=task, trainers=4, goal=4, concurrency=4, **usual | fields)
+    usual = {"stop": {"rounds": 2}, "eval": {"rows": 32}, "commit": [{"type": "agg_goal"}]}
+    return flame.Condition(task=task, clients=4, buffer_size=4, concurrency=4, **usual | fields)
 
 
 def conditions(data):

@@ -88,8 +88,8 @@ EXPERIMENTS = """
 baselines:
   logged: {method: {type: "my_task:Logged", lr: 0.01}}
 run_sets:
-  mine: {task: "my_task:Task", baselines: [logged], seeds: [1], trainers: 2, goal: 2,
-         concurrency: 2, eval: {every: 50}, stop: {commits: 100}}
+  mine: {task: "my_task:Task", baselines: [logged], seeds: [1], clients: 2, buffer_size: 2,
+         concurrency: 2, eval: {every: 50}, stop: {rounds: 100}}
 sweeps:
   mine: {run_set: mine, grid: {method.lr: [0.01]}}
 """
@@ -199,7 +199,7 @@ def interrupt_and_kill(lab: Lab, nodes: dict[str, subprocess.Popen[bytes]]) -> N
 
 def side_by_side(lab: Lab) -> None:
     """Both hosts must make whole runs at once, with the bits of local ones."""
-    words = "run mine --yes --seeds 1,2,3,4,5,6 --set stop.commits=30 --runs"
+    words = "run mine --yes --seeds 1,2,3,4,5,6 --set stop.rounds=30 --runs"
     assert lab.flame(f"{words} local --pool 0").wait(LIMIT_S) == 0
     assert lab.flame(f"{words} study --executor ray").wait(LIMIT_S) == 0
     local, away = (

@@ -53,8 +53,8 @@ class Sleepy(LocalSgd):
 '''
 RUN_SET = {
     "task": "toy",
-    "trainers": 8,
-    "goal": 4,
+    "clients": 8,
+    "buffer_size": 4,
     "concurrency": 4,
     "stop": {"cycles": 12},
     "baselines": ["fedavg", "fedbuff", "scaffold"],

@@ -12,8 +12,8 @@ from flame.telemetry.rundir import RunDir
 from parity.invariants.check import check_run
 
 COMMON: dict[str, Any] = {
-    "trainers": 10,
-    "goal": 3,
+    "clients": 10,
+    "buffer_size": 3,
     "select": "random",
     "method": {"type": "scaffold", "batch_size": 32},
     "payload": {"down": "delta"},

@@ -59,7 +59,7 @@ def traffic() -> None:
             median(run.cost_to(0.8, cost, window=2) or inf for run in runs)
             for cost in ("commits", "bytes")
         )
-        theirs = commits * runs[0].settings["goal"] * HEAD_BYTES
+        theirs = commits * runs[0].settings["buffer_size"] * HEAD_BYTES
         print(f"{baseline}: {sent / 1e6:.1f} MB sent, {theirs / 1e6:.1f} MB by FwdLLM's count")
 
 

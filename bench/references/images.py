@@ -31,7 +31,7 @@ def measure(model: str, norm: str, folder: Path) -> str:
     condition = flame.Condition(
         task=task,
         method=flame.FedAvg(lr=LR, batch_size=4 if model == VIT else 32),
-        **dict.fromkeys(("trainers", "goal", "concurrency"), 2),
+        **dict.fromkeys(("clients", "buffer_size", "concurrency"), 2),
         stop={"rounds": 3},
     )
     pair = flame.pair(condition, runs=folder, wait=False, workers=1)  # it also decodes the images

@@ -93,7 +93,7 @@ def answers(squad: Path, every: int = 4) -> None:
             prompt=["question", "context"],
             answer="answer",
         )
-        alone = {"trainers": 1, "goal": 1, "concurrency": 1, "stop": {"rounds": 1}}
+        alone = {"clients": 1, "buffer_size": 1, "concurrency": 1, "stop": {"rounds": 1}}
         method = {"steps": 2, "batch_size": 1}
         condition = flame.Condition(
             task=task, baseline="fedavg", method=method, eval={"every": 0}, **alone
@@ -122,10 +122,10 @@ def memory(probes: int = 1) -> None:
         task=flame.Text(data="sst2", model=DECODERS[0], trainable="all", tokens=32),
         baseline="scalars",
         method={"perturb": {"probes": probes}, "estimator": "central_difference"},
-        trainers=2,
-        goal=1,
+        clients=2,
+        buffer_size=1,
         concurrency=1,
-        stop={"commits": 2},
+        stop={"rounds": 2},
         eval={"every": 0},
     )
     with TemporaryDirectory() as runs:

@@ -58,9 +58,9 @@ def round_s(runs, rounds=1000, **settings):
 LAWS = {
     "harmonic number": (
         sum(1 / n for n in range(1, CLIENTS + 1)),
-        {"baseline": "fedavg", "goal": CLIENTS},
+        {"baseline": "fedavg", "buffer_size": CLIENTS},
     ),
-    "Little's law": (4 / CLIENTS, {"baseline": "fedbuff", "goal": 4}),
+    "Little's law": (4 / CLIENTS, {"baseline": "fedbuff", "buffer_size": 4}),
 }
 
 

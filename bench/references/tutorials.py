@@ -337,7 +337,12 @@ class Speech(Tutorial):
 
 
 def compare(task: Tutorial) -> None:
-    sizes: dict[str, Any] = {"trainers": 2, "goal": 2, "concurrency": 2, "eval": {"batch_size": 10}}
+    sizes: dict[str, Any] = {
+        "clients": 2,
+        "buffer_size": 2,
+        "concurrency": 2,
+        "eval": {"batch_size": 10},
+    }
     method = flame.FedAvg(lr=0.2, batch_size=8)
     condition = flame.Condition(task=task, method=method, stop={"rounds": 3}, **sizes)
     with tempfile.TemporaryDirectory() as runs, warnings.catch_warnings(record=True) as caught:

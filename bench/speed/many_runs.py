@@ -29,7 +29,7 @@ RATES, EPOCHS, SEEDS = (0.01, 0.1, 1.0), (1, 3), (1, 2, 3)
 
 def sweep(folder: Path) -> list[Path]:
     """Simulate the 36 runs, with 20 rounds each."""
-    shared = {"trainers": 10, "goal": 4, "concurrency": 4, "stop": {"rounds": 20}}
+    shared = {"clients": 10, "buffer_size": 4, "concurrency": 4, "stop": {"rounds": 20}}
     conditions = [
         flame.Condition(
             baseline=name, method=METHODS[name](lr=lr, epochs=epochs), seed=seed, **shared

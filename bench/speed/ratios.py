@@ -116,7 +116,7 @@ def by_flame(work, train, test, rows, settings, ends):
     method |= {"batch_size": work.batch, "epochs": work.epochs}
     own = Penalised if work.penalty else OwnServer if work.has_own_server else None
     chosen = {"method": own(**method)} if own else {"baseline": work.baseline, "method": method}
-    chosen |= {"clients": work.clients, "goal": work.cohort, "concurrency": work.cohort}
+    chosen |= {"clients": work.clients, "buffer_size": work.cohort, "concurrency": work.cohort}
     chosen |= {"stop": {"rounds": work.rounds}, "eval": {"every": 1}}
     run = flame.run(flame.Condition(task=Data(), **chosen, **settings), log=Clock())
     if own:  # the trial has computed its second round

@@ -41,7 +41,7 @@ class Digits(flame.Task):
 
 
 names, seeds = ["fedavg", "fedprox", "fedavgm", "scaffold"], [1, 2, 3]
-settings = dict(task=Digits(), trainers=20, goal=10, concurrency=10)
+settings = dict(task=Digits(), clients=20, buffer_size=10, concurrency=10)
 settings["method"] = {"lr": 0.05, "epochs": 2}
 settings["stop"] = {"rounds": ROUNDS}
 began = monotonic()

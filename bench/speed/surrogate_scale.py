@@ -35,8 +35,8 @@ def _run(clients: int, accepts: int) -> tuple[float, float]:
     condition = Condition.model_validate(
         {
             "task": "surrogate",
-            "trainers": clients,
-            "goal": 100,
+            "clients": clients,
+            "buffer_size": 100,
             "concurrency": min(5_000, clients // 10),
             "loop": "async",
             "refill": "at_arrival",

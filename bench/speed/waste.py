@@ -50,8 +50,8 @@ class Own(flame.Algorithm):
 
 
 def condition(**changes: Any) -> flame.Condition:
-    usual = {"baseline": "fedavg", "task": Pictures(), "trainers": 40, "stop": {"rounds": 8}}
-    usual |= {"method": {"epochs": 2, "batch_size": 50}, "goal": 5, "concurrency": 5}
+    usual = {"baseline": "fedavg", "task": Pictures(), "clients": 40, "stop": {"rounds": 8}}
+    usual |= {"method": {"epochs": 2, "batch_size": 50}, "buffer_size": 5, "concurrency": 5}
     return flame.Condition(**usual | changes, delays={"lognormal": {}})
 
 
@@ -74,7 +74,7 @@ def dropped(runs: str) -> None:
 
 
 def tiny(runs: str) -> None:
-    sizes = {"trainers": 200, "goal": 100, "concurrency": 100, "stop": {"rounds": 20}}
+    sizes = {"clients": 200, "buffer_size": 100, "concurrency": 100, "stop": {"rounds": 20}}
     small = condition(task="toy", method={}, over_select=1.3, **sizes)
 
     def computing_ahead() -> float:
@@ -105,7 +105,7 @@ def ray(runs: str) -> None:
     ):
         for name, method in {"FedAvg": {"steps": 1}, "an own algorithm": Own(steps=1)}.items():
             sent.clear()
-            what = condition(method=method, goal=10, concurrency=10)
+            what = condition(method=method, buffer_size=10, concurrency=10)
             run = flame.run(what, flame.World(executor="ray"), runs=runs)
             totals.append(sum(sent) / run.accepts)
             print(f"{name}: {totals[-1] / 1000:.0f} kB for each update")

@@ -1,6 +1,6 @@
 """TimelyFL (https://arxiv.org/abs/2304.06947): each client does what fits into the round's time.
 
-That is the usual time of the `goal`-th fastest among the `concurrency` clients of the round.
+That is the usual time of the K-th fastest among the `concurrency` clients of the round.
 """
 
 import flame

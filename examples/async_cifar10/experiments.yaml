@@ -16,11 +16,11 @@ run_sets:
     about: FedAvg and FedBuff train a CNN on digits, on ten clients of unequal speed with skewed labels
     task: {type: "pictures:Cnn", data: digits}
     partition: {type: dirichlet, alpha: 1.0}
-    trainers: 10
-    goal: 5
+    clients: 10
+    buffer_size: 5
     concurrency: 5
     delays: {values: [0.03, 0.036, 0.04, 0.06, 0.15]}   # seconds of a training step, device by device
-    stop: {commits: 30}
+    stop: {rounds: 30}
     baselines: [fedavg, fedbuff]
     override:
       fedbuff: {concurrency: 8}

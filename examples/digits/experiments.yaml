@@ -11,10 +11,10 @@ run_sets:
   digits:
     about: FedAvg and SCAFFOLD train a small CNN on handwritten digits, on five of ten clients at a time
     task: my_digits:Digits
-    trainers: 10
-    goal: 5
+    clients: 10
+    buffer_size: 5
     concurrency: 5
     delays: {values: [0.008, 0.009, 0.01, 0.012, 0.015]}   # seconds of a training step, device by device
-    stop: {commits: 15}
+    stop: {rounds: 15}
     baselines: [fedavg, scaffold]
     seeds: [1]

@@ -7,11 +7,11 @@ import flame
 condition = flame.Condition(
     task=Digits(),
     method=Quickstart(config={"lr": 0.1, "local-epochs": 2, "batch-size": 10}),
-    trainers=4,
-    goal=4,
+    clients=4,
+    buffer_size=4,
     concurrency=4,
     delays={"values": (0.3,)},
-    stop={"commits": 3},
+    stop={"rounds": 3},
 )
 
 if __name__ == "__main__":

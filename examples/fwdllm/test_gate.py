@@ -18,10 +18,10 @@ import flame
 
 SHARED = {
     "task": "toy",
-    "trainers": 8,
-    "goal": 3,
+    "clients": 8,
+    "buffer_size": 3,
     "delays": {"values": [1, 2, 3, 5]},
-    "stop": {"commits": 5},
+    "stop": {"rounds": 5},
 }
 # The published rules take up to sixty cycles for a commit. With these, each rule soon makes one.
 SYNCHRONOUS = {
@@ -30,7 +30,7 @@ SYNCHRONOUS = {
 }
 ASYNCHRONOUS = {
     "concurrency": 6,
-    "stop": {"commits": 7},
+    "stop": {"rounds": 7},
     "commit": [
         {"type": "variance", "threshold": 1.05},
         {"type": "plateau", "patience": 1, "eps": 0.25},
@@ -59,8 +59,8 @@ def test_both_worlds_agree(parity_ladder, baseline):
 # The baselines keep their own rules, and the third commit begins a second lap.
 STUDY = {
     "task": "toy",
-    "trainers": 12,
-    "goal": 4,
+    "clients": 12,
+    "buffer_size": 4,
     "concurrency": 8,
     "partition": {"type": "niid_label", "alpha": 1.0},
     "method": {
@@ -69,25 +69,25 @@ STUDY = {
         "max_bins": 2,
     },
     "delays": {"lognormal": {}, "factor": 20, "per_pass": {"batch_size": 8}},
-    "wan": {"seconds": 0.05, "down_mbit": 0.02, "up_mbit": 0.01},
+    "network": {"seconds": 0.05, "down_mbit": 0.02, "up_mbit": 0.01},
     "availability": {"trace": "syn_50", "time_scale": 30},
     "eval": {"initial": True},
-    "stop": {"commits": 5},
+    "stop": {"rounds": 5},
 }
 TARGET = {"at_least": 0.6, "window": 2}
 ARMS = {
     "fwdllm": {"concurrency": 4},
     "fwdllm_plus": {"concurrency": 4},
     "fluxtune": {},
-    "fluxtune_r1": {"goal": 2, "stop": {"runtime_s": 120}},
-    "fluxtune_r2": {"stop": {"target": TARGET, "stall": None, "commits": 5}},
+    "fluxtune_r1": {"buffer_size": 2, "stop": {"runtime_s": 120}},
+    "fluxtune_r2": {"stop": {"target": TARGET, "stall": None, "rounds": 5}},
     "fluxtune_r3": {
         "delays": {"lognormal": {}, "factor": 2, "computing_s": 0.28},
-        "goal": 2,
-        "stop": {"commits": 1},
+        "buffer_size": 2,
+        "stop": {"rounds": 1},
     },
-    "fluxtune_resend": {"stop": {"commits": 1}},
-    "fluxtune_simplified": {"stop": {"commits": 2}},
+    "fluxtune_resend": {"stop": {"rounds": 1}},
+    "fluxtune_simplified": {"stop": {"rounds": 2}},
 }
 
 
@@ -104,13 +104,13 @@ WORDS = ("oil", "wheat", "bank", "the", "price", "rose", "fell", "today", "Expor
 TEXT = {"type": "text", "data": "news", "tokens": 14, "padding": "minimal"}
 ON_TEXTS = STUDY | {
     "baseline": "fluxtune",
-    "trainers": 4,
-    "goal": 2,
+    "clients": 4,
+    "buffer_size": 2,
     "concurrency": 3,
-    "wan": {"seconds": 0.05, "down_mbit": 2, "up_mbit": 1},
+    "network": {"seconds": 0.05, "down_mbit": 2, "up_mbit": 1},
     "commit": [{"type": "variance", "threshold": 0.3, "weighted": True}, {"type": "cap", "max": 2}],
     "eval": {"initial": True, "rows": 10, "batch_size": 4},
-    "stop": {"commits": 3},
+    "stop": {"rounds": 3},
     "kernels": "float32",  # the last digits of 16 bits depend on the processor
 }
 # Those of the experiment `original`.
@@ -123,7 +123,7 @@ ON_DEVICES = {
     "fwdllm": {
         "hardware": ["raspberry_pi_5", "jetson_nano", "jetson_xavier", "rtx_3090"],
         "concurrency": 4,
-        "goal": 4,
+        "buffer_size": 4,
         "select": {"every": 2},
         "availability": {"trace": "syn_0"},
     },
@@ -166,8 +166,8 @@ def test_devices_keep_their_times_and_energy(parity_ladder, small_distilbert, ba
 def test_integer_kernels_keep_their_results(parity_ladder, small_distilbert):
     """They round the fourth digit, so this row has no decision that a number could tip."""
     task = TEXT | ADAPTERS | {"model": small_distilbert}
-    condition = {"baseline": "backprop", "task": task, "kernels": "int16", "stop": {"commits": 2}}
-    condition |= {"trainers": 2, "goal": 2, "concurrency": 2}
+    condition = {"baseline": "backprop", "task": task, "kernels": "int16", "stop": {"rounds": 2}}
+    condition |= {"clients": 2, "buffer_size": 2, "concurrency": 2}
     parity_ladder(condition, real=False, pinned="text_int16.pin", rounding=0.01)
 
 

@@ -28,7 +28,7 @@ CLOSE = 0.01
 
 
 def condition(task, baseline="fedavg", cycles=2, **more):
-    sizes = dict.fromkeys(("trainers", "goal", "concurrency"), CLIENTS)
+    sizes = dict.fromkeys(("clients", "buffer_size", "concurrency"), CLIENTS)
     return flame.Condition(task=task, baseline=baseline, stop={"cycles": cycles}, **sizes, **more)
 
 

@@ -31,8 +31,8 @@ run_sets:
   turns:
     about: Tries a client selector and a weighting of updates from taking_turns.py, on synthetic data
     task: toy
-    trainers: 6
-    goal: 2
+    clients: 6
+    buffer_size: 2
     concurrency: 4
     delays: {values: [0.05, 0.06, 0.08, 0.1, 0.12, 0.15]}
     eval: {rows: 128}
@@ -43,8 +43,8 @@ run_sets:
   dynamic-c:
     about: FluxTune with the concurrency of by_staleness.py, on synthetic data
     task: toy
-    trainers: 10
-    goal: 2
+    clients: 10
+    buffer_size: 2
     concurrency: 8
     sizes: {type: "by_staleness:ByStaleness", low: 0.5, high: 1.0}
     commit: [{type: cap, max: 2}]
@@ -57,8 +57,8 @@ run_sets:
   settling: &settling
     about: FluxTune with and without settled.py and grad-aware weights, on synthetic data
     task: toy
-    trainers: 8
-    goal: 3
+    clients: 8
+    buffer_size: 3
     concurrency: 6
     delays: {values: [1, 2, 3, 5]}
     eval: {rows: 128}

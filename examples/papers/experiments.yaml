@@ -8,8 +8,8 @@ run_sets:
   mcmahan:
     about: McMahan et al. 2017, table 4. Rounds until FedAvg reaches 97 % on MNIST
     task: paper_tasks:TwoLayers
-    trainers: 100
-    goal: 10
+    clients: 100
+    buffer_size: 10
     concurrency: 10
     method: {epochs: 1, batch_size: 10, lr: 0.1}
     stop: {rounds: 200, target: {at_least: 0.97, window: 1}}
@@ -20,8 +20,8 @@ run_sets:
     about: Li et al. 2020 (ICLR), scheme I. FedAvg with two digits for each client and a falling rate
     task: paper_tasks:BalancedDigits
     partition: {type: shards, per_client: 2}
-    trainers: 100
-    goal: 10
+    clients: 100
+    buffer_size: 10
     concurrency: 10
     method:
       steps: 50
@@ -39,8 +39,8 @@ run_sets:
     about: Li et al. 2020 (MLSys), figures 1 and 7. FedProx takes the partial work of 90 % stragglers
     task: paper_tasks:Synthetic
     partition: {type: column, by: client}
-    trainers: 30
-    goal: 10
+    clients: 30
+    buffer_size: 10
     concurrency: 10
     method: {epochs: 20, batch_size: 10, lr: 0.01, mu: 1.0, partial_work: {chance: 0.9}}
     eval: {initial: true, train_set: true}
@@ -51,7 +51,7 @@ run_sets:
   stragglers-dropped:
     <<: *stragglers
     about: The same figures. FedAvg drops the stragglers, so one of its ten clients remains
-    goal: 1
+    buffer_size: 1
     concurrency: 1
     method: {epochs: 20, batch_size: 10, lr: 0.01}
     baselines: [fedavg]
@@ -60,8 +60,8 @@ run_sets:
     about: Cho et al. 2020, table 1. Power-of-Choice against random clients on Fashion-MNIST
     task: paper_tasks:Fashion
     partition: {type: dirichlet, alpha: 0.3}
-    trainers: 100
-    goal: 3
+    clients: 100
+    buffer_size: 3
     concurrency: 3
     method:
       steps: 30

@@ -28,7 +28,7 @@ def price(trainable: str, method: dict[str, object]) -> pl.DataFrame:
         task={"type": "text", "data": "r8", "tokens": 128, "trainable": trainable},
         method=method,
         hardware=["raspberry_pi_5"],
-        wan={"down_mbit": 50, "up_mbit": 10},
+        network={"down_mbit": 50, "up_mbit": 10},
         stop={"rounds": 1},
     )
     return flame.price(condition)

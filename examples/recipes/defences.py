@@ -11,7 +11,7 @@ def compare(seeds=(1, 2, 3), rounds=20):
         {"baseline": rule, "method": attack, "aggregate": {"type": rule, **settings}}
         for rule, settings in {"mean": {}, "median": {}, "krum": {"attackers": 2}}.items()
     ]
-    everyone = {"trainers": 10, "goal": 10, "concurrency": 10}
+    everyone = {"clients": 10, "buffer_size": 10, "concurrency": 10}
     results = flame.experiment(
         rows, seeds=seeds, task=Digits(), stop={"rounds": rounds}, **everyone
     )

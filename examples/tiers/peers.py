@@ -32,11 +32,11 @@ class DirectLinks(flame.SystemModel):
         condition = job.condition
         if "copies" not in job.controls:
             raise ConfigError("`DirectLinks` has no server", "use it with `Ring` or `Gossip`")
-        if condition.wan != type(condition.wan)():
+        if condition.network != type(condition.network)():
             raise ConfigError("`network` would add to `DirectLinks`", "remove it")
         if condition.payload.up.type != "full" or condition.payload.wire_dtype != "f32":
             raise ConfigError("peers swap whole, unrounded models", "remove the setting `payload`")
-        if condition.population.joins or condition.population.leaves or condition.trainers < 3:
+        if condition.population.joins or condition.population.leaves or condition.clients < 3:
             raise ConfigError("a ring needs three or more peers that stay", "remove `population`")
 
 

@@ -8,8 +8,8 @@ import flame
 condition = flame.Condition(
     task="toy",
     method=flame.LocalSgd(lr=0.1, epochs=2),
-    trainers=10,
-    goal=4,
+    clients=10,
+    buffer_size=4,
     concurrency=8,
     loop="async",
     delays={"values": [0.03, 0.05, 0.07, 0.09]},  # seconds of a training step

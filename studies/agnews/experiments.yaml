@@ -8,12 +8,12 @@ run_sets:
     method: {estimator: from_gradient, perturb: {distribution: gaussian16}}
     kernels: bfloat16
     partition: {type: niid_label, alpha: 1.0}
-    trainers: 100
-    goal: 10
+    clients: 100
+    buffer_size: 10
     concurrency: 30
     # The twenty passes of a FluxTune update take as long as the unscaled delay, 2 to 56 s.
     delays: {lognormal: {}, factor: 20, per_pass: {batch_size: 8}}
-    wan: {seconds: 0.05, down_mbit: 1, up_mbit: 1}
+    network: {seconds: 0.05, down_mbit: 1, up_mbit: 1}
     eval: {rows: 2000, batch_size: 250}
     stop: {runtime_s: 1800}
     baselines: [fwdllm, fwdllm_paper, fwdllm_plus, fluxtune_r1, fluxtune_r2, fluxtune_r3, fluxtune, fluxtune_resend, fluxtune_stable]
@@ -52,12 +52,12 @@ run_sets:
     about: A small version of `original` on MiniLM, which runs until the accuracy is 0.84
     task: {type: text, data: agnews, trainable: {type: adapter, last_layers: 1}}
     partition: {type: niid_label, alpha: 1.0}
-    trainers: 100
-    goal: 10
+    clients: 100
+    buffer_size: 10
     concurrency: 30
     delays: {lognormal: {}, factor: 2}
     eval: {every: 5}
-    stop: {target: {at_least: 0.84}, commits: 3000}
+    stop: {target: {at_least: 0.84}, rounds: 3000}
     baselines: [fwdllm, fwdllm_plus, fluxtune, fluxtune_gate, fluxtune_stable]
     override:
       fwdllm: {concurrency: 10}
@@ -70,12 +70,12 @@ run_sets:
     about: FluxTune with and without its plateau rule and its weighting of updates, on MiniLM
     task: {type: text, data: agnews}
     partition: {type: niid_label, alpha: 1.0}
-    trainers: 100
-    goal: 10
+    clients: 100
+    buffer_size: 10
     concurrency: 30
     delays: {lognormal: {}, factor: 2}
     eval: {every: 5}
-    stop: {commits: 600}
+    stop: {rounds: 600}
     baselines: [fluxtune_r1, fluxtune_r2, fluxtune_r3, fluxtune]
     seeds: [1, 2, 3]
 
@@ -83,14 +83,14 @@ run_sets:
     about: FwdLLM++ and two forms of FluxTune on AG News, with 100 phones that go offline
     task: {type: text, data: agnews}
     partition: {type: niid_label, alpha: 1.0}
-    trainers: 100
-    goal: 10
+    clients: 100
+    buffer_size: 10
     concurrency: 30
     delays: {lognormal: {}}
     # A day of a phone in two hours and a half: a run sees many of its sessions.
     availability: {trace: phone_2st, time_scale: 10, abandon_s: 1800}
     eval: {every: 5}
-    stop: {commits: 600, wall_s: 14400}
+    stop: {rounds: 600, wall_s: 14400}
     baselines: [fwdllm_plus, fluxtune, fluxtune_stable]
     override:
       fwdllm_plus: {concurrency: 10}

@@ -7,8 +7,8 @@ run_sets:
     task: "flame.examples.algorithms.handwriting:Digits"
     partition: {type: dirichlet, alpha: 0.5}
     method: {lr: 0.3, steps: 4, epochs: 2, batch_size: 10}
-    trainers: 50
-    goal: 10
+    clients: 50
+    buffer_size: 10
     concurrency: 10
     # The four steps of an update take 2 to 56 s.
     delays: {lognormal: {}, factor: 4}

@@ -7,14 +7,14 @@ run_sets:
     task: &small-adapter {type: text, data: agnews, tokens: 32, padding: minimal, trainable: {type: adapter, last_layers: 1}}
     partition: {type: niid_label, alpha: 1.0}
     method: {estimator: &shortcut {type: from_gradient, compare_every: 0}, perturb: {probes: 50, distribution: gaussian16}}
-    trainers: 100
-    goal: 2
+    clients: 100
+    buffer_size: 2
     concurrency: 6
     delays: {lognormal: {}}
     commit: [agg_goal]
     server_opt: {rho: 0.15}
     eval: {rows: 400, every: 20, initial: true}
-    stop: {commits: 300}
+    stop: {rounds: 300}
     baselines: [fluxtune_simplified, fluxtune_annealed]
     override:
       # Random steps then let the norm grow by exp(rho^2 over / 2) = 3.1 at most.
@@ -32,7 +32,7 @@ run_sets:
   collapse-first-epoch:
     <<: *collapse-iid
     about: The experiment `collapse-iid` with so many bins that no epoch ends
-    trainers: 2
+    clients: 2
     loop: sync
     concurrency: 2
 
@@ -49,13 +49,13 @@ run_sets:
     task: *small-adapter
     partition: {type: niid_label, alpha: 1.0}
     method: {estimator: *shortcut, perturb: {distribution: gaussian16}}
-    trainers: 100
-    goal: 10
+    clients: 100
+    buffer_size: 10
     concurrency: 30
     delays: {lognormal: {}}
     commit: [agg_goal]
     eval: {rows: 400, every: 50, initial: true}
-    stop: {commits: 1500}
+    stop: {rounds: 1500}
     baselines: [fluxtune]
     seeds: [1, 2, 3]
 
@@ -64,12 +64,12 @@ run_sets:
     about: Tests whether accuracy collapses in 600 commits of forward gradients; trains a head on AG News
     task: {type: text, data: agnews}
     partition: {type: niid_label, alpha: 1.0}
-    trainers: 100
-    goal: 10
+    clients: 100
+    buffer_size: 10
     concurrency: 30
     delays: {lognormal: {}}
     eval: {every: 5}
-    stop: {commits: 600, wall_s: 14400}
+    stop: {rounds: 600, wall_s: 14400}
     baselines: [fluxtune_stable, fluxtune_gate, fluxtune, fluxtune_r1, fluxtune_r2, fluxtune_r3, fwdllm, fwdllm_plus, fluxtune_sync, fluxtune_bp]
     override:
       # Probes and steps chosen on rows set apart, the gate's threshold not: 800 directions a pool.
@@ -86,12 +86,12 @@ run_sets:
     about: The test `collapse-head` with an adapter in the last layer
     task: {type: text, data: agnews, trainable: {type: adapter, last_layers: 1}}
     partition: {type: niid_label, alpha: 1.0}
-    trainers: 100
-    goal: 10
+    clients: 100
+    buffer_size: 10
     concurrency: 30
     delays: {lognormal: {}}
     eval: {every: 10}
-    stop: {commits: 600, wall_s: 14400}
+    stop: {rounds: 600, wall_s: 14400}
     baselines: [fluxtune_stable, fluxtune_gate, fluxtune, fluxtune_r1, fluxtune_r2, fluxtune_r3, fwdllm, fwdllm_plus, fluxtune_sync, fluxtune_bp]
     override:
       # Probes and steps chosen on rows set apart, the gate's threshold not: 800 directions a pool.
@@ -108,12 +108,12 @@ run_sets:
     about: The control for `collapse-adapter`, with settings that should make the accuracy collapse
     task: {type: text, data: agnews, trainable: {type: adapter, last_layers: 1}}
     partition: {type: niid_label, alpha: 1.0}
-    trainers: 100
-    goal: 10
+    clients: 100
+    buffer_size: 10
     concurrency: 30
     delays: {lognormal: {}}
     eval: {every: 10}
-    stop: {commits: 600, wall_s: 14400}
+    stop: {rounds: 600, wall_s: 14400}
     baselines: [fluxtune]
     override:
       fluxtune:
@@ -126,12 +126,12 @@ run_sets:
     about: A shorter `collapse-head` on validation data, for choosing learning rates
     task: {type: text, data: agnews-val}
     partition: {type: niid_label, alpha: 1.0}
-    trainers: 100
-    goal: 10
+    clients: 100
+    buffer_size: 10
     concurrency: 30
     delays: {lognormal: {}}
     eval: {every: 5}
-    stop: {commits: 300, wall_s: 14400}
+    stop: {rounds: 300, wall_s: 14400}
     baselines: [fluxtune_stable, fluxtune_gate, fluxtune, fluxtune_r1, fluxtune_r2, fluxtune_r3, fwdllm, fwdllm_plus, fluxtune_sync, fluxtune_bp]
     override:
       fwdllm: {concurrency: 10}
@@ -143,12 +143,12 @@ run_sets:
     about: A shorter `collapse-adapter` on validation data, for choosing learning rates
     task: {type: text, data: agnews-val, trainable: {type: adapter, last_layers: 1}}
     partition: {type: niid_label, alpha: 1.0}
-    trainers: 100
-    goal: 10
+    clients: 100
+    buffer_size: 10
     concurrency: 30
     delays: {lognormal: {}}
     eval: {every: 10}
-    stop: {commits: 300, wall_s: 14400}
+    stop: {rounds: 300, wall_s: 14400}
     baselines: [fluxtune_stable, fluxtune_gate, fluxtune, fluxtune_r1, fluxtune_r2, fluxtune_r3, fwdllm, fwdllm_plus, fluxtune_sync, fluxtune_bp]
     override:
       fwdllm: {concurrency: 10}

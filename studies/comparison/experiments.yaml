@@ -8,11 +8,11 @@ run_sets:
     partition: {type: niid_label, alpha: 1.0}
     method: {estimator: from_gradient, perturb: {distribution: gaussian16}, max_bins: 4}
     kernels: bfloat16
-    trainers: 100
-    goal: 10
+    clients: 100
+    buffer_size: 10
     concurrency: 30
     delays: {lognormal: {}, factor: 20, per_pass: {batch_size: 8}}
-    wan: {seconds: 0.05, down_mbit: 1, up_mbit: 1}
+    network: {seconds: 0.05, down_mbit: 1, up_mbit: 1}
     eval: {rows: 512, initial: true}
     stop: {runtime_s: 900}
     baselines: [fwdllm, fwdllm_plus, fluxtune]
@@ -42,7 +42,7 @@ run_sets:
     <<: *comparison
     about: The experiment `comparison` with the original's delays instead of a price for every pass
     delays: &original-delays {lognormal: {}, factor: 2, computing_s: 0.28}
-    wan: {}
+    network: {}
     # The synchronous systems make about as many cycles in this time as in `comparison`.
     stop: &until-target {target: {at_least: 0.8, window: 2}, stall: null, runtime_s: 5400}
     # The winners of `comparison-delays-tuned`.
@@ -55,7 +55,7 @@ run_sets:
     <<: *comparison-async
     about: The experiment `comparison-async` with the original's delays instead of a price for every pass
     delays: *original-delays
-    wan: {}
+    network: {}
     stop: {<<: *until-target, target: {at_least: 0.8, window: 1}}
     # The winners of `comparison-async-delays-tuned`.
     override:

@@ -7,8 +7,8 @@ run_sets:
     task: {type: "examples/async_cifar10/pictures.py:Cnn", data: fashion-mnist}
     partition: {type: dirichlet, alpha: 0.5}
     method: {lr: 0.1, epochs: 2, batch_size: 32}
-    trainers: 100
-    goal: 20
+    clients: 100
+    buffer_size: 20
     concurrency: 20
     delays: {lognormal: {}, factor: 20}
     stop: {accepts: 800}
@@ -23,8 +23,8 @@ run_sets:
     task: {type: "examples/async_cifar10/pictures.py:Cnn", data: fashion-mnist}
     partition: {type: dirichlet, alpha: 0.5}
     method: {lr: 0.1, epochs: 2, batch_size: 32}
-    trainers: 100
-    goal: 5
+    clients: 100
+    buffer_size: 5
     concurrency: 20
     delays: {lognormal: {}, factor: 20}
     eval: {every: 4}
@@ -37,11 +37,11 @@ run_sets:
     task: {type: "examples/async_cifar10/pictures.py:Cnn", data: fashion-mnist}
     partition: uniform
     method: {lr: 0.1, steps: 760, batch_size: 32}
-    trainers: 1
-    goal: 1
+    clients: 1
+    buffer_size: 1
     concurrency: 1
     delays: {values: [0.05]}
-    stop: {commits: 40}
+    stop: {rounds: 40}
     baselines: [fedavg]
     seeds: [1, 2, 3]
 
@@ -50,12 +50,12 @@ run_sets:
     task: {type: "examples/async_cifar10/pictures.py:Cnn", data: fashion-mnist}
     partition: {type: dirichlet, alpha: 0.5}
     method: {lr: 0.01, epochs: 10, batch_size: 64, optimizer: {momentum: 0.9, weight_decay: 1.0e-5}}
-    trainers: 10
-    goal: 10
+    clients: 10
+    buffer_size: 10
     concurrency: 10
     delays: {values: [0.01]}
     eval: {every: 5}
-    stop: {commits: 25}
+    stop: {rounds: 25}
     baselines: [fedavg, fedprox, scaffold, fednova]
     override:
       fedprox: {method: {mu: 0.01}}
@@ -90,6 +90,6 @@ sweeps:
     about: Runs `niid-bench` with three partitions of NIID-Bench's table
     run_set: niid-bench
     list:
-      - {partition: {type: uniform}, stop: {commits: 10}}
-      - {partition: {type: dirichlet, alpha: 0.5}, stop: {commits: 10}}
-      - {partition: {type: labels, per_client: 2}, stop: {commits: 25}}
+      - {partition: {type: uniform}, stop: {rounds: 10}}
+      - {partition: {type: dirichlet, alpha: 0.5}, stop: {rounds: 10}}
+      - {partition: {type: labels, per_client: 2}, stop: {rounds: 25}}

@@ -14,16 +14,16 @@ run_sets:
     partition: {type: niid_label, alpha: 1.0}
     method: {max_bins: 3}
     kernels: int16
-    trainers: 32
-    goal: 4
+    clients: 32
+    buffer_size: 4
     concurrency: 4
     # The seconds of a pass on each phone that can hold the model: `flame hardware price label-words-phones`.
     delays:
       values: [9.69, 5.22, 3.62, 2.31, 2.43, 1.3, 1.83, 1.09]
       per_pass: {batch_size: 8, backward: 0.001}
-    wan: {seconds: 0.05, down_mbit: 10, up_mbit: 10}
+    network: {seconds: 0.05, down_mbit: 10, up_mbit: 10}
     eval: {initial: true, rows: 500, batch_size: 125}
-    stop: {runtime_s: 14400, commits: 300, stall: null}
+    stop: {runtime_s: 14400, rounds: 300, stall: null}
     baselines: [fwdllm_paper, fluxtune, backprop]
     override:
       fwdllm_paper:

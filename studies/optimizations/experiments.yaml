@@ -14,15 +14,15 @@ run_sets:
     partition: {type: niid_label, alpha: 1.0}
     method: {estimator: from_gradient, perturb: {distribution: gaussian16}, max_bins: 4}
     kernels: bfloat16
-    trainers: 100
-    goal: 5
+    clients: 100
+    buffer_size: 5
     concurrency: 30
     delays: {lognormal: {}, factor: 20, per_pass: {batch_size: 8}}
-    wan: {seconds: 0.05, down_mbit: 1, up_mbit: 1}
+    network: {seconds: 0.05, down_mbit: 1, up_mbit: 1}
     server_opt: {lr: 0.3}
     commit: [*strict, *plateau, *cap]
     eval: {rows: 512, initial: true}
-    stop: {commits: 32, runtime_s: 3600}
+    stop: {rounds: 32, runtime_s: 3600}
     baselines: [fluxtune_r1, fluxtune_r2, fluxtune_r3, fluxtune, fluxtune_resend]
     override:
       fluxtune_r1: {commit: [*strict, *cap]}
@@ -48,7 +48,7 @@ run_sets:
     <<: *optimizations
     about: The experiment `optimizations` under an easier gate
     commit: [*easy, *plateau, *cap]
-    stop: {commits: 64, runtime_s: 3600}
+    stop: {rounds: 64, runtime_s: 3600}
     override:
       fluxtune_r1: {commit: [*easy, *cap]}
       fluxtune_r3: {commit: [*easy, *cap]}

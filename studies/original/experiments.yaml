@@ -14,8 +14,8 @@ run_sets:
       tokens: 192
       padding: minimal
     partition: {type: niid_label, alpha: 1.0}
-    trainers: 100
-    goal: 10
+    clients: 100
+    buffer_size: 10
     concurrency: 30
     # Twenty passes took 3.6 to 7.6 s on its shared GPUs.
     delays: {lognormal: {}, factor: 2, computing_s: 0.28}
@@ -58,13 +58,13 @@ run_sets:
     partition: {type: niid_label, alpha: 1.0}
     method: {estimator: {type: from_gradient, compare_every: 0}, perturb: {distribution: gaussian16}}
     kernels: int16
-    trainers: 100
-    goal: 10
+    clients: 100
+    buffer_size: 10
     concurrency: 10
     # Twenty quantiles of the delays of its hundred clients, from 2.5 to 97.5 %.
     delays: &recorded-delays {values: [2, 3, 4, 5, 5, 7, 7, 8, 10, 10, 12, 13, 14, 15, 16, 18, 21, 22, 27, 36], floor: 4, factor: 4.78}
     eval: {rows: 500, every: 10, batch_size: 8}
-    stop: {commits: 250, runtime_s: 172800}
+    stop: {rounds: 250, runtime_s: 172800}
     baselines: [fwdllm_paper]
     override:
       fwdllm_paper: {commit: [{type: variance, threshold: 0.3}]}
@@ -75,8 +75,8 @@ run_sets:
     about: The condition of the original's recorded learning curve of FluxTune; it takes eight to fourteen CPU hours
     concurrency: 30
     delays: {<<: *recorded-delays, factor: 0.478}
-    wan: {seconds: 0.06}
-    stop: {commits: 300}
+    network: {seconds: 0.06}
+    stop: {rounds: 300}
     baselines: [fluxtune_annealed]
     override: {}
     seeds: [2]
@@ -86,7 +86,7 @@ run_sets:
     <<: *recorded-fwdllm
     about: The condition of the original's recorded learning curve of synchronous FluxTune; a seed takes about four CPU hours
     delays: {<<: *recorded-delays, factor: 0.478}
-    stop: {commits: 250}
+    stop: {rounds: 250}
     baselines: [fluxtune_sync]
     override:
       fluxtune_sync:
@@ -99,7 +99,7 @@ run_sets:
     <<: *recorded-fwdllm
     about: The experiment `recorded-fwdllm` with masked padding, until an accuracy of 0.8
     task: *original-task
-    stop: &until-learned {target: {at_least: 0.8, window: 1}, stall: null, commits: 300, runtime_s: 172800}
+    stop: &until-learned {target: {at_least: 0.8, window: 1}, stall: null, rounds: 300, runtime_s: 172800}
     seeds: [2]
 
   recorded-fluxtune-masked:
@@ -114,12 +114,12 @@ run_sets:
     partition: {type: niid_label, alpha: 1.0}
     method: {estimator: {type: from_gradient, compare_every: 0}, perturb: {probes: 50, distribution: gaussian16}}
     kernels: bfloat16
-    trainers: 100
-    goal: 2
+    clients: 100
+    buffer_size: 2
     concurrency: 2
     delays: {lognormal: {}, factor: 2}
     eval: {rows: 400, every: 50, batch_size: 8}
-    stop: {commits: 100}
+    stop: {rounds: 100}
     baselines: [fluxtune_simplified]
     override:
       fluxtune_simplified: {loop: sync, select: {type: random, every: commit}, commit: [{type: pool_size, n: 10}]}
@@ -146,6 +146,6 @@ run_sets:
     <<: *original-ablation-cpu
     about: The experiment `original-ablation-cpu` with 15 clients and 32 tokens, for two virtual hours
     task: {<<: *original-task, tokens: 32}
-    trainers: 15
+    clients: 15
     concurrency: 15
     stop: {stall: null, runtime_s: 7200, cpu_s: 1500}

@@ -6,8 +6,8 @@ run_sets:
     task: {type: text, data: r8, trainable: {type: bitfit, last_layers: 1}}
     partition: {type: niid_label, alpha: 1.0}
     method: {max_bins: 4}
-    trainers: 10
-    goal: 5
+    clients: 10
+    buffer_size: 5
     concurrency: 10
     delays: {lognormal: {}, factor: 10}
     eval: {rows: 64}
@@ -49,8 +49,8 @@ run_sets:
   pairs-toy:
     about: Checks that FwdLLM and FluxTune agree with their real runs (--mode both), on synthetic data
     task: toy
-    trainers: 10
-    goal: 3
+    clients: 10
+    buffer_size: 3
     concurrency: 6
     delays: {values: [0.15, 0.2, 0.25, 0.25, 0.3, 0.3, 0.4, 0.5, 0.5, 0.6]}
     eval: {rows: 256}
@@ -72,8 +72,8 @@ run_sets:
     task: {type: text, data: r8}
     partition: {type: niid_label, alpha: 1.0}
     method: {max_bins: 8}
-    trainers: 10
-    goal: 5
+    clients: 10
+    buffer_size: 5
     concurrency: 8
     delays: {values: [1.0, 1.2, 1.5, 1.5, 1.8, 2.0, 2.4, 3.0, 3.0, 3.6]}
     eval: {rows: 128}
@@ -95,8 +95,8 @@ run_sets:
     task: {type: text, data: r8}
     partition: {type: niid_label, alpha: 1.0}
     method: {max_bins: 8}
-    trainers: 10
-    goal: 3
+    clients: 10
+    buffer_size: 3
     concurrency: 3
     delays: {values: [0.5, 0.6, 0.75, 0.75, 0.9, 1.0, 1.2, 1.5, 1.5, 1.8]}
     availability: {trace: phone_2st, time_scale: 2000, abandon_s: 9000}

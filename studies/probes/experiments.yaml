@@ -6,12 +6,12 @@ run_sets:
     task: {type: text, data: r8}
     partition: {type: niid_label, alpha: 1.0}
     method: {max_bins: 16}
-    trainers: 10
-    goal: 10
+    clients: 10
+    buffer_size: 10
     concurrency: 10
     delays: {values: [4, 6, 8, 8, 10, 12, 14, 17, 20, 24], factor: 3}
     eval: {rows: 512}
-    stop: {commits: 300}
+    stop: {rounds: 300}
     baselines: [fwdllm, backprop]
     override:
       # A head alone takes larger steps than the published 0.01; V shrinks with the gradient, and so does the gate.

@@ -8,11 +8,11 @@ run_sets:
     partition: {type: niid_label, alpha: 1.0}
     method: {batch_size: 8}
     kernels: bfloat16
-    trainers: 100
-    goal: 10
+    clients: 100
+    buffer_size: 10
     concurrency: 10
     delays: {lognormal: {}, factor: 20, per_pass: {batch_size: 8}}
-    wan: {seconds: 0.05, down_mbit: 1, up_mbit: 1}
+    network: {seconds: 0.05, down_mbit: 1, up_mbit: 1}
     eval: {rows: 512}
     stop: {runtime_s: 900}
     baselines: [fwdllm, fluxtune, fedkseed, decomfl]

@@ -14,8 +14,8 @@ from flame.telemetry.rundir import RunDir
 
 PLAIN: dict[str, Any] = {
     "baseline": "plain",
-    "trainers": 6,
-    "goal": 2,
+    "clients": 6,
+    "buffer_size": 2,
     "concurrency": 4,
     "loop": "async",
     "select": "random",
@@ -28,7 +28,7 @@ PLAIN: dict[str, Any] = {
 }
 AWAY: dict[str, Any] = {
     "availability": {"trace": "phone_2st", "time_scale": 600},
-    "wan": {"seconds": 0.25},
+    "network": {"seconds": 0.25},
     "stop": {"runtime_s": 400},
     "population": {"joins": {"t5": 20.0}, "leaves": {"t0": 90.0}},
     "awareness": "none",

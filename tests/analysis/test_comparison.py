@@ -89,10 +89,10 @@ def test_a_row_has_the_means_of_its_seeds(folder: Path) -> None:
 def test_mixed_conditions_are_refused_with_their_difference(
     simulate: Callable[..., RunDir],
 ) -> None:
-    one, other = simulate(), simulate(goal=3)
-    assert list(differences(one.condition, other.condition)) == ["`goal` is `2` and `3`"]
+    one, other = simulate(), simulate(buffer_size=3)
+    assert list(differences(one.condition, other.condition)) == ["`buffer_size` is `2` and `3`"]
     both = {"one": [LearningRun(one)], "other": [LearningRun(other)]}
-    assert_refused(lambda: comparison(both), one.label, other.label, "`goal`", "`2`", "`3`")
+    assert_refused(lambda: comparison(both), one.label, other.label, "`buffer_size`", "`2`", "`3`")
     same_condition([one, simulate(server_opt={"type": "sgd", "lr": 0.1})])
 
 
@@ -129,7 +129,7 @@ baselines:
   two: {loop: async, select: random, commit: [{type: cap, max: 2}], server_opt: {type: sgd,
     lr: 0.02}}
 run_sets:
-  tiny: {trainers: 4, goal: 2, concurrency: 3, delays: {values: [0.2]}, stop: {cycles: 4},
+  tiny: {clients: 4, buffer_size: 2, concurrency: 3, delays: {values: [0.2]}, stop: {cycles: 4},
     baselines: [one, two], seeds: [1]}
 """
 

@@ -17,13 +17,13 @@ from tests.analysis.conftest import records
 from tests.results.unscored import remove_last_scores
 
 ROUNDS = {
-    "trainers": 3,
-    "goal": 3,
+    "clients": 3,
+    "buffer_size": 3,
     "concurrency": 3,
     "loop": "sync",
     "commit": ["agg_goal"],
     "delays": {"values": [1, 2, 4]},
-    "stop": {"commits": 6},
+    "stop": {"rounds": 6},
     "eval": {"rows": 64, "initial": True},
 }
 """Six rounds of 4 s, in which each client makes a forward-mode pass for each of three probes."""
@@ -65,7 +65,7 @@ def test_fast_clients_wait_for_the_slowest(made):
 
 @pytest.mark.slow
 def test_clients_that_are_not_selected_are_idle(made):
-    run = made(trainers=30, delays={"values": [2]})
+    run = made(clients=30, delays={"values": [2]})
     assert run.activity.shares == pytest.approx(
         {"computing": 0.1, "waiting": 0, "idle": 0.9, "away": 0}
     )
@@ -86,7 +86,7 @@ def test_the_server_is_busy_while_it_evaluates(made):
 )
 def test_a_kept_cohort_is_engaged_until_the_next_is_drawn(made, every, cycles):
     run = made(
-        trainers=9,
+        clients=9,
         delays={"values": [3]},
         select={"type": "random", "every": every},
         commit=[{"type": "cap", "max": 2}],
@@ -105,7 +105,9 @@ def test_a_change_keeps_the_cohort_of_a_users_task(made):
 
 @pytest.mark.slow
 def test_an_asynchronous_client_is_engaged_for_its_own_work(made):
-    run = made(loop="async", goal=1, delays={"values": [1, 2.2, 100]}, stop={"runtime_s": 4.5})
+    run = made(
+        loop="async", buffer_size=1, delays={"values": [1, 2.2, 100]}, stop={"runtime_s": 4.5}
+    )
     assert lengths(run) == pytest.approx([0.4, 1, 1, 1, 1, 2.2, 2.2, 4.4])
     assert run.activity.engagement_s.unfinished == 2
     assert measured(run, "engagement_median", "engagement_p90") == [1, 4.4]

@@ -14,7 +14,7 @@ from flame.telemetry.rundir import RunDir
 
 pytestmark = pytest.mark.slow
 
-SMALL = {"task": {"type": "toy", "features": 4, "samples": 24}, "trainers": 10, "goal": 3}
+SMALL = {"task": {"type": "toy", "features": 4, "samples": 24}, "clients": 10, "buffer_size": 3}
 UNEQUAL = {"delays": {"values": [1, 2, 3]}}
 BUFFERED = UNEQUAL | {"baseline": "fedbuff", "concurrency": 6}
 KINDS = {

@@ -24,7 +24,7 @@ class Signs(flame.Task):
 
 
 def test_the_last_model_is_scored_as_by_the_run_and_by_plain_torch(tmp_path):
-    sizes = {"trainers": 2, "goal": 2, "concurrency": 2, "stop": {"commits": 2}}
+    sizes = {"clients": 2, "buffer_size": 2, "concurrency": 2, "stop": {"rounds": 2}}
     condition = flame.Condition(baseline="fedavg", task=Signs(), eval={"rows": 7}, **sizes)
     run = flame.run(condition, runs=tmp_path)
     assert rescore(run.path, 7).loss == run.curve()["loss"][-1]

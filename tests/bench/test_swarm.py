@@ -41,8 +41,8 @@ def test_a_random_condition_keeps_the_promises(seed, files, tmp_path):
 PLAIN = {
     "seed": 3,
     "baseline": "fedavg",
-    "trainers": 5,
-    "goal": 2,
+    "clients": 5,
+    "buffer_size": 2,
     "concurrency": 2,
     "method": {"steps": 1},
     "eval": {"rows": 16},

@@ -23,8 +23,8 @@ run_sets:
   small:
     about: four trainers on made-up data
     task: {type: toy, samples: 32}
-    trainers: 4
-    goal: 2
+    clients: 4
+    buffer_size: 2
     concurrency: 3
     delays: {values: [0.05, 0.06, 0.08]}
     eval: {rows: 64}

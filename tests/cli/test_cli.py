@@ -96,7 +96,7 @@ def test_flags_reach_the_stored_condition(flame: Any, tmp_path: Path) -> None:
     flame("run", "small", "--only", "gated", "--agg-goal", "1", "--wire", "roundtrip")
     (path,) = (tmp_path / "runs").iterdir()
     run = RunDir(path)
-    assert (run.condition.goal, run.world.wire) == (1, "roundtrip")
+    assert (run.condition.buffer_size, run.world.wire) == (1, "roundtrip")
 
 
 @pytest.mark.slow

@@ -45,7 +45,7 @@ def test_a_difference_names_the_fields_and_both_values() -> None:
     assert ["method.estimator.type", "central_difference", "forward_ad"] in lines
     assert ["server_opt.rho", "-", "0.02"] in lines
     assert lines[-1][-3:] == ["shared", "by", "both"]
-    assert not [line for line in lines if line[0] == "goal"]
+    assert not [line for line in lines if line[0] == "buffer_size"]
 
 
 def test_conditions_that_differ_have_different_fingerprints() -> None:
@@ -102,7 +102,7 @@ class TestSchema:
         "text",
         [
             "baseline: {}",
-            "baselines: {mine: {trainers: 3}}",
+            "baselines: {mine: {clients: 3}}",
             "baselines: {Mine: {loop: sync}}",
             "baselines: {mine: {loop: asink}}",
             "baselines: {mine: {select: ort}}",

@@ -55,7 +55,10 @@ def test_a_policy_of_a_sweep_point_is_one_word() -> None:
         POINT
         == "method.perturb=mean_of(probes 10) server_opt=trust_ratio(rho 0.3, schedule inverse)"
     )
-    assert describe_point({"select": {"type": "random"}, "goal": 3}) == "select=random goal=3"
+    assert (
+        describe_point({"select": {"type": "random"}, "buffer_size": 3})
+        == "select=random buffer_size=3"
+    )
 
 
 def test_several_policies_of_a_sweep_point_are_joined() -> None:

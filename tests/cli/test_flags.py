@@ -72,7 +72,7 @@ def test_settings_apply_to_the_policy_in_any_order_of_the_flags() -> None:
 
 
 def test_the_number_of_bins_limits_the_commits() -> None:
-    assert resolved(max_data_id=7).stop.commits == 7
+    assert resolved(max_data_id=7).stop.rounds == 7
 
 
 def test_a_time_limit_may_be_given_in_hours() -> None:

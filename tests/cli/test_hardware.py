@@ -33,7 +33,7 @@ def typed(command, exit_code=0):
 def test_prices_of_a_run_set(tmp_path):
     small = device_file(tmp_path, "small", memory_gb=1e-6)
     run_set = {"baselines": ["fedavg", "fwdllm", "fedadam"], "seeds": [1], "stop": {"rounds": 1}}
-    run_set |= {"task": "tests.counting.small:TwoLayers", "trainers": 4, "goal": 2}
+    run_set |= {"task": "tests.counting.small:TwoLayers", "clients": 4, "buffer_size": 2}
     run_set["override"] = {name: {"method": {"epochs": 2}} for name in ("fedavg", "fedadam")}
     (tmp_path / "experiments.yaml").write_text(yaml.safe_dump({"run_sets": {"own": run_set}}))
     said = typed(f"hardware price own --hardware {device_file(tmp_path)},{small}")

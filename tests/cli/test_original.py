@@ -63,8 +63,8 @@ def planned(flame, monkeypatch):
         ("--stall-on acc", "stop.stall.on=score"),
         ("--target-acc 0.8 --stall-window-s 0", "stop={target: {at_least: 0.8}, stall: null}"),
         ("--avail-trace mobiperf_3st_75", "availability.trace=phone_3st_75"),
-        ("--show-all --num-trainers 12", "trainers=12"),
-        ("--k 2", "goal=2"),
+        ("--show-all --num-trainers 12", "clients=12"),
+        ("--k 2", "buffer_size=2"),
         ("--max-runtime-s 60", "stop.runtime_s=60"),
         ("--delay-divisor 4", "delays.factor=4"),
         ("--delay-floor 4", "delays.floor=4"),
@@ -91,10 +91,10 @@ RECIPE = (
 @pytest.mark.parametrize("order", [1, -1])
 def test_its_present_launch_line_gives_its_recipe_in_any_order(planned, order):
     [made] = planned(" ".join(RECIPE.split()[::order]).replace("=", " "))
-    ours = Condition(baseline="fluxtune_annealed", stop={"commits": 1})
+    ours = Condition(baseline="fluxtune_annealed", stop={"rounds": 1})
     assert (made.commit, made.rate, made.server_opt) == (ours.commit, ours.rate, ours.server_opt)
     assert made.method.perturb == ours.method.perturb
-    assert (made.stop.commits, made.stop.norm_growth, made.eval.every) == (1000, 1e9, 4)
+    assert (made.stop.rounds, made.stop.norm_growth, made.eval.every) == (1000, 1e9, 4)
 
 
 @pytest.mark.parametrize(
@@ -167,7 +167,7 @@ def test_its_file_gives_the_shipped_condition(tmp_path):
     sync, other = conditions(load(file), "on_toy")
     assert (sync.trainers, sync.goal, sync.concurrency, other.concurrency) == (8, 2, 3, 5)
     assert (sync.task.type, sync.partition.type, sync.delays.factor) == ("toy", "uniform", 4)
-    assert (sync.availability.trace, sync.stop.commits, sync.stop.stall) == (
+    assert (sync.availability.trace, sync.stop.rounds, sync.stop.stall) == (
         "phone_3st_50",
         7,
         None,

@@ -137,7 +137,7 @@ def test_a_live_line_ends_with_its_last_state_and_the_verdict() -> None:
 
 
 def test_a_bar_moves_under_a_limit_on_updates_and_has_the_time_left_at_80_columns():
-    ui = progress(Condition(goal=5, stop={"accepts": 40}), terminal(80)[0])
+    ui = progress(Condition(buffer_size=5, stop={"accepts": 40}), terminal(80)[0])
     ui.closed(SECOND, 3.0, Progress(cycle=4), 5)
     assert ui._text().plain.startswith("  ━━━━━━╌╌╌╌╌╌ cycle 4  3.0 s left")
 
@@ -218,14 +218,14 @@ def test_a_pipe_gets_plain_lines() -> None:
 def test_the_remaining_time_follows_the_nearest_stop_rule() -> None:
     state = State(now_ns=30 * SECOND, wall_s=6.0, at=Progress(cycle=2, model_version=1))
     assert state.left_s(StopRules(cycles=4)) == 6.0
-    assert state.left_s(StopRules(cycles=4, commits=10)) == 6.0
+    assert state.left_s(StopRules(cycles=4, rounds=10)) == 6.0
     assert state.left_s(StopRules(runtime_s=40)) == pytest.approx(2.0)
     assert state.left_s(StopRules(accepts=5)) is None
     assert State().left_s(CYCLES) is None
 
 
 def test_absent_is_a_dash() -> None:
-    said = columns(State(world="sim"), StopRules(commits=3))
+    said = columns(State(world="sim"), StopRules(rounds=3))
     assert said[:4] == ["cycle 0", "commit 0/3", "accuracy -", "loss -"]
 
 
@@ -255,7 +255,7 @@ def test_spans(seconds: float, text: str) -> None:
             "round 3/10  mae -  loss -  3.0 s wall  at most 7.0 s left",
         ),
         (
-            {"method": "backprop", "stop": {"commits": 10}},
+            {"method": "backprop", "stop": {"rounds": 10}},
             "commit 3/10  mae -  loss -  3.0 s wall  7.0 s left",
         ),
     ],

@@ -19,8 +19,8 @@ def test_a_run_starts_with_a_few_lines(flame):
 
 def test_a_dry_run_shows_what_differs_and_the_rate_of_a_trace(flame, sections, tmp_path):
     (trace := tmp_path / "trace.txt").write_text("0 1000\n1 5000")
-    study = {"task": "toy", "goal": 2, "concurrency": 2, "stop": {"rounds": 2}, "seeds": [1]}
-    study |= {"wan": {"up_trace": str(trace)}, "limits": {"heartbeat_s": 3}}
+    study = {"task": "toy", "buffer_size": 2, "concurrency": 2, "stop": {"rounds": 2}, "seeds": [1]}
+    study |= {"network": {"up_trace": str(trace)}, "limits": {"heartbeat_s": 3}}
     study |= {"baselines": ["fedavg", "fedbuff"], "override": {"fedbuff": {"rate": "constant"}}}
     study |= {"method": {"optimizer": {"type": "SGD", "momentum": 0.9}}}
     sections["run_sets"]["study"] = study

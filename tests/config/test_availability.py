@@ -28,8 +28,8 @@ def make_traces(trainers: int = 3, seed: int = 1, **availability: Any) -> Mappin
     """Return the traces of a condition with these settings."""
     plain = {
         "stop": {"cycles": 1},
-        "trainers": trainers,
-        "goal": 1,
+        "clients": trainers,
+        "buffer_size": 1,
         "concurrency": 1,
         "seed": seed,
         "availability": availability,

@@ -28,8 +28,8 @@ def delays_of(trainers: int = 3, seed: int = 1, **delays: Any) -> list[float]:
     """Return the delays of a condition in seconds, in the order of the trainers."""
     plain = {
         "stop": {"cycles": 1},
-        "trainers": trainers,
-        "goal": 1,
+        "clients": trainers,
+        "buffer_size": 1,
         "concurrency": 1,
         "seed": seed,
         "delays": delays,

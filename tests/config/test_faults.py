@@ -18,10 +18,10 @@ def condition(**faults: Any) -> flame.Condition:
     """Each of three trainers works from 1 to 5 s, and its update arrives at 6 s."""
     return flame.Condition(
         task="surrogate",
-        trainers=3,
-        goal=3,
+        clients=3,
+        buffer_size=3,
         delays={"values": [4.0]},
-        wan={"seconds": 1.0},
+        network={"seconds": 1.0},
         faults=faults,
         stop={"cycles": 1},
     )

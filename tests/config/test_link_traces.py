@@ -93,7 +93,7 @@ def test_trainers_get_the_files_of_a_folder_in_turn(tmp_path):
         (tmp_path / name).write_text(f"0 {mbit}\n")
     assert [file.name for file in trace_files(str(tmp_path))] == ["bus_2", "bus_10"]
     wan = {"up_trace": str(tmp_path), "server_up_mbit": 4}
-    usual = networks(flame.Condition(wan=wan, stop={"cycles": 1}))
+    usual = networks(flame.Condition(network=wan, stop={"cycles": 1}))
     assert [usual[node].up_mbit for node in ("t0", "t1", "t2")] == [1, 4, 1]
 
 
@@ -108,7 +108,7 @@ def test_trainers_get_the_files_of_a_folder_in_turn(tmp_path):
 )
 def test_wrong_settings_are_refused_before_a_run(wan, cause, tmp_path):
     with pytest.raises(ConfigError, match=cause):
-        flame.run(flame.Condition(wan=wan, stop={"cycles": 1}), runs=tmp_path)
+        flame.run(flame.Condition(network=wan, stop={"cycles": 1}), runs=tmp_path)
     assert not list(tmp_path.iterdir())
 
 

@@ -16,7 +16,12 @@ SETS = ("original", "original-cpu", "original-ablation", "original-ablation-cpu"
 def seconds_of_work(baseline, **delays):
     delays = {"values": [1, 9], "computing_s": 0.25} | delays
     condition = flame.Condition(
-        baseline=baseline, trainers=2, goal=1, concurrency=1, delays=delays, stop={"cycles": 1}
+        baseline=baseline,
+        clients=2,
+        buffer_size=1,
+        concurrency=1,
+        delays=delays,
+        stop={"cycles": 1},
     )
     found = profiles(condition, dict.fromkeys(condition.nodes, 8))
     return [in_seconds(profile.delay_ns) for profile in found.values()]
@@ -68,7 +73,7 @@ def test_a_weighted_gate_sees_the_square_of_the_rate(tmp_path):
         condition = flame.Condition(
             baseline="fedbuff_forward_lap",
             select={"every": 2},
-            goal=3,
+            buffer_size=3,
             rate={"type": "felix", "c": 0, "b": 1e-30},  # 0.5 for every update
             commit=[{"type": "variance", "threshold": 1e-4, "weighted": weighted}, "agg_goal"],
             stop={"cycles": 6},

@@ -13,7 +13,7 @@ PASS_S = 0.5
 
 def condition(method, per_pass=None, **fields):
     delays = {"values": [PASS_S], "per_pass": per_pass or {}}
-    sizes = {"trainers": 3, "goal": 3, "concurrency": 3, "commit": ["agg_goal"]}
+    sizes = {"clients": 3, "buffer_size": 3, "concurrency": 3, "commit": ["agg_goal"]}
     return flame.Condition(method=method, delays=delays, stop={"cycles": 2}, **sizes, **fields)
 
 

@@ -28,9 +28,9 @@ NEVER_DRAWN = {
     "changes": [[{"cycle": 1, "set": {"commit": ["agg_goal"]}}]],
 }
 BASES = [
-    {"method": "local_sgd", "stop": {"rounds": 2}, "goal": 4, "concurrency": 5},
+    {"method": "local_sgd", "stop": {"rounds": 2}, "buffer_size": 4, "concurrency": 5},
     {"method": "local_sgd", "stop": {"rounds": 2}, "select": {"type": "poisson", "rate": 0.5}},
-    {"stop": {"rounds": 2}, "trainers": 1, "goal": 1, "concurrency": 1},
+    {"stop": {"rounds": 2}, "clients": 1, "buffer_size": 1, "concurrency": 1},
 ]
 
 

@@ -17,7 +17,7 @@ from flame.errors import ConfigError
 from flame.telemetry.rundir import RunDir
 from tests.refusals import assert_refused
 
-TWO = {"trainers": 2, "goal": 2, "concurrency": 2, "stop": {"cycles": 1}}
+TWO = {"clients": 2, "buffer_size": 2, "concurrency": 2, "stop": {"cycles": 1}}
 
 
 class WithOptions(flame.LocalSgd):
@@ -94,7 +94,7 @@ def test_only_the_sweep_that_is_asked_for_is_expanded():
 
 
 def test_too_many_trainers_are_refused():
-    assert_refused(lambda: condition_of(TWO | {"trainers": 10**30}), "limit is 10,000,000")
+    assert_refused(lambda: condition_of(TWO | {"clients": 10**30}), "limit is 10,000,000")
 
 
 @pytest.fixture
@@ -159,7 +159,7 @@ def test_capacities_give_the_completion_times_of_fedscale(saved, tmp_path):
         **TWO,
         method=flame.LocalSgd(steps=5, batch_size=4),
         delays={"registry": saved(pickle.dumps(devices)), "per_pass": {}},
-        wan={"of_devices": True},
+        network={"of_devices": True},
     )
     run = flame.run(condition, runs=tmp_path)
     sent = RunDir(run.path).telemetry.frame("dispatch").sort("stamp_ns", "trainer").head(2)
@@ -177,8 +177,8 @@ def test_files_of_devices_and_traces_are_parsed_once_until_they_change(tmp_path,
     Path("online").write_text(json.dumps([{"active": [0], "inactive": [9], "finish_time": 9}] * 2))
     Path("link").write_text("0 5")
     files = {"delays": {"registry": "delays"}, "availability": {"trace": "file", "path": "online"}}
-    files["wan"] = {"up_trace": "link"}
-    condition = flame.Condition(baseline="fedbuff", **TWO | files | {"goal": 1})
+    files["network"] = {"up_trace": "link"}
+    condition = flame.Condition(baseline="fedbuff", **TWO | files | {"buffer_size": 1})
     opened, read = [], data_files._read_within
     monkeypatch.setattr(
         data_files, "_read_within", lambda *given: opened.append(given[1].name) or read(*given)

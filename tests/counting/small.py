@@ -82,10 +82,10 @@ def device_file(folder, name="board", **fields):
 
 
 def condition(method="local_sgd", task=None, **changes):
-    usual = {"trainers": 4, "goal": 4, "concurrency": 4, "stop": {"rounds": 2}}
+    usual = {"clients": 4, "buffer_size": 4, "concurrency": 4, "stop": {"rounds": 2}}
     usual["count_work"] = "hardware" not in changes
-    if changes.keys().isdisjoint({"wan", "network"}):
-        usual["wan"] = {}
+    if "network" not in changes:
+        usual["network"] = {}
     return flame.Condition(task=task or TwoLayers(), method=method, **usual | changes)
 
 

@@ -104,7 +104,7 @@ def test_a_job_with_other_steps_is_audited_though_it_wasnt_drawn(on_board, tmp_p
 @pytest.mark.slow
 @pytest.mark.warns("the counted costs are off")
 def test_the_audit_changes_nothing_and_survives_a_resume(on_board, tmp_path, monkeypatch):
-    made = on_board(LaterTwice(), loop="async", goal=3, stop={"rounds": 8})
+    made = on_board(LaterTwice(), loop="async", buffer_size=3, stop={"rounds": 8})
     whole = flame.run(made, runs=tmp_path / "whole").path
     resumed = resume(cut_short(made, flame.World(), tmp_path / "cut", 12), made, flame.World()).path
     assert read_audit(resumed) == read_audit(whole) != {}
@@ -130,7 +130,7 @@ def test_a_few_jobs_are_drawn_from_all_over_a_run(stop, least, most):
 @pytest.mark.parametrize("goal", [pytest.param(4, marks=pytest.mark.slow), 2])
 def test_the_drawn_jobs_are_audited_though_they_are_slow_or_dropped(tmp_path, goal):
     boards = [device_file(tmp_path), device_file(tmp_path, "slow", speed=0.1)]
-    made = condition(hardware=boards, goal=goal, stragglers="drop", stop={"rounds": 6})
+    made = condition(hardware=boards, buffer_size=goal, stragglers="drop", stop={"rounds": 6})
     run = flame.run(made, runs=tmp_path)
     sent = dict(run.frame("dispatch")["id", "trainer"].rows())
     drawn = {f"job {drawn_job(made, key)}": sent.get(drawn_job(made, key)) for key in sent}

@@ -16,7 +16,11 @@ from tests.counting.small import FORWARD, GRADIENT, TwoLayers, condition, device
 
 TRAINING = {"batch_size": 4, "steps": 8, "epochs": None}
 CLOCKS = ("delays", "per_pass", "hardware")
-ROUNDS = {"plain": {}, "deadline": {"deadline_s": 1e6}, "async": {"loop": "async", "goal": 1}}
+ROUNDS = {
+    "plain": {},
+    "deadline": {"deadline_s": 1e6},
+    "async": {"loop": "async", "buffer_size": 1},
+}
 
 
 @pytest.fixture(scope="module")
@@ -29,7 +33,7 @@ def charge(tmp_path_factory):
         "per_pass": {"delays": {"values": [1.0], "per_pass": per_pass}},
         "hardware": {"hardware": device_file(folder)},
     }
-    two = {"trainers": 2, "goal": 2, "concurrency": 2, "count_work": False}
+    two = {"clients": 2, "buffer_size": 2, "concurrency": 2, "count_work": False}
 
     @cache
     def seconds(kind, clock, rounds, **more):

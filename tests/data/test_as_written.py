@@ -192,7 +192,7 @@ def test_leaf_takes_little_more_memory_than_its_arrays(tmp_path):
 )
 def test_a_missing_file_of_devices_is_refused_before_a_run(tmp_path, setting):
     with pytest.raises(ConfigError, match=r"no\.json"):
-        flame.run(flame.Condition(task="toy", stop={"commits": 1}, **setting), runs=tmp_path)
+        flame.run(flame.Condition(task="toy", stop={"rounds": 1}, **setting), runs=tmp_path)
     assert not list(tmp_path.iterdir())
 
 

@@ -75,6 +75,6 @@ def test_images_in_a_test_folder_are_trained_on_only_beside_another_test_set(
         (folder := tmp_path.joinpath("set", *parts)).mkdir(parents=True)
         Image.fromarray(draw.integers(0, 255, (16, 16, 3), "u1")).save(folder / "0.png")
     task = {"type": "images", "data": str(tmp_path / "set"), "label": "folder_3", "split": split}
-    alone = {"trainers": 1, "goal": 1, "concurrency": 1, "stop": {"rounds": 1}}
+    alone = {"clients": 1, "buffer_size": 1, "concurrency": 1, "stop": {"rounds": 1}}
     said = Learner(flame.Condition(task=task, baseline="fedavg", **alone)).task.warnings()
     assert [type(each) for each in said if "`task.split: folder_2`" in each] == kinds

@@ -39,8 +39,8 @@ def random_condition(seed: int) -> Condition:
             "parameters": rng.choice([2, 4]),
             "bins": rng.choice([2, 3, 5]),
         },
-        "trainers": trainers,
-        "goal": goal,
+        "clients": trainers,
+        "buffer_size": goal,
         "concurrency": concurrency,
         "delays": {"values": [rng.choice([0.2, 0.5, 0.5, 1.0, 2.5]) for _ in range(trainers)]},
         "population": _population(rng, trainers, goal),
@@ -60,7 +60,7 @@ def random_condition(seed: int) -> Condition:
         ),
         "stop": _stop(rng, goal),
         **_availability(seed),
-        "wan": _wan(seed),
+        "network": _wan(seed),
         "limits": LIMITS
         | ({"max_rejects": goal + rng.randint(0, 2)} if rng.random() < 0.04 else {}),
     }
@@ -134,7 +134,7 @@ def _sizes(seed: int, plain: dict[str, Any]) -> dict[str, Any]:
     rng = random.Random(f"sizes {seed}")
     if rng.random() < 0.5:
         return {}
-    goal, trainers = plain["goal"], plain["trainers"]
+    goal, trainers = plain["buffer_size"], plain["clients"]
     staying = trainers - len(plain["population"]["leaves"])
     most = (
         trainers
@@ -224,7 +224,7 @@ def _stop(rng: random.Random, goal: int) -> dict[str, Any]:
     rules: dict[str, Any] = rng.choice(
         [
             {"cycles": rng.randint(5, 25)},
-            {"commits": rng.randint(3, 10)},
+            {"rounds": rng.randint(3, 10)},
             {"accepts": goal * rng.randint(5, 20) + rng.randint(0, 2)},
         ]
     )

@@ -33,7 +33,7 @@ from flame.runtime.sim import Outcome, Simulation
 
 TOY: dict[str, Any] = {
     "task": {"type": "toy", "features": 6, "samples": 24},
-    "trainers": 6,
+    "clients": 6,
     "stop": {"cycles": 20},
     "delays": {"values": [1.0, 1.0, 0.5, 2.0, 2.0, 1.5]},
     "select": "random",
@@ -44,7 +44,7 @@ TOY: dict[str, Any] = {
 CONDITIONS: dict[str, dict[str, Any]] = {
     "gated": {
         "loop": "sync",
-        "goal": 3,
+        "buffer_size": 3,
         "concurrency": 3,
         "staleness": "exact",
         "method": {"type": "forward_gradient", "perturb": "guided"},
@@ -52,14 +52,14 @@ CONDITIONS: dict[str, dict[str, Any]] = {
     },
     "async": {
         "loop": "async",
-        "goal": 2,
+        "buffer_size": 2,
         "concurrency": 4,
         "commit": ["agg_goal"],
         "population": {"joins": {"t5": 2.0}, "leaves": {"t2": 3.0}},
     },
     "resized": {
         "loop": "async",
-        "goal": 2,
+        "buffer_size": 2,
         "concurrency": 4,
         "commit": [{"type": "variance", "threshold": 0.02}, {"type": "cap", "max": 6}],
         "sizes": {
@@ -73,7 +73,7 @@ CONDITIONS: dict[str, dict[str, Any]] = {
     },
     "weighed": {
         "loop": "async",
-        "goal": 2,
+        "buffer_size": 2,
         "concurrency": 4,
         "method": {
             "type": "forward_gradient",
@@ -91,19 +91,19 @@ CONDITIONS: dict[str, dict[str, Any]] = {
             {"type": "n_eff", "n": 9},
             {"type": "cap", "max": 6},
         ],
-        "wan": {"seconds": 0.25, "down_mbit": 0.001, "up_mbit": 0.002},
+        "network": {"seconds": 0.25, "down_mbit": 0.001, "up_mbit": 0.002},
         "server_opt": {"type": "clip", "norm": 1.0, "before": {"type": "adam", "lr": 0.1}},
     },
     "remembering": {
         "loop": "async",
-        "goal": 1,
+        "buffer_size": 1,
         "concurrency": 3,
         "method": "scaffold",
         "staleness": "same_bin",
     },
     "choosing": {
         "loop": "async",
-        "goal": 2,
+        "buffer_size": 2,
         "concurrency": 3,
         "method": {"type": "local_sgd", "shares": "uniform"},
         "select": "power_of_choice",

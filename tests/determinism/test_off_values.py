@@ -13,8 +13,8 @@ from flame.config import Condition
 from tests.determinism.digests import writing_every_step
 
 PLAIN: dict[str, Any] = {
-    "trainers": 10,
-    "goal": 3,
+    "clients": 10,
+    "buffer_size": 3,
     "concurrency": 6,
     "loop": "async",
     "select": "async_oort",
@@ -73,8 +73,9 @@ FEATURES = {
         {"sizes": {"type": "var_tracking", "target": 1, "goal_min": 1, "goal_max": 5}},
         {"commit": GATE},
     ),
-    "wan": Feature(
-        {"wan": {"seconds": 0, "down_mbit": None, "up_mbit": None}}, {"wan": {"seconds": 0.05}}
+    "network": Feature(
+        {"network": {"seconds": 0, "down_mbit": None, "up_mbit": None}},
+        {"network": {"seconds": 0.05}},
     ),
     "charged evaluation": Feature(
         {"eval": {"seconds": 0, "blocks": False}}, {"eval": {"seconds": 0.2, "blocks": True}}

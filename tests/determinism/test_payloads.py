@@ -17,14 +17,14 @@ from .digests import condition, sequence, simulate
 SHAPES: dict[str, dict[str, Any]] = {
     "single": {
         "loop": "async",
-        "goal": 2,
+        "buffer_size": 2,
         "concurrency": 5,
         "commit": ["agg_goal"],
         "perturb": "single",
     },
     "mean_of": {
         "loop": "async",
-        "goal": 2,
+        "buffer_size": 2,
         "concurrency": 5,
         "perturb": {"type": "mean_of", "probes": 5},
         "commit": [{"type": "pool_size", "n": 4}],
@@ -33,7 +33,7 @@ SHAPES: dict[str, dict[str, Any]] = {
     },
     "best_of": {
         "loop": "async",
-        "goal": 2,
+        "buffer_size": 2,
         "concurrency": 4,
         "perturb": {"type": "best_of", "probes": 4, "coin": True},
         "commit": [{"type": "variance", "threshold": 0.01}, {"type": "cap", "max": 3}],
@@ -42,7 +42,7 @@ SHAPES: dict[str, dict[str, Any]] = {
     },
     "guided": {
         "loop": "sync",
-        "goal": 3,
+        "buffer_size": 3,
         "concurrency": 3,
         "staleness": "exact",
         "perturb": {"type": "guided", "candidates": 5},
@@ -51,7 +51,7 @@ SHAPES: dict[str, dict[str, Any]] = {
     },
     "away": {
         "loop": "async",
-        "goal": 2,
+        "buffer_size": 2,
         "concurrency": 4,
         "commit": ["agg_goal"],
         "perturb": {"type": "mean_of", "probes": 3},
@@ -60,7 +60,7 @@ SHAPES: dict[str, dict[str, Any]] = {
     },
     "split": {
         "loop": "async",
-        "goal": 3,
+        "buffer_size": 3,
         "concurrency": 5,
         "commit": ["agg_goal"],
         "perturb": {"type": "split", "shares": 2, "of": {"type": "guided", "candidates": 3}},
@@ -68,7 +68,7 @@ SHAPES: dict[str, dict[str, Any]] = {
     },
     "cap": {
         "loop": "sync",
-        "goal": 3,
+        "buffer_size": 3,
         "concurrency": 4,
         "perturb": {"type": "best_of", "probes": 4, "coin": True},
         "commit": ["agg_goal"],
@@ -182,7 +182,7 @@ def test_a_method_whose_updates_cannot_be_rebuilt_is_refused(
 def test_payload_sizes_change_the_dues_on_a_modelled_network(tmp_path: Path) -> None:
     """Another size gives another run, which can still be replayed."""
     of, plain = (
-        shape("away", **how).model_copy(update={"wan": Wan(**WAN)})
+        shape("away", **how).model_copy(update={"network": Wan(**WAN)})
         for how in ({"down": "replay", "up": "seeds"}, {})
     )
     other = run(tmp_path / "wire", of, World(wire="roundtrip"))

@@ -19,8 +19,8 @@ TEXT = {"type": "text", "data": "small", "tokens": 64}
 PLAIN: dict[str, Any] = {
     "task": TEXT | {"trainable": {"type": "bitfit", "last_layers": 1}},
     "method": {"type": "forward_gradient", "perturb": "guided", "estimator": "central_difference"},
-    "trainers": 3,
-    "goal": 3,
+    "clients": 3,
+    "buffer_size": 3,
     "concurrency": 3,
     "delays": {"values": [1.0, 2.0, 1.0]},
     "loop": "sync",
@@ -64,7 +64,7 @@ def head(perturb: dict[str, Any], down: str, up: str, step: dict[str, Any]) -> C
     changes = {
         "server_opt": step,
         "loop": "async",
-        "goal": 1,
+        "buffer_size": 1,
         "commit": ["agg_goal"],
         "eval": {"every": 0},
         "stop": {"cycles": 8},

@@ -17,7 +17,7 @@ def test_blocks_get_the_numbers_that_were_printed_in_their_turn():
 
 
 def test_quoted_lines_get_theirs():
-    text = "It says:\n\n    Same in 11 of 11 cycles.\n    goal: 3\n"
+    text = "It says:\n\n    Same in 11 of 11 cycles.\n    buffer_size: 3\n"
     renewed = with_printed_lines(text, "started\n  Same in 12 of 12 cycles.\n")
     assert renewed == text.replace("11", "12")
 

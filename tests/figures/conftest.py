@@ -14,8 +14,8 @@ from flame.config.experiments import load
 from flame.launch.run import run
 
 SHARED: dict[str, Any] = {
-    "trainers": 6,
-    "goal": 2,
+    "clients": 6,
+    "buffer_size": 2,
     "concurrency": 4,
     "loop": "async",
     "select": "random",
@@ -40,10 +40,10 @@ baselines:
   one: {loop: async, select: random, commit: [agg_goal], rate: constant, server_opt: {type: sgd,
     lr: 0.1}}
 run_sets:
-  tiny: {task: toy, trainers: 4, goal: 2, concurrency: 3, delays: {values: [0.2]},
+  tiny: {task: toy, clients: 4, buffer_size: 2, concurrency: 3, delays: {values: [0.2]},
     stop: {cycles: 6}, baselines: [one], seeds: [1, 2]}
 sweeps:
-  steps: {run_set: tiny, grid: {server_opt.lr: [0.1, 1.0], goal: [1, 2]}}
+  steps: {run_set: tiny, grid: {server_opt.lr: [0.1, 1.0], buffer_size: [1, 2]}}
 """
 FIGURES: dict[str, dict[str, Any]] = {
     "accuracy-time": {"family": "learning"},
@@ -65,12 +65,18 @@ FIGURES: dict[str, dict[str, Any]] = {
         "parts": ["gate", "rate"],
         "arms": ["fwdllm", "fluxtune_stable", "again", "twice"],
     },
-    "map": {"family": "sweep", "sweep": "steps", "x": "server_opt.lr", "y": "goal", "z": "peak"},
+    "map": {
+        "family": "sweep",
+        "sweep": "steps",
+        "x": "server_opt.lr",
+        "y": "buffer_size",
+        "z": "peak",
+    },
     "lines": {
         "family": "sweep",
         "sweep": "steps",
         "x": "server_opt.lr",
-        "y": "goal",
+        "y": "buffer_size",
         "z": "loss_drop",
         "kind": "lines",
     },

@@ -13,8 +13,8 @@ baselines: {%s}
 run_sets:
   main:
     task: flame.examples.algorithms.handwriting:Digits
-    trainers: 6
-    goal: 2
+    clients: 6
+    buffer_size: 2
     concurrency: 4
     commit: [{type: variance, threshold: 2.0}, {type: cap, max: 3}]
     method: {max_bins: 4}
@@ -24,12 +24,12 @@ run_sets:
     baselines: [%s]
     seeds: [1, 2]
 sweeps:
-  zebra-2: {run_set: main, only: [zebra, b1], seeds: [1], grid: {goal: [2, 3]}}
-  zebra-4: {run_set: main, only: [zebra, b1, b2, b3], seeds: [1], grid: {goal: [2, 3]}}
-  zebra-8: {run_set: main, seeds: [1], grid: {goal: [2, 3]}}
+  zebra-2: {run_set: main, only: [zebra, b1], seeds: [1], grid: {buffer_size: [2, 3]}}
+  zebra-4: {run_set: main, only: [zebra, b1, b2, b3], seeds: [1], grid: {buffer_size: [2, 3]}}
+  zebra-8: {run_set: main, seeds: [1], grid: {buffer_size: [2, 3]}}
 """
 KEYS = ["zebra", *(f"b{number}" for number in range(1, 8))]
-SWEEP = {"family": "sweep", "x": "goal", "z": "peak"}
+SWEEP = {"family": "sweep", "x": "buffer_size", "z": "peak"}
 CASES = {name: {"family": name} for name in FAMILIES if name != "row"} | {
     "learning": {"family": "learning", "marks": True},
     "below": {"family": "learning", "below": "loss"},
@@ -38,7 +38,7 @@ CASES = {name: {"family": name} for name in FAMILIES if name != "row"} | {
     "sessions": {"family": "sessions", "of": "uploads"},
     "ablation": {"family": "ablation", "parts": ["error feedback", "momentum"]},
     "sweep": SWEEP,
-    "sweep-by-name": SWEEP | {"x": "baseline", "y": "goal", "kind": "lines"},
+    "sweep-by-name": SWEEP | {"x": "baseline", "y": "buffer_size", "kind": "lines"},
     "map": SWEEP | {"kind": "map"},
 }
 """A figure of each family, and those that look unlike it. A row is made of them."""
@@ -52,7 +52,7 @@ def run_study(folder, arms):
     own = (f"{key}: {{{fields % (0.1 + at / 16)}}}" for at, key in enumerate(keys))
     (folder / "experiments.yaml").write_text(STUDY % (", ".join(own), ", ".join(keys)))
     registry = load(folder / "experiments.yaml")
-    swept = [each for _, each in registry.swept("zebra-8") if each.condition.goal == 3]
+    swept = [each for _, each in registry.swept("zebra-8") if each.condition.buffer_size == 3]
     with warnings.catch_warnings(action="ignore"):  # of the rough times of so small a model
         for each in [*registry.resolve("main"), *swept]:
             flame.run(each.condition, runs=folder / "runs", run_set="main")

@@ -20,7 +20,7 @@ ARMS = {
 @pytest.fixture(scope="module")
 def ablation(tmp_path_factory):
     folder = tmp_path_factory.mktemp("ablation")
-    shared = {"baseline": "fluxtune", "clients": 4, "goal": 2, "concurrency": 3}
+    shared = {"baseline": "fluxtune", "clients": 4, "buffer_size": 2, "concurrency": 3}
     for name, fields in ARMS.items():
         flame.run(flame.Condition(stop={"rounds": 2}, **shared, **fields), runs=folder / name)
 

@@ -24,7 +24,7 @@ def folder(tmp_path_factory):
     folder = tmp_path_factory.mktemp("arms")
     (folder / "experiments.yaml").write_text("run_sets: {}")
     for name, fields in ARMS.items():
-        shared = {"goal": 3, "concurrency": 3, "stop": {"commits": 3}}
+        shared = {"buffer_size": 3, "concurrency": 3, "stop": {"rounds": 3}}
         flame.run(flame.Condition(**shared | fields), runs=folder / name)
     return folder
 

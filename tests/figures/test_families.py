@@ -161,9 +161,9 @@ def test_a_map_shows_every_mean_of_its_sweep(figs: Callable[..., Path], home: Pa
     peaks: dict[tuple[float, int], list[float]] = {}
     for path in (home / "runs").glob("*_tiny_*"):
         each = LearningRun(RunDir(path))
-        peaks.setdefault((each.run.condition.server_opt.lr, each.run.condition.goal), []).append(
-            each.peak() or 0.0
-        )  # type: ignore[union-attr]
+        peaks.setdefault(
+            (each.run.condition.server_opt.lr, each.run.condition.buffer_size), []
+        ).append(each.peak() or 0.0)  # type: ignore[union-attr]
     expected = [[sum(peaks[lr, goal]) / 2 for lr in (0.1, 1.0)] for goal in (1, 2)]
     np.testing.assert_allclose(grid, expected)
     assert {f"{value:#.3g}" for row in expected for value in row} <= words(figure)

@@ -21,8 +21,8 @@ from tests.figures.reading import drawn, words
 BOTH, EASY = ["fwdllm", "fluxtune_stable"], 0.45
 SWEEP = """
 run_sets:
-  few: {task: toy, trainers: 4, goal: 2, concurrency: 2, delays: {values: [1]}, stop: {rounds: 4},
-    baselines: [fedavg], seeds: [1, 2, 3]}
+  few: {task: toy, clients: 4, buffer_size: 2, concurrency: 2, delays: {values: [1]},
+    stop: {rounds: 4}, baselines: [fedavg], seeds: [1, 2, 3]}
 sweeps:
   rates: {run_set: few, grid: {method.lr: [0.05, 0.1]}}
 """

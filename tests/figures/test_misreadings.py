@@ -88,7 +88,10 @@ def test_a_sweep_says_what_it_lacks(figs, home, tmp_path):
     file = figs({"lines": FIGURES["lines"]}, arms={}, runs="few")
     with pytest.warns(ComparisonWarning, match="6 of 8 simulations .* `flame sweep steps`"):
         picture = drawn(file, "lines")
-    assert {name for _, name in picture.entries} == {"goal: 1", "goal: 2, nothing to show"}
+    assert {name for _, name in picture.entries} == {
+        "buffer_size: 1",
+        "buffer_size: 2, nothing to show",
+    }
 
 
 @pytest.mark.slow

@@ -198,7 +198,7 @@ def test_runs_are_grouped_by_baseline_or_by_a_given_name(home: Path) -> None:
         ("mine", "mine"),
     ]
     assert len({arm.look.marker for arm in with_looks(found)}) == 2
-    assert with_looks({"my goal=5": found["mine"]})[0].name == "my goal=5"
+    assert with_looks({"my buffer_size=5": found["mine"]})[0].name == "my buffer_size=5"
     assert_refused(lambda: with_looks(runs_by_name([str(first), str(first)])), "seed 1")
     assert_refused(lambda: one(str(home / "runs")), "only one can be shown")
 

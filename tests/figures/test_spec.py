@@ -22,7 +22,7 @@ ROOT = Path(__file__).parents[2]
 ONE: dict[str, Any] = {"one": {"family": "learning", "arms": ["fwdllm"]}}
 
 
-BARE_SWEEP = {"family": "sweep", "sweep": "steps", "x": "goal", "y": "seed"}
+BARE_SWEEP = {"family": "sweep", "sweep": "steps", "x": "buffer_size", "y": "seed"}
 LEARNING = {"family": "learning"}
 
 
@@ -49,9 +49,9 @@ WRONG_FIGURES: list[tuple[dict[str, Any], list[str]]] = [
     ({"family": "ablation", "parts": ["a"]}, ["`parts`", '["a"]']),
     ({"family": "ablation", "parts": []}, ["`parts`", "`[]`"]),
     ({"family": "ablation", "parts": ["a", "b", "c"]}, ["`parts`", "at most 2"]),
-    (BARE_SWEEP | {"y": "goal"}, ["`x`", "`y`", "`goal`"]),
+    (BARE_SWEEP | {"y": "buffer_size"}, ["`x`", "`y`", "`buffer_size`"]),
     (BARE_SWEEP | {"sweep": "stpes"}, ["`stpes`", "`steps`"]),
-    (BARE_SWEEP | {"y": "trainers"}, ["`steps`"]),
+    (BARE_SWEEP | {"y": "clients"}, ["`steps`"]),
 ]
 WRONG_SECTIONS: list[tuple[dict[str, Any], list[str]]] = [
     ({"figures": {}}, ["`figures`"]),
@@ -296,7 +296,7 @@ def test_a_run_without_telemetry_is_named(
         (runs / path.name).mkdir(parents=True)
         for name in ("condition.json", "verdict.json"):
             (runs / path.name / name).write_bytes((path / name).read_bytes())
-    sweep = {"two": {"family": "sweep", "sweep": "steps", "x": "goal", "y": "server_opt.lr"}}
+    sweep = {"two": {"family": "sweep", "sweep": "steps", "x": "buffer_size", "y": "server_opt.lr"}}
     for figures, arms in ((ONE, {"fwdllm": {"run_set": "paper"}}), (sweep, {})):
         file = figs(figures, arms=arms, runs=str(runs))
         assert_refused(
@@ -318,6 +318,6 @@ def test_a_sweep_has_the_colour_of_the_arm_that_runs_its_baseline(figs, home):
         "other": {"run_set": "paper", "baseline": "fwdllm"},
     }
     arms["mine"] = {"run_set": "tiny", "baseline": "one"}
-    sweep = {"family": "sweep", "sweep": "steps", "x": "goal"}
+    sweep = {"family": "sweep", "sweep": "steps", "x": "buffer_size"}
     cast = ArmSet(Figs(figs({"sweep": sweep}, arms=arms)), home / "runs", {}, blind=False)
     assert (cast.looks["one"].name, cast.looks["one"].colour) == ("one", cast.all[2].look.colour)

@@ -24,7 +24,7 @@ NOISY = condition(Pictures(dropout=0.3))
 SWEEP = """
 run_sets:
   one: {task: {type: "tests.gpus.tasks:Pictures", dropout: 0.3}, baselines: [fedavg], seeds: [1],
-        trainers: 2, goal: 2, concurrency: 2, stop: {rounds: 2}}
+        clients: 2, buffer_size: 2, concurrency: 2, stop: {rounds: 2}}
 sweeps:
   rates: {run_set: one, grid: {method.lr: [0.1, 0.2, 0.3]}}
 """

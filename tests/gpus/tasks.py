@@ -65,5 +65,5 @@ class PuttingLoop(flame.TorchMethod):
 
 def condition(task, rounds=3, **changes):
     method = {"type": "local_sgd", "batch_size": 8}
-    sizes = {"trainers": 2, "goal": 2, "concurrency": 2, "stop": {"rounds": rounds}}
+    sizes = {"clients": 2, "buffer_size": 2, "concurrency": 2, "stop": {"rounds": rounds}}
     return flame.Condition(task=task, **{"method": method} | sizes | changes)

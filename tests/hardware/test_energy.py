@@ -33,7 +33,7 @@ class KnowsWhatWasSpent(flame.Algorithm):
 
 @pytest.mark.slow
 def test_jobs_rounds_and_algorithms_have_each_clients_joules(boards, tmp_path):
-    run = flame.run(condition(KnowsWhatWasSpent(), hardware=boards, wan=LINK), runs=tmp_path)
+    run = flame.run(condition(KnowsWhatWasSpent(), hardware=boards, network=LINK), runs=tmp_path)
     close = {"rel": 0.01}  # the message has one more number than the model
     for kind in ("dispatch", "accepted"):
         assert run.frame(kind).sort("id")["joules"].to_list() == pytest.approx(JOBS_J * 2, **close)
@@ -48,7 +48,7 @@ def test_jobs_rounds_and_algorithms_have_each_clients_joules(boards, tmp_path):
 
 @pytest.mark.slow
 def test_a_dropped_job_has_the_joules_that_it_has_spent(boards, tmp_path):
-    made = condition(hardware=boards, goal=2, stragglers="drop", stop={"rounds": 1})
+    made = condition(hardware=boards, buffer_size=2, stragglers="drop", stop={"rounds": 1})
     dropped = flame.run(made, runs=tmp_path).frame("straggler")
     assert dropped["joules"].to_list() == pytest.approx([5 * EPOCH_S] * 2)
 
@@ -57,7 +57,7 @@ def test_a_dropped_job_has_the_joules_that_it_has_spent(boards, tmp_path):
 @pytest.mark.parametrize("leaves", [{}, {"t1": 2.5 * EPOCH_S}])
 def test_jobs_under_way_have_spent_their_part(leaves, tmp_path):
     boards = [device_file(tmp_path), device_file(tmp_path, "slow", speed=0.3)]
-    settings = {"loop": "async", "goal": 1, "population": {"leaves": leaves}}
+    settings = {"loop": "async", "buffer_size": 1, "population": {"leaves": leaves}}
     run = flame.run(condition(hardware=boards, stop={"rounds": 9}, **settings), runs=tmp_path)
     times, joules = run.curve()["time_s", "joules"]
     at_work_s = [3 * now + min(now, leaves.get("t1", now)) for now in times]
@@ -67,7 +67,7 @@ def test_jobs_under_way_have_spent_their_part(leaves, tmp_path):
 
 
 def test_a_client_with_an_empty_battery_is_not_asked_again(tmp_path):
-    model, sizes = Batteries(capacity_j=2.5 * 5 * EPOCH_S), {"goal": 1, "concurrency": 1}
+    model, sizes = Batteries(capacity_j=2.5 * 5 * EPOCH_S), {"buffer_size": 1, "concurrency": 1}
     made = condition(
         hardware=device_file(tmp_path), system_model=model, stop={"rounds": 99}, **sizes
     )
@@ -78,7 +78,7 @@ def test_a_client_with_an_empty_battery_is_not_asked_again(tmp_path):
 
 @pytest.mark.slow
 def test_the_figure_shows_how_the_joules_are_spread(boards, tmp_path):
-    run = flame.run(condition(hardware=boards, wan=LINK), runs=tmp_path)
+    run = flame.run(condition(hardware=boards, network=LINK), runs=tmp_path)
     figs = {
         "arms": {"mine": {"dirs": [str(run.path)]}},
         "figures": {"spent": {"family": "client_energy"}},

@@ -36,7 +36,7 @@ def boards(tmp_path):
 
 @pytest.mark.slow
 def test_time_and_energy_of_rounds(boards, tmp_path):
-    curve = flame.run(condition(hardware=boards, wan=LINK), runs=tmp_path).curve()
+    curve = flame.run(condition(hardware=boards, network=LINK), runs=tmp_path).curve()
     round_s = 1 + 2 * EPOCH_S + 2
     joules = 4 * (2 * 1 + 3 * 2) + 5 * (2 + 4) * EPOCH_S + 0.5 * 2 * EPOCH_S
     assert curve["time_s"].to_list() == pytest.approx([round_s, 2 * round_s])
@@ -47,7 +47,7 @@ def test_time_and_energy_of_rounds(boards, tmp_path):
 
 @pytest.mark.slow
 def test_dropped_work_counts_as_far_as_it_got(boards, tmp_path):
-    made = condition(hardware=boards, goal=2, stragglers="drop", stop={"rounds": 1})
+    made = condition(hardware=boards, buffer_size=2, stragglers="drop", stop={"rounds": 1})
     curve = flame.run(made, flame.World(level="summary"), runs=tmp_path).curve()
     assert curve["flops"][0] == pytest.approx((2 + 2 * 0.5) * 25 * GRADIENT)
     assert curve["joules"][0] == pytest.approx(4 * 5 * EPOCH_S)
@@ -56,7 +56,9 @@ def test_dropped_work_counts_as_far_as_it_got(boards, tmp_path):
 @pytest.mark.slow
 def test_the_losses_that_a_selector_asks_for_count(boards, tmp_path):
     select = {"type": "power_of_choice", "candidates": 4}
-    made = condition(hardware=boards[0], select=select, goal=1, concurrency=1, stop={"rounds": 1})
+    made = condition(
+        hardware=boards[0], select=select, buffer_size=1, concurrency=1, stop={"rounds": 1}
+    )
     curve = flame.run(made, runs=tmp_path).curve()
     assert curve["flops"][0] == 100 * FORWARD + 25 * GRADIENT
     assert curve["time_s"][0] == pytest.approx(25 * FORWARD / 1e6 + EPOCH_S)
@@ -105,22 +107,24 @@ def with_small_devices(tmp_path, **changes):
 @pytest.mark.warns("a round asks 4 clients and takes 2")
 @pytest.mark.parametrize("more", [{}, {"population": {"joins": {"t1": 0.01, "t2": 0.02}}}])
 def test_a_client_without_the_memory_is_left_out(tmp_path, more):
-    made = with_small_devices(tmp_path, goal=2, stop={"rounds": 4}, **more)
+    made = with_small_devices(tmp_path, buffer_size=2, stop={"rounds": 4}, **more)
     with pytest.warns(TaskWarning, match="2 of 4 clients are left out, with 60% of the samples"):
         run = flame.run(made, runs=tmp_path)
     assert (run.verdict, {*run.frame("dispatch")["trainer"]}) == ("COMPLETED", {"t0", "t2"})
 
 
 def test_too_few_devices_with_the_memory_are_refused(tmp_path):
-    made = with_small_devices(tmp_path, goal=3)
-    assert_refused(lambda: flame.run(made, runs=tmp_path), "2 of the 4", "lower `goal` to 2")
+    made = with_small_devices(tmp_path, buffer_size=3)
+    assert_refused(lambda: flame.run(made, runs=tmp_path), "2 of the 4", "lower `buffer_size` to 2")
 
 
 @pytest.mark.slow
 @pytest.mark.real
 @pytest.mark.warns("2 of 4 clients are left out")
 def test_a_pair_is_exact(tmp_path):
-    made = with_small_devices(tmp_path, goal=1, concurrency=2, loop="async", stop={"rounds": 6})
+    made = with_small_devices(
+        tmp_path, buffer_size=1, concurrency=2, loop="async", stop={"rounds": 6}
+    )
     sim, real = flame.run(made, runs=tmp_path), run_for_real(made, tmp_path, workers=1)
     assert parted(real, sim) == []
     costs = ["time_s", "flops", "peak_bytes", "joules"]
@@ -129,7 +133,7 @@ def test_a_pair_is_exact(tmp_path):
 
 @pytest.mark.slow
 def test_a_resume_is_exact_and_keeps_the_stored_counts(boards, tmp_path, monkeypatch):
-    made = condition(Longer(), hardware=boards, wan=LINK, stop={"rounds": 4})
+    made = condition(Longer(), hardware=boards, network=LINK, stop={"rounds": 4})
     whole = flame.run(made, runs=tmp_path / "whole")
     cut = cut_short(made, flame.World(), tmp_path / "cut", 12)
     monkeypatch.setattr("flame.counting.operations.bytes_in", lambda nested: 10**15)
@@ -154,7 +158,7 @@ def test_methods_with_other_default_delays_are_comparable(boards):
 def test_a_price_is_what_the_run_charges(boards, tmp_path):
     for method in ("local_sgd", Longer()):
         # The price is that of the message after the trial, which has two rounds.
-        made = condition(method, hardware=boards, wan=LINK, stop={"rounds": 3})
+        made = condition(method, hardware=boards, network=LINK, stop={"rounds": 3})
         sent = flame.run(made, runs=tmp_path).frame("dispatch").filter(model_version=2)
         priced, sent = flame.price(made), sent.sort("trainer")[:2]
         assert priced["device"].to_list() == ["board", "slow"]
@@ -178,7 +182,7 @@ def test_each_client_has_its_bandwidth_and_knows_its_joules(tmp_path):
     watts = WATTS | {"waiting": 0}
     boards = [device_file(tmp_path, f"b{n}", speed=1 / n, watts=watts) for n in (1, 2)]
     wan = LINK | {"up_mbit": [times * LINK["up_mbit"] for times in (1, 2, 4)]}
-    run = flame.run(condition(KnowsItsJoules(), hardware=boards, wan=wan), runs=tmp_path)
+    run = flame.run(condition(KnowsItsJoules(), hardware=boards, network=wan), runs=tmp_path)
     assert run.curve()["joules"][0] == pytest.approx(2 * 4 + 5 * 6 * EPOCH_S + 3 * 5.5)
 
 

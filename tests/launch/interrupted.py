@@ -13,8 +13,8 @@ from flame.runtime.books import journal
 from flame.telemetry.reader import Telemetry
 
 PLAIN: dict[str, Any] = {
-    "trainers": 10,
-    "goal": 3,
+    "clients": 10,
+    "buffer_size": 3,
     "concurrency": 6,
     "loop": "async",
     "select": "async_oort",

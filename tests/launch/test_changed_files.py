@@ -44,8 +44,8 @@ def finished(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
     condition = package.Condition(
         task={"type": "toy", "samples": 32},
-        trainers=4,
-        goal=2,
+        clients=4,
+        buffer_size=2,
         concurrency=3,
         delays={"values": [0.05, 0.06, 0.08]},
         eval={"rows": 64},

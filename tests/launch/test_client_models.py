@@ -62,7 +62,7 @@ SLOW = [flame.World(pool=2), flame.World(kind="real", wait=False)]
 )
 def test_an_exported_model_has_its_recorded_score(method, world, tmp_path):
     task = OwnTests(frozen=method is FineTuned)
-    run = flame.run(condition(method, task=task, goal=2), world)
+    run = flame.run(condition(method, task=task, buffer_size=2), world)
     assert_scores(run, tmp_path / "own.safetensors")
     assert len([*run.path.glob("clients/*")]) <= len(PARTS)
 
@@ -71,7 +71,7 @@ def test_an_exported_model_has_its_recorded_score(method, world, tmp_path):
 @pytest.mark.parametrize("blobs", ["all", "0"])
 def test_an_extension_has_the_models_of_the_earlier_rounds(blobs, tmp_path):
     for rounds in (4, 5):
-        longer = condition("fedbn", rounds, task=OwnTests(), goal=1)
+        longer = condition("fedbn", rounds, task=OwnTests(), buffer_size=1)
         run = flame.run(longer, flame.World(blobs=blobs), resume=True)
     assert_scores(run, tmp_path / "own.safetensors")
 
@@ -88,7 +88,7 @@ def test_updates_after_the_last_round_do_not_count(tmp_path):
 @pytest.mark.warns("room for the personal models of only 1 of the")
 def test_a_missing_model_is_explained(tmp_path):
     room_for_one = flame.World(client_models_gb=0.00015)
-    run = flame.run(condition("local_only", 1, task=OwnTests(), goal=2), room_for_one)
+    run = flame.run(condition("local_only", 1, task=OwnTests(), buffer_size=2), room_for_one)
     first, second = run.frame("trainer_round")["trainer"]
     idle = min({"t0", "t1", "t2"} - {first, second})
     with pytest.warns(UserWarning, match="the server's untrained model"):

@@ -86,7 +86,7 @@ def ray() -> Iterator[Any]:
 
 
 def test_a_lost_process_changes_no_bit(ray: Any, tmp_path: Path) -> None:
-    of, theta = condition(trainers=2, goal=1), {"theta": numbers(0.0, 0.0)}
+    of, theta = condition(clients=2, buffer_size=1), {"theta": numbers(0.0, 0.0)}
     tasks: list[Request] = [Work(f"t{seed % 2}", 0, 0, seed, theta) for seed in range(9)]
     tasks.append(Evaluate(0, {"theta": numbers(0.0, 1.0)}))
     inline, executor = Inline(Learner(of)), Ray(partial(DiesOnce, of, tmp_path / "mark"), ray)
@@ -98,7 +98,7 @@ def test_a_lost_process_changes_no_bit(ray: Any, tmp_path: Path) -> None:
 
 
 def test_work_that_may_be_cancelled_is_sent_only_when_a_core_is_free(ray: Any) -> None:
-    executor = Ray(partial(Learner, condition(trainers=2, goal=1)), ray)
+    executor = Ray(partial(Learner, condition(clients=2, buffer_size=1)), ray)
     executor.may_cancel, executor._slots = True, 1
     tickets = [executor.submit(Work("t0", 0, 0, n, {"theta": numbers(0.0, 0.0)})) for n in range(9)]
     for due, ticket in enumerate(reversed(tickets)):
@@ -123,7 +123,9 @@ def test_the_runs_of_a_sweep_come_back_from_the_cluster(
     ray: Any, flame: Any, sections: dict[str, Any], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(study, "memory_of_run", lambda machine: 1 << 20)
-    sections["sweeps"] = {"it": {"run_set": "small", "only": ["plain"], "grid": {"goal": [1, 2]}}}
+    sections["sweeps"] = {
+        "it": {"run_set": "small", "only": ["plain"], "grid": {"buffer_size": [1, 2]}}
+    }
     done = flame("sweep", "it", "--executor", "ray")
     assert (done.exit_code, "hosts differ" in done.output) == (0, False), done.output
     first, second = sorted((tmp_path / "runs").iterdir())
@@ -143,7 +145,9 @@ def test_a_sweep_leaves_out_the_runs_of_a_host_with_other_inputs(
         preparing, "origin_here", lambda own: replace(origin_here(own), init="other")
     )
     monkeypatch.setattr(study, "memory_of_run", lambda machine: 1 << 20)
-    sections["sweeps"] = {"it": {"run_set": "small", "only": ["plain"], "grid": {"goal": [1]}}}
+    sections["sweeps"] = {
+        "it": {"run_set": "small", "only": ["plain"], "grid": {"buffer_size": [1]}}
+    }
     done = flame("sweep", "it", "--executor", "ray")
     assert (done.exit_code, "is left out" in done.output) == (1, True), done.output
     assert "COMPLETED" not in done.output.split("is left out")[1]
@@ -180,7 +184,7 @@ def own(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Condition:
     (parts / "values.py").write_text("RATE = 0.03")
     monkeypatch.syspath_prepend(tmp_path)
     method = {"type": f"{name}:Own", "folder": str(tmp_path)}
-    return Condition(task="toy", method=method, stop={"commits": 5})
+    return Condition(task="toy", method=method, stop={"rounds": 5})
 
 
 def model_of(path: Path) -> bytes:
@@ -217,14 +221,14 @@ def test_a_host_of_another_kind_is_recorded_and_named(
     there = describe_host("cpu")
     here = there | {"numpy": "0.1"} if differs else there
     monkeypatch.setattr("flame.launch.preflight.preparing.describe_host", lambda device: here)
-    ui, of = Harm(tmp_path, 99, print), condition(trainers=4, goal=2, stop={"cycles": 2})
+    ui, of = Harm(tmp_path, 99, print), condition(clients=4, buffer_size=2, stop={"cycles": 2})
     away = run(of, World(executor="ray"), runs=tmp_path, ui=ui)
     assert origin_of(RunDir(away.path)).hosts == [there] * differs + [here]
     assert [f"numpy {there['numpy']} against 0.1" in note for note in ui.notes] == [True] * differs
 
 
 def test_a_host_with_other_data_is_refused(ray: Any) -> None:
-    executor = Ray(partial(Learner, condition(trainers=2, goal=1)), ray)
+    executor = Ray(partial(Learner, condition(clients=2, buffer_size=1)), ray)
     executor.data = "other"
     error = executor.submit(Work("t0", 0, 0, 0, {})).wait().error
     assert error.startswith(f"on {gethostname()}: ")
@@ -254,7 +258,7 @@ def test_an_interrupted_simulation_comes_back(
         os.kill(os.getpid(), signal.SIGINT)
 
     monkeypatch.setattr(ui := Ui(), "started", interrupt)
-    endless = Condition(task="toy", method="local_sgd", stop={"commits": 10**7})
+    endless = Condition(task="toy", method="local_sgd", stop={"rounds": 10**7})
     assert on_cluster(endless, tmp_path, ui).verdict == "INTERRUPTED"
     [back] = tmp_path.iterdir()
     Checkpoint.read(back)
@@ -279,7 +283,7 @@ def test_a_run_moves_in_parts_and_only_a_trusted_checkpoint_is_signed(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_changed: bool
 ) -> None:
     here = run(
-        condition(trainers=4, goal=2, select="random", stop={"cycles": 4}), runs=tmp_path
+        condition(clients=4, buffer_size=2, select="random", stop={"cycles": 4}), runs=tmp_path
     ).path
     with (here / "checkpoint").open("ab") as file:
         file.write(b" " * is_changed)
@@ -349,7 +353,7 @@ def test_a_script_reaches_the_cluster_or_its_lost_value_is_named(ray, kernel, mo
     Path("parses.py").write_text(PARSES)
     monkeypatch.setattr(sys, "argv", ["main.py", "--decay", "0.5"])
     main = kernel()(DECAYS)
-    of = Condition(method=main.Mine(), trainers=2, goal=2, stop={"rounds": 1})
+    of = Condition(method=main.Mine(), clients=2, buffer_size=2, stop={"rounds": 1})
     here = run(of)
     sending = cluster.caller
 

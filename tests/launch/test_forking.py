@@ -19,8 +19,8 @@ from flame.telemetry.rundir import Parent, RunDir
 from tests.cli.fixtures import Flame, Refused
 
 SHAPE: dict[str, Any] = {
-    "trainers": 6,
-    "goal": 3,
+    "clients": 6,
+    "buffer_size": 3,
     "concurrency": 5,
     "loop": "async",
     "select": "async_oort",
@@ -253,14 +253,14 @@ def test_a_fork_that_ends_before_its_cycle_fails(flame: Flame, tmp_path: Path) -
         ("--fork-at 24 --set server_opt.lr=1", ["24 cycles"]),
         ("--fork-at 0 --set server_opt.lr=1", ["at 0"]),
         ("--fork-at 3", ["--set"]),
-        ("--fork-at 3 --set trainers=7", ["`trainers`"]),
+        ("--fork-at 3 --set clients=7", ["`clients`"]),
         ("--fork-at 3 --set server_opt.lr", ["--set server_opt.lr"]),
         ("--fork-at 3 --set server_opt.lr='0.1'", ["`server_opt.lr`", "`lr: 0.1`"]),
         ("--fork-at 3 --set server_opt.lr=high", ["`server_opt.lr`", '"high"']),
         ("--fork-at 3 --set stop.cycles='30'", ["`stop.cycles`", "`cycles: 30`"]),
         ("--fork-at 3 --set stop.cycles=1", ["at 3", "`stop.cycles`"]),
         ("--fork-at 3 --set stop.cycles=3 --set server_opt.lr=1", ["`stop.cycles`", "more than 3"]),
-        ("--fork-at 9 --set stop.commits=1", ["`stop.commits`"]),
+        ("--fork-at 9 --set stop.rounds=1", ["`stop.rounds`"]),
         ("--fork-at 9 --set stop.accepts=20", ["`stop.accepts`"]),
         ("--fork-at 9 --set stop.runtime_s=0.5", ["`stop.runtime_s`"]),
         ("--set server_opt.lr=1", ["--fork-at"]),

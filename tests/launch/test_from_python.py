@@ -19,15 +19,17 @@ from tests.waiting import COMMAND_S
 pytestmark = pytest.mark.slow
 
 FIELDS: dict[str, Any] = {
-    "task": "toy", "method": LocalSgd(lr=0.1, epochs=2), "trainers": 6, "goal": 3, "concurrency": 3,
-    "delays": {"values": [0.03, 0.05]}, "stop": {"cycles": 6},
+    "task": "toy", "method": LocalSgd(lr=0.1, epochs=2), "clients": 6, "buffer_size": 3,
+    "concurrency": 3, "delays": {"values": [0.03, 0.05]}, "stop": {"cycles": 6},
 }  # fmt: skip
 
 
 def test_a_condition_takes_its_fields_as_keywords() -> None:
     assert Condition(**FIELDS | {"method": LocalSgd}).method == LocalSgd()
     assert_refused(lambda: Condition(tsak="toy", **FIELDS), "`tsak`", "`task`")
-    assert_refused(lambda: Condition(**FIELDS | {"goal": 7}), "`goal`", "`concurrency`")
+    assert_refused(
+        lambda: Condition(**FIELDS | {"buffer_size": 7}), "`buffer_size`", "`concurrency`"
+    )
 
 
 def test_a_run_does_not_change_the_callers_random_state(flame: Flame) -> None:
@@ -89,7 +91,7 @@ import flame
 from signs import Signs, Slower
 
 condition = flame.Condition(
-    task=Signs(), method=Slower(lr=0.5), trainers=6, goal=3, concurrency=3,
+    task=Signs(), method=Slower(lr=0.5), clients=6, buffer_size=3, concurrency=3,
     delays={"values": [0.1, 0.15]}, stop={"cycles": 5},
 )
 pair = flame.pair(condition)

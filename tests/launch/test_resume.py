@@ -42,7 +42,7 @@ def test_a_run_killed_at_any_step_ends_like_an_uninterrupted_one(
     condition, world = Condition.model_validate(shape), World(checkpoint=every)
     whole = flame.run(condition, world, runs=tmp_path)
     steps, expected = sum(node.steps for node in replay(whole.path)), books(whole.path)
-    for at in Random(every).sample(range(condition.trainers + 2, steps), 2):
+    for at in Random(every).sample(range(condition.clients + 2, steps), 2):
         path = cut_short(condition, world, tmp_path, at)
         resumed = resume(path, condition, world)
         assert (resumed.verdict, resumed.reason, resumed.accepts) == (

@@ -57,7 +57,7 @@ def sweep(variable, seeds, tmp_path, monkeypatch):
     (tmp_path / f"needs_{variable}.py").write_text(METHOD)
     monkeypatch.syspath_prepend(tmp_path)
     method = {"type": f"needs_{variable}:NeedsData", "variable": variable}
-    settings = {"task": "toy", "method": method, "stop": {"commits": 2}}
+    settings = {"task": "toy", "method": method, "stop": {"rounds": 2}}
     jobs = [
         Job(flame.Condition(**settings, seed=seed), flame.World(), "small", tmp_path / "runs")
         for seed in seeds

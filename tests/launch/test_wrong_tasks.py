@@ -90,7 +90,7 @@ NAMES: dict[str, tuple[str, list[str]]] = {
     ),
     "a file that isn't there": ("task=more/my_idea.py:Good", ["`more/my_idea.py:Good`"]),
     "a file with the name of a module": ("task=more/json.py:Good", ["another module", "`json`"]),
-    "too few samples": ("trainers=33", ["my_ideas:Good", "`clients`"]),
+    "too few samples": ("clients=33", ["my_ideas:Good", "`clients`"]),
 }
 CASES = [
     *(

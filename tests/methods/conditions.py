@@ -1,8 +1,8 @@
 """Settings that the tests of several methods use."""
 
 UNRELIABLE = {
-    "trainers": 8,
-    "goal": 2,
+    "clients": 8,
+    "buffer_size": 2,
     "concurrency": 6,
     "loop": "async",
     "select": "fedbuff",

@@ -85,11 +85,11 @@ def condition(method: Any, commits: int = 1, **changes: Any) -> Condition:
     """Return a condition with two clients of `Parabolas`, both in every round."""
     plain = {
         "task": f"{__name__}:Parabolas",
-        "trainers": 2,
-        "goal": 2,
+        "clients": 2,
+        "buffer_size": 2,
         "concurrency": 2,
         "eval": {"every": 0},
-        "stop": {"commits": commits},
+        "stop": {"rounds": commits},
     }
     return Condition.model_validate(plain | {"method": method} | changes)
 

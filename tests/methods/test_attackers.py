@@ -39,8 +39,8 @@ def accuracy(rule: str, attackers: int = 2) -> float:
         {"type": f"{__name__}:Attacked", "attackers": attackers, "epochs": 2},
         30,
         task={"type": "toy", "samples": 256},
-        trainers=10,
-        goal=10,
+        clients=10,
+        buffer_size=10,
         concurrency=10,
         aggregate=RULES[rule],
     )
@@ -119,7 +119,7 @@ def lying(honest: Any, lie: dict[str, Any]) -> Any:
 def test_no_number_of_one_trainer_ends_a_run(lie: str, goal: int) -> None:
     """Where each cycle has a single update, that of the liar is all there is."""
     for each in METHODS:
-        of = condition(commits=6, task="toy", trainers=4, goal=goal, concurrency=3, **each)
+        of = condition(commits=6, task="toy", clients=4, buffer_size=goal, concurrency=3, **each)
         aggregator, simulation = federation(of)
         learner = simulation._executor._learner
         learner.run = lying(learner.run, LIES[lie])

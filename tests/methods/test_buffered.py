@@ -24,8 +24,8 @@ def test_uploads_of_two_versions_weigh_the_same() -> None:
     of = condition(
         {"type": f"{__name__}:Numbered", "shares": "uniform"},
         20,
-        trainers=10,
-        goal=5,
+        clients=10,
+        buffer_size=5,
         concurrency=8,
         loop="async",
         select="fedbuff",

@@ -144,7 +144,13 @@ def test_the_model_learns_as_well_as_with_full_uploads(method: str, up: Any) -> 
     for each in ("full", up):
         aggregator, simulation = federation(
             condition(
-                method, 60, task="toy", trainers=5, goal=5, concurrency=5, payload={"up": each}
+                method,
+                60,
+                task="toy",
+                clients=5,
+                buffer_size=5,
+                concurrency=5,
+                payload={"up": each},
             )
         )
         simulation.run()

@@ -39,7 +39,12 @@ def app(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Any]:
 def curve(app: Any, method: Any) -> tuple[list[float], list[float]]:
     """Return the losses and scores of three rounds."""
     condition = flame.Condition(
-        task=app.Digits(), method=method, trainers=2, goal=2, concurrency=2, stop={"commits": 3}
+        task=app.Digits(),
+        method=method,
+        clients=2,
+        buffer_size=2,
+        concurrency=2,
+        stop={"rounds": 3},
     )
     found = flame.run(condition).curve()
     return found["loss"].to_list(), found["score"].to_list()
@@ -94,7 +99,7 @@ def test_a_client_that_ignores_its_rows_is_warned_of(app, monkeypatch, recwarn, 
 
     if reads_rows:
         monkeypatch.setattr(app, "client_fn", with_rows)
-    sizes = {"trainers": 2, "goal": 2, "stop": {"commits": 1}}
+    sizes = {"clients": 2, "buffer_size": 2, "stop": {"rounds": 1}}
     sizes |= {"task": app.Digits(), "method": app.Quickstart(config=CONFIG)}
     flame.run(flame.Condition(partition="shards", **sizes))
     said = " ".join(str(each.message) for each in recwarn)
@@ -114,7 +119,7 @@ def test_the_numbers_that_a_client_reports_are_in_the_curve(app, monkeypatch):
         return *fit(self, parameters, config)[:2], reported | {"fit_time": perf_counter()}
 
     monkeypatch.setattr(app.FlowerClient, "fit", reporting)
-    sizes = {"trainers": 2, "goal": 2, "stop": {"commits": 1}}
+    sizes = {"clients": 2, "buffer_size": 2, "stop": {"rounds": 1}}
     with pytest.warns(UserWarning, match="`fit_time` isn't recorded") as said:
         run = flame.run(
             flame.Condition(task=app.Digits(), method=app.Quickstart(config=CONFIG), **sizes)

@@ -105,8 +105,8 @@ class Remembering(Chosen):
 
 
 def condition(method):
-    sizes = dict.fromkeys(("trainers", "goal", "concurrency"), CLIENTS)
-    return flame.Condition(task=Small(), method=method, stop={"commits": ROUNDS}, **sizes)
+    sizes = dict.fromkeys(("clients", "buffer_size", "concurrency"), CLIENTS)
+    return flame.Condition(task=Small(), method=method, stop={"rounds": ROUNDS}, **sizes)
 
 
 @pytest.mark.slow_except("client_fn with a mod")

@@ -62,7 +62,11 @@ OPTIMIZERS = ["Adam", {"type": "SGD", "momentum": 0.9}]
 @pytest.mark.warns("here it waits for a round", method={"type": "fedasync"})
 @pytest.mark.warns("is FedAvg when", method={"type": "fednova"})
 def test_memory_is_freed_without_the_collector(method, collector, tmp_path):
-    sizes = {} if method["type"] == "centralized" else {"trainers": 4, "goal": 4, "concurrency": 4}
+    sizes = (
+        {}
+        if method["type"] == "centralized"
+        else {"clients": 4, "buffer_size": 4, "concurrency": 4}
+    )
     scoring = {"held_out": 0.2}
     condition = flame.Condition(
         task=Normed(), method=method, **sizes, eval=scoring, stop={"cycles": 5}

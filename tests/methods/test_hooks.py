@@ -73,7 +73,7 @@ def test_functions_that_flame_or_the_class_calls_get_no_warning(base, names):
 
 
 def run(method, tmp_path, **fields):
-    sizes = dict.fromkeys(("trainers", "goal", "concurrency"), 2)
+    sizes = dict.fromkeys(("clients", "buffer_size", "concurrency"), 2)
     condition = flame.Condition(task=Digits(), method=method, stop={"rounds": 1}, **sizes, **fields)
     return flame.run(condition, runs=tmp_path)
 

@@ -134,7 +134,7 @@ def test_fedasync_steps_from_the_present_model() -> None:
     late: Any = SimpleNamespace(rate=0.5**0.5, samples=3, sent=sent)
     step = FedAsync().merge([late], {}, server)[0]
     assert 1 - 0.6 * step == pytest.approx([1.18667619], rel=0, abs=1e-8)
-    alone = {"goal": 1, "loop": "async", "delays": {"values": (3.0, 4.0)}}
+    alone = {"buffer_size": 1, "loop": "async", "delays": {"values": (3.0, 4.0)}}
     found = model(condition({"type": "fedasync", "epochs": 2, "mu": 0.0}, 2, **alone))
     first = 0.6 * 0.19
     assert found == pytest.approx(first + 0.6 * 0.5**0.5 * (1.44 - first), rel=0, abs=1e-12)
@@ -174,7 +174,13 @@ def test_local_sgd_equals_fedavg_in_plain_numpy() -> None:
     """
     method = {"type": "local_sgd", "lr": 0.3, "epochs": 3, "batch_size": 7}
     of = condition(
-        method, 12, task="toy", partition=f"{__name__}:Unequal", trainers=4, goal=4, concurrency=4
+        method,
+        12,
+        task="toy",
+        partition=f"{__name__}:Unequal",
+        clients=4,
+        buffer_size=4,
+        concurrency=4,
     )
     task = Learner(of).task
     data = {node: task.objective(task.rows(node)) for node in of.nodes}
@@ -256,7 +262,7 @@ def test_the_servers_memory_is_the_mean_of_the_clients(
         (1, {"method": {"type": "scaffold", "epochs": 2, "control": "gradient"}}, -4.5),
         (1, {}, -4.075),
         (2, {}, -3.0325),  # the mean of (theta - x) / (K lr), without the c of before
-        (1, {"goal": 1, "delays": {"values": [99, 1]}}, -3.6),  # the second client alone
+        (1, {"buffer_size": 1, "delays": {"values": [99, 1]}}, -3.6),  # the second client alone
     ],
 )
 def test_c_is_the_mean_gradient_of_all_clients(commits: int, changes: Any, c: float) -> None:
@@ -324,7 +330,7 @@ class Noisy(Scaffold):
 
 def test_an_answer_depends_only_on_its_arguments() -> None:
     """It doesn't depend on earlier clients, nor on the state of global generators."""
-    of = condition({"type": f"{__name__}:Noisy", "epochs": 2}, task="toy", trainers=3)
+    of = condition({"type": f"{__name__}:Noisy", "epochs": 2}, task="toy", clients=3)
     learner, c = Learner(of), tensor(np.linspace(-1, 1, 63))
     works = [
         Work(node, 0, 0, seed, learner.facts.init | {"c": c}, {"c": c})

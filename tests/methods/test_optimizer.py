@@ -64,7 +64,7 @@ def test_diloco_of_one_client_is_adamw() -> None:
     """
     inner = {"lr": 0.01, "steps": 4, "optimizer": {"type": "AdamW", "weight_decay": 0.1}} | ALL
     alone = {
-        "task": "toy", "trainers": 1, "goal": 1, "concurrency": 1,
+        "task": "toy", "clients": 1, "buffer_size": 1, "concurrency": 1,
         "server_opt": {"type": "nesterov", "lr": 1.0, "beta": 0.0},
     }  # fmt: skip
     of = condition({"type": "diloco"} | inner, 3, **alone)
@@ -82,7 +82,7 @@ def test_diloco_of_one_client_is_adamw() -> None:
 )
 def test_no_state_passes_from_client_to_client(method: str) -> None:
     """The answers are the same in the order A B C, in the order C B A, and alone."""
-    of = condition({"type": method, "steps": 3, "optimizer": MOMENTUM}, task="toy", trainers=3)
+    of = condition({"type": method, "steps": 3, "optimizer": MOMENTUM}, task="toy", clients=3)
     learner = Learner(of)
     answers = [work(learner, node) for node in of.nodes]
     assert [work(learner, node) for node in reversed(of.nodes)] == answers[::-1]

@@ -143,7 +143,7 @@ def test_buffers_are_averaged_without_the_server_optimizer() -> None:
 @pytest.mark.parametrize("method", [methods.FedSgd(), *(kind(steps=2) for kind in LOCAL)])
 def test_a_model_in_single_precision_stays_one(method: methods.Method) -> None:
     goal = 1 if method.pools_samples else 2
-    aggregator, simulation = federation(condition(method, 2, goal=goal, **NORMED))
+    aggregator, simulation = federation(condition(method, 2, buffer_size=goal, **NORMED))
     first = aggregator.model.weights["theta"]
     simulation.run()
     last = aggregator.model.weights["theta"]

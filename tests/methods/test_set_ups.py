@@ -171,7 +171,9 @@ def test_draws_with_replacement_are_independent(by):
 )
 def test_a_client_that_is_drawn_twice_counts_twice(kind, by, shares):
     method = {"type": kind, "steps": 2, "batch_size": "full", "shares": shares}
-    run = flame.run(condition(method, 6, goal=3, select={"type": "with_replacement", "by": by}))
+    run = flame.run(
+        condition(method, 6, buffer_size=3, select={"type": "with_replacement", "by": by})
+    )
     made, theta = assignments(run), None
     for number in range(6):
         drawn = [c for cycle, c, *_, times in made if cycle == number for _ in range(times or 1)]
@@ -206,7 +208,7 @@ class Sites(Small):
 @pytest.mark.slow
 @pytest.mark.parametrize("task", [Small(), Sites(), Sites(lazy=True)], ids=["one", "own", "lazy"])
 def test_centralized_training_takes_all_samples_on_one_device(task):
-    settings = {"task": task, "trainers": 4, "concurrency": 4, "stop": {"rounds": 3}}
+    settings = {"task": task, "clients": 4, "concurrency": 4, "stop": {"rounds": 3}}
     run = flame.run(Condition(baseline="centralized", method={"batch_size": "full"}, **settings))
     assert_ends_at(run, descended(range(200), 3))
     assert broken_laws(run) == []
@@ -235,9 +237,13 @@ def test_local_models_are_trained_alone_and_share_nothing():
 @pytest.mark.parametrize(
     ("method", "more", "words"),
     [
-        ("centralized", {}, "`goal: 1`"),
-        ("centralized", {"goal": 1, "select": "with_replacement"}, "`select: random`"),
-        ("centralized", {"goal": 1, "streaming": {"full_after_s": 1.0}}, "`streaming: null`"),
+        ("centralized", {}, "`buffer_size: 1`"),
+        ("centralized", {"buffer_size": 1, "select": "with_replacement"}, "`select: random`"),
+        (
+            "centralized",
+            {"buffer_size": 1, "streaming": {"full_after_s": 1.0}},
+            "`streaming: null`",
+        ),
         ("local_only", {}, "`eval.held_out: 0.2`"),
         ("scaffold", {"select": "with_replacement"}, "counts an update twice"),
         ("fedavg", {"select": "with_replacement", "loop": "async"}, "`loop: sync`"),

@@ -15,7 +15,7 @@ from flame.vectors import norm
 
 X = torch.randn(16, 8, generator=torch.Generator().manual_seed(0))
 Y = 0.8 * X.sum(1, keepdim=True)
-ALONE = {"trainers": 1, "goal": 1, "concurrency": 1, "eval": {"initial": True}}
+ALONE = {"clients": 1, "buffer_size": 1, "concurrency": 1, "eval": {"initial": True}}
 
 
 class OnlyForward(torch.autograd.Function):
@@ -57,7 +57,7 @@ class Sums(flame.Task):
 
 
 def by_differences(task, **more):
-    settings = {"commit": ["agg_goal"], "stop": {"commits": 60}, **ALONE, **more}
+    settings = {"commit": ["agg_goal"], "stop": {"rounds": 60}, **ALONE, **more}
     return flame.Condition(task=task, baseline="fwdllm", **settings)
 
 

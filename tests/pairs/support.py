@@ -25,8 +25,8 @@ from parity.verdict import differences
 
 GATED: dict[str, Any] = {
     "baseline": "gated",
-    "trainers": 6,
-    "goal": 6,
+    "clients": 6,
+    "buffer_size": 6,
     "concurrency": 6,
     "loop": "sync",
     "staleness": "exact",
@@ -39,8 +39,8 @@ GATED: dict[str, Any] = {
 
 ASYNC: dict[str, Any] = {
     "baseline": "async",
-    "trainers": 8,
-    "goal": 3,
+    "clients": 8,
+    "buffer_size": 3,
     "concurrency": 6,
     "loop": "async",
     "select": "random",
@@ -85,7 +85,8 @@ SCAFFOLD: dict[str, Any] = LOCAL | {
 """Clients that remember: a control variate, and what they didn't send."""
 
 PHONES: dict[str, Any] = {
-    "trainers": 10, "goal": 2, "concurrency": 5, "awareness": "notified", "stop": {"cycles": 12},
+    "clients": 10, "buffer_size": 2, "concurrency": 5, "awareness": "notified",
+    "stop": {"cycles": 12},
     "availability": {"trace": "phone_2st", "time_scale": 20_000, "abandon_s": 12_000},
 }  # fmt: skip
 """Trainers that come and go as phones do, a day in four seconds."""

@@ -45,7 +45,7 @@ DRAWN = {
     "stop": {"cycles": 8},
 }
 AWAY = {
-    "goal": 2,
+    "buffer_size": 2,
     "concurrency": 4,
     "availability": {"trace": "syn_50", "time_scale": 1000, "abandon_s": 400},
     "stop": {"cycles": 12},
@@ -145,7 +145,9 @@ def test_a_pair_sends_the_same_bytes_with_any_payload(shape, changes, kinds, tmp
 
 def test_a_pair_with_joins_leaves_and_a_time_budget_is_equal(tmp_path: Path):
     population = {"joins": {"t1": 0.3, "t5": 0.55}, "leaves": {"t0": 0.9}}
-    what = condition(ASYNC, population=population, stop={"runtime_s": 1.6}, goal=2, concurrency=4)
+    what = condition(
+        ASYNC, population=population, stop={"runtime_s": 1.6}, buffer_size=2, concurrency=4
+    )
     sim, real = simulate(what, tmp_path), run_for_real(what, tmp_path)
     assert "budget" in real.reason
     assert parted(real, sim) == []
@@ -204,7 +206,7 @@ def test_a_pair_with_network_delays_and_blocking_evaluations_is_equal(tmp_path: 
     """
     wan = {"seconds": 0.02, "down_mbit": 0.08064, "up_mbit": 0.04032}
     evaluation = {"rows": 32, "seconds": 0.1, "blocks": True}
-    what = condition(ASYNC, wan=wan, eval=evaluation, commit=[{"type": "cap", "max": 2}])
+    what = condition(ASYNC, network=wan, eval=evaluation, commit=[{"type": "cap", "max": 2}])
     sim, real = simulate(what, tmp_path), run_for_real(what, tmp_path)
     assert parted(real, sim) == []
     for run in (sim, real):
@@ -245,7 +247,7 @@ def test_the_measures_of_evaluations_are_equal_in_both_runs(method, tmp_path: Pa
     measures = {"initial": True, "train_set": True, "per_client": True}
     shape = {
         "task": "tests.tasks.measured:Points" if method == "local_sgd" else "toy",
-        "trainers": 12,
+        "clients": 12,
         "method": {"type": method, "batch_size": 64},
         "eval": {"held_out": 0.2, "validation": 0.2, **measures},
         "stop": {"cycles": 4},

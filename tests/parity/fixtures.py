@@ -72,8 +72,8 @@ def condition(**changes: Any) -> Condition:
     """
     plain: dict[str, Any] = {
         "baseline": "fwdllm",
-        "trainers": 4,
-        "goal": 4,
+        "clients": 4,
+        "buffer_size": 4,
         "concurrency": 4,
         "delays": {"values": DELAYS},
         "commit": [{"type": "variance", "threshold": 0.2}, {"type": "cap", "max": 3}],
@@ -88,7 +88,7 @@ def asynchronous(**changes: Any) -> Condition:
 
     Each cycle commits, and assignments are open when the run ends.
     """
-    sizes = {"trainers": 6, "goal": 3, "concurrency": 5}
+    sizes = {"clients": 6, "buffer_size": 3, "concurrency": 5}
     return condition(
         **{"baseline": "async", "loop": "async", "commit": ["agg_goal"]} | sizes | changes
     )
@@ -220,7 +220,7 @@ class Model:
         chosen = sorted(
             sorted(free, key=lambda node: self.draw("select", self.serial, node))[:want]
         )
-        goal = self.condition.goal
+        goal = self.condition.buffer_size
         concurrency = self.condition.concurrency
         policy = self.condition.select.type
         scores = [*map(self.score, chosen)] if policy == "oort" else None
@@ -387,7 +387,7 @@ class Model:
             ),
         )
         row.arrival = stamp
-        if len(self.taken) == self.condition.goal:
+        if len(self.taken) == self.condition.buffer_size:
             self.close()
         if self.at.cycle < (self.condition.stop.cycles or 0):
             self.refill()
@@ -410,7 +410,7 @@ class Model:
             self.now,
             AggRound(
                 self.at,
-                self.condition.goal,
+                self.condition.buffer_size,
                 self.condition.concurrency,
                 [
                     Contributor(
@@ -573,7 +573,7 @@ def write_run(
     """Write the directory of one run into `folder`."""
     path = (
         folder
-        / f"{time}_{run_set}_{condition.baseline}_n{condition.trainers}_s{condition.seed}_{kind}"
+        / f"{time}_{run_set}_{condition.baseline}_n{condition.clients}_s{condition.seed}_{kind}"
     )
     path.mkdir(parents=True)
     world = World(kind=kind, level=level)

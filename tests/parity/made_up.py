@@ -44,8 +44,8 @@ def make_rung(
 
 
 SHAPE: dict[str, Any] = {
-    "trainers": 6,
-    "goal": 2,
+    "clients": 6,
+    "buffer_size": 2,
     "concurrency": 4,
     "loop": "async",
     "select": "random",

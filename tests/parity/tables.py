@@ -26,7 +26,7 @@ class Tabled(Run):
 
     def __init__(self, table: Table, of: Condition | None = None) -> None:
         self.side, self._derived = "real", {}
-        self._condition = of or condition(trainers=len(NODES), goal=2, concurrency=3)
+        self._condition = of or condition(clients=len(NODES), buffer_size=2, concurrency=3)
         self._table, self._frames = table, dict[str, pl.DataFrame]()
 
     @property

@@ -33,8 +33,8 @@ pytestmark = pytest.mark.slow
 
 SMALL = {
     "task": {"type": "toy", "features": 4, "samples": 24},
-    "trainers": 9,
-    "goal": 3,
+    "clients": 9,
+    "buffer_size": 3,
     "concurrency": 5,
     "delays": {"values": [0.1, 0.3, 0.2, 0.7]},
     "eval": {"every": 0},
@@ -210,7 +210,7 @@ BUGS = {
         "`pacer_counts: commits`",
     ),
     "Oort doesn't explore first": (
-        FLUXTUNE | {"trainers": 20},
+        FLUXTUNE | {"clients": 20},
         (select.AsyncOort, "_exploiting", lambda self, want, *_: want),
         "`select: async_oort` exploited 1",
     ),

@@ -130,9 +130,9 @@ def test_a_replay_by_other_code_is_no_nondeterminism(good, judge):
 @pytest.mark.slow
 def test_an_edit_of_the_pairs_own_baseline_is_named(tmp_path, monkeypatch):
     run = flame.run(flame.Condition(baseline="fedavg", stop={"rounds": 1}), runs=tmp_path).path
-    monkeypatch.setitem(shipped_baselines()["fluxtune"], "goal", 7)
+    monkeypatch.setitem(shipped_baselines()["fluxtune"], "buffer_size", 7)
     assert changed_code(sides(run, run)) is None
-    monkeypatch.setitem(shipped_baselines()["fedavg"], "goal", 7)
+    monkeypatch.setitem(shipped_baselines()["fedavg"], "buffer_size", 7)
     assert "baseline `fedavg` has changed" in changed_code(sides(run, run))
 
 

@@ -83,7 +83,7 @@ def test_rungs_about_absences_pass_on_a_modelled_network(tmp_path: Path) -> None
     chosen = asynchronous(
         availability=away,
         awareness="none",
-        wan={"seconds": 0.5, "down_mbit": 0.01, "up_mbit": 0.01},
+        network={"seconds": 0.5, "down_mbit": 0.01, "up_mbit": 0.01},
     )
     far = RunDir(run(chosen, World(kind="sim"), runs=tmp_path).path)
     report = check(RunPair(far, far), LADDER, Options(force=True))

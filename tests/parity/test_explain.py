@@ -122,7 +122,10 @@ def test_an_update_that_left_just_before_the_end_is_not_lost(tmp_path: Path) -> 
         tmp_path,
         arriving(
             condition(
-                delays={"values": (1.0, 1.502, 1.5, 2.5)}, goal=3, loop="async", commit=["agg_goal"]
+                delays={"values": (1.0, 1.502, 1.5, 2.5)},
+                buffer_size=3,
+                loop="async",
+                commit=["agg_goal"],
             )
         ),
     )

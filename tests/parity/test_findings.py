@@ -19,7 +19,7 @@ from tests.parity.made_up import SHAPE, sides
 pytestmark = pytest.mark.usefixtures("real_replay")
 
 METHOD = {"type": "local_sgd", "steps": 1, "lr_schedule": {"type": "cosine", "rounds": 6}}
-CONDITION = SHAPE | {"method": METHOD, "wan": {"down_mbit": 0.2, "up_mbit": 0.02}}
+CONDITION = SHAPE | {"method": METHOD, "network": {"down_mbit": 0.2, "up_mbit": 0.02}}
 RESPOND = Learner.respond
 
 

@@ -96,7 +96,7 @@ def test_a_rate_that_is_one_per_cent_off_fails_at_the_first_commit(parity_ladder
     ("commits", "words"), [(6, "the pin next goes on, but the run ends"), (8, "the pin next ends")]
 )
 def test_another_length_fails(parity_ladder, commits, words):
-    assert words in failure_of(parity_ladder, system(stop={"commits": commits}))
+    assert words in failure_of(parity_ladder, system(stop={"rounds": commits}))
 
 
 @pytest.mark.slow

@@ -22,8 +22,8 @@ from tests.parity.printing import text
 TRACKING: dict[str, Any] = {
     "baseline": "tracking",
     "loop": "async",
-    "trainers": 6,
-    "goal": 2,
+    "clients": 6,
+    "buffer_size": 2,
     "concurrency": 3,
     "staleness": "accept",
     "sizes": {
@@ -115,8 +115,8 @@ def test_a_drawn_cohort_may_find_slots_in_use(select, tmp_path):
         baseline="fedsgd",
         seed=2,
         task={"features": 4, "samples": 24},
-        trainers=7,
-        goal=3,
+        clients=7,
+        buffer_size=3,
         concurrency=3,
         select=select,
         availability={"trace": "syn_20", "time_scale": 2000, "abandon_s": 1200},

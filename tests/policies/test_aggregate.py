@@ -89,7 +89,7 @@ def of(**changes: Any) -> Condition:
     ("goal", "rule", "message"),
     [
         (4, "krum", "needs at least 5 uploads, but a commit may have only 4"),
-        (6, {"type": "krum", "attackers": 2}, "raise `goal` to 7"),
+        (6, {"type": "krum", "attackers": 2}, "raise `buffer_size` to 7"),
         (4, {"type": "clip", "norm": 1.0, "before": "krum"}, "needs at least 5"),
         (6, {"type": "multi_krum", "keep": 7}, "keeps 7 uploads"),
         (4, "trimmed_mean", "`trim: 0.2` drops nothing from 4 uploads"),
@@ -97,7 +97,7 @@ def of(**changes: Any) -> Condition:
 )
 def test_too_few_uploads_are_refused(goal: int, rule: Any, message: str) -> None:
     with pytest.raises(ConfigError, match=message):
-        of(goal=goal, aggregate=rule)
+        of(buffer_size=goal, aggregate=rule)
 
 
 @pytest.mark.parametrize("method", ["feddyn", "fednova", "qfedavg", "scaffold"])
@@ -109,8 +109,8 @@ def test_methods_with_server_memory_need_the_mean(method: str, rule: Any) -> Non
 
 
 def test_enough_uploads_are_accepted() -> None:
-    assert of(goal=5, aggregate="krum").aggregate == Krum()
-    assert of(goal=5, aggregate="trimmed_mean").aggregate == TrimmedMean()
-    assert of(goal=1, aggregate={"type": "clip", "norm": 1}).aggregate == ClipEach(
+    assert of(buffer_size=5, aggregate="krum").aggregate == Krum()
+    assert of(buffer_size=5, aggregate="trimmed_mean").aggregate == TrimmedMean()
+    assert of(buffer_size=1, aggregate={"type": "clip", "norm": 1}).aggregate == ClipEach(
         norm=1, before=Mean()
     )

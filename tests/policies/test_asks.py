@@ -89,8 +89,8 @@ POWER = {
     "task": "toy",
     "select": {"type": "power_of_choice", "candidates": 3},
     "method": {"type": "local_sgd", "batch_size": 4},
-    "trainers": 3,
-    "goal": 2,
+    "clients": 3,
+    "buffer_size": 2,
     "concurrency": 2,
     "delays": {"values": [1, 2, 3]},
     "eval": {"every": 0},
@@ -133,7 +133,7 @@ def test_asking_takes_no_time_with_the_oracle() -> None:
 
 def test_free_slots_wait_for_the_answers() -> None:
     """In an asynchronous run with K = 1, an update that is released meanwhile fills no slot."""
-    shape = {"loop": "async", "goal": 1, "wan": {"seconds": 5}, "stop": {"cycles": 99}}
+    shape = {"loop": "async", "buffer_size": 1, "network": {"seconds": 5}, "stop": {"cycles": 99}}
     stage = Stage(Condition.model_validate(POWER | shape), init=[0.0] * 2)
     question = asked(stage.start().effects)
     stage.step(say(question, t0=2, t1=1, t2=0), question.not_before / SECOND)
@@ -147,7 +147,7 @@ def test_free_slots_wait_for_the_answers() -> None:
 
 
 def test_if_all_asked_trainers_leave_others_are_asked() -> None:
-    shape = {"select": "power_of_choice", "goal": 1, "concurrency": 1}
+    shape = {"select": "power_of_choice", "buffer_size": 1, "concurrency": 1}
     gone = Stage(Condition.model_validate(POWER | shape))
     question = asked(gone.start().effects)
     missing = next(node for node in ("t0", "t1", "t2") if node not in question.request.nodes)

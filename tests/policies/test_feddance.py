@@ -96,7 +96,7 @@ def test_the_first_selection_is_random() -> None:
 
 # ---- the accuracy
 
-PLAIN = {"trainers": 2, "goal": 1, "concurrency": 1, "stop": {"cycles": 1}}
+PLAIN = {"clients": 2, "buffer_size": 1, "concurrency": 1, "stop": {"cycles": 1}}
 
 
 def answer(select: str, method: dict[str, object]) -> tuple[Learner, object]:

@@ -672,8 +672,8 @@ class TestRun:
     of = condition(
         "async",
         select={"type": "async_oort", "pacer_step": 5},
-        trainers=12,
-        goal=3,
+        clients=12,
+        buffer_size=3,
         concurrency=7,
         stop={"cycles": 40},
         delays={"values": [1.0, 0.5, 2.0, 2.0, 1.5, 4.0]},

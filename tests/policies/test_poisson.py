@@ -47,7 +47,7 @@ def closes(**changes: Any) -> list[Any]:
     of = condition(
         {"type": "local_sgd"},
         40,
-        **{"trainers": 20, "select": {"type": "poisson", "rate": 0.2}} | changes,
+        **{"clients": 20, "select": {"type": "poisson", "rate": 0.2}} | changes,
     )
     seen = Closes()
     aggregator, simulation = federation(of, seen)

@@ -120,7 +120,7 @@ def test_other_selectors_ignore_it(settings, tmp_path):
         AWAY | {"dropouts": "drop"},
         AWAY | {"awareness": "oracular"},
         {"select": {"type": "random", "by": "samples"}},
-        {"baseline": "fedasync", "goal": 1, "concurrency": 6},
+        {"baseline": "fedasync", "buffer_size": 1, "concurrency": 6},
     ],
 )
 def test_the_check_repeats_the_draw_and_notices_another(settings, tmp_path, monkeypatch):

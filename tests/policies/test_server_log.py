@@ -41,7 +41,7 @@ def fluxtune(dead="", **changes):
         "concurrency": 4,
         "delays": {"values": [1, 2, 3, 5]},
         "eval": {"rows": 64, "every": 2, "initial": True},
-        "stop": {"commits": 6},
+        "stop": {"rounds": 6},
         "payload": {"down": own.Once(works=dead != "Once")},
         "commit": [own.Flat(works=dead != "Flat"), {"type": "cap", "max": 3}],
         "rate": own.Aligned(works=dead != "Aligned"),
@@ -129,9 +129,9 @@ def test_the_rows_of_an_old_curve_are_weighted_by_updates_cycles_and_commits():
 
 @pytest.mark.slow
 def test_an_extended_run_keeps_what_was_logged(straight, tmp_path):
-    short = flame.run(fluxtune(stop={"commits": 3}), runs=tmp_path)
+    short = flame.run(fluxtune(stop={"rounds": 3}), runs=tmp_path)
     (short.path / "checkpoint").unlink(missing_ok=True)
-    longer = resume_run(short.path, lambda _: Ui(), print, ["stop.commits=6"]).curve()
+    longer = resume_run(short.path, lambda _: Ui(), print, ["stop.rounds=6"]).curve()
     assert longer[REPEATABLE].equals(straight.curve()[REPEATABLE])
     assert longer["server_wall"][1] == short.curve()["server_wall"][1]
 

@@ -151,7 +151,7 @@ def test_with_a_constant_need_k_reaches_the_target_and_stays(rule: VarTracking, 
 
 
 def condition(**changes: Any) -> Condition:
-    plain = {"trainers": 10, "goal": 4, "concurrency": 6, "stop": {"cycles": 5}}
+    plain = {"clients": 10, "buffer_size": 4, "concurrency": 6, "stop": {"cycles": 5}}
     sizes = {"type": "var_tracking", "goal_min": 2, "goal_max": 8} | changes.pop("sizes", {})
     return Condition.model_validate(plain | changes | {"sizes": sizes})
 
@@ -160,24 +160,24 @@ def condition(**changes: Any) -> Condition:
     ("changes", "says"),
     [
         (
-            {"goal": 1},
+            {"buffer_size": 1},
             (
-                "`goal` K = 1 is outside `sizes.goal_min` = 2 .. `sizes.goal_max` = 8; choose a"
-                " `goal` within"
+                "`buffer_size` K = 1 is outside `sizes.goal_min` = 2 .. `sizes.goal_max` = 8;"
+                " choose a `buffer_size` within"
             ),
         ),
-        ({"goal": 9, "concurrency": 9}, "`goal` K = 9 is outside"),
+        ({"buffer_size": 9, "concurrency": 9}, "`buffer_size` K = 9 is outside"),
         (
             {"sizes": {"goal_max": 3}},
-            "`goal` K = 4 is outside `sizes.goal_min` = 2 .. `sizes.goal_max` = 3",
+            "`buffer_size` K = 4 is outside `sizes.goal_min` = 2 .. `sizes.goal_max` = 3",
         ),
         (
             {"sizes": {"goal_max": 11}},
-            r"`sizes.goal_max` = 11 is over `trainers` N = 10: .* lower it \(`goal_max: 10`\)",
+            r"`sizes.goal_max` = 11 is over `clients` N = 10: .* lower it \(`goal_max: 10`\)",
         ),
         (
             {"sizes": {"concurrency_max": 12}},
-            "`sizes.concurrency_max` = 12 is over `trainers` N = 10: slots would stay empty",
+            "`sizes.concurrency_max` = 12 is over `clients` N = 10: slots would stay empty",
         ),
         (
             {"sizes": {"concurrency_max": 7}},

@@ -15,7 +15,7 @@ from parity.evidence import Pair, Run, window_of
 from parity.exercised import exercised_by, unmet, without_effect
 from tests.methods.algorithm.small import Small
 
-FLUXTUNE = {"baseline": "fluxtune", "task": "toy", "trainers": 8, "goal": 3, "concurrency": 6}
+FLUXTUNE = {"baseline": "fluxtune", "task": "toy", "clients": 8, "buffer_size": 3, "concurrency": 6}
 FLUXTUNE |= {"commit": [{"type": "cap", "max": 2}], "stop": {"rounds": 4}}
 FLUXTUNE |= {"delays": {"values": [1, 2, 3, 5]}}
 WEIGHTED = [{"type": "variance", "threshold": 0.5, "weighted": True}, {"type": "cap", "max": 3}]

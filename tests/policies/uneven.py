@@ -3,8 +3,8 @@
 UNEVEN = {
     "task": {"type": "toy", "features": 4, "samples": 24},
     "baseline": "fedavg",
-    "trainers": 20,
-    "goal": 4,
+    "clients": 20,
+    "buffer_size": 4,
     "concurrency": 4,
     "stop": {"cycles": 8},
     "eval": {"every": 0},

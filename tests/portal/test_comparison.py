@@ -10,7 +10,7 @@ from tests.results.forecasting import Declared
 from tests.results.scheduled import scheduled_study
 
 pytestmark = [pytest.mark.slow, needs_chromium]
-SMALL = {"trainers": 2, "goal": 2, "concurrency": 2, "stop": {"rounds": 2}}
+SMALL = {"clients": 2, "buffer_size": 2, "concurrency": 2, "stop": {"rounds": 2}}
 
 
 def saved(runs, folder):

@@ -43,7 +43,7 @@ def test_a_failure_is_one_alert(
 
 @pytest.mark.real
 def test_each_trainer_of_a_worker_that_stays_away_is_an_alert(tmp_path: Path) -> None:
-    what = condition(ASYNC, limits={"respawns": 0}, goal=2, concurrency=4)
+    what = condition(ASYNC, limits={"respawns": 0}, buffer_size=2, concurrency=4)
     run = run_for_real(what, tmp_path, Harm(tmp_path, 3, kill_worker))
     found, history = alerts(run), History(RunDir(run.path)).load()
     assert {name for name, _ in found} == {"trainer_lost"}

@@ -7,8 +7,8 @@ from flame.config.experiments import load
 
 EXPERIMENTS = """
 run_sets:
-  mine: {task: toy, trainers: 6, goal: 3, concurrency: 3, stop: {rounds: 6}, eval: {rows: 256},
-         baselines: [fedavg, fedprox], seeds: [1, 2]}
+  mine: {task: toy, clients: 6, buffer_size: 3, concurrency: 3, stop: {rounds: 6},
+         eval: {rows: 256}, baselines: [fedavg, fedprox], seeds: [1, 2]}
 sweeps:
   rates: {run_set: mine, grid: {method.lr: [0.0001, 0.013, 0.27]}}
 """

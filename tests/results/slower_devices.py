@@ -43,7 +43,7 @@ def drawn_study(seed, slower):
         method={"steps": rng.randint(1, 2), "lr": rng.choice([0.001, 0.03, 0.3])},
         delays={"values": [slower * rng.uniform(0.5, 5) for _ in range(clients)]},
         stop={"rounds": rng.choice([12, 30, 70]), "target": target},
-        **rng.choice([{}, {"wan": link}]),
+        **rng.choice([{}, {"network": link}]),
         **rng.choice([{}, {"speed_variation": {"sd": 0.3}}]),
         **rng.choice(LOOPS),
     )

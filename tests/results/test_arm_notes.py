@@ -92,7 +92,7 @@ def test_one_other_seed_is_enough_to_be_no_twins(tmp_path):
         ({}, {"baseline": "fedprox", "same_clients": True}, True),
         ({}, {"baseline": "fedbuff"}, False),
         ({}, {"baseline": "oort"}, False),
-        ({}, {"baseline": "scaffold", "goal": 5, "concurrency": 5}, False),
+        ({}, {"baseline": "scaffold", "buffer_size": 5, "concurrency": 5}, False),
     ],
 )
 def test_other_random_cohorts_are_noted_under_versus(shared, other, is_noted, tmp_path):

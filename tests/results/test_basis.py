@@ -28,8 +28,8 @@ def run_with(folder, sessions, goal, **more):
         baseline="fedavg",
         method={"steps": 1},
         delays={"values": [1.0]},
-        trainers=len(sessions),
-        goal=goal,
+        clients=len(sessions),
+        buffer_size=goal,
         concurrency=goal,
         availability={"trace": "file", "path": str(file)},
         awareness="oracular",
@@ -78,7 +78,7 @@ def test_few_clients_are_noted(tmp_path):
 @pytest.mark.parametrize("level", ["full", "summary"])
 def test_a_usual_run_gets_no_note(tmp_path, level):
     condition = flame.Condition(
-        baseline="fedavg", trainers=40, goal=2, concurrency=2, stop={"rounds": 2}
+        baseline="fedavg", clients=40, buffer_size=2, concurrency=2, stop={"rounds": 2}
     )
     run = flame.run(condition, flame.World(level=level), runs=tmp_path)
     assert basis_of(RunDir(run.path)) == Basis(4, 40, 4, None)

@@ -19,7 +19,13 @@ class OwnScore(flame.Algorithm):
 
 
 def run_of(folder, **settings):
-    shared = {"clients": 4, "goal": 2, "concurrency": 2, "eval": EVAL, "stop": {"rounds": 12}}
+    shared = {
+        "clients": 4,
+        "buffer_size": 2,
+        "concurrency": 2,
+        "eval": EVAL,
+        "stop": {"rounds": 12},
+    }
     return flame.run(flame.Condition(**shared | settings), runs=folder)
 
 

@@ -19,7 +19,7 @@ from tests.results.speed_ups import SPREADS, coverage
 
 FILE = """
 run_sets:
-  main: {trainers: 6, goal: 3, concurrency: 3, stop: {rounds: 4}, method: {lr: 0.2},
+  main: {clients: 6, buffer_size: 3, concurrency: 3, stop: {rounds: 4}, method: {lr: 0.2},
     baselines: [fedavg], seeds: [1, 2]}
 sweeps:
   rates: {run_set: main, seeds: [0, 1], grid: {method.lr: [0.001, 0.2]}}
@@ -78,8 +78,8 @@ def results(tmp_path_factory):
                 task=Declared(),
                 method={"type": "fedavg", "lr": lr, "steps": 1},
                 delays={"values": [seconds]},
-                trainers=3,
-                goal=3,
+                clients=3,
+                buffer_size=3,
                 concurrency=3,
                 stop={"rounds": 3},
                 seed=seed,
@@ -153,13 +153,13 @@ def test_ten_curves_have_ten_colours(known):
 def test_a_caption_says_when_curves_end_with_the_shortest_seed(tmp_path):
     slow_and_fast = {
         "delays": {"values": [1.0, 2.0, 5.0, 9.0, 20.0, 50.0]},
-        "goal": 1,
+        "buffer_size": 1,
         "concurrency": 1,
     }
     runs = [
         flame.run(
             flame.Condition(
-                baseline="fedavg", trainers=6, stop={"rounds": 2}, seed=seed, **slow_and_fast
+                baseline="fedavg", clients=6, stop={"rounds": 2}, seed=seed, **slow_and_fast
             ),
             runs=tmp_path,
         )

@@ -54,7 +54,7 @@ def test_no_name_of_a_metric_is_a_pattern_or_steers_the_terminal(tmp_path):
 @pytest.mark.slow
 def test_the_references_that_share_no_model_have_no_traffic(tmp_path):
     for method in ("centralized", "fedavg", "local_only"):
-        sizes = {"goal": 1} if method == "centralized" else {}
+        sizes = {"buffer_size": 1} if method == "centralized" else {}
         run = flame.run(condition(method, 2, eval={"held_out": 0.2}, **sizes), runs=tmp_path)
     results = flame.open_runs(tmp_path)
     for options in ({}, {"target": 0, "versus": "fedavg", "speedup": True}):

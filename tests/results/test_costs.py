@@ -43,7 +43,7 @@ def runs(tmp_path_factory):
     """Runs by name. The clients of `hardware` that are too slow are dropped."""
     folder = tmp_path_factory.mktemp("costs")
     boards = [device_file(folder), device_file(folder, "slow", speed=0.5)]
-    on_boards = {"hardware": boards, "goal": 2, "stragglers": "drop"}
+    on_boards = {"hardware": boards, "buffer_size": 2, "stragglers": "drop"}
 
     def run(level="full", **changes):
         made = condition(flame.FedAvg(lr=0.3), stop={"rounds": ROUNDS}, **changes)
@@ -150,8 +150,8 @@ def test_seeds_at_one_peak_have_a_whisker(runs):
 
 def test_a_sweeps_figure_takes_the_costs_that_its_runs_have(tmp_path):
     (tmp_path / "experiments.yaml").write_text(
-        "run_sets: {mine: {task: toy, trainers: 3, goal: 3, concurrency: 3, stop: {rounds: 1},"
-        " eval: {rows: 16}, baselines: [fedavg], seeds: [1]}}\n"
+        "run_sets: {mine: {task: toy, clients: 3, buffer_size: 3, concurrency: 3,"
+        " stop: {rounds: 1}, eval: {rows: 16}, baselines: [fedavg], seeds: [1]}}\n"
         "sweeps: {rates: {run_set: mine, grid: {method.lr: [0.1]}}}"
     )
     registry = load(tmp_path / "experiments.yaml")

@@ -49,7 +49,7 @@ class Both(flame.Algorithm):
 
 
 def condition(task, method, **more):
-    shared = {"trainers": 4, "goal": 4, "concurrency": 4, "stop": {"rounds": 5}}
+    shared = {"clients": 4, "buffer_size": 4, "concurrency": 4, "stop": {"rounds": 5}}
     return flame.Condition(task=task, method=method, **{**shared, **more})
 
 

@@ -25,7 +25,7 @@ pytestmark = pytest.mark.slow
 
 
 def simulate(runs, method="fedavg", lr=0.1, **changes):
-    settings = {"trainers": 6, "goal": 3, "concurrency": 3, "stop": {"rounds": 3}} | changes
+    settings = {"clients": 6, "buffer_size": 3, "concurrency": 3, "stop": {"rounds": 3}} | changes
     return flame.run(flame.Condition(method={"type": method, "lr": lr}, **settings), runs=runs)
 
 
@@ -70,7 +70,7 @@ def test_best_compares_on_the_seeds_that_rivals_share(metric, tmp_path):
     [
         ("partition.type", {"partition": "niid_label"}),
         ("task.noise", {"task": {"type": "toy", "noise": 0.1}}),
-        ("stop.commits", {"stop": {"rounds": 5}}),
+        ("stop.rounds", {"stop": {"rounds": 5}}),
         ("delays.factor", {"delays": {"values": [1], "factor": 2}}),
         ("method.type", {"method": "scaffold"}),
     ],
@@ -91,7 +91,13 @@ def test_best_never_chooses_among_data_worlds_or_methods(name, other, tmp_path):
 
 def test_a_sweep_names_a_best_point_for_each_split_of_the_data(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    run_set = {"trainers": 4, "goal": 2, "concurrency": 2, "stop": {"rounds": 2}, "seeds": [1]}
+    run_set = {
+        "clients": 4,
+        "buffer_size": 2,
+        "concurrency": 2,
+        "stop": {"rounds": 2},
+        "seeds": [1],
+    }
     run_set |= {"task": "toy", "baselines": ["fedavg"], "eval": {"validation": 0.3}}
     grid = {"method.lr": [0.001, 0.3], "task.noise": [0.1, 3.0]}
     file = {"run_sets": {"mine": run_set}, "sweeps": {"both": {"run_set": "mine", "grid": grid}}}
@@ -156,7 +162,7 @@ def test_a_table_has_the_differences_of_scipy(project):
 def test_a_reference_is_never_guessed(tmp_path):
     for lr in (0.1, 0.2):
         simulate(tmp_path, lr=lr)
-    simulate(tmp_path, "scaffold", 0.3, seed=2, trainers=7)
+    simulate(tmp_path, "scaffold", 0.3, seed=2, clients=7)
     results = flame.open_runs(tmp_path)
     with pytest.raises(ConfigError, match="no single reference"):
         results.table(versus="fedavg")

@@ -24,7 +24,7 @@ from flame.telemetry.rundir import RunDir
 from tests.waiting import COMMAND_S
 
 CONDITION = flame.Condition(
-    method=flame.FedAvg(lr=0.1), trainers=4, goal=4, concurrency=4, stop={"rounds": 3}
+    method=flame.FedAvg(lr=0.1), clients=4, buffer_size=4, concurrency=4, stop={"rounds": 3}
 )
 OFFLINE = {
     "WANDB_MODE": "offline",
@@ -144,7 +144,7 @@ def test_the_three_libraries_store_the_curve_the_settings_and_the_reason(tmp_pat
     rule = "{type: saturation, warm_up: 3, patience: 1, horizon: 1, stall: 1}"
     reason = "the mean score has gained at most 100 % in 1 rounds"
     (tmp_path / "experiments.yaml").write_text(
-        "run_sets: {mine: {task: toy, trainers: 4, goal: 4, concurrency: 4, method: {lr: 0.25},"
+        "run_sets: {mine: {task: toy, clients: 4, clients_per_round: 4, method: {lr: 0.25},"
         f" stop: {{rounds: 4, rule: {rule}}}, baselines: [fedavg], seeds: [1]}}}}"
     )
     done = CliRunner().invoke(app, "run mine --yes --pool 0 --log tensorboard,wandb,mlflow")

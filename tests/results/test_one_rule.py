@@ -29,9 +29,9 @@ pytestmark = pytest.mark.slow
 
 EXPERIMENTS = """
 run_sets:
-  mine: {task: {type: toy, features: 4, samples: 24}, trainers: 6, goal: 2, concurrency: 4,
+  mine: {task: {type: toy, features: 4, samples: 24}, clients: 6, buffer_size: 2, concurrency: 4,
          delays: {values: [0.01, 0.02, 0.05]}, commit_order: arrival, pacing: relative,
-         stop: {commits: 4}, baselines: [fedbuff, fedasync], seeds: [1, 2]}
+         stop: {rounds: 4}, baselines: [fedbuff, fedasync], seeds: [1, 2]}
 """
 FIGS = """
 arms: {fedbuff: {run_set: mine}, fedasync: {run_set: mine}}
@@ -59,7 +59,7 @@ class Folder:
         (root / "late.json").write_text('{"latency": {"legs_s": [0, 3], "hold_s": [0, 3]}}')
         self.registry = load(root / "experiments.yaml")
         one, two, other, _ = (each.condition for each in self.registry.resolve("mine"))
-        longer = one.model_copy(update={"stop": one.stop.model_copy(update={"commits": 6})})
+        longer = one.model_copy(update={"stop": one.stop.model_copy(update={"rounds": 6})})
         sim, late = flame.World(), flame.World(latency=str(root / "late.json"))
 
         self.repeated = self.make(one, sim)
@@ -74,7 +74,7 @@ class Folder:
             world = flame.World(kind="real", workers=workers)
             self.experiments[f"free on {workers}"] = world, {condition.seed: (condition, run)}
         # The second fork is newer than the extended run, and has its fingerprint.
-        for change in ("server_opt.lr=0.5", "stop.commits=6"):
+        for change in ("server_opt.lr=0.5", "stop.rounds=6"):
             fork_run(self.counted("plain")[0], 2, [change], lambda _: Ui(), lambda _: None)
 
     def make(self, condition, world, **more):

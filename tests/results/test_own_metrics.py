@@ -93,7 +93,7 @@ def in_own_folder(tmp_path, monkeypatch):
 
 
 def settings(**more):
-    return {"task": Halves(), "trainers": 2, "goal": 2, "stop": {"rounds": 2}} | more
+    return {"task": Halves(), "clients": 2, "buffer_size": 2, "stop": {"rounds": 2}} | more
 
 
 def run(method, **more):
@@ -182,9 +182,11 @@ def test_only_known_directions_and_like_rows_are_bold(tmp_path):
     ]
     [*export_curves(paths, tmp_path / "curves")]
     for results in map(flame.open_runs, (paths, tmp_path / "curves")):
-        missed, rows = (results.table(metrics=each, columns="goal") for each in ("missed", "rows"))
+        missed, rows = (
+            results.table(metrics=each, columns="buffer_size") for each in ("missed", "rows")
+        )
         assert (bold_rows(missed), bold_rows(rows)) == (["fast", "fast"], [])
-        assert "only rows with the same `stop.commits` compete for bold" in missed.notes
+        assert "only rows with the same `stop.rounds` compete for bold" in missed.notes
         assert any(note.startswith("no `rows` is bold") for note in rows.notes)
 
 

@@ -18,8 +18,8 @@ from tests.results import own_policies as own
 
 SHARED = {
     "task": TwoLayers(),
-    "trainers": 4,
-    "goal": 2,
+    "clients": 4,
+    "buffer_size": 2,
     "delays": {"values": [0.2, 0.3]},
     "eval": {"initial": True},
     "stop": {"cycles": 6},

@@ -88,7 +88,7 @@ def test_a_list_of_rules_leaves_their_settings_to_the_rows(tmp_path):
     for most in (2, 3):
         for first in ([], [{"type": "variance", "threshold": 1e9}]):
             commit = [*first, {"type": "cap", "max": most}]
-            given = {"task": "toy", "clients": 4, "commit": commit, "stop": {"commits": 1}}
+            given = {"task": "toy", "clients": 4, "commit": commit, "stop": {"rounds": 1}}
             flame.run(flame.Condition(baseline="fwdllm", **given), runs=tmp_path)
     results = flame.open_runs(tmp_path)
     assert [*results.table(columns="commit").frame["commit.cap.max"]] == [2, 3]

@@ -80,7 +80,7 @@ def test_activity_has_crashed_work_but_not_the_wait_for_a_link():
         "crashes": [{"who": "t0", "at_s": 7, "for_s": 3}],
     }
     condition = flame.Condition(
-        trainers=1, goal=1, wan={"seconds": 1}, faults=faults, stop={"cycles": 1}
+        clients=1, buffer_size=1, network={"seconds": 1}, faults=faults, stop={"cycles": 1}
     )
     roster = roster_of(work=10 * SECOND)
     legs = Timetable(condition, roster, Cycle(1)).legs([Trip("t0", 0, 10 * SECOND, 0)], 0)[0]

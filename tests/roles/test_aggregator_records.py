@@ -25,7 +25,7 @@ from tests.stage import Stage, StepEffects, condition, fingerprint
 
 
 def test_a_selection_records_the_eligible_trainers() -> None:
-    stage = Stage(condition(trainers=4, concurrency=3))
+    stage = Stage(condition(clients=4, concurrency=3))
     (first,) = stage.start().records(Selection)
     assert (first.candidates, first.eligible, first.chosen, first.in_flight, first.pending) == (
         4,
@@ -44,7 +44,7 @@ def test_a_selection_records_the_eligible_trainers() -> None:
 
 
 def test_a_selection_records_the_scores_of_the_chosen_trainers() -> None:
-    stage = Stage(condition(goal=1, concurrency=2, trainers=2, select="async_oort"))
+    stage = Stage(condition(buffer_size=1, concurrency=2, clients=2, select="async_oort"))
     (first,) = stage.start().records(Selection)
     assert first.scores == [
         Score("t0", "explore", 1.0, None, None, 1.0),
@@ -68,7 +68,7 @@ def test_a_selector_without_scores_records_none() -> None:
 def test_each_selection_has_its_own_random_numbers() -> None:
     stage = Stage(
         condition(
-            trainers=9, goal=1, concurrency=1, select="random", seed=4, delays={"values": [1]}
+            clients=9, buffer_size=1, concurrency=1, select="random", seed=4, delays={"values": [1]}
         )
     )
     free = FreeNodes(stage.condition.nodes)
@@ -83,7 +83,7 @@ def test_each_selection_has_its_own_random_numbers() -> None:
 
 
 def test_pending_counts_accepted_updates_of_the_open_cycle() -> None:
-    stage = Stage(condition(trainers=4, goal=3, population={"leaves": {"t2": 1.5}}))
+    stage = Stage(condition(clients=4, buffer_size=3, population={"leaves": {"t2": 1.5}}))
     stage.start()
     stage.answer(1)
     (refill,) = stage.timer(1.5, 1, "t2").records(Selection)
@@ -91,7 +91,7 @@ def test_pending_counts_accepted_updates_of_the_open_cycle() -> None:
 
 
 def test_a_dispatch_and_its_answer_record_the_same_interval() -> None:
-    stage = Stage(condition(loop="async", goal=1, concurrency=2, trainers=2))
+    stage = Stage(condition(loop="async", buffer_size=1, concurrency=2, clients=2))
     dispatched = {record.id: record for record in stage.start().records(Dispatch)}
     assert (
         dispatched[2].stamp_ns,
@@ -120,7 +120,7 @@ def test_a_dispatch_and_its_answer_record_the_same_interval() -> None:
 
 
 def test_a_close_lists_its_cohort_in_commit_order() -> None:
-    stage = Stage(condition(goal=1, concurrency=2, trainers=2))
+    stage = Stage(condition(buffer_size=1, concurrency=2, clients=2))
     stage.start()
     stage.answer(1)
     stage.answer(3)
@@ -182,8 +182,8 @@ class TestStuckTable:
     def test_each_state_is_described(self) -> None:
         stage = Stage(
             condition(
-                trainers=5,
-                goal=2,
+                clients=5,
+                buffer_size=2,
                 concurrency=2,
                 population={"joins": {"t4": 9.0}, "leaves": {"t1": 0.5}},
             )
@@ -201,7 +201,7 @@ class TestStuckTable:
         ]
 
     def test_what_does_not_fit_is_counted(self) -> None:
-        stage = Stage(condition(trainers=SHOWN + 3))
+        stage = Stage(condition(clients=SHOWN + 3))
         stage.start()
         lines = table(stage)
         assert len(lines) == SHOWN + 2
@@ -209,6 +209,6 @@ class TestStuckTable:
         assert lines[-1] == "  ... and 3 more"
 
     def test_exactly_as_many_as_fit(self) -> None:
-        stage = Stage(condition(trainers=SHOWN))
+        stage = Stage(condition(clients=SHOWN))
         stage.start()
         assert table(stage)[-1].startswith("  t19: ")

@@ -128,7 +128,7 @@ class TestDiverged:
         assert (stage.machine.accepts, stage.machine.rejects) == (1, 2)
 
     def test_one_trainer_cannot_end_the_run(self) -> None:
-        stage = started(goal=1, delays={"values": [1, 50, 50]})
+        stage = started(buffer_size=1, delays={"values": [1, 50, 50]})
         for assign in (1, 4, 5, 6, 7):
             assert stage.answer(assign, 0.0, nan).stop is None
 
@@ -159,9 +159,9 @@ class TestStalenessAndSlots:
 
     SYNC = {
         "loop": "sync",
-        "goal": 2,
+        "buffer_size": 2,
         "concurrency": 3,
-        "trainers": 4,
+        "clients": 4,
         "delays": {"values": [1, 2, 2.5]},
     }
 
@@ -203,7 +203,7 @@ class TestGradAware:
 
     def run(self) -> tuple[Stage, list[Accepted], AggRound]:
         stage = started(
-            goal=3,
+            buffer_size=3,
             rate={"type": "grad_aware", "base": "fedbuff"},
             commit=[{"type": "n_eff", "n": 0.001}],
         )
@@ -232,14 +232,14 @@ class TestGradAware:
         assert close.n_eff == pytest.approx(2 * (50 / 6) / 5)
 
     def test_each_cycle_is_gated_by_itself(self) -> None:
-        stage = started(goal=1, concurrency=2, rate="grad_aware")
+        stage = started(buffer_size=1, concurrency=2, rate="grad_aware")
         stage.answer(1, 1.0, 0.0)
         (judged,) = stage.answer(3, -1.0, 0.0).records(Accepted)
         assert (judged.gated, judged.at.cycle) == (False, 1)
 
 
 def test_a_rejected_update_has_no_rate() -> None:
-    stage = started(goal=1, concurrency=2, staleness="same_bin", rate="fedbuff")
+    stage = started(buffer_size=1, concurrency=2, staleness="same_bin", rate="fedbuff")
     assert stage.answer(1).records(Accepted)[0].parts == {"staleness": 1.0}
     stage.answer(3)
     (judged,) = stage.answer(2).records(Accepted)
@@ -247,7 +247,7 @@ def test_a_rejected_update_has_no_rate() -> None:
 
 
 def test_n_eff_is_computed_only_if_needed() -> None:
-    stage = started(goal=2)
+    stage = started(buffer_size=2)
     stage.answer(1)
     (close,) = stage.answer(2).records(AggRound)
     assert (close.n_eff, close.gated) == (None, 0)
@@ -259,9 +259,9 @@ def test_n_eff_is_computed_only_if_needed() -> None:
 def test_within_a_bin_staleness_in_versions_stays_constant(unit: str, ages: list[float]) -> None:
     """Two cycles close without a commit. The third update was dispatched at the start."""
     stage = started(
-        goal=1,
+        buffer_size=1,
         concurrency=2,
-        trainers=2,
+        clients=2,
         staleness_unit=unit,
         rate="fedbuff",
         commit=[{"type": "cap", "max": 9}],
@@ -274,7 +274,9 @@ def test_within_a_bin_staleness_in_versions_stays_constant(unit: str, ages: list
 
 
 def test_a_rejected_update_records_its_age_in_the_same_unit() -> None:
-    stage = started(goal=1, concurrency=2, trainers=2, staleness_unit="stamp", staleness="same_bin")
+    stage = started(
+        buffer_size=1, concurrency=2, clients=2, staleness_unit="stamp", staleness="same_bin"
+    )
     for number in (1, 3):
         stage.answer(number)
     (judged,) = stage.answer(2).records(Accepted)
@@ -303,7 +305,9 @@ def test_the_server_step_gets_the_number_of_effective_probes(
 
     rho is capped at 0.01 sqrt(nw/p), and theta counts as at least 1 long.
     """
-    stage = started(goal=3, server_opt={"type": "trust_ratio", "rho": 0.5, "cap": 0.01}, **changes)
+    stage = started(
+        buffer_size=3, server_opt={"type": "trust_ratio", "rho": 0.5, "cap": 0.01}, **changes
+    )
     for assign in (1, 2, 3):
         stage.answer(assign)
     assert stage.theta == pytest.approx((-share / 2**0.5, -share / 2**0.5), rel=1e-6)

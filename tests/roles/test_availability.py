@@ -14,8 +14,8 @@ from tests.roles.recorded_traces import GONE, HERE, recorded
 from tests.stage import Stage, condition
 
 AWAY: dict[str, Any] = {
-    "trainers": 10,
-    "goal": 3,
+    "clients": 10,
+    "buffer_size": 3,
     "concurrency": 3,
     "delays": {"values": [0.15, 0.2, 0.25, 0.25, 0.3, 0.3, 0.4, 0.5, 0.5, 0.6]},
     "availability": {"trace": "phone_2st", "time_scale": 6000, "abandon_s": 9000},
@@ -101,7 +101,7 @@ def test_trainers_believed_away_are_not_selected(tmp_path: Any) -> None:
 def test_availability_is_judged_at_the_stamp_and_not_at_the_wall_clock(tmp_path: Path) -> None:
     """t0 leaves at 1.5 s. A slow real run must still select it at 1 s, like the simulation."""
     away = recorded(tmp_path, [[0, 2], [1.5, 0], [1000, 2]], HERE, HERE)
-    stage = Stage(condition(goal=1, concurrency=2, awareness="notified", availability=away))
+    stage = Stage(condition(buffer_size=1, concurrency=2, awareness="notified", availability=away))
     stage.start()
     assert set(stage.answer(1, at=100).assigns) == {"t0"}
 
@@ -109,7 +109,7 @@ def test_availability_is_judged_at_the_stamp_and_not_at_the_wall_clock(tmp_path:
 def test_a_trainer_that_can_never_answer_gets_no_work(tmp_path: Path) -> None:
     """Otherwise the run would wait for its update for ever."""
     away = recorded(tmp_path, HERE, HERE, GONE)
-    stage = Stage(condition(goal=3, availability=away, awareness="none"))
+    stage = Stage(condition(buffer_size=3, availability=away, awareness="none"))
     assert set(stage.start().assigns) == {"t0", "t1"}
     stage.answer(1)
     stop = stage.answer(2).stop
@@ -140,7 +140,7 @@ def test_a_return_is_known_when_its_notice_has_come(awareness, notice_s, dispatc
     """t0 works for 1 s at a time, and is away from 1.5 s to 10 s."""
     away = recorded(tmp_path, [[0, 2], [3, 0], [20, 2], [1000, 2]], GONE)
     away |= {"notice_s": 2 * notice_s, "time_scale": 2}
-    alone = {"trainers": 2, "goal": 1, "concurrency": 1, "delays": {"values": [1]}}
+    alone = {"clients": 2, "buffer_size": 1, "concurrency": 1, "delays": {"values": [1]}}
     is_unused = awareness == "oracular"
     with pytest.warns(match="`availability.notice_s` has no") if is_unused else nullcontext():
         done = run(tmp_path, **alone, commit=["agg_goal"], awareness=awareness, availability=away)

@@ -44,7 +44,7 @@ def phones(tmp_path):
 
 
 def crowd(trainers, updates=40, **changes):
-    sizes = {"trainers": trainers, "goal": 4, "concurrency": 4, "stop": {"accepts": updates}}
+    sizes = {"clients": trainers, "buffer_size": 4, "concurrency": 4, "stop": {"accepts": updates}}
     usual = {"select": "random", "delays": {"lognormal": {}}, "refill": "at_arrival"}
     return condition(**usual | sizes | changes)
 
@@ -144,7 +144,7 @@ def test_a_run_stores_nothing_for_an_idle_client(tmp_path):
 def test_the_command_line_models_only_a_sample_of_the_devices(tmp_path, monkeypatch):
     made, profile = [], Workloads.profile
     monkeypatch.setattr(Workloads, "profile", lambda *given: made.append(1) or profile(*given))
-    run_set = {"task": "surrogate", "trainers": 100_000, "stop": {"rounds": 2}, "seeds": [1]}
+    run_set = {"task": "surrogate", "clients": 100_000, "stop": {"rounds": 2}, "seeds": [1]}
     file = tmp_path / "experiments.yaml"
     file.write_bytes(orjson.dumps({"run_sets": {"big": run_set | {"baselines": ["fedavg"]}}}))
     places = ["--experiments", str(file), "--runs", str(tmp_path / "runs")]

@@ -83,7 +83,7 @@ def test_the_servers_link_follows_the_sizes():
 
 @slow
 def test_a_dropped_upload_counts_in_part():
-    times = {"delays": {"values": [1.0, 1.0, 1.0, 1.424]}, "goal": 3, "concurrency": 4}
+    times = {"delays": {"values": [1.0, 1.0, 1.0, 1.424]}, "buffer_size": 3, "concurrency": 4}
     run = flame.run(fedavg(Scaled(up=100), rounds=1, stragglers="drop", **times))
     assert run.curve()["uplink"][0] == 3.5 * 100 * MODEL_BYTES
 
@@ -92,7 +92,7 @@ def test_a_dropped_upload_counts_in_part():
 @pytest.mark.parametrize("factor", [0.25, 34])
 def test_a_model_that_came_with_a_question_counts_once(factor):
     select = {"type": "power_of_choice", "candidates": 4}
-    run = flame.run(fedavg(Scaled(down=factor, up=factor), select=select, goal=2))
+    run = flame.run(fedavg(Scaled(down=factor, up=factor), select=select, buffer_size=2))
     assert run.curve()["downlink"][-1] == 12 * factor * MODEL_BYTES
     assert set(run.frame("job")["downlink"]) == {0, factor * MODEL_BYTES}
     assert_balanced(run)
@@ -100,7 +100,9 @@ def test_a_model_that_came_with_a_question_counts_once(factor):
 
 @slow
 def test_a_model_that_the_client_has_stays_free():
-    run = flame.run(fedavg(Scaled(down=34), baseline="fedbuff", goal=4, delays={"values": [1, 9]}))
+    run = flame.run(
+        fedavg(Scaled(down=34), baseline="fedbuff", buffer_size=4, delays={"values": [1, 9]})
+    )
     assert set(run.frame("job")["downlink"]) == {0, 34 * MODEL_BYTES}
 
 
@@ -146,7 +148,13 @@ def test_server_seconds_add_to_those_that_an_algorithm_charges():
 
 @slow
 def test_a_reply_without_server_seconds_waits_for_the_server_too():
-    settings = {"baseline": "fedbuff", "goal": 1, "concurrency": 4, "network": {}, "rounds": 4}
+    settings = {
+        "baseline": "fedbuff",
+        "buffer_size": 1,
+        "concurrency": 4,
+        "network": {},
+        "rounds": 4,
+    }
     delays = {"values": [1.0, 1.1, 1.2, 1.3]}
     run = flame.run(fedavg(Scaled(server_s=(5, 0, 1, 0)), delays=delays, **settings))
     assert run.curve()["time"].to_list() == pytest.approx([6, 6, 7, 7])
@@ -155,7 +163,7 @@ def test_a_reply_without_server_seconds_waits_for_the_server_too():
 
 @slow
 def test_a_busy_server_begins_no_round_after_the_limit():
-    settings = {"baseline": "fedbuff", "goal": 1, "concurrency": 4, "stop": {"runtime_s": 8}}
+    settings = {"baseline": "fedbuff", "buffer_size": 1, "concurrency": 4, "stop": {"runtime_s": 8}}
     run = flame.run(fedavg(Scaled(server_s=(5,)), network={}, **settings))
     assert run.curve()["time"].to_list() == [6, 11]
 
@@ -189,4 +197,6 @@ def test_an_answer_to_a_question_stays_free(name):
             setattr(jobs[0], name, 1)
 
     with pytest.raises(ConfigError, match="leave it at 0 if"):
-        flame.run(fedavg(Wrong(), select={"type": "power_of_choice", "candidates": 4}, goal=2))
+        flame.run(
+            fedavg(Wrong(), select={"type": "power_of_choice", "candidates": 4}, buffer_size=2)
+        )

@@ -16,7 +16,7 @@ from flame.telemetry.rundir import RunDir
 DRAW = torch.Generator().manual_seed(0)
 X, Y = torch.randn(24, 5, generator=DRAW), torch.randint(3, (24,), generator=DRAW)
 FORWARD = {"method": "forward_gradient", "commit": ["agg_goal"]}
-SIZES = {"trainers": 3, "goal": 3, "concurrency": 3}
+SIZES = {"clients": 3, "buffer_size": 3, "concurrency": 3}
 
 
 class Line(flame.Task):
@@ -37,7 +37,7 @@ class Plain(flame.Algorithm):
 
 
 def run(runs, commits, **fields):
-    stop = {"commits": commits} | fields.pop("stop", {})
+    stop = {"rounds": commits} | fields.pop("stop", {})
     return flame.run(flame.Condition(**SIZES | fields, stop=stop), runs=runs)
 
 
@@ -101,7 +101,7 @@ def test_momentum_under_a_trust_ratio_equals_a_plain_loop(tmp_path):
 
 def test_clients_cannot_repeat_steps_with_momentum():
     with pytest.raises(ConfigError, match="`trust_ratio` without `momentum`"):
-        flame.Condition(baseline="scalars", server_opt={"momentum": 0.9}, stop={"commits": 1})
+        flame.Condition(baseline="scalars", server_opt={"momentum": 0.9}, stop={"rounds": 1})
 
 
 @pytest.mark.slow

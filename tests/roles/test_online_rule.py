@@ -45,7 +45,7 @@ def _in_own_folder(tmp_path, monkeypatch):
 
 
 def small(model, **settings):
-    usual = {"baseline": "fedavg", "method": {"steps": 1}, "clients": 4, "goal": 4}
+    usual = {"baseline": "fedavg", "method": {"steps": 1}, "clients": 4, "buffer_size": 4}
     usual |= {"concurrency": 4, "delays": {"values": [1.0]}, "stop": {"rounds": 3}}
     return flame.Condition(system_model=model, **usual | settings)
 
@@ -90,7 +90,7 @@ class FirstTwo(flame.Scheduler):
             server.wake(server.time_s + 1)
 
 
-SCHEDULED = {"baseline": "first two", "task": Tiny(), "method": FirstTwo(steps=1), "goal": 1}
+SCHEDULED = {"baseline": "first two", "task": Tiny(), "method": FirstTwo(steps=1), "buffer_size": 1}
 
 
 @pytest.mark.parametrize(
@@ -190,12 +190,14 @@ class OnlyTheLast(flame.Policy):
 @pytest.mark.parametrize(("every_s", "closed_s"), [(None, 1), (2, 5)])
 def test_a_selector_that_wants_nobody_online_gets_later_steps(every_s, closed_s):
     model = Listed(steps=("01", "0", "03"), every_s=every_s)
-    made = small(model, select=OnlyTheLast(), goal=1, concurrency=1)
+    made = small(model, select=OnlyTheLast(), buffer_size=1, concurrency=1)
     assert rounds(run_in_memory(made))[0] == (closed_s, "3")
 
 
 def test_a_long_job_is_no_wait_for_the_rule():
-    made = small(Listed(steps=("01",), every_s=1e-3), goal=2, concurrency=3, stragglers="drop")
+    made = small(
+        Listed(steps=("01",), every_s=1e-3), buffer_size=2, concurrency=3, stragglers="drop"
+    )
     assert rounds(run_in_memory(made))[-1] == (3, "01")
 
 
@@ -220,7 +222,7 @@ def test_no_wait_is_endless(model, settings, why):
 @pytest.mark.parametrize("rule", [RULES[1], RULES[6]], ids=["rounds", "joules"])
 def test_a_kill_a_replay_and_the_checks(rule, tmp_path):
     plain = {"seed": 3, "baseline": "fedavg", "method": {"type": "local_sgd", "steps": 1}}
-    plain |= {"trainers": 6, "goal": 3, "system_model": rule, "stop": {"commits": 6}}
+    plain |= {"clients": 6, "buffer_size": 3, "system_model": rule, "stop": {"rounds": 6}}
     trial = try_simulation(plain | {"availability": TRACE, "delays": {"values": [0.1]}}, tmp_path)
     assert (trial.end, trial.faults) == ("COMPLETED", {})
 
@@ -245,7 +247,7 @@ def test_a_pair_with_labels_is_equal_and_counts_its_absences():
 
 
 def test_figures_the_portal_and_the_checks_read_the_records():
-    made = small(Listed(steps=("012", "01", "013"), every_s=1.5), goal=2, concurrency=2)
+    made = small(Listed(steps=("012", "01", "013"), every_s=1.5), buffer_size=2, concurrency=2)
     run = RunDir(flame.run(made).path)
     half = SECOND * 3 // 2
     online = {"t0": [(0, 4 * SECOND)], "t2": [(0, half)], "t3": [(2 * half, 4 * SECOND)]}
@@ -262,7 +264,7 @@ def test_figures_the_portal_and_the_checks_read_the_records():
 def test_a_job_that_is_sent_while_the_server_waits_to_settle_is_punctual():
     model, delays = Listed(steps=("0", "01"), every_s=0.25), {"values": [1.0, 0.1]}
     own = {"baseline": "own", "task": Tiny(), "method": Averaging(steps=1), "delays": delays}
-    assert_lawful(flame.run(small(model, goal=2, concurrency=2, **own)))
+    assert_lawful(flame.run(small(model, buffer_size=2, concurrency=2, **own)))
 
 
 def test_short_rounds_pass_the_checks_with_few_records():
@@ -381,7 +383,7 @@ def test_who_is_online_in_the_next_round_isnt_known_yet():
 def test_a_rule_alone_keeps_the_links_of_devices_and_lets_all_be_selected():
     phones = {"task": Tiny(), "hardware": "phones", "delays": {}}
     assert small(Moody(), **phones).wan == small(None, **phones).wan != Wan()
-    made = small(Listed(steps=("01", "23")), select="all", goal=2, concurrency=2)
+    made = small(Listed(steps=("01", "23")), select="all", buffer_size=2, concurrency=2)
     assert rounds(run_in_memory(made))[:2] == [(1, "01"), (2, "23")]
 
 

@@ -76,11 +76,14 @@ def test_a_round_closes_when_its_last_client_has_truly_finished(boards, tmp_path
 
 
 ABSENCES = {"trace": "syn_50", "time_scale": 150}
-IN_PAIRS = {"goal": 2, "concurrency": 2, "select": {"type": "random", "every": "round"}}
+IN_PAIRS = {"buffer_size": 2, "concurrency": 2, "select": {"type": "random", "every": "round"}}
 SETTINGS = {
     "plain": {},
     "by the pass": {"delays": {"values": [1.0, 2.0], "per_pass": {"backward": 1.3}}},
-    "varying": {"speed_variation": {"sd": 0.5}, "wan": {"seconds": 0.1, "server_down_mbit": 0.01}},
+    "varying": {
+        "speed_variation": {"sd": 0.5},
+        "network": {"seconds": 0.1, "server_down_mbit": 0.01},
+    },
     "away": {"availability": ABSENCES, **IN_PAIRS},
     "pausing": {"availability": ABSENCES | {"offline_work": "pause"}, **IN_PAIRS},
     "a limit on time": {"stop": {"runtime_s": 35}, "eval": {"seconds": 11.0, "blocks": False}},
@@ -132,7 +135,7 @@ def test_selectors_see_the_settled_times(tmp_path):
 
 def with_leaves(leaves):
     population = {"leaves": leaves, "joins": {"t4": 5.0, "t5": 5.0}}
-    sizes = {"task": TwoLayers(sizes=(25,) * 6), "trainers": 6}
+    sizes = {"task": TwoLayers(sizes=(25,) * 6), "clients": 6}
     return condition(OddOnesStop(), population=population, **sizes, **WITH_DELAYS)
 
 
@@ -154,7 +157,9 @@ def test_a_pair_with_leaves_is_equal(tmp_path):
 
 @pytest.mark.slow
 def test_a_model_that_came_with_a_question_is_not_sent_again(tmp_path):
-    settings = WITH_DELAYS | IN_PAIRS | {"select": "power_of_choice", "wan": {"down_mbit": 0.001}}
+    settings = (
+        WITH_DELAYS | IN_PAIRS | {"select": "power_of_choice", "network": {"down_mbit": 0.001}}
+    )
     own, plain = (
         flame.run(condition(each, **settings), runs=tmp_path)
         for each in (TwoLosses(), flame.FedAvg(batch_size=5))
@@ -180,7 +185,7 @@ class SendsSome(flame.Algorithm):
 
 @pytest.mark.slow
 def test_an_upload_takes_the_time_of_its_true_bytes(tmp_path):
-    run = flame.run(condition(SendsSome(), wan=BYTE_A_MS, **WITH_DELAYS), runs=tmp_path)
+    run = flame.run(condition(SendsSome(), network=BYTE_A_MS, **WITH_DELAYS), runs=tmp_path)
     by_hand = [max(SendsSome().seconds_of(c, version) for c in range(4)) for version in (0, 1)]
     assert round_times(run) == pytest.approx(by_hand)
 
@@ -319,5 +324,5 @@ def test_a_resume_and_a_replay_are_exact(boards, tmp_path):
 @pytest.mark.real
 def test_a_pair_is_equal(boards, tmp_path):
     wan = {"up_mbit": WEIGHT_BYTES * 8e-5}
-    made = condition(StopsEarly(), hardware=boards, wan=wan, stop={"rounds": 3})
+    made = condition(StopsEarly(), hardware=boards, network=wan, stop={"rounds": 3})
     assert flame.pair(made, runs=tmp_path, wait=False).verdict == "EQUAL"

@@ -17,8 +17,8 @@ from tests.stage import condition as stage_condition
 pytestmark = pytest.mark.slow
 
 TOY: dict[str, Any] = {
-    "trainers": 9,
-    "goal": 2,
+    "clients": 9,
+    "buffer_size": 2,
     "concurrency": 4,
     "delays": {"values": [1, 1.5, 2, 3]},
     "select": "random",
@@ -104,8 +104,8 @@ def test_surplus_assignments_after_a_smaller_c_do_not_starve_the_run() -> None:
     falling = {"type": "var_tracking", "target": 20, "step": 19, "goal_min": 1, "goal_max": 20}
     stage = Stage(
         stage_condition(
-            trainers=40,
-            goal=20,
+            clients=40,
+            buffer_size=20,
             concurrency=40,
             delays={"values": [1.0]},
             staleness="exact",

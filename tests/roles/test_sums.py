@@ -20,7 +20,11 @@ NORMED = {"type": "tests.runtime.stackable:Mlp", "norm": True, "uneven": True}
 
 
 def condition(**fields: Any) -> flame.Condition:
-    usual = {"method": {"type": "local_sgd", "batch_size": 16}, "goal": 7, "stop": {"cycles": 4}}
+    usual = {
+        "method": {"type": "local_sgd", "batch_size": 16},
+        "buffer_size": 7,
+        "stop": {"cycles": 4},
+    }
     return flame.Condition(**usual | {"loop": "async", "delays": {"lognormal": {}}} | fields)
 
 
@@ -28,7 +32,7 @@ def condition(**fields: Any) -> flame.Condition:
     ("fields", "summed"),
     [
         ({"rate": "fedbuff", "task": NORMED}, True),
-        ({"loop": "sync", "staleness": "exact", "goal": 8}, True),
+        ({"loop": "sync", "staleness": "exact", "buffer_size": 8}, True),
         ({"method": {"type": "diloco", "steps": 5}, "payload": {"up": "int8"}}, True),
         ({"method": "scaffold"}, True),
         ({"method": "fednova"}, False),
@@ -50,7 +54,7 @@ def test_a_run_is_the_same(fields: Any, summed: bool, monkeypatch: pytest.Monkey
 @pytest.mark.warns("`loop: async` runs synchronous rounds")
 def test_memory_does_not_grow_with_the_goal(tmp_path: Path) -> None:
     task = {"type": "surrogate", "parameters": sums.LARGE, "computes": "all"}
-    of = condition(task=task, trainers=40, goal=40, concurrency=40, stop={"cycles": 1})
+    of = condition(task=task, clients=40, buffer_size=40, concurrency=40, stop={"cycles": 1})
     tracemalloc.start()
     try:
         assert flame.run(of, flame.World(journal=False), runs=tmp_path).verdict == "COMPLETED"

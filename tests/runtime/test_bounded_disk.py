@@ -87,7 +87,7 @@ def test_spilled_memory_is_resumed_in_another_place(is_damaged, tmp_path, monkey
 
 @pytest.mark.slow
 def test_idle_trainers_keep_no_outdated_weights(tmp_path):
-    of = wide(trainers=24, stop={"commits": 11})
+    of = wide(clients=24, stop={"rounds": 11})
     run = flame.run(of, flame.World(checkpoint=10), runs=tmp_path)
     assert Checkpoint.read(run.path).state.aggregator.cycle.progress.model_version == 10
     assert (run.path / "checkpoint").stat().st_size // MODEL == 1, "only the current model"
@@ -96,7 +96,7 @@ def test_idle_trainers_keep_no_outdated_weights(tmp_path):
 @pytest.mark.slow
 @pytest.mark.parametrize("budget", ["all", "0"])
 def test_the_estimate_is_close_and_refuses_what_cannot_fit(budget, tmp_path, monkeypatch):
-    of, world = wide(stop={"commits": 12}), flame.World(blobs=budget)
+    of, world = wide(stop={"rounds": 12}), flame.World(blobs=budget)
     plan = Plan("toy", [replace(load(None).resolve("toy")[0], condition=of)], [world], tmp_path)
     found, used = examine(plan), size(flame.run(of, world, runs=tmp_path).path)
     assert not found.issues

@@ -17,13 +17,13 @@ from tests.stage import numbers
 
 WAYS = {
     "over_select": {"over_select": 2},
-    "deadline": {"goal": 6, "concurrency": 6, "deadline_s": 3.5},
+    "deadline": {"buffer_size": 6, "concurrency": 6, "deadline_s": 3.5},
     "dropouts": {"dropouts": "drop", "availability": {"trace": "syn_50", "time_scale": 200}},
 }
 
 
 def dropping(way, rounds=6):
-    usual = {"task": "toy", "baseline": "fedavg", "trainers": 12, "goal": 3, "concurrency": 3}
+    usual = {"task": "toy", "baseline": "fedavg", "clients": 12, "buffer_size": 3, "concurrency": 3}
     delays = {"values": [1, 2, 3, 5, 8]}
     return flame.Condition(**usual | WAYS[way], delays=delays, stop={"rounds": rounds})
 
@@ -74,7 +74,7 @@ def test_a_pool_gives_the_same_records(pool, tmp_path):
 
 
 def test_a_pool_never_begins_withdrawn_work():
-    pool = Pool(Learner(staged(trainers=2, goal=1)), 1)
+    pool = Pool(Learner(staged(clients=2, buffer_size=1)), 1)
     try:
         work = Work("t0", 0, 0, 0, {"theta": numbers(0.0, 0.0)})
         dropped, needed = pool.submit(work), pool.submit(work)

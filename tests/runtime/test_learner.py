@@ -27,8 +27,8 @@ def test_the_first_answer_of_a_thread_equals_later_ones() -> None:
         flame.Condition(
             task=Wide,
             method=flame.LocalSgd(),
-            trainers=2,
-            goal=1,
+            clients=2,
+            buffer_size=1,
             concurrency=1,
             stop={"cycles": 1},
         )

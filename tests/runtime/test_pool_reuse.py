@@ -45,7 +45,7 @@ def test_short_reuses_between_long_gradients_keep_the_pool(tmp_path, monkeypatch
     monkeypatch.setattr(sizing, "usable_cores", lambda: 2)
     monkeypatch.setattr(sizing, "is_worth_sending", is_long)
     monkeypatch.setattr(sizing.Automatic, "_note", note)
-    condition = wide(METHOD, commit=[{"type": "cap", "max": 4}], stop={"commits": 3})
+    condition = wide(METHOD, commit=[{"type": "cap", "max": 4}], stop={"rounds": 3})
     run = flame.run(condition, flame.World(pool="auto"), runs=tmp_path)
     assert models(run) == models(flame.run(condition, flame.World(pool=0), runs=tmp_path))
     assert orjson.loads(run.frame("step_timing")["counts"][0])["processes"] == 2

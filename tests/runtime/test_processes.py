@@ -119,8 +119,8 @@ def test_frozen_weights_are_mapped_only_where_they_are_equal(tmp_path, monkeypat
 
 @pytest.mark.slow
 def test_threads_are_part_of_the_condition(tmp_path):
-    of = wide(threads=2, stop={"commits": 2})
-    assert run_fp(of) != run_fp(wide(stop={"commits": 2}))
+    of = wide(threads=2, stop={"rounds": 2})
+    assert run_fp(of) != run_fp(wide(stop={"rounds": 2}))
     learner, seen = Learner(of), set()
     learner.task.model.module.register_forward_hook(lambda *_: seen.add(torch.get_num_threads()))
     learner.run(Work("t0", 0, 0, 0, dict(learner.facts.init)))
@@ -145,7 +145,7 @@ def plan_of(conditions, runs, world=AUTO):
 def test_runs_go_side_by_side_where_that_is_faster(
     unit_s, commits, seeds, world, expected, tmp_path
 ):
-    plan = plan_of([wide(seed=n, stop={"commits": commits}) for n in range(seeds)], tmp_path, world)
+    plan = plan_of([wide(seed=n, stop={"rounds": commits}) for n in range(seeds)], tmp_path, world)
     measured = LearnerFacts(unit_s=unit_s, samples=dict.fromkeys(plan.conditions[0].nodes, 8))
     assert (
         runs_at_once(plan, dict.fromkeys(plan.baselines, measured), Machine(2, 1 << 40, 1))
@@ -156,7 +156,7 @@ def test_runs_go_side_by_side_where_that_is_faster(
 def test_runs_that_a_gate_can_make_long_go_side_by_side(tmp_path):
     for cap, expected in ((1, 1), (200, 2)):
         rules = [{"type": "variance", "threshold": 0.3}, {"type": "cap", "max": cap}]
-        seeds = [flame.Condition(seed=n, commit=rules, stop={"commits": 20}) for n in range(6)]
+        seeds = [flame.Condition(seed=n, commit=rules, stop={"rounds": 20}) for n in range(6)]
         plan, machine = plan_of(seeds, tmp_path, AUTO), Machine(2, 1 << 40, 1)
         measured = LearnerFacts(unit_s=1e-4, samples=dict.fromkeys(seeds[0].nodes, 8))
         assert runs_at_once(plan, dict.fromkeys(plan.baselines, measured), machine) == expected
@@ -164,7 +164,7 @@ def test_runs_that_a_gate_can_make_long_go_side_by_side(tmp_path):
 
 def test_runs_whose_pool_cannot_fork_go_side_by_side(tmp_path):
     plan = plan_of(
-        [wide(seed=n, stop={"commits": 100}) for n in range(6)], tmp_path, flame.World(pool="auto")
+        [wide(seed=n, stop={"rounds": 100}) for n in range(6)], tmp_path, flame.World(pool="auto")
     )
     samples, machine = dict.fromkeys(plan.conditions[0].nodes, 8), Machine(2, 1 << 40, 1)
     for forks, expected in ((True, 1), (False, 2)):

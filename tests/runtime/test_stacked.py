@@ -37,11 +37,11 @@ def condition(method: Any, **task: Any) -> flame.Condition:
     return flame.Condition(
         task={"type": "tests.runtime.stackable:Mlp", **task},
         method=method,
-        trainers=8,
-        goal=4,
+        clients=8,
+        buffer_size=4,
         concurrency=8,
         loop="async",
-        stop={"commits": 6},
+        stop={"rounds": 6},
     )
 
 
@@ -191,7 +191,7 @@ JVP = {"type": "forward_gradient", "perturb": {"type": "mean_of", "probes": 3}}
 @pytest.mark.parametrize("task", ["toy", "tests.runtime.stackable:Mlp"])
 @pytest.mark.parametrize("method", [JVP, "scaffold"], ids=["slopes", "gradients"])
 def test_nothing_is_computed_alone(task: str, method: Any, monkeypatch: pytest.MonkeyPatch) -> None:
-    of = Learner(flame.Condition(task=task, method=method, stop={"commits": 1}))
+    of = Learner(flame.Condition(task=task, method=method, stop={"rounds": 1}))
     thetas = np.random.default_rng(0).normal(0, 0.1, (10, of.facts.layout.size))
     each = works(of)
     for work, theta in zip(each, thetas.astype(of.facts.layout.dtype), strict=True):

@@ -45,7 +45,7 @@ def test_there_are_transcripts() -> None:
 
 
 SMALL = """# one
-condition: {trainers: 1, goal: 1, concurrency: 1}
+condition: {clients: 1, buffer_size: 1, concurrency: 1}
 ---
 
 # go

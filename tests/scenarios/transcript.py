@@ -1,7 +1,7 @@
 """Transcripts: a condition, followed by events and what the aggregator did after each.
 
     # what it shows
-    condition: {goal: 2, concurrency: 3}     YAML, over `tests.stage.PLAIN`; also `init: [0, 0]`
+    condition: {buffer_size: 2, concurrency: 3}  YAML, over `tests.stage.PLAIN`; also `init: [0, 0]`
     ---
     start                                    all trainers are there, and the run is ready
       t0 <- assign 1: ...                    indented: the expected output, written by `play`

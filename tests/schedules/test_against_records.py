@@ -32,7 +32,7 @@ def test_each_system_takes_the_recorded_time(name):
 
 @pytest.mark.parametrize("baseline", ["fluxtune", "felix", "fedbuff_forward"])
 def test_all_slots_work_and_no_client_is_twice_in_a_cycle(baseline, tmp_path):
-    sizes = {"trainers": 12, "goal": 4, "concurrency": 6, "delays": {"values": [1, 3, 10]}}
+    sizes = {"clients": 12, "buffer_size": 4, "concurrency": 6, "delays": {"values": [1, 3, 10]}}
     run = flame.run(flame.Condition(baseline=baseline, **sizes, stop={"cycles": 12}), runs=tmp_path)
     end, jobs = run.frame("agg_round")["stamp_ns"].max(), run.frame("dispatch")
     assert (jobs["due_ns"].clip(upper_bound=end) - jobs["stamp_ns"]).sum() == 6 * end

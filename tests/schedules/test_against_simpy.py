@@ -38,10 +38,10 @@ class Trial:
         run_set = {
             "task": "toy",
             "partition": {"type": "sizes", "min_samples": 5},
-            "trainers": CLIENTS,
+            "clients": CLIENTS,
             "method": {"steps": STEPS, "epochs": None, "batch_size": BATCH},
             "delays": {"values": [ms / 1000 for ms in self.step_ms]},
-            "wan": {"seconds": TRANSFER_MS / 1000},
+            "network": {"seconds": TRANSFER_MS / 1000},
             "eval": {"every": 0},
             "stop": {"accepts": UPDATES},
             "baselines": [baseline],
@@ -104,7 +104,7 @@ def test_the_models_import_nothing_of_flame():
 @pytest.mark.slow
 def test_fedavg_with_over_selection(seed, tmp_path):
     trial = Trial(tmp_path, seed)
-    updates = trial.simulate("fedavg", goal=10, over_select=1.3)
+    updates = trial.simulate("fedavg", buffer_size=10, over_select=1.3)
     assert updates == models.FedAvg(trial.clients(), seed, 10, factor=1.3).run(UPDATES)
     assert trial.reasons() == {"surplus"}
 
@@ -113,7 +113,7 @@ def test_fedavg_with_over_selection(seed, tmp_path):
 @pytest.mark.parametrize("deadline_ms", [300, 700], ids=["often empty", "mostly met"])
 def test_fedavg_with_a_deadline(deadline_ms, seed, tmp_path):
     trial = Trial(tmp_path, seed)
-    settings = {"goal": 8, "concurrency": 8, "deadline_s": deadline_ms / 1000}
+    settings = {"buffer_size": 8, "concurrency": 8, "deadline_s": deadline_ms / 1000}
     updates = trial.simulate("fedavg", **settings, limits={"max_rejects": 1000})
     model = models.FedAvg(trial.clients(), seed, 8, deadline=deadline_ms * MS)
     assert updates == model.run(UPDATES)
@@ -123,7 +123,7 @@ def test_fedavg_with_a_deadline(deadline_ms, seed, tmp_path):
 @pytest.mark.slow
 def test_fedbuff(seed, tmp_path):
     trial = Trial(tmp_path, seed)
-    updates = trial.simulate("fedbuff", goal=10, concurrency=10)
+    updates = trial.simulate("fedbuff", buffer_size=10, concurrency=10)
     assert updates == models.FedBuff(trial.clients(), seed, 10, buffer=10).run(UPDATES)
     assert max(staleness for *_, staleness, _ in updates) > 1
 
@@ -148,7 +148,7 @@ def test_oort(absences, seed, tmp_path, monkeypatch):
 
     monkeypatch.setattr(flame.FedAvg, "work", with_these_losses)
     trial = Trial(tmp_path, seed, absences=absences)
-    updates = trial.simulate("oort", goal=GOAL, concurrency=GOAL)
+    updates = trial.simulate("oort", buffer_size=GOAL, concurrency=GOAL)
     model = models.Oort(trial.clients(), seed, GOAL, loss, STEPS * BATCH)
     assert updates == model.run(UPDATES)
     assert trial.reasons() == ({"surplus", "away"} if absences else {"surplus"})
@@ -158,7 +158,7 @@ def test_oort(absences, seed, tmp_path, monkeypatch):
 @pytest.mark.parametrize("absences", [False, True], ids=["always there", "coming and going"])
 def test_refl(absences, seed, tmp_path):
     trial = Trial(tmp_path, seed, absences=absences)
-    updates = trial.simulate("refl", goal=GOAL, concurrency=GOAL)
+    updates = trial.simulate("refl", buffer_size=GOAL, concurrency=GOAL)
     assert updates == models.Refl(trial.clients(), seed, GOAL).run(UPDATES)
     assert any(staleness for *_, staleness, _ in updates)
     assert trial.reasons() == ({"surplus", "away"} if absences else {"surplus"})

@@ -58,15 +58,15 @@ def test_a_hundred_clients_share_the_servers_link_fairly(loop, bar, tmp_path):
 
 @pytest.mark.slow
 def test_equal_uploads_take_as_long_as_all_their_bytes(tmp_path):
-    settings = {"goal": 50, "concurrency": 50, "stop": {"rounds": 2}}
-    run = simulate(tmp_path, 8000, [1.0] * 50, wan={"server_up_mbit": 0.64}, **settings)
+    settings = {"buffer_size": 50, "concurrency": 50, "stop": {"rounds": 2}}
+    run = simulate(tmp_path, 8000, [1.0] * 50, network={"server_up_mbit": 0.64}, **settings)
     assert times_of(run).tolist() == pytest.approx([1 + 5, 2 * (1 + 5)])
 
 
 @pytest.mark.slow
 def test_dropped_stragglers_leave_the_link_to_the_next_round(tmp_path):
-    settings = {"goal": 1, "concurrency": 2, "stragglers": "drop", "stop": {"rounds": 3}}
-    run = simulate(tmp_path, 8000, [1.0, 2.5], wan={"server_up_mbit": 0.064}, **settings)
+    settings = {"buffer_size": 1, "concurrency": 2, "stragglers": "drop", "stop": {"rounds": 3}}
+    run = simulate(tmp_path, 8000, [1.0, 2.5], network={"server_up_mbit": 0.064}, **settings)
     assert times_of(run).tolist() == pytest.approx([2, 4, 6])
 
 
@@ -75,7 +75,12 @@ def test_a_selectors_question_shares_the_link(tmp_path):
     def first_selection_s(**wan):
         select = {"type": "power_of_choice", "candidates": 8}
         condition = flame.Condition(
-            baseline="fedavg", goal=2, concurrency=2, select=select, wan=wan, stop={"rounds": 1}
+            baseline="fedavg",
+            buffer_size=2,
+            concurrency=2,
+            select=select,
+            network=wan,
+            stop={"rounds": 1},
         )
         return flame.run(condition, runs=tmp_path).frame("dispatch")["stamp_ns"][0] / 1e9
 
@@ -117,10 +122,11 @@ def mixture(seed, folder):
     return flame.Condition(
         task={"type": "surrogate", "parameters": 1000},
         method={"type": "local_sgd", "steps": 1},
-        trainers=9,
-        goal=3,
+        clients=9,
+        buffer_size=3,
         delays={"values": [0.1, 0.1, 0.2, 0.3]},
-        wan={"seconds": 0.01, "server_down_mbit": 0.8, "server_up_mbit": 0.8} | random.choice(own),
+        network={"seconds": 0.01, "server_down_mbit": 0.8, "server_up_mbit": 0.8}
+        | random.choice(own),
         seed=seed,
         stop={"cycles": 12},
         **{name: random.choice(values) for name, values in choices.items()} | LOOPS[seed % 6],
@@ -160,11 +166,11 @@ def test_a_pair_is_exact(offline_work, tmp_path):
     traces = {"down_trace": str(rates), "up_trace": str(packets), "trace_offset_s": 0.2}
     condition = flame.Condition(
         method={"type": "local_sgd", "steps": 1},
-        goal=3,
+        buffer_size=3,
         delays={"values": [0.1, 0.2, 0.3]},
         speed_variation={"sd": 0.4},
         availability=AWAY | {"offline_work": offline_work},
-        wan={"server_down_mbit": 0.1, "server_up_mbit": 0.1, **traces},
+        network={"server_down_mbit": 0.1, "server_up_mbit": 0.1, **traces},
         stop={"cycles": 10},
         **LOOPS[0],
     )
@@ -175,7 +181,7 @@ def test_a_pair_is_exact(offline_work, tmp_path):
 
 def test_the_content_of_each_trace_counts_in_the_fingerprints(tmp_path):
     rates, _ = write_traces(tmp_path)
-    condition = flame.Condition(wan={"up_trace": str(tmp_path)}, stop={"cycles": 1})
+    condition = flame.Condition(network={"up_trace": str(tmp_path)}, stop={"cycles": 1})
     before = run_fp(condition), condition_fp(condition)
     rates.write_text("0 1\n")
     assert not {run_fp(condition), condition_fp(condition)} & {*before}

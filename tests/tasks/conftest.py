@@ -130,8 +130,8 @@ def text_condition(texts, monkeypatch) -> Callable[..., Condition]:
         }
         plain = {
             "task": task,
-            "trainers": 4,
-            "goal": 2,
+            "clients": 4,
+            "buffer_size": 2,
             "concurrency": 4,
             "stop": {"cycles": 2},
             "eval": {"rows": 40},

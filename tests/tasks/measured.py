@@ -96,7 +96,7 @@ class OwnSets(flame.Task):
 
 def condition(task, method="local_sgd", commits=3, **evaluation):
     method = {"type": method, "lr": 0.3, "batch_size": 64} if isinstance(method, str) else method
-    sizes = {"trainers": CLIENTS, "goal": 5, "concurrency": 5}
+    sizes = {"clients": CLIENTS, "buffer_size": 5, "concurrency": 5}
     return flame.Condition(
-        task=task, method=method, eval=evaluation, stop={"commits": commits}, **sizes
+        task=task, method=method, eval=evaluation, stop={"rounds": commits}, **sizes
     )

@@ -108,7 +108,7 @@ def test_each_trainer_counts_once_with_its_last_score() -> None:
 
 @pytest.mark.slow
 def test_a_shared_model_is_scored_on_all_trainers_also_those_that_never_train(tmp_path) -> None:
-    of = toy(trainers=8, goal=2, concurrency=2, stop={"commits": 2})
+    of = toy(clients=8, buffer_size=2, concurrency=2, stop={"rounds": 2})
     run = flame.run(of, flame.World(level="summary"), runs=tmp_path)
     learner, weights = open_trained(run.path)
     task, theta = learner.task, vector(weights["theta"])
@@ -121,8 +121,8 @@ def test_a_shared_model_is_scored_on_all_trainers_also_those_that_never_train(tm
 
 @pytest.mark.slow
 def test_personal_models_are_scored_after_assignments_and_others_on_request(tmp_path) -> None:
-    asking = toy(stop={"commits": 1}, eval={"held_out": 0.5, "held_out_after": "assignment"})
-    for of in (asking, toy("ditto", stop={"commits": 1})):
+    asking = toy(stop={"rounds": 1}, eval={"held_out": 0.5, "held_out_after": "assignment"})
+    for of in (asking, toy("ditto", stop={"rounds": 1})):
         run = flame.run(of, runs=tmp_path)
         assert run.held_out() == pytest.approx(run.frame("trainer_round")["held_out"].mean())
         assert "held_out" not in run.frame("agg_eval")["metrics"][-1]

@@ -46,10 +46,10 @@ def condition(**changes: Any) -> Condition:
         "task": f"{__name__}:Normed",
         "partition": {"type": "column", "by": "owner"},
         "method": {"type": "local_sgd", "batch_size": 12},
-        "trainers": 2,
-        "goal": 2,
+        "clients": 2,
+        "buffer_size": 2,
         "concurrency": 2,
-        "stop": {"commits": 1},
+        "stop": {"rounds": 1},
     }
     return Condition.model_validate(plain | changes)
 
@@ -113,7 +113,7 @@ def test_a_single_gradient_uses_augmented_images() -> None:
 def example(monkeypatch: pytest.MonkeyPatch) -> Any:
     monkeypatch.setattr(sys, "path", [*sys.path])
     monkeypatch.chdir(Path(__file__).parents[2])
-    Condition.model_validate({"task": f"{EXAMPLE}:Cnn", "stop": {"commits": 1}})
+    Condition.model_validate({"task": f"{EXAMPLE}:Cnn", "stop": {"rounds": 1}})
     return sys.modules["pictures"]
 
 
@@ -141,7 +141,7 @@ def test_each_network_trains(example: Any, task: str, parameters: int) -> None:
         task=f"{EXAMPLE}:{task}",
         partition="uniform",
         method={"type": "local_sgd", "batch_size": 8},
-        trainers=100,
+        clients=100,
         eval={"rows": 10},
     )
     learner = Learner(of)

@@ -218,8 +218,8 @@ def test_a_run_without_the_needed_telemetry_is_refused_with_a_remedy(tmp_path: P
 @pytest.mark.slow
 def test_trace_and_portal_end_each_slot_as_the_ledger_of_parity_does(staleness, tmp_path):
     of = flame.Condition(
-        trainers=8,
-        goal=3,
+        clients=8,
+        buffer_size=3,
         concurrency=6,
         loop="async",
         commit=["agg_goal"],

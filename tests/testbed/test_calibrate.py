@@ -78,8 +78,8 @@ def test_measured_devices_take_their_measured_time(tmp_path: Path, per_pass, del
         return flame.Condition(
             task="toy",
             method=flame.LocalSgd(lr=0.1, steps=7, batch_size=32),
-            trainers=10,
-            goal=10,
+            clients=10,
+            buffer_size=10,
             concurrency=10,
             delays={**devices, "factor": 2, "per_pass": per_pass},
             stop={"cycles": 3},

@@ -29,7 +29,7 @@ COMPARED = {
 @pytest.mark.slow
 def test_an_old_file_keeps_its_forecast():
     what = condition(
-        select="all", loop="async", trainers=8, goal=2, concurrency=6, stop={"cycles": 8}
+        select="all", loop="async", clients=8, buffer_size=2, concurrency=6, stop={"cycles": 8}
     )
     made = flame.forecast(what, STORED / "testbed.json", draws=3)
     assert made.time_s == (4.130910301, 4.039006014, 4.15117989)

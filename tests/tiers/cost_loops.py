@@ -103,7 +103,7 @@ def edges(fleet, models, *, edge_rounds, cloud_mbit, cloud_latency_s, cloud_wait
 
 
 def ckks(fleet, models, *, goal, slots, ciphertext_bytes, down_share, crypt_s, add_s):
-    """A `goal` below the number of clients gives FedBuff, whose clients go on at once."""
+    """A `buffer_size` below the number of clients gives FedBuff, whose clients go on at once."""
     book, pieces, clients = Book(fleet), math.ceil(WEIGHTS / slots), len(fleet.job_s)
     size, due, free_s, times, buffer, has = pieces * ciphertext_bytes, [], 0.0, [], [], {}
     model = pieces * round(down_share * ciphertext_bytes)

@@ -31,9 +31,9 @@ def _ckks(rng, fleet, *, is_buffered):
     own |= {"crypt_s": rng.uniform(0, 0.03), "add_s": rng.uniform(0, 0.02)}
     own["down_share"] = 0.6
     goal = rng.randint(2, 3) if is_buffered else clients
-    settings = {"baseline": "fedbuff" if is_buffered else "fedavg", "goal": goal}
+    settings = {"baseline": "fedbuff" if is_buffered else "fedavg", "buffer_size": goal}
     settings |= {"concurrency": clients, "system_model": Ckks(watts=fleet.watts, **own)}
-    return settings, cost_loops.ckks(fleet, 6 if is_buffered else 3, goal=goal, **own)
+    return settings, cost_loops.ckks(fleet, 6 if is_buffered else 3, buffer_size=goal, **own)
 
 
 def _secure(rng, fleet, *, has_equal_links=False, dropped=0):
@@ -41,9 +41,9 @@ def _secure(rng, fleet, *, has_equal_links=False, dropped=0):
         fleet.up_mbit = fleet.up_mbit[:1]
     own = {"agree_s": rng.uniform(0, 4e-3), "mask_s": rng.uniform(0, 3e-6)}
     clients = len(fleet.job_s)
-    settings = {"baseline": "fedavg", "goal": clients - dropped, "concurrency": clients}
+    settings = {"baseline": "fedavg", "buffer_size": clients - dropped, "concurrency": clients}
     settings |= {"stragglers": "drop", "system_model": SecureAggregation(watts=fleet.watts, **own)}
-    return settings, cost_loops.secure_aggregation(fleet, 3, goal=clients - dropped, **own)
+    return settings, cost_loops.secure_aggregation(fleet, 3, buffer_size=clients - dropped, **own)
 
 
 def _split(rng, fleet):
@@ -56,7 +56,7 @@ def _split(rng, fleet):
 def _peers(rng, fleet, *, method, loop, models):
     fleet.up_mbit = fleet.up_mbit[:1]
     links = DirectLinks(watts=fleet.watts, mbit=fleet.up_mbit[0], latency_s=fleet.latency_s)
-    settings = {"method": method(steps=1), "system_model": links, "network": {}, "goal": 1}
+    settings = {"method": method(steps=1), "system_model": links, "network": {}, "buffer_size": 1}
     return settings, loop(fleet, models)
 
 
@@ -109,7 +109,7 @@ def drawn(name, seed, *, is_uneven=False, **changes):
         "task": Digits(),
         "method": {"steps": 1},
         "clients": len(fleet.job_s),
-        "goal": len(fleet.job_s),
+        "buffer_size": len(fleet.job_s),
         "delays": {"values": fleet.job_s},
         "network": {"seconds": fleet.latency_s, **links},
         "system_model": {"watts": fleet.watts},

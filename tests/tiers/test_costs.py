@@ -137,8 +137,8 @@ def test_encryption_refuses_sparse_and_rounded_messages(model, settings):
     [
         {"baseline": "fedbuff", "buffer_size": 3},
         {"baseline": "fedbuff", "buffer_size": 3, "refill": "at_close"},
-        {"baseline": "fedavg", "goal": 3, "over_select": 2, "stragglers": "carry"},
-        {"baseline": "fedavg", "goal": 3, "concurrency": 5},
+        {"baseline": "fedavg", "buffer_size": 3, "over_select": 2, "stragglers": "carry"},
+        {"baseline": "fedavg", "buffer_size": 3, "concurrency": 5},
         {"method": Hierarchy()},
     ],
 )

@@ -99,7 +99,7 @@ def test_split_learning_refuses_other_steps_than_its_own(local):
 
 def on_ring(method, rounds):
     links = DirectLinks(mbit=1e6, latency_s=0.107)
-    settings = {"goal": 1, "concurrency": 4, "system_model": links, **DELAYS}
+    settings = {"buffer_size": 1, "concurrency": 4, "system_model": links, **DELAYS}
     return flame.run(condition(method(**LOCAL), rounds, **settings))
 
 

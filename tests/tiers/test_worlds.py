@@ -39,7 +39,7 @@ def test_a_pair_is_equal(name):
 @pytest.mark.parametrize("name", NAMES)
 def test_a_killed_and_an_extended_run_are_the_whole_one(name, tmp_path):
     condition, world = drawn(name, 1)[0], flame.World(checkpoint=1)
-    whole, rounds = flame.run(condition), condition.stop.commits
+    whole, rounds = flame.run(condition), condition.stop.rounds
     assert_lawful(whole)
     for more in (0, 7):
         cut = cut_short(condition, world, tmp_path / "cut", 2 * len(whole.frame("dispatch")) + more)

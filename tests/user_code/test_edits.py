@@ -36,7 +36,7 @@ def sections():
     return {
         "baselines": {"late": {"method": "method:Late"}},
         "run_sets": {"mine": run_set},
-        "sweeps": {"both": {"run_set": "mine", "seeds": [1, 2], "grid": {"goal": [2]}}},
+        "sweeps": {"both": {"run_set": "mine", "seeds": [1, 2], "grid": {"buffer_size": [2]}}},
     }
 
 

@@ -34,7 +34,7 @@ RULES = [{}, {"refill": "at_close"}]
 
 
 def conditions(main, **more):
-    shared = {"task": main.Points(), "trainers": 3, "goal": 2, "stop": {"rounds": 2}}
+    shared = {"task": main.Points(), "clients": 3, "buffer_size": 2, "stop": {"rounds": 2}}
     return [flame.Condition(method=main.Buffered(), **shared, **more, **rule) for rule in RULES]
 
 

@@ -74,8 +74,8 @@ def start(request, project, kernel, monkeypatch):
         )
         exec(then, vars(main))
         settings = {
-            "trainers": 4,
-            "goal": 2,
+            "clients": 4,
+            "buffer_size": 2,
             "concurrency": 2,
             "stop": {"rounds": main.args.rounds},
         }

@@ -176,7 +176,7 @@ class Remembering(Drawing):
 def test_a_policy_is_warned_of_a_global_generator_and_of_another_runs_state(project):
     def run(policy):
         library.run(
-            library.Condition(baseline="fedavg", select=policy, **SETTINGS | {"trainers": 4})
+            library.Condition(baseline="fedavg", select=policy, **SETTINGS | {"clients": 4})
         )
 
     with pytest.warns(match="Drawing.*default_rng"):

@@ -59,8 +59,8 @@ class Scaled(flame.FedAvg):
 """
 SHARED = {
     "select": "chosen:From",
-    "trainers": 4,
-    "goal": 2,
+    "clients": 4,
+    "buffer_size": 2,
     "concurrency": 2,
     "stop": {"rounds": 2},
 }

@@ -85,7 +85,7 @@ def result(variables, number, runs):
     handler, lines = logging.Handler(), []
     handler.emit = lambda record: lines.append(record.getMessage())
     logging.getLogger("flame").handlers = [handler]
-    settings = {"trainers": 6, "goal": 1, "concurrency": 1, "stop": {"rounds": 1}}
+    settings = {"clients": 6, "buffer_size": 1, "concurrency": 1, "stop": {"rounds": 1}}
     condition = flame.Condition(baseline="fedavg", select=variables["Chosen"](), **settings)
     path = flame.run(condition, runs=runs, resume=True).path
     model = sha256((path / "model.safetensors").read_bytes()).hexdigest()

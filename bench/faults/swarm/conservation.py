@@ -67,7 +67,7 @@ def balances(run: flame.Run) -> Iterator[Balance]:
         if name in IN_PORTAL:
             yield Balance(f"{name} of portal = curve", portal.get(IN_PORTAL[name], 0), last[name])
     if learned.end and learned.end == learned.rounds["ready_ns"][-1]:
-        shares, clients = learned.activity.shares, learned.run.condition.trainers
+        shares, clients = learned.activity.shares, learned.run.condition.clients
         yield Balance("shares = 1", sum(shares.values()), 1)
         yield Balance(
             "busy share = jobs", shares["computing"] * clients * last["time"], computing_s

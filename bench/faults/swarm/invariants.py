@@ -85,7 +85,7 @@ def _rule(condition: Condition, history: RunHistory) -> Iterator[Fault]:
         while step < now:
             step += 1
             rng = np.random.default_rng(derive(condition.seed, "online", step))
-            online = model.online(SimpleNamespace(count=condition.trainers, rng=rng, notes=notes))
+            online = model.online(SimpleNamespace(count=condition.clients, rng=rng, notes=notes))
         if kept_out != {*compress(condition.nodes, ~online)}:
             yield "other-presence", f"at job {record['id']}, in step {step}"
 
@@ -134,7 +134,7 @@ def _has_all_who_stay(condition: Condition, history: RunHistory, close: dict[str
 def _limits(condition: Condition, history: RunHistory) -> Iterator[Fault]:
     closes, stop = history.by_kind["agg_round"], condition.stop
     commits = sum(close["committed"] for close in closes)
-    if len(closes) > (stop.cycles or inf) or commits > (stop.commits or inf):
+    if len(closes) > (stop.cycles or inf) or commits > (stop.rounds or inf):
         yield "beyond-limit", f"{len(closes)} cycles and {commits} commits"
     if stop.runtime_s and any(close["stamp_ns"] > seconds(stop.runtime_s) + 1 for close in closes):
         yield "beyond-limit", f"a cycle closed after {stop.runtime_s} s"
@@ -174,7 +174,7 @@ def _energy(condition: Condition, history: RunHistory) -> Iterator[Fault]:
     watts, spent = max((each for job in jobs for each in job["watts"] or ()), default=0), 0.0
     for close in kinds["agg_round"]:
         spent += close["joules"] or 0
-        if spent > (most := condition.trainers * watts * close["ready_ns"] / 1e9) * (1 + 1e-9):
+        if spent > (most := condition.clients * watts * close["ready_ns"] / 1e9) * (1 + 1e-9):
             yield "joules", f"{spent} until cycle {close['at']['cycle']}, of at most {most}"
 
 

@@ -4,6 +4,6 @@ edits:
   - file: flame/roles/timing/links.py
     old: "else network.up(size))"
     new: "else network.down(size))"
-cause: ["up_mbit|upload|uplink", "link|bandwidth|\\bwan\\b|transfer"]
+cause: ["up_mbit|upload|uplink", "link|bandwidth|\\bnetwork\\b|transfer"]
 condition:
-  wan: {down_mbit: 0.2, up_mbit: 0.02}
+  network: {down_mbit: 0.2, up_mbit: 0.02}

@@ -29,9 +29,9 @@ class FarSite:
             "method": {"type": SIZED_STEPS, "lr": 0.02, "epochs": 1, "batch_size": 16},
             "select": {"type": "random", "every": "cycle"},
             "partition": {"type": "sizes", "spread": 0.7, "min_samples": 40},
-            "trainers": self.site.trainers,
+            "clients": self.site.trainers,
             "loop": "sync",
-            "goal": 4,
+            "buffer_size": 4,
             "concurrency": 4,
             "eval": {"rows": 16},
             "stop": {"accepts": 96},
@@ -49,14 +49,14 @@ class FarSite:
     def others(self) -> Runs:
         changes: dict[str, dict[str, Any]] = {
             "sync K4 C4": {},
-            "sync K3 C6": {"goal": 3, "concurrency": 6},
-            "async K2 C4": {"loop": "async", "goal": 2},
+            "sync K3 C6": {"buffer_size": 3, "concurrency": 6},
+            "async K2 C4": {"loop": "async", "buffer_size": 2},
             "async K4 C8": {"loop": "async", "concurrency": 8},
             "int8": {"payload.up": "int8"},
             "5 epochs": {"method.epochs": 5, "stop.accepts": 64},
             "half the model": {"task.features": self.features // 2},
             "4 times the model": {"task.features": 4 * self.features, "stop.accepts": 64},
-            "a quarter of the batch": {"method.batch_size": 4, "loop": "async", "goal": 2},
+            "a quarter of the batch": {"method.batch_size": 4, "loop": "async", "buffer_size": 2},
         }
         runs = {title: (self.site, self.condition(change)) for title, change in changes.items()}
         hosts = [host._replace(down_mbit=FASTER * host.down_mbit) for host in self.site.workers]

@@ -52,16 +52,16 @@ SITES = {
 }
 
 CALIBRATION: dict[str, dict[str, Any]] = {
-    "few": {"goal": 1, "concurrency": 2, "loop": "async", "steps": 3, "updates": 80},
-    "many": {"goal": 7, "concurrency": 7, "steps": 1},
+    "few": {"buffer_size": 1, "concurrency": 2, "loop": "async", "steps": 3, "updates": 80},
+    "many": {"buffer_size": 7, "concurrency": 7, "steps": 1},
 }
 """Few transfers at a time show each worker's link, and many show the server's."""
 OTHERS: dict[str, dict[str, Any]] = {
-    "sync K2 C2": {"goal": 2, "concurrency": 2},
-    "sync K8 C8": {"goal": 8, "concurrency": 8},
+    "sync K2 C2": {"buffer_size": 2, "concurrency": 2},
+    "sync K8 C8": {"buffer_size": 8, "concurrency": 8},
     "sync K4 C6": {"concurrency": 6},
-    "async K2 C4": {"loop": "async", "goal": 2},
-    "async K2 C8": {"loop": "async", "goal": 2, "concurrency": 8},
+    "async K2 C4": {"loop": "async", "buffer_size": 2},
+    "async K2 C8": {"loop": "async", "buffer_size": 2, "concurrency": 8},
     "int8": {"payload": {"up": "int8"}},
     "async K4 C8 int8": {"loop": "async", "concurrency": 8, "payload": {"up": "int8"}},
     "half the model": {"features": 2500},
@@ -79,9 +79,9 @@ def condition_of(
         "method": {"type": ON_DEVICE, "lr": 0.1, "steps": steps},
         "select": {"type": "random", "every": "cycle"},
         "partition": "uniform",
-        "trainers": site.trainers,
+        "clients": site.trainers,
         "loop": "sync",
-        "goal": 4,
+        "buffer_size": 4,
         "concurrency": 4,
         "eval": {"rows": 16},
         "stop": {"accepts": updates},

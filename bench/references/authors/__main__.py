@@ -19,7 +19,7 @@ from flame.core.time import in_seconds
 
 def figures_of(record: Mapping[str, Any], seed: int) -> dict[str, float]:
     """Simulate the condition of a record, and return every figure that a record may have."""
-    count, rounds = record["settings"]["trainers"], record["rounds"]
+    count, rounds = record["settings"]["clients"], record["rounds"]
     with TemporaryDirectory() as folder:
         settings = fleet_settings(count, record["absences"], Path(folder)) | record["settings"]
         condition = flame.Condition(**settings, stop={"rounds": rounds}, seed=seed)

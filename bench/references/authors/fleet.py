@@ -99,10 +99,10 @@ def fleet_settings(count: int, has_absences: bool, folder: Path) -> dict[str, An
     return {
         "task": OnlySizes(count=count),
         "method": GivenLosses(steps=STEPS, batch_size=BATCH, drop_last=True, shares="uniform"),
-        "goal": GOAL,
+        "buffer_size": GOAL,
         "concurrency": GOAL,
         "delays": {"registry": str(devices), "per_pass": {}},
-        "wan": {"of_devices": True},
+        "network": {"of_devices": True},
         "availability": {"trace": "file", "path": str(sessions)} if has_absences else {},
         "eval": {"every": 0},
     }

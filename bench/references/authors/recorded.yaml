@@ -4,7 +4,7 @@ records:
   Oort:
     credit: Outputs of Oort's code (Lai et al., OSDI 2021), github.com/SymbioticLab/Oort 05a3aa1, Apache-2.0.
     method: Default arguments, but clock_factor 1. Its untimed first round is left out.
-    settings: {baseline: oort_authors, trainers: 1000}
+    settings: {baseline: oort_authors, clients: 1000}
     rounds: 400
     absences: false
     figures:
@@ -14,7 +14,7 @@ records:
     credit: Outputs of FedScale's code (Lai et al., ICML 2022), github.com/SymbioticLab/FedScale 7ec441c,
       Apache-2.0.
     method: Default arguments, with sample_mode oort.
-    settings: {baseline: oort_fedscale, trainers: 2000}
+    settings: {baseline: oort_fedscale, clients: 2000}
     rounds: 300
     absences: true
     figures:
@@ -23,7 +23,7 @@ records:
   REFL:
     credit: Outputs of REFL's code (Abdelmoniem et al., EuroSys 2023), github.com/ahmedcs/REFL aa7e642.
     method: The arguments of run_exps.sh, with exp_type 1. Waste is all computing time of unused updates.
-    settings: {baseline: refl, trainers: 1000}
+    settings: {baseline: refl, clients: 1000}
     rounds: 300
     absences: true
     figures:
@@ -33,7 +33,7 @@ records:
   FLSim:
     credit: Outputs of FLSim (Meta), github.com/facebookresearch/FLSim 7311f2d.
     method: Clients start by its Poisson process, at the concurrency over their mean duration.
-    settings: {baseline: fedbuff, trainers: 1000, concurrency: 100}
+    settings: {baseline: fedbuff, clients: 1000, concurrency: 100}
     rounds: 300
     absences: false
     figures:

@@ -34,7 +34,7 @@ class Comparison:
 
 def _on_bins(baseline: str, loop: Loop) -> Comparison:
     """Finite differences need float64. Bins of four give the smallest client an odd one."""
-    changes = {"double": True, "method": {"batch_size": on_bins.BIN}, "stop": {"commits": 3}}
+    changes = {"double": True, "method": {"batch_size": on_bins.BIN}, "stop": {"rounds": 3}}
     return Comparison(baseline, PLAIN, loop, changes)
 
 
@@ -44,7 +44,7 @@ def _example(baseline: str, lora: bool = False, **method: Any) -> Comparison:
     return Comparison(baseline, PLAIN, getattr(seeds_and_lora, baseline), changes)
 
 
-SEVEN = {"goal": 7, "concurrency": 7}
+SEVEN = {"buffer_size": 7, "concurrency": 7}
 FWDLLM = Loop(on_bins.guided, threshold=0.3, cap=60)
 R1 = Loop(best_of(coin=True, exact=False), threshold=0.3, cap=20, rate="felix")
 FLUXTUNE = replace(R1, plateau=True, aligned=True)

@@ -78,7 +78,7 @@ def simulate(
     }
     named = flame.Condition(**fields)
     goal = 1 if named.goal == 1 else COHORT
-    sizes = {"goal": goal, "concurrency": SLOTS if named.loop == "async" else goal}
+    sizes = {"buffer_size": goal, "concurrency": SLOTS if named.loop == "async" else goal}
     if isinstance(named.method, flame.FedAvg):
         changes["method"] = NUMBERS.get(baseline, {"epochs": EPOCHS}) | changes.get("method", {})
     condition = flame.Condition(**fields | sizes | changes)

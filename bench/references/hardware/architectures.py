@@ -134,6 +134,6 @@ def condition(name, hardware, estimator=None):
         task=Architecture(name=name),
         method=method | {"batch_size": case.shape[0]},
         hardware=hardware,
-        **dict.fromkeys(("trainers", "goal", "concurrency"), 1),
+        **dict.fromkeys(("clients", "buffer_size", "concurrency"), 1),
         stop={"rounds": 1},
     )

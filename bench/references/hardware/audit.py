@@ -26,9 +26,9 @@ from flame.telemetry.audited import complaint_of, read_audit
 
 USUAL = {
     "hardware": "phones",
-    "wan": {},
-    "trainers": 30,
-    "goal": 5,
+    "network": {},
+    "clients": 30,
+    "buffer_size": 5,
     "concurrency": 5,
     "stop": {"rounds": 12},
 }
@@ -77,8 +77,8 @@ def of_shipped(runs, *only):
     for name in only or shipped().baselines:
         settings = {
             "hardware": "phones",
-            "wan": {},
-            "trainers": 10,
+            "network": {},
+            "clients": 10,
             "stop": {"cycles": 6},
             **SKEWED,
         }
@@ -88,7 +88,7 @@ def of_shipped(runs, *only):
     with chdir(Path(__file__).parents[3] / "examples" / "algorithms"):
         examples = load(Path("experiments.yaml"))
         for run_set in ("algorithms", "schedulers", "adapters"):
-            patches = [*map(Patch.parse, ("hardware=phones", "wan={}", "stop.rounds=10"))]
+            patches = [*map(Patch.parse, ("hardware=phones", "network={}", "stop.rounds=10"))]
             for resolved in examples.resolve(run_set, patches=patches):
                 report(resolved.condition.baseline, resolved.condition, runs)
 

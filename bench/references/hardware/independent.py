@@ -52,7 +52,7 @@ def compare(name, method, seed, runs):
 
     condition = flame.Condition(
         task=Deep(), method=method, partition={"type": "dirichlet", "alpha": 2.0},
-        hardware="phones", wan={"up_mbit": 20}, trainers=20, goal=5, concurrency=5,
+        hardware="phones", network={"up_mbit": 20}, clients=20, buffer_size=5, concurrency=5,
         stop={"rounds": 12}, seed=seed,
     )  # fmt: skip
     Learner.respond = noting

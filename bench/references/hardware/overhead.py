@@ -52,7 +52,7 @@ class OwnLoop(flame.Algorithm):
 
 
 def cpu_seconds(method, **settings):
-    sizes = {"trainers": 20, "goal": 10, "concurrency": 10, "stop": {"rounds": 100}}
+    sizes = {"clients": 20, "buffer_size": 10, "concurrency": 10, "stop": {"rounds": 100}}
     condition = flame.Condition(task=Digits(), method=method, **sizes, **settings)
     inside.update(dict.fromkeys(PARTS, 0.0))
     began = time.process_time()

@@ -57,11 +57,11 @@ def cost(folder: Path) -> None:
         work_s = [10 * random.lognormvariate(0, 0.7) for _ in range(slots)]
         mbit = slots * 8000 * 8e-6 / 15
         for name in ("rounds", "async"):
-            goal, took = LOOPS[name]["goal"] * slots // 100, []
+            goal, took = LOOPS[name]["buffer_size"] * slots // 100, []
             for wan in ({}, {"server_down_mbit": mbit, "server_up_mbit": mbit}):
-                settings = LOOPS[name] | {"goal": goal, "stop": {"rounds": 3000 // goal}}
+                settings = LOOPS[name] | {"buffer_size": goal, "stop": {"rounds": 3000 // goal}}
                 started = process_time()
-                run = simulate(folder, 8000, work_s, wan=wan, concurrency=slots, **settings)
+                run = simulate(folder, 8000, work_s, network=wan, concurrency=slots, **settings)
                 took.append((process_time() - started) / run.frame("dispatch").height)
             print(f"{slots} at work, {name}: {1e3 * took[0]:.1f} ms, and {1e3 * took[1]:.1f} with")
 

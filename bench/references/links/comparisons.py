@@ -15,9 +15,9 @@ from bench.references.links import model
 
 LATENCY_S = 0.02
 LOOPS: dict[str, dict[str, Any]] = {
-    "rounds": {"goal": 100},
-    "async": {"goal": 10, "loop": "async", "refill": "at_arrival"},
-    "async, at close": {"goal": 10, "loop": "async", "refill": "at_close"},
+    "rounds": {"buffer_size": 100},
+    "async": {"buffer_size": 10, "loop": "async", "refill": "at_arrival"},
+    "async, at close": {"buffer_size": 10, "loop": "async", "refill": "at_close"},
 }
 
 
@@ -27,7 +27,7 @@ def simulate(folder: Path, size: int, work_s: Sequence[float], **settings: Any) 
         task={"type": "surrogate", "parameters": size // 8},
         method={"type": "local_sgd", "steps": 1},
         delays={"values": work_s},
-        trainers=len(work_s),
+        clients=len(work_s),
         eval={"every": 0},
         **settings,
     )
@@ -49,10 +49,10 @@ def error_on_traces(
         folder,
         size,
         work_s,
-        wan={"seconds": LATENCY_S, "trace_offset_s": offset_s, **traces},
+        network={"seconds": LATENCY_S, "trace_offset_s": offset_s, **traces},
         concurrency=clients,
         stop={"rounds": updates},
-        **LOOPS["async"] | {"goal": 1},
+        **LOOPS["async"] | {"buffer_size": 1},
     )
     modelled = [
         model.Client(
@@ -61,7 +61,7 @@ def error_on_traces(
         for i, work in enumerate(work_s)
     ]
     expected = model.times_of_models(
-        modelled, None, size=size, latency=LATENCY_S, goal=1, at_arrival=True, models=updates
+        modelled, None, size=size, latency=LATENCY_S, buffer_size=1, at_arrival=True, models=updates
     )
     return float(np.abs(times_of(run) - expected).max())
 
@@ -89,17 +89,17 @@ class Sharing:
         random, rate = Random(self.seed), self.slots * self.size / (10 * self.load)
         work_s = [round(10 * random.lognormvariate(0, 0.7), 6) for _ in range(self.trainers)]
         mbit, loop = rate * 8e-6, LOOPS[self.loop]
-        goal = loop["goal"] * self.slots // 100
+        goal = loop["buffer_size"] * self.slots // 100
         wan = {"seconds": LATENCY_S, "server_down_mbit": mbit, "server_up_mbit": mbit}
         run = simulate(
             folder,
             self.size,
             work_s,
-            wan=wan | {"down_mbit": self.line * mbit, "up_mbit": self.line * mbit},
+            network=wan | {"down_mbit": self.line * mbit, "up_mbit": self.line * mbit},
             concurrency=self.slots,
             stop={"rounds": self.updates // goal},
             seed=self.seed,
-            **loop | {"goal": goal},
+            **loop | {"buffer_size": goal},
         )
         down, up = (model.FairLink(rate).behind(self.line * rate) for _ in range(2))
         chosen = run.frame("dispatch")["trainer"]
@@ -109,7 +109,7 @@ class Sharing:
             iter(clients[self.slots :]) if self.trainers > self.slots else None,
             size=self.size,
             latency=LATENCY_S,
-            goal=goal,
+            buffer_size=goal,
             at_arrival=loop.get("refill") == "at_arrival",
             models=self.updates // goal,
         )

@@ -112,7 +112,12 @@ def test_a_sweep_has_no_score_of_a_run_without_telemetry(
     flame: Any, pair: Any, sections: dict[str, Any]
 ) -> None:
     sections["sweeps"] = {
-        "all": {"run_set": "small", "seeds": [1, 2], "only": ["gated"], "list": [{"goal": 2}]}
+        "all": {
+            "run_set": "small",
+            "seeds": [1, 2],
+            "only": ["gated"],
+            "list": [{"buffer_size": 2}],
+        }
     }
     whole = flame("sweep", "all", "--dry-run").stdout
     shutil.rmtree(pair[1] / "telemetry")
@@ -131,7 +136,7 @@ def test_corrupt_telemetry_gives_one_message(flame: Any, pair: Any, tmp_path: Pa
     (pair[0] / CHECKSUMS).unlink()
     (pair[0] / "telemetry" / "sim-1.blocks").write_bytes(b"garbage\n")
     run = str(pair[0])
-    fork = ["resume", run, "--fork-at", "2", "--set", "goal=1"]
+    fork = ["resume", run, "--fork-at", "2", "--set", "buffer_size=1"]
     for command in (["export", "csv", run, "--out", "out"], ["export", "trace", run], fork):
         result = flame(*command)
         assert (result.exit_code, result.stderr.count("is corrupt")) == (2, 1), result.output

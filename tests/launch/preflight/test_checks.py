@@ -11,13 +11,13 @@ from flame.launch.preflight.plan import Plan
 SMALL = {
     "task": {"type": "toy", "features": 4, "samples": 24},
     "baseline": "fedavg",
-    "trainers": 4,
-    "goal": 2,
+    "clients": 4,
+    "buffer_size": 2,
     "concurrency": 2,
     "stop": {"cycles": 2},
 }
 UNSCORED = {"eval": {"every": 0}}
-EVERYBODY = {"goal": 4, "concurrency": 4}
+EVERYBODY = {"buffer_size": 4, "concurrency": 4}
 TRIMMED = {"aggregate": {"type": "trimmed_mean", "trim": 0.25}}
 AWAY = EVERYBODY | {"availability": {"trace": "phone_2st"}}
 ERRORS = {
@@ -73,8 +73,8 @@ def test_python_refuses_what_no_flag_can_force(words, tmp_path):
     [
         {"dropouts": "wait"},
         {"deadline_s": 60},
-        {"goal": 3, "concurrency": 3},
-        {"trainers": 1, "goal": 1, "concurrency": 1},
+        {"buffer_size": 3, "concurrency": 3},
+        {"clients": 1, "buffer_size": 1, "concurrency": 1},
     ],
 )
 def test_rounds_under_a_trace_run_if_they_need_not_or_are_meant_to_wait(meant, tmp_path):

@@ -16,8 +16,14 @@ GATE = [{"type": "variance", "threshold": 1.0}, {"type": "cap", "max": 4}]
 
 def condition(**fields):
     delays = {"lognormal": {}, "factor": 0.01}
-    usual = {"trainers": 40, "goal": 4, "concurrency": 4, "select": "random", "delays": delays}
-    return flame.Condition(**usual | {"method": "backprop", "stop": {"commits": 40}} | fields)
+    usual = {
+        "clients": 40,
+        "buffer_size": 4,
+        "concurrency": 4,
+        "select": "random",
+        "delays": delays,
+    }
+    return flame.Condition(**usual | {"method": "backprop", "stop": {"rounds": 40}} | fields)
 
 
 def facts(given):
@@ -70,7 +76,7 @@ def test_no_time_is_given_for_other_hosts(world, is_known):
 def test_only_gradients_that_are_computed_take_their_time(select, tmp_path):
     method = {"type": "forward_gradient", "estimator": "from_gradient"}
     commit = [{"type": "pool_size", "n": 40}]
-    given = condition(method=method, select=select, commit=commit, stop={"commits": 6})
+    given = condition(method=method, select=select, commit=commit, stop={"rounds": 6})
     measured = measure(given, World())
     assert measured.reusing_s is not None
     work = RunDir(flame.run(given, runs=tmp_path).path).telemetry.frame("trainer_round")

@@ -73,8 +73,8 @@ def test_the_fastest_cohort_is_the_hardest(
 def condition(**changes: object) -> Condition:
     """Return a condition with four trainers, all of which take part in each cycle."""
     plain = {
-        "trainers": 4,
-        "goal": 4,
+        "clients": 4,
+        "buffer_size": 4,
         "concurrency": 4,
         "delays": {"values": [1, 2, 4, 8]},
         "stop": {"cycles": 5},
@@ -114,7 +114,7 @@ def test_the_load_is_compute_over_delay_and_the_evaluations() -> None:
 
 
 def test_an_asynchronous_cycle_lasts_as_long_as_its_accepts() -> None:
-    found = fitted(condition(loop="async", goal=2), 2, 2, 0.0, 0.3)
+    found = fitted(condition(loop="async", buffer_size=2), 2, 2, 0.0, 0.3)
     assert found.load == pytest.approx(0.3 * (1 + 1 / 2 + 1 / 4 + 1 / 8) / 2)
 
 
@@ -153,7 +153,7 @@ def test_trainers_are_assigned_to_workers_in_turn() -> None:
 def test_changing_sizes_are_checked_with_the_largest_c_and_the_shortest_cycle() -> None:
     """K in 1..4, C = K: four slots at most; a synchronous cycle of the fastest alone lasts 1 s."""
     dynamic = condition(
-        goal=2, concurrency=2, sizes={"type": "var_tracking", "goal_min": 1, "goal_max": 4}
+        buffer_size=2, concurrency=2, sizes={"type": "var_tracking", "goal_min": 1, "goal_max": 4}
     )
     found = fitted(dynamic, workers=2, cores=2, unit_s=0.1, evaluate_s=0.8)
     assert found.load == pytest.approx(0.1 * (1 + 1 / 2 + 1 / 4 + 1 / 8) + 0.8 / 1)
@@ -165,7 +165,7 @@ def test_the_load_is_that_of_the_sizes_whose_cycles_are_shortest() -> None:
     """
     dynamic = condition(
         loop="async",
-        goal=1,
+        buffer_size=1,
         concurrency=2,
         sizes={"type": "var_tracking", "goal_min": 1, "goal_max": 2},
     )
@@ -196,7 +196,7 @@ def test_the_proposed_factor_is_small_enough(unit_s: float) -> None:
 
 @pytest.mark.parametrize(("here", "remote", "load"), [(0, 2, 0.0), (1, 1, 0.2), (2, 0, 4.2)])
 def test_trainers_on_other_hosts_need_nothing_of_this_one(here: int, remote: int, load: float):
-    sizes = {"trainers": 4, "goal": 4, "concurrency": 4}
+    sizes = {"clients": 4, "buffer_size": 4, "concurrency": 4}
     chosen = Condition(task="toy", delays={"values": [10, 0.5]}, stop={"cycles": 1}, **sizes)
     samples = dict.fromkeys(chosen.nodes, 8)
     measured = SimpleNamespace(samples=samples, unit_s=1.0, evaluate_s=0.0, work=None)

@@ -13,8 +13,8 @@ from flame.launch.preflight.estimates.measure import Machine
 
 BARE: dict[str, Any] = {
     "task": "surrogate",
-    "trainers": 100,
-    "goal": 10,
+    "clients": 100,
+    "buffer_size": 10,
     "concurrency": 20,
     "loop": "async",
     "commit": ["agg_goal"],
@@ -32,7 +32,7 @@ def test_the_estimate_grows_with_the_kept_vectors() -> None:
     assert bytes_held(condition(commit=gated), 4_000) - plain == 5 * 10 * 4_000, (
         "six cycles of K uploads instead of one"
     )
-    assert bytes_held(condition(trainers=101), 0) - bytes_held(condition(), 0) == 1024
+    assert bytes_held(condition(clients=101), 0) - bytes_held(condition(), 0) == 1024
 
 
 @pytest.mark.parametrize(

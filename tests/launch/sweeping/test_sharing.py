@@ -17,7 +17,7 @@ from flame.launch.resumption.claims import RunClaim
 from flame.launch.resumption.request import RunRequest
 from flame.telemetry import rundir
 
-SHARED = {"trainers": 2, "goal": 2, "concurrency": 2, "stop": {"rounds": 1}}
+SHARED = {"clients": 2, "buffer_size": 2, "concurrency": 2, "stop": {"rounds": 1}}
 
 
 @pytest.fixture(autouse=True)

@@ -66,12 +66,15 @@ def test_a_problem_of_all_points_is_reported_once(
 def test_a_warning_names_its_points_and_can_be_forced(
     set_sweep: Callable[..., None], flame: Flame, tmp_path: Path, started_processes: list[str]
 ) -> None:
-    set_sweep(list=[UNGATED, UNGATED | {"goal": 1}, {"goal": 1}])
+    set_sweep(list=[UNGATED, UNGATED | {"buffer_size": 1}, {"buffer_size": 1}])
     refused = flame("sweep", "it")
     assert (refused.exit_code, started_processes) == (2, [])
     said = " ".join(refused.output.split())
     assert said.count("warning") == 1
-    assert "(at commit=variance(threshold 50.0), commit=variance(threshold 50.0) goal=1)" in said
+    assert (
+        "(at commit=variance(threshold 50.0), commit=variance(threshold 50.0) buffer_size=1)"
+        in said
+    )
     assert flame("sweep", "it", "--dry-run").exit_code == 2
     assert flame("sweep", "it", "--dry-run", "--force").exit_code == 0
     assert (started_processes, (tmp_path / "runs").exists()) == ([], False)
@@ -82,7 +85,7 @@ def test_a_warning_names_its_points_and_can_be_forced(
 def test_only_missing_runs_are_checked(
     set_sweep: Callable[..., None], flame: Flame, tmp_path: Path, started_processes: list[str]
 ) -> None:
-    set_sweep(list=[UNGATED, {"goal": 1}])
+    set_sweep(list=[UNGATED, {"buffer_size": 1}])
     flame("sweep", "it", "--dry-run")
     for point, each in load(tmp_path / "experiments.yaml").swept("it"):
         if "commit" in point:
@@ -124,7 +127,7 @@ def test_an_algorithm_that_is_another_at_some_points_is_named(
 
 
 LARGE: dict[str, Any] = {
-    "trainers": 40,
+    "clients": 40,
     "concurrency": 20,
     "task": {"type": "toy", "features": 20_000, "samples": 8},
 }
@@ -141,7 +144,7 @@ def test_the_size_of_a_sweep_is_that_of_its_largest_run(
 ) -> None:
     sections["run_sets"]["small"] |= LARGE
     sections["baselines"]["plain"]["commit"] = GATED
-    set_sweep(grid={"goal": [2, 20]}, seeds=[1])
+    set_sweep(grid={"buffer_size": [2, 20]}, seeds=[1])
     flame("sweep", "it", "--dry-run")
     arms = [Arm(point, each) for point, each in load(tmp_path / "experiments.yaml").swept("it")]
     plans = [Plan("small", [arm.resolved], [World(kind="sim")], tmp_path / "runs") for arm in arms]
@@ -159,7 +162,7 @@ def test_the_size_of_a_sweep_is_that_of_its_largest_run(
         lambda: found.machine.needed + (small.machine.held + large.machine.held) // 2,
     )
     [issue] = examine(arms, tmp_path / "runs").issues
-    assert (issue.blocking, issue.what[-13:]) == (False, " (at goal=20)")
+    assert (issue.blocking, issue.what[-13:]) == (False, " (at buffer_size=20)")
 
 
 def test_the_number_of_parallel_runs_follows_from_free_memory(monkeypatch) -> None:
@@ -179,8 +182,8 @@ def test_the_number_of_parallel_runs_follows_from_free_memory(monkeypatch) -> No
 
 
 SMALL: dict[str, Any] = {
-    "trainers": 4,
-    "goal": 2,
+    "clients": 4,
+    "buffer_size": 2,
     "concurrency": 3,
     "commit": ["agg_goal"],
     "stop": {"cycles": 4},

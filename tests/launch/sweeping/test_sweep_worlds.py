@@ -26,7 +26,9 @@ GIB = 1 << 30
 
 @pytest.fixture(autouse=True)
 def one_point(sections):
-    sections["sweeps"] = {"it": {"run_set": "small", "only": ["plain"], "grid": {"goal": [2]}}}
+    sections["sweeps"] = {
+        "it": {"run_set": "small", "only": ["plain"], "grid": {"buffer_size": [2]}}
+    }
 
 
 @pytest.mark.parametrize(
@@ -38,7 +40,7 @@ def test_runs_get_the_gpus_of_one_kind_that_have_room(needed, lanes, monkeypatch
     monkeypatch.setattr(gpu_lanes, "list_devices", lambda asked: [*free])
     monkeypatch.setattr(gpu_lanes, "free", free.get)
     monkeypatch.setattr(gpu_lanes, "processor", lambda gpu: gpu == "cuda:1")
-    long = condition(trainers=4, goal=2, stop={"commits": 100_000})
+    long = condition(clients=4, buffer_size=2, stop={"rounds": 100_000})
     samples, world = dict.fromkeys(long.nodes, 8), World(device="cuda:all", pool="auto")
     facts = LearnerFacts(unit_s=1e-4, samples=samples, device="cuda:0", device_bytes=needed)
     assert gpu_lanes.gpu_lanes(world, [LearnerFacts(), facts]) == lanes
@@ -96,7 +98,7 @@ def test_a_flag_without_sense_is_refused(flags, named, refused):
     ],
 )
 def test_a_run_counts_only_if_its_world_gives_the_same(is_free, stored, asked, counts, tmp_path):
-    exact = condition(trainers=4, goal=2)
+    exact = condition(clients=4, buffer_size=2)
     arm = Arm({}, Resolved("it", freed(exact) if is_free else exact, {}))
     run = make_directory(tmp_path, "other", arm.condition, World(**stored))
     (run / "verdict.json").write_text('{"verdict": "COMPLETED", "reason": ""}')

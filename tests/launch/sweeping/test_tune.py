@@ -25,8 +25,8 @@ from tests.refusals import assert_refused
 from tests.waiting import COMMAND_S, wait_until
 
 SHARED = {
-    "trainers": 6,
-    "goal": 3,
+    "clients": 6,
+    "buffer_size": 3,
     "concurrency": 3,
     "eval": {"validation": 0.3},
     "stop": {"rounds": 6},

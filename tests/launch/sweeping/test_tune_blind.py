@@ -68,12 +68,12 @@ def test_the_tenth_leaves_a_bin_and_no_batch_of_one():
     assert trained_on(task(), flame.FedAvg(batch_size=17)) == [18, 18]
     assert trained_on(normed, flame.FedAvg(batch_size=17)) == [19, 19]
     assert trained_on(task(), {"type": "backprop", "batch_size": 19}) == [19, 19]
-    small = learner(normed, method=flame.FedAvg(batch_size=8), trainers=4, **AUTO)
+    small = learner(normed, method=flame.FedAvg(batch_size=8), clients=4, **AUTO)
     assert [*small.facts.samples.values()] == [8] * 4
 
 
 def test_clients_that_can_spare_no_sample_are_told_how_to_tune():
-    assert_refused(lambda: learner(task(), trainers=40, **AUTO), "`eval.validation: 0`")
+    assert_refused(lambda: learner(task(), clients=40, **AUTO), "`eval.validation: 0`")
 
 
 def test_validation_data_of_the_task_leave_all_rows_to_train_on():

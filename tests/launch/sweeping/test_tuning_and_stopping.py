@@ -13,7 +13,13 @@ from flame.telemetry.rundir import RunDir
 from tests.refusals import assert_refused
 from tests.results.forecasting import Declared
 
-SHARED = {"clients": 4, "goal": 2, "concurrency": 2, "eval": {"validation": 0.3}, "seeds": [1]}
+SHARED = {
+    "clients": 4,
+    "buffer_size": 2,
+    "concurrency": 2,
+    "eval": {"validation": 0.3},
+    "seeds": [1],
+}
 RATES = {"grid": {"method.lr": [0.003, 0.1]}}
 TARGET = {"at_least": 0.6, "window": 1}
 ON_TESTS = {"validation": 0}

@@ -51,11 +51,11 @@ class Tiny(flame.Task):
 def condition(method, rounds, sd=None, **more):
     usual = {
         "task": Tiny(),
-        "trainers": len(SIZES),
+        "clients": len(SIZES),
         "seed": SEED,
         "delays": {"values": STEP_S},
         "speed_variation": sd and {"sd": sd},
-        "wan": {"seconds": LATENCY_S, "down_mbit": DOWN_MBIT, "up_mbit": UP_MBIT},
+        "network": {"seconds": LATENCY_S, "down_mbit": DOWN_MBIT, "up_mbit": UP_MBIT},
         "stop": {"rounds": rounds},
     }
     return flame.Condition(method=method, **usual | more)

@@ -131,7 +131,7 @@ def test_a_first_step_after_the_trial_is_refused_too():
 
     assert (
         "`stop.cycles` would also count"
-        in said(deciding(schedule), goal=1, stop={"cycles": 12})[-1]
+        in said(deciding(schedule), buffer_size=1, stop={"cycles": 12})[-1]
     )
 
 
@@ -163,7 +163,7 @@ def moves_weights(self, server, replies):
     ],
 )
 def test_a_wrong_call_is_refused(schedule, step, text):
-    assert re.search(text, said(deciding(schedule, step=step), goal=1)[0])
+    assert re.search(text, said(deciding(schedule, step=step), buffer_size=1)[0])
 
 
 @slow
@@ -179,7 +179,7 @@ def test_arguments_keep_their_types_and_each_call_has_its_own_draws():
         server.state[f"{len(server.state)}"] = torch.rand(())
         server.charge(seconds=0.5, bytes=7)
 
-    run = flame.run(condition(deciding(schedule, step=step), rounds=2, goal=1))
+    run = flame.run(condition(deciding(schedule, step=step), rounds=2, buffer_size=1))
     assert len({float(each) for each in run.server_state().values()}) == 4
     assert run.curve()["server_bytes"].to_list() == [14, 28]
     assert run.frame("agg_round")["server_ns"].sum() == 2e9
@@ -204,7 +204,7 @@ def test_a_robust_rule_warns_of_too_few_replies(rule, is_warned):
     def step(self, server, replies):
         server.state = server.mean(replies)
 
-    found = said(deciding(schedule, step=step), goal=3, concurrency=4, aggregate=rule)
+    found = said(deciding(schedule, step=step), buffer_size=3, concurrency=4, aggregate=rule)
     assert [each[:31] for each in found] == ["`step` averages too few replies"] * is_warned
 
 
@@ -222,7 +222,7 @@ def test_a_long_round_starves_only_beyond_its_limit(exchanges, monkeypatch):
             server.call(self.combine if is_last else self.step, [job], is_round=is_last)
 
     method = deciding(schedule)
-    run = flame.run(condition(method, rounds=1, goal=1, limits={"max_rejects": 1}))
+    run = flame.run(condition(method, rounds=1, buffer_size=1, limits={"max_rejects": 1}))
     assert run.verdict == ("COMPLETED" if exchanges < 40 else "STARVED")
     assert exchanges < 40 or "raise `limits.max_rejects`" in run.reason
 
@@ -237,7 +237,7 @@ def test_calls_without_replies_or_time_end(is_round, monkeypatch):
     def schedule(self, server):
         server.call(self.step, [], is_round=is_round)
 
-    settings = {"stop": {"runtime_s": 5}, "limits": {"max_rejects": 1}, "goal": 1}
+    settings = {"stop": {"runtime_s": 5}, "limits": {"max_rejects": 1}, "buffer_size": 1}
     run = flame.run(condition(deciding(schedule), **settings))
     assert run.verdict == "STARVED"
 
@@ -258,7 +258,7 @@ def test_present_follows_joins_and_the_leave_of_a_held_client():
 
     population = {"joins": {"t3": 0.5}, "leaves": {"t1": 0.7}}
     method = deciding(schedule, step=step)
-    run = flame.run(condition(method, goal=1, concurrency=4, population=population, **TIMED))
+    run = flame.run(condition(method, buffer_size=1, concurrency=4, population=population, **TIMED))
     seen = {name: each.tolist() for name, each in run.server_state().items()}
     assert seen == {"at 0.0": [0, 1, 2], "at 0.5": [0, 1, 2, 3], "at 0.7": [0, 2, 3]}
 
@@ -267,7 +267,7 @@ def test_present_follows_joins_and_the_leave_of_a_held_client():
 def test_screens_and_the_portal_count_rounds(tmp_path):
     file = {
         "baselines": {
-            "relay": {"method": {"type": f"{Relay.__module__}:Relay", "steps": 1}, "goal": 4}
+            "relay": {"method": {"type": f"{Relay.__module__}:Relay", "steps": 1}, "buffer_size": 4}
         },
         "run_sets": {
             "one": {
@@ -314,6 +314,6 @@ def test_the_estimate_has_all_jobs_of_a_round():
             server.call(self.combine if is_last else self.step, [job], is_round=is_last)
 
     method = deciding(schedule)
-    given = condition(method, rounds=7, goal=1, concurrency=4, delays={"values": [1.0]})
+    given = condition(method, rounds=7, buffer_size=1, concurrency=4, delays={"values": [1.0]})
     (extent,) = extents(given, measure(given, World()))
     assert (extent.updates, extent.commits, extent.modelled_s) == (140, 7, 35)

@@ -40,7 +40,7 @@ def test_links_are_the_tensors_without_headers_whose_share_a_table_names():
 @pytest.mark.warns("exactly FedAvg's results")
 def test_time_and_links_follow_stated_sizes():
     row = last_row(
-        run := flame.run(condition(Coded(steps=1), 2, wan=BYTE_A_MS, delays={"values": [1]}))
+        run := flame.run(condition(Coded(steps=1), 2, network=BYTE_A_MS, delays={"values": [1]}))
     )
     assert (row["uplink"], row["downlink"]) == (8 * 130, 8 * 70)
     assert row["time"] == pytest.approx(2 * (0.07 + 1 + 0.13))
@@ -50,7 +50,7 @@ def test_time_and_links_follow_stated_sizes():
 
 
 def test_a_reply_above_its_stated_size_gets_the_remedy():
-    assert any("coded_bytes" in text for text in said(Coded(up=None), 1, wan=BYTE_A_MS))
+    assert any("coded_bytes" in text for text in said(Coded(up=None), 1, network=BYTE_A_MS))
 
 
 @pytest.mark.slow
@@ -70,7 +70,7 @@ def test_sparse_ternary_compression_has_the_size_of_a_golomb_code():
 @pytest.mark.real
 @pytest.mark.parametrize("deadline_s", [None, 2.5])
 def test_stated_sizes_give_equal_pairs(deadline_s):
-    timing = {"wan": BYTE_A_MS, "delays": {"values": [1, 1, 2, 3]}, "deadline_s": deadline_s}
+    timing = {"network": BYTE_A_MS, "delays": {"values": [1, 1, 2, 3]}, "deadline_s": deadline_s}
     pair = flame.pair(condition(SparseTernary(p=0.1, steps=1), **timing), wait=False, workers=1)
     assert pair.verdict == "EQUAL", pair.explain()
     links = [run.curve().select("uplink", "downlink").rows() for run in (pair.real, pair.sim)]

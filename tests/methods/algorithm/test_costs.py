@@ -12,7 +12,7 @@ from tests.methods.algorithm.small import condition
 
 pytestmark = pytest.mark.filterwarnings("error::flame.tasks.task.TaskWarning")
 BYTE_A_MS = 0.008
-LINKS = {"wan": {"down_mbit": BYTE_A_MS, "up_mbit": BYTE_A_MS}}
+LINKS = {"network": {"down_mbit": BYTE_A_MS, "up_mbit": BYTE_A_MS}}
 
 
 class Sized(flame.Algorithm):

@@ -9,22 +9,28 @@ from tests.methods.algorithm.small import Small, condition, weights
 
 pytestmark = pytest.mark.slow
 
-ASYNC = {"loop": "async", "goal": 2, "concurrency": 3, "refill": "at_arrival", "rate": "fedbuff"}
+ASYNC = {
+    "loop": "async",
+    "buffer_size": 2,
+    "concurrency": 3,
+    "refill": "at_arrival",
+    "rate": "fedbuff",
+}
 SETTINGS = {
     "plain": {},
-    "partial": {"goal": 2, "select": "random"},
+    "partial": {"buffer_size": 2, "select": "random"},
     "buffers": {"task": Small(norm=True)},
     "stale": ASYNC,
     "stale buffers": ASYNC | {"task": Small(norm=True)},
-    "links": {"wan": {"down_mbit": 0.1, "up_mbit": 0.05}},
+    "links": {"network": {"down_mbit": 0.1, "up_mbit": 0.05}},
     "server optimizer": {"server_opt": {"type": "adam", "lr": 0.01}},
     "median": {"aggregate": "median"},
     "clipped": {"aggregate": {"type": "clip", "norm": 0.05}},
-    "int8": {"payload": {"up": "int8"}, "wan": {"up_mbit": 0.05}},
-    "top k": {"payload": {"up": {"type": "top_k", "share": 0.1}}, "wan": {"up_mbit": 0.05}},
-    "bf16": {"payload": {"wire_dtype": "bf16"}, "wan": {"up_mbit": 0.05}},
-    "oort": {"goal": 2, "select": "oort"},
-    "losses first": {"goal": 2, "select": {"type": "power_of_choice", "candidates": 3}},
+    "int8": {"payload": {"up": "int8"}, "network": {"up_mbit": 0.05}},
+    "top k": {"payload": {"up": {"type": "top_k", "share": 0.1}}, "network": {"up_mbit": 0.05}},
+    "bf16": {"payload": {"wire_dtype": "bf16"}, "network": {"up_mbit": 0.05}},
+    "oort": {"buffer_size": 2, "select": "oort"},
+    "losses first": {"buffer_size": 2, "select": {"type": "power_of_choice", "candidates": 3}},
     "variance gate": {
         "commit": [{"type": "variance", "threshold": 1e-9}, {"type": "cap", "max": 2}]
     },
@@ -80,7 +86,7 @@ class Wide(Small):
 
 
 def test_the_defaults_are_fedavg_on_a_large_model():
-    settings = {"task": Wide(), "trainers": 7, "goal": 7, "eval": {"every": 2, "rows": 4}}
+    settings = {"task": Wide(), "clients": 7, "buffer_size": 7, "eval": {"every": 2, "rows": 4}}
     reference = flame.run(condition(flame.FedAvg(steps=1, lr=1e-3), 2, **settings))
     for method in (flame.Algorithm, Spelled):
         assert_same(flame.run(condition(method(steps=1, lr=1e-3), 2, **settings)), reference)

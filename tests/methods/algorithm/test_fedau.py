@@ -34,7 +34,7 @@ def test_fedau(tmp_path):
                 since[client] = 0
     assert empty
     made = condition(
-        FedAu(cutoff=CUTOFF, **LOCAL), ROUNDS, goal=1, concurrency=4, system_model=RULE
+        FedAu(cutoff=CUTOFF, **LOCAL), ROUNDS, buffer_size=1, concurrency=4, system_model=RULE
     )
     assert_close(flame.run(made, runs=tmp_path), model)
 

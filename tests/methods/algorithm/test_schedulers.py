@@ -27,9 +27,11 @@ pytestmark = pytest.mark.filterwarnings("error::UserWarning:flame")
 LOCAL, SD = {"lr": LR, "batch_size": 100}, 0.3
 EXAMPLES = {
     "fedcompass": condition(FedCompass(least=2, steps=8, **LOCAL), 16, SD),
-    "timelyfl": condition(TimelyFl(steps=2, **LOCAL), 6, SD, concurrency=5, goal=3),
+    "timelyfl": condition(TimelyFl(steps=2, **LOCAL), 6, SD, concurrency=5, buffer_size=3),
     "fedat": condition(FedAt(tiers=2, per_tier=2, steps=2, **LOCAL), 10, SD),
-    "papaya": condition(Papaya(max_staleness=2, steps=2, **LOCAL), 12, SD, goal=2, rate="fedbuff"),
+    "papaya": condition(
+        Papaya(max_staleness=2, steps=2, **LOCAL), 12, SD, buffer_size=2, rate="fedbuff"
+    ),
 }
 
 
@@ -42,7 +44,7 @@ def in_simpy_like(name, run, rounds, sd):
     if name == "fedcompass":
         return in_simpy.fedcompass(rounds, sd, least=2, most=8, slack=1.2)
     if name == "papaya":
-        return in_simpy.papaya(rounds, sd, steps=2, goal=2, most=2)
+        return in_simpy.papaya(rounds, sd, steps=2, buffer_size=2, most=2)
     if name == "timelyfl":
         return in_simpy.timelyfl(rounds, sd, steps=2, kth=3, cohorts=cohorts_of(run))
     tiers, draws = [[0, 1, 2], [3, 4, 5]], defaultdict(list)
@@ -71,7 +73,7 @@ def test_times_and_models_are_those_of_simpy(name, sd):
     chosen = EXAMPLES[name] if sd else EXAMPLES[name].model_copy(update={"speed_variation": None})
     run = flame.run(chosen)
     assert run.verdict == "COMPLETED", run.reason
-    world = in_simpy_like(name, run, chosen.stop.commits, sd)
+    world = in_simpy_like(name, run, chosen.stop.rounds, sd)
     late_ns = run.frame("agg_round")["stamp_ns"].to_numpy() - [at for at, _ in world.models]
     weights = zip(run.model().parameters(), world.weights, strict=True)
     gap = max(float((ours.detach() - theirs).abs().max()) for ours, theirs in weights)
@@ -184,7 +186,7 @@ class Predicts(flame.Algorithm):
 )
 def test_a_message_takes_what_it_is_said_to_cost(is_whole, payload):
     method = Predicts(is_whole=is_whole, steps=3, **LOCAL)
-    run = flame.run(condition(method, 1, goal=6, concurrency=6, payload=payload))
+    run = flame.run(condition(method, 1, buffer_size=6, concurrency=6, payload=payload))
     assert run.verdict == "COMPLETED", run.reason
 
 
@@ -259,7 +261,7 @@ class NoScheduler(flame.Algorithm):
 
 @pytest.mark.slow
 def test_what_has_no_effect_is_named():
-    with pytest.warns(UserWarning, match="`goal: 2` has had no effect"):
-        flame.run(condition(Wrong(how="none"), 1, goal=2, concurrency=2))
+    with pytest.warns(UserWarning, match="`buffer_size: 2` has had no effect"):
+        flame.run(condition(Wrong(how="none"), 1, buffer_size=2, concurrency=2))
     with pytest.raises(ConfigError, match=r"from `flame\.Scheduler`"):
-        flame.run(condition(NoScheduler(), 1, goal=2, concurrency=2))
+        flame.run(condition(NoScheduler(), 1, buffer_size=2, concurrency=2))

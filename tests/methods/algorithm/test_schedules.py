@@ -45,7 +45,7 @@ def test_oort_judges_a_trainer_by_the_samples_that_have_arrived():
 
 def test_candidates_are_charged_for_the_samples_that_have_arrived():
     select, streaming = {"type": "power_of_choice", "candidates": 4}, {"full_after_s": 100}
-    run = flame.run(condition(flame.FedAvg(), 1, goal=2, select=select, streaming=streaming))
+    run = flame.run(condition(flame.FedAvg(), 1, buffer_size=2, select=select, streaming=streaming))
     assert run.frame("poll")["passes"][0] == 4
 
 
@@ -57,7 +57,7 @@ class SlowServer(flame.Algorithm):
 
 
 def test_a_busy_server_begins_to_combine_when_it_is_free():
-    run = flame.run(condition(SlowServer(), 3, loop="async", goal=1, concurrency=4))
+    run = flame.run(condition(SlowServer(), 3, loop="async", buffer_size=1, concurrency=4))
     begun = [float(run.server_state()[f"begun {version}"]) for version in range(3)]
     assert begun == pytest.approx([0.02, 1.02, 2.02])
 
@@ -73,11 +73,11 @@ def test_streaming_that_may_give_batch_norm_one_sample_gets_a_warning():
 def test_over_selection_that_a_selector_ignores_gets_a_warning():
     select = {"type": "poisson", "rate": 0.5}
     with pytest.warns(AlgorithmWarning, match="`over_select` has no effect"):
-        flame.run(condition(flame.FedAvg(), 1, goal=2, over_select=2, select=select))
+        flame.run(condition(flame.FedAvg(), 1, buffer_size=2, over_select=2, select=select))
 
 
 def test_an_algorithm_runs_in_the_schedule_of_a_baseline():
-    fedbuff = {"baseline": "fedbuff", "goal": 3, "concurrency": 2}
+    fedbuff = {"baseline": "fedbuff", "buffer_size": 3, "concurrency": 2}
     with pytest.raises(ConfigError, match="down: always_full"):
         condition(LastIsSlow(), **fedbuff, payload={"down": "once_per_version"})
     run = flame.run(condition(LastIsSlow(), **fedbuff))  # `send` replaces the baseline's rule

@@ -52,7 +52,7 @@ def test_every_method_works_on_the_samples_that_are_there(task, method):
     settings = {"task": task, "delays": {"values": [1.0]}, "commit": ["agg_goal"]}
     settings["eval"] = {"every": 0}
     streaming = {"full_after_s": 4.0, "at_start": 0.1}
-    chosen = condition(method, streaming=streaming, stop={"commits": 6}, **settings)
+    chosen = condition(method, streaming=streaming, stop={"rounds": 6}, **settings)
     whole = flame.run(chosen.model_copy(update={"streaming": None}))
     run = flame.run(chosen)
     assert run.verdict == "COMPLETED", run.reason
@@ -80,6 +80,11 @@ def test_a_trainer_always_has_enough_for_one_step():
 @pytest.mark.real
 def test_a_pair_is_exact_with_a_selector_that_asks_for_losses():
     select = {"type": "power_of_choice", "candidates": 3}
-    more = {"task": "toy", "goal": 2, "select": select, "payload": {"down": "once_per_version"}}
+    more = {
+        "task": "toy",
+        "buffer_size": 2,
+        "select": select,
+        "payload": {"down": "once_per_version"},
+    }
     pair = flame.pair(condition("fedavg", 4, **GIVEN, **more), workers=1, wait=False)
     assert pair.verdict == "EQUAL", pair.explain()

@@ -187,7 +187,7 @@ def test_a_real_run_equals_its_simulation(tmp_path):
             estimator=FromGradient(compare_every=3), perturb=MeanOf(distribution="gaussian16")
         ),
         commit=[{"type": "cap", "max": 3}],
-        stop={"commits": 3},
+        stop={"rounds": 3},
     )
     pair = flame.pair(condition, runs=tmp_path, wait=False)
     assert pair.verdict == "EQUAL"

@@ -73,7 +73,7 @@ def condition(writer, tmp_path):
             **({"prompt": "q", "answer": "a"} if "q" in rows[0] else {}),
         }
         method = {"type": "local_sgd", "optimizer": "AdamW", "lr": 0.02, "batch_size": 5}
-        fields = {"trainers": 2, "goal": 2, "concurrency": 2, "stop": {"cycles": 2}}
+        fields = {"clients": 2, "buffer_size": 2, "concurrency": 2, "stop": {"cycles": 2}}
         return Condition(**fields | {"task": plain | (task or {}), "method": method} | changes)
 
     return make

@@ -101,7 +101,7 @@ def test_a_learned_prompt_trains_and_answers_as_in_a_plain_loop(
     condition, writer, tmp_path, name, kind
 ):
     task = {"type": HERE + name, "kind": kind, "chat_template": False, "new_tokens": 4}
-    alone = {"trainers": 1, "goal": 1, "concurrency": 1, "eval": {"batch_size": 3}}
+    alone = {"clients": 1, "buffer_size": 1, "concurrency": 1, "eval": {"batch_size": 3}}
     run = flame.run(condition(task=task, method=ONE_STEP, **alone), runs=tmp_path)
     tokenizer = transformers.AutoTokenizer.from_pretrained(writer("llama"))
     model = with_prompt(transformers.AutoModelForCausalLM.from_pretrained(writer("llama")), kind)

@@ -86,7 +86,7 @@ def test_every_form_of_the_same_rows_gives_the_same_data(condition, tmp_path, mo
 
 def test_clients_by_a_column_and_a_tenth_for_the_test(condition):
     rows = [row | {"a": row["who"]} for row in [ROWS[0] | {"q": ""}, *ROWS[1:]]]
-    by_owner = {"partition": {"type": "column", "by": "who"}, "trainers": 3}
+    by_owner = {"partition": {"type": "column", "by": "who"}, "clients": 3}
     task = Learner(condition(rows=rows, task={"test_data": None}, **by_owner)).task
     texts = decoded(task.tuned.tokenizer, task.data.all)
     owned = [{texts[row][1] for row in task.rows(client)} for client in task.facts.samples]
@@ -127,7 +127,7 @@ def test_rows_that_are_cut_or_left_out_are_reported(condition):
         ({"kind": "gpt2", "rows": [{"t": "x" * 99}] * 2, "task": {"text": "t"}}, "96 positions"),
         ({"kind": "roberta"}, "sees the tokens that it should predict"),
         ({"partition": {"type": "dirichlet", "alpha": 1}}, "`task.category`"),
-        ({"partition": {"type": "column", "by": "who"}, "trainers": 4}, "3 different values"),
+        ({"partition": {"type": "column", "by": "who"}, "clients": 4}, "3 different values"),
     ],
 )
 def test_mistakes_are_refused_with_their_cause(condition, changes, message):

@@ -96,7 +96,7 @@ def test_written_answers_are_columns_of_the_table(condition, tmp_path, is_set):
     (test := tmp_path / "test.csv").write_text("q,a\n0?,yes\n1?,yes sir\n1?,no\n4,Yes.\n")
     task = {"trainable": "all", "test_data": str(test), "score_answers": is_set}
     method = {"type": "local_sgd", "optimizer": "Adam", "lr": 0.03, "steps": 60}
-    alone = {"trainers": 1, "goal": 1, "concurrency": 1, "stop": {"cycles": 1}}
+    alone = {"clients": 1, "buffer_size": 1, "concurrency": 1, "stop": {"cycles": 1}}
     rows = [row | {"a": "yes"} for row in ROWS]
     run = flame.run(condition("gpt2", rows, task, method=method, **alone), runs=tmp_path / "runs")
     assert run.curve()["whole_answers"][-1] == 0.25

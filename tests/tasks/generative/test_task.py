@@ -101,7 +101,7 @@ def test_a_step_that_bfloat16_rounds_away_is_refused(condition):
 @pytest.mark.parametrize("kind", ["gpt2", "t5"])
 def test_a_model_that_has_learned_an_answer_gives_it(condition, kind, tmp_path):
     method = {"type": "local_sgd", "optimizer": "Adam", "lr": 0.03, "steps": 60}
-    alone = {"trainers": 1, "goal": 1, "concurrency": 1, "stop": {"cycles": 1}}
+    alone = {"clients": 1, "buffer_size": 1, "concurrency": 1, "stop": {"cycles": 1}}
     rows = [row | {"a": "yes"} for row in ROWS]
     run = flame.run(
         condition(kind, rows, {"trainable": "all"}, method=method, **alone), runs=tmp_path

@@ -138,7 +138,7 @@ def test_minus_one_is_a_doubtful_class_beside_several_others(classes, is_said):
 @pytest.mark.slow
 def test_data_show_names_the_classes_and_the_doubts(capsys):
     write(*tree("art photo", "cat dog", "1.png 2.png 3.png"))
-    two = ["trainers=2", "goal=2", "concurrency=2", "partition=uniform"]
+    two = ["clients=2", "buffer_size=2", "concurrency=2", "partition=uniform"]
     show_run_set("images-smoke", ["task={type: images, data: set, size: 16}", *two], None)
     shown = capsys.readouterr().err
     assert "photo" in next(line for line in shown.splitlines() if "samples" in line)

@@ -25,7 +25,7 @@ TEN = [f"class {9 - number}" for number in range(10)]  # not in sorted order
 
 
 def opened(data, trainers=2, partition="uniform", **task):
-    sizes = dict.fromkeys(("trainers", "goal", "concurrency"), trainers)
+    sizes = dict.fromkeys(("clients", "buffer_size", "concurrency"), trainers)
     task = {"type": "images", "data": data, **task}
     fields = {"partition": partition, "method": "local_sgd", "stop": {"rounds": 1}}
     return Learner(flame.Condition(task=task, **sizes, **fields)).task

@@ -25,7 +25,7 @@ def condition(task, **changes):
         "task": {"type": "images", "data": "set", **task},
         "method": flame.FedAvg(lr=LR, batch_size=8),
         "partition": {"type": "sizes", "min_samples": 10},
-        **dict.fromkeys(("trainers", "goal", "concurrency"), 2),
+        **dict.fromkeys(("clients", "buffer_size", "concurrency"), 2),
         "stop": {"rounds": 3},
     }
     return flame.Condition(**fields | changes)
@@ -178,7 +178,7 @@ def test_forward_gradients_tune_a_transformer(baseline, digits):
     write_folders(Path("set"), digits)
     publish("vit")
     task = flame.Images(data="set", model="vit", trainable="lora")
-    sizes = {"trainers": 3, "goal": 2, "concurrency": 3 if baseline == "fluxtune" else 2}
-    run = flame.run(flame.Condition(task=task, baseline=baseline, **sizes, stop={"commits": 2}))
+    sizes = {"clients": 3, "buffer_size": 2, "concurrency": 3 if baseline == "fluxtune" else 2}
+    run = flame.run(flame.Condition(task=task, baseline=baseline, **sizes, stop={"rounds": 2}))
     assert run.verdict == "COMPLETED"
     assert any(each.any() for name, each in run.model().named_parameters() if "lora_B" in name)

@@ -48,7 +48,7 @@ class Probe(flame.Task):
 
 
 def condition(task, kernels, method="local_sgd"):
-    sizes = {"trainers": 2, "goal": 2, "concurrency": 2, "stop": {"commits": 2}}
+    sizes = {"clients": 2, "buffer_size": 2, "concurrency": 2, "stop": {"rounds": 2}}
     return flame.Condition(task=task, method=method, kernels=kernels, **sizes)
 
 

@@ -16,7 +16,13 @@ def condition(task, method=None, **changes):
     """Return three rounds of two clients."""
     local = {"type": "local_sgd", "batch_size": BATCH}
     local |= {name: getattr(task, name) for name in ("lr", "optimizer") if hasattr(task, name)}
-    usual = {"trainers": 2, "goal": 2, "concurrency": 2, "seed": SEED, "stop": {"rounds": ROUNDS}}
+    usual = {
+        "clients": 2,
+        "buffer_size": 2,
+        "concurrency": 2,
+        "seed": SEED,
+        "stop": {"rounds": ROUNDS},
+    }
     usual |= {"eval": {"batch_size": BATCH}, "method": local | (method or {})}
     return flame.Condition(task=task, **usual | changes)
 

@@ -34,7 +34,7 @@ def task(x=X, y=Y, **parts):
 
 
 def condition(task, **changes):
-    usual = {"method": "local_sgd", "trainers": 2, "goal": 2, "concurrency": 2}
+    usual = {"method": "local_sgd", "clients": 2, "buffer_size": 2, "concurrency": 2}
     return flame.Condition(task=task, **usual | {"stop": {"rounds": 2}} | changes)
 
 

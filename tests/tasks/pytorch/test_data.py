@@ -205,7 +205,7 @@ def test_copies_of_rows_do_not_hide_a_leak():
 
 def test_classes_that_no_client_gets_are_refused():
     rule = {"type": "labels", "per_client": 1}
-    alone = {"trainers": 1, "goal": 1, "concurrency": 1}
+    alone = {"clients": 1, "buffer_size": 1, "concurrency": 1}
     assert "leaves 20 of 40 samples unused" in warnings_of(X[:40], X[40:], partition=rule, **alone)
     assert "unused" not in warnings_of(X[:40], X[40:], partition=rule)
     [said] = learner("toy", partition=rule).task.warnings()

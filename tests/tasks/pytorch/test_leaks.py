@@ -36,7 +36,7 @@ def test_all_clients_are_searched_if_the_first_has_test_rows(step, is_refused):
         return X[client::10], Y[client::10]
 
     own = task(client_train=site, test=lambda: (X[::step], Y[::step]))
-    assert bool(refused(learner(own, trainers=10))) == is_refused
+    assert bool(refused(learner(own, clients=10))) == is_refused
 
 
 @pytest.mark.parametrize("split", [None, "train", "all"])

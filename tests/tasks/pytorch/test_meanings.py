@@ -30,7 +30,7 @@ def own_folder(tmp_path, monkeypatch):
 
 
 def condition(task, method="local_sgd", **fields):
-    sizes = dict.fromkeys(("trainers", "goal", "concurrency"), 2)
+    sizes = dict.fromkeys(("clients", "buffer_size", "concurrency"), 2)
     return flame.Condition(task=task, method=method, stop={"rounds": 2}, **sizes, **fields)
 
 

@@ -18,7 +18,7 @@ from tests.tasks.pytorch.tasks import X, Y, learner, task
 
 def test_the_digest_is_that_of_the_data_and_of_each_part():
     own = task(train=lambda: (X[:40], Y[:40], {"owner": np.arange(40) % 7}))
-    made = learner(own, trainers=7, partition={"type": "column", "by": "owner"})
+    made = learner(own, clients=7, partition={"type": "column", "by": "owner"})
     parts = [torch.tensor(made.task.rows(node)) for node in made.facts.samples]
     assert made.facts.data == nested.digest([X[:40], Y[:40], X[40:], Y[40:], *parts])
 
@@ -72,5 +72,5 @@ def test_shared_rows_are_counted_exactly(dtype, width, collides, monkeypatch):
 def test_numbered_owners_get_no_names(monkeypatch):
     own = task(train=lambda: (X[:40], Y[:40], {"owner": np.arange(40) % 7}))
     monkeypatch.setattr(owners, "owner_name", None)
-    made = learner(own, trainers=5, partition={"type": "column", "by": "owner"})
+    made = learner(own, clients=5, partition={"type": "column", "by": "owner"})
     assert any("7" in text for text in made.task.warnings())

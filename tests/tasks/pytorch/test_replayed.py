@@ -222,7 +222,7 @@ class Distances(Points):
 def condition_of(task, method, **settings):
     if isinstance(method, dict):
         method = {"type": "local_sgd", "batch_size": 4, "lr": 0.05} | method
-    sizes = {"trainers": 4, "goal": 4, "concurrency": 4, "stop": {"rounds": 1}}
+    sizes = {"clients": 4, "buffer_size": 4, "concurrency": 4, "stop": {"rounds": 1}}
     return flame.Condition(task=task, method=method, **sizes, **settings)
 
 

@@ -37,7 +37,7 @@ SIZES = {"hidden_size": 16, "num_hidden_layers": 2, "num_attention_heads": 2}
 SIZES |= {"intermediate_size": 16, "num_key_value_heads": 2, "initializer_range": 0.3}
 SPECIAL = {"bos_token": "<s>", "pad_token": "<pad>", "eos_token": "</s>"}
 SETTING = Setting(1, ("t0",), Uniform())
-ONE_CLIENT = {"trainers": 1, "goal": 1, "concurrency": 1, "stop": {"commits": 3}}
+ONE_CLIENT = {"clients": 1, "buffer_size": 1, "concurrency": 1, "stop": {"rounds": 3}}
 
 
 def make_tokenizer(kind):

@@ -42,7 +42,7 @@ def test_cached_and_uncached_give_the_same_bits(tiny_learner, trainable, method)
 
 
 def test_all_seeds_and_splits_have_one_digest_of_the_texts(tiny_learner):
-    one, other = tiny_learner(seed=1), tiny_learner(seed=2, trainers=7)
+    one, other = tiny_learner(seed=1), tiny_learner(seed=2, clients=7)
     assert one.facts.data != other.facts.data
     assert one.task.contents() == other.task.contents() is not None
 

@@ -66,7 +66,7 @@ def main():
             return nn.functional.nll_loss(outputs, y)
 
     method = flame.FedAvg(lr=1.0, optimizer="Adadelta", batch_size=args.batch_size)
-    sizes = {"trainers": 3, "goal": 3, "concurrency": 3, "stop": {"rounds": args.epochs}}
+    sizes = {"clients": 3, "buffer_size": 3, "concurrency": 3, "stop": {"rounds": args.epochs}}
     condition = flame.Condition(task=Classify(), method=method, seed=args.seed, **sizes)
     flame.run(condition, flame.World(kind=args.world, workers=1), runs=f"runs/{args.world}")
 

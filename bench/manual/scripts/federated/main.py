@@ -22,6 +22,11 @@ if __name__ == "__main__":
             return load_data(args)[2]
 
     chosen = round(args.frac * args.users)
-    sizes = {"trainers": args.users, "goal": chosen, "concurrency": chosen, "stop": {"rounds": 2}}
+    sizes = {
+        "clients": args.users,
+        "buffer_size": chosen,
+        "concurrency": chosen,
+        "stop": {"rounds": 2},
+    }
     condition = flame.Condition(task=Federated(), baseline="fedavg", seed=args.seed, **sizes)
     flame.run(condition, flame.World(kind=world, workers=1), runs=f"runs/{world}")

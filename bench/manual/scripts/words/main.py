@@ -53,7 +53,7 @@ class NextWord(flame.Task):
 
 
 method = flame.FedAvg(lr=1.0, steps=3, max_grad_norm=0.25)
-sizes = {"trainers": 20, "goal": 2, "concurrency": 2, "stop": {"rounds": 2}}
+sizes = {"clients": 20, "buffer_size": 2, "concurrency": 2, "stop": {"rounds": 2}}
 condition = flame.Condition(task=NextWord(), method=method, seed=args.seed, **sizes)
 try:
     flame.run(condition, flame.World(kind=args.world, workers=1), runs=f"runs/{args.world}")

@@ -27,7 +27,7 @@ def task_of(cfg):
 
 @hydra.main(version_base=None, config_path=".", config_name="config")
 def main(cfg):
-    sizes = {"trainers": cfg.clients, "goal": 2, "concurrency": 2, "stop": {"rounds": 2}}
+    sizes = {"clients": cfg.clients, "buffer_size": 2, "concurrency": 2, "stop": {"rounds": 2}}
     method = instantiate(cfg.strategy)
     condition = flame.Condition(task=task_of(cfg), method=method, seed=cfg.seed, **sizes)
     flame.run(condition, flame.World(kind=cfg.world, workers=1), runs=f"runs/{cfg.world}")

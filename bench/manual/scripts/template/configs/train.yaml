@@ -8,8 +8,8 @@ data: {_target_: lab.data.Digits}
 flame:
   seed: ${seed}
   method: {type: fedavg, lr: 0.01, optimizer: {type: Adam, betas: [0.8, 0.9]}}
-  trainers: 4
-  goal: 2
+  clients: 4
+  buffer_size: 2
   concurrency: 2
   stop: {rounds: 2}
 hydra: {job: {chdir: true}}
