@@ -94,7 +94,7 @@ def test_a_class_that_reads_one_of_them_depends_on_that_alone():
 @pytest.mark.parametrize("name", ["goal", "buffer_size"])
 def test_the_defaults_of_a_method_take_both(name):
     class Wide(flame.Scheduler):
-        defaults = {**flame.Scheduler.defaults, name: 3}  # noqa: RUF012
+        defaults = {**flame.Scheduler.defaults, name: 3}
 
         def schedule(self, server):
             pass
