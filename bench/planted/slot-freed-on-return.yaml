@@ -3,5 +3,9 @@ world: sim
 edits:
   - file: flame/roles/aggregator.py
     new: "frees_slot_at_arrival = lambda condition: True"
+  - file: flame/roles/parts.py
+    new: "frees_slot_at_arrival = lambda condition: True"
+  - file: flame/roles/recorder.py
+    new: "frees_slot_at_arrival = lambda condition: True"
 cause: [slot, refill]
 condition: {refill: at_close}  # FluxTune frees slots at arrival anyway

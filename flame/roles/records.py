@@ -58,7 +58,7 @@ def accepted_record(
 
 def settled_record(at: Progress, roster: Roster, row: Row, flops: float | None) -> Settled:
     """Create the record of what the job of a settled row has taken."""
-    times = row.due, roster.on_time(row) - row.stamp, row.legs.up, roster.work_ns(row)
+    times = row.due, roster.times.on_time(row) - row.stamp, row.legs.up, roster.times.work_ns(row)
     return Settled(at, row.id, row.node, *times, flops)
 
 

@@ -2,19 +2,53 @@
 
 from collections.abc import Sequence
 
+from flame.config.condition import Condition
 from flame.core.time import clock_text
 from flame.roles.cycle import Cycle
 from flame.roles.roster import Roster
+from flame.roles.round_state import RoundState
+from flame.roles.stragglers import Stragglers
 
 SHOWN = 20
 """Number of trainers in the table; the others are only counted."""
 
 
-def why_stuck(releases: int | None) -> str:
-    """Say why a run can't go on. releases: since the last close, if they are too many."""
-    if releases is None:
-        return "nothing is in flight and no trainer can be selected"
-    return f"no cycle has closed for {releases} releases"
+class Watchdog:
+    """Finds that a run is stuck.
+
+    since_close: how many updates were released since a cycle last closed.
+    """
+
+    def __init__(
+        self, condition: Condition, state: RoundState, stragglers: Stragglers, *, is_scheduled: bool
+    ) -> None:
+        self._condition, self._stragglers, self._is_scheduled = condition, stragglers, is_scheduled
+        self._roster, self._inbox, self._cycle = state
+        self.since_close = 0
+
+    def why_starved_by_rule(self, *, can_advance: bool) -> str | None:
+        """Say why the system model's rule lets no client work; None if that isn't so."""
+        rule = self._roster.rule
+        return rule.why_starved(can_advance=can_advance) if rule else None
+
+    def why_stuck(self, *, is_short: bool) -> str | None:
+        """Say why the run can't go on; None if it can. is_short: all who are left have answered."""
+        can_advance = self._inbox.can_advance()
+        if why := self.why_starved_by_rule(can_advance=can_advance):
+            return why
+        most = self._condition.max_rejects(self._cycle.slots)
+        starved, why = self.since_close >= most, self._stragglers.why_starved(most)
+        if not (starved or why) and can_advance:
+            return None
+        if starved:
+            why = why or f"no cycle has closed for {self.since_close} releases"
+        why = why or "nothing is in flight and no trainer can be selected"
+        if self._is_scheduled:
+            why += "; `schedule` must call `server.combine`, and let go of those that it holds"
+            why += ". If it needs more replies, raise `limits.max_rejects`" if starved else ""
+        if is_short and self._cycle.accepted:
+            why += f"; too few are left for `aggregate: {self._condition.aggregate.type}`"
+        return f"{why}\n{stuck_table(self._condition.nodes, self._roster, self._cycle)}"
 
 
 def stuck_table(nodes: Sequence[str], roster: Roster, cycle: Cycle, shown: int = SHOWN) -> str:

@@ -66,12 +66,12 @@ def roster_of(rule="continue", traces=None, work=30):
 def test_activity_counts_what_was_done(rule, due, whole, until_55):
     roster = roster_of(rule, {"t0": AWAY})
     row = roster.dispatch("t0", 0, Progress(), "full", Legs(5, 7))
-    assert (row.due, roster.activity(row), roster.activity(row, 55)) == (
+    assert (row.due, roster.times.activity(row), roster.times.activity(row, 55)) == (
         due,
         (*whole, 0),
         (*until_55, 0),
     )
-    assert roster.activity(row, 3) == (3, 0, 0, 0)
+    assert roster.times.activity(row, 3) == (3, 0, 0, 0)
 
 
 def test_activity_has_crashed_work_but_not_the_wait_for_a_link():
@@ -85,7 +85,7 @@ def test_activity_has_crashed_work_but_not_the_wait_for_a_link():
     roster = roster_of(work=10 * SECOND)
     legs = Timetable(condition, roster, Cycle(1)).legs([Trip("t0", 0, 10 * SECOND, 0)], 0)[0]
     row = roster.dispatch("t0", 0, Progress(), "full", legs)
-    assert (row.due, roster.activity(row)) == (21 * SECOND, (SECOND, 14 * SECOND, SECOND, 0))
+    assert (row.due, roster.times.activity(row)) == (21 * SECOND, (SECOND, 14 * SECOND, SECOND, 0))
 
 
 def test_a_rule_for_offline_work_needs_absences(tmp_path):

@@ -57,7 +57,7 @@ def test_a_trainer_must_be_available_when_it_sends_its_update(
     """It is away from 100 to 200, and works for 10."""
     roster = roster_of("t0", traces={"t0": Trace.of([(100, "UN_AVL"), (200, "AVL_TRAIN")])})
     assert (
-        roster.due("t0", stamp, legs)
+        roster.times.due("t0", stamp, legs)
         == due
         == roster.dispatch("t0", stamp, Progress(), "full", legs).due
     )
@@ -65,8 +65,8 @@ def test_a_trainer_must_be_available_when_it_sends_its_update(
 
 def test_an_update_sent_before_its_trainer_leaves_for_good_arrives() -> None:
     roster = roster_of("t0", traces={"t0": Trace.of([(100, "UN_AVL")])})
-    assert roster.due("t0", 80, Legs(5, 50)) == 145
-    assert roster.due("t0", 95, Legs(0, 0)) is None
+    assert roster.times.due("t0", 80, Legs(5, 50)) == 145
+    assert roster.times.due("t0", 95, Legs(0, 0)) is None
 
 
 def test_held_is_the_last_version_that_was_sent() -> None:

@@ -10,7 +10,7 @@ from bench.faults.swarm.conservation import broken_balances
 from flame.analysis.learned import LearningRun
 from flame.examples.tiers.encryption import Ckks
 from flame.migrations.added import without_added_fields
-from flame.roles.roster import Roster
+from flame.roles.timing.job_times import JobTimes
 from flame.telemetry.records import AggRound
 from flame.telemetry.rundir import RunDir
 
@@ -54,8 +54,8 @@ def test_an_upload_counts_when_it_arrives_at_a_busy_server(rounds, tmp_path):
 
 
 def test_each_clients_joules_add_up_without_a_look_at_each_open_job(tmp_path, monkeypatch):
-    looks, activity = [], Roster.activity
-    monkeypatch.setattr(Roster, "activity", lambda *given: looks.append(1) or activity(*given))
+    looks, activity = [], JobTimes.activity
+    monkeypatch.setattr(JobTimes, "activity", lambda *given: looks.append(1) or activity(*given))
     settings = {"clients": 40, "concurrency": 40, "delays": {"lognormal": {}}}
     run = buffered(tmp_path, 30, system_model={"watts": WATTS}, **settings)
     assert len(looks) < 30 * 40 / 2

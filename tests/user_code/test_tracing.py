@@ -15,7 +15,10 @@ from flame.config.plug_in_code import with_its_code
 from flame.errors import ConfigError
 from flame.launch.tracing import run_logged, trace
 from flame.policies.commit.view import BinView
+from flame.roles.aggregator import Aggregator
+from flame.roles.trainer import Trainer
 from flame.runtime import call_log
+from flame.runtime.compute.learner import Learner
 from parity.explainer.first_call import first_call
 from tests.user_code.conftest import SETTINGS
 from tests.waiting import COMMAND_S
@@ -54,6 +57,14 @@ def test_the_line_is_named_with_both_values_despite_a_timer_and_without_the_key(
     assert "2.0 in the real run and 1.6 in the simulation" in line
     (log,) = Path("real").glob("*.jsonl")
     assert KEY not in log.read_text()
+
+
+def test_the_log_knows_the_functions_of_both_roles_by_their_names():
+    """It finds them by text, which a rename would leave behind."""
+    followed = Aggregator.step, Learner.respond, Trainer._finish
+    names = call_log.SERVER, call_log.COMPUTING, call_log.DELIVERING
+    assert tuple(each.__code__.co_qualname for each in followed) == names
+    assert {each.__name__ for each in followed} <= call_log._NAMES
 
 
 @pytest.mark.slow

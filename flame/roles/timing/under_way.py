@@ -50,7 +50,7 @@ class WorkUnderWay:
 
     def _begin(self, row: Row, rates: Rates) -> None:
         self._lines[row.id] = 0, 0
-        for span in self._roster.spans(row):
+        for span in self._roster.times.spans(row):
             if slope := rates.get(span.phase):
                 heappush(self._bends, (span.begin_ns, row.id, slope))
                 heappush(self._bends, (span.end_ns, row.id, -slope))

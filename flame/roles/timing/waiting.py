@@ -42,6 +42,6 @@ class WaitingClients:
         return waits
 
     def _note(self, row: Row, begin: int, end: int, *, is_over: bool) -> None:
-        spans = self._roster.waiting_spans(row.node, begin, end)
+        spans = self._roster.times.waiting_spans(row.node, begin, end)
         for span in spans or [Span("waiting", begin, begin)]:
             self._waits.append((row, Wait(row.id, span.phase, span.begin_ns, span.end_ns, is_over)))
