@@ -12,6 +12,11 @@ __version__ = "0.14.0.dev0"
 
 # `__init__.pyi` lists the public names. Each is imported when it is first used.
 __getattr__, __dir__, __all__ = lazy_loader.attach_stub(__name__, __file__)
-# `from flame import *` would hide the `log` of `math`, or a user's own `Client`.
-__all__ = [name for name in __all__ if name not in ("log", "Client", "Reply", "Server")]
+# `from flame import *` would hide the `log` of `math`, or a user's own `Client` or `tasks`.
+_ONLY_BY_NAME = {
+    *("log", "methods", "policies", "tasks"),
+    *("Client", "ClientProfile", "DecidingServer", "Job", "MessageCost", "Reply", "Server"),
+    *("Clients", "Drawing", "Executor", "PlannedJob", "Table"),
+}
+__all__ = [name for name in __all__ if name not in _ONLY_BY_NAME]
 _ROOTS.update({"": lambda: __getattr__("Condition"), "World.": lambda: __getattr__("World")})

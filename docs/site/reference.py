@@ -48,8 +48,8 @@ API = {
     "Tables and figures": [
         "open_runs",
         "Results",
-        "analysis.paper_table.Table",
-        "figures.drawing.Drawing",
+        "Table",
+        "Drawing",
         "log",
         "Callback",
     ],
@@ -60,21 +60,19 @@ INTERFACES = {
         "Algorithm",
         "Scheduler",
         "Message",
-        "methods.algorithm.client.Client",
-        "methods.algorithm.server.Server",
-        "methods.algorithm.desk.DecidingServer",
-        "methods.algorithm.replies.Reply",
-        "methods.algorithm.jobs.Job",
-        "methods.algorithm.jobs.ClientProfile",
-        "methods.algorithm.jobs.MessageCost",
-        "TorchMethod",
-        "methods.torch_client.Client",
+        "Client",
+        "Server",
+        "DecidingServer",
+        "Reply",
+        "Job",
+        "ClientProfile",
+        "MessageCost",
         "Flower",
     ],
     "System models": [
         "SystemModel",
-        "config.fleet.system_model.PlannedJob",
-        "config.fleet.online.Clients",
+        "PlannedJob",
+        "Clients",
     ],
     "Methods on flat vectors": [
         "Method",
@@ -83,10 +81,10 @@ INTERFACES = {
         "Spec",
         "Cost",
         "vectors.Layout",
-        "tasks.task.OpenTask",
-        "tasks.task.Objective",
-        "methods.method.Upload",
-        "methods.method.Server",
+        "tasks.OpenTask",
+        "tasks.Objective",
+        "methods.Upload",
+        "methods.Server",
     ],
     "Selectors": [
         "Policy",
@@ -107,7 +105,7 @@ INTERFACES = {
     "Commit rules": [
         "policies.commit.CommitRule",
         "policies.commit.BinView",
-        "core.progress.Progress",
+        "policies.Progress",
     ],
     "Aggregation and server steps": [
         "policies.aggregate.AggregateRule",
@@ -124,10 +122,14 @@ INTERFACES = {
         "policies.sizes.SizesRule",
         "policies.sizes.SizesView",
         "policies.partition.PartitionRule",
-        "methods.compression.UpRule",
+        "methods.UpRule",
         "policies.payload.DownRule",
     ],
 }
+NOT_SHOWN = ("TorchMethod", "Surrogate", "Executor")
+"""`Algorithm` does all that the first does, the second is for benchmarks, and the functions of the
+third take flame's own classes."""
+PASSED_BY_FLAME = {"run": ("ui", "parent", "order", "for_sweep"), "twin": ("ui",)}
 INTERNAL = "called by flame"
 """Marks what isn't for users: one function by its docstring, or all that follow by a comment."""
 ANNOTATED = re.compile(r"Annotated\[([^,\[\]]+),.*?\)\]")
@@ -184,7 +186,8 @@ def default_text(value: griffe.Expr | str | None) -> str:
 
 
 def parameters_of(function: griffe.Function) -> list[griffe.Parameter]:
-    return [each for each in function.parameters if each.name not in ("self", "cls")]
+    hidden = PASSED_BY_FLAME.get(function.name, ()) if function.parent.is_module else ()
+    return [each for each in function.parameters if each.name not in ("self", "cls", *hidden)]
 
 
 def signature(name: str, function: griffe.Function) -> str:
@@ -291,7 +294,8 @@ def describe(sections: dict[str, list[str]]) -> Iterator[str]:
 
 def api_page() -> Iterator[str]:
     yield from ("# Python API", GENERATED, API_HEAD)
-    others = [name for name in exported("flame") if target(PACKAGE[name]).path not in PLACES]
+    shown = (name for name in exported("flame") if name not in NOT_SHOWN)
+    others = [name for name in shown if target(PACKAGE[name]).path not in PLACES]
     yield from describe(API | {"Built-in methods and tasks": others})
 
 

@@ -6,7 +6,7 @@ from torch.nn.functional import cosine_similarity
 import flame
 
 
-class Moon(flame.TorchMethod):
+class Moon(flame.Algorithm):
     """For an `nn.Sequential`, whose last layer classifies the features of the others."""
 
     mu: float = 1.0

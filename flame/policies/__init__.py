@@ -3,3 +3,7 @@
 A policy is an immutable configuration with pure functions. If it remembers something, it takes its
 state as an argument and returns the next one, so the aggregator keeps all state.
 """
+
+from flame.core.progress import Progress
+
+__all__ = ["Progress"]

@@ -7,7 +7,7 @@ from flame.tasks.generative import Generative
 from flame.tasks.images import Images
 from flame.tasks.own import Task
 from flame.tasks.surrogate import Surrogate
-from flame.tasks.task import TaskRule
+from flame.tasks.task import Objective, OpenTask, TaskRule
 from flame.tasks.text import Text
 from flame.tasks.toy import Toy
 
@@ -15,4 +15,14 @@ TaskChoice = Annotated[
     Generative | Images | Surrogate | Text | Toy, *slot("task", TaskRule, "flame.Task")
 ]
 
-__all__ = ["Generative", "Images", "Surrogate", "Task", "TaskChoice", "Text", "Toy"]
+__all__ = [
+    "Generative",
+    "Images",
+    "Objective",
+    "OpenTask",
+    "Surrogate",
+    "Task",
+    "TaskChoice",
+    "Text",
+    "Toy",
+]

@@ -210,7 +210,8 @@ def test_a_misspelt_number_gets_those_that_were_logged(straight):
 
 
 def test_importing_all_names_hides_no_logarithm_and_no_class_of_the_user():
-    assert {*dir(flame)} - {*flame.__all__} == {"log", "Client", "Reply", "Server"}
+    assert {"log", "Client", "Reply", "Server", "Job", "Table", "tasks"}.isdisjoint(flame.__all__)
+    assert {*dir(flame)} - {*flame.__all__} == flame._ONLY_BY_NAME
     for name in ("Client", "Reply", "Server"):
         assert getattr(flame, name).__module__.startswith("flame.methods.algorithm.")
 

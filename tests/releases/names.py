@@ -112,7 +112,8 @@ def in_manual(tree):
 
 def _of_entry(where, text):
     if inspect.isfunction(found := resolve_name(where)):
-        return {f"call {where}": _arguments(found)}
+        signature = text.split("```")[1]  # it lacks the arguments that only flame passes
+        return {f"call {where}": _arguments(found).intersection(re.findall(r"\w+", signature))}
     head, *parts = text.split(f"\n#### {where.partition(':')[2]}.")
     members = {part.split()[0] for part in parts}
     methods = (name for name in members if inspect.isfunction(getattr(found, name, None)))

@@ -11,7 +11,7 @@ from flame.policies.plugins import slot
 
 Perturb = Annotated[
     BestOf | Guided | MeanOf | Single | Split,
-    *slot("perturbation", PerturbRule, "flame.methods.forward_gradient.perturb.PerturbRule"),
+    *slot("perturbation", PerturbRule, "flame.methods.PerturbRule"),
 ]
 
 __all__ = [

@@ -37,7 +37,7 @@ from flame.vectors import Layout, Vector
 
 Whole = Annotated[
     BestOf | Guided | MeanOf | Single,
-    *slot("perturbation", PerturbRule, "flame.methods.forward_gradient.perturb.PerturbRule"),
+    *slot("perturbation", PerturbRule, "flame.methods.PerturbRule"),
 ]
 
 
