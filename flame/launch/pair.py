@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from flame.config.checks.call_arguments import check_is_condition
 from flame.config.condition import Condition
 from flame.config.free import freed, is_free
 from flame.config.plug_in_code import with_its_code
@@ -125,6 +126,7 @@ def pair(
 
     Raises ConfigError if something is missing, before anything starts.
     """
+    check_is_condition(condition)
     if is_users("parity"):
         what = f"`{file_of('parity')}` hides flame's package `parity`, which compares the runs"
         raise ConfigError(what, "rename your module")

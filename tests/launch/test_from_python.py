@@ -32,6 +32,19 @@ def test_a_condition_takes_its_fields_as_keywords() -> None:
     )
 
 
+@pytest.mark.parametrize("world", [None, {"kind": "sim"}, 3])
+def test_what_is_no_world_is_refused(world: Any) -> None:
+    assert_refused(lambda: package.run(Condition(**FIELDS), world), "`world`", "`flame.World`")
+    assert_refused(lambda: package.experiment("fedavg", world=world), "`world`", "`flame.World`")
+
+
+@pytest.mark.parametrize("given", [None, "fedavg", FIELDS])
+def test_what_is_no_condition_is_refused(given: Any) -> None:
+    for call in package.run, package.pair, package.price:
+        assert_refused(lambda call=call: call(given), "`condition`", "`flame.Condition`")
+    assert_refused(lambda: package.forecast(given, "testbed.yaml"), "`flame.Condition`")
+
+
 def test_a_run_does_not_change_the_callers_random_state(flame: Flame) -> None:
     """Each piece of work seeds the generators of the process."""
     np.random.seed(3)
