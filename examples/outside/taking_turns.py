@@ -19,9 +19,6 @@ class TakingTurns(flame.Policy):
         ranked = sorted(view.free, key=lambda trainer: (view.nodes[trainer].count, trainer))
         return sorted(ranked[:want]), state
 
-    def scores(self, state: None) -> None:
-        """This selector has no scores."""
-
 
 class HalfLife(flame.Policy):
     """Weight 2 ** (-staleness / half_life)."""

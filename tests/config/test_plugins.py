@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+import flame
 from flame.config import Condition
 from flame.config.experiments import condition_of
 from flame.config.fingerprint import run_fp
@@ -59,7 +60,7 @@ SLOTS: dict[str, tuple[Callable[[str], dict[str, Any]], str, str]] = {
     "perturb": (
         lambda name: {"method": {"type": "forward_gradient", "perturb": name}},
         "forward_gradient.Single",
-        "perturb.PerturbRule",
+        "flame.methods.PerturbRule",
     ),
     "payload.down": (lambda name: {"payload": {"down": name}}, "payload.AlwaysFull", "DownRule"),
     "select": (lambda name: {"select": name}, "select.All", "choose(view, want, state)"),
@@ -126,6 +127,23 @@ def test_a_field_accepts_a_valid_class_and_refuses_an_invalid_one(
         "readers need no module"
     )
     assert_refused(lambda: make_condition(**fields("mine:Good")), "`mine`", "install it")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("setting", ["", "    scores: tuple[float, ...] = (1.0,)\n"])
+def test_a_selector_needs_no_scores(module: Callable[[str], None], setting: str) -> None:
+    choose = (
+        "    def choose(self, view, want, state):\n        return sorted(view.free)[:want], 1\n"
+    )
+    module(f"class Plain(flame.Policy):\n{setting}{choose}")
+    run = flame.run(make_condition(task="toy", select="mine:Plain"))
+    assert run.verdict == "COMPLETED"
+    assert run.frame("selection")["scores"].drop_nulls().is_empty()
+
+
+def test_scores_that_flame_could_not_call_are_refused(module: Callable[[str], None]) -> None:
+    module("class Odd(select.All):\n    def scores(self): ...\n")
+    assert_refused(lambda: make_condition(select="mine:Odd"), "scores(state)")
 
 
 def test_an_executor_is_checked_too(module: Callable[[str], None]) -> None:
