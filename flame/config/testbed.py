@@ -22,7 +22,7 @@ Unit = Literal["pass", "step"]
 
 
 class Server(Frozen):
-    """The aggregator's host.
+    """The server's host.
 
     down_mbit, up_mbit: its link, which all transfers share.
     down_unevenness, up_unevenness: standard deviation of the logarithm of a transfer's share.
@@ -45,7 +45,7 @@ class Server(Frozen):
 
 
 class Worker(Frozen):
-    """A worker's host. Its trainers take turns on its device and its link.
+    """A worker's host. Its clients take turns on its device and its link.
 
     unit_s: one unit of work.
     down_weight, up_weight: its share of the server's link, against those of the others.
@@ -87,7 +87,7 @@ class Work(Frozen):
     per_step: passes that each step takes on top of those of its samples.
     growth: time grows with this power of the parameters; None if that is unknown.
     spread: factors on the time, each as likely as the others.
-    trainers: factors for trainers that are slower or faster than the others of their worker.
+    clients: factors for clients that are slower or faster than the others of their worker.
     tokens: the length of each text in a `pass`.
     parameters: the size of the model that was measured.
     """
@@ -174,7 +174,7 @@ class Testbed(Frozen):
     `down` is towards the workers. Rates count the bytes of messages, about 5 % below those of the
     line; None is no limit. A calibrated file also has `clients`, which `delays.registry` reads.
 
-    workers: trainer i is on worker i modulo their number, as in a real run.
+    workers: client i is on worker i modulo their number, as in a real run.
     warnings: texts that each forecast repeats.
     server: the server's host and link.
     work: how the time of an assignment follows from a worker's `unit_s`.

@@ -90,18 +90,18 @@ class World(Frozen):
         running one.
     broker_user: user name at the broker; the password comes from the environment.
     broker_ca: certificate authority of the broker, for TLS.
-    workers: number of processes that host the trainers (real).
+    workers: number of processes that host the clients (real).
     remote: number of workers that join from other hosts (`flame worker`).
     faults: a plan that a real run suffers on purpose, or the mean number of seconds after which
         one of its processes is killed.
-    unplanned: trainers that a real run lost and got back, for its twin (`flame.twin`).
+    unplanned: clients that a real run lost and got back, for its twin (`flame.twin`).
     twin_of: the id of that real run.
     wait: whether a real run waits for the modelled delays. If not, it keeps their order and takes
         only as long as its computing (exact tier). Planned crashes still come at their wall time,
         which may be after the end of such a run.
     pool: number of compute processes (sim); 0 to compute in the main process; `auto` for as many
         as the work, the cores, the GPUs and the memory make useful.
-    executor: `stacked` to compute the gradients of many trainers in one call, which helps small
+    executor: `stacked` to compute the gradients of many clients in one call, which helps small
         models; `ray` for the Ray cluster of this host, `ray://HOST` for that of another one; or
         your own executor class (`my_pkg.module:Name`). Stacking helps most with plain SGD and the
         default loss. It switches itself off for your own algorithms, for `streaming`, for models

@@ -6,7 +6,7 @@ MAX_TOY_NUMBERS = 2_000_000_000
 MAX_POINTS = 10_000
 """Of one sweep, or of the grid that tunes a baseline."""
 MAX_RUNS = 100_000
-"""Of one sweep, tuning or run-set: points x baselines x seeds."""
+"""Of one sweep, tuning or experiment: points x baselines x seeds."""
 MAX_DEPTH = 50
 """Of mappings and lists in each other, and of baselines that extend each other."""
 MAX_VALUES = 200_000

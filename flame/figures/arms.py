@@ -229,7 +229,7 @@ def _paths(given: str, folder: Path) -> list[Path]:
 
 
 def _refuse_unknown(key: str, arm: Arm, registry: Experiments | None, its: Own) -> None:
-    """Raise ConfigError for an unknown run-set or baseline."""
+    """Raise ConfigError for an unknown experiment or baseline."""
     run_set, baseline = arm.run_set or "", arm.baseline or key
     if registry is None:
         return

@@ -16,7 +16,7 @@ from flame.tasks.task import OpenTask, Rows
 
 
 class OnBins(Method):
-    """batch_size: samples per bin. max_bins: bins per lap; None for as many as the smallest trainer
+    """batch_size: samples per bin. max_bins: bins per lap; None for as many as the smallest client
     has.
     """
 

@@ -6,7 +6,7 @@ include that time:
 
     version   commits since the update's model version
     cycle     cycles closed since its dispatch
-    stamp     seconds of stamp time since its dispatch; a fresh update has its own duration, not 0
+    stamp     simulated seconds since its dispatch; a fresh update has its own duration, not 0
 
 The rules below look at version and iteration, whatever the unit.
 """

@@ -6,7 +6,7 @@ the rest as one event with their number.
 Besides the thresholds below, alerts name a lost client or broker, a crash, a dropped message or
 log, a client with two assignments (`residence_violation`), one given up without an absence
 (`trainer_evicted`), an update over 0.25 s early (`clock_skew`), and a simulation that is slower
-than its virtual time after a minute.
+than its simulated time after a minute.
 """
 
 from collections.abc import Iterator

@@ -89,7 +89,7 @@ def arms_of(runs: Iterable[RunDir]) -> dict[str, Record]:
 
 
 def _mixed_inputs(runs: list[ListedRun], shown: Mapping[Path, Shown]) -> dict[str, list[str]]:
-    """Return for each run-set in which data, weights and values its runs differ."""
+    """Return for each experiment in which data, weights and values its runs differ."""
     run_sets = defaultdict[str, list[Shown]](list)
     for run in runs:
         run_sets[run.run_set].append(shown[run.path])

@@ -21,7 +21,7 @@ SIDES = ("one", "other")
 
 
 def list_conditions(experiments: Path | None, out: Console) -> int:
-    """List each baseline of each run-set, with the fingerprints for its first seed."""
+    """List each baseline of each experiment, with the fingerprints for its first seed."""
     registry = load(experiments)
     rows = [
         [

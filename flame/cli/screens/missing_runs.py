@@ -1,6 +1,6 @@
 """`flame figs`: says which runs of a figs.yaml are missing, and makes them if the user agrees.
 
-An arm without `seeds` can be drawn from any seeds of its run-set. If only further seeds of such
+An arm without `seeds` can be drawn from any seeds of its experiment. If only further seeds of such
 arms are missing, nobody is asked, but `--yes` makes them too. It also checks the data of the runs
 that are there, and whether the winners of a tuning are still the best.
 """
@@ -47,9 +47,9 @@ from flame.telemetry.origin import origin_of, origin_of_code
 from flame.telemetry.sweep_mark import is_of_sweep
 
 Tuned = Mapping[str, Mapping[str, Point]]
-"""The best point of each baseline, by run-set."""
+"""The best point of each baseline, by experiment."""
 WrittenArm = tuple[Arm, RunSet, str]
-"""An arm of a figs.yaml, with its run-set and its baseline."""
+"""An arm of a figs.yaml, with its experiment and its baseline."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -128,7 +128,7 @@ def make_missing_runs(
 
 
 def _arms_of_run_sets(figs: Figs, registry: Experiments, replaced: Given) -> Iterator[WrittenArm]:
-    """Yield the arms that a run-set describes. Drawing reports all other faults."""
+    """Yield the arms that an experiment describes. Drawing reports all other faults."""
     for key, arm in figs.arms.items():
         run_set = registry.run_sets.get((arm.run_set or "").replace("_", "-"))
         if key not in replaced and run_set and (arm.baseline or key) in run_set.baselines:

@@ -1,4 +1,4 @@
-"""`flame run` without a name: lists the run-sets and the sweeps."""
+"""`flame run` without a name: lists the experiments and the sweeps."""
 
 from pathlib import Path
 
@@ -9,11 +9,11 @@ from flame.cli.consoles import REFUSED
 from flame.config.experiments import load, shipped
 
 FIRST = ("toy", "local", "images-smoke", "fashion-mnist", "demo")
-"""The run-sets of flame that a newcomer needs."""
+"""The experiments of flame that a newcomer needs."""
 
 
 def list_run_sets(experiments: Path | None, *, verbose: bool) -> int:
-    """Print the user's run-sets and sweeps, and a few of flame's, or with `verbose` all.
+    """Print the user's experiments and sweeps, and a few of flame's, or with `verbose` all.
 
     Nothing is run, so the exit code says "refused".
     """

@@ -153,7 +153,7 @@ def _row(path: Path, *, in_rounds: bool) -> list[Text | str]:
 
 
 def _differences(paths: Sequence[Path]) -> tuple[dict[Path, str], bool]:
-    """Return what tells each run from the others of its run-set, and whether all are in rounds."""
+    """Return what tells each run from others of its experiment, and whether all are in rounds."""
     run_sets: dict[str, dict[Path, dict[str, Any]]] = defaultdict(dict)
     in_rounds = True
     for path in paths:

@@ -1,4 +1,4 @@
-"""Sweeps in experiments.yaml: the conditions of a run-set at the points of a grid or a list.
+"""Sweeps in experiments.yaml: the conditions of an experiment at the points of a grid or a list.
 
 sweeps:
   alpha-and-bins:
@@ -33,7 +33,7 @@ Point = Mapping[str, Any]
 class Sweep:
     """One sweep.
 
-    only, seeds: None for all of the run-set.
+    only, seeds: None for all of the experiment.
     axes: a point is made of one entry of each. A `list` is a single axis.
     """
 

@@ -74,17 +74,17 @@ def tokens_of(task: object) -> int | None:
 class Delays(Frozen):
     """Modelled seconds per unit of work, from one source.
 
-    values: a list; trainer i gets entry i modulo its length.
+    values: a list; client i gets entry i modulo its length.
     registry: a file of delays (formats: `flame.config.registry`).
     ai_benchmark: a JSON file of scores.
-    reuse: whether trainers may share the entries of a registry that is too short.
+    reuse: whether clients may share the entries of a registry that is too short.
     floor: shorter delays are raised to this, before `factor` divides them.
     factor: divides all delays. It also divides the times from `hardware`.
     per_pass: makes the delays those of one forward pass, instead of one step or assignment. Time
         then grows with samples and tokens, and every pass goes through the whole network.
     computing_s: seconds that one forward pass takes to compute; a backward or forward-mode pass
         counts twice. Work lasts as long as the longer of its delay and its passes.
-    lognormal: draw the delay of each trainer from this distribution.
+    lognormal: draw the delay of each client from this distribution.
     """
 
     values: tuple[PositiveFloat, ...] | None = None

@@ -28,9 +28,9 @@ Share = Annotated[float, Field(ge=0, le=1)]
 
 
 class Outage(Frozen):
-    """A time in which somebody can't be reached, in seconds of stamp time.
+    """A time in which somebody can't be reached, in seconds of simulated time.
 
-    who: a trainer, a worker such as `w0`, `broker` or `aggregator`.
+    who: a client, a worker such as `w0`, `broker` or `aggregator`.
     at_s: when it begins.
     for_s: how long it lasts.
     """
@@ -50,7 +50,7 @@ class Faults(Frozen):
 
     late_s: a late message takes up to so much longer.
     retry_s: modelled time after which a lost message is sent again.
-    workers: number of workers, if the plan names one. They get the trainers in turn.
+    workers: number of workers, if the plan names one. They get the clients in turn.
     seed: chooses the messages, together with the seed of the run.
     lost: the share of assignments and updates that are lost.
     doubled: the share that arrive twice.

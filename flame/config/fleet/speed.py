@@ -9,11 +9,11 @@ from flame.policies.policy import Frozen
 
 
 class SpeedVariation(Frozen):
-    """Multiplies the time of each trainer's work by a new factor for each job
+    """Multiplies the time of each client's work by a new factor for each job
     (docs/devices.md#speeds-that-vary). The factor is lognormal with a mean of 1.
 
     sd: the standard deviation of the factor's logarithm. With 0.3, nine of ten factors lie between
-        0.58 and 1.57. A trainer with `method.seconds` chooses its steps by its usual speed, and so
+        0.58 and 1.57. A client with `method.seconds` chooses its steps by its usual speed, and so
         may take longer.
     """
 

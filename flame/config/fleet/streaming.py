@@ -9,14 +9,14 @@ from flame.policies.policy import Frozen
 
 
 class Streaming(Frozen):
-    """A trainer's samples arrive at a constant rate (docs/devices.md#data-that-arrive-over-time).
+    """A client's samples arrive at a constant rate (docs/devices.md#data-that-arrive-over-time).
 
     It always has at least one sample or bin. `select.by: samples` and `power_of_choice` go by its
     final number of samples, and Oort by those that are there.
 
-    full_after_s: virtual time at which all of them are there.
+    full_after_s: simulated time at which all of them are there.
     at_start: the share that is there at time 0.
-    order: they arrive in an order drawn from the seed (`shuffled`), or in that of the trainer's
+    order: they arrive in an order drawn from the seed (`shuffled`), or in that of the client's
         data (`given`).
     """
 

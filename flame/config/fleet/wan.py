@@ -12,23 +12,23 @@ Mbit = Annotated[float, Field(ge=1e-6, le=1e9)]
 
 
 class Wan(Frozen):
-    """Modelled network between the aggregator and each trainer; by default it takes no time.
+    """Modelled network between the server and each client; by default it takes no time.
 
     The server's link is shared max-min fairly. Transfers get equal rates, and what a slow client
     can't use goes to the others. It sees only the mean rate of a transfer that follows a trace. So
     give long outages, such as a satellite's, as `availability`. A client then spends no sending
     watts during them either.
 
-    of_devices: whether each trainer is also limited to its bandwidth in `delays.registry`.
+    of_devices: whether each client is also limited to its bandwidth in `delays.registry`.
     down_trace, up_trace: the bandwidth over time instead, from a file, a folder of files, or a list
-        of these (docs/devices.md#links-that-follow-a-trace). Trainers get the files in turn.
-    trace_offset_s: trainer i begins i times so many seconds into its trace.
+        of these (docs/devices.md#links-that-follow-a-trace). Clients get the files in turn.
+    trace_offset_s: client i begins i times so many seconds into its trace.
     server_down_mbit, server_up_mbit: the bandwidth that all downloads, and all uploads, share at
         the server (docs/devices.md#the-servers-link); None for unlimited.
     seconds: the latency of one way, in seconds.
-    down_mbit: the download bandwidth of each trainer in Mbit/s; None for unlimited. Of a list,
-        trainers get the entries in turn.
-    up_mbit: the upload bandwidth of each trainer, in the same form.
+    down_mbit: the download bandwidth of each client in Mbit/s; None for unlimited. Of a list,
+        clients get the entries in turn.
+    up_mbit: the upload bandwidth of each client, in the same form.
     """
 
     seconds: NonNegativeFloat = 0.0

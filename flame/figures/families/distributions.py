@@ -27,7 +27,7 @@ WIDE = 30
 
 
 class Busy(Family):
-    """The share of its time that each trainer computes, and below that the server's busy share.
+    """The share of its time that each client computes, and below that the server's busy share.
 
     The server's is measured if all runs are real. Else it is that of its modelled work, from
     `server.charge` and `eval.seconds`.
@@ -80,7 +80,7 @@ def _draw_servers(axes: Axes, arms: Sequence[StyledArm], shares: Sequence[float 
 
 
 class Engagements(Family):
-    """How long a selected trainer is engaged: until it is free after its update, or after its
+    """How long a selected client is engaged: until it is free after its update, or after its
     last one if the selector keeps the cohort.
     """
 

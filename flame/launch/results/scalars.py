@@ -1,7 +1,7 @@
 """Writes a run's scalars as TensorBoard events.
 
 The step of an evaluation is its version, that of a closed cycle its number. Events have the stamp
-as their wall time, so TensorBoard's time axis shows virtual time. Missing values have no event.
+as their wall time, so TensorBoard's time axis shows simulated time. Missing values have no event.
 """
 
 from collections.abc import Iterator

@@ -18,7 +18,7 @@ STEPS = 500
 
 
 class DiLoCo(LocalSgd):
-    """Local AdamW with the paper's defaults. Each trainer keeps the state of its optimizer.
+    """Local AdamW with the paper's defaults. Each client keeps the state of its optimizer.
 
     The optimizer continues from the state after the last accepted answer. The default of
     `steps` applies only if you give neither `epochs` nor `seconds`.

@@ -11,10 +11,10 @@ from flame.vectors import Layout
 
 
 class FedBn(Personal):
-    """FedAvg in which each trainer keeps its normalisation layers.
+    """FedAvg in which each client keeps its normalisation layers.
 
     It also keeps all floating-point buffers of the model, such as running statistics. For a model
-    without such layers this is FedAvg. As in the authors' code, all trainers weigh the same.
+    without such layers this is FedAvg. As in the authors' code, all clients weigh the same.
     """
 
     trains: ClassVar[bool] = False

@@ -27,7 +27,7 @@ from flame.vectors import Layout, Vector, ordered_sum
 class FedDyn(LocalSgd):
     """Local SGD with dynamic regularisation.
 
-    alpha: strength of the regularisation. It is the same for all trainers; the authors' code
+    alpha: strength of the regularisation. It is the same for all clients; the authors' code
         divides it by each one's size relative to the mean.
     """
 

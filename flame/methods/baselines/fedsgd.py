@@ -11,7 +11,7 @@ from flame.tasks.task import OpenTask
 
 
 class FedSgd(Method):
-    """Sends the gradient of the trainer's mean loss, weighted by its number of samples.
+    """Sends the gradient of the client's mean loss, weighted by its number of samples.
 
     The server's `lr` is the learning rate.
     """

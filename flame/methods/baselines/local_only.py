@@ -8,7 +8,7 @@ from flame.vectors import Layout
 
 
 class LocalOnly(FedBn):
-    """Each trainer keeps its whole model, and trains it further whenever it is selected.
+    """Each client keeps its whole model, and trains it further whenever it is selected.
 
     All start from the same weights. The server's model never changes, so report `held_out`.
     """

@@ -23,9 +23,9 @@ SMALLEST = 1e-10
 
 
 class QFedAvg(LocalSgd):
-    """FedAvg that favours trainers with a large loss.
+    """FedAvg that favours clients with a large loss.
 
-    q: 0 for the plain mean; the larger, the more even is the loss over the trainers.
+    q: 0 for the plain mean; the larger, the more even is the loss over the clients.
     """
 
     defaults: ClassVar[Mapping[str, Any]] = {**LocalSgd.defaults, "select": Random(by="samples")}

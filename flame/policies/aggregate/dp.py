@@ -53,7 +53,7 @@ class DpMean(AggregateRule):
 
     norm: C, the maximum norm of an upload.
     delta: the delta for which epsilon is stated; less than 1 / N.
-    secret_file: a file of random bytes, from which only the aggregator derives noise and cohorts.
+    secret_file: a file of random bytes, from which only the server derives noise and cohorts.
         Without one they follow from the run's seed, and anyone with that can subtract the noise.
     noise_multiplier: z, the standard deviation of the noise on the sum, as a multiple of `norm`.
     """

@@ -16,10 +16,10 @@ DRAWS = 10_000
 
 
 class Dirichlet(Policy):
-    """alpha: the smaller, the more skewed. min_samples: minimum per trainer; shares are drawn again
+    """alpha: the smaller, the more skewed. min_samples: minimum per client; shares are drawn again
     until it is met.
 
-    A trainer that has 1/N of all samples gets none of the remaining labels.
+    A client that has 1/N of all samples gets none of the remaining labels.
     """
 
     type: Literal["dirichlet"] = "dirichlet"

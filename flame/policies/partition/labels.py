@@ -12,10 +12,10 @@ from flame.tensors.draws import derive_by_number, shuffle_each
 
 
 class Labels(Policy):
-    """per_client: number of labels per trainer.
+    """per_client: number of labels per client.
 
-    Trainer i has label i modulo the number of labels, and others at random. Trainers with the same
-    label share its samples equally. Samples of a label that no trainer has aren't used.
+    Client i has label i modulo the number of labels, and others at random. Clients with the same
+    label share its samples equally. Samples of a label that no client has aren't used.
     """
 
     type: Literal["labels"] = "labels"

@@ -20,7 +20,7 @@ from flame.policies.policy import Policy
 
 
 class Shards(Policy):
-    """per_client: number of random shards per trainer.
+    """per_client: number of random shards per client.
     remainder: with `last`, the longer shards are dealt like all others, so sizes may differ by
         `per_client`.
     """

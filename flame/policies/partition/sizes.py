@@ -11,9 +11,9 @@ from flame.policies.policy import Policy
 
 
 class UnequalSizes(Policy):
-    """law: sizes follow a `lognormal` distribution, or a `power` of the trainer's rank. spread:
+    """law: sizes follow a `lognormal` distribution, or a `power` of the client's rank. spread:
     standard deviation of the logarithm, or the exponent; with 0 all sizes are equal.
-    min_samples: minimum per trainer; the rest is split by the law.
+    min_samples: minimum per client; the rest is split by the law.
     """
 
     type: Literal["sizes"] = "sizes"

@@ -11,7 +11,7 @@ from flame.policies.policy import Policy
 
 class Stored(Policy):
     """name: as in the file of partitions. Clients without training rows are left out.
-    N trainers get the first N parts.
+    N clients get the first N parts.
     """
 
     type: Literal["stored"] = "stored"

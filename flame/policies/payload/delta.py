@@ -28,7 +28,7 @@ HEADER = 64
 
 @declares(Trait.DP_SAFE)
 class Delta(DownRule):
-    """Send a lossless patch of the trainer's weights, if that is shorter than the new ones."""
+    """Send a lossless patch of the client's weights, if that is shorter than the new ones."""
 
     keeps_weights: ClassVar[int] = 32
     type: Literal["delta"] = "delta"

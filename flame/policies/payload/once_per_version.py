@@ -9,7 +9,7 @@ from flame.policies.traits import Trait, declares
 
 @declares(Trait.DP_SAFE)
 class OncePerVersion(DownRule):
-    """Send `none` if the trainer was already sent this version."""
+    """Send `none` if the client was already sent this version."""
 
     type: Literal["once_per_version"] = "once_per_version"
 

@@ -9,7 +9,7 @@ from flame.policies.traits import Trait, declares
 
 @declares(Trait.DP_SAFE, Trait.IMPARTIAL)
 class All(Policy):
-    """Select every free trainer, up to the number wanted."""
+    """Select every free client, up to the number wanted."""
 
     type: Literal["all"] = "all"
 

@@ -14,7 +14,7 @@ from flame.policies.traits import Trait, declares
 
 @declares(Trait.DP_SAFE, Trait.IMPARTIAL)
 class FedBuff(Policy):
-    """Select uniformly among the free trainers."""
+    """Select uniformly among the free clients."""
 
     type: Literal["fedbuff"] = "fedbuff"
 

@@ -17,7 +17,7 @@ Scores = tuple[Score, ...]
 
 
 class Oracle(Policy, Asks):
-    """Select the trainers with the highest true utility."""
+    """Select the clients with the highest true utility."""
 
     type: Literal["oracle"] = "oracle"
 

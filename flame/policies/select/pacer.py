@@ -38,7 +38,7 @@ class Pacer(NamedTuple):
 
     percentile: of the durations, for T.
     cycle: of the last selection.
-    out: exploited trainers whose update hasn't been accepted, with their number of accepted updates
+    out: exploited clients whose update hasn't been accepted, with their number of accepted updates
         at selection.
     gains: (cycle, U) of the accepted ones, as far back as two windows reach.
     """

@@ -34,7 +34,7 @@ Scores = tuple[Score, ...]
 
 
 class PowerOfChoice(Policy, Asks):
-    """candidates: d, at least the number of wanted trainers; None for twice that number.
+    """candidates: d, at least the number of wanted clients; None for twice that number.
     variant: the loss that ranks a candidate: on all its samples (`pow`), on 64 (`cpow`), or as last
         reported (`rpow`).
     """

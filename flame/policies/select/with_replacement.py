@@ -22,7 +22,7 @@ from flame.policies.traits import Trait, declares
 
 @declares(Trait.IMPARTIAL)
 class WithReplacement(CohortRule):
-    """Draw `buffer_size` times among the free trainers. One that is drawn twice trains once, and
+    """Draw `buffer_size` times among the free clients. One that is drawn twice trains once, and
     its update counts twice.
 
     by: all have the same chance (`uniform`), or one in proportion to their `samples`.
