@@ -21,6 +21,7 @@ from pydantic import BaseModel
 
 from flame.cli.entry import app
 from flame.config import Condition, World
+from flame.migrations.old_names import new_names
 from flame.telemetry.columns import KINDS, schema
 
 LIST = Path(__file__).with_suffix(".txt")
@@ -77,8 +78,10 @@ def _settings():
         seen.add(place := todo.pop())
         setting, kind = place
         choice = f":{kind.model_fields['type'].default}" if "type" in kind.model_fields else ""
-        yield f"setting {setting}{choice}", kind.model_fields.keys() - {"type"}
-        for name, field in kind.model_fields.items():
+        older = {old: kind.model_fields[new] for old, new in new_names(kind).items()}
+        fields = kind.model_fields | older
+        yield f"setting {setting}{choice}", fields.keys() - {"type"}
+        for name, field in fields.items():
             todo += {(name, inner) for inner in _classes(field.annotation)} - seen
 
 
