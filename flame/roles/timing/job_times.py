@@ -1,9 +1,7 @@
 """When a job receives, computes and sends, given its client's device and absences."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 from flame.config.fleet.offline import OfflineWork, ready_to_send, upload_cut_at, work_ends
 from flame.core.profile import Profile
@@ -11,8 +9,18 @@ from flame.core.spans import Span, cut_at, ns_by_phase, while_online, with_pause
 from flame.core.trace import ALWAYS, AnyTrace
 from flame.roles.timing.legs import NO_LEGS, Activity, Legs, elapsed
 
-if TYPE_CHECKING:
-    from flame.roles.roster import Row
+
+class SentJob(Protocol):
+    """What the times need of an assignment of the roster. spans: kept once they are found."""
+
+    node: str
+    stamp: int
+    due: int
+    legs: Legs
+    spans: list[Span] | None
+
+    @property
+    def receiving(self) -> range: ...
 
 
 class JobTimes:
@@ -57,11 +65,11 @@ class JobTimes:
             return None
         return upload_cut_at(self._traces[node], start + work_ns, legs.up)
 
-    def sent_ns(self, row: Row, length: int, until: int) -> int:
+    def sent_ns(self, row: SentJob, length: int, until: int) -> int:
         """Return how much of the last `length` ns of a row's way up is done at a stamp."""
         return elapsed(self._sending(row, length), until)
 
-    def _sending(self, row: Row, length: int) -> range:
+    def _sending(self, row: SentJob, length: int) -> range:
         if (cut := self._upload_cut_at(row.node, row.stamp, row.legs)) is not None:
             return range(self.on_time(row) - length, cut)
         return range(row.due - length, row.due)
@@ -76,15 +84,15 @@ class JobTimes:
     def next_online(self, node: str, stamp: int) -> int | None:
         return self._traces.get(node, ALWAYS).next_available(stamp)
 
-    def work_ns(self, row: Row) -> int:
+    def work_ns(self, row: SentJob) -> int:
         """Return how long the work of a row takes if nothing interrupts it."""
         return self._devices[row.node].delay_ns + row.legs.extra
 
-    def on_time(self, row: Row) -> int:
+    def on_time(self, row: SentJob) -> int:
         """Return when a row would be due if its client were never away."""
         return row.stamp + row.legs.down + self.work_ns(row) + row.legs.up
 
-    def activity(self, row: Row, until: int | None = None) -> Activity:
+    def activity(self, row: SentJob, until: int | None = None) -> Activity:
         """Return how long a row's client receives, computes and sends.
 
         until: the stamp at which the row is cancelled; None if it isn't.
@@ -93,14 +101,14 @@ class JobTimes:
         ns = ns_by_phase(spans if until is None else cut_at(spans, until))
         return Activity(ns["receiving"], ns["computing"], ns["sending"], ns["waiting"])
 
-    def share_done(self, row: Row, until: int | None = None) -> float:
+    def share_done(self, row: SentJob, until: int | None = None) -> float:
         """Return how much of its work a row's client does; above 1 if it must repeat some."""
         work_ns = computing_ns = self.work_ns(row)
         if until is not None or row.legs.faulted or self._traces or self._leaves:
             computing_ns = self.activity(row, until).computing_ns
         return computing_ns / max(work_ns, 1)
 
-    def spans(self, row: Row) -> list[Span]:
+    def spans(self, row: SentJob) -> list[Span]:
         """Return what a row's client does until its update arrives, unless it is cancelled."""
         if row.spans is None:
             legs, start = row.legs, row.stamp + row.legs.down
@@ -125,7 +133,7 @@ class JobTimes:
         """A busy server counts costs ahead of the leaves that it has handled."""
         return cut_at(spans, self._leaves[node]) if node in self._leaves else spans
 
-    def _work_ends(self, row: Row, start: int) -> int:
+    def _work_ends(self, row: SentJob, start: int) -> int:
         if (trace := self._traces.get(row.node)) is None:
             return start + self.work_ns(row)
         end = work_ends(self._offline, trace, start, self.work_ns(row))
