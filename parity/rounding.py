@@ -22,6 +22,7 @@ import orjson
 import polars as pl
 from numpy.typing import NDArray
 
+from flame.config.wording.words import cycle_name
 from flame.telemetry.checksums import intact
 from flame.telemetry.origin import host_differences, origin_of
 from flame.telemetry.rundir import MOVED
@@ -58,12 +59,14 @@ class Gap:
     of: str
     tolerance: float
     why_not: str | None
+    word: str = "cycle"
 
     def __str__(self) -> str:
+        place = cycle_name(self.word, self.cycle)
         if self.largest is None or self.share is None:
-            return f"from cycle {self.cycle} on"
+            return f"from {place} on"
         return (
-            f"from cycle {self.cycle} on: weights by at most {self.largest:.1e}, {self.of} by a"
+            f"from {place} on: weights by at most {self.largest:.1e}, {self.of} by a"
             f" share of {self.share:.1e} (tolerance {self.tolerance:g})"
         )
 
@@ -111,7 +114,8 @@ def gap_of(pair: Pair, failed: Collection[str], cycle: int, tolerance: float) ->
         return None
     weights = _weights_gap(pair)
     if weights is None:
-        return Gap(hosts, cycle, None, None, "", tolerance, "their last models can't be compared")
+        why = "their last models can't be compared"
+        return Gap(hosts, cycle, None, None, "", tolerance, why, pair.word)
     largest, moved = weights
     shares, why_not = {"what training changed": moved}, _other_difference(pair, failed)
     if why_not is None:
@@ -121,7 +125,7 @@ def gap_of(pair: Pair, failed: Collection[str], cycle: int, tolerance: float) ->
         why_not = "that is over the tolerance, which `--rounding` sets"
     if why_not is None and not largest:
         why_not = "the models are equal, and only their records differ"
-    return Gap(hosts, cycle, largest, shares[of], of, tolerance, why_not)
+    return Gap(hosts, cycle, largest, shares[of], of, tolerance, why_not, pair.word)
 
 
 def _other_difference(pair: Pair, failed: Collection[str]) -> str | None:
@@ -138,7 +142,7 @@ def _decisions(run: Run) -> tuple[object, ...]:
     return (
         run.rounds.select("cycle", "stamp_ns", "state", *CADENCE).rows(),
         run.members.select("cycle", "trainer", "id", "staleness", *STAMPS).rows(),
-        run.verdict and run.verdict.reason,
+        run.ending,
     )
 
 

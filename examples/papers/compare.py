@@ -82,7 +82,7 @@ def main():
     runs = given.runs.resolve()
     for name in given.run_sets:
         if name not in known:
-            parser.error(f"there is no run-set `{name}`; choose from {', '.join(known)}")
+            parser.error(f"there is no experiment `{name}`; choose from {', '.join(known)}")
         command = [sys.executable, "-m", "flame.cli", "run", name, "--resume", "--runs", runs]
         if code := subprocess.run(command, cwd=HERE, stdout=sys.stderr, check=False).returncode:
             sys.exit(code)

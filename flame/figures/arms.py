@@ -235,10 +235,10 @@ def _refuse_unknown(key: str, arm: Arm, registry: Experiments | None, its: Own) 
         return
     known = registry.run_sets.get(run_set.replace("_", "-"))
     if known is None and not its.runs:
-        raise unknown("run-set", run_set, list(registry.run_sets), f" in arms.{key}")
+        raise unknown("experiment", run_set, list(registry.run_sets), f" in arms.{key}")
     if known is not None and baseline not in known.baselines:
         raise unknown(
-            "baseline", baseline, known.baselines, f" of run-set `{run_set}` in arms.{key}"
+            "baseline", baseline, known.baselines, f" of experiment `{run_set}` in arms.{key}"
         )
 
 

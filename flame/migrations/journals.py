@@ -22,8 +22,6 @@ NOT_REPEATED = {
     "fault": "detail",
     "intrusion": "what",
     "peer": "why",
-    "run_end": "reason",
-    "stop": "reason",
     "update": "derivative",
 }
 

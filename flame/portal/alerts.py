@@ -108,15 +108,18 @@ class Alerts:
                 yield Counted(event, count, again=True)
         self._open.clear()
 
-    def closed(self, root: str, line: dict[str, Any], record: dict[str, Any]) -> Iterator[Counted]:
-        """Yield the events of a closed cycle."""
+    def closed(
+        self, root: str, line: dict[str, Any], record: dict[str, Any], *, in_rounds: bool
+    ) -> Iterator[Counted]:
+        """Yield the events of a closed cycle. in_rounds: whether it is called a round."""
         at, members = record["at"], len(record["cohort"])
-        what = (
-            f"version {at['model_version'] + 1} ({record['reason']})"
-            if record["committed"]
-            else "the model stays"
-        )
-        yield Counted(Event("cycle", root, f"cycle {at['cycle']}: {members} updates, {what}"))
+        version = at["model_version"] + 1
+        if in_rounds:
+            yield Counted(Event("round", root, f"round {version}: {members} updates"))
+        else:
+            made = f"version {version} ({record['reason']})"
+            what = made if record["committed"] else "the model stays"
+            yield Counted(Event("cycle", root, f"cycle {at['cycle']}: {members} updates, {what}"))
         yield from self.waited(root, line)
         pause = line["t_ns"] - self._closed_ns
         self._usual_ns = max(self._usual_ns, 1.0) * 0.9 + pause * 0.1
@@ -137,7 +140,7 @@ class Alerts:
         is_long = self._usual_ns and pause > max(SILENT_S * 1e9, SLOWER * self._usual_ns)
         if line["clock"] == "wall" and is_long and not self._stalled:
             self._stalled = True
-            what = f"no cycle closed for {pause / 1e9:.0f} s"
+            what = f"the server has made no progress for {pause / 1e9:.0f} s"
             yield Counted(Event("aggregation_stall", root, what))
 
     def evaluated(self, root: str, record: dict[str, Any]) -> Iterator[Counted]:

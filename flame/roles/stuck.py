@@ -41,8 +41,8 @@ class Watchdog:
         if not (starved or why) and can_advance:
             return None
         if starved:
-            why = why or f"no cycle has closed for {self.since_close} releases"
-        why = why or "nothing is in flight and no trainer can be selected"
+            why = why or f"no round has closed for {self.since_close} releases"
+        why = why or "nothing is in flight and no client can be selected"
         if self._is_scheduled:
             why += "; `schedule` must call `server.combine`, and let go of those that it holds"
             why += ". If it needs more replies, raise `limits.max_rejects`" if starved else ""
@@ -54,10 +54,7 @@ class Watchdog:
 def stuck_table(nodes: Sequence[str], roster: Roster, cycle: Cycle, shown: int = SHOWN) -> str:
     """Return one line per trainer, missing ones first."""
     nodes = sorted(nodes, key=lambda node: (_weight(roster, node), node))
-    head = (
-        f"  cycle {cycle.progress.cycle} ({cycle.progress}) has {len(cycle.accepted)} of"
-        f" {cycle.goal} updates"
-    )
+    head = f"  {cycle.progress} has {len(cycle.accepted)} of {cycle.goal} updates"
     lines = [f"  {node}: {_state(roster, node)}" for node in nodes[:shown]]
     more = [f"  ... and {len(nodes) - shown} more"] if len(nodes) > shown else []
     return "\n".join([head, *lines, *more])
@@ -83,5 +80,5 @@ def _state(roster: Roster, node: str) -> str:
     if member.row is None:
         return "is free, but was not selected"
     if member.row.id in roster.taken:
-        return f"update {member.row.id} is accepted, and the cycle hasn't closed"
+        return f"update {member.row.id} is accepted, and waits for the others"
     return f"works on assignment {member.row.id}, due {clock_text(member.row.due)}"

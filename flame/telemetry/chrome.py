@@ -168,7 +168,8 @@ def _cycles(rounds: Sequence[Event]) -> Iterator[Event]:
     """Yield each cycle, from the previous close to its own."""
     start = 0
     for row in rounds:
-        place = {name: row[name] for name in ("round", "bin", "iteration", "goal", "concurrency")}
+        place = {name: row[name] for name in ("bin", "iteration", "goal", "concurrency")}
+        place["lap"] = row["round"]
         yield _slice(CYCLES, f"cycle {row['cycle']}", start, max(start, row["stamp_ns"]), **place)
         start = max(start, row["stamp_ns"])
 

@@ -18,4 +18,4 @@ def why_incomplete(pair: Pair, window: Window) -> str | None:
 def ending_of(run: Run) -> str:
     """Return text such as `real ended as CRASH after 2 cycles`."""
     how = "has no verdict" if run.verdict is None else f"ended as {run.verdict.verdict}"
-    return f"{run.side} {how} after {run.rounds.height} cycles"
+    return f"{run.side} {how} after {run.rounds.height} {run.word}s"

@@ -149,8 +149,8 @@ def _out_of_order(case: Case) -> Evidence | None:
         return None
     real, sim = _rows(case)
     if real is not None and sim is not None and real.key[1:] == sim.key[1:]:
-        return ["both runs released the same update with different stamps"]
-    return ["in stamp order, timing can't change what is released: look at the roles and the inbox"]
+        return ["both runs released the same update at different simulated times"]
+    return ["in this tier, timing can't change what is released: look at the roles and the inbox"]
 
 
 # ---- FAULT and LOST

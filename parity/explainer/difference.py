@@ -3,7 +3,6 @@
 from dataclasses import dataclass, field, replace
 from typing import Literal
 
-from flame.config.wording.words import is_in_rounds
 from flame.telemetry.mismatch import Mismatch
 from parity.derived.changes import condition_in
 from parity.evidence import Pair, Run
@@ -69,12 +68,6 @@ def _quoted(settings: tuple[str, ...]) -> str:
     return ", ".join(f"`{setting}`" for setting in settings)
 
 
-def place_of(pair: Pair, cycle: int) -> str:
-    """Name a cycle. Rounds count from 1, and the checks name the same one as a cycle from 0."""
-    is_round = is_in_rounds(pair.condition)
-    return f"round {cycle + 1} (cycle {cycle})" if is_round else f"cycle {cycle}"
-
-
 def describe_split(
     pair: Pair, names: tuple[str, str], split: Split, *, same_inputs: bool
 ) -> Difference:
@@ -107,7 +100,7 @@ def describe_split(
     code = (*dict.fromkeys([*code, *their_code]),)
     if split.in_transit is not None:
         settings, theirs, code = (), (), TRANSPORTS[split.in_transit.dir.world.kind]
-    sentence = f"In {place_of(pair, split.cycle)}, {text}."
+    sentence = f"In {pair.name_of(split.cycle)}, {text}."
     first = Difference(split.cycle, client, quantity, values, sentence, settings, code)
     if settings != theirs:
         first = replace(first, settings_by_run={names[0]: settings, names[1]: theirs})

@@ -6,6 +6,7 @@
 from dataclasses import asdict, dataclass
 from typing import Any, Literal
 
+from flame.config.wording.words import cycle_name
 from parity.explainer.difference import Difference
 from parity.measures.compare import show_both
 
@@ -59,7 +60,7 @@ class Place:
 class Story:
     """Where and why two runs differ.
 
-    cycle, at: the first cycle that differs, and its (round, bin, iteration).
+    cycle, at: the first cycle that differs, and its (lap, bin, iteration).
     row: number of the first released row that differs; None if no row does.
     real, sim: that row in each run; None if the run has no more rows.
     side, node, step: the journal step to look at.
@@ -67,6 +68,7 @@ class Story:
     command: shows the state of `node` at this step.
     first: the first quantity that differs; None if chance or a fault has parted the runs.
     has_parted: False if the runs are equal, and only a replay differs.
+    word: what to call a cycle (`Pair.word`).
     """
 
     cause: Cause
@@ -83,6 +85,7 @@ class Story:
     names: Names = ("real", "sim")
     first: Difference | None = None
     has_parted: bool = True
+    word: str = "cycle"
 
     def __str__(self) -> str:
         return "\n".join(self.lines())
@@ -90,8 +93,10 @@ class Story:
     @property
     def headline(self) -> str:
         """The cause and its cycle."""
-        where = "" if self.at is None else " (round {}, bin {}, iteration {})".format(*self.at)
-        return f"{MEANINGS[self.cause]} ({self.cause}), first at cycle {self.cycle}{where}"
+        place = cycle_name(self.word, self.cycle)
+        if self.at is not None and self.word == "cycle":
+            place += " (lap {}, bin {}, iteration {})".format(*self.at)
+        return f"{MEANINGS[self.cause]} ({self.cause}), first at {place}"
 
     def lines(self) -> list[str]:
         """Return the cause, the evidence and the command as lines of text."""

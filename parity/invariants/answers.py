@@ -235,7 +235,7 @@ def check_duplicates(run: Run) -> CheckResult:
             for task, trainer, _, n in _repeats(run.frame(kind, *LIFE), LIFE)
         ]
     members = run.members.select("id")
-    faults += [f"id {task} was committed {n} times" for task, n in _repeats(members, ["id"])]
+    faults += [f"id {task} was counted {n} times" for task, n in _repeats(members, ["id"])]
     return CheckResult(rows.height, faults)
 
 

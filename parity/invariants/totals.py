@@ -79,7 +79,7 @@ def _check_ends(run: Run) -> Iterator[str]:
     if written and verdict.accepts is not None and verdict.accepts != written["accepts"]:
         yield f"the verdict counts {verdict.accepts} accepts, {written['accepts']} were written"
     if verdict.commits != commits:
-        yield f"the verdict counts {verdict.commits} commits, {commits} were written"
+        yield f"the verdict counts {verdict.commits} rounds, {commits} were written"
 
 
 def _passes(run: Run) -> Iterator[str]:

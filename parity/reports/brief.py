@@ -5,7 +5,6 @@ inputs, the first quantity that differs, or the time that the model lacks. All c
 later follow from that, so they are only counted. `parity.reports.verbose` prints every rung.
 """
 
-import re
 from collections.abc import Iterator
 from io import StringIO
 
@@ -13,7 +12,6 @@ from rich.console import Console
 from rich.text import Text
 
 from flame.config.wording.described import describe
-from flame.config.wording.words import is_in_rounds
 from flame.system.quoting import shell_word
 from flame.telemetry.changed_globals import read_changed_globals
 from flame.user_code import values
@@ -78,8 +76,6 @@ def _passing(report: Report) -> list[Text]:
     """Return the four most important lines."""
     warnings, sentences = report.caveats, essentials(report)
     proved = " ".join(sentence.text for sentence in sentences)
-    if is_in_rounds(report.pair.condition):
-        proved = re.sub(r"\bcycle", "round", proved)
     lines = [_warning("; ".join(warnings))] if warnings else []
     lines += [_verdict(report), _marked(VERDICTS[sentences[0].holds], proved), _coverage(report)]
     if report.verdict is PairVerdict.TOO_SLOW:

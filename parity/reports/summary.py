@@ -6,12 +6,12 @@ of a rung, and says so if that rung failed, was skipped or raised an error.
 
 from dataclasses import dataclass
 
+from flame.config.wording.words import is_in_rounds
 from flame.policies.server_log import is_logged
 from parity.derived.endings import why_incomplete
 from parity.engine import Report, Result, statistical
 from parity.evidence import BY_RULES
-from parity.exercised import MECHANISMS, RULES, unseen_plug_ins, without_effect
-from parity.explainer.difference import place_of
+from parity.exercised import MECHANISMS, RULES, Exercised, unseen_plug_ins, without_effect
 from parity.reports.lag import PARTS
 from parity.rung import LOGICAL, VerdictName
 from parity.verdict import PairVerdict, differences
@@ -34,8 +34,9 @@ class Sentence:
 
 def summarize(report: Report) -> tuple[Sentence, ...]:
     """Return the sentences, the most important one first."""
+    word = report.pair.word
     if report.window.cycles == 0:
-        return (Sentence("Nothing was compared: no cycle was closed in both runs.", False),)
+        return (Sentence(f"Nothing was compared: no {word} was closed in both runs.", False),)
     what = (
         (_decisions(report), _model(report))
         if report.pair.exact
@@ -44,7 +45,7 @@ def summarize(report: Report) -> tuple[Sentence, ...]:
     if any(result.rounded for result in report.results):
         cycles = report.window.cycles
         what = (
-            Sentence(f"Same decisions in {cycles} of {cycles} cycles.", True),
+            Sentence(f"Same decisions in {cycles} of {cycles} {word}s.", True),
             Sentence(f"The results differ only by rounding, {report.gap}.", True),
         )
     found = (*what, _replay(report), _speed(report), _failures(report), coverage(report))
@@ -60,7 +61,7 @@ def essentials(report: Report) -> list[Sentence]:
 
 def coverage(report: Report) -> Sentence:
     """Say how often each mechanism acted, and name those that are on but never did."""
-    counts = report.exercised
+    counts = _worth_naming(report)
     acted = {
         name: f"{count} {mechanism.words.format(s='s' * (count > 1))}"
         for name, mechanism in MECHANISMS.items()
@@ -71,7 +72,7 @@ def coverage(report: Report) -> Sentence:
     logged = [f"{name} ({count})" for name, count in counts.items() if count and is_logged(name)]
     unseen = unseen_plug_ins(report.pair.sim, report.window)
     idle = without_effect(report.pair, counts)
-    absent = [name for name in report.unmet if name not in counts]
+    absent = [name for name in report.unmet if name not in report.exercised]
     parts = {
         "Exercised": [*acted.values()],
         "Logged other than zero": logged,
@@ -85,6 +86,14 @@ def coverage(report: Report) -> Sentence:
     text = " ".join(f"{title}: {', '.join(items)}." for title, items in parts.items() if items)
     have_all_acted = all(counts.values()) and not unseen
     return Sentence(text, False if report.unmet else have_all_acted or None)
+
+
+def _worth_naming(report: Report) -> Exercised:
+    """Leave out what only tells FwdLLM's family from FedAvg's, unless it was required in vain."""
+    if not all(map(is_in_rounds, report.pair.condition.phases.values())):
+        return report.exercised
+    plain = {"agg_goal", "suppressed_resends"}.difference(report.unmet)
+    return {name: count for name, count in report.exercised.items() if name not in plain}
 
 
 def mark_of(report: Report) -> VerdictName:
@@ -134,9 +143,9 @@ def _how_far(report: Report) -> str:
 def _difference(report: Report) -> str:
     equal, failed = _equal_cycles(report), differences(report)
     if report.story is not None and report.story.first is not None:
-        return f"different, first at {place_of(report.pair, report.story.first.cycle)}"
+        return f"different, first at {report.pair.name_of(report.story.first.cycle)}"
     if equal is not None and equal < report.window.cycles:
-        return f"different, first at {place_of(report.pair, equal)}"
+        return f"different, first at {report.pair.name_of(equal)}"
     return f"failed: {list_names([result for result in failed if not result.by] or failed)}"
 
 
@@ -163,7 +172,7 @@ def list_names(results: list[Result]) -> str:
 
 def _agreement(report: Report) -> str:
     if not report.exercised["commits"]:
-        return "no difference, but nothing was committed"
+        return "no difference, but no round has ended"
     if not report.pair.exact:
         return "agree within the tolerances"
     proved = [sentence.holds for sentence in (_decisions(report), _model(report))]
@@ -181,54 +190,54 @@ def _is_partial(report: Report) -> bool:
 
 
 def _decisions(report: Report) -> Sentence:
-    result = report.find("cohort_sequence")
+    result, word = report.find("cohort_sequence"), report.pair.word
     if result is None or result.verdict not in ("PASS", "FAIL"):
         return Sentence(f"Not proved: the same decisions{_because(result)}.", None)
     cycles, equal = (int(result.finding.facts[name]) for name in ("cycles", "decisions"))
     if equal < cycles:
-        first = int(result.finding.facts["first"])
+        first = report.pair.name_of(int(result.finding.facts["first"]))
         return Sentence(
-            f"Different decisions in {cycles - equal} of {cycles} cycles, first in cycle {first}.",
+            f"Different decisions in {cycles - equal} of {cycles} {word}s, first in {first}.",
             False,
         )
     if result.verdict == "FAIL" and result.finding.facts["first"] == cycles:
         return Sentence(f"The runs end differently: {result.reason}.", False)
     if _is_partial(report):
         return Sentence(
-            f"Same decisions in the first {cycles} cycles; the rest isn't compared.", True
+            f"Same decisions in the first {cycles} {word}s; the rest isn't compared.", True
         )
-    return Sentence(f"Same decisions in {cycles} of {cycles} cycles.", True)
+    return Sentence(f"Same decisions in {cycles} of {cycles} {word}s.", True)
 
 
 def _model(report: Report) -> Sentence:
-    result = report.find("cohort_sequence")
+    result, word = report.find("cohort_sequence"), report.pair.word
     if result is None or result.verdict not in ("PASS", "FAIL"):
         return Sentence("Not proved: the same model.", None)
     cycles, digests, equal = (
         int(result.finding.facts[name]) for name in ("cycles", "digests", "models")
     )
     if equal < digests:
-        return Sentence(f"The models differ after {digests - equal} of {cycles} cycles.", False)
+        return Sentence(f"The models differ after {digests - equal} of {cycles} {word}s.", False)
     if not report.exercised["commits"]:
-        return Sentence("Without a commit, no step of the model was compared.", None)
+        return Sentence("No round has ended, so no step of the model was compared.", None)
     if digests < cycles:
-        return Sentence(f"Same model after {digests} cycles; the others record none.", None)
+        return Sentence(f"Same model after {digests} {word}s; the others record none.", None)
     first = int(result.finding.facts["first"])
     if result.finding.facts["decisions"] == cycles and first < cycles:
         has_other_arrays = result.finding.facts["arrays"]
         what = "uploads or server memory" if has_other_arrays else "variances or ledgers"
-        return Sentence(f"Same models, but other {what} from cycle {first}.", False)
-    which = "each of these cycles" if _is_partial(report) else "every cycle"
+        return Sentence(f"Same models, but other {what} from {report.pair.name_of(first)}.", False)
+    which = f"each of these {word}s" if _is_partial(report) else f"every {word}"
     return Sentence(f"Same model, bit for bit, after {which}.", True)
 
 
 def _arrivals(report: Report) -> Sentence | None:
-    result = report.find("cohort_sequence")
+    result, word = report.find("cohort_sequence"), report.pair.word
     if result is None or "decisions" not in result.finding.facts:
         return None
     cycles, equal = (int(result.finding.facts[name]) for name in ("cycles", "decisions"))
     return Sentence(
-        f"Updates count as they arrive, so cycles may differ: {equal} of {cycles} are the same.",
+        f"Updates count as they arrive, so {word}s may differ: {equal} of {cycles} are the same.",
         None,
     )
 

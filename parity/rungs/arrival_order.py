@@ -49,7 +49,9 @@ def arrival_order(pair: Pair, window: Window) -> Finding:
             n=n,
         )
     judge = passed if effect >= TOL else failed
-    return judge(f"mean rank correlation {effect:.2f} over {n} cycles", effect=effect, tol=TOL, n=n)
+    return judge(
+        f"mean rank correlation {effect:.2f} over {n} {pair.word}s", effect=effect, tol=TOL, n=n
+    )
 
 
 def _is_settled(run: Run, window: Window) -> bool:

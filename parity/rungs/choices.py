@@ -45,7 +45,7 @@ def selector_score(pair: Pair, window: Window) -> Finding:
         name: distance(one, two) for name, (one, two) in sides.items() if one.len() and two.len()
     }
     if not found:
-        return skipped("one run has no scores in the common cycles")
+        return skipped("one run has no scores in the compared part")
     worst = max(found, key=lambda name: found[name])
     return Finding(
         None,
@@ -70,7 +70,7 @@ def selection_determinism(pair: Pair, window: Window) -> Finding:
     )
     n = min(real.height, sim.height)
     if not n:
-        return skipped("one run has no selection in the common cycles")
+        return skipped("one run has no selection in the compared part")
     wrong = _differing(real, sim)
     desynced = wrong.filter(pl.col("parted") == OTHER_CHOICE).height
     first = (
@@ -137,7 +137,7 @@ def selection(pair: Pair, window: Window) -> Finding:
         for run in pair.runs
     )
     if not real.height or not sim.height:
-        return skipped("one run has no selection in the common cycles")
+        return skipped("one run has no selection in the compared part")
     if pair.exact:
         sets = (side.select("number", pl.col("chosen").list.sort()) for side in (real, sim))
         return equal_rows("selections", "selection {number}", *sets)

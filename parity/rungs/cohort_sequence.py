@@ -148,7 +148,7 @@ def _differing_cycles(pair: Pair, window: Window, parted: dict[int, list[str]]) 
     one, two = (close_of(run, first) for run in pair.runs)
     reason = (
         f"{mismatch(len(parted), window.cycles, 'cycles')}, first at"
-        f" {_place(first, one or two or {})}"
+        f" {_place(pair, first, one or two or {})}"
     )
     detail = [*_describe(one, two, parted[first]), _tally(parted, window.cycles), _hint(pair)]
     return failed(
@@ -183,8 +183,8 @@ def _complete(pair: Pair, window: Window) -> Finding:
     by_rules = all(run.verdict is not None and run.verdict.verdict in BY_RULES for run in pair.runs)
     if by_rules and not window.limited and closes["real"] != closes["sim"]:
         reason = (
-            f"real closed {closes['real']} cycles, sim {closes['sim']}; the first {window.cycles}"
-            " are equal"
+            f"real closed {closes['real']} {pair.word}s, sim {closes['sim']}; the first"
+            f" {window.cycles} are equal"
         )
         return failed(
             reason,
@@ -193,17 +193,17 @@ def _complete(pair: Pair, window: Window) -> Finding:
             n=max(closes.values()),
             detail=[*(f"{run.side}: {_end(run)}" for run in pair.runs), _hint(pair)],
         )
-    if pair.exact and by_rules and not window.limited and _end(pair.real) != _end(pair.sim):
+    if pair.exact and by_rules and not window.limited and pair.real.ending != pair.sim.ending:
         detail = [f"{run.side}: {_end(run)}" for run in pair.runs]
         return failed(
-            "the cycles are equal, and the runs ended for different reasons",
+            f"the {pair.word}s are equal, and the runs ended for different reasons",
             effect=1.0,
             tol=0.0,
             n=window.cycles,
             detail=detail,
         )
     return passed(
-        f"{window.cycles} cycles and their models are equal",
+        f"{window.cycles} {pair.word}s and their models are equal",
         effect=0.0,
         tol=0.0,
         n=window.cycles,
@@ -227,9 +227,11 @@ def _differs(one: object, two: object) -> bool:
     return not same(one, two)
 
 
-def _place(cycle: int, row: Plain) -> str:
+def _place(pair: Pair, cycle: int, row: Plain) -> str:
+    if pair.word == "round":
+        return pair.name_of(cycle)
     return (
-        f"cycle {cycle} (round {row.get('round')}, bin {row.get('bin')}, iteration"
+        f"cycle {cycle} (lap {row.get('round')}, bin {row.get('bin')}, iteration"
         f" {row.get('iteration')})"
     )
 
@@ -237,7 +239,7 @@ def _place(cycle: int, row: Plain) -> str:
 def _describe(real: Plain | None, sim: Plain | None, aspects: list[str]) -> list[str]:
     """Return both cohorts, and the other differences of that cycle."""
     if real is None or sim is None:
-        return [f"{'real' if real is None else 'sim'} has no record of that cycle"]
+        return [f"{'real' if real is None else 'sim'} has no record of it"]
     sides = {name: describe_difference(of(real), of(sim)) for name, of in ASPECTS.items()}
     others = [f"{name}: {sides[name]}" for name in aspects if name not in ("trainers", "order")]
     return [f"{sides['order']}   differs in: {', '.join(aspects)}", *others]

@@ -30,7 +30,7 @@ def compute_per_update(pair: Pair, window: Window) -> Finding:
     """
     real, sim = (_computes(run, window, pair.follows_order) for run in pair.runs)
     if not all(min(computes, accepts) for computes, accepts, _ in (real, sim)):
-        return skipped("one run has no jobs or no accepted updates in the common cycles")
+        return skipped("one run has no jobs or no accepted updates in the compared part")
     texts = [
         f"{side} {computes} jobs for {accepts} accepted updates"
         for side, (computes, accepts, _) in (("real", real), ("sim", sim))

@@ -122,7 +122,7 @@ def no_bins(pair: Pair) -> Finding | None:
         known = rounds.select("bin", "committed").drop_nulls().height == rounds.height
         if rounds.height < 2 or not known or rounds["bin"].max() or not rounds["committed"].all():
             return None
-    return not_applicable("every cycle commits, and a round has only one bin")
+    return not_applicable("each round takes K updates, from all of a client's data")
 
 
 def without_gate(pair: Pair) -> Finding | None:

@@ -18,7 +18,7 @@ from parity.rungs import quantities
 from parity.rungs.comparison import Comparison, Rows, Statistic
 from parity.rungs.lateness import TOL_S
 
-BIN = "bin {bin} of round {round}"
+BIN = "bin {bin} of lap {round}"
 
 
 def closes(*columns: str) -> Rows:
@@ -219,14 +219,14 @@ COMPARISONS = (
     ),
     Comparison(
         id="DK1", name="aggregation_goal", stage=6, upstream="V5", unless=quantities.no_bins,
-        says="The aggregation goal K is the same in each cycle.",
+        says="The number of updates K is the same at each close.",
         why="Where K follows the variance, a small difference of V changes the size of the cycles.",
         needs="agg_round.goal", rows=closes("goal"),
         by=(Statistic(ks, "goal", 0.2, "KS of K", setting=True),),
     ),
     Comparison(
         id="DK2", name="concurrency", stage=6, upstream="V5",
-        says="The concurrency C is the same in each cycle.",
+        says="The concurrency C is the same at each close.",
         why="C bounds how many trainers are in flight, and so affects staleness and the order of "
             "arrivals.",
         needs="agg_round.concurrency", rows=closes("concurrency"),
@@ -242,7 +242,7 @@ COMPARISONS = (
     ),
     Comparison(
         id="G1", name="grad_norm", stage=7, upstream="S34 L1", over="bins",
-        says="The aggregate of each commit has the same norm.",
+        says="The aggregate of each round has the same norm.",
         why="Most of a forward gradient is noise, and its norm shows how much was averaged away. "
             "The server optimizer comes later.",
         needs="agg_round.grad_norm", what="commits", place="commit of cycle {cycle}",
@@ -253,7 +253,7 @@ COMPARISONS = (
     ),
     Comparison(
         id="G2", name="updates_per_commit", stage=7, upstream="V1 DK1", over="bins",
-        says="Each commit averages the same number of updates.",
+        says="Each round averages the same number of updates.",
         why="The variance of a step falls with the number of updates in it.",
         needs="agg_round.pool agg_round.committed", what="commits", place="commit of bin {number}",
         rows=lambda run, window: in_order(quantities.commits(run, window).select("pool")),

@@ -29,7 +29,7 @@ def update_accounting(pair: Pair, window: Window) -> Finding:
     dropouts, and more only by updates that were carried over. With a scheduler, each cycle has the
     updates that it chose, and no trainer that it holds back gets an assignment.
     """
-    return check_each_run(pair.runs, check_accounting, "cycles and rows")
+    return check_each_run(pair.runs, check_accounting, "closes and rows")
 
 
 def check_accounting(run: Run) -> CheckResult:

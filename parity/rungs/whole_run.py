@@ -52,9 +52,9 @@ def run_time(pair: Pair, window: Window) -> Finding:
         return skipped("faults have held up the real run")
     real, sim = (window.in_cycles(run.rounds).select(clock(run).max()).item() for run in pair.runs)
     if not real or not sim:
-        return skipped("a run has no time for the common cycles")
+        return skipped("a run has no time for the compared part")
     effect = max(real, sim) / min(real, sim) - 1
-    text = f"{window.cycles} cycles take {real:.2f} s for real and {sim:.2f} s simulated"
+    text = f"{window.cycles} {pair.word}s take {real:.2f} s for real and {sim:.2f} s simulated"
     if pair.is_forecast:
         text += f", an error of {100 * (sim / real - 1):+.1f} %"
     if effect < TOL or (pair.exact and abs(real - sim) <= SLACK_S):

@@ -31,7 +31,7 @@ run_sets:
   # Two clients have 500 bins each.
   collapse-first-epoch:
     <<: *collapse-iid
-    about: The experiment `collapse-iid` with so many bins that no epoch ends
+    about: The experiment `collapse-iid` with so many bins that no lap ends
     clients: 2
     loop: sync
     concurrency: 2

@@ -6,7 +6,7 @@ arms:
   constant: {dirs: ["curves/*_collapse-step_fluxtune_simplified_n100_*"], look: fluxtune, label: constant step}
   falling: {dirs: ["curves/*_collapse-step_fluxtune_annealed_n100_*"], label: falling step}
   iid: {dirs: ["curves/*_collapse-iid_fluxtune_simplified_n100_*"], look: fwdllm_plus, label: IID}
-  first-epoch: {dirs: ["curves/*_collapse-first-epoch_fluxtune_simplified_n2_*"], look: fwdllm, label: IID in one epoch}
+  first-epoch: {dirs: ["curves/*_collapse-first-epoch_fluxtune_simplified_n2_*"], look: fwdllm, label: IID in one lap}
   momentum: {dirs: ["curves/*_collapse-momentum_fluxtune_simplified_n100_*"], look: fedprox, label: momentum}
   sgd: {dirs: ["curves/*_collapse-sgd_fluxtune_n100_*"], look: scaffold, label: SGD at 0.01}
 

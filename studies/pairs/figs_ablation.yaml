@@ -1,5 +1,5 @@
 # The published 2 x 2 of FluxTune, R1 to R4: the plateau rule and gradient-aware rates, each off and on.
-# Made for `flame run pairs-toy --mode sim`; for a paper, give the run-set and the target of the paper.
+# Made for `flame run pairs-toy --mode sim`; for a paper, give the experiment and the target of the paper.
 
 runs: ../../runs
 target: 0.6

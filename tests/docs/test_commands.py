@@ -40,7 +40,7 @@ def test_a_flame_command_can_be_typed(page: Path, command: str) -> None:
     run_set = context.params.get("run_set") or context.params.get("named")
     for name in str(run_set).split("|") if run_set else []:
         assert PLACEHOLDER.fullmatch(name) or name in run_sets() or made_in(page, name), (
-            f"there is no run-set `{name}`"
+            f"there is no experiment `{name}`"
         )
 
 

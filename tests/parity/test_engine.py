@@ -306,6 +306,6 @@ def test_cycles_without_a_completed_bin_block_only_what_needs_bins(
     for side in (good.real, good.sim):
         Edit(side).set("agg_round", committed=False, reason="keep")
     report = judge(good)
-    assert report.of("V1").reason == "no bin was completed in both runs"
+    assert report.of("V1").reason == "no round was completed in both runs"
     assert report.of("L1").verdict == "PASS"
     assert str(report.window) == "no completed bin, 12 cycles"

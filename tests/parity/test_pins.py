@@ -157,7 +157,7 @@ def test_a_users_algorithm_can_be_pinned(tmp_path, level):
 
     renew_pin(pin := tmp_path / "mine.pin", run(0.5))
     assert why_pin_fails(pin, run(0.5), PIN_ROUNDING) is None
-    assert "round 1 (cycle 0)" in why_pin_fails(pin, run(0.55), PIN_ROUNDING)
+    assert "first at round 1." in why_pin_fails(pin, run(0.55), PIN_ROUNDING)
 
 
 @pytest.mark.slow

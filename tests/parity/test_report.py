@@ -37,7 +37,7 @@ def test_an_equal_pair_takes_four_lines(good: RunPair, judge: Judge) -> None:
     assert text(report, width=60).splitlines() == [
         "Verdict: equal, bit for bit (EQUAL)",
         "✓ Same decisions in 12 of 12 cycles. Same model, bit for bit, after every cycle.",
-        "✓ Exercised: 4 commits (1 by variance, 3 by cap), 4 evaluations, 28 suppressed resends.",
+        "✓ Exercised: 4 rounds (1 by variance, 3 by cap), 4 evaluations, 28 suppressed resends.",
         f"{good.real.label} and {good.sim.label}",
     ]
     lines = text(report, verbose=True).splitlines()
@@ -124,7 +124,7 @@ def test_skips_and_blocks_say_why(good: RunPair, judge: Judge) -> None:
     report = judge(good)
     assert line_of(text(report, verbose=True), "convergence").startswith("BLOCKED")
     full = line_of(text(report, verbose=True), "convergence_loss")
-    assert full.split(maxsplit=3)[3] == "no bin was completed in both runs"
+    assert full.split(maxsplit=3)[3] == "no round was completed in both runs"
 
 
 def test_different_machines_are_marked(good: RunPair, judge: Judge) -> None:
@@ -182,7 +182,7 @@ def test_several_pairs_make_one_table(tmp_path: Path, judge: Judge) -> None:
         judge(write_pair(tmp_path, asynchronous(baseline="fedbuff"))),
     ]
     _, exercised, last, _ = text(*reports).splitlines()
-    assert exercised.startswith("  ✓ Exercised: 4 commits")
+    assert exercised.startswith("  ✓ Exercised: 4 rounds")
     assert last.startswith("fedbuff on toy, seed 1, 6 trainers, asynchronous rounds of 3")
     assert last.rstrip().endswith("equal, bit for bit (EQUAL)")
     told = text(*reports, verbose=True)

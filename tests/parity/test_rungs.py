@@ -100,7 +100,7 @@ def replay_nothing(pair: RunPair) -> None:
 
 
 FIRST = (
-    "first at cycle 5 (round 0, bin 1, iteration 2) real [t0 t2 t1 t3]   sim [t0 t1 t2 t3]  "
+    "first at cycle 5 (lap 0, bin 1, iteration 2) real [t0 t2 t1 t3]   sim [t0 t1 t2 t3]  "
     " differs in: order"
 )
 NO_TIME = "no measured wall time"
@@ -142,7 +142,7 @@ SAID: list[tuple[str, Spoil, str, str]] = [
         "L1",
         real(Edit.drop, "agg_round", cycle_is(4)),
         "FAIL",
-        "first at cycle 4 (round 0, bin 1, iteration 1) real has no record of that cycle",
+        "first at cycle 4 (lap 0, bin 1, iteration 1) real has no record of it",
     ),
     ("L1", stop, "PASS", ""),
     (
@@ -261,7 +261,7 @@ def test_rungs_about_bins_and_gates_are_skipped_without_them(
         "DK1",
     ).results
     assert {result.reason for result in results} == {
-        "every cycle commits, and a round has only one bin"
+        "each round takes K updates, from all of a client's data"
     }
 
 

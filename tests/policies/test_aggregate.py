@@ -88,7 +88,7 @@ def of(**changes: Any) -> Condition:
 @pytest.mark.parametrize(
     ("goal", "rule", "message"),
     [
-        (4, "krum", "needs at least 5 uploads, but a commit may have only 4"),
+        (4, "krum", "needs at least 5 uploads, but a round may have only 4"),
         (6, {"type": "krum", "attackers": 2}, "raise `buffer_size` to 7"),
         (4, {"type": "clip", "norm": 1.0, "before": "krum"}, "needs at least 5"),
         (6, {"type": "multi_krum", "keep": 7}, "keeps 7 uploads"),

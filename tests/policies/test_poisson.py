@@ -81,7 +81,7 @@ def test_a_trainer_that_drops_out_is_replaced() -> None:
         ({"loop": "async"}, "so does `loop: async`"),
         ({"sizes": {"type": "var_tracking", "goal_max": 10}}, "so does `sizes: var_tracking`"),
         ({"select": {"type": "poisson", "rate": 0.01}}, "selects 0.1 of 10 clients"),
-        ({"aggregate": "krum"}, "a commit may have only 1"),
+        ({"aggregate": "krum"}, "a round may have only 1"),
     ],
 )
 def test_unsuitable_settings_are_refused(changes: Any, message: str) -> None:

@@ -146,5 +146,5 @@ def test_without_fresh_updates_or_distances_only_age_counts() -> None:
 def test_a_goal_of_one_is_refused() -> None:
     """The weight of a single update relative to the mean is always 1."""
     shape = {"loop": "async", "buffer_size": 1, "stop": {"cycles": 1}}
-    with pytest.raises(ConfigError, match="`rate: refl` compares the updates of a cycle"):
+    with pytest.raises(ConfigError, match="`rate: refl` compares the updates of a cohort"):
         Condition(rate="refl", **shape)

@@ -193,7 +193,7 @@ def condition(**changes: Any) -> Condition:
         ),
         (
             {"limits": {"max_rejects": 7}},
-            "`limits.max_rejects` is 7, but a cycle takes K = 8 updates to close; use at least 8",
+            "`limits.max_rejects` is 7, but the server waits for K = 8 updates; use at least 8",
         ),
     ],
 )

@@ -192,10 +192,10 @@ class TestStuckTable:
         stage.timer(0.5, 1, "t1")
         stage.answer(1)
         assert table(stage) == [
-            "  cycle 0 (round 0, bin 0, iteration 0, version 0) has 1 of 2 updates",
+            "  round 1 has 1 of 2 updates",
             "  t1: has left the run",
             "  t4: has not joined",
-            "  t0: update 1 is accepted, and the cycle hasn't closed",
+            "  t0: update 1 is accepted, and waits for the others",
             "  t2: works on assignment 3, due 00:00:03.500",
             "  t3: is free, but was not selected",
         ]

@@ -28,7 +28,7 @@ class TestIllegal:
         with pytest.raises(
             IllegalEvent,
             match=(
-                r"^aggregator \(running, round 0, bin 0, iteration 0, version 0, 3 in flight\) got"
+                r"^aggregator \(running, round 1, 3 in flight\) got"
                 r" Received.*End"
             ),
         ):
@@ -137,11 +137,7 @@ class TestDiverged:
         stage.answer(1, 1e300, 0.0)
         step = stage.answer(2, 1e300, 0.0)
         assert step.stop is not None
-        assert (
-            step.stop.reason
-            == "theta is not finite after the cohort t0, t1 (round 0, bin 0, iteration 0,"
-            " version 0)"
-        )
+        assert step.stop.reason == "theta is not finite after the cohort t0, t1 (round 1)"
         assert step.assigns == {}
         assert step.evaluations == []
         assert len(step.records(AggRound)) == 1  # the close that did it is on record

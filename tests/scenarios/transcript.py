@@ -184,7 +184,8 @@ def _state(stage: Stage) -> list[str]:
     taken_rows = [f"{row.node} #{row.id}" for row in roster.taken.values()]
     return [
         (
-            f"{machine.phase}, {at}, cycle {at.cycle}{quota}; frontier"
+            f"{machine.phase}, lap {at.round}, bin {at.bin}, iteration {at.iteration}, version"
+            f" {at.model_version}, cycle {at.cycle}{quota}; frontier"
             f" {_s(machine.inbox.frontier)}, now {_s(stage.now)}"
         ),
         (

@@ -84,7 +84,7 @@ def sweep(name: str, block: Mapping[str, Any]) -> Sweep:
     where = f"sweeps.{name}"
     run_set = block.get("run_set")
     if not isinstance(run_set, str):
-        raise ConfigError(f"`{where}.run_set` is {shown(run_set)}", "set the run-set to sweep")
+        raise ConfigError(f"`{where}.run_set` is {shown(run_set)}", "set the experiment to sweep")
     if ("grid" in block) == ("list" in block):
         raise ConfigError(
             f"`{where}` has {'both `grid` and `list`' if 'grid' in block else 'no points'}",

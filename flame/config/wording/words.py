@@ -1,10 +1,15 @@
 """The words in which screens and figures speak of a condition."""
 
-import re
+from collections.abc import Iterable
 
 from flame.config.condition import Condition
 from flame.methods.bins import OnBins
 from flame.policies.lineage import acting_type
+
+
+def always_commits(condition: Condition) -> bool:
+    """Whether each cycle makes a new model."""
+    return [acting_type(rule) for rule in condition.commit] == ["agg_goal"]
 
 
 def is_in_rounds(condition: Condition) -> bool:
@@ -12,10 +17,17 @@ def is_in_rounds(condition: Condition) -> bool:
 
     Such a condition is described with clients and rounds.
     """
-    always_commits = [acting_type(rule) for rule in condition.commit] == ["agg_goal"]
-    return always_commits and not isinstance(condition.method, OnBins)
+    return always_commits(condition) and not isinstance(condition.method, OnBins)
 
 
-def in_rounds(reason: str) -> str:
-    """Write the stored reason `12 commits` of a verdict as `12 rounds`."""
-    return re.sub(r"^(\d+) commits\b", r"\1 rounds", reason)
+def cycle_word(condition: Condition, committed: Iterable[bool] = ()) -> str:
+    """Return what to call the cycles of a run: `round` if each is one, else `cycle`.
+
+    committed: whether each has made a model. A scheduler may close some that don't.
+    """
+    return "round" if is_in_rounds(condition) and all(committed) else "cycle"
+
+
+def cycle_name(word: str, cycle: int) -> str:
+    """Name a cycle by its number in the records. Cycles count from 0, and rounds from 1."""
+    return f"{word} {cycle + (word == 'round')}"

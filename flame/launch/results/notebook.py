@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, Any, ClassVar, TypeVar
 from flame.analysis.learned import LearningRun
 from flame.config.condition import Condition
 from flame.config.stops import STOPPED_EARLY
-from flame.config.wording.words import is_in_rounds
 from flame.errors import TelemetryError
 from flame.launch.results.progress import Applies, State, Stateful, columns, span
 from flame.launch.ui import Ui
@@ -131,12 +130,12 @@ def count_runs(ends: Iterable[T], total: int) -> Iterator[T]:
 def run_as_html(path: Path) -> str:
     """Return how a run ended, and its last scores."""
     run = RunDir(path)
-    verdict, condition = run.verdict, run.condition
+    verdict = run.verdict
     facts = {"run": run.label}
     if verdict is not None:
         reason = "" if verdict.verdict == "COMPLETED" else f": {verdict.reason}"
         facts["verdict"] = verdict.verdict + reason
-        facts["rounds" if is_in_rounds(condition) else "commits"] = str(verdict.commits)
+        facts["rounds"] = str(verdict.commits)
         facts["time"] = f"{span(verdict.virtual_s)} modelled, {span(verdict.wall_s)} on the clock"
     try:
         learned = LearningRun(run)

@@ -37,7 +37,7 @@ class Krum(AggregateRule):
             return None
         return (
             f"`aggregate: {self.type}` with `attackers: {self.attackers}` needs at least {least}"
-            f" uploads, but a commit may have only {uploads}; raise `buffer_size` to {least}, or"
+            f" uploads, but a round may have only {uploads}; raise `buffer_size` to {least}, or"
             " lower `attackers`"
         )
 
@@ -60,7 +60,7 @@ class MultiKrum(Krum):
     def misfit(self, uploads: int) -> str | None:
         if self.keep is not None and self.keep > uploads:
             return (
-                f"`aggregate: multi_krum` keeps {self.keep} uploads, but a commit may have only"
+                f"`aggregate: multi_krum` keeps {self.keep} uploads, but a round may have only"
                 f" {uploads}; lower `keep`, or raise `buffer_size`"
             )
         return super().misfit(uploads)

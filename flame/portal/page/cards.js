@@ -291,7 +291,7 @@ function evidenceOf({ title, curves, parted }) {
 
 function storyOf(view, { cycle, lines }) {
   const rows = view.runs[0].at("root"), t = `${rows.timeOf(cycle - 2)}_${rows.timeOf(cycle) * 1.02 + 0.1}`;
-  const show = link("root", `Show cycle ${cycle} in the timeline`, { mark: cycle, t });
+  const show = link("root", "Show it in the timeline", { mark: cycle, t });
   show.addEventListener("click", () => setTimeout(() => document.getElementById("timeline").scrollIntoView(), 100));
   const told = [h("h3", {}, "Where the runs part, and why"), h("pre", {}, lines.join("\n"))];
   return h("div", { class: "story" }, told, show);

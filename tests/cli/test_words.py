@@ -1,0 +1,63 @@
+"""A user of FedAvg and its relatives reads none of the words of FwdLLM's family."""
+
+import re
+from pathlib import Path
+
+import pytest
+
+import flame as library
+
+FOREIGN = re.compile(r"commit|cycle|\bbins?\b|goal|resend|stamp|run-set|\blaps?\b", re.IGNORECASE)
+EXPERIMENTS = """
+run_sets:
+  mine:
+    task: toy
+    clients: 4
+    clients_per_round: 2
+    stop: {rounds: 3}
+    baselines: [fedavg, fedbuff]
+    override: {fedbuff: {buffer_size: 2, concurrency: 3}}
+    seeds: [1]
+"""
+
+
+def foreign_lines(text):
+    return [line for line in text.splitlines() if FOREIGN.search(line)]
+
+
+@pytest.mark.slow
+@pytest.mark.real
+def test_the_main_screens_speak_of_rounds(flame):
+    def screen(*words, code=0):
+        result = flame(*map(str, words))
+        assert result.exit_code == code, result.output
+        return result.output
+
+    Path("mine.yaml").write_text(EXPERIMENTS)
+    command = "run mine --experiments mine.yaml --yes --mode both --no-wait --workers 1"
+    made = screen(*command.split())
+    assert "COMPLETED: 3 rounds" in made
+    assert "Exercised: 3 rounds, " in made
+    sim, real, other = (
+        next(Path("runs").glob(name)) for name in ("*fedavg*sim", "*fedavg*real", "*fedbuff*sim")
+    )
+    different = screen("diff", sim, other, code=1)
+    assert "first at round 1" in different
+    shown = [
+        made,
+        different,
+        *(screen(*words.split()) for words in ("--help", "run --help", "runs", "table")),
+        *(screen(command, real, sim) for command in ("parity", "check", "diff")),
+        *(screen(command, sim) for command in ("replay", "repeat")),
+        screen("resume", sim, "--set", "stop.rounds=4"),
+        screen("resume", sim, "--fork-at", 1, "--set", "server_opt.lr=0.5"),
+    ]
+    assert foreign_lines("\n".join(shown)) == []
+
+
+@pytest.mark.parametrize("stop", [{"rounds": 2}, {"runtime_s": 1}])
+def test_a_run_describes_itself_in_rounds(stop, tmp_path):
+    settings = {"baseline": "fedavg", "delays": {"values": [0.05]}, "stop": stop}
+    run = library.run(library.Condition(**settings), library.World(pool=0), runs=tmp_path)
+    assert f"rounds={run.rounds}," in repr(run)
+    assert foreign_lines(f"{run!r}\n{run._repr_html_()}") == []
