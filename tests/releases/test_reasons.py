@@ -2,7 +2,10 @@
 
 import pytest
 
+import flame
 from flame.migrations.reasons import comparable_reason
+from flame.roles import stop_rules
+from tests.releases.commands import command
 
 
 @pytest.mark.parametrize(
@@ -25,6 +28,20 @@ from flame.migrations.reasons import comparable_reason
 )
 def test_a_reworded_reason_is_the_same(old, new):
     assert comparable_reason(old) == comparable_reason(new)
+
+
+@pytest.mark.slow
+@pytest.mark.real
+def test_a_run_with_the_former_reason_replays_and_pairs_with_a_new_one(tmp_path, monkeypatch):
+    condition = flame.Condition(baseline="fedavg", clients=2, stop={"rounds": 2})
+    new = flame.run(condition, flame.World(kind="real", workers=1, wait=False), runs=tmp_path)
+    with monkeypatch.context() as former:
+        former.setattr(stop_rules, "budget_exhausted", lambda *_: ("COMPLETED", "2 commits"))
+        old = flame.run(condition, flame.World(pool=0), runs=tmp_path)
+    assert (old.reason, new.reason) == ("2 commits", "2 rounds")
+    command("replay", old.path)
+    command("diff", new.path, old.path)
+    assert "EQUAL" in command("parity", new.path, old.path)
 
 
 def test_other_limits_stay_apart():
