@@ -99,7 +99,7 @@ def commits(version: int) -> Callable[[Line], bool]:
 def lose(pair: RunPair) -> None:
     """Lose an update that was dispatched and due before the last cycle closed."""
     both(Edit.drop, "accepted", id_is(94))(pair)
-    both(Edit.set, "agg_round", cycle_is(CYCLES - 1), cohort=without(94), buffer_size=3)(pair)
+    both(Edit.set, "agg_round", cycle_is(CYCLES - 1), cohort=without(94), goal=3)(pair)
 
 
 def cohorts(pair: RunPair) -> dict[int, list[Line]]:
@@ -331,7 +331,7 @@ MUTATIONS: dict[str, tuple[str, Spoil]] = {
         sim(Edit.set, "agg_round", committed, reason="plateau"),
     ),
     "a rate differs": ("L1", sim(Edit.set, "agg_round", cycle_is(2), cohort=member(1, rate=0.5))),
-    "K differs in a cycle": ("U4 L1 DK1", sim(Edit.set, "agg_round", cycle_is(6), buffer_size=3)),
+    "K differs in a cycle": ("U4 L1 DK1", sim(Edit.set, "agg_round", cycle_is(6), goal=3)),
     "C differs in a cycle": ("L1 DK2", sim(Edit.set, "agg_round", cycle_is(6), concurrency=5)),
     "the last cycle is missing": ("L1", sim(Edit.drop, "agg_round", cycle_is(CYCLES - 1))),
     "a message is a byte too long": (
@@ -527,7 +527,7 @@ SHIFTS: dict[str, tuple[Condition, Spoil]] = {
             reason="natural",
         ),
     ),
-    "DK1": (LONG, sim(Edit.set, "agg_round", odd, buffer_size=3)),
+    "DK1": (LONG, sim(Edit.set, "agg_round", odd, goal=3)),
     "DK2": (LONG, sim(Edit.set, "agg_round", odd, concurrency=3)),
     "F13": (LONG, sim(Edit.set, "accepted", utility=add("utility", 1.0))),
     "G1": (LONG, sim(Edit.set, "agg_round", committed, grad_norm=1.5)),

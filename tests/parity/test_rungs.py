@@ -69,7 +69,7 @@ def stop(pair: RunPair) -> None:
 def lose(number: int, pair: RunPair) -> None:
     """Close the last cycle without an update that was dispatched."""
     both(Edit.drop, "accepted", id_is(number))(pair)
-    both(Edit.set, "agg_round", cycle_is(11), cohort=without(number), buffer_size=3)(pair)
+    both(Edit.set, "agg_round", cycle_is(11), cohort=without(number), goal=3)(pair)
 
 
 def leave(pair: RunPair) -> None:

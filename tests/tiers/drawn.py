@@ -33,7 +33,7 @@ def _ckks(rng, fleet, *, is_buffered):
     goal = rng.randint(2, 3) if is_buffered else clients
     settings = {"baseline": "fedbuff" if is_buffered else "fedavg", "buffer_size": goal}
     settings |= {"concurrency": clients, "system_model": Ckks(watts=fleet.watts, **own)}
-    return settings, cost_loops.ckks(fleet, 6 if is_buffered else 3, buffer_size=goal, **own)
+    return settings, cost_loops.ckks(fleet, 6 if is_buffered else 3, goal=goal, **own)
 
 
 def _secure(rng, fleet, *, has_equal_links=False, dropped=0):
@@ -43,7 +43,7 @@ def _secure(rng, fleet, *, has_equal_links=False, dropped=0):
     clients = len(fleet.job_s)
     settings = {"baseline": "fedavg", "buffer_size": clients - dropped, "concurrency": clients}
     settings |= {"stragglers": "drop", "system_model": SecureAggregation(watts=fleet.watts, **own)}
-    return settings, cost_loops.secure_aggregation(fleet, 3, buffer_size=clients - dropped, **own)
+    return settings, cost_loops.secure_aggregation(fleet, 3, goal=clients - dropped, **own)
 
 
 def _split(rng, fleet):

@@ -61,7 +61,7 @@ def error_on_traces(
         for i, work in enumerate(work_s)
     ]
     expected = model.times_of_models(
-        modelled, None, size=size, latency=LATENCY_S, buffer_size=1, at_arrival=True, models=updates
+        modelled, None, size=size, latency=LATENCY_S, goal=1, at_arrival=True, models=updates
     )
     return float(np.abs(times_of(run) - expected).max())
 
@@ -109,7 +109,7 @@ class Sharing:
             iter(clients[self.slots :]) if self.trainers > self.slots else None,
             size=self.size,
             latency=LATENCY_S,
-            buffer_size=goal,
+            goal=goal,
             at_arrival=loop.get("refill") == "at_arrival",
             models=self.updates // goal,
         )

@@ -44,7 +44,7 @@ def in_simpy_like(name, run, rounds, sd):
     if name == "fedcompass":
         return in_simpy.fedcompass(rounds, sd, least=2, most=8, slack=1.2)
     if name == "papaya":
-        return in_simpy.papaya(rounds, sd, steps=2, buffer_size=2, most=2)
+        return in_simpy.papaya(rounds, sd, steps=2, goal=2, most=2)
     if name == "timelyfl":
         return in_simpy.timelyfl(rounds, sd, steps=2, kth=3, cohorts=cohorts_of(run))
     tiers, draws = [[0, 1, 2], [3, 4, 5]], defaultdict(list)
