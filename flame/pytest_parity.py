@@ -66,7 +66,7 @@ def parity_ladder(request: pytest.FixtureRequest, tmp_path: Path) -> Ladder:
         pinned: Path | str | None = None,
         **options: Any,
     ) -> "Report | Run":
-        from flame.launch.pinning import renew_pin, why_pin_fails
+        from flame.launch.pins import renew_pin, why_pin_fails
         from parity.explainer.pinned import PIN_ROUNDING
 
         simulation, result, failure = _judge(condition, real, sim, runs, options)
@@ -103,7 +103,7 @@ def parity_measures(request: pytest.FixtureRequest) -> Callable[..., None]:
         rounding: float = 1e-4,
     ) -> None:
         from flame.analysis.figure_numbers import figure_numbers
-        from flame.launch.pinning import renew_numbers, why_numbers_differ
+        from flame.launch.pins import renew_numbers, why_numbers_differ
 
         pin, clash = _take_pin(request, pinned)
         paths = [run.path for run in runs]
@@ -135,7 +135,7 @@ def _judge(
     """Return the simulation's folder, what the test gets, and why it fails."""
     from flame.config import Condition, World
     from flame.launch.pair import Runner, compare, run_both
-    from flame.launch.pinning import why_simulation_fails
+    from flame.launch.pins import why_simulation_fails
     from parity.engine import Options
     from parity.reports.brief import as_text
 

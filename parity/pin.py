@@ -18,9 +18,9 @@ import yaml
 from flame.config.files.yaml_files import read_file
 from flame.core.time import SECOND
 from flame.errors import ConfigError
+from flame.store.rundir import MOVED
 from flame.system.durable import write_durably
 from flame.telemetry.checksums import intact
-from flame.telemetry.rundir import MOVED
 from parity.evidence import Run
 
 PinLine = dict[str, Any]

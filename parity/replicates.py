@@ -5,8 +5,8 @@ from collections.abc import Iterator, Sequence
 from itertools import groupby, permutations
 
 from flame.errors import ConfigError
+from flame.store.rundir import RunDir
 from flame.system.quoting import shell_word
-from flame.telemetry.rundir import RunDir
 from parity.engine import attempt, gather, statistical
 from parity.evidence import Pair, Run, window_of
 from parity.floor import OWN, Floor

@@ -23,9 +23,9 @@ import polars as pl
 from numpy.typing import NDArray
 
 from flame.config.wording.words import cycle_name
+from flame.store.origin import host_differences, origin_of
+from flame.store.rundir import MOVED
 from flame.telemetry.checksums import intact
-from flame.telemetry.origin import host_differences, origin_of
-from flame.telemetry.rundir import MOVED
 from flame.tensors import bags
 from flame.vectors import from_bfloat16, vector
 from parity.evidence import Pair, Run

@@ -20,7 +20,7 @@ from flame.core.events import ComputeDone, Event, Received, Started, TimerFired
 from flame.core.messages import Assign, Payload, Update
 from flame.core.tensor import Tensor
 from flame.core.time import SECOND
-from flame.roles.aggregator import Aggregator
+from flame.roles.server import Aggregator
 from flame.tasks.task import Facts
 from flame.telemetry.records import Level
 from flame.vectors import Layout, tensor, vector

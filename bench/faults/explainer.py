@@ -32,9 +32,9 @@ from bench.faults import injected_faults
 from flame.config import Condition, World
 from flame.real.processes import fleet
 from flame.runtime.replay import recorded_steps
+from flame.store.rundir import RunDir
 from flame.telemetry.checksums import write_checksums
 from flame.telemetry.reader import Telemetry
-from flame.telemetry.rundir import RunDir
 from parity.evidence import Pair, Run
 from parity.explainer.explain import explain
 from tests.determinism.digests import write_steps

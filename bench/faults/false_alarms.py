@@ -35,7 +35,7 @@ from scipy import stats
 
 from flame.config import Condition, World
 from flame.launch.run import run
-from flame.telemetry.rundir import RunDir, RunPair
+from flame.store.rundir import RunDir, RunPair
 from parity.engine import Options, Report, check
 from parity.measures import statistics
 from parity.measures.statistics import ALPHA, outcome

@@ -18,7 +18,7 @@ from flame.config.free import freed
 from flame.launch.folder.asking import keeping_signals
 from flame.launch.pair import compare
 from flame.launch.run import Run, resume
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 from parity.reports.summary import outcome_of
 from tests.pairs import support
 from tests.pairs.support import ASYNC, GATED, LOCAL, PHONES, SCAFFOLD, SCALARS, Harm

@@ -33,13 +33,13 @@ from flame.real.transport.envelope import Envelope, EnvelopeError
 from flame.real.transport.invitation import BadInvitation, Invitation
 from flame.real.transport.seal import read_key
 from flame.runtime import codec
-from flame.runtime.books import journal
-from flame.runtime.books.blobs import Blobs
 from flame.runtime.codec import CodecError
+from flame.runtime.storage import journal
+from flame.runtime.storage.blobs import Blobs
+from flame.store.replays import CorruptFile
+from flame.store.rundir import RunDir
 from flame.telemetry.checksums import forget_checksums
 from flame.telemetry.reader import parts_of
-from flame.telemetry.replays import CorruptFile
-from flame.telemetry.rundir import RunDir
 from flame.tensors import bags
 
 THETA = Tensor("float64", (3,), bytes(24))

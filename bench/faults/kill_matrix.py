@@ -33,7 +33,7 @@ import psutil
 
 from flame.errors import TelemetryError
 from flame.launch.folder.listing import verdict_of
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 from parity.evidence import Run
 from parity.invariants.repeats import check_repeats
 from tests.waiting import COMMAND_S

@@ -45,7 +45,7 @@ AREAS = {
 SLOW_IMPORTS = (
     "flame.counting.count",
     "flame.figures.book",
-    "flame.launch.pinning",
+    "flame.launch.pins",
     "flame.launch.run",
     "flame.tasks.text.classifier",
     "transformers.models.auto.tokenization_auto",

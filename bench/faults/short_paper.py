@@ -21,7 +21,7 @@ from flame.config.files.sweeps import patches
 from flame.figures.arms import ArmSet
 from flame.figures.scene import Scene
 from flame.figures.spec import Figs
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 from parity.explainer.earliest import MEASURED
 
 ROOT = Path(__file__).parents[2]

@@ -34,7 +34,7 @@ import yaml
 from typer.main import get_command
 
 import flame
-from flame.analysis.learned import LearningRun
+from flame.analysis.learning_run import LearningRun
 from flame.cli import app
 from flame.cli.screens.missing_runs import make_missing_runs
 from flame.cli.screens.results import Selection, _to_plot
@@ -44,7 +44,7 @@ from flame.figures.page import runs_by_name
 from flame.figures.spec import Figs
 from flame.portal.choices import choices_of
 from flame.portal.history import summarize
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 
 DAYS, RUNS = 5, Path("runs")
 CODE = """

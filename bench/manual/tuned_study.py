@@ -23,8 +23,8 @@ import polars as pl
 import yaml
 
 import flame
+from flame.store.rundir import RunDir
 from flame.tasks.task import TaskWarning
-from flame.telemetry.rundir import RunDir
 from tests.waiting import COMMAND_S, wait_until
 
 NAMES, RATES, SEEDS = ["fedavg", "fedprox", "fedbuff", "scaffold"], [0.03, 0.1, 0.3, 1.0], [1, 2, 3]

@@ -17,7 +17,7 @@ from flame.config.experiments import load
 from flame.core.compute import Evaluate, Work
 from flame.launch.ui import Ui
 from flame.runtime.compute.learner import Learner
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 
 TIMED_ROWS, TEST_ROWS = 64, 7600
 

@@ -11,7 +11,7 @@ import sys
 from pathlib import Path
 from time import monotonic, sleep
 
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 
 FLAME = [Path(sys.executable).with_name("flame")]
 SHORT = [

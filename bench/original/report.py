@@ -11,7 +11,7 @@ from pathlib import Path
 import numpy as np
 from safetensors.numpy import load_file
 
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 
 START_NORM = 13.35
 

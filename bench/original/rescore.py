@@ -14,7 +14,7 @@ from flame.config.plug_in_code import with_its_code
 from flame.core.compute import Evaluated
 from flame.launch.results.exporting import open_trained
 from flame.runtime.compute.learner import Learner
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 
 
 def rescore(run: Path, rows: int | None, threads: int = 1) -> Evaluated:

@@ -10,7 +10,7 @@ from math import inf
 from pathlib import Path
 from statistics import median
 
-from flame.analysis.learned import LearningRun
+from flame.analysis.learning_run import LearningRun
 from flame.core.time import SECOND
 from flame.figures.arms import ArmSet
 from flame.figures.spec import Figs

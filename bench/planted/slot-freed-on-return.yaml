@@ -1,7 +1,7 @@
 about: The simulation frees a slot when its update returns, and not when the cycle closes.
 world: sim
 edits:
-  - file: flame/roles/aggregator.py
+  - file: flame/roles/server.py
     new: "frees_slot_at_arrival = lambda condition: True"
   - file: flame/roles/parts.py
     new: "frees_slot_at_arrival = lambda condition: True"

@@ -25,7 +25,7 @@ class Wide(flame.Task):
 
 def share_of_time(trial: PlatformTrial) -> Iterator[str]:
     import flame
-    from flame.runtime.books.checkpoint import SHARE, Checkpoints
+    from flame.runtime.storage.checkpoint import SHARE, Checkpoints
 
     keep, times = Checkpoints.keep, list[float]()
 

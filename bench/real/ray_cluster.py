@@ -36,7 +36,7 @@ from flame.core.compute import Request, Result, Work, Worked
 from flame.core.tensor import Tensor
 from flame.runtime.compute.cluster import Ray, connect
 from flame.runtime.compute.pool import Pool
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 
 TOKEN = token_hex(32)
 RAY = """
@@ -56,7 +56,7 @@ THETA = Tensor("float32", (25_000,), bytes(100_000))
 MODULE = """
 import os, pathlib, time
 import flame, torch
-from flame.launch.sweeping import ray_task
+from flame.study import ray_task
 
 ray_task.BACKUP_SHARE = 1  # else a slow machine puts the next copy off until after the kill
 
@@ -93,9 +93,7 @@ run_sets:
 sweeps:
   mine: {run_set: mine, grid: {method.lr: [0.01]}}
 """
-EAGER = (
-    "from flame.launch.sweeping import on_ray as r; r.BACKUP_S = 1; import flame.cli as c; c.main()"
-)
+EAGER = "from flame.study import on_ray as r; r.BACKUP_S = 1; import flame.cli as c; c.main()"
 """The command `flame`, with copies of running simulations every second."""
 
 

@@ -8,7 +8,7 @@ import tempfile
 from typing import Any
 
 import flame
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 from parity.invariants.check import check_run
 
 COMMON: dict[str, Any] = {

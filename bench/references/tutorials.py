@@ -21,8 +21,8 @@ from torch.nn import functional
 from torch.nn.utils.rnn import pad_sequence
 
 import flame
+from flame.store.rundir import RunDir
 from flame.tasks.task import TaskWarning
-from flame.telemetry.rundir import RunDir
 
 TRAINED, ROWS = 64, 101
 BERT: dict[str, Any] = {"hidden_size": 16, "num_hidden_layers": 1, "num_attention_heads": 2}

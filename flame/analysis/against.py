@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from flame.analysis.learned import LearningRun
+from flame.analysis.learning_run import LearningRun
 from flame.analysis.opened import open_run
 from flame.analysis.paired import Difference, SpeedUp, has_estimate
 from flame.analysis.table_making import make_table

@@ -8,12 +8,12 @@ from math import isfinite
 from pathlib import Path
 
 from flame.analysis.distribution import pooled
-from flame.analysis.learned import LearningRun
+from flame.analysis.learning_run import LearningRun
 from flame.analysis.measures import MEASURES
 from flame.analysis.seeds import OverSeeds, band
 from flame.errors import ConfigError
 from flame.policies.server_log import BUILT_IN
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 
 Numbers = dict[str, list[float | None]]
 

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 import orjson
 import polars as pl
 
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 
 SOURCES = {"trainer": "trainer_round", "aggregator": "agg_round"}
 SCHEMA = {"who": pl.String(), "phase": pl.String(), "seconds": pl.Float64()}

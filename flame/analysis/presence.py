@@ -8,12 +8,12 @@ from collections.abc import Iterable, Iterator, Mapping
 
 from flame.config.condition import Condition
 from flame.config.fingerprint import named_files
-from flame.config.fleet.availability import traces
 from flame.core.time import seconds
 from flame.errors import ComparisonWarning, ConfigError
+from flame.fleet.availability import traces
+from flame.store.presence import online, rule_traces
+from flame.store.rundir import RunDir
 from flame.system.warning import warn_user
-from flame.telemetry.presence import online, rule_traces
-from flame.telemetry.rundir import RunDir
 
 Stretch = tuple[int, int]
 

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 import polars as pl
 
-from flame.analysis.learned import LearningRun, main_metric
+from flame.analysis.learning_run import LearningRun, main_metric
 
 HOUR = 3600.0
 

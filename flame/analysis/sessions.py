@@ -5,7 +5,7 @@ The length of a session that began before the run or ended after it is unknown; 
 
 import polars as pl
 
-from flame.analysis.learned import LearningRun
+from flame.analysis.learning_run import LearningRun
 from flame.analysis.presence import available, each
 from flame.core.time import SECOND
 

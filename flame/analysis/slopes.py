@@ -9,7 +9,7 @@ from flame.methods.forward_gradient.estimators import (
     CentralDifference,
     FromGradient,
 )
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 
 
 def replaces_central_differences(condition: Condition) -> bool:

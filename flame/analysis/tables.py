@@ -4,9 +4,9 @@ from pathlib import Path
 
 import polars as pl
 
+from flame.analysis.record_files import without_formulas
 from flame.folders import why_not_writable
 from flame.system.quoting import markdown_cell
-from flame.telemetry.tables import without_formulas
 
 ABSENT = "-"
 

@@ -92,7 +92,7 @@ def over_zero(value: float | None) -> float | None:
 
 def complete_runs(incomplete: str) -> list[str]:
     """Complete names of runs in ./runs, for the shell."""
-    from flame.telemetry.rundir import named_like_runs
+    from flame.store.rundir import named_like_runs
 
     return [path.name for path in named_like_runs(Path("runs")) if path.name.startswith(incomplete)]
 

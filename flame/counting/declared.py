@@ -6,7 +6,7 @@ from flame.config.condition import Condition
 from flame.hardware.counts import Counts
 from flame.methods import Algorithm, LocalSgd, TorchMethod
 from flame.methods.cost import Cost
-from flame.telemetry.caveats import mistimed_by
+from flame.store.files.caveats import mistimed_by
 
 TOLERATED = 1.25
 """The factor by which charged and counted FLOPs may differ."""

@@ -13,7 +13,7 @@ from flame.hardware.forms import CountedForm, MessageForm
 from flame.hardware.work import CountedWork, LoopCounts
 from flame.methods.algorithm.scratch import scratch_settings
 from flame.runtime.compute.learner import Learner
-from flame.telemetry.counted_work import write_work
+from flame.store.files.counted_work import write_work
 
 FEWEST_STEPS = 4
 """A shorter job wouldn't show which part of its work is in the steps."""

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from flame.analysis.comparison import apart, one_arm, same_condition
 from flame.analysis.finished import Own, own
-from flame.analysis.learned import LearningRun
+from flame.analysis.learning_run import LearningRun
 from flame.analysis.saved import read_learning
 from flame.config.experiments import Experiments
 from flame.errors import ComparisonWarning, ConfigError, reading_runs, unknown
@@ -20,12 +20,12 @@ from flame.figures.looks import Look, assign_looks
 from flame.figures.scene import StyledArm
 from flame.figures.spec import Arm, Figs
 from flame.folders import in_order
+from flame.store.curve_file import run_at
+from flame.store.files.sweep_mark import swept_seeds_note
+from flame.store.rundir import RunDir
+from flame.store.same_code import SameCode
 from flame.system.quoting import shell_word
 from flame.system.warning import warn_user
-from flame.telemetry.curve_file import run_at
-from flame.telemetry.rundir import RunDir
-from flame.telemetry.same_code import SameCode
-from flame.telemetry.sweep_mark import swept_seeds_note
 
 Given = Mapping[str, Sequence[Path]]
 """Run directories from the command line, which replace those in the file."""

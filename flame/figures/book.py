@@ -28,11 +28,11 @@ from flame.figures.scene import Picture, Scene, Style, StyledArm, as_notes, diff
 from flame.figures.spec import Figs
 from flame.figures.styles import styled
 from flame.folders import make_dated_folder
+from flame.store.differences import Shown, compare_shown
+from flame.store.reported import list_runs, old_tunings
 from flame.system.durable import move
 from flame.system.quoting import markdown_cell
 from flame.system.warning import warn_user
-from flame.telemetry.reported import list_runs, old_tunings
-from flame.telemetry.shown import Shown, compare_shown
 
 LATEST = "latest"
 

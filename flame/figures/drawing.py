@@ -23,9 +23,9 @@ from flame.figures.page import with_looks
 from flame.figures.scene import Picture, Scene, as_notes
 from flame.figures.styles import styled
 from flame.figures.units import QUANTITIES
+from flame.store.curve_file import run_at
+from flame.store.same_code import SameCode
 from flame.system.members import ListsMembers
-from flame.telemetry.curve_file import run_at
-from flame.telemetry.same_code import SameCode
 
 SCREEN_PIXELS = 560
 """Width in a notebook."""

@@ -7,8 +7,8 @@ from collections.abc import Sequence
 
 from flame.launch.ended_run import Run
 from flame.launch.ui import Ui
+from flame.store.rundir import RunDir
 from flame.system.warning import Notice, inform, tell
-from flame.telemetry.rundir import RunDir
 
 BAD = ("STARVED", "DIVERGED", "WALL_CEILING")
 

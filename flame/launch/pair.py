@@ -17,9 +17,9 @@ from flame.launch.preflight.preparing import sharing_trials
 from flame.launch.results.notebook import pair_as_html
 from flame.launch.run import Run, run
 from flame.launch.twin import needs_twin, twin
+from flame.store.files.changed_globals import note_changed_globals
+from flame.store.rundir import RunDir
 from flame.system.short_errors import with_short_errors
-from flame.telemetry.changed_globals import note_changed_globals
-from flame.telemetry.rundir import RunDir
 from flame.user_code.code import script_globals
 from flame.user_code.modules import file_of, is_users
 
@@ -81,7 +81,7 @@ class Pair:
 
     def trace(self) -> str:
         """Run the pair again up to its first difference, and name the argument or your line."""
-        from flame.launch.tracing import trace
+        from flame.launch.trace import trace
 
         return trace(self.report, self._given)
 

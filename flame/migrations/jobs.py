@@ -11,13 +11,13 @@ from typing import Any
 import polars as pl
 
 from flame.config.condition import Condition
-from flame.config.fleet.availability import unfolding_traces
 from flame.config.fleet.offline import offline_rule, work_ends
 from flame.config.rounds import frees_trainer_at_arrival
 from flame.core.spans import Span, while_online, with_pauses
 from flame.core.time import seconds
 from flame.core.trace import AnyTrace
 from flame.errors import ConfigError
+from flame.fleet.availability import unfolding_traces
 
 Plain = Mapping[str, Any]
 

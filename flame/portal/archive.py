@@ -19,8 +19,8 @@ from flame.portal.page import Theme, render
 from flame.portal.records import ROOT, SUMMED, Record
 from flame.portal.targets import costs_to_targets
 from flame.portal.thinning import SERIES, thinned
+from flame.store.rundir import RunDir
 from flame.telemetry.metrics import Metrics
-from flame.telemetry.rundir import RunDir
 
 MOST_BYTES = 1_600_000
 """Of data; the page itself has about 0.15 MB."""

@@ -12,7 +12,14 @@ from flame.analysis.tuning import Standing, ranks
 from flame.config.files.sweeps import describe_point
 from flame.errors import ConfigError, TelemetryError
 from flame.portal.records import Record
-from flame.telemetry.reported import (
+from flame.store.differences import (
+    Shown,
+    edits_of_user,
+    of_earlier_code,
+    other_inputs,
+    other_values_in,
+)
+from flame.store.reported import (
     REPLACED,
     SWEPT,
     ListedRun,
@@ -21,15 +28,8 @@ from flame.telemetry.reported import (
     report,
     with_outdated_rules,
 )
-from flame.telemetry.rundir import RunDir
-from flame.telemetry.shown import (
-    Shown,
-    edits_of_user,
-    of_earlier_code,
-    other_inputs,
-    other_values_in,
-)
-from flame.telemetry.winners import Winner, Winners
+from flame.store.rundir import RunDir
+from flame.store.winners import Winner, Winners
 
 
 def choices_of(summaries: Mapping[Path, Record]) -> list[Record]:

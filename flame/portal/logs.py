@@ -14,8 +14,8 @@ import orjson
 from flame.portal.alerts import Event
 from flame.portal.history import History
 from flame.portal.records import Record
+from flame.store.rundir import RunDir
 from flame.system.durable import move
-from flame.telemetry.rundir import RunDir
 
 MOST_BYTES = 32 << 20
 """Of one node, both segments together."""

@@ -5,9 +5,9 @@ import orjson
 from flame.portal.history import MOST_POINTS, History
 from flame.portal.records import ROOT, Record
 from flame.portal.thinning import thinned
-from flame.telemetry.final_scores import last_evaluation
+from flame.store.files.final_scores import last_evaluation
+from flame.store.rundir import RunDir
 from flame.telemetry.reader import quick_frame
-from flame.telemetry.rundir import RunDir
 
 
 def read_scores(run: RunDir, state: str = "GOING") -> Record:

@@ -3,7 +3,7 @@
 from collections import defaultdict
 
 from flame.portal.history import History
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 
 NAMED = 8
 """Trainers that are named for each reason; the others are counted."""

@@ -7,7 +7,7 @@ from flame.analysis.opened import OpenedRun, open_run
 from flame.analysis.seeds import last_cost
 from flame.analysis.table_metrics import TITLES, heading, target_costs, usual_metrics
 from flame.portal.records import Record
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 
 
 def costs_to_targets(run: RunDir) -> Record:

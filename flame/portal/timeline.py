@@ -4,9 +4,9 @@ from collections.abc import Iterator
 from itertools import groupby
 from typing import Any
 
+from flame.analysis.jobs import TimedJob
 from flame.core.spans import Span, cut_at, ns_by_phase
-from flame.telemetry.jobs import TimedJob
-from flame.telemetry.slots import Slot
+from flame.store.slots import Slot
 
 SLOT_ENDINGS = {
     "close": "close",

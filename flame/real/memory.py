@@ -18,8 +18,8 @@ from flame.core.compute import Worked
 from flame.core.effects import Effect
 from flame.core.events import ComputeDone, Event, Remembered, TimerKey
 from flame.core.machine import Machine
-from flame.runtime.books.client_models import ClientModelFiles
-from flame.runtime.books.spill import Spill
+from flame.runtime.storage.client_models import ClientModelFiles
+from flame.runtime.storage.spill import Spill
 from flame.system.durable import move_durably
 from flame.tensors import bags
 from flame.tensors.results import as_results

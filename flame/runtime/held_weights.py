@@ -9,7 +9,7 @@ from math import inf
 
 from flame.config.condition import Condition
 from flame.core.messages import Assign, Cancel, Message, Update
-from flame.roles.trainer import Trainer
+from flame.roles.client import Trainer
 
 
 def reach_of(condition: Condition) -> float:

@@ -9,7 +9,7 @@ device or the run has `auto`. Simulations that ran side by side have the name of
 """
 
 from flame.core.messages import AGGREGATOR
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 
 
 def kind_of_device(run: RunDir) -> str | None:

@@ -16,9 +16,9 @@ from flame.core.compute import Combine
 from flame.core.events import Event, Received, StopAsked, TimerFired, TimerKey
 from flame.core.messages import AGGREGATOR, Update
 from flame.roles.inbox import ANSWER, EVAL, OWN, UPDATE, Handle
-from flame.runtime.sim import LAST, Job, Simulation
+from flame.runtime.simulation import LAST, Job, Simulation
+from flame.store.rundir import ORDER
 from flame.telemetry.checksums import intact
-from flame.telemetry.rundir import ORDER
 
 
 @dataclass(frozen=True, slots=True)

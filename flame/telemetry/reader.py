@@ -3,7 +3,7 @@
     Telemetry(run / "telemetry").frame("dispatch", "id", "trainer")
 
 Each process has a file: lines of a real process, blocks of a simulation. Both are read in parts,
-and kept packed (`flame.telemetry.shelf`). So only the requested kinds and columns take memory.
+and kept packed (`flame.telemetry.frame_cache`). So only the requested kinds and columns take memory.
 
 - An incomplete end, from a process that was killed, is dropped, and its file is listed in `torn`.
 - Anything else that is invalid raises an error with file, place and reason.
@@ -22,9 +22,9 @@ from flame.errors import TelemetryError
 from flame.telemetry.blocks import Block, read_blocks
 from flame.telemetry.checksums import intact
 from flame.telemetry.columns import KINDS, columns, complete, schema
+from flame.telemetry.frame_cache import Shelf
 from flame.telemetry.lines import Lines, read_lines
 from flame.telemetry.records import VERSION
-from flame.telemetry.shelf import Shelf
 from flame.telemetry.writer import Line
 
 COMPACTED = "compacted"

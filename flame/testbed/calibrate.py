@@ -22,11 +22,11 @@ import numpy as np
 import polars as pl
 from numpy.typing import NDArray
 
-from flame.config.fleet.devices import device_delays
 from flame.core.time import seconds
 from flame.errors import ConfigError
+from flame.fleet.workloads import device_delays
 from flame.policies.plugins import is_external
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 
 STEPS = 200
 """Number of quantile steps, enough to include the maximum of a few hundred updates."""

@@ -2,9 +2,9 @@
 
 from dataclasses import dataclass
 
-from flame.telemetry.flame_code import CodeEdits
-from flame.telemetry.origin import baseline_digest, flame_edits, origin_of
-from flame.telemetry.shown import edits_of_user
+from flame.store.differences import edits_of_user
+from flame.store.flame_code import CodeEdits
+from flame.store.origin import baseline_digest, flame_edits, origin_of
 from parity.evidence import Pair, Run
 
 

@@ -18,15 +18,15 @@ from dataclasses import dataclass
 
 import polars as pl
 
+from flame.store.replays import NodeReplay
 from flame.telemetry.mismatch import first_mismatch, in_words
-from flame.telemetry.replays import NodeReplay
 from parity.derived.code import edits_since
 from parity.derived.lateness import disturbances, end_ns, is_on_time, jitter_s, span_of
 from parity.derived.phases import with_phases
 from parity.derived.released import INTRUSION, UPDATE, ReleasedUpdates, Row, View
 from parity.derived.replayed import replayed_if_readable
 from parity.evidence import Pair, Run
-from parity.explainer.parting import Parting
+from parity.explainer.first_difference import Parting
 from parity.explainer.story import Cause, Names
 from parity.rounding import host_difference
 

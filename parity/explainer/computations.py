@@ -7,8 +7,8 @@ run whose code may not be executed.
 from typing import NamedTuple
 
 from flame.core.messages import AGGREGATOR
+from flame.store.replays import CorruptFile, Divergence
 from flame.telemetry.mismatch import first_mismatch
-from flame.telemetry.replays import CorruptFile, Divergence
 from parity.derived.released import journal_steps
 from parity.evidence import Pair, Run
 from parity.explainer.earliest import Plain

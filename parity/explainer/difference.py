@@ -13,7 +13,7 @@ from parity.explainer.values import both_in_words, last_digits
 
 TRANSPORTS = {
     "real": ("flame/real/driver.py", "flame/runtime/codec.py", "flame/real/transport/"),
-    "sim": ("flame/runtime/sim.py",),
+    "sim": ("flame/runtime/simulation.py",),
 }
 COMPUTED = (
     "trainer_round.",

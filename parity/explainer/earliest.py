@@ -17,9 +17,9 @@ import polars as pl
 
 from flame.core.messages import AGGREGATOR
 from flame.migrations.reasons import comparable_reason
+from flame.store.replays import CorruptFile
 from flame.telemetry.columns import KINDS, columns
 from flame.telemetry.mismatch import Mismatch, first_mismatch
-from flame.telemetry.replays import CorruptFile
 from flame.tensors.results import mark_of
 from parity.derived.released import (
     DEADLINE,
@@ -33,7 +33,7 @@ from parity.derived.released import (
 )
 from parity.evidence import Pair, Run
 from parity.explainer.deciders import in_causal_order
-from parity.explainer.parting import Parting, first_unequal
+from parity.explainer.first_difference import Parting, first_unequal
 
 Plain = dict[str, Any]
 

@@ -5,9 +5,9 @@ about the determinism of either.
 """
 
 from flame.config.checks.differences import differences
-from flame.telemetry.flame_code import code_edits
-from flame.telemetry.identity import compare_runs
-from flame.telemetry.origin import host_differences, origin_of
+from flame.store.flame_code import code_edits
+from flame.store.identity import compare_runs
+from flame.store.origin import host_differences, origin_of
 from parity.evidence import Pair
 from parity.explainer.story import Names
 

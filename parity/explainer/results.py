@@ -3,10 +3,10 @@
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from flame.telemetry.answer_scores import read_answer_scores
-from flame.telemetry.final_scores import last_evaluation
-from flame.telemetry.personal_models import stored_models
-from flame.telemetry.rundir import RunDir
+from flame.store.files.answer_scores import read_answer_scores
+from flame.store.files.final_scores import last_evaluation
+from flame.store.files.personal_models import stored_models
+from flame.store.rundir import RunDir
 from parity.derived.released import View
 from parity.evidence import Pair
 from parity.explainer.earliest import differing_jobs

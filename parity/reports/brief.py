@@ -12,8 +12,8 @@ from rich.console import Console
 from rich.text import Text
 
 from flame.config.wording.described import describe
+from flame.store.files.changed_globals import read_changed_globals
 from flame.system.quoting import shell_word
-from flame.telemetry.changed_globals import read_changed_globals
 from flame.user_code import values
 from parity.derived.code import edits_since
 from parity.derived.replayed import replayed_if_readable

@@ -7,7 +7,7 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 from parity.invariants.check import Ruling
 from parity.reports.layout import STYLES, hanging, indent
 from parity.single import SHOWN, CheckResult

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping
 
 from flame.config import Condition
 from flame.core.time import in_seconds, seconds
-from flame.telemetry.slots import slots_of
+from flame.store.slots import slots_of
 from parity.derived.presence import NO_TIME, known_traces
 from parity.derived.rounds import straggler_ids
 from parity.evidence import Pair, Run, Window

@@ -2,8 +2,8 @@
 
 from dataclasses import replace
 
+from flame.store.replays import NodeReplay
 from flame.system.quoting import shell_word
-from flame.telemetry.replays import NodeReplay
 from parity.derived.replayed import replay_nodes
 from parity.evidence import Pair, Run, Window
 from parity.rung import INV, Finding, failed, passed, rung, skipped

@@ -7,10 +7,10 @@ from typing import Any
 import orjson
 import pytest
 
-from flame.analysis.learned import LearningRun
+from flame.analysis.learning_run import LearningRun
 from flame.config import Condition
 from flame.launch.run import run
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 
 PLAIN: dict[str, Any] = {
     "baseline": "plain",

@@ -9,14 +9,14 @@ import pytest
 
 from flame.analysis.comparison import comparison, differences, one_arm, same_condition
 from flame.analysis.finished import by_fingerprint, finished_runs, own
-from flame.analysis.learned import LearningRun
+from flame.analysis.learning_run import LearningRun
 from flame.analysis.summary import summary
 from flame.config import Condition
 from flame.config.experiments import Experiments, load
 from flame.config.layers import Patch
 from flame.config.stops import StopRules
 from flame.launch.run import run as run_flame
-from flame.telemetry.rundir import Parent, RunDir
+from flame.store.rundir import Parent, RunDir
 from tests.analysis.conftest import PLAIN
 from tests.refusals import assert_refused
 

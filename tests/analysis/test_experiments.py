@@ -7,12 +7,12 @@ from flame.analysis import curve
 from flame.analysis.comparison import comparison
 from flame.analysis.distribution import Distribution, pooled
 from flame.analysis.engagements import engagements
-from flame.analysis.learned import LearningRun, loss_drop_note
+from flame.analysis.jobs import jobs_of
+from flame.analysis.learning_run import LearningRun, loss_drop_note
 from flame.analysis.measures import MEASURES
 from flame.analysis.results import read_results
 from flame.config.condition import Condition
-from flame.telemetry.jobs import jobs_of
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 from tests.analysis.conftest import records
 from tests.results.unscored import remove_last_scores
 

@@ -6,11 +6,11 @@ import pytest
 
 import flame
 from flame.analysis import ledger
-from flame.analysis.learned import LearningRun
+from flame.analysis.learning_run import LearningRun
 from flame.costs import COSTS, COUNT, OPTIONAL, CumulativeCost
 from flame.errors import ConfigError
 from flame.methods import LocalSgd
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 
 pytestmark = pytest.mark.slow
 

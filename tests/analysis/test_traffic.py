@@ -6,11 +6,11 @@ from collections.abc import Callable
 import polars as pl
 import pytest
 
-from flame.analysis.learned import LearningRun
+from flame.analysis.learning_run import LearningRun
 from flame.analysis.phases import phases
 from flame.analysis.traffic import by_kind, redundancy, sent_weights
+from flame.store.rundir import RunDir
 from flame.telemetry.reader import Telemetry
-from flame.telemetry.rundir import RunDir
 from tests.analysis.conftest import records
 
 

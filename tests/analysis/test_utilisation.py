@@ -5,10 +5,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from flame.analysis.activity import SHARES, overall, time_shares
-from flame.analysis.learned import LearningRun
+from flame.analysis.learning_run import LearningRun
 from flame.analysis.presence import Stretch, available, clip, common, length, merge
 from flame.analysis.sessions import sessions
-from flame.config.fleet.availability import traces
+from flame.fleet.availability import traces
 from tests.analysis.conftest import records
 
 STRETCHES = st.lists(

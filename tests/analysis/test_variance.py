@@ -3,7 +3,7 @@
 import polars as pl
 import pytest
 
-from flame.analysis.learned import LearningRun
+from flame.analysis.learning_run import LearningRun
 from flame.analysis.variance import (
     compare_rules,
     decay,

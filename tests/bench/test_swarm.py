@@ -13,7 +13,7 @@ from bench.faults.swarm.trials import try_pair, try_seed, try_simulation
 from bench.faults.swarm.values import NOT_DRAWN, WATTS
 from flame.config import Condition
 from flame.config.baselines import AlgorithmWarning
-from flame.launch import carrying_out
+from flame.launch import lifecycle
 from flame.policies.policy import Frozen
 from flame.roles.dispatcher import Dispatcher
 from flame.roles.roster import Roster
@@ -78,7 +78,7 @@ def test_work_of_a_trainer_that_has_left_is_found(tmp_path, monkeypatch):
 
 @pytest.mark.slow
 def test_a_kill_that_loses_the_last_score_is_found(tmp_path, monkeypatch):
-    monkeypatch.setattr(carrying_out, "UNSCORED", "unheeded")
+    monkeypatch.setattr(lifecycle, "UNSCORED", "unheeded")
     settings = {"eval": {"rows": 16, "final": True}}
     assert "kill-changes-table" in try_simulation(PLAIN | settings, tmp_path).faults
 

@@ -10,9 +10,9 @@ import polars as pl
 import pytest
 from polars.testing import assert_frame_equal
 
-from flame.analysis.learned import LearningRun
+from flame.analysis.learning_run import LearningRun
 from flame.launch.results.scalars import scalars
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 
 
 @pytest.fixture

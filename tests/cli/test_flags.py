@@ -12,7 +12,7 @@ from flame.config.layers import patched
 from flame.launch.preflight import flags
 from flame.launch.preflight.stopping import stopping
 from flame.policies.commit import Cap, Variance
-from flame.telemetry.rundir import RunName
+from flame.store.rundir import RunName
 from tests.cli.fixtures import SECTIONS
 
 

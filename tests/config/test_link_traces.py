@@ -3,10 +3,10 @@
 import pytest
 
 import flame
-from flame.config.fleet.devices import networks
 from flame.config.fleet.link_traces import read_traces, trace_files
 from flame.core.time import MILLISECOND, SECOND
 from flame.errors import ConfigError
+from flame.fleet.workloads import networks
 
 MEGABIT = 125_000
 

@@ -4,9 +4,9 @@ import pytest
 
 import flame
 from flame.config.experiments import shipped
-from flame.config.fleet.devices import profiles
 from flame.core.time import in_seconds
-from flame.telemetry.rundir import RunDir
+from flame.fleet.workloads import profiles
+from flame.store.rundir import RunDir
 from parity.invariants.check import check_run
 from tests.refusals import assert_refused
 

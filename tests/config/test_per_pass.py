@@ -3,9 +3,9 @@
 import pytest
 
 import flame
-from flame.config.fleet.devices import profiles
 from flame.core.compute import Work
 from flame.errors import ConfigError
+from flame.fleet.workloads import profiles
 from flame.runtime.compute.learner import Learner
 
 PASS_S = 0.5

@@ -10,11 +10,11 @@ import pytest
 import flame
 from flame.config.experiments import Experiments, condition_of, shipped
 from flame.config.files.yaml_files import read_file, read_yaml
-from flame.config.fleet.availability import traces
 from flame.config.registry import delays
 from flame.data import files as data_files
 from flame.errors import ConfigError
-from flame.telemetry.rundir import RunDir
+from flame.fleet.availability import traces
+from flame.store.rundir import RunDir
 from tests.refusals import assert_refused
 
 TWO = {"clients": 2, "buffer_size": 2, "concurrency": 2, "stop": {"cycles": 1}}

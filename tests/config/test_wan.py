@@ -12,7 +12,7 @@ from pydantic import ValidationError
 import flame
 from flame.config.condition import Wan
 from flame.errors import ConfigError
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 
 SIZES = st.integers(0, 10**10)
 

@@ -6,7 +6,7 @@ from torch import nn
 from torch.nn.utils.rnn import pad_sequence
 
 import flame
-from flame.config.fleet.devices import Workloads
+from flame.fleet.workloads import Workloads
 from flame.launch.preflight.preparing import prepare
 
 FIRST, SECOND = 2 * 8 * 16, 2 * 16 * 3

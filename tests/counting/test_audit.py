@@ -6,9 +6,9 @@ import flame
 from flame.analysis.saved import curve_text
 from flame.counting.audit import drawn_job
 from flame.launch.resumption.continuation import resume
+from flame.store.files.audit import complaint_of, read_audit
+from flame.store.rundir import RunDir
 from flame.tasks.task import TaskWarning
-from flame.telemetry.audited import complaint_of, read_audit
-from flame.telemetry.rundir import RunDir
 from tests.counting.loops import by_hand
 from tests.counting.small import GRADIENT, Sentences, condition, device_file
 from tests.launch.interrupted import books, cut_short

@@ -7,9 +7,9 @@ import pytest
 import flame
 from flame.launch.resumption.continuation import extend, resume
 from flame.runtime.replay import replay
+from flame.store.files.audit import doubts_on_costs
+from flame.store.rundir import RunDir
 from flame.tasks.task import TaskWarning
-from flame.telemetry.audited import doubts_on_costs
-from flame.telemetry.rundir import RunDir
 from parity.invariants.check import check_run
 from tests.counting.small import TwoLayers, condition
 from tests.launch.interrupted import books, cut_short

@@ -21,15 +21,15 @@ import pytest
 
 from flame.config import Condition, World
 from flame.core.messages import AGGREGATOR
-from flame.roles.aggregator import Aggregator
-from flame.roles.trainer import trainers
-from flame.runtime.books import process_books
-from flame.runtime.books.journal import Journal
-from flame.runtime.books.process_books import open_books, write_condition
+from flame.roles.client import trainers
+from flame.roles.server import Aggregator
 from flame.runtime.compute.executors import Executor, Inline
 from flame.runtime.compute.learner import Learner
 from flame.runtime.replay import recorded_steps
-from flame.runtime.sim import Outcome, Simulation
+from flame.runtime.simulation import Outcome, Simulation
+from flame.runtime.storage import run_files
+from flame.runtime.storage.journal import Journal
+from flame.runtime.storage.run_files import open_books, write_condition
 
 TOY: dict[str, Any] = {
     "task": {"type": "toy", "features": 6, "samples": 24},
@@ -169,7 +169,7 @@ def journal(run: Path) -> Path:
 def writing_every_step() -> Iterator[None]:
     """Let simulations write all steps, as real processes do, and not only their inputs."""
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(process_books, "Inputs", Journal)
+        patch.setattr(run_files, "Inputs", Journal)
         yield
 
 

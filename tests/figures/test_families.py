@@ -9,7 +9,7 @@ import pytest
 from matplotlib.patches import Rectangle
 
 from flame.analysis.activity import time_shares
-from flame.analysis.learned import LearningRun
+from flame.analysis.learning_run import LearningRun
 from flame.analysis.seeds import band
 from flame.analysis.swept import cells
 from flame.figures.canvas import Sheet
@@ -18,7 +18,7 @@ from flame.figures.families.sweep import Sweep
 from flame.figures.looks import REGISTRY, SPARE, assign_looks
 from flame.figures.scene import Scene, Style
 from flame.figures.units import QUANTITIES, number
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 from tests.figures.reading import drawn, words
 
 pytestmark = pytest.mark.slow

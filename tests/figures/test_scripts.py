@@ -12,12 +12,12 @@ import orjson
 import polars as pl
 import pytest
 
-from flame.analysis.learned import LearningRun
+from flame.analysis.learning_run import LearningRun
 from flame.analysis.skew import make_deal
 from flame.analysis.tables import markdown
 from flame.config import Condition
 from flame.figures.page import one, runs_by_name, with_looks
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 from tests.figures.conftest import SHARED
 from tests.refusals import assert_refused
 from tests.waiting import COMMAND_S

@@ -13,9 +13,9 @@ import flame
 from flame.cli.entry import call
 from flame.launch.pair import compare
 from flame.launch.preflight.estimates.measure import measure
+from flame.store.rundir import RunDir
 from flame.tasks.device import choose_device, list_devices
 from flame.tasks.task import TaskWarning
-from flame.telemetry.rundir import RunDir
 from tests.gpus.tasks import Doubles, Pictures, Putting, PuttingLoop, condition
 
 DEVICE = os.environ.get("FLAME_TEST_DEVICE", "auto").replace("pretended", "cuda:all")

@@ -9,7 +9,7 @@ import pytest
 
 import flame
 from flame.config import Condition, World
-from flame.runtime.books import journal
+from flame.runtime.storage import journal
 from flame.telemetry.reader import Telemetry
 
 PLAIN: dict[str, Any] = {

@@ -9,8 +9,8 @@ import orjson
 import pytest
 
 from flame.errors import TelemetryError
+from flame.store.rundir import RunDir
 from flame.telemetry.checksums import NAME, intact, write_checksums_of
-from flame.telemetry.rundir import RunDir
 
 COMMANDS = {
     "condition.json": "check replay resume plot",

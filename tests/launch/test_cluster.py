@@ -28,21 +28,21 @@ from flame.launch.preflight import preparing
 from flame.launch.resumption.decision import decide
 from flame.launch.resumption.request import RunRequest
 from flame.launch.run import run
-from flame.launch.sweeping import on_ray, study, transfer
-from flame.launch.sweeping.crew import Crew, Job
-from flame.launch.sweeping.on_ray import Cluster
 from flame.launch.ui import Ui
-from flame.runtime.books import signature
-from flame.runtime.books.checkpoint import Checkpoint, NoCheckpoint
-from flame.runtime.books.process_books import describe_host
 from flame.runtime.compute import cluster
 from flame.runtime.compute.cluster import Ray, check_fit, connect
 from flame.runtime.compute.executors import Inline
 from flame.runtime.compute.external import executor_class
 from flame.runtime.compute.learner import Learner
+from flame.runtime.storage import signature
+from flame.runtime.storage.checkpoint import Checkpoint, NoCheckpoint
+from flame.runtime.storage.run_files import describe_host
+from flame.store.origin import origin_of
+from flame.store.rundir import RunDir
+from flame.study import on_ray, study, transfer
+from flame.study.on_ray import Cluster
+from flame.study.run_queue import Crew, Job
 from flame.telemetry.checksums import forget_checksums
-from flame.telemetry.origin import origin_of
-from flame.telemetry.rundir import RunDir
 from tests.methods.algorithm import small
 from tests.methods.algorithm.own import Everything
 from tests.methods.algorithm.small import digests

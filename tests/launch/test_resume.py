@@ -14,9 +14,9 @@ import pytest
 import flame
 from flame.config import Condition, World
 from flame.launch.run import resume
-from flame.runtime.books.checkpoint import Checkpoint, NoCheckpoint
 from flame.runtime.replay import replay
-from flame.telemetry.rundir import RunDir
+from flame.runtime.storage.checkpoint import Checkpoint, NoCheckpoint
+from flame.store.rundir import RunDir
 from tests.launch.interrupted import (
     CHOOSING,
     LOCAL,
@@ -82,7 +82,7 @@ def test_checkpoints_are_written_at_the_requested_interval(tmp_path: Path) -> No
 def test_the_flag_sets_the_interval(
     asked: list[str], kept: int | None, flame: Any, tmp_path: Path, monkeypatch
 ) -> None:
-    monkeypatch.setattr("flame.runtime.books.checkpoint.EVERY_S", COMMAND_S)
+    monkeypatch.setattr("flame.runtime.storage.checkpoint.EVERY_S", COMMAND_S)
     assert flame("run", "small", "--only", "plain", *asked).exit_code == 0
     (path,) = (tmp_path / "runs").iterdir()
     assert (path / "checkpoint").exists() == (kept is not None)
@@ -96,9 +96,9 @@ def test_a_checkpoint_is_accepted_by_its_format_not_by_the_source(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     done = flame.run(Condition.model_validate(PLAIN), runs=tmp_path)
-    monkeypatch.setattr("flame.runtime.books.checkpoint.code_digest", lambda: "0.0.0+else")
+    monkeypatch.setattr("flame.runtime.storage.checkpoint.code_digest", lambda: "0.0.0+else")
     assert Checkpoint.read(done.path).state.aggregator.accepts <= done.accepts
-    monkeypatch.setattr("flame.runtime.books.checkpoint.FORMAT", b"FLC9")
+    monkeypatch.setattr("flame.runtime.storage.checkpoint.FORMAT", b"FLC9")
     with pytest.raises(NoCheckpoint, match="format of another version"):
         Checkpoint.read(done.path)
 

@@ -10,7 +10,7 @@ from torch import nn
 
 import flame
 from flame.errors import ConfigError
-from flame.launch.sweeping.arms import UnfinishedRuns
+from flame.study.planned_runs import UnfinishedRuns
 
 pytestmark = pytest.mark.slow
 SMALL = {"clients": 2, "stop": {"rounds": 5}}
@@ -110,7 +110,7 @@ def test_a_single_run_raises_early_and_returns_a_late_crash():
 
 
 def test_an_error_within_flame_keeps_its_frames(monkeypatch):
-    monkeypatch.setattr("flame.launch.carrying_out.write_launcher", None)
+    monkeypatch.setattr("flame.launch.lifecycle.write_launcher", None)
     error = failing_study("fedavg")
     assert functions_in(error)[-1] == "check_finished"
     assert functions_in(error.__cause__)[-3:] == ["run", "start", "make_directory"]

@@ -19,9 +19,9 @@ from flame.errors import ComparisonWarning
 from flame.launch.resumption.earlier_run import stops_later
 from flame.policies.stop import Saturation
 from flame.policies.traits import Trait, declares
-from flame.runtime.books import checkpoint
-from flame.telemetry.origin import origin_of
-from flame.telemetry.rundir import RunDir
+from flame.runtime.storage import checkpoint
+from flame.store.origin import origin_of
+from flame.store.rundir import RunDir
 from tests.launch.interrupted import cut_short
 from tests.refusals import assert_refused
 

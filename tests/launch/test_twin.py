@@ -10,7 +10,7 @@ from flame.core.events import PeerChange
 from flame.launch.run import run
 from flame.launch.twin import unplanned
 from flame.runtime.replay import replay
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 from parity.invariants.check import check_run
 from tests.pairs.support import SCAFFOLD, condition
 

@@ -9,8 +9,8 @@ from tempfile import TemporaryDirectory
 import pytest
 
 import flame
-from flame.launch.sweeping.crew import Crew, Job
-from flame.launch.sweeping.on_ray import Cluster
+from flame.study.on_ray import Cluster
+from flame.study.run_queue import Crew, Job
 from tests.pairs.support import Harm
 
 pytestmark = pytest.mark.slow

@@ -81,9 +81,7 @@ def test_an_import_cycle_is_found() -> None:
 @pytest.mark.slow
 def test_importing_conditions_and_machines_does_not_import_torch() -> None:
     """Importing torch takes seconds, and most commands don't need it."""
-    check = (
-        "import sys, flame.roles.aggregator, flame.roles.trainer; sys.exit('torch' in sys.modules)"
-    )
+    check = "import sys, flame.roles.server, flame.roles.client; sys.exit('torch' in sys.modules)"
     assert subprocess.run([sys.executable, "-c", check], check=False).returncode == 0
 
 

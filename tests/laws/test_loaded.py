@@ -23,7 +23,7 @@ assert not app(words.split(), standalone_mode=False)
 REPORT = """
 import sys
 
-assert "flame.runtime.sim" in sys.modules
+assert "flame.runtime.simulation" in sys.modules
 real = ("flame.real", "flame.testbed", "paho", "amqtt")
 print("loaded:", [name for name in sys.modules if name.startswith(real)])
 """

@@ -20,7 +20,7 @@ from flame.methods import Method
 from flame.policies.lineage import parent_of
 from flame.policies.plugins import is_built_in
 from flame.policies.policy import Policy
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 from parity.invariants.check import check_run
 
 TIMES = {

@@ -8,12 +8,12 @@ import numpy as np
 from flame.config import Condition
 from flame.core.compute import Evaluated
 from flame.core.tensor import Tensor
-from flame.roles.aggregator import Aggregator
-from flame.roles.trainer import trainers
-from flame.runtime.books.journal import NoJournal
+from flame.roles.client import trainers
+from flame.roles.server import Aggregator
 from flame.runtime.compute.executors import Inline
 from flame.runtime.compute.learner import Learner
-from flame.runtime.sim import Simulation
+from flame.runtime.simulation import Simulation
+from flame.runtime.storage.journal import NoJournal
 from flame.tasks.own import Task
 from flame.tasks.task import Facts, OpenTask, Rows, Setting
 from flame.telemetry.records import AggRound, Level

@@ -11,7 +11,7 @@ from flwr.server.strategy import FedAvg
 
 import flame
 from flame.errors import ConfigError
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 
 ROUNDS, CLIENTS, OK = 3, 2, Status(Code.OK, "")
 

@@ -14,7 +14,7 @@ from flame.examples.tiers.hierarchy import Hierarchy
 from flame.methods.steps.partial_work import PartialWork
 from flame.policies.select import SelectView, WithReplacement
 from flame.roles import model as server_model
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 from parity.invariants.check import check_run
 from tests.methods.algorithm.small import PARTS, Small, X, Y, condition, weights
 from tests.refusals import assert_refused

@@ -17,7 +17,7 @@ from flame.core.progress import Progress
 from flame.launch.run import Run
 from flame.launch.ui import Ui
 from flame.runtime.replay import recorded_steps, replay
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 from parity.engine import Options, Report, check, pair_of
 from parity.reports.summary import outcome_of
 from parity.rungs import LADDER

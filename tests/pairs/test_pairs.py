@@ -7,7 +7,7 @@ import polars as pl
 import pytest
 
 from flame.runtime.replay import replay
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 
 from .support import (
     ASYNC,

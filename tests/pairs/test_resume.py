@@ -7,7 +7,7 @@ import pytest
 
 from flame.config import World
 from flame.launch.run import resume
-from flame.runtime.books.checkpoint import NoCheckpoint
+from flame.runtime.storage.checkpoint import NoCheckpoint
 
 from .support import (
     ASYNC,

@@ -7,8 +7,8 @@ import pytest
 
 import flame
 from bench.real.stragglers import COMMON, RULES, broken_laws, pair_of
-from flame.telemetry.rundir import RunDir
-from flame.telemetry.waste import wasted
+from flame.analysis.waste import wasted
+from flame.store.rundir import RunDir
 from tests.pairs.support import Harm, kill_aggregator, parted, run_for_real, simulate
 
 pytestmark = pytest.mark.real

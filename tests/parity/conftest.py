@@ -9,8 +9,8 @@ from typing import Any
 import orjson
 import pytest
 
-from flame.telemetry.replays import OtherSchema
-from flame.telemetry.rundir import RunDir, RunPair
+from flame.store.replays import OtherSchema
+from flame.store.rundir import RunDir, RunPair
 from parity.engine import Options, Report, check
 from parity.ladder import Ladder
 from parity.rungs import LADDER

@@ -6,10 +6,10 @@ from typing import Any
 
 import orjson
 
+from flame.store.rundir import RunDir
 from flame.telemetry.checksums import NAME as CHECKSUMS
 from flame.telemetry.reader import files_of, parts_of
 from flame.telemetry.records import Record
-from flame.telemetry.rundir import RunDir
 from tests.determinism.digests import journal, write_steps
 
 Line = dict[str, Any]

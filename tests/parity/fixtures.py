@@ -21,14 +21,15 @@ import orjson
 
 from flame.config import Condition, World
 from flame.config.fingerprint import condition_fp, run_fp
-from flame.config.fleet.availability import traces
-from flame.config.fleet.devices import profiles
 from flame.core.progress import Progress
 from flame.core.rng import derive
 from flame.core.spans import Span, with_pauses
 from flame.core.time import SECOND
+from flame.fleet.availability import traces
+from flame.fleet.workloads import profiles
 from flame.policies.select import SelectView
 from flame.policies.select.random import uniform
+from flame.store.rundir import RunDir, RunPair
 from flame.system.source import code_digest
 from flame.telemetry.records import (
     Abandoned,
@@ -52,7 +53,6 @@ from flame.telemetry.records import (
     TrainerRound,
     Withheld,
 )
-from flame.telemetry.rundir import RunDir, RunPair
 from flame.telemetry.writer import Writer
 
 LIBRARIES = {"python": "3.11.7", "torch": "2.13.0", "numpy": "2.4.6"}

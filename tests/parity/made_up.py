@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 from parity.evidence import Pair, Run, Window
 from parity.rung import (
     INV,

@@ -9,7 +9,7 @@ from typing import Any
 
 from flame.config import Condition
 from flame.core.time import SECOND
-from flame.telemetry.rundir import RunPair
+from flame.store.rundir import RunPair
 from tests.parity.conftest import set_replay_result
 from tests.parity.edits import Edit, Line, cycle_is, id_is
 from tests.parity.fixtures import arriving, asynchronous, away, condition, fidelity, guided

@@ -14,9 +14,9 @@ from safetensors.numpy import load_file, save_file
 from flame.config import Condition, World
 from flame.core.time import SECOND
 from flame.launch.run import run
+from flame.store.rundir import RunDir, RunPair
 from flame.telemetry.checksums import NAME as CHECKSUMS
 from flame.telemetry.reader import COMPACTED
-from flame.telemetry.rundir import RunDir, RunPair
 from tests.parity.edits import Edit, Line, renumber
 from tests.parity.fixtures import write_pair
 

@@ -10,8 +10,8 @@ from typing import Any
 import polars as pl
 
 from flame.core.progress import Progress
+from flame.store.rundir import RunPair
 from flame.telemetry.records import Fault, Intrusion
-from flame.telemetry.rundir import RunPair
 from tests.parity.edits import Edit, Line, id_is
 from tests.parity.fixtures import arriving, condition, write_pair
 

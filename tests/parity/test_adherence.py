@@ -19,11 +19,11 @@ from flame.policies.server_opt import Sgd
 from flame.policies.sizes import VarTracking
 from flame.policies.staleness import SameBin
 from flame.policies.traits import Trait, declares
-from flame.roles import aggregator
+from flame.roles import server
 from flame.roles.active_policies import ActivePolicies
 from flame.roles.cycle import Cycle
 from flame.roles.roster import Roster
-from flame.telemetry.rundir import RunDir, RunPair
+from flame.store.rundir import RunDir, RunPair
 from parity.engine import Options, check
 from parity.invariants.check import check_run
 from parity.ladder import Ladder
@@ -201,7 +201,7 @@ BUGS = {
     ),
     "a client doesn't wait for the close": (
         FLUXTUNE,
-        (aggregator, "frees_trainer_at_arrival", lambda condition: True),
+        (server, "frees_trainer_at_arrival", lambda condition: True),
         "at most one assignment at a time",
     ),
     "the pacer never moves": (

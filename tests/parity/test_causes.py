@@ -10,10 +10,10 @@ from flame.config.baselines import shipped_baselines
 from flame.policies.rate.constant import Constant
 from flame.roles.active_policies import ActivePolicies
 from flame.roles.dispatcher import Dispatcher
+from flame.store.flame_code import todays_code
+from flame.store.origin import Origin
+from flame.store.rundir import RunDir
 from flame.telemetry.columns import KINDS, columns
-from flame.telemetry.flame_code import todays_code
-from flame.telemetry.origin import Origin
-from flame.telemetry.rundir import RunDir
 from parity.derived.code import changed_code
 from parity.explainer.deciders import DECIDERS, settings_and_code
 from parity.explainer.explain import explain
@@ -22,7 +22,7 @@ from tests.parity.conftest import set_replay_result
 from tests.parity.edits import Edit, cycle_is, id_is
 from tests.parity.made_up import SHAPE, sides
 from tests.parity.printing import text
-from tests.telemetry.other_code import edited_flame
+from tests.store.other_code import edited_flame
 
 
 @pytest.mark.slow
@@ -101,7 +101,7 @@ def made_before_an_edit_of(run, file):
     ("file", "again"),
     [
         ("flame/roles/cycle.py", "both"),
-        ("flame/runtime/sim.py", "sim"),
+        ("flame/runtime/simulation.py", "sim"),
         ("flame/real/driver.py", "real"),
         ("flame/figures/page.py", None),
     ],
@@ -165,7 +165,7 @@ def test_a_run_that_only_waits_for_its_last_evaluation_has_ended(tmp_path, monke
     clean = flame.run(condition, runs=tmp_path).path
     with monkeypatch.context() as patch:
         patch.setattr(
-            "flame.roles.aggregator.limit_reached",
+            "flame.roles.server.limit_reached",
             lambda stop, at, accepts: ("COMPLETED", "too soon") if at.cycle == 4 else None,
         )
         short = flame.run(condition, runs=tmp_path).path

@@ -8,7 +8,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from flame.telemetry.rundir import RunDir, RunPair
+from flame.store.rundir import RunDir, RunPair
 from parity.derived.presence import watched_traces
 from parity.engine import check
 from parity.evidence import Pair, Run, window_of

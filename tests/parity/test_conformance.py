@@ -10,8 +10,8 @@ import pytest
 
 from flame.config import World
 from flame.launch.run import run
+from flame.store.rundir import RunDir, RunPair
 from flame.telemetry.columns import KINDS
-from flame.telemetry.rundir import RunDir, RunPair
 from parity.engine import Options, check
 from parity.invariants.check import check_run
 from parity.rungs import LADDER

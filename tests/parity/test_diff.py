@@ -8,9 +8,9 @@ import pytest
 
 import flame
 from flame.config import Condition, World
+from flame.store.rundir import RunDir
 from flame.tasks import Toy
 from flame.telemetry.checksums import NAME as CHECKSUMS
-from flame.telemetry.rundir import RunDir
 from parity.reports.diff import main
 from tests.determinism.digests import writing_every_step
 from tests.parity.edits import Edit, Line

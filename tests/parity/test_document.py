@@ -8,7 +8,7 @@ import orjson
 import pytest
 from pydantic import TypeAdapter, ValidationError
 
-from flame.telemetry.rundir import RunPair
+from flame.store.rundir import RunPair
 from parity.engine import Report
 from parity.reports.document import Document, schema, text
 from tests.parity.edits import Edit, cycle_is

@@ -7,8 +7,8 @@ import pytest
 
 from flame.core.progress import Progress
 from flame.errors import TelemetryError
+from flame.store.rundir import RunDir, RunPair
 from flame.telemetry.records import Intrusion
-from flame.telemetry.rundir import RunDir, RunPair
 from parity.engine import Options, RefusedError, Report, check, pair_of
 from parity.ladder import Ladder
 from parity.rung import (

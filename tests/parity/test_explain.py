@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
+from flame.store.rundir import RunDir, RunPair
 from flame.telemetry.records import Peer
-from flame.telemetry.rundir import RunDir, RunPair
 from parity.derived.lateness import jitter_s
 from parity.engine import Report
 from parity.evidence import Pair, Run

@@ -7,7 +7,7 @@ import flame
 from flame.policies.aggregate import AggregateRule, ClipEach, Mean
 from flame.policies.rate import Constant
 from flame.policies.select import Random
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 from parity.derived.other_policies import incomparable_fields
 from parity.derived.released import View
 from parity.evidence import Pair, Run

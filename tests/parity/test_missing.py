@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from flame.errors import TelemetryError
+from flame.store.rundir import RunPair
 from flame.telemetry.columns import columns
-from flame.telemetry.rundir import RunPair
 from parity.engine import Report
 from parity.evidence import CLOCK, SIDES, kinds_of
 from parity.rungs import LADDER

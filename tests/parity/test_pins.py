@@ -12,8 +12,8 @@ import flame
 from flame.analysis.figure_numbers import figure_numbers
 from flame.cli import app
 from flame.errors import ConfigError
-from flame.launch.pinning import renew_numbers, renew_pin, why_pin_fails
-from flame.telemetry.rundir import RunDir
+from flame.launch.pins import renew_numbers, renew_pin, why_pin_fails
+from flame.store.rundir import RunDir
 from parity.evidence import Run
 from parity.explainer.pinned import PIN_ROUNDING, pin_difference
 from parity.pin import lines_of, read_pin

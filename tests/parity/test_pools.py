@@ -5,7 +5,7 @@ import pytest
 import flame
 from flame.config.experiments import load
 from flame.config.layers import Patch
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 from parity.derived.pools import pools
 from parity.evidence import Pair, Run, window_of
 from tests.parity.edits import Edit

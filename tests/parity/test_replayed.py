@@ -4,12 +4,12 @@ import pytest
 
 import flame
 from flame.runtime.replay.results import Results
-from flame.telemetry.rundir import RunDir, RunPair
+from flame.store.rundir import RunDir, RunPair
 from parity.reports.diff import main as diff
 from tests.parity.edits import Edit, cycle_is
 from tests.parity.fixtures import condition
 from tests.parity.printing import text
-from tests.telemetry.other_code import edited_flame
+from tests.store.other_code import edited_flame
 
 pytestmark = pytest.mark.usefixtures("real_replay")
 

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from rich.console import Console
 
-from flame.telemetry.rundir import RunPair
+from flame.store.rundir import RunPair
 from parity.engine import Report
 from parity.reports.document import document
 from parity.reports.printable import adapt_stream

@@ -8,8 +8,8 @@ import pytest
 
 from flame.config import Condition
 from flame.core.progress import Progress
+from flame.store.rundir import RunPair
 from flame.telemetry.records import Fault, Intrusion, Peer
-from flame.telemetry.rundir import RunPair
 from parity.engine import Report
 from tests.parity.conftest import set_replay_result
 from tests.parity.edits import Edit, Line, cycle_is, id_is

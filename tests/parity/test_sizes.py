@@ -8,8 +8,8 @@ import pytest
 
 from flame.config import Condition
 from flame.launch.run import run
+from flame.store.rundir import RunDir, RunPair
 from flame.telemetry.reader import COMPACTED
-from flame.telemetry.rundir import RunDir, RunPair
 from parity.derived.sizes import check_sizes, over_concurrency, sizes_of
 from parity.engine import Options, check
 from parity.evidence import Run

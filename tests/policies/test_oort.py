@@ -28,13 +28,13 @@ from flame.policies.select.oort import (
     preferred_duration,
 )
 from flame.policies.select.pacer import Pacer, Pacing, advance_pacer
-from flame.roles.aggregator import Aggregator
-from flame.roles.trainer import trainers
-from flame.runtime.books.journal import Journal
+from flame.roles.client import trainers
+from flame.roles.server import Aggregator
 from flame.runtime.compute.executors import Inline
 from flame.runtime.compute.learner import Learner
 from flame.runtime.replay import replay
-from flame.runtime.sim import Simulation
+from flame.runtime.simulation import Simulation
+from flame.runtime.storage.journal import Journal
 from flame.telemetry.records import Score, Selection
 from flame.telemetry.writer import NoTelemetry
 from flame.tensors.draws import as_texts

@@ -15,7 +15,7 @@ from flame.core.rng import derive
 from flame.policies.select import Random, SelectView
 from flame.policies.select.view import CommonDraw
 from flame.roles.candidates.free_nodes import FreeNodes
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 from parity.adherence.selections import check_selections
 from parity.evidence import Run
 from tests.policies.uneven import UNEVEN

@@ -11,7 +11,7 @@ import flame
 from flame.analysis.figure_numbers import figure_numbers
 from flame.analysis.saved import curve_text, read_learning
 from flame.errors import ConfigError
-from flame.launch.pinning import why_simulation_fails
+from flame.launch.pins import why_simulation_fails
 from flame.launch.resumption.resume_command import resume_run
 from flame.launch.ui import Ui
 from flame.methods.compression import Full
@@ -19,8 +19,8 @@ from flame.methods.uploads import ANY_MODEL, Uploads
 from flame.migrations.curves import server_means
 from flame.policies.server_log import BUILT_IN, LoggingTo, means_of
 from flame.portal.records import Derivation
-from flame.telemetry.curve_file import run_at
-from flame.telemetry.rundir import RunDir
+from flame.store.curve_file import run_at
+from flame.store.rundir import RunDir
 from parity.engine import Options
 from parity.evidence import Pair, Run, window_of
 from parity.exercised import unseen_plug_ins

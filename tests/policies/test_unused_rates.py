@@ -10,7 +10,7 @@ import flame
 from flame.core.progress import Progress
 from flame.policies.aggregate import AggregateRule, AggregateView, ClipEach, Mean, Median
 from flame.policies.aggregate.watched import RateWatch
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 from parity.evidence import Pair, Run, window_of
 from parity.exercised import exercised_by, unmet, without_effect
 from tests.methods.algorithm.small import Small

@@ -12,7 +12,7 @@ from starlette.types import ASGIApp
 from flame.portal import server
 from flame.portal.history import History
 from flame.portal.records import Record
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 
 Answer = tuple[int, bytes]
 App = ASGIApp

@@ -13,7 +13,7 @@ import flame
 from flame.portal import history, scores, server
 from flame.portal.history import History
 from flame.portal.records import ROOT
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 from tests.parity.fixtures import asynchronous, write_run
 from tests.portal.asking import Growing, get
 from tests.portal.browsing import needs_chromium

@@ -9,7 +9,7 @@ import flame
 from flame.launch.run import Run
 from flame.portal.history import History
 from flame.portal.records import ROOT
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 from tests.pairs.support import ASYNC, Harm, condition, kill_broker, kill_worker, run_for_real
 
 

@@ -8,9 +8,9 @@ import pytest
 
 from flame.portal.history import History, UnknownNodeError, concerns
 from flame.portal.records import ROOT, Record
+from flame.store.rundir import RunDir
 from flame.telemetry.metrics import tiers_of
 from flame.telemetry.records import Fault
-from flame.telemetry.rundir import RunDir
 from tests.parity.edits import Edit, cycle_is, id_is
 from tests.parity.fixtures import asynchronous, away, condition, write_pair, write_run
 

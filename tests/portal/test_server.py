@@ -17,7 +17,7 @@ from flame.portal import server
 from flame.portal.history import MOST_ROWS, concerns
 from flame.portal.records import ROOT, Record
 from flame.portal.targets import costs_to_targets
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 from tests.parity.fixtures import asynchronous, write_run
 from tests.portal.asking import Growing, get, opened
 

@@ -8,9 +8,9 @@ import pytest
 
 from flame.config import World
 from flame.errors import ConfigError
-from flame.real.processes import calling, staying
-from flame.real.processes.roster import Roster, read_member
-from flame.real.processes.staying import STARTS, Outcome, Worker
+from flame.real.processes import calling, persistent
+from flame.real.processes.persistent import STARTS, Outcome, Worker
+from flame.real.processes.worker_list import Roster, read_member
 from flame.real.transport.calls import Answer, Call, Dismissal, Member
 from flame.real.transport.link import Raw
 from flame.real.transport.seal import KEY, KEY_BYTES, write_key
@@ -64,7 +64,7 @@ def test_recorded_calls_start_nothing():
 def test_a_call_that_was_held_back_starts_nothing(monkeypatch):
     desk = Desk()
     challenge = desk.call("one", FIRST).challenge
-    monkeypatch.setattr(staying, "CHALLENGE_S", -1)
+    monkeypatch.setattr(persistent, "CHALLENGE_S", -1)
     assert desk.call("one", FIRST, challenge=challenge).state == "idle"
 
 

@@ -12,7 +12,7 @@ from flame.core.messages import AGGREGATOR, Assign, Heartbeat, Payload, Update
 from flame.real.transport.gauge import Arriving
 from flame.real.transport.session import Answers
 from flame.real.worker_side import WorkerSide
-from flame.roles.trainer import trainers
+from flame.roles.client import trainers
 from flame.runtime.compute.learner import Learner
 from tests.determinism.fake_process import inbound
 

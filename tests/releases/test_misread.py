@@ -8,7 +8,7 @@ import pytest
 import flame
 from flame.config.fingerprint import condition_fp, run_fp
 from flame.migrations.misread import had_other_order, had_other_rates, names_owners_otherwise
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 from tests.releases.rewritten import Line, condition, of_release
 
 PHONE = {"2st": [[0, 2], [400, 0], [500, 2]]}

@@ -3,9 +3,9 @@
 import pytest
 
 import flame
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 from tests.releases.rewritten import condition, of_release
-from tests.telemetry.other_code import edited_flame
+from tests.store.other_code import edited_flame
 
 pytestmark = pytest.mark.slow
 

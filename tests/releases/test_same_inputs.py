@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from flame.launch.preflight.preparing import origin_here
 from flame.runtime.compute.learner import Learner
-from flame.telemetry.identity import compare
+from flame.store.identity import compare
 from tests.tasks.measured import Points, Validated, condition
 
 

@@ -7,7 +7,7 @@ import pytest
 import flame
 from flame.analysis.saved import curve_text
 from flame.policies.aggregate import AggregateRule, Mean
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 from tests.policies.uneven import UNEVEN
 
 pytestmark = pytest.mark.slow

@@ -9,7 +9,7 @@ from flame.analysis.basis import Basis, basis_of
 from flame.launch.results.exporting import export_curves
 from flame.launch.ui import Ui
 from flame.portal.targets import costs_to_targets
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 
 ALWAYS = {"active": [0], "inactive": [9000], "finish_time": 9000}
 LEAVES = {"active": [0, 3000], "inactive": [4.5, 9000], "finish_time": 9000}

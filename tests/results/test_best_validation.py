@@ -4,9 +4,9 @@ import polars as pl
 import pytest
 
 import flame
-from flame.analysis.learned import LearningRun
+from flame.analysis.learning_run import LearningRun
 from flame.launch.results.exporting import export_curves
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 from tests.results.forecasting import Declared
 
 MEASURE = "at_best_validation"

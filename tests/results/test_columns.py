@@ -3,11 +3,11 @@
 import pytest
 
 import flame
-from flame.analysis.learned import LearningRun
+from flame.analysis.learning_run import LearningRun
 from flame.errors import ConfigError
 from flame.figures.page import plot_run
 from flame.portal.targets import costs_to_targets
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 from tests.methods.algorithm.small import condition
 
 WATTS = {"computing": 2.0, "sending": 0.0, "receiving": 0.0, "waiting": 0.0}

@@ -7,7 +7,7 @@ import pytest
 from starlette.testclient import TestClient
 
 import flame
-from flame.analysis.learned import LearningRun
+from flame.analysis.learning_run import LearningRun
 from flame.analysis.swept import swept
 from flame.config.experiments import load
 from flame.costs import COST_AXES
@@ -19,7 +19,7 @@ from flame.launch.folder.listing import verdict_of
 from flame.launch.results.exporting import export_tables
 from flame.portal import archive, server
 from flame.portal.history import History, summarize
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 from tests.counting.small import GRADIENT, WATTS, TwoLayers, condition, device_file
 from tests.portal.browsing import browser, needs_chromium, reader  # noqa: F401
 from tests.refusals import assert_refused

@@ -8,8 +8,8 @@ from flame.core.direction import is_error
 from flame.launch.results.exporting import export_curves
 from flame.portal.history import summarize
 from flame.portal.targets import costs_to_targets
+from flame.store.rundir import RunDir
 from flame.tasks.task import TaskWarning
-from flame.telemetry.rundir import RunDir
 from tests.refusals import assert_refused
 from tests.results.forecasting import Declared, Undeclared, X, Y
 

@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 import flame
-from flame.telemetry.experiment import is_finished
-from flame.telemetry.rundir import RunDir
+from flame.store.arms import is_finished
+from flame.store.rundir import RunDir
 from tests.methods.algorithm.small import X, Y, condition
 
 

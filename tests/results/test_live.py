@@ -14,13 +14,13 @@ import typer
 from typer.testing import CliRunner
 
 import flame
-from flame.analysis.learned import LearningRun
+from flame.analysis.learning_run import LearningRun
 from flame.cli import app
 from flame.errors import ConfigError
 from flame.launch.results.live import detached, trackers
+from flame.store.origin import origin_of
+from flame.store.rundir import RunDir
 from flame.system.locks import try_lock
-from flame.telemetry.origin import origin_of
-from flame.telemetry.rundir import RunDir
 from tests.waiting import COMMAND_S
 
 CONDITION = flame.Condition(

@@ -7,10 +7,10 @@ import pytest
 
 import flame
 from flame.launch.folder.listing import verdict_of
-from flame.launch.forking import fork_run
+from flame.launch.resumption.fork import fork_run
 from flame.launch.ui import Ui
 from flame.portal import archive
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 from tests.portal.browsing import browser, needs_chromium, reader  # noqa: F401
 
 

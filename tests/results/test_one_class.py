@@ -5,7 +5,7 @@ import torch
 
 import flame
 from flame.analysis.saved import curve_text
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 
 pytestmark = pytest.mark.slow
 

@@ -16,14 +16,14 @@ from flame.figures.arms import ArmSet
 from flame.figures.page import runs_by_name
 from flame.figures.spec import Figs
 from flame.launch.folder.prune import PruneRules, choose_runs
-from flame.launch.forking import fork_run
 from flame.launch.resumption.decision import decide
+from flame.launch.resumption.fork import fork_run
 from flame.launch.resumption.request import RunRequest
-from flame.launch.sweeping.arms import Arm, RunBatch
 from flame.launch.ui import Ui
 from flame.portal.choices import choices_of
 from flame.portal.history import summarize
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
+from flame.study.planned_runs import Arm, RunBatch
 
 pytestmark = pytest.mark.slow
 

@@ -10,7 +10,7 @@ import flame
 from flame.cli import app, consoles
 from flame.config.wording.described import describe
 from flame.figures.families import FAMILIES
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 from tests.cli.fixtures import terminal
 from tests.counting.small import TwoLayers
 from tests.policies.logging_plugins import Logging, WithVariance

@@ -4,11 +4,11 @@ import pytest
 from typer.testing import CliRunner
 
 import flame
-from flame.analysis.learned import LearningRun
+from flame.analysis.learning_run import LearningRun
 from flame.analysis.swept import swept
 from flame.cli import app
 from flame.config.experiments import load
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 from tests.figures.reading import drawn, words
 
 EXPERIMENTS = """

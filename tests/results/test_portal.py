@@ -5,7 +5,7 @@ import pytest
 import flame
 from flame.launch.folder.listing import verdict_of
 from flame.portal import archive
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 from tests.portal.browsing import browser, needs_chromium, reader  # noqa: F401
 
 pytestmark = needs_chromium

@@ -13,7 +13,7 @@ from flame.analysis.results import Results
 from flame.cli import app
 from flame.launch.results.exporting import export_curves
 from flame.portal.targets import costs_to_targets
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 from tests.figures.reading import drawn, words
 from tests.refusals import assert_refused
 from tests.results.seeing_less import LIMIT, breaches, made_up, moulds, seen

@@ -4,7 +4,7 @@ import pytest
 
 import flame
 from flame.errors import ConfigError
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 from tests.parity.edits import Edit
 
 pytestmark = pytest.mark.slow

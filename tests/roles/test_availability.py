@@ -8,7 +8,7 @@ import pytest
 
 import flame
 from flame.config import Condition
-from flame.config.fleet.availability import traces
+from flame.fleet.availability import traces
 from flame.launch.run import Run
 from tests.roles.recorded_traces import GONE, HERE, recorded
 from tests.stage import Stage, condition

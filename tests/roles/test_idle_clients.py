@@ -12,21 +12,21 @@ from typer.testing import CliRunner
 
 import flame
 from flame.cli import app
-from flame.config.fleet import availability
-from flame.config.fleet.availability import HORIZON, traces, unfolding_traces
-from flame.config.fleet.devices import Workloads
 from flame.core.population import Names
 from flame.core.progress import Progress
 from flame.core.time import seconds
+from flame.fleet import availability
+from flame.fleet.availability import HORIZON, traces, unfolding_traces
+from flame.fleet.workloads import Workloads
 from flame.policies.select.best import best
 from flame.policies.select.feddance import FedDance, utility
 from flame.policies.select.view import SelectView, Table
 from flame.roles.candidates.belief import Belief
 from flame.roles.candidates.free_nodes import FreeNodes
 from flame.roles.roster import Member, Profile, Roster
-from flame.runtime.books import checkpoint
-from flame.runtime.sim import Simulation
-from flame.telemetry.rundir import RunDir
+from flame.runtime.simulation import Simulation
+from flame.runtime.storage import checkpoint
+from flame.store.rundir import RunDir
 from flame.tensors import draws
 from tests.stage import condition
 

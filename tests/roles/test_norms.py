@@ -10,8 +10,8 @@ from torch.nn.utils import parameters_to_vector
 import flame
 from flame.analysis.saved import curve_text, read_learning
 from flame.errors import ConfigError
-from flame.telemetry.curve_file import CurveFile
-from flame.telemetry.rundir import RunDir
+from flame.store.curve_file import CurveFile
+from flame.store.rundir import RunDir
 
 DRAW = torch.Generator().manual_seed(0)
 X, Y = torch.randn(24, 5, generator=DRAW), torch.randint(3, (24,), generator=DRAW)

@@ -15,17 +15,17 @@ from bench.faults.swarm.values import RULES
 from flame.analysis.presence import available
 from flame.cli.entry import app
 from flame.config.experiments import load
-from flame.config.fleet.availability import traces
 from flame.config.fleet.wan import Wan
 from flame.config.free import freed
 from flame.config.layers import Patch
 from flame.core.time import SECOND
 from flame.errors import ConfigError
 from flame.examples.recipes.batteries import Batteries
+from flame.fleet.availability import traces
 from flame.launch.preflight.preparing import prepare
 from flame.portal.history import History
 from flame.roles.candidates import online_rule
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 from parity.evidence import Run
 from parity.invariants.away import check_beliefs
 from tests.methods.algorithm.small import PARTS, Small, Y, assert_lawful

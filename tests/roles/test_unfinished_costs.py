@@ -7,12 +7,12 @@ import pytest
 
 import flame
 from bench.faults.swarm.conservation import broken_balances
-from flame.analysis.learned import LearningRun
+from flame.analysis.learning_run import LearningRun
 from flame.examples.tiers.encryption import Ckks
 from flame.migrations.added import without_added_fields
 from flame.roles.timing.job_times import JobTimes
+from flame.store.rundir import RunDir
 from flame.telemetry.records import AggRound
-from flame.telemetry.rundir import RunDir
 
 WATTS = {"computing": 2.0, "sending": 0.0, "receiving": 0.0, "waiting": 0.0}
 

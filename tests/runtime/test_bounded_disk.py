@@ -14,9 +14,9 @@ from flame.launch.preflight.plan import Plan
 from flame.launch.run import resume
 from flame.methods.steps import resident
 from flame.methods.steps.step_loop import Trained
-from flame.runtime.books import blobs, spill
-from flame.runtime.books.checkpoint import Checkpoint
 from flame.runtime.replay import recorded_steps, replay
+from flame.runtime.storage import blobs, spill
+from flame.runtime.storage.checkpoint import Checkpoint
 from tests.pairs.support import Harm
 from tests.runtime.wide import models, wide
 

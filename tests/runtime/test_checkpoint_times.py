@@ -7,8 +7,8 @@ import pytest
 
 import flame
 from flame.launch.ui import Ui
-from flame.runtime.books import checkpoint
-from flame.runtime.books.checkpoint import Checkpoint, keeper
+from flame.runtime.storage import checkpoint
+from flame.runtime.storage.checkpoint import Checkpoint, keeper
 
 
 @pytest.mark.parametrize(

@@ -10,7 +10,7 @@ from flame.core.compute import Work
 from flame.runtime.compute.executors import Deferred
 from flame.runtime.compute.learner import Learner
 from flame.runtime.compute.pool import Pool
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 from parity.explainer.earliest import MEASURED
 from tests.stage import condition as staged
 from tests.stage import numbers

@@ -24,12 +24,12 @@ from flame.launch.folder.asking import request_stop
 from flame.launch.preflight.estimates.duration import runs_at_once
 from flame.launch.preflight.estimates.measure import LearnerFacts, Machine
 from flame.launch.preflight.plan import Plan
-from flame.launch.sweeping.arms import RunBatch
-from flame.launch.sweeping.places import Processes
-from flame.launch.sweeping.study import _elsewhere
 from flame.runtime.compute import pool, pool_process, sizing
 from flame.runtime.compute.executors import attempt
 from flame.runtime.compute.learner import Learner
+from flame.study.local_processes import Processes
+from flame.study.planned_runs import RunBatch
+from flame.study.study import _elsewhere
 from flame.tasks.pytorch import sharing
 from tests.pairs.support import Harm
 from tests.runtime.wide import models, wide

@@ -18,9 +18,9 @@ from flame.policies.select import SelectView
 from flame.runtime.compute.executors import Finished, Inline, Ticket
 from flame.runtime.compute.learner import Learner
 from flame.runtime.replay import recorded_steps, replay, steps
+from flame.store.replays import CorruptFile, CorruptJournal, NodeReplay
+from flame.store.rundir import RunDir
 from flame.telemetry.checksums import NAME as CHECKSUMS
-from flame.telemetry.replays import CorruptFile, CorruptJournal, NodeReplay
-from flame.telemetry.rundir import RunDir
 from tests.determinism.digests import CONDITIONS, condition, journal, simulate, write_steps
 from tests.parity.edits import Edit
 from tests.stage import numbers

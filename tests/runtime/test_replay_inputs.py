@@ -7,7 +7,7 @@ from typer.testing import CliRunner
 
 import flame
 from flame.cli.entry import app
-from flame.telemetry.flame_code import CodeEdits
+from flame.store.flame_code import CodeEdits
 
 pytestmark = pytest.mark.slow
 RESULTS = "flame.runtime.replay.results"

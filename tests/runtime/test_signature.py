@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from flame.runtime.books import signature
-from flame.runtime.books.checkpoint import NAME, Checkpoint, NoCheckpoint
-from flame.runtime.books.journal import JournalPlace
-from flame.runtime.books.process_books import Place
+from flame.runtime.storage import signature
+from flame.runtime.storage.checkpoint import NAME, Checkpoint, NoCheckpoint
+from flame.runtime.storage.journal import JournalPlace
+from flame.runtime.storage.run_files import Place
 from flame.system.source import code_digest
 from flame.telemetry.writer import TelemetryPlace
 

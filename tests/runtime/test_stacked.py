@@ -14,9 +14,9 @@ from flame.runtime.compute import executors
 from flame.runtime.compute.learner import Learner
 from flame.runtime.compute.stacked import Stacked, run_together, why_alone
 from flame.runtime.replay.results import Results
+from flame.store.rundir import RunDir
 from flame.tasks.pytorch.descents import Descents
 from flame.tasks.pytorch.objective import Batches
-from flame.telemetry.rundir import RunDir
 from flame.vectors import tensor, vector
 
 

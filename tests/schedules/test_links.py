@@ -18,7 +18,7 @@ from flame.config.fingerprint import condition_fp, run_fp
 from flame.launch.run import resume
 from flame.launch.ui import Ui
 from flame.roles.timing.bookings import Bookings, FairRates
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 from parity.invariants.check import check_run
 from tests.recorded import shared
 

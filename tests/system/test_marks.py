@@ -9,7 +9,7 @@ from flame.data.prepared import read_prepared
 from flame.system.marks import FILLED_BY, cache_mark
 from flame.system.source import running_source
 from flame.tasks.text.prefix import PrefixCache
-from tests.telemetry.other_code import POLICY, edited_flame, source_on_disk
+from tests.store.other_code import POLICY, edited_flame, source_on_disk
 
 NETWORK = "flame/tasks/text/network.py"
 

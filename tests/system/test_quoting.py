@@ -13,8 +13,8 @@ from flame.cli.consoles import out, table
 from flame.figures.arms import split_name
 from flame.figures.canvas import Sheet, save
 from flame.figures.legends import entries_of, legend_above
+from flame.store.rundir import RunDir
 from flame.system.quoting import shell_word
-from flame.telemetry.rundir import RunDir
 
 NAMES = ["a|b", "*x* _y_ a_b", "<b>&amp;", "[a](b)", "[/data] :smile:", "`c` \\"]
 

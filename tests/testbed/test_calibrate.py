@@ -15,7 +15,7 @@ from flame.config import World
 from flame.config.latency import Law
 from flame.config.registry import delays
 from flame.launch.replicate import plan_of
-from flame.telemetry.rundir import RunDir, RunPair
+from flame.store.rundir import RunDir, RunPair
 from flame.testbed.calibrate import make_registry
 from parity.engine import check
 from parity.ladder import Ladder

@@ -13,7 +13,7 @@ from safetensors.numpy import load_file
 
 import flame
 from flame.config.latency import read_testbed
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 from tests.archives import unpack
 from tests.testbed.made_up import condition
 

@@ -9,7 +9,7 @@ from flame.errors import ConfigError
 from flame.examples.tiers.hierarchy import Hierarchy
 from flame.examples.tiers.split_learning import SplitLearning
 from flame.migrations.corrections import example_absences
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 from tests.methods.algorithm.small import condition
 from tests.roles.listed import Listed, jobs
 from tests.tiers.weight_loops import LOCAL, assert_close, first, rounds_of, samples

@@ -14,7 +14,7 @@ from flame.examples.tiers.hierarchy import Hierarchy
 from flame.examples.tiers.peers import DirectLinks, Ring
 from flame.examples.tiers.split_learning import SplitLearning
 from flame.portal.history import History
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 from tests.methods.algorithm.small import assert_lawful
 from tests.tiers import cost_loops
 from tests.tiers.cost_loops import SIZE, WEIGHTS

@@ -9,7 +9,7 @@ import pytest
 import flame
 from flame.launch.run import resume
 from flame.launch.ui import Ui
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 from tests.refusals import assert_refused
 from tests.user_code.conftest import SETTINGS, edit, model_of, result_of
 from tests.waiting import COMMAND_S

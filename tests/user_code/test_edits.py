@@ -13,10 +13,10 @@ from pathlib import Path
 import pytest
 
 import flame as library
-from flame.launch.reproduction import judge
-from flame.launch.sweeping.crew import Crew
-from flame.telemetry.origin import origin_of
-from flame.telemetry.rundir import RunDir
+from flame.launch.repeat import judge
+from flame.store.origin import origin_of
+from flame.store.rundir import RunDir
+from flame.study.run_queue import Crew
 from flame.user_code import stored
 from flame.user_code.modules import read_modules
 from tests.user_code.conftest import SETTINGS, edit, forget_modules, model_of

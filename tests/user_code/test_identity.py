@@ -20,7 +20,7 @@ from flame.errors import ConfigError
 from flame.launch.results.exporting import open_trained
 from flame.portal.choices import choices_of
 from flame.portal.history import summarize
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 from tests.user_code.conftest import edit, forget_modules
 
 FILES = {

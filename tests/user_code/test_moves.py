@@ -11,7 +11,7 @@ import pytest
 
 import flame as library
 from flame.errors import ConfigError
-from flame.telemetry import winners
+from flame.store import winners
 from flame.user_code import stored
 from tests.user_code.conftest import SETTINGS, edit, forget_modules, model_of
 

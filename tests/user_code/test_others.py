@@ -10,7 +10,7 @@ import pytest
 
 import flame as library
 from flame.launch.run import resume
-from flame.telemetry.rundir import RunDir, RunDirError
+from flame.store.rundir import RunDir, RunDirError
 from flame.user_code import stored
 from flame.user_code.cell_digests import CellDigest
 from tests.launch.interrupted import cut_short

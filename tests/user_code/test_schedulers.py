@@ -6,7 +6,7 @@ import pytest
 import torch
 
 import flame
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 
 pytestmark = pytest.mark.slow
 

@@ -9,8 +9,8 @@ import pytest
 import flame as library
 from flame.errors import ConfigError
 from flame.launch.resumption import decision
-from flame.telemetry.origin import origin_of
-from flame.telemetry.rundir import RunDir
+from flame.store.origin import origin_of
+from flame.store.rundir import RunDir
 from flame.user_code.secrets import Secrets
 from flame.user_code.source_keys import with_keys, without_keys
 from flame.user_code.value_texts import ValueText, ValueTexts

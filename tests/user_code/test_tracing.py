@@ -13,10 +13,10 @@ from pydantic import PrivateAttr
 import flame as library
 from flame.config.plug_in_code import with_its_code
 from flame.errors import ConfigError
-from flame.launch.tracing import run_logged, trace
+from flame.launch.trace import run_logged, trace
 from flame.policies.commit.view import BinView
-from flame.roles.aggregator import Aggregator
-from flame.roles.trainer import Trainer
+from flame.roles.client import Trainer
+from flame.roles.server import Aggregator
 from flame.runtime import call_log
 from flame.runtime.compute.learner import Learner
 from parity.explainer.first_call import first_call

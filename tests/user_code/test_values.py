@@ -15,8 +15,8 @@ from flame.analysis.finished import own
 from flame.errors import ConfigError
 from flame.launch.preflight import findings
 from flame.launch.ui import Ui
-from flame.telemetry.origin import origin_of
-from flame.telemetry.rundir import RunDir
+from flame.store.origin import origin_of
+from flame.store.rundir import RunDir
 from flame.user_code.modules import read_modules
 from flame.user_code.values import ValuesWarning, values_now, with_values
 from tests.user_code.conftest import SETTINGS, files_with, forget_modules, model_of

@@ -11,10 +11,10 @@ import polars as pl
 
 import flame
 from flame.analysis.curve import with_plain_names
-from flame.analysis.learned import LearningRun
+from flame.analysis.learning_run import LearningRun
+from flame.analysis.waste import wasted
 from flame.portal.history import History
-from flame.telemetry.rundir import RunDir
-from flame.telemetry.waste import wasted
+from flame.store.rundir import RunDir
 
 COSTS = ("passes", "work", "energy", "uplink", "downlink", "up_bytes", "down_bytes")
 PHASES = ("receiving_s", "computing_s", "paused_s", "sending_s", "waiting_s")

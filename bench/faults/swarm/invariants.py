@@ -11,9 +11,9 @@ import numpy as np
 from bench.faults.swarm.outcomes import RunHistory
 from flame import Scheduler
 from flame.config import Condition
-from flame.config.fleet.availability import traces
 from flame.core.rng import derive
 from flame.core.time import seconds
+from flame.fleet.availability import traces
 
 Fault = tuple[str, str]
 """Its kind, and what was seen."""

@@ -17,11 +17,11 @@ from flame.launch.preflight.checks.before_run import check_possible
 from flame.launch.preflight.preparing import prepare
 from flame.launch.preflight.trial.counting import form_counter
 from flame.runtime.assembly import Roles
-from flame.runtime.books.journal import NoJournal
 from flame.runtime.compute.executors import Inline
 from flame.runtime.compute.latency import NoLatency
-from flame.runtime.sim import Simulation
-from flame.telemetry.rundir import RunDir
+from flame.runtime.simulation import Simulation
+from flame.runtime.storage.journal import NoJournal
+from flame.store.rundir import RunDir
 
 Record = dict[str, Any]
 OF_THE_PROCESS = ("run_meta", "step_timing", "resource")

@@ -15,7 +15,7 @@ import flame
 from bench.faults.swarm.drawing import Plain
 from bench.faults.swarm.invariants import Fault
 from flame.errors import ConfigError
-from flame.launch import carrying_out
+from flame.launch import lifecycle
 from flame.launch.ui import Ui
 from parity.reports.diff import main as diff
 
@@ -33,13 +33,13 @@ def wrong_reports(
     has_last_score = flame.Condition(**plain).eval.scores_last_model
     moment = "score_last_model" if has_last_score else rng.choice(["compact", "free_disk"])
     did.append(f"kill before {moment}")
-    runs, left, go_on = folder / "straight", folder / "left", getattr(carrying_out, moment)
+    runs, left, go_on = folder / "straight", folder / "left", getattr(lifecycle, moment)
 
     def copy_first(*given: Any, **options: Any) -> Any:
         copy_as_killed(runs, left)
         return go_on(*given, **options)
 
-    with patch.object(carrying_out, moment, copy_first):
+    with patch.object(lifecycle, moment, copy_first):
         straight = _run(plain, runs)
     table = _table(straight)
     for when, other in {"on its way": resumed, f"before {moment}": _run(plain, left)}.items():

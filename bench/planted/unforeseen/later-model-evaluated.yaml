@@ -2,7 +2,7 @@ about: The simulator evaluates the model that it has when the evaluation ends, w
 world: sim
 in_replay: true
 edits:
-  - file: flame/runtime/sim.py
+  - file: flame/runtime/simulation.py
     old: "        job.ticket = job.ticket or"
     new: |2-
               if type(job.task).__name__ == "Evaluate":

@@ -25,7 +25,7 @@ from bench.real.testbed.far import FAR_SITES, FASTER, FASTER_DOWNLINKS
 from bench.real.testbed.plan import CALIBRATION, OTHERS, SITES, Runs, run_all, runs_on
 from flame.cli.screens.forecast import calibrate_testbed, show
 from flame.launch.pair import compare
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 from flame.testbed.forecast import DRAWS, forecast, timing_of
 from flame.testbed.report import Row, plot
 

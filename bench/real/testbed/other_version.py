@@ -10,7 +10,7 @@ import sys
 from pathlib import Path
 
 import flame
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 from flame.testbed.calibration import write_testbed
 
 if __name__ == "__main__":

@@ -16,7 +16,7 @@ import polars as pl
 from bench.real.testbed.network import Host, Site
 from bench.real.testbed.plan import condition_of, run_all
 from flame.analysis.tables import markdown
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 
 RATES = (0.3, 1.2, 10.0)
 FEATURES, UPDATES = 45_000, 4

@@ -19,8 +19,8 @@ import flame
 from bench.references.hardware.adapting import ALGORITHMS, Deep
 from flame.core.compute import Work
 from flame.runtime.compute.learner import Learner
-from flame.telemetry.audited import doubts_on_costs
-from flame.telemetry.rundir import RunDir
+from flame.store.files.audit import doubts_on_costs
+from flame.store.rundir import RunDir
 
 USED_UNSENT = {"growing adapters": slice(None), "FedGKT": slice(None, None, 5)}
 """The layers of the model that these algorithms read, but don't send."""

@@ -13,10 +13,10 @@ import warnings
 from statistics import median
 
 import flame
-from flame.config.fleet.devices import Workloads
 from flame.counting.audit import Auditor
 from flame.counting.forms import FormMeter
 from flame.examples.algorithms.handwriting import Digits
+from flame.fleet.workloads import Workloads
 from flame.launch.preflight.trial.counting import TrialCounter
 from flame.roles.timing.spending import Spending
 

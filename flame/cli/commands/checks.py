@@ -37,9 +37,9 @@ def repeat(
     Of a folder, repeat one run of each arm that another flame version made, and say which changed.
     """
     from flame.cli.screens.progress import progress
-    from flame.launch import reproduction
+    from flame.launch import repeat as reproduction
     from flame.launch.replicate import open_run
-    from flame.telemetry.rundir import is_run
+    from flame.store.rundir import is_run
 
     if run.is_dir() and not is_run(run):
         # Beside the others, a repeat would replace one seed of its row.
@@ -53,7 +53,7 @@ def repeat(
 
 
 def _repeat_folder(folder: Path, runs: Path, device: str | None, *, trust_code: bool) -> int:
-    from flame.launch.sweeping.repeats import outdated_arms, repeat_arms
+    from flame.study.repeats import outdated_arms, repeat_arms
 
     arms, outcomes = outdated_arms(folder, say), Counter[str]()
     if not arms:

@@ -10,8 +10,8 @@ from rich.text import Text
 from flame.config.condition import Condition
 from flame.launch.results.exporting import server_model_caveat
 from flame.launch.results.generated import open_models
+from flame.store.rundir import RunDir
 from flame.tasks import Generative
-from flame.telemetry.rundir import RunDir
 
 LONGEST = 400
 """Characters of a text on the screen."""

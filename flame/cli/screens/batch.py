@@ -32,11 +32,11 @@ from flame.costs import JOULES, SECONDS, Scale
 from flame.launch.pair import Runner, compare, run_both
 from flame.launch.preflight.plan import Plan
 from flame.launch.run import Run
-from flame.launch.sweeping.crew import Job
 from flame.launch.twin import twin
+from flame.store.rundir import GOOD, RunDir
+from flame.study.run_queue import Job
 from flame.system.tracebacks import debugger_has_quit
 from flame.tasks import Task
-from flame.telemetry.rundir import GOOD, RunDir
 
 if TYPE_CHECKING:
     from parity.engine import Report

@@ -15,7 +15,7 @@ from flame.config.experiments import Experiments, load
 from flame.config.files.editor import schema
 from flame.config.fingerprint import condition_fp, run_fp
 from flame.errors import ConfigError, reading_runs
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 
 SIDES = ("one", "other")
 

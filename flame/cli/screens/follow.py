@@ -16,7 +16,7 @@ from rich.console import Console
 from rich.text import Text
 
 from flame.errors import ConfigError, unknown
-from flame.telemetry.rundir import RunName
+from flame.store.rundir import RunName
 
 HOOKS = ("parity", "sanity", "plot")
 

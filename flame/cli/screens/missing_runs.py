@@ -39,12 +39,12 @@ from flame.launch.resumption.decision import (
     with_uncompared,
 )
 from flame.launch.resumption.request import RunRequest
-from flame.launch.sweeping.arms import Arm as PlannedRun
+from flame.store.files.sweep_mark import is_of_sweep
+from flame.store.identity import compare
+from flame.store.origin import origin_of, origin_of_code
+from flame.study.planned_runs import Arm as PlannedRun
 from flame.system.one_call import one_call
 from flame.tasks import Text
-from flame.telemetry.identity import compare
-from flame.telemetry.origin import origin_of, origin_of_code
-from flame.telemetry.sweep_mark import is_of_sweep
 
 Tuned = Mapping[str, Mapping[str, Point]]
 """The best point of each baseline, by experiment."""

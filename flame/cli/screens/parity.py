@@ -8,7 +8,7 @@ from pathlib import Path
 from flame.cli.consoles import REFUSED, WELL, confirm, say
 from flame.errors import ConfigError, TelemetryError
 from flame.launch.folder.listing import verdict_of, was_killed
-from flame.telemetry.rundir import RunDir, RunPair, is_run, pair_up, survey
+from flame.store.rundir import RunDir, RunPair, is_run, pair_up, survey
 from parity.engine import Report, pair_of
 from parity.invariants.check import check_run, used_names
 from parity.reports import document, junit
@@ -110,7 +110,7 @@ def report(reports: Sequence[Report], refused: Sequence[str], output: Output) ->
         what = f"`{error.filename}` can't be written: {error.strerror}"
         raise ConfigError(what, "use another path") from None
     for each in reports if output.trace else ():
-        from flame.launch.tracing import trace
+        from flame.launch.trace import trace
 
         say(f"\nTracing `{each.pair.real.dir.label}`:")
         (sys.stderr if output.json else sys.stdout).write(trace(each))

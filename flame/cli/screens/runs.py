@@ -25,7 +25,7 @@ from flame.launch.folder.listing import (
     why_unreadable,
 )
 from flame.launch.folder.prune import PruneRules, choose_runs, may_be_alive, remove
-from flame.telemetry.rundir import GOOD, RunDir, RunDirError
+from flame.store.rundir import GOOD, RunDir, RunDirError
 
 SHOWN = 20
 NO_REPEATS = "; a run with other code, values or data is no repeat"

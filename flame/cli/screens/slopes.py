@@ -9,7 +9,7 @@ from statistics import fmean
 from rich.console import Console
 
 from flame.analysis.slopes import replaces_central_differences, slope_differences
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 
 
 def show_slope_differences(paths: Iterable[Path], out: Console) -> None:

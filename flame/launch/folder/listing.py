@@ -10,8 +10,8 @@ from pathlib import Path
 
 from flame.errors import ConfigError, TelemetryError
 from flame.launch.folder.clean import trace
-from flame.telemetry.final_scores import last_evaluation
-from flame.telemetry.rundir import RunDir, RunDirError, named_like_runs
+from flame.store.files.final_scores import last_evaluation
+from flame.store.rundir import RunDir, RunDirError, named_like_runs
 
 VERDICTS = (
     "COMPLETED",

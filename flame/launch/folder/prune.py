@@ -3,7 +3,7 @@
 A run is removed if all given conditions apply. Runs are never removed while they may be going on,
 on any host, have processes left, or can't be read.
 
-`--keep` counts only runs that repeat each other (`flame.telemetry.identity`), and that are in the
+`--keep` counts only runs that repeat each other (`flame.store.identity`), and that are in the
 same state. So it never removes a run for a newer one that has crashed, is damaged, or can't be
 resumed.
 """
@@ -23,11 +23,11 @@ from flame.errors import ConfigError, TelemetryError, unknown
 from flame.launch.folder.clean import trace
 from flame.launch.folder.lease import Lease
 from flame.launch.folder.listing import VERDICTS, run_paths, verdict_of
-from flame.runtime.books.checkpoint import NAME as CHECKPOINT
-from flame.telemetry.experiment import repeat_of
-from flame.telemetry.identity import proof_of
-from flame.telemetry.origin import origin_of
-from flame.telemetry.rundir import CUT_SHORT, RunDir, RunName, last_wanted
+from flame.runtime.storage.checkpoint import NAME as CHECKPOINT
+from flame.store.arms import repeat_of
+from flame.store.identity import proof_of
+from flame.store.origin import origin_of
+from flame.store.rundir import CUT_SHORT, RunDir, RunName, last_wanted
 
 UNITS = {"s": "seconds", "m": "minutes", "h": "hours", "d": "days", "w": "weeks"}
 AGE = re.compile(r"(\d+)([smhdw])")

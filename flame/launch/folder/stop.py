@@ -12,7 +12,7 @@ from flame.errors import ConfigError, unknown
 from flame.launch.folder.asking import request_stop
 from flame.launch.folder.clean import clean, trace
 from flame.launch.folder.listing import run_paths, verdict_of
-from flame.telemetry.rundir import is_run
+from flame.store.rundir import is_run
 
 LOOK_S = 0.1
 PATIENCE_S = 60.0

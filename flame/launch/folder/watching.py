@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from time import monotonic, sleep
 
-from flame.telemetry.rundir import has_ended
+from flame.store.rundir import has_ended
 
 POLL_S = 2.0
 """Seconds between two checks of the folders."""

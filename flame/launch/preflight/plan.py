@@ -7,8 +7,8 @@ from pathlib import Path
 
 from flame.config.condition import Condition
 from flame.config.experiments import Resolved
-from flame.config.fleet.availability import third_state_note
 from flame.config.world import World
+from flame.fleet.availability import third_state_note
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,9 +10,9 @@ from typing import Protocol, cast, runtime_checkable
 
 from flame.config.condition import Condition
 from flame.config.rounds import pools_samples
+from flame.store.origin import Origin, origin_of
+from flame.store.rundir import RunDir
 from flame.tasks.task import OpenTask
-from flame.telemetry.origin import Origin, origin_of
-from flame.telemetry.rundir import RunDir
 
 
 @runtime_checkable

@@ -8,15 +8,15 @@ from logging import ERROR
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar, TypeVar
 
-from flame.analysis.learned import LearningRun
+from flame.analysis.learning_run import LearningRun
 from flame.config.condition import Condition
 from flame.config.stops import STOPPED_EARLY
 from flame.errors import TelemetryError
 from flame.launch.results.progress import Applies, State, Stateful, columns, span
 from flame.launch.ui import Ui
+from flame.store.files.final_scores import last_evaluation
+from flame.store.rundir import GOOD, RunDir
 from flame.system.warning import Notice, tell
-from flame.telemetry.final_scores import last_evaluation
-from flame.telemetry.rundir import GOOD, RunDir
 
 if TYPE_CHECKING:
     from parity.engine import Report

@@ -10,7 +10,7 @@ from typing import Any
 
 import polars as pl
 
-from flame.analysis.learned import LearningRun
+from flame.analysis.learning_run import LearningRun
 from flame.errors import ConfigError
 
 BESIDE = (

@@ -12,8 +12,8 @@ from flame.config.condition import Condition
 from flame.errors import ConfigError, TelemetryError
 from flame.launch.resumption.request import RunRequest
 from flame.policies.usual_names import shown_path
-from flame.telemetry.origin import baseline_digest, flame_edits, origin_of
-from flame.telemetry.rundir import RunDir
+from flame.store.origin import baseline_digest, flame_edits, origin_of
+from flame.store.rundir import RunDir
 
 Path = tuple[str, ...]
 NOT_SETTINGS = ("limits", "source")

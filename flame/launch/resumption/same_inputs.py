@@ -6,11 +6,11 @@ from flame.config.condition import Condition
 from flame.config.world import World
 from flame.errors import ConfigError
 from flame.launch.bad_endings import log_ending
-from flame.launch.carrying_out import run_set_of
+from flame.launch.lifecycle import run_set_of
 from flame.launch.run import Run, launching, start
 from flame.launch.ui import Ui
 from flame.runtime.twin import RecordedOrder
-from flame.telemetry.rundir import Parent, RunDir
+from flame.store.rundir import Parent, RunDir
 
 REMEDY = "restore that, or run its condition again: `flame run`"
 

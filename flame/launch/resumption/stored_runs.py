@@ -8,11 +8,11 @@ from pathlib import Path
 
 from flame.config.condition import Condition
 from flame.errors import ConfigError, TelemetryError
+from flame.store.identity import settings_without_code
+from flame.store.origin import origin_of
+from flame.store.rundir import RunDir, RunName
 from flame.system.one_call import taken_once
 from flame.system.quoting import name_part
-from flame.telemetry.identity import settings_without_code
-from flame.telemetry.origin import origin_of
-from flame.telemetry.rundir import RunDir, RunName
 
 
 class StoredRun(RunDir):

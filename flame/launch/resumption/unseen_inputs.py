@@ -7,10 +7,10 @@ for any that is older than all which have agreed, as after a study that was only
 
 from flame.launch.preflight.preparing import PreparedRun
 from flame.launch.preflight.trial.beginning import can_repeat, repeat_beginning
+from flame.store.identity import Differences
+from flame.store.rundir import RunDir
 from flame.system.one_call import taken_once
 from flame.tasks.guarded_files import guarding_files
-from flame.telemetry.identity import Differences
-from flame.telemetry.rundir import RunDir
 
 FEWEST_ROUNDS = 10
 

@@ -97,7 +97,7 @@ class Job:
 
 
 class ClientModels(Protocol):
-    """The modelled clients of a condition (`flame.config.fleet.client_models`)."""
+    """The modelled clients of a condition (`flame.fleet.estimates`)."""
 
     def profile(self, client: int, stamp: int) -> ClientProfile: ...
 

@@ -30,12 +30,12 @@ from flame.config.plug_in_code import load_with_code, pickle_with_code
 from flame.core.compute import Request, weights_of, with_weights
 from flame.core.tensor import Tensor
 from flame.errors import ConfigError
-from flame.runtime.books.process_books import data_digest, describe_host
 from flame.runtime.compute.executors import Finished, Scheduled, Ticket, attempt
 from flame.runtime.compute.learner import Learner
+from flame.runtime.storage.run_files import data_digest, describe_host
+from flame.store.origin import Host
 from flame.system.source import code_digest
 from flame.system.tracebacks import describe_error
-from flame.telemetry.origin import Host
 from flame.user_code.arrays import locate, mapped, store_if_large
 from flame.user_code.code import Code, running_code
 from flame.user_code.secrets import IGNORES

@@ -19,16 +19,16 @@ from flame.core.effects import Compute, Send
 from flame.core.events import ComputeDone, Event, PeerDown, Received
 from flame.core.messages import AGGREGATOR, Assign
 from flame.core.tensor import Tensor
-from flame.roles.aggregator import Aggregator
-from flame.roles.trainer import trainers
+from flame.roles.client import trainers
+from flame.roles.server import Aggregator
 from flame.runtime.assembly import Roles
-from flame.runtime.books.blobs import Blobs, Pack
-from flame.runtime.books.spill import Spill
 from flame.runtime.held_weights import HeldWeights
 from flame.runtime.replay.results import Get, NotReproduced, Recorded, Results, checked, read_event
 from flame.runtime.replay.stepping import Stepped, feed, has_aggregator, open_journal
+from flame.runtime.storage.blobs import Blobs, Pack
+from flame.runtime.storage.spill import Spill
+from flame.store.replays import Divergence
 from flame.tasks.task import Facts
-from flame.telemetry.replays import Divergence
 
 JOURNAL = f"journal/{AGGREGATOR}-1.jsonl"
 """The aggregator's journal. It has only one, since a resume cuts it back and continues it."""

@@ -22,14 +22,14 @@ from flame.core.time import in_seconds
 from flame.errors import TelemetryError
 from flame.migrations.added import without_added_fields
 from flame.runtime.assembly import Roles
-from flame.runtime.books.journal import NoJournal, add_requests, is_input
 from flame.runtime.compute.executors import Finished, OnDemand, Ticket
 from flame.runtime.compute.latency import DrawnLatency, Latency, NoLatency
 from flame.runtime.replay.results import EVENTS, Recorded, Results
 from flame.runtime.replay.stepping import NOW_LEGAL, Stepped, difference, open_journal
+from flame.runtime.storage.journal import NoJournal, add_requests, is_input
+from flame.store.replays import CorruptFile, Divergence
 from flame.telemetry.mismatch import name_of
 from flame.telemetry.records import LEVELS, AggEval, AggRound, Level, Record
-from flame.telemetry.replays import CorruptFile, Divergence
 from flame.telemetry.writer import Line
 
 MEASURED = ("phases", "wall_s", "server_log")

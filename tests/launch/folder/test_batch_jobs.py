@@ -22,9 +22,9 @@ from flame.launch.folder import lease
 from flame.launch.folder.clean import trace
 from flame.launch.folder.lease import Lease
 from flame.launch.run import resume
-from flame.runtime.books import signature
+from flame.runtime.storage import signature
+from flame.store.rundir import RunDir
 from flame.system import allocation
-from flame.telemetry.rundir import RunDir
 from tests.waiting import COMMAND_S, wait_until
 
 SHORT = Condition(task="surrogate", commit=["agg_goal"], stop={"cycles": 3})

@@ -15,11 +15,11 @@ import psutil
 import pytest
 
 from flame.config.experiments import Experiments
-from flame.launch import carrying_out
+from flame.launch import lifecycle
 from flame.launch import run as launching
 from flame.launch.folder.asking import StopRequest, read_request, request_stop
 from flame.launch.folder.clean import trace
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 from tests.cli.fixtures import SECTIONS
 from tests.waiting import COMMAND_S, wait_until
 
@@ -104,8 +104,8 @@ def test_a_signal_is_handled_as_soon_as_the_run_has_a_directory(
         written(path, *rest)
         signal.raise_signal(signum)
 
-    written = carrying_out.write_condition
-    monkeypatch.setattr(carrying_out, "write_condition", struck)
+    written = lifecycle.write_condition
+    monkeypatch.setattr(lifecycle, "write_condition", struck)
     unheard: list[int] = []
     before = signal.signal(signum, lambda number, frame: unheard.append(number))
     try:

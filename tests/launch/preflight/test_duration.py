@@ -8,7 +8,7 @@ import flame
 from flame.config.world import World
 from flame.launch.preflight.estimates.duration import uses_other_hosts, wall_time
 from flame.launch.preflight.estimates.measure import LearnerFacts, measure
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 
 WORK_S, EVALUATION_S = 1.0, 3.0
 GATE = [{"type": "variance", "threshold": 1.0}, {"type": "cap", "max": 4}]

@@ -21,7 +21,7 @@ from flame.policies.aggregate import DpMean
 from flame.policies.traits import Trait, declares
 from flame.portal.history import History
 from flame.roles import scheduling
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 from tests.methods.algorithm.relay import Relay
 from tests.methods.algorithm.small import assert_lawful, condition, said, weights
 

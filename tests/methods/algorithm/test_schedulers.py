@@ -15,7 +15,7 @@ from flame.examples.algorithms.fedcompass import FedCompass
 from flame.examples.algorithms.papaya import Papaya
 from flame.examples.algorithms.timelyfl import TimelyFl
 from flame.launch.run import resume
-from flame.telemetry.rundir import RunDir
+from flame.store.rundir import RunDir
 from parity.derived.rounds import wrong_cohorts
 from parity.evidence import Run
 from tests.launch.interrupted import cut_short

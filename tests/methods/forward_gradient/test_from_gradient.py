@@ -14,8 +14,8 @@ from flame.methods.forward_gradient.estimators import CentralDifference, Forward
 from flame.methods.forward_gradient.perturb import MeanOf
 from flame.methods.forward_gradient.perturb.combined import upload
 from flame.methods.forward_gradient.perturb.noise import direction, directions, inner_products
+from flame.store.rundir import RunDir
 from flame.tasks import gradients
-from flame.telemetry.rundir import RunDir
 from flame.vectors import BLOCK, norm, tensor, vector
 from tests.tasks.pytorch.tasks import Lazy, X, Y, learner, task
 

@@ -7,9 +7,9 @@ import flame
 from flame.errors import ConfigError, TelemetryError
 from flame.launch.results.exporting import export_curves
 from flame.runtime.compute.learner import Learner
+from flame.store.files.answer_scores import NAME, read_answer_scores
+from flame.store.rundir import RunDir
 from flame.tasks.generative.scoring import AnswerTokens, doubts_on_references, score_written
-from flame.telemetry.answer_scores import NAME, read_answer_scores
-from flame.telemetry.rundir import RunDir
 from tests.tasks.generative.conftest import ROWS
 
 pytestmark = pytest.mark.text

@@ -11,8 +11,8 @@ from safetensors import safe_open
 import flame
 from flame.launch.results.exporting import export_model
 from flame.methods.forward_gradient.estimators import CentralDifference, ForwardAd, self_check
-from flame.runtime.books.spent import KEY
 from flame.runtime.compute.learner import Learner
+from flame.runtime.storage.spent import KEY
 from tests.tasks.generative.conftest import ROWS
 from tests.tasks.text.learners import first_bin, off_start
 

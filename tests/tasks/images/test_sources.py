@@ -16,9 +16,9 @@ from flame.errors import ConfigError
 from flame.runtime.compute.learner import Learner
 from flame.system.warning import Mistake
 from tests.refusals import assert_refused
+from tests.store.other_code import edited_flame
 from tests.tasks.hub import serving
 from tests.tasks.images.files import png, write_folders, write_parquet
-from tests.telemetry.other_code import edited_flame
 
 READER = "flame/data/pictures.py"
 TEN = [f"class {9 - number}" for number in range(10)]  # not in sorted order

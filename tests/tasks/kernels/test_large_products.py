@@ -14,10 +14,10 @@ from torch.nn.functional import linear
 import flame
 from flame.runtime.compute.learner import Learner
 from flame.runtime.replay.results import Results
+from flame.store.rundir import RunDir
 from flame.tasks.kernels import large_products as products
 from flame.tasks.kernels.large_products import gaining_shapes, large_products
 from flame.tasks.task import LARGE_PRODUCTS, PLAIN
-from flame.telemetry.rundir import RunDir
 
 SHAPES = frozenset({(256, 192), (192, 256)})
 

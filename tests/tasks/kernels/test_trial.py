@@ -13,10 +13,10 @@ from torch import nn
 import flame
 from flame.examples.algorithms.decomfl import DeComFl
 from flame.runtime.compute.learner import Learner
+from flame.store.rundir import RunDir
 from flame.tasks.kernels import choose_kernels, integers, trial
 from flame.tasks.kernels.products import RoundedProduct
 from flame.tasks.task import Setting, TaskWarning
-from flame.telemetry.rundir import RunDir
 
 
 class WithoutBias(RoundedProduct):

@@ -8,11 +8,11 @@ import torch
 
 from flame.data import owners
 from flame.launch.preflight.preparing import origin_here
+from flame.store.identity import compare
+from flame.store.origin import Origin
 from flame.tasks.pytorch import nested
 from flame.tasks.pytorch.data import overlap
 from flame.tasks.pytorch.data.samples import source_of
-from flame.telemetry.identity import compare
-from flame.telemetry.origin import Origin
 from tests.tasks.pytorch.tasks import X, Y, learner, task
 
 

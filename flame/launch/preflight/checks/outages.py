@@ -7,8 +7,8 @@ links are down, and misses that they crowd when these are up.
 from statistics import fmean
 
 from flame.config.condition import Condition
-from flame.config.fleet.devices import traces_of_links
 from flame.errors import ConfigError
+from flame.fleet.workloads import traces_of_links
 
 MOST_OUTAGE = 0.2
 """The share of a trace's time. The published traces of mobile links have up to 0.11."""

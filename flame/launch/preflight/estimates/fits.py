@@ -20,8 +20,8 @@ from typing import NamedTuple
 
 from flame.config.checks.ranges import SMALLEST_FACTOR
 from flame.config.condition import Condition
-from flame.config.fleet.devices import profiles, unit_delays
 from flame.core.time import in_seconds, seconds
+from flame.fleet.workloads import profiles, unit_delays
 from flame.launch.preflight.estimates.measure import LearnerFacts
 from flame.policies.sizes import Sizes
 

@@ -20,8 +20,8 @@ from flame.config.stops import STOPPED_EARLY
 from flame.errors import ConfigError, unknown
 from flame.folders import state_folder
 from flame.launch.results.live.callback import Callback
+from flame.store.rundir import GOOD, RunDir
 from flame.system.locks import try_lock
-from flame.telemetry.rundir import GOOD, RunDir
 
 PROJECT = "flame"
 """The project or experiment, unless the environment names one."""

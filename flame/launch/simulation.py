@@ -1,0 +1,232 @@
+"""Carries out a simulated run in its directory."""
+
+from concurrent.futures import BrokenExecutor
+from contextlib import closing
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from time import monotonic
+from traceback import format_exception
+
+from flame.config.condition import Condition
+from flame.config.world import World
+from flame.core.events import StopAsked
+from flame.core.messages import AGGREGATOR
+from flame.core.progress import Progress
+from flame.launch.folder.asking import StopRequest
+from flame.launch.policy_guards import draw_guard
+from flame.launch.preflight.preparing import PreparedRun
+from flame.launch.preflight.trial.counting import form_counter
+from flame.launch.ui import Ui, warn_of_run
+from flame.runtime.assembly import Roles
+from flame.runtime.compute.cluster import Ray, inputs_of
+from flame.runtime.compute.executors import Executor
+from flame.runtime.compute.external import executor_class
+from flame.runtime.compute.latency import latency_of
+from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.meter import Meter
+from flame.runtime.compute.reusing import ReusingExecutor
+from flame.runtime.compute.sizing import combining_here, local_executor
+from flame.runtime.compute.stacked import why_alone
+from flame.runtime.simulation import State
+from flame.runtime.storage.checkpoint import Checkpoint, keeper
+from flame.runtime.storage.client_models import ClientModelFiles
+from flame.runtime.storage.run_files import (
+    Books,
+    open_books,
+    run_meta,
+    verdict_of,
+    write_verdict,
+)
+from flame.runtime.storage.spill import SPILLED, Spill
+from flame.runtime.storage.trained import write_model
+from flame.store.files.cpu import CpuLog
+from flame.store.origin import Host, host_differences, origin_of
+from flame.store.rundir import RunDir, Verdict
+from flame.system.ceilings import Ceilings
+from flame.system.tracebacks import CRASHES, describe_error
+from flame.system.warning import inform
+from flame.telemetry.records import AggEval, AggRound, Record, StepTiming
+
+SAMPLE_S = 0.25
+"""Seconds between two measurements of a simulation's CPU and memory."""
+
+
+def simulate(
+    path: Path,
+    prepared: PreparedRun,
+    ui: Ui,
+    asked: StopRequest,
+    checkpoint: Checkpoint | None = None,
+    has_moved: bool = False,
+    earlier_cycles: int = 0,
+) -> Verdict:
+    """Simulate to the end, and write the verdict.
+
+    has_moved: whether it goes on from its checkpoint on another kind of host.
+    earlier_cycles: how many it had closed when it was cut short.
+    """
+    condition, world, learner = prepared.condition, prepared.world, prepared.learner
+    reason = _why_not_stacked(condition, world, learner)
+    if reason is not None:
+        inform(f"`--executor stacked` is off: {reason}")
+    place = checkpoint.place if checkpoint else None
+    books = open_books(path, "sim", "1", condition, world, learner.facts, place=place)
+    if checkpoint is not None and has_moved:
+        meta = run_meta(condition, world, learner.facts)
+        books.sink.write(AGGREGATOR, checkpoint.state.now, None, meta)
+    watcher = _Watcher(
+        ui, Ceilings(condition.stop.wall_s, condition.stop.cpu_s), asked, earlier_cycles
+    )
+    try:
+        kept = checkpoint.state if checkpoint else None
+        with closing(books):
+            verdict = _run_simulation(path, books, prepared, watcher, kept)
+    except Exception as error:  # write the reason into the run's directory
+        _keep_error(path, "".join(format_exception(error)), error)
+        verdict = Verdict("CRASH", describe_error(error))
+        if isinstance(error, BrokenExecutor | EOFError | ConnectionError) and (
+            why := asked.after_a_death()
+        ):
+            verdict = Verdict("INTERRUPTED", why, watcher.at.cycle, watcher.at.model_version)
+    write_verdict(path, verdict)
+    return verdict
+
+
+def _keep_error(path: Path, traceback: str, error: Exception | None) -> None:
+    if error is not None:
+        CRASHES.get([]).append(error)
+    (path / "logs").mkdir(exist_ok=True)
+    (path / "logs" / "sim.log").write_text(traceback, encoding="utf-8")
+
+
+def _run_simulation(
+    path: Path,
+    books: Books,
+    prepared: PreparedRun,
+    watcher: "_Watcher",
+    kept: State | None,
+) -> Verdict:
+    condition, world, learner = prepared.condition, prepared.world, prepared.learner
+    facts = learner.facts
+    watcher.cpu = CpuLog(path, goes_on=kept is not None)
+    roles = Roles(kept.aggregator, kept.trainers) if kept else Roles.new(condition, world, facts)
+    if counter := form_counter(condition, facts.work, lambda: learner, path):
+        roles.aggregator.count_with(counter)
+    executor = executor_of(path, condition, world, learner)
+    notes = prepared.notes
+    if notes and notes.jobs and world.executor is None:  # another may give other bits
+        executor = ReusingExecutor(executor, notes.results)
+    models = ClientModelFiles(path, world) if condition.method.has_personal_models else None
+    audit = None
+    if facts.work is not None and facts.work.is_audited:
+        from flame.counting.audit import Auditor  # imports torch
+
+        audit = Auditor(path, learner, roles.aggregator).follow
+    with closing(executor):
+        simulation = roles.simulation(
+            path,
+            executor,
+            books.journal,
+            books.sink,
+            watcher=watcher,
+            keep=keeper(path, books, world, condition.stop.rounds, lambda: watcher.is_stopping),
+            latency=latency_of(world),
+            wire_roundtrip=world.wire == "roundtrip",
+            spill=Spill(path),
+            models=models,
+            audit=audit,
+            guard=draw_guard(condition),
+        )
+        outcome = simulation.resume(kept) if kept else simulation.run()
+        counts = executor.counts()
+        watcher.cpu.write()  # while the processes of its pool still exist
+    if failures := [each for each in simulation.failures if each.traceback]:
+        _keep_error(path, "".join(each.traceback for each in failures), failures[0].raised)
+    records: list[Record | None] = [
+        StepTiming("loop", outcome.wall_s, counts, asleep_s=outcome.asleep_s),
+        watcher.meter.report(),
+    ]
+    for record in [each for each in records if each is not None]:
+        books.sink.write("aggregator", outcome.now, None, record)
+    aggregator = roles.aggregator
+    model = aggregator.model
+    write_model(path, facts, model.weights, aggregator.accountant, model.state)
+    if models is not None:
+        models.finish(aggregator.roster)
+    return verdict_of(aggregator, outcome.verdict, outcome.reason, outcome.wall_s)
+
+
+def _record_host(path: Path, name: str, host: Host) -> None:
+    """Add a host of a Ray cluster to the run's origin, if it is of a new kind."""
+    origin = origin_of(RunDir(path))
+    if host in origin.hosts:
+        return
+    *others, launcher = origin.hosts
+    replace(origin, hosts=[*others, host, launcher]).write(path)
+    if differences := "; ".join(host_differences([host], [launcher])):
+        warn_of_run(
+            f"{name} differs from this host ({differences}), so the last bits depend on"
+            " where Ray computes; a replay of the run may need `--blobs all`"
+        )
+
+
+def _why_not_stacked(condition: Condition, world: World, learner: Learner) -> str | None:
+    is_asked = world.executor == "stacked"
+    return why_alone(condition, learner, world.allow_rounding) if is_asked else None
+
+
+def executor_of(path: Path, condition: Condition, world: World, learner: Learner) -> Executor:
+    """Return what computes. An external executor gets a function that creates a learner."""
+    make = partial(
+        Learner,
+        condition,
+        prefix_cache=world.prefix_cache,
+        device=world.device,
+        work=learner.facts.work,
+        matmul_precision=world.matmul_precision,
+    )
+    if world.executor not in (None, "stacked") and not learner.task.is_repeatable:
+        inform(f"`--executor {world.executor}` is off: the task keeps state outside its model")
+    elif world.executor is not None and not _why_not_stacked(condition, world, learner):
+        start = executor_class(world.executor, world.gpus, condition.threads)
+        made: Executor = start(learner if world.executor == "stacked" else make)
+        if isinstance(made, Ray):
+            made.data, made.may_cancel = inputs_of(learner), learner.may_be_cancelled
+            made.on_host = partial(_record_host, path)
+        return made if world.executor == "stacked" else combining_here(made, condition, learner)
+    return local_executor(condition, world, learner, path / SPILLED)
+
+
+class _Watcher:
+    """Shows the progress of a simulation, and passes on requests to stop."""
+
+    def __init__(self, ui: Ui, ceilings: Ceilings, asked: StopRequest, earlier_cycles: int) -> None:
+        self.ui, self._asked, self._earlier_cycles = ui, asked, earlier_cycles
+        self._ceilings: Ceilings | None = ceilings
+        self._sampled, self.is_stopping = 0.0, False
+        self.meter, self.at = Meter(), Progress()
+        self.cpu: CpuLog
+
+    def saw(self, now: int, record: AggRound | AggEval) -> None:
+        if isinstance(record, AggEval):
+            self.ui.scored(record.score, record.loss)
+            self.ui.evaluated(record)
+            return
+        self.at, now_s = record.at.after(committed=record.committed), monotonic()
+        # If repeating the cycles since the checkpoint counted, a short limit would never be passed.
+        if self._ceilings is not None and self.at.cycle <= self._earlier_cycles:
+            self._ceilings.begin_anew()
+        if now_s - self._sampled >= SAMPLE_S:
+            self._sampled = now_s
+            self.meter.sample()
+            self.cpu.write_if_due()
+        self.ui.closed(now, record.wall_s or 0.0, self.at, record.in_flight)
+
+    def stop_asked(self) -> StopAsked | None:
+        if self._ceilings is not None and (reached := self._ceilings.reached()):
+            self._ceilings, self.is_stopping = None, True
+            return StopAsked(reached, "WALL_CEILING")
+        why = self._asked.why
+        self.is_stopping = why is not None
+        return None if why is None else StopAsked(why, "INTERRUPTED")

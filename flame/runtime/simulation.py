@@ -1,0 +1,437 @@
+"""The driver of simulated runs: one process, an event heap and a virtual clock.
+
+When work is handed out, the time of its completion is known. So the driver never waits: it takes
+the next entry from the heap, moves the clock there, and steps a state machine. The computation
+itself runs in an executor, ahead of the clock if there is a pool. The driver reads a result when
+the clock reaches it.
+
+The clock moves between steps, never during one. Entries for the same time are handled in the order
+in which they were added: those due immediately wait in a queue, behind older entries of the heap
+for the same time. Results come last, so that all work of that time has been submitted before the
+driver waits for one. `ties` shuffles them, to prove that no result depends on that order.
+
+Work that the server has cancelled is charged by the server, and nobody reads its result. So it is
+withdrawn from the executor, and the journal has a failure in its place, which the trainer ignores.
+"""
+
+import gc
+from collections import deque
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
+from heapq import heappop, heappush
+from random import Random
+from time import perf_counter
+from typing import Any, Protocol
+
+from flame.core.compute import Combine, Request, Result
+from flame.core.effects import CancelTimer, Compute, Effect, Emit, Send, SetTimer, Stop
+from flame.core.events import (
+    ComputeDone,
+    ComputeFailed,
+    Event,
+    PeerDown,
+    Received,
+    Started,
+    StopAsked,
+    TimerFired,
+    TimerKey,
+)
+from flame.core.machine import IllegalEvent
+from flame.core.messages import AGGREGATOR, Assign, Cancel, Message, Update
+from flame.roles.client import Trainer
+from flame.roles.server import Aggregator
+from flame.runtime import codec
+from flame.runtime.compute.executors import Executor, Finished, Scheduled, Ticket
+from flame.runtime.compute.latency import Latency, NoLatency
+from flame.runtime.held_weights import HeldWeights
+from flame.runtime.observe import add_location, comm_record
+from flame.runtime.storage.client_models import ClientModelFiles
+from flame.runtime.storage.journal import Journal, NoJournal
+from flame.runtime.storage.spill import SMALLEST, Spill
+from flame.system.scheduler import ProcessorClock
+from flame.telemetry.records import LEVELS, AggEval, AggRound, Intrusion, TrainerRound
+from flame.telemetry.writer import Sink
+
+GC_THRESHOLD = (50_000, 20, 50)
+"""Thresholds of the garbage collector during a run: collections are made rare."""
+LAST = 1.0
+"""Second field of a result in the heap, which puts it behind all events of the same time."""
+
+
+@dataclass(slots=True)
+class Outcome:
+    """How a run ended.
+
+    now: last simulated time, in ns since ready.
+    wall_s: wall time from ready to the end.
+    asleep_s: as in `StepTiming`.
+    """
+
+    verdict: str
+    reason: str
+    now: int
+    wall_s: float
+    steps: int
+    asleep_s: float | None = None
+
+
+class Watcher(Protocol):
+    """Follows the progress of a run, and may ask for a stop."""
+
+    def saw(self, now: int, record: AggRound | AggEval) -> None:
+        """A cycle has closed, or an evaluation was released."""
+        ...
+
+    def stop_asked(self) -> StopAsked | None:
+        """Return a request to stop, if there is one."""
+        ...
+
+
+@dataclass(slots=True)
+class Job:
+    """A computation that a state machine waits for. ticket: its result; None if it must be
+    submitted again.
+    """
+
+    number: int
+    task: Request
+    ticket: Ticket | None
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        """Drop the ticket, which can't be stored."""
+        return Job, (self.number, self.task, None)
+
+
+@dataclass(slots=True)
+class State:
+    """State needed to resume a simulation.
+
+    elapsed_s: wall seconds.
+    hosts: the state of a simulated testbed, if there is one.
+    """
+
+    aggregator: Aggregator
+    trainers: Mapping[str, Trainer]
+    heap: list[tuple[int, float, int, str, Event | Job]]
+    soon: deque[tuple[str, Event | Job]]
+    cancelled: set[TimerKey]
+    serial: int
+    now: int
+    elapsed_s: float
+    hosts: Any = None
+
+
+class Simulation:
+    """One simulated run.
+
+    keep: is called before the clock moves, with the model version and a function for the state.
+    latency: delays beyond the modelled ones.
+    wire_roundtrip: encode and decode every message.
+    ties: shuffles entries for the same time.
+    spill: takes the memory of trainers that RAM has no room for.
+    audit: sees each computation with its number, when it begins, and again with its result.
+    """
+
+    def __init__(
+        self,
+        aggregator: Aggregator,
+        trainers: Mapping[str, Trainer],
+        executor: Executor,
+        journal: Journal | NoJournal,
+        sink: Sink,
+        *,
+        watcher: Watcher | None = None,
+        keep: Callable[[int, Callable[[], State]], bool] | None = None,
+        latency: Latency | None = None,
+        wire_roundtrip: bool = False,
+        ties: Random | None = None,
+        spill: Spill | None = None,
+        models: ClientModelFiles | None = None,
+        audit: Callable[[int, Request, Result | None], None] | None = None,
+        guard: Iterator[None] | None = None,
+    ) -> None:
+        self._aggregator, self._trainers = aggregator, trainers
+        self._executor = executor
+        self._journal = journal
+        self._sink = sink
+        self._watcher = watcher
+        self._keep, self._audit, self._guard = keep, audit, guard
+        self._spill, self._models = spill or Spill(), models
+        is_large = aggregator.model.weights["theta"].nbytes >= SMALLEST
+        self._held = HeldWeights(aggregator.condition, trainers) if is_large else None
+        self._wire_roundtrip, self._ties, self._latency = (
+            wire_roundtrip,
+            ties,
+            latency or NoLatency(),
+        )
+        self._heap: list[tuple[int, float, int, str, Event | Job]] = []
+        self._soon: deque[tuple[str, Event | Job]] = deque()
+        self._cancelled: set[TimerKey] = set()
+        self._serial = 0
+        self._now = 0
+        self._levels = [*filter(sink.takes, LEVELS)]
+        self._ended: Stop | None = None
+        self._started = self._awaited_s = 0.0
+        self.failures: list[Finished] = []
+        """Of the computations that have failed."""
+        self._finished = Finished(None, None, 0.0)
+        self._coded: dict[tuple[str, int], dict[str, float]] = {}
+        self._at_work: dict[tuple[str, int], Job] = {}
+
+    @property
+    def now(self) -> int:
+        """Simulated time in ns since ready."""
+        return self._now
+
+    def run(self) -> Outcome:
+        """Simulate to the end.
+
+        Raises IllegalEvent, with step and time, if a state machine got an event that it can't
+        handle.
+        """
+        self.start()
+        return self._loop()
+
+    def start(self) -> None:
+        """Start the run."""
+        self._started = perf_counter()
+        self._step(AGGREGATOR, Started())
+
+    def advance(self) -> bool:
+        """Handle the next entry. Returns False if the run has ended."""
+        if self._ended is not None or not (self._heap or self._soon):
+            return False
+        if self._soon and not (self._heap and self._heap[0] < (self._now, LAST)):
+            self._handle(*self._soon.popleft())
+            return True
+        asked = self._watcher.stop_asked() if self._watcher is not None else None
+        if self._keep is not None:
+            self._keep(self._aggregator.cycle.progress.model_version, self.state)
+        if asked is not None:
+            self._step(AGGREGATOR, asked)
+            return True
+        self._now, _, _, node, entry = heappop(self._heap)
+        self._handle(node, entry)
+        return True
+
+    def state(self) -> State:
+        """Return the current state. Write it before the next step, as it isn't a copy."""
+        elapsed = perf_counter() - self._started
+        return State(
+            self._aggregator,
+            self._trainers,
+            self._heap,
+            self._soon,
+            self._cancelled,
+            self._serial,
+            self._now,
+            elapsed,
+        )
+
+    def resume(self, state: State) -> Outcome:
+        """Continue from a stored state to the end. The simulation must have been created with its
+        machines.
+        """
+        self._heap, self._soon, self._cancelled = state.heap, state.soon, state.cancelled
+        self._serial, self._now = state.serial, state.now
+        self._started = perf_counter() - state.elapsed_s
+        return self._loop()
+
+    def _loop(self) -> Outcome:
+        clock, begun = ProcessorClock(), perf_counter()
+        with _rare_gc():
+            while self.advance():
+                pass
+        own_s, awake = perf_counter() - begun - self._awaited_s, clock.lap()
+        wall = perf_counter() - self._started
+        if self._ended is None:
+            raise RuntimeError(
+                f"no events are left, but the run hasn't ended: {self._aggregator.describe()}"
+            )
+        return Outcome(
+            self._ended.verdict,
+            self._ended.reason,
+            self._now,
+            wall,
+            self._journal.seq,
+            None if awake is None else max(0.0, own_s - sum(awake)),
+        )
+
+    def _handle(self, node: str, entry: Event | Job) -> None:
+        if self._cancelled and isinstance(entry, TimerFired) and entry.key in self._cancelled:
+            self._cancelled.discard(entry.key)
+            return
+        event = self._answer(node, entry) if isinstance(entry, Job) else entry
+        late = self._latency.late(self._now, event) if node == AGGREGATOR else None
+        if late is not None:
+            self._write(AGGREGATOR, late)
+        self._step(node, event)
+        if type(event) is Received and type(event.msg) is Cancel:
+            self._withdraw(node, self._at_work.get((node, event.msg.id)))  # a pool computes ahead
+
+    def _withdraw(self, node: str, job: Job | None) -> bool:
+        """Returns whether the job is left out. A replay follows its journal instead."""
+        if job is None or node == AGGREGATOR or not self._trainers[node].has_dropped(job.number):
+            return False
+        return isinstance(job.ticket, Scheduled) and job.ticket.withdraw()
+
+    def _step(self, node: str, event: Event) -> None:
+        machine = self._aggregator if node == AGGREGATOR else self._trainers[node]
+        if guard := self._guard if node == AGGREGATOR else None:
+            next(guard, None)
+        try:
+            effects = machine.step(self._now, event)
+        except IllegalEvent as error:
+            self._journal.append(node, self._now, event, (), None)
+            raise add_location(error, node, self._journal.seq - 1, self._now, "virtual") from None
+        if guard:
+            next(guard, None)
+        self._journal.append(node, self._now, event, machine.released, effects)
+        for effect in self._encode_messages(node, effects) if self._wire_roundtrip else effects:
+            ON_EFFECT[type(effect)](self, node, effect)
+
+    def _encode_messages(self, node: str, effects: Sequence[Effect]) -> list[Effect]:
+        """Encode and decode the messages in these effects, before any record about them is
+        written.
+        """
+        return [
+            replace(effect, msg=self._roundtrip(node, effect))
+            if isinstance(effect, Send)
+            else effect
+            for effect in effects
+        ]
+
+    def _roundtrip(self, node: str, effect: Send) -> Message:
+        started = perf_counter()
+        data = codec.encode(effect.msg)
+        encoded = perf_counter()
+        msg = codec.decode(data)
+        if isinstance(msg, Assign):
+            self._coded[effect.to, msg.id] = {"decode": perf_counter() - encoded}
+        elif isinstance(msg, Update):
+            self._coded.setdefault((node, msg.id), {})["encode"] = encoded - started
+        return msg
+
+    def _emit(self, node: str, effect: Emit) -> None:
+        record = effect.record
+        self._write(node, record)
+        if type(record) is Intrusion and (lost := record.change) and record.voided:
+            # For real, the work of a lost trainer has died with its process.
+            self.schedule(self._now, lost.node, PeerDown(lost.node, lost.why))
+
+    def _send(self, node: str, effect: Send) -> None:
+        msg = effect.msg
+        if self._held is not None:
+            self._held.sent(node, effect.to, msg)
+        if "full" in self._levels:
+            record = comm_record(node, effect.to, msg)
+            if record is not None:
+                self._write(node, record)
+        self.schedule(
+            self._now + self._latency.leg(node, effect.to, msg), effect.to, Received(node, msg)
+        )
+
+    def _compute(self, node: str, effect: Compute) -> None:
+        at = effect.not_before
+        if not isinstance(effect.request, Combine):  # the measured legs include commits
+            at += self._latency.beyond(node, effect.job)
+        begun = perf_counter()  # an executor may wait for its processes to start
+        job = Job(effect.job, effect.request, self._executor.submit(effect.request))
+        self._awaited_s += perf_counter() - begun
+        if isinstance(job.ticket, Scheduled):
+            job.ticket.due = at
+        if self._audit is not None:
+            self._audit(job.number, job.task, None)
+        self._at_work[node, job.number] = job
+        self.schedule(at, node, job, LAST)
+
+    def _set_timer(self, node: str, effect: SetTimer) -> None:
+        self.schedule(effect.at, node, TimerFired(effect.key))
+
+    def _cancel_timer(self, node: str, effect: CancelTimer) -> None:
+        self._cancelled.add(effect.key)
+
+    def _stop(self, node: str, effect: Stop) -> None:
+        """End the run when the aggregator stops. If a trainer crashes, ask the aggregator to
+        stop.
+        """
+        if node == AGGREGATOR:
+            self._ended = self._ended or effect
+        elif effect.verdict == "CRASH":
+            self._step(AGGREGATOR, StopAsked(effect.reason, effect.verdict))
+
+    def _answer(self, node: str, job: Job) -> Event:
+        begun = perf_counter()
+        self._at_work.pop((node, job.number), None)
+        job.ticket = job.ticket or self._executor.submit(job.task)
+        if self._withdraw(node, job):
+            return ComputeFailed(job.number, "dropped")
+        finished = self._finished = job.ticket.wait()
+        self._awaited_s += perf_counter() - begun
+        if finished.is_from_trial:  # the wall time counts all work, or short runs would look fast
+            self._started -= finished.seconds
+        if finished.result is None:
+            self.failures.append(finished)
+            return ComputeFailed(job.number, finished.error or "no result")
+        if self._audit is not None:
+            self._audit(job.number, job.task, finished.result)
+        done = ComputeDone(job.number, self._spill.result(node, finished.result))
+        if self._models is not None:
+            self._models.keep(node, done)
+            self._models.prune(self._aggregator.roster)
+        return done
+
+    def schedule(self, at: int, node: str, entry: Event | Job, tie: float = 0.0) -> None:
+        """Have `node` handle an entry at time `at`. tie: its order among the entries of that time.
+
+        Every message, timer and job passes through here. So this is the hook for a driver with
+        another model of time, which may move an entry, hold it back or drop it.
+        """
+        if self._ties is not None:
+            tie = self._ties.random()
+        elif at <= self._now and tie < LAST:
+            self._soon.append((node, entry))
+            return
+        heappush(self._heap, (max(at, self._now), tie, self._serial, node, entry))
+        self._serial += 1
+
+    def _write(self, node: str, record: Any) -> None:
+        if record.level not in self._levels:
+            return
+        kind = type(record)
+        if kind is AggRound:
+            record = replace(record, vclock_ns=self._now, wall_s=perf_counter() - self._started)
+            self._saw(record)
+        elif kind is AggEval:
+            self._saw(record)
+        elif kind is TrainerRound:
+            record = TrainerRound(*vars(record).values())  # the journal's copy has no measurements
+            record.phases = self._finished.phases | self._coded.pop((node, record.id), {})
+        stamp = self._aggregator.inbox.frontier if node == AGGREGATOR else None
+        self._sink.write(node, self._now, stamp, record)
+
+    def _saw(self, record: AggRound | AggEval) -> None:
+        if self._watcher is not None:
+            self._watcher.saw(self._now, record)
+
+
+@contextmanager
+def _rare_gc() -> Iterator[None]:
+    """Make collections of garbage rare: the loop creates few cycles."""
+    before = gc.get_threshold()
+    gc.set_threshold(*GC_THRESHOLD)
+    try:
+        yield
+    finally:
+        gc.set_threshold(*before)
+
+
+ON_EFFECT: dict[type, Callable[[Simulation, str, Any], None]] = {
+    Emit: Simulation._emit,
+    Send: Simulation._send,
+    Compute: Simulation._compute,
+    SetTimer: Simulation._set_timer,
+    CancelTimer: Simulation._cancel_timer,
+    Stop: Simulation._stop,
+}

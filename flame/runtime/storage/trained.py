@@ -1,0 +1,179 @@
+"""The trained model of a run, `model.safetensors`, with the tensor names of the module."""
+
+from collections.abc import Callable, Collection, Iterator, Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import numpy as np
+import orjson
+
+from flame.core.tensor import Tensor
+from flame.errors import ConfigError
+from flame.folders import weights_file
+from flame.methods.algorithm.state import whole
+from flame.methods.algorithm.wire import frozen_among
+from flame.roles.accountant import Accountant
+from flame.runtime.storage.spent import spent_metadata
+from flame.store.rundir import MOVED
+from flame.system.durable import replacing_durably
+from flame.tasks.task import FROZEN, Facts, OpenTask
+from flame.tensors import bags
+from flame.vectors import Layout, Vector, from_bfloat16, norm, vector
+
+if TYPE_CHECKING:
+    from flame.tasks.pytorch.frozen import FrozenWeights
+
+NAME = "model.safetensors"
+SERVER_STATE = "server.safetensors"
+
+
+def write_model(
+    run: Path,
+    facts: Facts,
+    weights: Mapping[str, Tensor],
+    accountant: Accountant | None = None,
+    state: Mapping[str, Tensor] | None = None,
+) -> None:
+    """Write the model, and how far training has moved it: the scale of a gap to another one.
+
+    state: what the server of an algorithm keeps besides the model.
+    """
+    state = whole(state or {})
+    if state:
+        with replacing_durably(run / SERVER_STATE) as aside:
+            bags.write(aside, state)
+    moved = norm(vector(weights["theta"]) - vector(facts.init["theta"]))
+    (run / MOVED).write_bytes(orjson.dumps({"moved": moved}))
+    named = tensors_by_name(facts, weights, frozen_among(state, facts.frozen))
+    with replacing_durably(run / NAME) as aside:
+        bags.write(aside, named, spent_metadata(facts, accountant))
+
+
+def read_start(
+    start_from: str, facts: Facts, task: OpenTask, warn: Callable[[str], None]
+) -> dict[str, Tensor]:
+    """Read the first weights, under the model's names or those of peft. Raises ConfigError."""
+    file = weights_file(start_from)
+    if file != Path(start_from) and (weights := _read_adapter(file, facts, task, warn)):
+        return weights
+    try:
+        weights = read_weights(file, facts)
+    except ConfigError:
+        with suppress(OSError):
+            if file.is_file() and (weights := _read_adapter(file, facts, task, warn)):
+                return weights
+        raise
+    frozen = getattr(task, "frozen", None) if facts.frozen else None
+    for text in unloaded_weights(file, facts, frozen):
+        warn(text)
+    return weights
+
+
+def _read_adapter(
+    file: Path, facts: Facts, task: OpenTask, warn: Callable[[str], None]
+) -> dict[str, Tensor]:
+    from flame.tasks.pytorch.adapters import read_adapter
+
+    layouts, first = _layouts(facts), dict[str, Tensor]()
+    for part, layout in layouts.items():
+        first |= layout.split(facts.init[part])
+    if not (named := read_adapter(file, task, first, warn)):
+        return {}
+    if rest := [name for name in first if name not in named]:
+        warn(
+            f"`{file}` has only the adapter, so {len(rest)} tensors such as `{rest[0]}` begin anew"
+        )
+    return {part: layout.join(first | named) for part, layout in layouts.items()}
+
+
+def _layouts(facts: Facts) -> dict[str, Layout]:
+    return {"theta": facts.layout} | ({"buffers": facts.buffers} if facts.buffers else {})
+
+
+def read_weights(path: Path, facts: Facts) -> dict[str, Tensor]:
+    """Read the weights for a model from a file.
+
+    Raises ConfigError if it can't be read, or belongs to another model.
+    """
+    layouts = _layouts(facts)
+    try:
+        named = _read_tensors(path, {name for layout in layouts.values() for name in layout.names})
+        return {part: layout.join(named) for part, layout in layouts.items()}
+    except OSError as error:
+        raise ConfigError(
+            f"`{path}` can't be read: {error.strerror}",
+            "give a safetensors file, a `state_dict` from `torch.save`, or an adapter's folder",
+        ) from None
+    except ValueError as error:
+        raise ConfigError(
+            f"`{path}` doesn't match the model: {error}", "use weights of the same model"
+        ) from None
+
+
+def unloaded_weights(path: Path, facts: Facts, frozen: "FrozenWeights | None") -> Iterator[str]:
+    """Yield a warning if a file that `read_weights` has taken has other frozen weights.
+
+    frozen: has those that are too large for the facts.
+    """
+    small = {name: each for name, each in facts.rest.items() if isinstance(each, Tensor)}
+    if not (names := dict.fromkeys([*facts.frozen, *small])):
+        return
+
+    def own(name: str) -> Vector | None:
+        if name in small:
+            return _as_array(small[name])
+        return frozen.values(name) if frozen else None
+
+    saved = _read_tensors(path, {*facts.layout.names}, names)
+    others = [name for name in names if name in saved and not _is_near(saved[name], own(name))]
+    if others:
+        more = f" and {len(others) - 1} more" if len(others) > 1 else ""
+        yield (
+            f"`{path}` has other values for the frozen `{others[0]}`{more}, but `start_from` loads"
+            " only what is trained; load the file in the task's `model`"
+        )
+
+
+def _as_array(values: Tensor) -> Vector:
+    return vector(from_bfloat16(values, "float32"))
+
+
+def _is_near(saved: Tensor, own: Vector | None) -> bool:
+    """A file may have the same weights in 16 bits."""
+    if own is None:
+        return True
+    one, other = _as_array(saved).ravel(), own.ravel()
+    return one.shape == other.shape and np.allclose(one, other, 2**-7, 1e-6, equal_nan=True)
+
+
+def _read_tensors(path: Path, wanted: set[str], also: Collection[str] = ()) -> dict[str, Tensor]:
+    """flame's own files need no torch."""
+    with suppress(ValueError):
+        named = bags.unpack(path.read_bytes())
+        if named.keys() >= wanted:
+            return {name: from_bfloat16(each, "float32") for name, each in named.items()}
+    from flame.tasks.pytorch.saved import read_state
+
+    return read_state(path, wanted, also)
+
+
+def read_frozen(run: Path, facts: Facts) -> dict[str, Tensor]:
+    """Return the frozen weights that an algorithm has replaced, to add to those of its model."""
+    file = run / SERVER_STATE
+    state = bags.unpack(file.read_bytes()) if facts.frozen and file.exists() else {}
+    return {FROZEN + name: values for name, values in frozen_among(state, facts.frozen).items()}
+
+
+def tensors_by_name(
+    facts: Facts, weights: Mapping[str, Tensor], frozen: Mapping[str, Tensor]
+) -> dict[str, Tensor]:
+    sent = facts.layout.split(weights["theta"]) | (
+        facts.buffers.split(weights["buffers"]) if facts.buffers else {}
+    )
+    for name, dtype in facts.integers.items():
+        whole = vector(sent[name]).round().astype(dtype)
+        sent[name] = Tensor(dtype, sent[name].shape, whole.tobytes())
+    rest = facts.rest.items()
+    others = {name: sent[each] if isinstance(each, str) else each for name, each in rest}
+    return sent | others | dict(frozen)

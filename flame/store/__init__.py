@@ -1,0 +1,1 @@
+"""Run folders: what they hold, and which runs are the same."""

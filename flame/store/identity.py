@@ -1,0 +1,148 @@
+"""The identity of a stored run: its settings, code, values, data and frozen weights.
+
+Whatever reuses, continues, shows or removes runs asks here. The fingerprint has settings and code,
+and the `Origin` has the rest. Nothing here executes a user's code.
+
+    compare       what differs between two origins, and what couldn't be compared
+    compare_runs  the same for two stored runs
+    proof_of      what is equal only for runs that are known to repeat each other
+
+Another device, processor or library changes only the last bits, so that is allowed, and said. So is
+other code of flame itself (`flame_code`), since most of its edits change no result. Frozen weights
+that differ between seeds get only a note.
+"""
+
+from collections.abc import Hashable, Sequence
+from dataclasses import dataclass, field
+
+import orjson
+
+from flame.config.checks.differences import as_counted
+from flame.config.condition import Condition
+from flame.policies.plugins import outside
+from flame.store.arms import is_finished
+from flame.store.origin import Origin, host_differences, origin_of
+from flame.store.rundir import RunDir
+from flame.store.user_values import other_values, uncompared_values
+from flame.user_code.value_texts import ValueText
+
+
+def settings_without_code(condition: Condition) -> str:
+    """Return all settings that decide as text, without the digests of plug-ins."""
+    plain = as_counted(condition.model_dump(mode="json", exclude={"limits"}))
+    text = orjson.dumps(plain, option=orjson.OPT_SORT_KEYS).decode()
+    for policy in outside(condition):
+        text = text.replace(f'"source":"{policy.source}"', "")
+    return text
+
+
+def draws_of(condition: Condition) -> str:
+    """Return the settings that determine the split of the data, and the first weights."""
+    names = {"seed", "task", "partition", "clients", "start_from"}
+    return condition.model_dump_json(include=names)
+
+
+@dataclass(slots=True)
+class Differences:
+    """The result of comparing runs.
+
+    inputs: what makes them different experiments. remarks: what else the user should know.
+    uncompared: the user's variables and datasets that may differ, but cost no run.
+    """
+
+    inputs: list[str] = field(default_factory=list)
+    remarks: list[str] = field(default_factory=list)
+    uncompared: list[str] = field(default_factory=list)
+
+    def __str__(self) -> str:
+        return " and ".join(self.inputs)
+
+
+def compare(
+    one: Origin,
+    other: Origin,
+    *,
+    same_draws: bool = True,
+    seeds: Sequence[int] = (),
+) -> Differences:
+    """Name what differs.
+
+    same_draws: whether `draws_of` their conditions is the same. If not, they may well have other
+        splits and first weights.
+    seeds: those of the two runs, if a value such as `args.seed` may follow them.
+    """
+    found = Differences(remarks=[*host_differences(one.hosts, other.hosts)])
+    found.uncompared += uncompared_values(one, other)
+    found.uncompared += [name for name in other.sites if not one.sites.get(name)]
+    used = {name: (one.used.get(name, ""), now) for name, now in other.used.items()}
+    found.uncompared += [name for name, both in used.items() if not _are_comparable(*both)]
+    changed = [name for name, both in used.items() if _are_comparable(*both) and _differ(*both)]
+    if edited := edited_modules(one, other):
+        found.inputs.append(f"other code in {edited}")
+    if values := other_values(one, other, seeds):
+        found.inputs.append(values)
+    sites = [name for name in one.sites if _differ(one.sites[name], other.sites.get(name))]
+    has_other_split = same_draws and _differ(one.data, other.data)
+    is_comparable = _form(one.contents) == _form(other.contents)
+    if has_other_split or (is_comparable and _differ(one.contents, other.contents)):
+        found.inputs.append("other data")
+    elif sites:  # a client's test set may follow the split of the training data
+        findings = found.inputs if one.data == other.data else found.remarks
+        findings.append(f"other data in `{'` and `'.join(sites)}`")
+    elif changed:
+        found.inputs.append(f"other data in `{'` and `'.join(changed)}`")
+    elif not same_draws and _differ(one.contents, other.contents):
+        found.remarks.append(
+            "other kinds of digests, so it isn't checked that their data are equal"
+        )
+    if _differ(one.frozen, other.frozen):
+        if same_draws:
+            found.inputs.append("another model")
+        else:
+            found.remarks.append("other models, as when frozen weights are drawn from the seed")
+    if same_draws and _differ(one.init, other.init) and not found.inputs:
+        if found.remarks:
+            found.remarks.append("other first weights, as when hosts round their draws otherwise")
+        else:
+            found.inputs.append("other first weights")
+    return found
+
+
+def compare_runs(one: RunDir, other: RunDir, seeds: Sequence[int] = ()) -> Differences:
+    """Compare the inputs of two stored runs. Raises TelemetryError."""
+    same_draws = draws_of(one.condition) == draws_of(other.condition)
+    return compare(origin_of(one), origin_of(other), same_draws=same_draws, seeds=seeds)
+
+
+def proof_of(run: RunDir) -> Hashable:
+    """Return all that a run has recorded of its identity. Raises TelemetryError.
+
+    A user's code may read what no digest has, so the results of such a run count too.
+    """
+    origin, results = origin_of(run), []
+    values = {(name, ValueText.parse(text)[:2]) for name, text in (origin.values or {}).items()}
+    if run.condition.external and is_finished(run):
+        results += run.telemetry.frame("agg_round").select("model").tail(1).rows()
+        results += run.telemetry.frame("agg_eval").select("loss", "score").tail(1).rows()
+    data = origin.data, origin.contents, *filter(None, origin.sites.values()), *origin.used.values()
+    settings = run.run_fp, run.corrections
+    return settings, frozenset(values), data, origin.frozen, origin.init, repr(results)
+
+
+def _form(contents: str | None) -> str:
+    """Return the suffix by which a digest says how it was computed."""
+    return (contents or "").partition("-")[2]
+
+
+def _are_comparable(one: str, other: str) -> bool:
+    return bool(one and other) and _form(one) == _form(other)
+
+
+def _differ(one: str | None, other: str | None) -> bool:
+    return one is not None and other is not None and one != other
+
+
+def edited_modules(one: Origin, other: Origin) -> str:
+    """Name the files that both have, but with other code."""
+    before, after = one.modules or {}, other.modules or {}
+    return ", ".join(f"`{file}`" for file in before if _differ(before[file], after.get(file)))

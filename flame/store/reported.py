@@ -1,0 +1,173 @@
+"""Which runs are reported. Tables, plots, figures, the scripts and the portal all ask `report`.
+
+Of the runs in a folder, an arm has the last wanted whole one of each seed. Left out are the runs
+of former winners of a tuning, seeds that the experiment itself doesn't ask for, and real runs
+beside their simulation. So are seeds by rules since corrected, beside newer ones. Otherwise, a run
+that the user has named counts all the same.
+"""
+
+from collections import Counter, defaultdict
+from collections.abc import Collection, Hashable, Iterable, Iterator
+from dataclasses import dataclass
+from functools import cache
+from pathlib import Path
+from typing import Generic, TypeVar
+
+from flame.store.arms import ArmKey, arm_of, is_whole
+from flame.store.curve_file import CurveFile
+from flame.store.files.sweep_mark import is_of_sweep, swept_seeds_note
+from flame.store.flame_code import code_edits
+from flame.store.origin import flame_edits
+from flame.store.rundir import RunDir
+from flame.store.winners import Winner, Winners
+from flame.system.quoting import shell_word
+
+LEFT_OUT = "runs left out: "
+REPLACED, SWEPT = "of former winners of the tuning", "of other seeds"
+
+
+@dataclass(frozen=True, eq=False, kw_only=True)
+class ListedRun:
+    """What decides whether a run is reported.
+
+    arm: equal for all seeds of a condition.
+    is_chosen: it was named itself, and not found in a folder; or somebody has saved its curve.
+    winner: the result of the tuning that has chosen its settings.
+    is_replaced, is_of_sweep: it was found in a folder, and has the settings of a former winner; or
+        only a sweep has asked for it.
+    has_old_tuning: it was made with today's flame, as by `flame repeat`, but its tuning wasn't.
+    release, corrections: those of `RunDir`.
+    place: orders the arms before the names of runs do.
+    """
+
+    path: Path
+    name: str
+    last_wanted: str
+    run_set: str
+    seed: int
+    run_fp: str
+    arm: ArmKey
+    is_whole: bool
+    is_fork: bool
+    is_chosen: bool
+    winner: Winner | None
+    is_replaced: bool
+    is_of_sweep: bool
+    has_old_tuning: bool
+    release: tuple[int, ...] = ()
+    corrections: frozenset[str] = frozenset()
+    place: int = 0
+
+
+def list_run(run: RunDir, winners: Winners | None = None, *, is_named: bool = False) -> ListedRun:
+    """Read no more of a run than its settings. Raises TelemetryError."""
+    is_replaced = winners is not None and winners.has_replaced(run)
+    winner = winners.of(run) if winners else None
+    return ListedRun(
+        path=run.path,
+        name=run.label,
+        last_wanted=run.last_wanted,
+        run_set=run.name.run_set if run.name else "",
+        seed=run.condition.seed,
+        run_fp=run.run_fp,
+        arm=arm_of(run),
+        is_whole=is_whole(run),
+        is_fork=run.parent is not None,
+        is_chosen=is_named or isinstance(run, CurveFile),
+        winner=winner,
+        has_old_tuning=bool(winner and code_edits(winner.flame) and not flame_edits(run)),
+        release=run.release,
+        corrections=run.corrections,
+        is_replaced=is_replaced and not is_named,
+        is_of_sweep=is_of_sweep(run) and not is_named,
+    )
+
+
+def list_runs(runs: Iterable[RunDir]) -> list[ListedRun]:
+    """List each run with the winners of its own folder."""
+    winners_in = cache(Winners)
+    return [list_run(run, winners_in(run.path.parent)) for run in runs]
+
+
+def old_tunings(runs: Iterable[ListedRun]) -> Iterator[str]:
+    """Say which new runs have settings that other code of flame has chosen."""
+    if names := sorted({run.winner.baseline for run in runs if run.winner and run.has_old_tuning}):
+        yield (
+            f"the tuning of `{'`, `'.join(names)}` is from other code than today's, which may"
+            " choose otherwise; run the experiment with `--rerun-outdated` (`rerun_outdated=True`)"
+        )
+
+
+def is_in_scope(run: RunDir, run_set: str | None, winners: Winners) -> bool:
+    """Whether a run of a folder is looked at. Tuning runs are only if their experiment is named."""
+    if run_set is None:
+        return winners.tuned_by(run) is None
+    return run.name is not None and run.name.run_set == run_set.replace("_", "-")
+
+
+R = TypeVar("R", bound=ListedRun)
+
+
+def with_outdated_rules(runs: Collection[R]) -> set[R]:
+    """Return the runs that followed a wrong rule, where a run of a later release here didn't."""
+    kinds = {(run.release, run.corrections) for run in runs}
+    return {
+        run
+        for run in runs
+        if any(release > run.release and run.corrections - its for release, its in kinds)
+    }
+
+
+@dataclass(frozen=True)
+class ReportedRuns(Generic[R]):
+    """arms: the runs of each, by seed. left_out: the others, oldest first, with the reason."""
+
+    arms: list[list[R]]
+    left_out: dict[R, str]
+
+    def left_out_as(self, reason: str) -> list[R]:
+        return [run for run, why in self.left_out.items() if why == reason]
+
+    def notes(self) -> Iterator[str]:
+        """Say what was left out, and how to see it."""
+        if counts := Counter(why for why in self.left_out.values() if why != SWEPT):
+            note = LEFT_OUT + ", ".join(f"{count} {why}" for why, count in counts.items())
+            for run in self.left_out_as(REPLACED)[-1:]:
+                note += f"; to see one, name it: `flame table {shell_word(run.path)}`"
+            yield note
+        yield from filter(None, [swept_seeds_note(run.seed for run in self.left_out_as(SWEPT))])
+
+
+def report(listed: Iterable[R]) -> ReportedRuns[R]:
+    """Group runs into arms. One that isn't whole is never averaged: if chosen, it stands alone."""
+    runs = sorted(listed, key=lambda run: (run.place, run.name))
+    simulated = {run.run_fp for run in runs if run.is_whole and run.arm.kind == "sim"}
+    asked = defaultdict[Hashable, set[int]](set)
+    for run in runs:
+        if run.is_whole and not run.is_of_sweep:
+            asked[run.run_set, run.arm].add(run.seed)
+    arms, left_out = defaultdict[Hashable, dict[int, R]](dict), dict[R, str]()
+    for run in runs:
+        key = run.run_set, run.arm
+        if not run.is_whole and run.is_chosen:
+            arms[run.path][run.seed] = run
+        elif not run.is_whole:
+            left_out[run] = "forked" if run.is_fork else "unfinished"
+        elif run.is_replaced:
+            left_out[run] = REPLACED
+        elif asked[key] and run.seed not in asked[key]:
+            left_out[run] = SWEPT
+        elif run.arm.kind == "real" and run.run_fp in simulated and not run.is_chosen:
+            left_out[run] = "real with a simulation"
+        else:
+            *earlier, arms[key][run.seed] = sorted(
+                filter(None, [arms[key].get(run.seed), run]),
+                key=lambda each: (each.place, each.last_wanted),
+            )
+            left_out |= dict.fromkeys(earlier, "replaced by later ones")
+    for arm in arms.values():
+        # All seeds of a release go together, or chance events would choose the seeds of a mean.
+        releases = {run.release for run in with_outdated_rules(arm.values())}
+        old = [run for run in arm.values() if run.release in releases]
+        left_out |= {arm.pop(run.seed): "by rules since corrected" for run in old}
+    return ReportedRuns([[arm[seed] for seed in sorted(arm)] for arm in arms.values()], left_out)

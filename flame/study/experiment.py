@@ -1,0 +1,240 @@
+"""`flame.experiment`: several algorithms and seeds from Python, side by side and perhaps tuned."""
+
+import warnings
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
+from functools import partial
+from inspect import Signature, signature
+from itertools import islice
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Unpack
+
+from pydantic import BaseModel
+
+from flame.analysis.choosing import joined_doubts
+from flame.analysis.results import Results, in_given_order
+from flame.config.arguments import arguments_of, as_lists, condition_at
+from flame.config.baselines import baseline_fields
+from flame.config.checks.call_arguments import as_world
+from flame.config.checks.namesakes import check_namesakes
+from flame.config.condition import Condition
+from flame.config.experiments import Resolved
+from flame.config.files.sweeps import Point, limit_runs
+from flame.config.files.tune import parse_tune
+from flame.config.fingerprint import run_fp
+from flame.config.layers import NOTHING
+from flame.config.world import World
+from flame.core.limits import MAX_RUNS
+from flame.errors import ComparisonWarning, ConfigError, plain_values, without_flags
+from flame.launch.bad_endings import log_endings
+from flame.launch.preflight.checks.audit import warn_of_classes
+from flame.launch.preflight.checks.before_run import check_possible
+from flame.launch.results.notebook import count_runs, default_ui
+from flame.launch.resumption.decision import UNCHANGED
+from flame.launch.ui import Ui
+from flame.study import study
+from flame.study.local_processes import MakeUi
+from flame.study.planned_runs import Arm, RunBatch, trial_arms, with_uncompared_of
+from flame.study.relay import Relay, Report
+from flame.system.one_call import one_call
+from flame.system.quoting import name_part
+from flame.system.short_errors import with_short_errors
+from flame.system.warning import Notice, heard_by, inform, kind_of, tell, warn_user
+from flame.tasks.generators import keep_generators
+from flame.tasks.grad_mode import with_gradients
+from flame.tasks.task import TaskWarning
+from flame.user_code.code import among_seeds
+
+if TYPE_CHECKING:
+    from flame.config.condition_arguments import ConditionArguments
+else:
+    ConditionArguments = dict
+
+
+@with_short_errors
+@keep_generators()
+@with_gradients()
+@heard_by(tell, kind_of)  # the runs are alike
+@one_call()
+@without_flags()
+def experiment(
+    algorithms: Sequence[Any],
+    *,
+    seeds: Iterable[int] = (1, 2, 3),
+    tune: Mapping[str, Any] | None = None,
+    world: World | str = "sim",
+    run_set: str = "custom",
+    runs: Path | str = "runs",
+    rerun_outdated: bool = False,
+    **settings: Unpack[ConditionArguments],
+) -> Results:
+    """Run each algorithm with each seed, on all cores, and return the results of just these runs.
+
+    Finished runs are kept and interrupted ones resumed, so a second call computes only what is new.
+    Several jobs that make the same call share the runs.
+
+    algorithms: each is the name of a baseline, a method or its class, or a dict of settings.
+    seeds: those of the reported runs.
+    tune: what an experiment's [section](../experiments.md#tuning) of this name has. Each algorithm
+        then runs at the best point of its grid. In `override`, it has the name of its table row.
+    world: `"sim"`, `"real"`, or a `World`. Real runs go one after another, and tuning is simulated.
+    runs: the folder for run directories.
+    settings: the arguments of a `Condition` that all algorithms share. Their own ones win.
+    run_set: the name of the experiment, which becomes part of the directories' names.
+    rerun_outdated: use no earlier run that another version of flame made.
+
+    Raises ConfigError for an invalid setting, and if a run has crashed or was stopped; the others
+    are finished first. Ctrl-C and TERM act as in `flame.run`.
+    """
+    world = as_world(world)
+    if isinstance(algorithms, str | Mapping | BaseModel) or not isinstance(algorithms, Iterable):
+        algorithms = [algorithms]
+    if not isinstance(seeds, Iterable):
+        raise ConfigError(f"`seeds` is `{seeds}`", "give a list, such as `seeds=[1, 2, 3]`")
+    shared = ConditionArguments(**settings)  # Jedi completes what this call takes
+    algorithms, seeds = [*algorithms], [*islice(seeds, MAX_RUNS + 1)]
+    limit_runs("flame.experiment", len(algorithms) * len(seeds))
+    every = [arguments_of(each, shared) for each in algorithms]
+    name, folder = name_part(run_set).replace("_", "-"), Path(runs)
+    ui = _ScriptUi()
+
+    def arms_at(points: Sequence[Point]) -> list[Arm]:
+        return [
+            Arm({}, _resolved(name, arguments, point, seed), is_reported=True)
+            for arguments, point in zip(every, points, strict=True)
+            for seed in seeds
+        ]
+
+    with among_seeds(len(seeds)):
+        arms = arms_at([{}] * len(every))
+        _check(arms, world)
+        _check_shared([arm.resolved for arm in arms[:: len(seeds)]], algorithms, shared)
+        if tune is not None:
+            names = [arm.condition.name for arm in arms[:: len(seeds)]]
+            section = parse_tune(as_lists(plain_values(tune)), names, "tune")
+            section = section.reporting(seeds, is_one_job=len(seeds) == 1)
+            searches = [
+                section.search(name, baseline, partial(condition_at, arguments))
+                for baseline, arguments in zip(names, every, strict=True)
+            ]
+            _check([arm for search in searches for arm in trial_arms(search)], World())
+            chosen = study.tune(searches, world, folder, ui, rerun_outdated=rerun_outdated)
+            for doubt in joined_doubts(winner for _, winner in chosen):
+                warn_user(doubt, ComparisonWarning)
+            arms = arms_at([point for point, _ in chosen])
+        study.finish([batch := RunBatch(arms, world, folder, rerun_outdated)], ui)
+    if kept := sum(arm.decision.action == "keep" for arm in ui.arms):
+        line = f"flame kept {kept} of {len(ui.arms)} runs from `{folder}`, which {UNCHANGED}"
+        inform(with_uncompared_of(line, ui.arms))
+    batch.check_finished()
+    log_endings([arm.done for arm in arms if arm.done])
+    return in_given_order([arm.done.path for arm in arms if arm.done])
+
+
+def _signature() -> Signature:
+    """Name each setting for `help()` and notebooks."""
+    *own, others = signature(experiment).parameters.values()
+    _, *settings, _ = signature(Condition.__init__).parameters.values()
+    shared = [each for each in settings if each.name != "seed"]
+    return signature(experiment).replace(parameters=[*own, *shared, others])
+
+
+experiment.__signature__ = _signature()  # type: ignore[attr-defined]
+
+
+def _resolved(run_set: str, arguments: Mapping[str, Any], point: Point, seed: int) -> Resolved:
+    condition, own = condition_at(arguments, point, seed), NOTHING
+    with suppress(ConfigError):  # a whole condition needs no experiments.yaml
+        own = baseline_fields(condition.baseline)
+    return Resolved(run_set, condition, {}, own=own, given={*arguments})
+
+
+def _check(arms: Sequence[Arm], world: World) -> None:
+    """Raise what can be known before any run starts."""
+    if not arms:
+        raise ConfigError("the experiment has no runs", "give at least one algorithm and one seed")
+    first_of: dict[str, Arm] = {}
+    for arm in arms:
+        if first_of.setdefault(run_fp(arm.condition), arm) is not arm:
+            remedy = "list each algorithm and seed once"
+            raise ConfigError(f"the experiment has `{arm}` twice", remedy)
+        check_possible(arm.condition, world)
+        warn_of_classes(arm.condition)
+
+
+def _check_shared(
+    each_once: Sequence[Resolved], algorithms: Sequence[Any], shared: Mapping[str, Any]
+) -> None:
+    if len({each.condition.name for each in each_once}) > 1:
+        for each, algorithm in zip(each_once, algorithms, strict=True):
+            own = arguments_of(algorithm, NOTHING)
+            check_namesakes(each.condition, each.own, arguments_of(NOTHING, shared), [own])
+
+
+class _ScriptUi(study.StudyUi):
+    """Warns where the command would refuse. arms: all runs, with those of tuning."""
+
+    def __init__(self) -> None:
+        self.arms: list[Arm] = []
+        self._relayed = _Warnings()
+
+    def on_notice(self, notice: Notice) -> None:
+        is_unfair = (notice.topic, notice.category) == ("settings", ComparisonWarning)
+        if not is_unfair and notice.topic != "verdict":  # `approve` and `log_endings` say these
+            tell(notice)
+
+    def looked_up(self, batch: RunBatch) -> None:
+        self.arms += batch.arms
+
+    def approve(self, checked: study.Checked) -> None:
+        for batch, found in checked:
+            if found.faults and batch.waiting:
+                raise found.faults[0]
+            if found.lacking_disk and batch.waiting:
+                warn_user(
+                    f"the runs may fill this disk: {found.lacking_disk}; give `runs` a folder on"
+                    " another one, or store no tensors for replays, with `flame.World(blobs=0)`",
+                    TaskWarning,
+                )
+            for text in found.unfair:
+                warn_user(text, ComparisonWarning)
+            for text in found.twins:
+                inform(text)
+
+    def relay(self) -> MakeUi:
+        return _relay_warnings
+
+    def display(self, arm: Arm, *, is_here: bool) -> Ui:
+        return default_ui(arm.condition) if is_here else self._relayed
+
+    def follow(self, batch: RunBatch, ended: Iterable[Arm]) -> bool:
+        total, relayed = len(batch.waiting), self._relayed.warnings
+        for _ in count_runs(ended, total) if total > 1 else ended:
+            while relayed:  # here, since only this thread has the user's line below it
+                tell(relayed.pop(0))
+        return True
+
+
+class _Warnings(Ui):
+    """Collects the warnings of all runs."""
+
+    def __init__(self) -> None:
+        self.warnings: list[Notice] = []
+
+    def on_notice(self, notice: Notice) -> None:
+        take = self.warnings.append if notice.category else tell
+        take(notice)
+
+
+def _relay_warnings(send: Callable[[Report], None]) -> Ui:
+    """Let a run warn as it would in the user's program, but through that, which repeats nothing."""
+
+    def show(message: Warning | str, category: type[Warning], *_: Any, **__: Any) -> None:
+        # The caller may not be able to import a class that other code has defined.
+        known = (
+            kind for kind in category.mro() if kind.__module__.startswith(("flame.", "builtins"))
+        )
+        Relay(send).on_notice(Notice(str(message), next(known)))
+
+    warnings.showwarning = show
+    return Relay(send)

@@ -1,0 +1,216 @@
+"""The `Place` of this host: each run has a process of its own, with its cores and its GPU.
+
+Without fork, a new process takes seconds to import torch. There, one whose run has left nothing
+behind (`leftovers`) waits for the next job. If it can't load that, a new process gets the job.
+"""
+
+import os
+from collections import defaultdict, deque
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, suppress
+from dataclasses import replace
+from enum import Enum, auto
+from functools import partial
+from importlib import import_module
+from itertools import count, cycle, islice
+from multiprocessing.process import BaseProcess
+from multiprocessing.util import Finalize
+from queue import Empty, SimpleQueue
+from threading import RLock, Thread
+from typing import NamedTuple
+
+from flame.config.plug_in_code import load_with_code, pickle_with_code
+from flame.launch.ui import Ui
+from flame.runtime.compute.executors import (
+    enter_process,
+    fork_server,
+    preloaded_modules,
+    without_main,
+)
+from flame.runtime.compute.pool_process import END_S
+from flame.runtime.compute.task_setting import device_for
+from flame.study.process_reset import Leftovers
+from flame.study.relay import Relay, Report
+from flame.study.run_queue import KILLED, End, Job, NotBegun, describe_failure
+from flame.system.allocation import CORES, usable_cores
+from flame.system.processes import PipeEnd, block_ctrl_c, signal_self
+from flame.user_code.values import LostValues
+
+MakeUi = Callable[[Callable[[Report], None]], Ui]
+"""Makes the `Ui` of a run, given what sends a report to the launcher."""
+IDLE_S = 30.0
+"""How long a process waits for another job."""
+_STARTING = RLock()
+
+
+class _Notice(Enum):
+    """What goes through a pipe besides jobs, reports and ends."""
+
+    STOP = auto()
+    LOADED = auto()
+    STAYS = auto()
+
+
+class ValuesRefused(str):
+    """The end of a run that hasn't begun, since its process lacks a value of the script."""
+
+    __slots__ = ()
+
+
+def shares_of_cores(cores: int, at_once: int, runs: int) -> Iterator[int]:
+    """Yield the cores of each run. The last runs share all of them, so that none stays idle."""
+    for begun in count(0, at_once):
+        together = runs - begun if 0 < runs - begun < at_once else at_once
+        yield from [max(1, cores // together)] * at_once
+
+
+class Processes:
+    """relay: passes on what the runs show. gpus: are dealt to the runs in turn.
+
+    runs: how many will be started, if that is known.
+    """
+
+    def __init__(
+        self, at_once: int, relay: MakeUi = Relay, gpus: Sequence[str] = (), runs: int = 0
+    ) -> None:
+        self.at_once, self._relay = at_once, relay
+        self._free_gpus = deque(islice(cycle(gpus), at_once))
+        self._cores = shares_of_cores(usable_cores(), at_once, runs)
+        self._idle = defaultdict[str, list[_Child]](list)  # by device, whose memory they hold
+
+    def start(self, job: Job) -> "_Process":
+        with _STARTING, ExitStack() as taken:
+            cores = next(self._cores)
+            if self._free_gpus and device_for(job.condition, job.world.device) != "cpu":
+                gpu = self._free_gpus.popleft()
+                taken.callback(self._free_gpus.append, gpu)
+                # A pool would take the memory that is meant for the other runs.
+                job = replace(job, world=job.world.model_copy(update={"device": gpu, "pool": 0}))
+            # Loading a job executes the user's modules, which need the environment, and may fail.
+            order = _Order(pickle_with_code(job), {**os.environ, CORES: str(cores)})
+            process = _Process(order, self._relay, self._idle[job.world.device])
+            process.taken = taken.pop_all()
+        process.send_order()  # this may wait for the process's imports, so others start meanwhile
+        return process
+
+
+class _Order(NamedTuple):
+    job: bytes
+    environment: dict[str, str]
+
+
+class _Child:
+    """A process and the pipe to it. It is killed when it is dropped, or when Python exits."""
+
+    def __init__(self, relay: MakeUi) -> None:
+        with _STARTING, without_main():
+            context = fork_server()
+            self.pipe, theirs = context.Pipe()
+            libraries = preloaded_modules() if context.get_start_method() == "spawn" else None
+            self.process = context.Process(target=_main, args=(relay, theirs, libraries))
+            with theirs:
+                self.process.start()
+        self.kill = Finalize(self, _kill, (self.process, self.pipe), exitpriority=0)
+
+
+def _kill(process: BaseProcess, pipe: PipeEnd) -> None:
+    process.kill()
+    process.join(END_S)
+    pipe.close()
+
+
+def _send(pipe: PipeEnd, message: object) -> None:
+    with suppress(OSError):  # the other process has ended, which the next read shows
+        pipe.send(message)
+
+
+class _Process:
+    """taken: gives its GPU back."""
+
+    def __init__(self, order: _Order, relay: MakeUi, idle: list[_Child]) -> None:
+        self.taken = ExitStack()
+        self._order, self._relay, self._idle = order, relay, idle
+        self._is_stopped, self._may_retry = False, bool(idle)
+        self._stays = self._has_ended = False
+        self._child = idle.pop() if self._may_retry else _Child(relay)
+
+    def send_order(self) -> None:
+        _send(self._child.pipe, self._order)
+
+    def receive(self, seconds: float) -> Report | End | None:
+        pipe = self._child.pipe
+        try:
+            message: Report | End | _Notice | None = pipe.recv() if pipe.poll(seconds) else None
+        except (EOFError, OSError):
+            if self._is_stopped:  # a run that has begun ends in order
+                raise NotBegun from None
+            message = f"{KILLED}; if memory ran out, use `--pool 0`, or fewer `--jobs` in a sweep"
+        if isinstance(message, _Notice):
+            self._may_retry, self._stays = False, message is _Notice.STAYS
+            return None
+        if isinstance(message, End) and self._may_retry and not self._is_stopped:
+            self._child, self._may_retry = _Child(self._relay), False
+            self.send_order()
+            return None
+        self._has_ended = isinstance(message, End)
+        if self._has_ended and not self._stays:
+            self._child.process.join(END_S)
+        return message
+
+    def stop(self) -> None:
+        self._is_stopped = True
+        _send(self._child.pipe, _Notice.STOP)
+
+    def close(self) -> None:
+        if self._stays and self._has_ended and not self._is_stopped:
+            self._idle.append(self._child)
+        else:
+            self._child.kill()
+        self.taken.close()
+
+
+# ---- in the process of a run
+
+
+def _main(relay: MakeUi, pipe: PipeEnd, libraries: list[str] | None) -> None:
+    """libraries: those that a fork would have found loaded; None in a fork, which makes one run."""
+    block_ctrl_c()  # the launcher passes it on, so a real run would count it twice
+    order: _Order = pipe.recv()
+    enter_process(order.environment)
+    orders, send = SimpleQueue[_Order](), partial(_send, pipe)
+    Thread(target=_listen, args=(pipe, orders), daemon=True).start()
+    for name in libraries or ():
+        import_module(name)
+    with suppress(Empty):
+        while _carry_out(order.job, relay, send, None if libraries is None else Leftovers()):
+            order = orders.get(timeout=IDLE_S)
+            os.environ.clear()
+            os.environ.update(order.environment)
+
+
+def _listen(pipe: PipeEnd, orders: SimpleQueue[_Order]) -> None:
+    with suppress(EOFError, OSError):
+        while (message := pipe.recv()) is not _Notice.STOP:
+            orders.put(message)
+        signal_self()
+
+
+def _carry_out(
+    pickled: bytes, relay: MakeUi, send: Callable[[object], None], leftovers: Leftovers | None
+) -> bool:
+    """Make a run, and send its end. Returns whether this process can make another."""
+    try:
+        job = load_with_code(pickled)
+        if leftovers:
+            leftovers.watch_imports()
+        send(_Notice.LOADED)
+        end = job.run(relay(send))
+        if stays := bool(leftovers and end.verdict != "CRASH" and leftovers.clear()):
+            send(_Notice.STAYS)
+        send(end)
+        return stays
+    except LostValues as lost:
+        send(ValuesRefused(lost))
+    except Exception as error:  # the other runs go on
+        send(describe_failure(error))
+    return False

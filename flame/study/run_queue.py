@@ -1,0 +1,170 @@
+"""Makes several runs at once. Each is a `Job`, and a thread waits for it at a `Place`."""
+
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
+from contextlib import ExitStack, closing
+from contextvars import copy_context
+from dataclasses import dataclass, replace
+from itertools import islice
+from pathlib import Path
+from time import sleep
+from typing import Protocol, TypeVar
+
+from flame.config.condition import Condition
+from flame.config.world import World
+from flame.errors import ConfigError
+from flame.launch.folder.asking import LOOK_S, StopRequest, keeping_signals
+from flame.launch.folder.signals import on_signals
+from flame.launch.preflight.preparing import sharing_trials, with_scripts_precision
+from flame.launch.preflight.trial.notes import TrialNotes
+from flame.launch.resumption.decision import Decision
+from flame.launch.resumption.reuse import reuse
+from flame.launch.run import Run, launching, run, start
+from flame.launch.ui import Ui
+from flame.study.relay import Report
+
+T = TypeVar("T")
+End = Run | str
+"""A run that has ended, or why there is none."""
+KILLED = "its process was killed"
+
+
+@dataclass(frozen=True, slots=True)
+class Job:
+    """The arguments of `flame.run`.
+
+    decision: to go on with a run that the launcher has claimed.
+    trials: those that the launcher has made of it, as in `SharedTrials`.
+    """
+
+    condition: Condition
+    world: World
+    run_set: str
+    runs: Path
+    resume: bool = False
+    rerun_outdated: bool = False
+    for_sweep: bool = False
+    decision: Decision | None = None
+    trials: Mapping[str, TrialNotes] | None = None
+
+    def run(self, ui: Ui) -> Run:
+        """Make the run for a launcher that acts on the verdict INTERRUPTED itself."""
+        with keeping_signals(), ExitStack() as sharing:
+            if self.trials:
+                sharing.enter_context(sharing_trials()).notes.update(self.trials)
+            return self.run_here(ui)
+
+    def run_here(self, ui: Ui | None = None) -> Run:
+        """Make the run as a user's program would."""
+        if self.decision is not None:
+            with launching(self.condition, self.world, ui) as launch:
+                reused = reuse(launch, self.decision, for_sweep=self.for_sweep)
+                return reused or start(launch, self.run_set, self.runs, for_sweep=self.for_sweep)
+        return run(
+            self.condition,
+            self.world,
+            run_set=self.run_set,
+            runs=self.runs,
+            ui=ui,
+            resume=self.resume,
+            rerun_outdated=self.rerun_outdated,
+            for_sweep=self.for_sweep,
+        )
+
+
+class NotBegun(Exception):
+    """A run was stopped before it began."""
+
+
+class Started(Protocol):
+    """A job in another process."""
+
+    def receive(self, seconds: float) -> Report | End | None:
+        """Wait for what it shows next, or its end; None if there is neither. Raises NotBegun."""
+        ...
+
+    def stop(self) -> None:
+        """Ask it to end in order."""
+        ...
+
+    def close(self) -> None:
+        """Kill it, unless it has ended."""
+        ...
+
+
+class Place(Protocol):
+    """Where runs are made, up to `at_once` at a time."""
+
+    at_once: int
+
+    def start(self, job: Job) -> Started: ...
+
+
+class Crew:
+    """Keeps a place busy.
+
+    After Ctrl-C no new run starts, and the others end in order. A second Ctrl-C kills them.
+    """
+
+    def __init__(self, place: Place, say: Callable[[str], None]) -> None:
+        self._place, self._say, self._asked = place, say, StopRequest()
+        self.may_start = True
+
+    def carry_out(
+        self, items: Iterable[T | None], make: Callable[[T], End]
+    ) -> Iterator[tuple[T, End]]:
+        """Yield each item when its run has ended.
+
+        items: each is taken when there is room for it. None means that the next isn't ready yet.
+        make: calls `run` for an item.
+        """
+        waiting, going, at_once = iter(items), dict[Future[End], T](), self._place.at_once
+        has_more = True
+        with ThreadPoolExecutor(at_once) as threads, on_signals(self._on_signal):
+            try:
+                while going or (has_more and self.may_start):
+                    while has_more and self.may_start and len(going) < at_once:
+                        has_more = bool(taken := [*islice(waiting, 1)])
+                        if not taken or (item := taken[0]) is None:
+                            break
+                        going[threads.submit(copy_context().run, make, item)] = item
+                    if has_more and not going:
+                        sleep(LOOK_S)
+                    for ended in wait(going, LOOK_S, FIRST_COMPLETED).done:
+                        item, error = going.pop(ended), ended.exception()
+                        if not isinstance(error, NotBegun):
+                            yield item, describe_failure(error) if error else ended.result()
+            finally:
+                if going:
+                    self._asked.on_signal("an error of the launcher")
+
+    def run(self, job: Job, ui: Ui) -> End:
+        """Make a run at the place, and show its progress."""
+        is_told, job = False, replace(job, world=with_scripts_precision(job.world))
+        with closing(self._place.start(job)) as started:
+            while not self._asked.again:
+                if self._asked.why and not is_told:
+                    is_told = True
+                    started.stop()
+                message = started.receive(LOOK_S)
+                if isinstance(message, Report):
+                    message.show(ui)
+                elif message is not None:
+                    return message
+        return KILLED
+
+    def pass_signals_on(self) -> None:
+        """Give the signals that have stopped the runs their usual effect, such as to raise."""
+        self._asked.pass_on()
+
+    def _on_signal(self, name: str) -> None:
+        self.may_start = False
+        self._asked.on_signal(name)
+        how = "the runs are killed" if self._asked.again else "saving and stopping the runs"
+        self._say(f"{name}: {how}")
+
+
+def describe_failure(error: BaseException) -> str:
+    if isinstance(error, ConfigError):
+        return f"{error.what}; {error.hint}"
+    return f"{type(error).__name__}: {error}"

@@ -1,0 +1,352 @@
+"""The one way to get finished runs, for `flame run`, `sweep`, `figs` and `flame.experiment`.
+
+    1. Decide on each run, by those that are stored (`flame.launch.resumption`).
+    2. Make the pre-flight check, which also says how many runs fit on this machine.
+    3. Make the missing runs: in this process, in several, or on a cluster. Other jobs with the same
+       command take their share (`turns`).
+
+`tune` does that for grids, and records their winners. Nothing here prints or asks: a `StudyUi`
+does. Only pairs are made elsewhere (`flame.launch.pair`).
+"""
+
+import os
+from collections import Counter, defaultdict
+from collections.abc import Callable, Generator, Iterable, Sequence
+from contextlib import closing, suppress
+from dataclasses import replace
+from itertools import chain, takewhile
+from pathlib import Path
+from time import sleep
+
+from flame.analysis.choosing import choose
+from flame.config.files.sweeps import Point
+from flame.config.files.tune import Search, overwritten_differences
+from flame.config.world import World
+from flame.errors import ComparisonWarning, ConfigError
+from flame.launch.folder.asking import LOOK_S
+from flame.launch.policy_guards import own_policies
+from flame.launch.preflight.estimates.memory import memory_of_run
+from flame.launch.preflight.findings import Findings, examine
+from flame.launch.preflight.preparing import counted_trials, sharing_trials
+from flame.launch.results.live.following import VARIABLE as LOG_VARIABLE
+from flame.launch.resumption.decision import decide, with_uncompared
+from flame.launch.run import launching
+from flame.launch.ui import Ui
+from flame.policies.plugins import is_external
+from flame.runtime.compute.task_setting import device_for
+from flame.store.differences import Shown, notes_on_code
+from flame.store.files.caveats import add_caveat
+from flame.store.files.sweep_mark import mark
+from flame.store.winners import Winner, Winners
+from flame.study.local_processes import MakeUi, Processes, ValuesRefused
+from flame.study.planned_runs import IN_ONE_PROCESS, Arm, RunBatch, trial_arms
+from flame.study.relay import Relay
+from flame.study.run_queue import Crew, End, Place, describe_failure
+from flame.study.turns import ArmTurns
+from flame.system.one_call import one_call
+from flame.system.tracebacks import CRASHES
+from flame.system.warning import Notice, heard_by, tell, warn_user
+from flame.tasks.task import TaskWarning
+from flame.tasks.torch_mode import OUT_OF_MEMORY
+from flame.user_code.values import changed_by_runs, named
+
+OTHER_INPUTS = (
+    "a host of Ray had other data or weights than the launcher; copy them there, and repeat the"
+    " command"
+)
+Checked = Sequence[tuple[RunBatch, Findings]]
+
+
+class StudyUi:
+    """Follows a study, and may refuse it. This class shows nothing."""
+
+    keeps_signals = False
+    """Whether Ctrl-C and TERM end only the runs, and not the program too."""
+
+    def on_notice(self, notice: Notice) -> None:
+        """Show a message, or pass it on to the next listener."""
+        tell(notice)
+
+    def signalled(self, text: str) -> None:
+        """A signal is ending the runs of other processes."""
+
+    def looked_up(self, batch: RunBatch) -> None:
+        """Each arm has its decision."""
+
+    def check(self, batch: RunBatch) -> Findings:
+        """Make the pre-flight check."""
+        return examine(*batch.plans)
+
+    def approve(self, checked: Checked) -> None:
+        """Raise unless the missing runs may start."""
+
+    def relay(self) -> MakeUi:
+        """Return what sends the progress of a run from another process."""
+        return Relay
+
+    def display(self, arm: Arm, *, is_here: bool) -> Ui:
+        """Return what follows one run. is_here: it is made in this process."""
+        return Ui()
+
+    def follow(self, batch: RunBatch, ended: Iterable[Arm]) -> bool:
+        """Take each arm when its run has ended. Returns whether the next batch may start."""
+        return not [arm for arm in ended if not arm.well]
+
+
+@one_call()
+def finish(batches: Sequence[RunBatch], ui: StudyUi) -> bool:
+    """Give each arm its run, or the `end` of the attempt. Returns False if `follow` has."""
+    with heard_by(ui.on_notice), sharing_trials() as shared:
+        for batch in batches:
+            if batch.reuses:
+                _look_up(batch)
+            ui.looked_up(batch)
+        checked = [(batch, ui.check(batch)) for batch in batches if batch.plans]
+        ui.approve(checked)
+        for batch in batches:
+            for arm in batch.arms:
+                if arm.done is not None:
+                    batch.request_for(arm).show_instead_of_others(arm.done.path)
+        for batch, found in checked:
+            with closing(carry_out(batch, found, ui, shared.close)) as ended:
+                if not ui.follow(batch, ended):
+                    return False
+    return True
+
+
+def _look_up(batch: RunBatch) -> None:
+    """Decide on each arm, and give each reason once. `looked_up` counts the kept and new runs."""
+    said = Counter[tuple[type[Warning] | None, str]]()
+    for arm in batch.arms:
+        arm.follow(decision := decide(batch.request_for(arm)))
+        if decision.run and not decision.kept:
+            reason = with_uncompared(decision.reason, decision.uncompared)
+            said[TaskWarning if decision.is_unexpected else None, reason] += 1
+        elif batch.is_only_on_cluster and not decision.kept:
+            shorter = replace(batch.request_for(arm), may_extend=True).shorter_runs()
+            said.update((TaskWarning, "begins again, as Ray extends no grid") for _ in shorter[:1])
+        said.update((TaskWarning, text) for text in (*decision.doubts, *decision.remarks))
+    for text in notes_on_code([Shown.of(arm.done) for arm in batch.arms if arm.done]):
+        warn_user(text, TaskWarning)
+    for (category, text), count in said.items():
+        tell(Notice(f"{'one run' if count == 1 else f'each of {count} runs'} {text}", category))
+
+
+def tune(
+    searches: Sequence[Search],
+    asked: World,
+    runs: Path,
+    ui: StudyUi,
+    *,
+    rerun_outdated: bool = False,
+    dry_run: bool = False,
+) -> list[tuple[Point, Winner]]:
+    """Return the best point of each search, and record it. Raises UnfinishedRuns and ConfigError.
+
+    asked: the world of the experiment's own runs. Tuning is simulated, with the telemetry of costs.
+    """
+    for text in overwritten_differences(searches):
+        ui.on_notice(Notice(text, ComparisonWarning))
+    grids = [*map(trial_arms, searches)]
+    by_point = defaultdict[str, list[Arm]](list)  # the pre-flight compares those of one point
+    for arm in chain(*grids):
+        by_point[arm.place].append(arm)
+    simulated = asked if asked.kind == "sim" else World(device=asked.device)
+    world = simulated.model_copy(update={"level": "full"})
+    batch = RunBatch([*chain(*by_point.values())], world, runs, rerun_outdated=rerun_outdated)
+    finish([batch] if batch.arms else [], ui)
+    for grid in grids:
+        has_all = all(arm.done or arm.crash for arm in grid)
+        if grid and not (has_all and any(arm.done for arm in grid)):
+            batch.check_finished()
+
+    chosen = []
+    for search, grid in zip(searches, grids, strict=True):
+        point, winner = choose(search, [arm.done or arm.crash for arm in grid])
+        if not dry_run:
+            Winners(runs).elect(winner, next((arm.done for arm in grid if arm.done), None))
+        chosen.append((point, winner))
+    return chosen
+
+
+def carry_out(
+    batch: RunBatch, found: Findings, ui: StudyUi, close_task: Callable[[], None]
+) -> Generator[Arm, None, None]:
+    """Make the missing runs, and yield each arm when its run has ended.
+
+    close_task: frees what the pre-flight has opened, since other processes open it themselves.
+    """
+    for run_set in {arm.tunes for arm in batch.arms if arm.tunes}:
+        Winners.announce(batch.runs, run_set)
+    for arm in batch.kept:
+        _adopt(arm)
+    make = _with_cluster if batch.cluster else _on_this_host
+    with closing(make(batch, found, ui, close_task)) as ended:
+        yield from map(_adopt, ended)
+
+
+def _on_this_host(
+    batch: RunBatch, found: Findings, ui: StudyUi, close_task: Callable[[], None]
+) -> Generator[Arm, None, None]:
+    waiting = batch.waiting
+    at_once = min(batch.jobs or found.at_once, len(waiting))
+    if at_once < 2 and not batch.is_sweep:
+        needs_processes = yield from _here(batch, waiting, ui, may_leave=not batch.jobs)
+        if not needs_processes:
+            return
+    elif found.is_short and not (batch.is_sweep or batch.jobs or _may_inherit(batch, close_task)):
+        yield from _here(batch, waiting, ui)
+        return
+    if rest := [arm for arm in waiting if not arm.end]:
+        close_task()
+        yield from _elsewhere(
+            batch, rest, Processes(at_once, ui.relay(), found.gpus, len(rest)), ui
+        )
+
+
+def _modules(batch: RunBatch) -> set[str]:
+    return {name for arm in batch.waiting for name in batch.request_for(arm).code.modules}
+
+
+def _may_inherit(batch: RunBatch, close_task: Callable[[], None]) -> bool:
+    """Whether a run could begin with what another has left in a module, a policy or a model."""
+    if _modules(batch) or any(own_policies(arm.condition) for arm in batch.waiting):
+        return True
+    own = [batch.job_for(arm) for arm in batch.waiting if is_external(arm.condition.task)]
+    for job in {repr(each.condition.task): each for each in own}.values():
+        close_task()  # a second model shows what it shares with that of the pre-flight
+        with suppress(ConfigError), launching(job.condition, job.world, Ui()) as launch:
+            if launch.learner.task.shares_weights:
+                return True
+    return False
+
+
+def _with_cluster(
+    batch: RunBatch, found: Findings, ui: StudyUi, close_task: Callable[[], None]
+) -> Generator[Arm, None, None]:
+    """Let Ray make whole runs. Of a single one, and of one that goes on, it gets the clients."""
+    from flame.runtime.compute.cluster import check_device
+    from flame.study.on_ray import Cluster
+
+    waiting, asked, where = batch.waiting, batch.asked, str(batch.cluster)
+    may_stay = not batch.is_only_on_cluster
+    is_single = sum(arm.decision.action == "compute" for arm in waiting) < 2
+    if may_stay and (is_single or os.environ.get(LOG_VARIABLE)):  # live logs are written here
+        yield from _here(batch, waiting, ui)
+        return
+    try:
+        for device in {device_for(arm.condition, asked.device) for arm in waiting}:
+            check_device(where, device, asked.gpus)
+        jobs = None if may_stay else batch.jobs
+        cluster = Cluster(where, memory_of_run(found.machine), jobs, asked.gpus)
+    except ConfigError:  # its hosts may still have room for a client
+        if not may_stay:
+            raise
+        yield from _here(batch, waiting, ui)
+        return
+    close_task()
+    yield from _elsewhere(batch, waiting, cluster, ui)
+    for arm in waiting:  # each host reads its own copy of the data
+        if (made := arm.done) and not (decision := decide(batch.request_for(arm))).kept:
+            arm.follow(decision)
+            add_caveat(made.path, OTHER_INPUTS)
+            warn_user(f"`{made.label}` is left out: {OTHER_INPUTS}", ComparisonWarning)
+
+
+def _adopt(arm: Arm) -> Arm:
+    """A run that a sweep has made becomes the experiment's own when that asks for it."""
+    if arm.done is not None and arm.is_reported:
+        mark(arm.done.path, is_of_sweep=False)
+    return arm
+
+
+def _here(
+    batch: RunBatch, arms: Sequence[Arm], ui: StudyUi, *, may_leave: bool = False
+) -> Generator[Arm, None, bool]:
+    """Make runs in this process: on one core, with memory for one, with `--pool 0`, or if short.
+
+    If a run changes a user's variable, the next would begin with that. So with `may_leave`, this
+    stops and returns True; otherwise it warns. Other state isn't seen, such as a cache that draws
+    random numbers only when it is filled.
+    """
+    modules = _modules(batch) if len(arms) > 1 and batch.world.kind == "sim" else set()
+    before = changed_by_runs(modules)
+    with closing(ArmTurns(batch, arms)) as turns:
+        for arm in turns:
+            if arm is None:
+                sleep(LOOK_S)
+                continue
+            if not arm.end:
+                _make_here(batch, arm, ui)
+            turns.release(arm)
+            yield arm
+            if arm.has_quit or (arm.is_interrupted and ui.keeps_signals):
+                return False
+            if may_leave and changed_by_runs(modules) - before:
+                return True
+    if names := sorted({name for name, _ in changed_by_runs(modules) - before}):
+        warn_user(
+            f"the runs have shared one process, so each began with what the last had left in"
+            f" {named(names)}; unless that is only a log or a cache of data, make it in your class",
+            ComparisonWarning,
+        )
+    return False
+
+
+def _make_here(batch: RunBatch, arm: Arm, ui: StudyUi) -> None:
+    job, token = batch.job_for(arm), CRASHES.set(crashes := list[Exception]())
+    try:
+        with closing(ui.display(arm, is_here=True)) as shown:
+            arm.take(job.run(shown) if ui.keeps_signals else job.run_here(shown))
+    except Warning:  # the user's filters have made it an error
+        raise
+    except Exception as error:  # the other runs go on
+        arm.end, arm.error = describe_failure(error), error
+    finally:
+        CRASHES.reset(token)
+    # The frames of an error hold model and data, whose memory the next runs may need.
+    if crashes and OUT_OF_MEMORY not in arm.crash and not any(each.error for each in batch.arms):
+        arm.error = crashes[0]
+
+
+def _elsewhere(
+    batch: RunBatch, waiting: Sequence[Arm], place: Place, ui: StudyUi
+) -> Generator[Arm, None, None]:
+    may_stay = batch.cluster is not None and not batch.is_only_on_cluster
+
+    def make(arm: Arm) -> End:
+        if arm.end:
+            return arm.end
+        job = batch.job_for(arm)
+        if may_stay and job.decision:
+            return ""
+        if may_stay:
+            job = replace(job, world=job.world.model_copy(update=IN_ONE_PROCESS))
+        elif "pool" not in job.world.model_fields_set:  # flame's own processes may fork
+            job = replace(job, world=job.world.model_copy(update={"pool": "auto"}))
+        job = replace(job, trials=counted_trials(job.condition))
+        return crew.run(job, ui.display(arm, is_here=False))
+
+    crew, refusals = Crew(place, ui.signalled), list[str]()
+    with closing(ArmTurns(batch, waiting)) as turns:
+        for arm, end in crew.carry_out(takewhile(lambda _: not refusals, turns), make):
+            turns.release(arm)
+            if isinstance(end, ValuesRefused):
+                refusals.append(end)
+                continue
+            if may_stay and isinstance(end, str) and not arm.end:
+                if end:  # the hosts may lack a file that only the server reads
+                    text = f"a run stays here, and Ray gets its clients, since it failed {end}"
+                    warn_user(text, TaskWarning)
+                continue
+            arm.take(end)
+            if arm.is_interrupted and ui.keeps_signals and not batch.is_sweep:
+                crew.may_start = False
+            yield arm
+    if not ui.keeps_signals:
+        crew.pass_signals_on()
+    if refusals and crew.may_start:
+        warn_user(f"the runs stay in one process: {refusals[0]}", TaskWarning)
+        batch.world = batch.world.model_copy(update={"pool": 0})
+    if (refusals or may_stay) and crew.may_start:
+        yield from _here(batch, [arm for arm in waiting if not arm.end], ui)

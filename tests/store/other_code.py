@@ -1,0 +1,34 @@
+"""Lets flame believe that one of its files was edited, without editing it."""
+
+import shutil
+from contextlib import contextmanager
+from unittest.mock import patch
+
+from flame.store import flame_code
+from flame.system import marks
+from flame.system.source import ROOT, running_source
+
+POLICY = "flame/policies/rate/felix.py"
+
+
+@contextmanager
+def edited_flame(file=POLICY, addition=b"LIMIT = 2\n"):
+    """The runs that are made inside were made with other code than those outside."""
+    source = {**running_source(), file: running_source()[file] + addition}
+    flame_code.todays_code.cache_clear()
+    try:
+        with (
+            patch.object(flame_code, "running_source", lambda: source),
+            patch.object(marks, "running_source", lambda: source),
+        ):
+            yield
+    finally:
+        flame_code.todays_code.cache_clear()
+
+
+@contextmanager
+def source_on_disk(folder):
+    """flame looks for later edits in a copy of itself, which this makes in the folder."""
+    shutil.copytree(ROOT, folder / "flame", ignore=shutil.ignore_patterns("__pycache__"))
+    with patch.multiple("flame.system.source", ROOT=folder / "flame", _LATER=[]):
+        yield
