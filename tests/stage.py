@@ -20,7 +20,7 @@ from flame.core.events import ComputeDone, Event, Received, Started, TimerFired
 from flame.core.messages import Assign, Payload, Update
 from flame.core.tensor import Tensor
 from flame.core.time import SECOND
-from flame.roles.server import Aggregator
+from flame.roles.server import ServerRole
 from flame.tasks.task import Facts
 from flame.telemetry.records import Level
 from flame.vectors import Layout, tensor, vector
@@ -113,7 +113,7 @@ class Stage:
         bins = getattr(self.condition.task, "bins", 3)
         theta, samples = numbers(*self.init), dict.fromkeys(self.condition.nodes, 8)
         facts = Facts(Layout.whole(theta), {"theta": theta}, samples, "", "", bins=bins)
-        self.machine = Aggregator(self.condition, facts, self.level)
+        self.machine = ServerRole(self.condition, facts, self.level)
 
     @property
     def theta(self) -> tuple[float, ...]:

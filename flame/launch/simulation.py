@@ -28,11 +28,11 @@ from flame.runtime.compute.meter import Meter
 from flame.runtime.compute.reusing import ReusingExecutor
 from flame.runtime.compute.sizing import combining_here, local_executor
 from flame.runtime.compute.stacked import why_alone
-from flame.runtime.simulation import State
+from flame.runtime.simulation import SimulationState
 from flame.runtime.storage.checkpoint import Checkpoint, keeper
 from flame.runtime.storage.client_models import ClientModelFiles
 from flame.runtime.storage.run_files import (
-    Books,
+    RunFiles,
     open_books,
     run_meta,
     verdict_of,
@@ -102,10 +102,10 @@ def _keep_error(path: Path, traceback: str, error: Exception | None) -> None:
 
 def _run_simulation(
     path: Path,
-    books: Books,
+    books: RunFiles,
     prepared: PreparedRun,
     watcher: "_Watcher",
-    kept: State | None,
+    kept: SimulationState | None,
 ) -> Verdict:
     condition, world, learner = prepared.condition, prepared.world, prepared.learner
     facts = learner.facts

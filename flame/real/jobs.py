@@ -12,7 +12,7 @@ from flame.system.clocks import monotonic_ns
 
 
 @dataclass(slots=True)
-class Job:
+class RunningComputation:
     """A running computation. Times are monotonic ns.
 
     decode: time spent decoding its assignment.

@@ -51,7 +51,7 @@ from flame.real.transport.liveness import Liveness
 from flame.real.transport.mqtt import Inbound
 from flame.real.transport.session import Dispatches, life_of
 from flame.roles.inbox import UPDATE
-from flame.roles.server import Aggregator
+from flame.roles.server import ServerRole
 from flame.roles.stuck import stuck_table
 from flame.runtime.storage.client_models import ClientModelFiles
 from flame.system.clocks import monotonic_ns
@@ -73,7 +73,7 @@ class AggregatorSnapshot:
     waited: time spent waiting for messages since then.
     """
 
-    aggregator: Aggregator
+    aggregator: ServerRole
     dispatches: Dispatches
     arrived: dict[int, tuple[int, int]]
     pending: Pending
@@ -95,7 +95,7 @@ class AggregatorSide:
 
     def __init__(
         self,
-        aggregator: Aggregator,
+        aggregator: ServerRole,
         digests: Presence,
         workers: Mapping[str, Sequence[str]],
         report: Callable[[Report], None],

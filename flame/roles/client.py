@@ -51,7 +51,7 @@ def trainers(
     facts: Facts,
     level: Level = "full",
     devices: Mapping[str, Profile] | None = None,
-) -> Mapping[str, "Trainer"]:
+) -> Mapping[str, "ClientRole"]:
     """Return all trainers of a run. Each is created when it is first used.
 
     devices: their profiles, if the process has them already.
@@ -62,11 +62,11 @@ def trainers(
 
 def _trainer(
     condition: Condition, devices: Mapping[str, Profile], layout: Layout, level: Level, node: str
-) -> "Trainer":
-    return Trainer(condition, devices[node], layout, level)
+) -> "ClientRole":
+    return ClientRole(condition, devices[node], layout, level)
 
 
-class Trainer:
+class ClientRole:
     """One trainer.
 
     level: telemetry level; records above it aren't created.

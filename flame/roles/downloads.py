@@ -21,7 +21,7 @@ from flame.policies.payload import MergedUpload, travelling
 from flame.vectors import Layout
 
 
-class Shelf:
+class Downloads:
     """weights: `theta`, and the arrays that the method sends with it."""
 
     def __init__(self, condition: Condition, weights: Mapping[str, Tensor], layout: Layout) -> None:

@@ -10,19 +10,19 @@ from flame.policies import staleness
 from flame.policies.rate import Weight
 from flame.policies.staleness import Unit
 from flame.roles.cycle import Upload
-from flame.roles.roster import Roster, Row
+from flame.roles.roster import Assignment, Roster
 from flame.telemetry.records import Accepted, AggEval, Contributor, Settled
 from flame.vectors import Vector, finite
 
 
-def age(unit: Unit, at: Progress, row: Row, stamp: int) -> float:
+def age(unit: Unit, at: Progress, row: Assignment, stamp: int) -> float:
     """Return the staleness of the answer to `row`, released at `stamp`."""
     return staleness.age(unit, at, stamp, version=row.version, cycle=row.cycle, stamp=row.stamp)
 
 
 def accepted_record(
     at: Progress,
-    row: Row,
+    row: Assignment,
     stamp: int,
     update: Update,
     *,
@@ -56,7 +56,7 @@ def accepted_record(
     )
 
 
-def settled_record(at: Progress, roster: Roster, row: Row, flops: float | None) -> Settled:
+def settled_record(at: Progress, roster: Roster, row: Assignment, flops: float | None) -> Settled:
     """Create the record of what the job of a settled row has taken."""
     times = row.due, roster.times.on_time(row) - row.stamp, row.legs.up, roster.times.work_ns(row)
     return Settled(at, row.id, row.node, *times, flops)

@@ -78,7 +78,7 @@ from flame.vectors import Vector, vector
 GATHERING, RUNNING, CLOSING, STOPPED = "gathering", "running", "closing", "stopped"
 
 
-class Aggregator(ServerParts):
+class ServerRole(ServerParts):
     """Holds the model, assigns work, accepts updates and commits them.
 
     One round is `_refill`, then `_release_update` and `_accept` for each update, then `_close`,
@@ -470,24 +470,24 @@ class Aggregator(ServerParts):
         )
 
 
-ON_EVENT: dict[type, Callable[[Aggregator, Any], None]] = {
-    Started: Aggregator._on_started,
-    TimerFired: Aggregator._on_timer,
-    Received: Aggregator._on_received,
-    ComputeDone: Aggregator._on_compute_done,
-    ComputeFailed: Aggregator._on_compute_failed,
-    PeerDown: Aggregator._on_peer_down,
-    PeerUp: Aggregator._on_peer_up,
-    StopAsked: Aggregator._on_stop_asked,
+ON_EVENT: dict[type, Callable[[ServerRole, Any], None]] = {
+    Started: ServerRole._on_started,
+    TimerFired: ServerRole._on_timer,
+    Received: ServerRole._on_received,
+    ComputeDone: ServerRole._on_compute_done,
+    ComputeFailed: ServerRole._on_compute_failed,
+    PeerDown: ServerRole._on_peer_down,
+    PeerUp: ServerRole._on_peer_up,
+    StopAsked: ServerRole._on_stop_asked,
 }
 
-ON_RELEASE: dict[int, Callable[[Aggregator, Key, Any], None]] = {
+ON_RELEASE: dict[int, Callable[[ServerRole, Key, Any], None]] = {
     STOP: lambda server, key, _: server._run_out_of_time(),
     FAULT: lambda server, key, _: server.membership.leave(key[2]),
     JOIN: lambda server, key, _: server.membership.join(key[2], key[0]),
-    EVAL: Aggregator._release_eval,
-    TIMER: Aggregator._release_timer,
-    UPDATE: Aggregator._release_update,
-    DEADLINE: Aggregator._release_deadline,
+    EVAL: ServerRole._release_eval,
+    TIMER: ServerRole._release_timer,
+    UPDATE: ServerRole._release_update,
+    DEADLINE: ServerRole._release_deadline,
     ANSWER: lambda server, _, losses: server.dispatcher.set_losses(losses),
 }

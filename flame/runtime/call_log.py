@@ -29,7 +29,7 @@ from flame.user_code.modules import SCRIPTS
 
 MOST_BYTES, MOST_VISITS = 64 << 20, 200
 """Of a process's log, and of one line or function in a call."""
-SERVER, COMPUTING, DELIVERING = "Aggregator.step", "Learner.respond", "Trainer._finish"
+SERVER, COMPUTING, DELIVERING = "ServerRole.step", "Learner.respond", "ClientRole._finish"
 OPENING = {"model", "train", "test", "validation", "clients", "client_train", "client_test"}
 DECIDING = {"choose", "cohort", "weigh", "refusal", "reason", "merge", "combine", "step", "sample"}
 INNER = {*DECIDING, "work", "rows"}

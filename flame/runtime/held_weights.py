@@ -9,7 +9,7 @@ from math import inf
 
 from flame.config.condition import Condition
 from flame.core.messages import Assign, Cancel, Message, Update
-from flame.roles.client import Trainer
+from flame.roles.client import ClientRole
 
 
 def reach_of(condition: Condition) -> float:
@@ -23,7 +23,7 @@ def reach_of(condition: Condition) -> float:
 class HeldWeights:
     """Follows the messages of a run, in the order in which they are sent."""
 
-    def __init__(self, condition: Condition, trainers: Mapping[str, Trainer]) -> None:
+    def __init__(self, condition: Condition, trainers: Mapping[str, ClientRole]) -> None:
         self._trainers, self._reach = trainers, reach_of(condition)
         self._assigned: dict[str, int] = {}
         self._idle: dict[str, int] = {}

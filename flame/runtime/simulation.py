@@ -39,8 +39,8 @@ from flame.core.events import (
 )
 from flame.core.machine import IllegalEvent
 from flame.core.messages import AGGREGATOR, Assign, Cancel, Message, Update
-from flame.roles.client import Trainer
-from flame.roles.server import Aggregator
+from flame.roles.client import ClientRole
+from flame.roles.server import ServerRole
 from flame.runtime import codec
 from flame.runtime.compute.executors import Executor, Finished, Scheduled, Ticket
 from flame.runtime.compute.latency import Latency, NoLatency
@@ -89,7 +89,7 @@ class Watcher(Protocol):
 
 
 @dataclass(slots=True)
-class Job:
+class Computation:
     """A computation that a state machine waits for. ticket: its result; None if it must be
     submitted again.
     """
@@ -100,21 +100,21 @@ class Job:
 
     def __reduce__(self) -> tuple[Any, ...]:
         """Drop the ticket, which can't be stored."""
-        return Job, (self.number, self.task, None)
+        return Computation, (self.number, self.task, None)
 
 
 @dataclass(slots=True)
-class State:
+class SimulationState:
     """State needed to resume a simulation.
 
     elapsed_s: wall seconds.
     hosts: the state of a simulated testbed, if there is one.
     """
 
-    aggregator: Aggregator
-    trainers: Mapping[str, Trainer]
-    heap: list[tuple[int, float, int, str, Event | Job]]
-    soon: deque[tuple[str, Event | Job]]
+    aggregator: ServerRole
+    trainers: Mapping[str, ClientRole]
+    heap: list[tuple[int, float, int, str, Event | Computation]]
+    soon: deque[tuple[str, Event | Computation]]
     cancelled: set[TimerKey]
     serial: int
     now: int
@@ -135,14 +135,14 @@ class Simulation:
 
     def __init__(
         self,
-        aggregator: Aggregator,
-        trainers: Mapping[str, Trainer],
+        aggregator: ServerRole,
+        trainers: Mapping[str, ClientRole],
         executor: Executor,
         journal: Journal | NoJournal,
         sink: Sink,
         *,
         watcher: Watcher | None = None,
-        keep: Callable[[int, Callable[[], State]], bool] | None = None,
+        keep: Callable[[int, Callable[[], SimulationState]], bool] | None = None,
         latency: Latency | None = None,
         wire_roundtrip: bool = False,
         ties: Random | None = None,
@@ -165,8 +165,8 @@ class Simulation:
             ties,
             latency or NoLatency(),
         )
-        self._heap: list[tuple[int, float, int, str, Event | Job]] = []
-        self._soon: deque[tuple[str, Event | Job]] = deque()
+        self._heap: list[tuple[int, float, int, str, Event | Computation]] = []
+        self._soon: deque[tuple[str, Event | Computation]] = deque()
         self._cancelled: set[TimerKey] = set()
         self._serial = 0
         self._now = 0
@@ -177,7 +177,7 @@ class Simulation:
         """Of the computations that have failed."""
         self._finished = Finished(None, None, 0.0)
         self._coded: dict[tuple[str, int], dict[str, float]] = {}
-        self._at_work: dict[tuple[str, int], Job] = {}
+        self._at_work: dict[tuple[str, int], Computation] = {}
 
     @property
     def now(self) -> int:
@@ -215,10 +215,10 @@ class Simulation:
         self._handle(node, entry)
         return True
 
-    def state(self) -> State:
+    def state(self) -> SimulationState:
         """Return the current state. Write it before the next step, as it isn't a copy."""
         elapsed = perf_counter() - self._started
-        return State(
+        return SimulationState(
             self._aggregator,
             self._trainers,
             self._heap,
@@ -229,7 +229,7 @@ class Simulation:
             elapsed,
         )
 
-    def resume(self, state: State) -> Outcome:
+    def resume(self, state: SimulationState) -> Outcome:
         """Continue from a stored state to the end. The simulation must have been created with its
         machines.
         """
@@ -258,11 +258,11 @@ class Simulation:
             None if awake is None else max(0.0, own_s - sum(awake)),
         )
 
-    def _handle(self, node: str, entry: Event | Job) -> None:
+    def _handle(self, node: str, entry: Event | Computation) -> None:
         if self._cancelled and isinstance(entry, TimerFired) and entry.key in self._cancelled:
             self._cancelled.discard(entry.key)
             return
-        event = self._answer(node, entry) if isinstance(entry, Job) else entry
+        event = self._answer(node, entry) if isinstance(entry, Computation) else entry
         late = self._latency.late(self._now, event) if node == AGGREGATOR else None
         if late is not None:
             self._write(AGGREGATOR, late)
@@ -270,7 +270,7 @@ class Simulation:
         if type(event) is Received and type(event.msg) is Cancel:
             self._withdraw(node, self._at_work.get((node, event.msg.id)))  # a pool computes ahead
 
-    def _withdraw(self, node: str, job: Job | None) -> bool:
+    def _withdraw(self, node: str, job: Computation | None) -> bool:
         """Returns whether the job is left out. A replay follows its journal instead."""
         if job is None or node == AGGREGATOR or not self._trainers[node].has_dropped(job.number):
             return False
@@ -337,7 +337,7 @@ class Simulation:
         if not isinstance(effect.request, Combine):  # the measured legs include commits
             at += self._latency.beyond(node, effect.job)
         begun = perf_counter()  # an executor may wait for its processes to start
-        job = Job(effect.job, effect.request, self._executor.submit(effect.request))
+        job = Computation(effect.job, effect.request, self._executor.submit(effect.request))
         self._awaited_s += perf_counter() - begun
         if isinstance(job.ticket, Scheduled):
             job.ticket.due = at
@@ -361,7 +361,7 @@ class Simulation:
         elif effect.verdict == "CRASH":
             self._step(AGGREGATOR, StopAsked(effect.reason, effect.verdict))
 
-    def _answer(self, node: str, job: Job) -> Event:
+    def _answer(self, node: str, job: Computation) -> Event:
         begun = perf_counter()
         self._at_work.pop((node, job.number), None)
         job.ticket = job.ticket or self._executor.submit(job.task)
@@ -382,7 +382,7 @@ class Simulation:
             self._models.prune(self._aggregator.roster)
         return done
 
-    def schedule(self, at: int, node: str, entry: Event | Job, tie: float = 0.0) -> None:
+    def schedule(self, at: int, node: str, entry: Event | Computation, tie: float = 0.0) -> None:
         """Have `node` handle an entry at time `at`. tie: its order among the entries of that time.
 
         Every message, timer and job passes through here. So this is the hook for a driver with

@@ -16,7 +16,7 @@ from flame.core.compute import Combine
 from flame.core.events import Event, Received, StopAsked, TimerFired, TimerKey
 from flame.core.messages import AGGREGATOR, Update
 from flame.roles.inbox import ANSWER, EVAL, OWN, UPDATE, Handle
-from flame.runtime.simulation import LAST, Job, Simulation
+from flame.runtime.simulation import LAST, Computation, Simulation
 from flame.store.rundir import ORDER
 from flame.telemetry.checksums import intact
 
@@ -45,7 +45,7 @@ class Twin(Simulation):
         self._step(AGGREGATOR, self._last_event)
         return True
 
-    def schedule(self, at: int, node: str, entry: Event | Job, tie: float = 0.0) -> None:
+    def schedule(self, at: int, node: str, entry: Event | Computation, tie: float = 0.0) -> None:
         """Move an entry to its recorded time, or drop it if the real run never released its row."""
         row = _row_of(node, entry)
         if row is None:
@@ -58,14 +58,14 @@ class Twin(Simulation):
                 super().schedule(min(at, stamp), node, entry, tie)
 
 
-def _row_of(node: str, entry: Event | Job) -> Handle | None:
+def _row_of(node: str, entry: Event | Computation) -> Handle | None:
     """Return the row of the inbox to which an entry of the heap belongs; None if to none."""
     match entry:
-        case Job(task=Combine()):
+        case Computation(task=Combine()):
             return None
-        case Job(number=number) if node == AGGREGATOR:
+        case Computation(number=number) if node == AGGREGATOR:
             return (EVAL if number >= 0 else ANSWER, OWN, number)
-        case Job(number=number):
+        case Computation(number=number):
             return (UPDATE, node, number)
         case TimerFired(key=key):
             return key[1:]

@@ -34,7 +34,7 @@ from flame.launch.resumption.decision import UNCHANGED
 from flame.launch.ui import Ui
 from flame.study import study
 from flame.study.local_processes import MakeUi
-from flame.study.planned_runs import Arm, RunBatch, trial_arms, with_uncompared_of
+from flame.study.planned_runs import PlannedRun, RunBatch, trial_arms, with_uncompared_of
 from flame.study.relay import Relay, Report
 from flame.system.one_call import one_call
 from flame.system.quoting import name_part
@@ -98,9 +98,9 @@ def experiment(
     name, folder = name_part(run_set).replace("_", "-"), Path(runs)
     ui = _ScriptUi()
 
-    def arms_at(points: Sequence[Point]) -> list[Arm]:
+    def arms_at(points: Sequence[Point]) -> list[PlannedRun]:
         return [
-            Arm({}, _resolved(name, arguments, point, seed), is_reported=True)
+            PlannedRun({}, _resolved(name, arguments, point, seed), is_reported=True)
             for arguments, point in zip(every, points, strict=True)
             for seed in seeds
         ]
@@ -149,11 +149,11 @@ def _resolved(run_set: str, arguments: Mapping[str, Any], point: Point, seed: in
     return Resolved(run_set, condition, {}, own=own, given={*arguments})
 
 
-def _check(arms: Sequence[Arm], world: World) -> None:
+def _check(arms: Sequence[PlannedRun], world: World) -> None:
     """Raise what can be known before any run starts."""
     if not arms:
         raise ConfigError("the experiment has no runs", "give at least one algorithm and one seed")
-    first_of: dict[str, Arm] = {}
+    first_of: dict[str, PlannedRun] = {}
     for arm in arms:
         if first_of.setdefault(run_fp(arm.condition), arm) is not arm:
             remedy = "list each algorithm and seed once"
@@ -175,7 +175,7 @@ class _ScriptUi(study.StudyUi):
     """Warns where the command would refuse. arms: all runs, with those of tuning."""
 
     def __init__(self) -> None:
-        self.arms: list[Arm] = []
+        self.arms: list[PlannedRun] = []
         self._relayed = _Warnings()
 
     def on_notice(self, notice: Notice) -> None:
@@ -204,10 +204,10 @@ class _ScriptUi(study.StudyUi):
     def relay(self) -> MakeUi:
         return _relay_warnings
 
-    def display(self, arm: Arm, *, is_here: bool) -> Ui:
+    def display(self, arm: PlannedRun, *, is_here: bool) -> Ui:
         return default_ui(arm.condition) if is_here else self._relayed
 
-    def follow(self, batch: RunBatch, ended: Iterable[Arm]) -> bool:
+    def follow(self, batch: RunBatch, ended: Iterable[PlannedRun]) -> bool:
         total, relayed = len(batch.waiting), self._relayed.warnings
         for _ in count_runs(ended, total) if total > 1 else ended:
             while relayed:  # here, since only this thread has the user's line below it

@@ -31,7 +31,7 @@ from flame.runtime.compute.pool_process import END_S
 from flame.runtime.compute.task_setting import device_for
 from flame.study.process_reset import Leftovers
 from flame.study.relay import Relay, Report
-from flame.study.run_queue import KILLED, End, Job, NotBegun, describe_failure
+from flame.study.run_queue import KILLED, End, NotBegun, QueuedRun, describe_failure
 from flame.system.allocation import CORES, usable_cores
 from flame.system.processes import PipeEnd, block_ctrl_c, signal_self
 from flame.user_code.values import LostValues
@@ -78,7 +78,7 @@ class Processes:
         self._cores = shares_of_cores(usable_cores(), at_once, runs)
         self._idle = defaultdict[str, list[_Child]](list)  # by device, whose memory they hold
 
-    def start(self, job: Job) -> "_Process":
+    def start(self, job: QueuedRun) -> "_Process":
         with _STARTING, ExitStack() as taken:
             cores = next(self._cores)
             if self._free_gpus and device_for(job.condition, job.world.device) != "cpu":

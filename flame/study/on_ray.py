@@ -26,7 +26,7 @@ from flame.runtime.compute.cluster import RECHECK_S, SPREAD, caller, check_fit, 
 from flame.store.rundir import RunDir
 from flame.study.ray_task import ANSWER_S, STOP, HostFailure, Mailbox, simulate_away
 from flame.study.relay import Report
-from flame.study.run_queue import End, Job, NotBegun, describe_failure
+from flame.study.run_queue import End, NotBegun, QueuedRun, describe_failure
 from flame.study.transfer import Copy, parts_of
 from flame.system.warning import Notice
 from flame.tasks.task import TaskWarning
@@ -61,14 +61,14 @@ class Cluster:
             memory=memory, num_gpus=gpus, scheduling_strategy=SPREAD, max_retries=0
         )(simulate_away)
 
-    def start(self, job: Job) -> "_Task":
+    def start(self, job: QueuedRun) -> "_Task":
         return _Task(self, job)
 
 
 class _Task:
     """A job on the cluster, and the newest copy of its run on this host."""
 
-    def __init__(self, cluster: Cluster, job: Job) -> None:
+    def __init__(self, cluster: Cluster, job: QueuedRun) -> None:
         self._cluster, self._ray, self._mailbox = cluster, cluster.ray, cluster.mailbox
         with CODE_LOCK:
             code = code_with_values(job.condition)

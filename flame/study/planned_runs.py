@@ -16,13 +16,13 @@ from flame.config.files.tune import Search
 from flame.config.world import RAY, World
 from flame.errors import ConfigError
 from flame.launch.lifecycle import run_set_of
-from flame.launch.preflight.plan import Plan
+from flame.launch.preflight.plan import RunPlan
 from flame.launch.resumption.decision import Decision, with_uncompared
 from flame.launch.resumption.earlier_run import continued_in
 from flame.launch.resumption.request import RunRequest
 from flame.launch.resumption.stored_runs import StoredRuns
 from flame.store.rundir import CUT_SHORT, GOOD, RunDir
-from flame.study.run_queue import KILLED, End, Job
+from flame.study.run_queue import KILLED, End, QueuedRun
 from flame.system.tracebacks import debugger_has_quit
 
 IN_ONE_PROCESS = {"executor": None, "gpus": 0.0, "pool": 0}
@@ -30,7 +30,7 @@ NO_ROOM = strerror(ENOSPC), "quota exceeded"
 
 
 @dataclass(slots=True)
-class Arm:
+class PlannedRun:
     """One run of a study.
 
     done: its finished run. last: the verdict of that, or of the last attempt.
@@ -111,23 +111,25 @@ class Arm:
         return f"{self.place} {self.condition.name} seed {self.condition.seed}".lstrip()
 
 
-def trial_arms(search: Search) -> list[Arm]:
+def trial_arms(search: Search) -> list[PlannedRun]:
     """Return the runs that tune a baseline."""
-    return [Arm(point, each, tunes=search.run_set) for point, each in resolved_trials(search)]
+    return [
+        PlannedRun(point, each, tunes=search.run_set) for point, each in resolved_trials(search)
+    ]
 
 
-def with_uncompared_of(line: str, arms: Sequence[Arm]) -> str:
+def with_uncompared_of(line: str, arms: Sequence[PlannedRun]) -> str:
     """Complete a line on the kept runs among these arms."""
     decisions = (arm.decision for arm in arms if arm.decision.kept)
     return with_uncompared(line, [name for each in decisions for name in each.uncompared])
 
 
-def plans_of(arms: Sequence[Arm], world: World, runs: Path) -> list[Plan]:
+def plans_of(arms: Sequence[PlannedRun], world: World, runs: Path) -> list[RunPlan]:
     """Return what would be run at each point."""
     plans = []
     for place, group in groupby(arms, lambda arm: arm.place):
         resolved = [arm.resolved for arm in group]
-        plan = Plan(resolved[0].run_set, resolved, [world], runs, point=place)
+        plan = RunPlan(resolved[0].run_set, resolved, [world], runs, point=place)
         plans.append(replace(plan, may_crash=bool(arms[0].tunes)))
     return plans
 
@@ -146,13 +148,13 @@ class RunBatch:
     plan: that of the command whose runs they are. Its check also weighs a pool against them.
     """
 
-    arms: Sequence[Arm]
+    arms: Sequence[PlannedRun]
     asked: World
     runs: Path
     rerun_outdated: bool = False
     jobs: int | None = None
     is_sweep: bool = False
-    plan: Plan | None = None
+    plan: RunPlan | None = None
 
     def __post_init__(self) -> None:
         self._requests: dict[int, RunRequest] = {}
@@ -170,10 +172,10 @@ class RunBatch:
             self.jobs = 1
 
     @classmethod
-    def of(cls, plan: Plan) -> "RunBatch":
+    def of(cls, plan: RunPlan) -> "RunBatch":
         """Return the runs of a plan whose worlds differ at most in their `draw`."""
         every = product(plan.resolved, plan.worlds)
-        arms = [Arm({}, each, is_reported=True, draw=world.draw) for each, world in every]
+        arms = [PlannedRun({}, each, is_reported=True, draw=world.draw) for each, world in every]
         return cls(arms, plan.worlds[0], plan.runs, plan.rerun_outdated, plan=plan)
 
     @property
@@ -181,16 +183,16 @@ class RunBatch:
         return self.plan is None or self.plan.resume
 
     @property
-    def kept(self) -> list[Arm]:
+    def kept(self) -> list[PlannedRun]:
         return [arm for arm in self.arms if arm.done is not None and not arm.end]
 
     @property
-    def waiting(self) -> list[Arm]:
+    def waiting(self) -> list[PlannedRun]:
         """The arms to make, unless another job does."""
         return [arm for arm in self.arms if arm.done is None]
 
     @property
-    def plans(self) -> list[Plan]:
+    def plans(self) -> list[RunPlan]:
         """What the pre-flight checks: a comparison as a whole, and of a grid what is missing."""
         if self.plan is not None:
             return [self.plan]
@@ -202,7 +204,7 @@ class RunBatch:
         worked = {arm.condition.name: arm for arm in self.kept if arm.condition.name in lacking}
         return plans_of([*worked.values(), *self.waiting], self.world, self.runs)
 
-    def request_for(self, arm: Arm) -> RunRequest:
+    def request_for(self, arm: PlannedRun) -> RunRequest:
         request = RunRequest(
             arm.condition,
             self.world,
@@ -215,7 +217,7 @@ class RunBatch:
         )
         return self._requests.setdefault(id(arm), request)
 
-    def job_for(self, arm: Arm) -> Job:
+    def job_for(self, arm: PlannedRun) -> QueuedRun:
         """Return what carries out the decision on an arm."""
         world, run_set, decision = self.world, arm.resolved.run_set, arm.decision
         if not self.reuses:
@@ -223,7 +225,7 @@ class RunBatch:
         elif decision.run and decision.action == "resume" and not arm.is_reported:
             begun = StoredRuns.at(decision.run)
             world, run_set = continued_in(begun.world, world), run_set_of(begun)
-        job = Job(arm.condition, world, run_set, self.runs, for_sweep=not arm.is_reported)
+        job = QueuedRun(arm.condition, world, run_set, self.runs, for_sweep=not arm.is_reported)
         return job if decision.action == "compute" else replace(job, decision=decision)
 
     def check_finished(self) -> None:

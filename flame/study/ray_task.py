@@ -17,7 +17,7 @@ from flame.runtime.compute.cluster import Caller, load_sent
 from flame.runtime.storage.checkpoint import NAME as CHECKPOINT
 from flame.store.rundir import RunDir
 from flame.study.relay import ProgressRelay, Report
-from flame.study.run_queue import Job, describe_failure
+from flame.study.run_queue import QueuedRun, describe_failure
 from flame.study.transfer import Copy, Part, parts_of
 from flame.system.warning import Notice
 
@@ -77,7 +77,7 @@ def _simulate(
     begun: references to the parts of the run to resume.
     backup_s: the least time between two copies of the unfinished run.
     """
-    job: Job = load_sent(origin, sent)
+    job: QueuedRun = load_sent(origin, sent)
     with TemporaryDirectory(prefix="flame-") as folder:
         with closing(Copy(runs := Path(folder))) as copy:
             for part in begun:

@@ -27,7 +27,7 @@ from flame.store.reported import list_run, report
 from flame.store.rundir import RunDir
 from flame.store.winners import Winners
 from flame.study.local_processes import Processes
-from flame.study.run_queue import Crew, End, Job, describe_failure
+from flame.study.run_queue import End, QueuedRun, RunQueue, describe_failure
 
 
 class ArmFinding(NamedTuple):
@@ -39,7 +39,7 @@ class ArmFinding(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class RepeatJob(Job):
+class RepeatJob(QueuedRun):
     """Simulates the first of the outdated runs of an arm again."""
 
     outdated: Sequence[Path]
@@ -90,13 +90,13 @@ def repeat_arms(
         return
     place = _place_for(jobs)
     say(f"repeating one run of each outdated arm: {len(jobs)} in all, {place.at_once} at a time")
-    crew = Crew(place, say)
+    crew = RunQueue(place, say)
     for job, end in crew.carry_out(jobs, lambda job: crew.run(job, Ui())):
         yield _conclude(job.outdated, end)
     crew.pass_signals_on()
 
 
-def _place_for(jobs: Sequence[Job]) -> Processes:
+def _place_for(jobs: Sequence[QueuedRun]) -> Processes:
     """Return as many processes as the largest of the runs allows."""
     facts = [measure(job.condition, job.world) for job in jobs]
     held = max(

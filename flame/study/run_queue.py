@@ -1,4 +1,4 @@
-"""Makes several runs at once. Each is a `Job`, and a thread waits for it at a `Place`."""
+"""Makes several runs at once. Each is a `QueuedRun`, and a thread waits for it at a `RunHost`."""
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
@@ -30,7 +30,7 @@ KILLED = "its process was killed"
 
 
 @dataclass(frozen=True, slots=True)
-class Job:
+class QueuedRun:
     """The arguments of `flame.run`.
 
     decision: to go on with a run that the launcher has claimed.
@@ -92,21 +92,21 @@ class Started(Protocol):
         ...
 
 
-class Place(Protocol):
+class RunHost(Protocol):
     """Where runs are made, up to `at_once` at a time."""
 
     at_once: int
 
-    def start(self, job: Job) -> Started: ...
+    def start(self, job: QueuedRun) -> Started: ...
 
 
-class Crew:
+class RunQueue:
     """Keeps a place busy.
 
     After Ctrl-C no new run starts, and the others end in order. A second Ctrl-C kills them.
     """
 
-    def __init__(self, place: Place, say: Callable[[str], None]) -> None:
+    def __init__(self, place: RunHost, say: Callable[[str], None]) -> None:
         self._place, self._say, self._asked = place, say, StopRequest()
         self.may_start = True
 
@@ -138,7 +138,7 @@ class Crew:
                 if going:
                     self._asked.on_signal("an error of the launcher")
 
-    def run(self, job: Job, ui: Ui) -> End:
+    def run(self, job: QueuedRun, ui: Ui) -> End:
         """Make a run at the place, and show its progress."""
         is_told, job = False, replace(job, world=with_scripts_precision(job.world))
         with closing(self._place.start(job)) as started:

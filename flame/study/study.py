@@ -39,9 +39,9 @@ from flame.store.files.caveats import add_caveat
 from flame.store.files.sweep_mark import mark
 from flame.store.winners import Winner, Winners
 from flame.study.local_processes import MakeUi, Processes, ValuesRefused
-from flame.study.planned_runs import IN_ONE_PROCESS, Arm, RunBatch, trial_arms
+from flame.study.planned_runs import IN_ONE_PROCESS, PlannedRun, RunBatch, trial_arms
 from flame.study.relay import Relay
-from flame.study.run_queue import Crew, End, Place, describe_failure
+from flame.study.run_queue import End, RunHost, RunQueue, describe_failure
 from flame.study.turns import ArmTurns
 from flame.system.one_call import one_call
 from flame.system.tracebacks import CRASHES
@@ -84,11 +84,11 @@ class StudyUi:
         """Return what sends the progress of a run from another process."""
         return Relay
 
-    def display(self, arm: Arm, *, is_here: bool) -> Ui:
+    def display(self, arm: PlannedRun, *, is_here: bool) -> Ui:
         """Return what follows one run. is_here: it is made in this process."""
         return Ui()
 
-    def follow(self, batch: RunBatch, ended: Iterable[Arm]) -> bool:
+    def follow(self, batch: RunBatch, ended: Iterable[PlannedRun]) -> bool:
         """Take each arm when its run has ended. Returns whether the next batch may start."""
         return not [arm for arm in ended if not arm.well]
 
@@ -148,7 +148,9 @@ def tune(
     for text in overwritten_differences(searches):
         ui.on_notice(Notice(text, ComparisonWarning))
     grids = [*map(trial_arms, searches)]
-    by_point = defaultdict[str, list[Arm]](list)  # the pre-flight compares those of one point
+    by_point = defaultdict[str, list[PlannedRun]](
+        list
+    )  # the pre-flight compares those of one point
     for arm in chain(*grids):
         by_point[arm.place].append(arm)
     simulated = asked if asked.kind == "sim" else World(device=asked.device)
@@ -171,7 +173,7 @@ def tune(
 
 def carry_out(
     batch: RunBatch, found: Findings, ui: StudyUi, close_task: Callable[[], None]
-) -> Generator[Arm, None, None]:
+) -> Generator[PlannedRun, None, None]:
     """Make the missing runs, and yield each arm when its run has ended.
 
     close_task: frees what the pre-flight has opened, since other processes open it themselves.
@@ -187,7 +189,7 @@ def carry_out(
 
 def _on_this_host(
     batch: RunBatch, found: Findings, ui: StudyUi, close_task: Callable[[], None]
-) -> Generator[Arm, None, None]:
+) -> Generator[PlannedRun, None, None]:
     waiting = batch.waiting
     at_once = min(batch.jobs or found.at_once, len(waiting))
     if at_once < 2 and not batch.is_sweep:
@@ -223,7 +225,7 @@ def _may_inherit(batch: RunBatch, close_task: Callable[[], None]) -> bool:
 
 def _with_cluster(
     batch: RunBatch, found: Findings, ui: StudyUi, close_task: Callable[[], None]
-) -> Generator[Arm, None, None]:
+) -> Generator[PlannedRun, None, None]:
     """Let Ray make whole runs. Of a single one, and of one that goes on, it gets the clients."""
     from flame.runtime.compute.cluster import check_device
     from flame.study.on_ray import Cluster
@@ -253,7 +255,7 @@ def _with_cluster(
             warn_user(f"`{made.label}` is left out: {OTHER_INPUTS}", ComparisonWarning)
 
 
-def _adopt(arm: Arm) -> Arm:
+def _adopt(arm: PlannedRun) -> PlannedRun:
     """A run that a sweep has made becomes the experiment's own when that asks for it."""
     if arm.done is not None and arm.is_reported:
         mark(arm.done.path, is_of_sweep=False)
@@ -261,8 +263,8 @@ def _adopt(arm: Arm) -> Arm:
 
 
 def _here(
-    batch: RunBatch, arms: Sequence[Arm], ui: StudyUi, *, may_leave: bool = False
-) -> Generator[Arm, None, bool]:
+    batch: RunBatch, arms: Sequence[PlannedRun], ui: StudyUi, *, may_leave: bool = False
+) -> Generator[PlannedRun, None, bool]:
     """Make runs in this process: on one core, with memory for one, with `--pool 0`, or if short.
 
     If a run changes a user's variable, the next would begin with that. So with `may_leave`, this
@@ -293,7 +295,7 @@ def _here(
     return False
 
 
-def _make_here(batch: RunBatch, arm: Arm, ui: StudyUi) -> None:
+def _make_here(batch: RunBatch, arm: PlannedRun, ui: StudyUi) -> None:
     job, token = batch.job_for(arm), CRASHES.set(crashes := list[Exception]())
     try:
         with closing(ui.display(arm, is_here=True)) as shown:
@@ -310,11 +312,11 @@ def _make_here(batch: RunBatch, arm: Arm, ui: StudyUi) -> None:
 
 
 def _elsewhere(
-    batch: RunBatch, waiting: Sequence[Arm], place: Place, ui: StudyUi
-) -> Generator[Arm, None, None]:
+    batch: RunBatch, waiting: Sequence[PlannedRun], place: RunHost, ui: StudyUi
+) -> Generator[PlannedRun, None, None]:
     may_stay = batch.cluster is not None and not batch.is_only_on_cluster
 
-    def make(arm: Arm) -> End:
+    def make(arm: PlannedRun) -> End:
         if arm.end:
             return arm.end
         job = batch.job_for(arm)
@@ -327,7 +329,7 @@ def _elsewhere(
         job = replace(job, trials=counted_trials(job.condition))
         return crew.run(job, ui.display(arm, is_here=False))
 
-    crew, refusals = Crew(place, ui.signalled), list[str]()
+    crew, refusals = RunQueue(place, ui.signalled), list[str]()
     with closing(ArmTurns(batch, waiting)) as turns:
         for arm, end in crew.carry_out(takewhile(lambda _: not refusals, turns), make):
             turns.release(arm)

@@ -9,7 +9,7 @@ from flame.errors import ConfigError
 from flame.launch.preflight.preparing import PreparedRun, prepare
 from flame.launch.resumption.claims import POLL_S, RunClaim
 from flame.launch.resumption.request import RunRequest
-from flame.study.planned_runs import Arm, RunBatch
+from flame.study.planned_runs import PlannedRun, RunBatch
 from flame.study.run_queue import describe_failure
 from flame.system.warning import inform
 
@@ -26,11 +26,11 @@ def _opening_briefly(request: RunRequest) -> Iterator[PreparedRun]:
 class ArmTurns:
     """Yields each arm once it is claimed or has its `end`, and None while others hold all."""
 
-    def __init__(self, batch: RunBatch, arms: Sequence[Arm]) -> None:
+    def __init__(self, batch: RunBatch, arms: Sequence[PlannedRun]) -> None:
         self._batch, self._arms = batch, [*arms]
         self._claims = {id(arm): RunClaim(batch.request_for(arm), _opening_briefly) for arm in arms}
 
-    def __iter__(self) -> Iterator[Arm | None]:
+    def __iter__(self) -> Iterator[PlannedRun | None]:
         awaited = set[str]()
         while self._arms:
             arms, self._arms = self._arms, []
@@ -49,7 +49,7 @@ class ArmTurns:
             while monotonic() < until:
                 yield None
 
-    def _is_held(self, arm: Arm) -> bool:
+    def _is_held(self, arm: PlannedRun) -> bool:
         if not self._batch.reuses:
             return False
         announced = arm.decision
@@ -64,7 +64,7 @@ class ArmTurns:
             inform(f"`{arm}` {decision.reason}")
         return decision.action == "wait"
 
-    def release(self, arm: Arm) -> None:
+    def release(self, arm: PlannedRun) -> None:
         """Give up the claim of an arm whose attempt has ended."""
         self._claims[id(arm)].close()
 

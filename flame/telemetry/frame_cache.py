@@ -15,7 +15,7 @@ MOST_CHUNKS = 32
 """A slow run has thousands of tiny blocks, and each operation on a frame visits all its chunks."""
 
 
-class Shelf:
+class FrameCache:
     """The rows of one kind, in order."""
 
     def __init__(self, schema: dict[str, pl.DataType]) -> None:

@@ -22,7 +22,7 @@ from flame.errors import TelemetryError
 from flame.telemetry.blocks import Block, read_blocks
 from flame.telemetry.checksums import intact
 from flame.telemetry.columns import KINDS, columns, complete, schema
-from flame.telemetry.frame_cache import Shelf
+from flame.telemetry.frame_cache import FrameCache
 from flame.telemetry.lines import Lines, read_lines
 from flame.telemetry.records import VERSION
 from flame.telemetry.writer import Line
@@ -60,7 +60,7 @@ class Telemetry:
         self.files = files_of(path)
         self.torn: set[str] = set()
         """Names of files whose incomplete end was dropped."""
-        self._shelves: dict[str, Shelf] = {}
+        self._shelves: dict[str, FrameCache] = {}
         intact(path.parent, f"{path.name}/{COMPACTED}/*")
         self._compacted = _is_compacted(path, self.files)
         if not self.files and not self._compacted:
@@ -77,7 +77,7 @@ class Telemetry:
             file = self.path / COMPACTED / f"{kind}.parquet"
             if file.is_file() and file.stat().st_size > SMALL_BYTES:
                 return _read_parquet(file, kind, names)
-            shelf = Shelf(schema(kind))
+            shelf = FrameCache(schema(kind))
             shelf.put(_read_parquet(file, kind, ()))
             self._shelves[kind] = shelf
         self.load(kind)
@@ -90,7 +90,7 @@ class Telemetry:
 
     def load(self, *kinds: str) -> None:
         """Prepare several kinds in one pass over the files."""
-        shelves = {kind: Shelf(schema(kind)) for kind in kinds if kind not in self._shelves}
+        shelves = {kind: FrameCache(schema(kind)) for kind in kinds if kind not in self._shelves}
         if shelves and not self._compacted:
             for part in self._parts():
                 for kind, frame in part.frames(shelves).items():

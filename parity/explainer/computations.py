@@ -15,7 +15,7 @@ from parity.explainer.earliest import Plain
 from parity.explainer.values import both_in_words
 
 
-class Job(NamedTuple):
+class ComparedJob(NamedTuple):
     """A computation. asks, answer: the kinds of its request and of its result."""
 
     node: str
@@ -27,9 +27,9 @@ class Job(NamedTuple):
 def why_results_differ(pair: Pair, names: tuple[str, str], record: Plain) -> str:
     """Return what is known of the computation behind a record or an update."""
     if record["kind"] == "agg_eval":
-        job = Job(AGGREGATOR, record["version"], "evaluate", "evaluated")
+        job = ComparedJob(AGGREGATOR, record["version"], "evaluate", "evaluated")
     else:
-        job = Job(record["trainer"], record["id"], "work", "worked")
+        job = ComparedJob(record["trainer"], record["id"], "work", "worked")
     try:
         requests, results = zip(*(_recorded(run, job) for run in pair.runs), strict=True)
     except (CorruptFile, Divergence) as error:
@@ -47,7 +47,7 @@ def why_results_differ(pair: Pair, names: tuple[str, str], record: Plain) -> str
     return f"{asked}, but got other results. `flame replay RUN` computes some of them again."
 
 
-def _recorded(run: Run, job: Job) -> tuple[Plain, Plain]:
+def _recorded(run: Run, job: ComparedJob) -> tuple[Plain, Plain]:
     """Return the request and the result. Raises CorruptFile or Divergence."""
     if run.why_not_runnable:
         raise CorruptFile(run.why_not_runnable)

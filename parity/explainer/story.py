@@ -45,7 +45,7 @@ class Cohort:
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class RowPosition:
     """One row of a released sequence.
 
     step: its journal step; None without a journal.
@@ -76,8 +76,8 @@ class Story:
     at: tuple[int, int, int] | None
     cohorts: tuple[Cohort, Cohort]
     row: int | None
-    real: Place | None
-    sim: Place | None
+    real: RowPosition | None
+    sim: RowPosition | None
     evidence: tuple[str, ...]
     node: str
     step: int | None
@@ -125,7 +125,7 @@ def _describe_close(cohort: Cohort) -> str:
     return "never closed" if cohort.closed_ns is None else f"closed {cohort.closed_ns / 1e9:.3f}"
 
 
-def _place(place: Place | None) -> str:
+def _place(place: RowPosition | None) -> str:
     if place is None:
         return "has no more rows"
     return place.text if place.step is None else f"{place.text} (step {place.step})"

@@ -22,7 +22,7 @@ import pytest
 from flame.config import Condition, World
 from flame.core.messages import AGGREGATOR
 from flame.roles.client import trainers
-from flame.roles.server import Aggregator
+from flame.roles.server import ServerRole
 from flame.runtime.compute.executors import Executor, Inline
 from flame.runtime.compute.learner import Learner
 from flame.runtime.replay import recorded_steps
@@ -147,7 +147,7 @@ def simulate(
         books = open_books(run, "sim", "1", of, world, facts)
     try:
         return Simulation(
-            Aggregator(of, facts, world.level),
+            ServerRole(of, facts, world.level),
             trainers(of, facts, world.level),
             executor or Inline(learner),
             books.journal,

@@ -41,7 +41,7 @@ from flame.store.origin import origin_of
 from flame.store.rundir import RunDir
 from flame.study import on_ray, study, transfer
 from flame.study.on_ray import Cluster
-from flame.study.run_queue import Crew, Job
+from flame.study.run_queue import QueuedRun, RunQueue
 from flame.telemetry.checksums import forget_checksums
 from tests.methods.algorithm import small
 from tests.methods.algorithm.own import Everything
@@ -110,9 +110,9 @@ def test_work_that_may_be_cancelled_is_sent_only_when_a_core_is_free(ray: Any) -
 
 
 def on_cluster(of: Condition, runs: Path, ui: Ui | None = None) -> Any:
-    crew = Crew(Cluster("ray", memory=1 << 20), print)
+    crew = RunQueue(Cluster("ray", memory=1 << 20), print)
     decision = decide(RunRequest(of, World(), "small", runs))
-    job = Job(
+    job = QueuedRun(
         of, World(), "small", runs, decision=decision if decision.action == "resume" else None
     )
     [(_, end)] = crew.carry_out([job], partial(crew.run, ui=ui or Ui()))

@@ -10,7 +10,7 @@ import pytest
 
 import flame
 from flame.study.on_ray import Cluster
-from flame.study.run_queue import Crew, Job
+from flame.study.run_queue import QueuedRun, RunQueue
 from tests.pairs.support import Harm
 
 pytestmark = pytest.mark.slow
@@ -59,10 +59,10 @@ def sweep(variable, seeds, tmp_path, monkeypatch):
     method = {"type": f"needs_{variable}:NeedsData", "variable": variable}
     settings = {"task": "toy", "method": method, "stop": {"rounds": 2}}
     jobs = [
-        Job(flame.Condition(**settings, seed=seed), flame.World(), "small", tmp_path / "runs")
+        QueuedRun(flame.Condition(**settings, seed=seed), flame.World(), "small", tmp_path / "runs")
         for seed in seeds
     ]
-    crew, ui = Crew(Cluster("ray", memory=1 << 20), print), Harm(tmp_path, 10**6, print)
+    crew, ui = RunQueue(Cluster("ray", memory=1 << 20), print), Harm(tmp_path, 10**6, print)
     return [end for _, end in crew.carry_out(jobs, partial(crew.run, ui=ui))], ui.notes
 
 

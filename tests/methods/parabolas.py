@@ -9,7 +9,7 @@ from flame.config import Condition
 from flame.core.compute import Evaluated
 from flame.core.tensor import Tensor
 from flame.roles.client import trainers
-from flame.roles.server import Aggregator
+from flame.roles.server import ServerRole
 from flame.runtime.compute.executors import Inline
 from flame.runtime.compute.learner import Learner
 from flame.runtime.simulation import Simulation
@@ -110,14 +110,14 @@ class Closes(NoTelemetry):
 
 def federation(
     of: Condition, sink: NoTelemetry | None = None, **how: Any
-) -> tuple[Aggregator, Simulation]:
+) -> tuple[ServerRole, Simulation]:
     """Return an aggregator, and a simulation that is ready to run.
 
     how: arguments of `Simulation`.
     """
     learner = Learner(of)
     facts = learner.facts
-    aggregator = Aggregator(of, facts)
+    aggregator = ServerRole(of, facts)
     return aggregator, Simulation(
         aggregator, trainers(of, facts), Inline(learner), NoJournal(), sink or NoTelemetry(), **how
     )

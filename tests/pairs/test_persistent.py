@@ -18,7 +18,7 @@ from flame.launch.pair import compare
 from flame.launch.resumption.resume_command import resume_run
 from flame.launch.ui import Ui
 from flame.real.brokers.broker import open_broker
-from flame.real.processes.worker_list import Roster
+from flame.real.processes.worker_list import WorkerList
 from tests.waiting import COMMAND_S, EVENT_S
 
 from .hosts import command
@@ -43,7 +43,7 @@ def lab(tmp_path, monkeypatch):
     running = open_broker("embedded", tmp_path / "broker", Limits())
     running.start(EVENT_S)
     broker = f"127.0.0.1:{running.port}"
-    key = Roster(broker).add("far")
+    key = WorkerList(broker).add("far")
 
     def start(*flags):
         processes.append(command("worker", "--join", broker, *flags, folder=there, key=key))

@@ -29,7 +29,7 @@ from flame.policies.select.oort import (
 )
 from flame.policies.select.pacer import Pacer, Pacing, advance_pacer
 from flame.roles.client import trainers
-from flame.roles.server import Aggregator
+from flame.roles.server import ServerRole
 from flame.runtime.compute.executors import Inline
 from flame.runtime.compute.learner import Learner
 from flame.runtime.replay import replay
@@ -684,7 +684,7 @@ class TestRun:
     def trace(of: Condition, ties: Ties | None = None) -> Trace:
         learner, trace = Learner(of), Trace()
         Simulation(
-            Aggregator(of, learner.facts),
+            ServerRole(of, learner.facts),
             trainers(of, learner.facts),
             Inline(learner),
             cast(Journal, trace),

@@ -64,7 +64,7 @@ def test_two_hundred_reconnects_lose_nothing_and_repeat_nothing(
 
 def test_a_reader_that_does_not_read_is_dropped(growing: Growing, monkeypatch: Any) -> None:
     monkeypatch.setattr(server, "QUEUED", 10)
-    client = server.Client(ROOT)
+    client = server.Viewer(ROOT)
     client.put(growing.records[:8])
     assert not client.lost
     client.put(growing.records)

@@ -9,8 +9,8 @@ import pytest
 from flame.config import World
 from flame.errors import ConfigError
 from flame.real.processes import calling, persistent
-from flame.real.processes.persistent import STARTS, Outcome, Worker
-from flame.real.processes.worker_list import Roster, read_member
+from flame.real.processes.persistent import STARTS, ServedRun, Worker
+from flame.real.processes.worker_list import WorkerList, read_member
 from flame.real.transport.calls import Answer, Call, Dismissal, Member
 from flame.real.transport.link import Raw
 from flame.real.transport.seal import KEY, KEY_BYTES, write_key
@@ -35,7 +35,7 @@ class Desk:
     def start(self, call, key, starts):
         job = SimpleNamespace(call=call, key=key, starts=starts, called=inf, outcome=None)
         job.sends_records = call.wants_records
-        job.end = lambda say: setattr(job, "outcome", job.outcome or Outcome("idle", "ended"))
+        job.end = lambda say: setattr(job, "outcome", job.outcome or ServedRun("idle", "ended"))
         self.jobs.append(job)
         return job
 
@@ -52,7 +52,7 @@ def test_recorded_calls_start_nothing():
     desk = Desk()
     for session, run in (("one", FIRST), ("two", SECOND)):
         assert desk.handshake(session, run).state == "serving"
-        desk.jobs[-1].outcome = Outcome("done")
+        desk.jobs[-1].outcome = ServedRun("done")
     restarted = Desk(desk.member)
     for packet in desk.packets:
         desk.worker.take(packet)
@@ -119,14 +119,14 @@ def test_a_process_that_keeps_dying_is_given_up():
     desk = Desk()
     for _ in range(STARTS):
         assert desk.handshake("one", FIRST).state == "serving"
-        desk.jobs[-1].outcome = Outcome("idle", "its process ended with code -9")
+        desk.jobs[-1].outcome = ServedRun("idle", "its process ended with code -9")
     answer = desk.handshake("one", FIRST)
     assert (answer.state, "code -9" in answer.about) == ("refused", True)
     assert desk.handshake("two", SECOND).state == "serving"
 
 
 def test_a_launcher_heeds_only_new_answers_of_its_session(tmp_path, monkeypatch):
-    member = read_member(Roster(BROKER).add("a"), None)
+    member = read_member(WorkerList(BROKER).add("a"), None)
     monkeypatch.setattr(calling, "_earlier_slots", lambda run: {})
     caller = calling.Caller(tmp_path, World(broker=BROKER, workers=0, remote=1), ["w0"])
     called = caller._called["w0"]
@@ -145,13 +145,13 @@ def test_a_launcher_heeds_only_new_answers_of_its_session(tmp_path, monkeypatch)
 
 
 def test_a_new_worker_takes_the_place_of_a_removed_one(state):
-    roster = Roster(BROKER, "alice")
+    roster = WorkerList(BROKER, "alice")
     keys = [roster.add(name) for name in "abc"]
     roster.remove(["b"])
     assert roster.add("a") == keys[0]
     assert roster.add("b") != keys[1]
     assert [member.name for member in roster.members()] == ["a", "b", "c"]
-    assert (Roster(BROKER).members(), Roster(BROKER).others()) == ([], [f"alice@{BROKER}"])
+    assert (WorkerList(BROKER).members(), WorkerList(BROKER).others()) == ([], [f"alice@{BROKER}"])
     assert [path.stat().st_mode & 0o077 for path in (state, *state.iterdir())] == [0, 0]
 
 
@@ -167,11 +167,11 @@ def test_a_resumed_run_calls_the_workers_that_it_had():
 
 @pytest.mark.parametrize("text", ["", "{}", '["a:12"]', "[1]", f'["a/b:{"0" * 64}"]'])
 def test_damaged_keys_are_named_and_not_overwritten(state, text):
-    Roster(BROKER).add("a")
+    WorkerList(BROKER).add("a")
     [file] = state.iterdir()
     file.write_text(text)
     with pytest.raises(ConfigError, match="can't be read"):
-        Roster(BROKER).add("b")
+        WorkerList(BROKER).add("b")
     assert file.read_text() == text
 
 

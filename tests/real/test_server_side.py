@@ -32,7 +32,7 @@ from flame.real.server_side import REFUSALS, AggregatorSide
 from flame.real.transport.invitation import Invitation
 from flame.real.transport.mqtt import Inbound
 from flame.real.transport.session import incarnation_of, life_of
-from flame.roles.server import Aggregator
+from flame.roles.server import ServerRole
 from flame.runtime.compute.learner import Learner
 from flame.system.warning import Notice
 from flame.telemetry.records import AggRound, Fault
@@ -42,7 +42,7 @@ from tests.determinism.fake_process import WholeMessages
 class Noting:
     """A driver that keeps records, and steps the aggregator if it has one."""
 
-    def __init__(self, aggregator: Aggregator | None = None) -> None:
+    def __init__(self, aggregator: ServerRole | None = None) -> None:
         self.notes: list[Any] = []
         self.aggregator, self.origin, self.waited, self.now = aggregator, None, 0, 0
         self.is_behind = False
@@ -83,7 +83,7 @@ def test_an_incarnation_contains_its_number() -> None:
 def test_messages_from_before_a_resume_are_refused(kind: Any) -> None:
     condition = Condition.model_validate({"task": "toy", "stop": {"cycles": 3}})
     facts = Learner(condition).facts
-    aggregator = Aggregator(condition, facts)
+    aggregator = ServerRole(condition, facts)
     mine = Presence(AGGREGATOR, "1", Profile(AGGREGATOR, 0), "init", "data", "code")
     side, driver = AggregatorSide(aggregator, mine, {}, lambda report: None, lives=2), Noting()
     payload: Any = None
@@ -123,7 +123,7 @@ class Clock:
         profile = profiles(self.condition, facts.samples)
         mine = Presence(AGGREGATOR, "1", Profile(AGGREGATOR, 0), "init", "data", "code")
         self.driver, self.reports = (
-            Noting(Aggregator(self.condition, facts)),
+            Noting(ServerRole(self.condition, facts)),
             list[Any](),
         )
         self.side = AggregatorSide(

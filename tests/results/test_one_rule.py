@@ -23,7 +23,7 @@ from flame.launch.ui import Ui
 from flame.portal.choices import choices_of
 from flame.portal.history import summarize
 from flame.store.rundir import RunDir
-from flame.study.planned_runs import Arm, RunBatch
+from flame.study.planned_runs import PlannedRun, RunBatch
 
 pytestmark = pytest.mark.slow
 
@@ -94,7 +94,7 @@ def kept_by_run(folder, condition, world):
 
 
 def done_in_sweep(folder, condition, world):
-    arm = Arm({}, Resolved("mine", condition, {}))
+    arm = PlannedRun({}, Resolved("mine", condition, {}))
     return decide(RunBatch([arm], world, folder.runs).request_for(arm)).kept
 
 

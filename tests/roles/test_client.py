@@ -14,7 +14,7 @@ from flame.core.profile import Profile
 from flame.core.rng import derive
 from flame.core.tensor import Tensor
 from flame.core.time import SECOND
-from flame.roles.client import Trainer
+from flame.roles.client import ClientRole
 from flame.telemetry.records import TaskRecv, TaskSend, TrainerRound
 from flame.vectors import Layout
 from tests.stage import condition, numbers
@@ -28,11 +28,11 @@ RESULT = Worked({"delta": numbers(3.0, 4.0)}, 8, 0.7, 1.5, 5.0, passes=4, probes
 RELATIVE = {"commit_order": "arrival", "pacing": "relative"}
 
 
-def trainer(**changes: Any) -> Trainer:
-    return Trainer(condition(**changes), Profile("t1", SECOND), LAYOUT)
+def trainer(**changes: Any) -> ClientRole:
+    return ClientRole(condition(**changes), Profile("t1", SECOND), LAYOUT)
 
 
-def assigned(machine: Trainer, assign: Assign = ASSIGN, now: int = 11 * SECOND) -> Compute:
+def assigned(machine: ClientRole, assign: Assign = ASSIGN, now: int = 11 * SECOND) -> Compute:
     """Return the computation that an assignment starts."""
     (compute,) = [
         effect
@@ -42,7 +42,7 @@ def assigned(machine: Trainer, assign: Assign = ASSIGN, now: int = 11 * SECOND) 
     return compute
 
 
-def asked(machine: Trainer, assign: Assign = ASSIGN) -> Work:
+def asked(machine: ClientRole, assign: Assign = ASSIGN) -> Work:
     """Return the work of that computation."""
     request = assigned(machine, assign).request
     assert isinstance(request, Work)
@@ -105,7 +105,7 @@ def test_passes_add_up_over_jobs() -> None:
 
 
 def test_a_lower_level_records_nothing_and_changes_nothing() -> None:
-    quiet, loud = Trainer(condition(), Profile("t1", SECOND), LAYOUT, "commits"), trainer()
+    quiet, loud = ClientRole(condition(), Profile("t1", SECOND), LAYOUT, "commits"), trainer()
     for event in (Received(AGGREGATOR, ASSIGN), ComputeDone(7, RESULT)):
         done = [effect for effect in loud.step(0, event) if not isinstance(effect, Emit)]
         assert quiet.step(0, event) == done
@@ -169,7 +169,7 @@ class TestMemory:
     `taken` is the id of that answer.
     """
 
-    def scaffold(self, *answers: int) -> Trainer:
+    def scaffold(self, *answers: int) -> ClientRole:
         """Return a trainer that has given these answers. Answer n leaves c = (n, n)."""
         machine = trainer(task="toy", method="scaffold")
         for number in answers:
@@ -209,7 +209,7 @@ class TestMemory:
 class TestIllegal:
     """The error names the machine, its state and the event."""
 
-    def busy(self) -> Trainer:
+    def busy(self) -> ClientRole:
         machine = trainer()
         assigned(machine)
         return machine

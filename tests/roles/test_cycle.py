@@ -7,11 +7,11 @@ from hypothesis import strategies as st
 
 from flame.core.progress import Progress
 from flame.roles.cycle import Cycle, Upload
-from flame.roles.roster import Row
+from flame.roles.roster import Assignment
 
 
 def upload(number: int, *delta: float, rate: float = 1.0) -> Upload:
-    row = Row(number, f"t{number}", 0, number, 0, 0, 0, 0, 0, "full")
+    row = Assignment(number, f"t{number}", 0, number, 0, 0, 0, 0, 0, "full")
     moved = np.array(delta or (float(number), 0.0))
     return Upload(row, number, moved, rate, 0, 8, {"delta": moved})
 

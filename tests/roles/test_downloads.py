@@ -30,7 +30,7 @@ from flame.methods.method import Key
 from flame.policies.payload import MergedUpload
 from flame.policies.server_opt import StepView
 from flame.roles.cycle import Cycle
-from flame.roles.downloads import Shelf
+from flame.roles.downloads import Downloads
 from flame.vectors import Layout, ordered_sum, tensor, to_bfloat16, vector, weighted_mean
 
 LAYOUT = Layout(("a", "b", "c"), ((300,), (15,), (5,)))
@@ -62,7 +62,7 @@ class Server:
             plain | {"method": method, "payload": {"down": "replay"}} | changes
         )
         self.cycle, self.theta, self.ids = Cycle(3), INIT, 0
-        self.shelf = Shelf(self.condition, {"theta": INIT}, LAYOUT)
+        self.shelf = Downloads(self.condition, {"theta": INIT}, LAYOUT)
         self.holds = {0: self.shelf.full().tensors}
 
     def commit(self) -> None:

@@ -13,7 +13,7 @@ from flame.core.time import SECOND
 from flame.methods.forward_gradient.replay import KEPT
 from flame.methods.uploads import Uploads
 from flame.real.transport.session import Dispatches
-from flame.roles.client import Trainer
+from flame.roles.client import ClientRole
 from flame.runtime.compute.learner import Learner
 from flame.telemetry.records import Dispatch
 from flame.vectors import vector
@@ -211,7 +211,7 @@ class TestLegs:
         of = condition(task="toy", network=self.WAN, **changes)
         learner = Learner(of)
         layout = learner.facts.layout
-        trainer = Trainer(of, Profile("t0", SECOND), layout=layout)
+        trainer = ClientRole(of, Profile("t0", SECOND), layout=layout)
         assign = Assign(1, 0, 0, 0, 0, 0, 2 * SECOND, 0, Payload("full", dict(learner.facts.init)))
         (asked,) = [
             effect

@@ -10,7 +10,7 @@ import flame
 from flame.config.experiments import load
 from flame.launch.preflight.estimates import disk
 from flame.launch.preflight.findings import examine
-from flame.launch.preflight.plan import Plan
+from flame.launch.preflight.plan import RunPlan
 from flame.launch.run import resume
 from flame.methods.steps import resident
 from flame.methods.steps.step_loop import Trained
@@ -97,7 +97,7 @@ def test_idle_trainers_keep_no_outdated_weights(tmp_path):
 @pytest.mark.parametrize("budget", ["all", "0"])
 def test_the_estimate_is_close_and_refuses_what_cannot_fit(budget, tmp_path, monkeypatch):
     of, world = wide(stop={"rounds": 12}), flame.World(blobs=budget)
-    plan = Plan("toy", [replace(load(None).resolve("toy")[0], condition=of)], [world], tmp_path)
+    plan = RunPlan("toy", [replace(load(None).resolve("toy")[0], condition=of)], [world], tmp_path)
     found, used = examine(plan), size(flame.run(of, world, runs=tmp_path).path)
     assert not found.issues
     assert used <= disk.disk_needed([(plan, found.measured)])[0] <= used + 4 * MODEL

@@ -23,7 +23,7 @@ from flame.core.compute import Work
 from flame.launch.folder.asking import request_stop
 from flame.launch.preflight.estimates.duration import runs_at_once
 from flame.launch.preflight.estimates.measure import LearnerFacts, Machine
-from flame.launch.preflight.plan import Plan
+from flame.launch.preflight.plan import RunPlan
 from flame.runtime.compute import pool, pool_process, sizing
 from flame.runtime.compute.executors import attempt
 from flame.runtime.compute.learner import Learner
@@ -130,7 +130,7 @@ def test_threads_are_part_of_the_condition(tmp_path):
 
 def plan_of(conditions, runs, world=AUTO):
     first = load(None).resolve("toy")[0]
-    return Plan("toy", [replace(first, condition=each) for each in conditions], [world], runs)
+    return RunPlan("toy", [replace(first, condition=each) for each in conditions], [world], runs)
 
 
 @pytest.mark.parametrize(

@@ -10,7 +10,7 @@ import pytest
 from flame.runtime.storage import signature
 from flame.runtime.storage.checkpoint import NAME, Checkpoint, NoCheckpoint
 from flame.runtime.storage.journal import JournalPlace
-from flame.runtime.storage.run_files import Place
+from flame.runtime.storage.run_files import FilePositions
 from flame.system.source import code_digest
 from flame.telemetry.writer import TelemetryPlace
 
@@ -33,7 +33,7 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
 
 
 def written(run: Path) -> Checkpoint:
-    place = Place(JournalPlace(1, 2, b"3"), TelemetryPlace(4, {"t0": 5}))
+    place = FilePositions(JournalPlace(1, 2, b"3"), TelemetryPlace(4, {"t0": 5}))
     checkpoint = Checkpoint(code_digest(), place, {"state": 1})
     checkpoint.write(run)
     return checkpoint

@@ -27,8 +27,8 @@ from flame.core.machine import IllegalEvent
 from flame.core.messages import AGGREGATOR, End
 from flame.core.profile import Profile
 from flame.core.time import SECOND
-from flame.roles.client import Trainer, trainers
-from flame.roles.server import Aggregator
+from flame.roles.client import ClientRole, trainers
+from flame.roles.server import ServerRole
 from flame.runtime.codec import size
 from flame.runtime.compute.executors import Finished, Inline, Ticket
 from flame.runtime.compute.learner import Learner
@@ -107,7 +107,7 @@ def simulated(
     """Simulate a condition. Returns the outcome, the journal and the telemetry."""
     facts, steps, ledger = Learner(of).facts, Steps(), how.pop("sink", None) or Records()
     world = Simulation(
-        Aggregator(of, facts),
+        ServerRole(of, facts),
         trainers(of, facts),
         executor or Inline(Learner(of)),
         steps,
@@ -405,7 +405,7 @@ class TestOrder:
 
 def test_a_trainer_that_stops_does_not_end_the_run() -> None:
     """Its Stop concerns only itself. A crash would end the run."""
-    trainer = Trainer(SMALL, Profile("t0", SECOND), Learner(SMALL).facts.layout)
+    trainer = ClientRole(SMALL, Profile("t0", SECOND), Learner(SMALL).facts.layout)
     puppet = Puppet(
         {"Started": [Send("t0", End("over")), timer(1, 10)], 1: [Stop("COMPLETED", "mine")]}
     )

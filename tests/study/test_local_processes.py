@@ -10,7 +10,7 @@ import flame
 from flame.launch.ui import Ui
 from flame.study.local_processes import Processes, shares_of_cores
 from flame.study.process_reset import Leftovers
-from flame.study.run_queue import Crew, Job
+from flame.study.run_queue import QueuedRun, RunQueue
 
 SELECTOR = """
 import functools, mimetypes, os
@@ -53,8 +53,8 @@ def test_state_does_not_reach_the_next_run(
     (tmp_path / "leaving.py").write_text(SELECTOR.format(store=store, at_import=at_import))
     settings = {"baseline": "fedavg", "select": "leaving:Leaving", "stop": {"rounds": 1}}
     conditions = [flame.Condition(**settings, seed=seed) for seed in (1, 2)]
-    jobs = [Job(each, flame.World(), "two", tmp_path / "runs") for each in conditions]
-    crew = Crew(Processes(1), print)
+    jobs = [QueuedRun(each, flame.World(), "two", tmp_path / "runs") for each in conditions]
+    crew = RunQueue(Processes(1), print)
     ends = [end for _, end in crew.carry_out(jobs, lambda job: crew.run(job, Ui()))]
     del sys.modules["leaving"]
     assert [getattr(end, "verdict", end) for end in ends] == ["COMPLETED"] * 2

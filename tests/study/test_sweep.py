@@ -27,8 +27,8 @@ from flame.launch.run import make_directory
 from flame.launch.ui import Ui
 from flame.store.rundir import RunDir
 from flame.study.local_processes import Processes
-from flame.study.planned_runs import Arm, RunBatch
-from flame.study.run_queue import Crew, End, Job
+from flame.study.planned_runs import PlannedRun, RunBatch
+from flame.study.run_queue import End, QueuedRun, RunQueue
 from flame.study.study import _elsewhere
 from flame.system.processes import signal_self
 from flame.system.warning import Notice, heard_by
@@ -159,7 +159,7 @@ class Endless:
         self.calls: list[str] = []
         self._both = Barrier(2, lambda: signal_self(signal.SIGINT), timeout=EVENT_S)
 
-    def start(self, job: Job) -> "Endless":
+    def start(self, job: QueuedRun) -> "Endless":
         self.calls.append("start")
         self._both.wait()
         return self
@@ -190,7 +190,7 @@ def make_arms(arms, runs, place):
 def test_a_second_signal_stops_at_once(
     registry: Callable[[int], Path], tmp_path: Path, said: list[str]
 ) -> None:
-    arms = [Arm(point, each) for point, each in load(registry(4)).swept("steps")]
+    arms = [PlannedRun(point, each) for point, each in load(registry(4)).swept("steps")]
     make_arms(arms, tmp_path, place := Endless())
     assert place.calls == ["start"] * 2 + ["stop"] * 2 + ["close"] * 2
     assert said[:2] == [
@@ -223,11 +223,11 @@ def test_a_killed_simulation_does_not_stop_the_others(
             psutil.Process(launcher["pid"]).kill()
 
     def make(cycles: int) -> End:
-        job = Job(conditions[cycles], World(), "small", tmp_path)
+        job = QueuedRun(conditions[cycles], World(), "small", tmp_path)
         return crew.run(job, Ui() if cycles == 4 else Killer())
 
     conditions = {n: load(registry(n)).swept("steps")[0][1].condition for n in (10**6, 4)}
-    crew = Crew(Processes(2), print)
+    crew = RunQueue(Processes(2), print)
     ends = dict(crew.carry_out(conditions, make))
     assert "killed; if memory ran out" in ends[10**6]
     assert ends[4].verdict == "COMPLETED"
@@ -261,7 +261,7 @@ def test_runs_of_another_sweep_are_not_repeated(registry, tmp_path, said, monkey
 def test_runs_that_another_sweep_starts_meanwhile_are_not_repeated(
     registry, tmp_path, said, monkeypatch
 ):
-    arms = [Arm(point, each) for point, each in load(registry(4)).swept("listed")]
+    arms = [PlannedRun(point, each) for point, each in load(registry(4)).swept("listed")]
     place = Endless()
     ended, going = (make_directory(tmp_path, "small", arm.condition, World()) for arm in arms)
     (ended / "verdict.json").write_bytes(orjson.dumps({"verdict": "COMPLETED", "reason": ""}))

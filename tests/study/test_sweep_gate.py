@@ -18,12 +18,12 @@ from flame.launch.preflight import findings
 from flame.launch.preflight.estimates import measure, memory
 from flame.launch.preflight.estimates.measure import LearnerFacts, Machine
 from flame.launch.preflight.estimates.memory import BOOKS_BYTES, room_for_runs
-from flame.launch.preflight.plan import Plan
+from flame.launch.preflight.plan import RunPlan
 from flame.launch.resumption.decision import decide
 from flame.launch.run import run
 from flame.launch.ui import Ui
 from flame.store.rundir import RunDir
-from flame.study.planned_runs import Arm, RunBatch, plans_of
+from flame.study.planned_runs import PlannedRun, RunBatch, plans_of
 from flame.telemetry.checksums import forget_checksums
 from tests.cli.fixtures import Flame
 
@@ -95,7 +95,7 @@ def test_only_missing_runs_are_checked(
     assert "4 simulations: 2 done, 0 to resume, 2 to start" in done.output
 
 
-def examine(arms: list[Arm], runs: Path) -> findings.Findings:
+def examine(arms: list[PlannedRun], runs: Path) -> findings.Findings:
     return findings.examine(*plans_of(arms, World(), runs))
 
 
@@ -146,8 +146,12 @@ def test_the_size_of_a_sweep_is_that_of_its_largest_run(
     sections["baselines"]["plain"]["commit"] = GATED
     set_sweep(grid={"buffer_size": [2, 20]}, seeds=[1])
     flame("sweep", "it", "--dry-run")
-    arms = [Arm(point, each) for point, each in load(tmp_path / "experiments.yaml").swept("it")]
-    plans = [Plan("small", [arm.resolved], [World(kind="sim")], tmp_path / "runs") for arm in arms]
+    arms = [
+        PlannedRun(point, each) for point, each in load(tmp_path / "experiments.yaml").swept("it")
+    ]
+    plans = [
+        RunPlan("small", [arm.resolved], [World(kind="sim")], tmp_path / "runs") for arm in arms
+    ]
     small, large = (findings.examine(plan) for plan in plans)
     found = examine(arms, tmp_path / "runs")
     assert (
@@ -196,7 +200,7 @@ def test_a_run_with_an_unusable_checkpoint_is_rebuilt_and_goes_on(tmp_path: Path
     forget_checksums(cut)
     (cut / "verdict.json").write_bytes(orjson.dumps({"verdict": "INTERRUPTED", "reason": "SIGINT"}))
     (cut / "checkpoint").write_bytes(pickle.dumps("another"))
-    batch = RunBatch([arm := Arm({}, Resolved("another", condition, {}))], World(), tmp_path)
+    batch = RunBatch([arm := PlannedRun({}, Resolved("another", condition, {}))], World(), tmp_path)
     arm.follow(decide(batch.request_for(arm)))
     assert batch.job_for(arm).run(Ui()).path == cut
     verdicts = [RunDir(path).verdict for path in sorted(tmp_path.iterdir())]

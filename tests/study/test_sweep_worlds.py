@@ -11,13 +11,13 @@ from flame.config.world import World
 from flame.launch.preflight import gpu_lanes
 from flame.launch.preflight.estimates.duration import runs_at_once
 from flame.launch.preflight.estimates.measure import LearnerFacts, Machine
-from flame.launch.preflight.plan import Plan
+from flame.launch.preflight.plan import RunPlan
 from flame.launch.resumption.decision import decide
 from flame.launch.run import make_directory
 from flame.runtime.compute import cluster
 from flame.store.origin import host_differences
 from flame.store.rundir import RunDir
-from flame.study.planned_runs import Arm, RunBatch
+from flame.study.planned_runs import PlannedRun, RunBatch
 from tests.refusals import assert_refused
 from tests.stage import condition
 
@@ -46,7 +46,7 @@ def test_runs_get_the_gpus_of_one_kind_that_have_room(needed, lanes, monkeypatch
     assert gpu_lanes.gpu_lanes(world, [LearnerFacts(), facts]) == lanes
     assert gpu_lanes.gpu_lanes(world, [LearnerFacts()]) == []
     seeds = [Resolved("it", long.model_copy(update={"seed": n}), {}) for n in range(6)]
-    plan, machine = Plan("it", seeds, [world], Path()), Machine(8, 1 << 50, 1)
+    plan, machine = RunPlan("it", seeds, [world], Path()), Machine(8, 1 << 50, 1)
     assert runs_at_once(plan, {long.baseline: facts}, machine) == len(lanes)
 
 
@@ -99,7 +99,7 @@ def test_a_flag_without_sense_is_refused(flags, named, refused):
 )
 def test_a_run_counts_only_if_its_world_gives_the_same(is_free, stored, asked, counts, tmp_path):
     exact = condition(clients=4, buffer_size=2)
-    arm = Arm({}, Resolved("it", freed(exact) if is_free else exact, {}))
+    arm = PlannedRun({}, Resolved("it", freed(exact) if is_free else exact, {}))
     run = make_directory(tmp_path, "other", arm.condition, World(**stored))
     (run / "verdict.json").write_text('{"verdict": "COMPLETED", "reason": ""}')
     arm.follow(decide(RunBatch([arm], World(**asked), tmp_path).request_for(arm), open_task=None))

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from flame.telemetry import frame_cache
 from flame.telemetry.columns import KINDS, schema
-from flame.telemetry.frame_cache import Shelf
+from flame.telemetry.frame_cache import FrameCache
 from flame.telemetry.reader import Telemetry
 from tests.parity.fixtures import condition, write_run
 
@@ -45,7 +45,7 @@ def test_rows_come_out_in_order(
 ) -> None:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(frame_cache, "PIECE_BYTES", piece)
-        kept = Shelf(SCHEMA)
+        kept = FrameCache(SCHEMA)
         for put in puts:
             kept.put(pl.DataFrame(put, schema=SCHEMA))
     expected = [{name: row[name] for name in names or SCHEMA} for put in puts for row in put]
@@ -54,7 +54,7 @@ def test_rows_come_out_in_order(
 
 
 def test_many_tiny_blocks_do_not_pile_up_as_chunks():
-    kept, count = Shelf({"id": pl.Int64()}), 5 * frame_cache.MOST_CHUNKS
+    kept, count = FrameCache({"id": pl.Int64()}), 5 * frame_cache.MOST_CHUNKS
     for number in range(count):
         kept.put(pl.DataFrame({"id": [number]}))
     assert kept.take()["id"].to_list() == [*range(count)]
@@ -63,7 +63,7 @@ def test_many_tiny_blocks_do_not_pile_up_as_chunks():
 
 def test_an_unknown_column_is_an_error() -> None:
     with pytest.raises(pl.exceptions.ColumnNotFoundError):
-        Shelf(SCHEMA).take("nothing")
+        FrameCache(SCHEMA).take("nothing")
 
 
 @pytest.mark.slow

@@ -16,7 +16,7 @@ import flame as library
 from flame.launch.repeat import judge
 from flame.store.origin import origin_of
 from flame.store.rundir import RunDir
-from flame.study.run_queue import Crew
+from flame.study.run_queue import RunQueue
 from flame.user_code import stored
 from flame.user_code.modules import read_modules
 from tests.user_code.conftest import SETTINGS, edit, forget_modules, model_of
@@ -64,7 +64,7 @@ def before_a_resume(flame, change, kind):
 
 
 def during_a_sweep(flame, change, kind):
-    changes, make_run = [change], Crew.run
+    changes, make_run = [change], RunQueue.run
 
     def and_then_change(crew, job, ui):
         end = make_run(crew, job, ui)
@@ -73,7 +73,7 @@ def during_a_sweep(flame, change, kind):
         return end
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(Crew, "run", and_then_change)
+        patch.setattr(RunQueue, "run", and_then_change)
         assert flame("sweep", "both", "--jobs", "1").exit_code == 0
     again = said(flame("sweep", "both", "--dry-run"))
     assert f"{ {'comment': 2, 'data': 1}.get(kind, 0) } done" in again

@@ -15,8 +15,8 @@ from flame.config.plug_in_code import with_its_code
 from flame.errors import ConfigError
 from flame.launch.trace import run_logged, trace
 from flame.policies.commit.view import BinView
-from flame.roles.client import Trainer
-from flame.roles.server import Aggregator
+from flame.roles.client import ClientRole
+from flame.roles.server import ServerRole
 from flame.runtime import call_log
 from flame.runtime.compute.learner import Learner
 from parity.explainer.first_call import first_call
@@ -61,7 +61,7 @@ def test_the_line_is_named_with_both_values_despite_a_timer_and_without_the_key(
 
 def test_the_log_knows_the_functions_of_both_roles_by_their_names():
     """It finds them by text, which a rename would leave behind."""
-    followed = Aggregator.step, Learner.respond, Trainer._finish
+    followed = ServerRole.step, Learner.respond, ClientRole._finish
     names = call_log.SERVER, call_log.COMPUTING, call_log.DELIVERING
     assert tuple(each.__code__.co_qualname for each in followed) == names
     assert {each.__name__ for each in followed} <= call_log._NAMES

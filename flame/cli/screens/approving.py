@@ -17,7 +17,7 @@ from flame.cli.screens.progress import Printed
 from flame.cli.screens.start import show_briefly
 from flame.launch.preflight.findings import Findings, examine
 from flame.launch.preflight.issue import is_refused
-from flame.launch.preflight.plan import Plan
+from flame.launch.preflight.plan import RunPlan
 from flame.system.warning import Notice, kind_of
 
 
@@ -85,11 +85,11 @@ def approve(checks: Sequence[Findings], count: int, flags: MakingFlags) -> None:
         raise NotStarted(Made.DECLINED)
 
 
-def has_breakpoints(plan: Plan) -> bool:
+def has_breakpoints(plan: RunPlan) -> bool:
     return debugging.has_breakpoints(each.condition for each in plan.baselines.values())
 
 
-def check(plans: Sequence[Plan], flags: MakingFlags) -> Findings:
+def check(plans: Sequence[RunPlan], flags: MakingFlags) -> Findings:
     """Print the pre-flight of one plan, or of all points of a sweep."""
     err, (plan, *others) = consoles.err(), plans
     is_sweep = plan.point is not None

@@ -30,11 +30,11 @@ from flame.config.wording.words import is_in_rounds
 from flame.config.world import World
 from flame.costs import JOULES, SECONDS, Scale
 from flame.launch.pair import Runner, compare, run_both
-from flame.launch.preflight.plan import Plan
+from flame.launch.preflight.plan import RunPlan
 from flame.launch.run import Run
 from flame.launch.twin import twin
 from flame.store.rundir import GOOD, RunDir
-from flame.study.run_queue import Job
+from flame.study.run_queue import QueuedRun
 from flame.system.tracebacks import debugger_has_quit
 from flame.tasks import Task
 
@@ -161,7 +161,7 @@ def display_among(
     return shown
 
 
-def make_pairs(plan: Plan, flags: MakingFlags, out: Console) -> bool:
+def make_pairs(plan: RunPlan, flags: MakingFlags, out: Console) -> bool:
     """Run each condition in both worlds, and compare the runs. Returns whether all went well."""
     assert plan.sim is not None
     assert plan.real is not None
@@ -195,7 +195,7 @@ class _Interrupted(Exception):
 class _ShownRunner(Runner):
     """Shows the progress of the runs of one condition, and keeps how they ended."""
 
-    def __init__(self, plan: Plan, err: Console, printed: Printed) -> None:
+    def __init__(self, plan: RunPlan, err: Console, printed: Printed) -> None:
         super().__init__(plan.runs, plan.run_set)
         self._err, self._plan, self._printed = err, plan, printed
         self.ends: list[Outcome] = []
@@ -209,7 +209,7 @@ class _ShownRunner(Runner):
 
     def run(self, condition: Condition, world: World) -> Run:
         plan = self._plan
-        job = Job(condition, world, plan.run_set, plan.runs, plan.resume, plan.rerun_outdated)
+        job = QueuedRun(condition, world, plan.run_set, plan.runs, plan.resume, plan.rerun_outdated)
         return self._show(Outcome(condition, world), job.run)
 
     def twin(self, real: Run, world: World) -> Run:

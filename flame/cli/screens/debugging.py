@@ -15,7 +15,7 @@ from flame.config.plug_in_code import code_of
 from flame.config.world import World
 from flame.errors import ConfigError
 from flame.launch.preflight.findings import Findings
-from flame.launch.preflight.plan import Plan
+from flame.launch.preflight.plan import RunPlan
 
 
 def has_breakpoints(conditions: Iterable[Condition]) -> bool:
@@ -29,7 +29,7 @@ def in_one_process(world: World) -> World:
     return world.model_copy(update={"pool": 0}) if world.pool == "auto" else world
 
 
-def for_debugger(plan: Plan, err: Console) -> Plan:
+def for_debugger(plan: RunPlan, err: Console) -> RunPlan:
     """Return the plan for code that has a breakpoint."""
     err.print(
         "note: your code has a breakpoint, so simulations compute in this process, as with `--pool"

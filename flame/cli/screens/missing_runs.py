@@ -30,7 +30,7 @@ from flame.errors import ConfigError
 from flame.figures.arms import ArmSet, Given
 from flame.figures.spec import Arm, Figs
 from flame.folders import data_folder
-from flame.launch.preflight.plan import Plan
+from flame.launch.preflight.plan import RunPlan
 from flame.launch.resumption.decision import (
     UNCHECKED,
     Decision,
@@ -42,7 +42,7 @@ from flame.launch.resumption.request import RunRequest
 from flame.store.files.sweep_mark import is_of_sweep
 from flame.store.identity import compare
 from flame.store.origin import origin_of, origin_of_code
-from flame.study.planned_runs import Arm as PlannedRun
+from flame.study.planned_runs import PlannedRun
 from flame.system.one_call import one_call
 from flame.tasks import Text
 
@@ -226,7 +226,7 @@ def _winners(
 
 def _plans(
     missing: Sequence[Missing], registry: Experiments, runs: Path, tuned: Tuned
-) -> list[Plan]:
+) -> list[RunPlan]:
     """Return a plan for each group of baselines that lack the same seeds."""
     # Several arms may name one baseline.
     seeds_of = defaultdict[tuple[str, Literal["sim", "real"], str], set[int]](set)
@@ -241,16 +241,16 @@ def _plans(
         points = tuned.get(run_set, {})
         resolved = registry.resolve(run_set, only=baselines, seeds=ordered_seeds, tuned=points)
         world = World(pool="auto") if kind == "sim" else World(kind="real")
-        plans.append(Plan(run_set, resolved, [world], runs, resume=True))
+        plans.append(RunPlan(run_set, resolved, [world], runs, resume=True))
     return plans
 
 
-def _command(plan: Plan) -> str:
+def _command(plan: RunPlan) -> str:
     only, seeds = ",".join(plan.baselines), ",".join(map(str, plan.seeds))
     return f"flame run {plan.run_set} --only {only} --seeds {seeds} --mode {plan.worlds[0].kind}"
 
 
-def _prepare_demo_data(plan: Plan) -> None:
+def _prepare_demo_data(plan: RunPlan) -> None:
     """Download the small data sets that the plan needs, unless they are there."""
     tasks = [condition.task for condition in plan.conditions]
     for name in sorted({task.data for task in tasks if isinstance(task, Text)}):

@@ -17,7 +17,7 @@ from flame.config.world import World
 from flame.errors import ConfigError
 from flame.launch.preflight import flags
 from flame.launch.preflight.pacing import paced
-from flame.launch.preflight.plan import Plan
+from flame.launch.preflight.plan import RunPlan
 
 
 def from_flags(given: Mapping[str, Any], typed: Collection[str], going_on: str = "") -> int:
@@ -69,7 +69,7 @@ def from_flags(given: Mapping[str, Any], typed: Collection[str], going_on: str =
 
     from flame.cli.screens.tuning import run_tuned
 
-    def at_winners(tuned: Mapping[str, Point]) -> Plan:
+    def at_winners(tuned: Mapping[str, Point]) -> RunPlan:
         return paced(partial(planned, tuned=tuned), patches, given, typed)
 
     return run_tuned(registry, made, patches, at_winners, asked).exit_code
@@ -98,12 +98,12 @@ def plan(
     worlds: Sequence[World],
     runs: Path,
     tuned: Mapping[str, Point] = NOTHING,
-) -> Plan:
+) -> RunPlan:
     """Resolve what to run, without starting it. Raises ConfigError."""
     wanted = parse_seeds(seeds) if seeds is not None else None
     registry = load(experiments)
     only = only and [baseline_named(name, registry.baselines) for name in only]
-    return Plan(
+    return RunPlan(
         run_set,
         registry.resolve(run_set, only=only, seeds=wanted, patches=patches, tuned=tuned),
         worlds,

@@ -9,7 +9,7 @@ from flame.config.free import check_method, check_no_rule, free_patches, is_free
 from flame.config.layers import Patch
 from flame.config.world import World
 from flame.errors import ConfigError
-from flame.launch.preflight.plan import Plan
+from flame.launch.preflight.plan import RunPlan
 
 
 def check_pacing(condition: Condition, world: World) -> None:
@@ -27,11 +27,11 @@ def check_pacing(condition: Condition, world: World) -> None:
 
 
 def paced(
-    planned: Callable[[Sequence[Patch]], Plan],
+    planned: Callable[[Sequence[Patch]], RunPlan],
     patches: Sequence[Patch],
     given: Mapping[str, Any],
     typed: Collection[str],
-) -> Plan:
+) -> RunPlan:
     """Return the plan with `--free` or `--delays off` applied. Raises ConfigError.
 
     planned: makes the plan for some patches.
@@ -54,7 +54,7 @@ def paced(
     return plan
 
 
-def _check_free(plan: Plan) -> None:
+def _check_free(plan: RunPlan) -> None:
     if not all(map(is_free, plan.conditions)):
         raise ConfigError(
             "`--free` runs without modelled delays, but another flag sets some", "use one of them"

@@ -12,7 +12,7 @@ from flame.fleet.availability import third_state_note
 
 
 @dataclass(frozen=True, slots=True)
-class Plan:
+class RunPlan:
     """The runs of one command. What the pre-flight check prints is read from this object, and this
     object is run.
     """

@@ -44,20 +44,20 @@ STARTS = 4
 
 
 @dataclass(frozen=True, slots=True)
-class Outcome:
+class ServedRun:
     """How the process of a run has ended. With the state `idle` it may be started again."""
 
     state: State
     about: str = ""
 
 
-class Job:
+class OfferedRun:
     """The process of one run. starts: counts it and those before it in the same session."""
 
     def __init__(self, host: Host, call: Call, key: bytes, starts: int) -> None:
         self.call, self.called, self.starts = call, monotonic(), starts
         self.sends_records = call.wants_records
-        self.outcome: Outcome | None = None
+        self.outcome: ServedRun | None = None
         context = get_context("spawn")
         self._pipe, theirs = context.Pipe(duplex=False)
         self._process = context.Process(target=_main, args=(host, call, key, theirs))
@@ -73,12 +73,14 @@ class Job:
         has_ended = not self._process.is_alive()
         with suppress(EOFError, OSError):
             while self.outcome is None and self._pipe.poll():
-                if isinstance(report := self._pipe.recv(), Outcome):
+                if isinstance(report := self._pipe.recv(), ServedRun):
                     self.outcome = report
                 else:
                     say(report)
         if self.outcome is None and has_ended:
-            self.outcome = Outcome("idle", f"its process ended with code {self._process.exitcode}")
+            self.outcome = ServedRun(
+                "idle", f"its process ended with code {self._process.exitcode}"
+            )
             if self._process.exitcode != -signal.SIGTERM:
                 say(f"`{self.call.run}`: {self.outcome.about}")
 
@@ -101,14 +103,14 @@ def _main(host: Host, call: Call, key: bytes, pipe: PipeEnd) -> None:
         work = hand_in if call.wants_records else join
         stop = work(host, call.run, call.slot, key, pipe.send)
         states: dict[str, State] = {"COMPLETED": "done", "CRASH": "crashed"}
-        outcome = Outcome(states.get(stop.verdict, "idle"), stop.reason)
+        outcome = ServedRun(states.get(stop.verdict, "idle"), stop.reason)
     except ConfigError as error:
         pipe.send(str(error))
         state: State = "idle" if isinstance(error, NotInvited) else "refused"
-        outcome = Outcome(state, f"{error.what}\nhint: {error.hint}")
+        outcome = ServedRun(state, f"{error.what}\nhint: {error.hint}")
     except Exception as error:
         traceback.print_exception(error)
-        outcome = Outcome("refused", f"{type(error).__name__}: {error}")
+        outcome = ServedRun("refused", f"{type(error).__name__}: {error}")
     pipe.send(outcome)
 
 
@@ -120,14 +122,17 @@ def _end_with_worker() -> None:
 
 
 class Worker:
-    """Decides what to do about each packet. start: creates a `Job`."""
+    """Decides what to do about each packet. start: creates a `OfferedRun`."""
 
     def __init__(
-        self, member: Member, start: Callable[[Call, bytes, int], Job], say: Callable[[str], None]
+        self,
+        member: Member,
+        start: Callable[[Call, bytes, int], OfferedRun],
+        say: Callable[[str], None],
     ) -> None:
         self._member, self._start, self._say = member, start, say
         self._process, self._has_warned = token_hex(8), False
-        self.job: Job | None = None
+        self.job: OfferedRun | None = None
         self._draw_challenge()
 
     def _draw_challenge(self) -> None:
@@ -161,26 +166,28 @@ class Worker:
         is_a_name = RunName.parse(call.run) and Path(call.run).name == call.run
         if found.state == "idle" and is_fresh and is_a_name:
             self._join(call)
-            found = Outcome("serving")
+            found = ServedRun("serving")
         own = (self._process, self._challenge, found.state, found.about)
         return Answer(call.session, call.number, *own, socket.gethostname(), code_digest())
 
-    def _state_for(self, call: Call) -> Outcome:
+    def _state_for(self, call: Call) -> ServedRun:
         job = self.job
         if job is None:
-            return Outcome("idle")
+            return ServedRun("idle")
         if job.call.session != call.session:
             is_wanted = monotonic() - job.called < ABANDONED_S and job.call.run != call.run
             if job.outcome is None and is_wanted:
-                return Outcome("busy", job.call.run)
-            return Outcome("idle")
+                return ServedRun("busy", job.call.run)
+            return ServedRun("idle")
         if call.number > job.call.number:
             job.call, job.called = call, -inf if call.is_last else monotonic()
         if job.outcome is None:
             is_too_late = job.call.wants_records and not job.sends_records
-            return Outcome("idle" if is_too_late else "serving")
+            return ServedRun("idle" if is_too_late else "serving")
         if job.outcome.state == "idle" and job.starts >= STARTS:
-            return Outcome("refused", f"it has tried {STARTS} times, and then {job.outcome.about}")
+            return ServedRun(
+                "refused", f"it has tried {STARTS} times, and then {job.outcome.about}"
+            )
         return job.outcome
 
     def _join(self, call: Call) -> None:
@@ -207,7 +214,7 @@ def stay(host: Host, say: Callable[[str], None]) -> None:
             "use the whole command that `flame workers add` prints, or add `--run` for a key that"
             " `flame run` has printed",
         ) from None
-    worker = Worker(member, lambda call, key, starts: Job(host, call, key, starts), say)
+    worker = Worker(member, lambda call, key, starts: OfferedRun(host, call, key, starts), say)
     filters, signals = [member.topic(Call), member.topic(Dismissal)], list[str]()
     with (
         Line(broker, topics_of(host.user), filters, host.wait_s) as line,

@@ -21,7 +21,7 @@ from flame.system.durable import write_durably
 _PLACES = TypeAdapter(list[str | None])
 
 
-class Roster:
+class WorkerList:
     """The workers that were added for a broker. All methods raise ConfigError."""
 
     def __init__(self, broker: str, user: str | None = None) -> None:

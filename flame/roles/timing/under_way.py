@@ -10,7 +10,7 @@ from heapq import heappop, heappush
 from itertools import takewhile
 
 from flame.core.spans import JobPhase
-from flame.roles.roster import Roster, Row
+from flame.roles.roster import Assignment, Roster
 
 ONE = 1 << 128
 """Stands for one pass, FLOP or joule."""
@@ -33,12 +33,12 @@ class WorkUnderWay:
         """A heap of the stamps at which a job's slope changes, with its id and that change."""
         self._slope = self._offset = self._next_id = 0
 
-    def end(self, row: Row) -> None:
+    def end(self, row: Assignment) -> None:
         slope, offset = self._lines.pop(row.id, (0, 0))
         self._slope -= slope
         self._offset -= offset
 
-    def until(self, stamp: int, rates: Callable[[Row], Rates]) -> float:
+    def until(self, stamp: int, rates: Callable[[Assignment], Rates]) -> float:
         """Return the sum at a stamp, which is no earlier than that of the last call."""
         newest_first = reversed(self._roster.open.values())
         for row in takewhile(lambda row: row.id >= self._next_id, newest_first):
@@ -48,7 +48,7 @@ class WorkUnderWay:
             self._bend(*heappop(self._bends))
         return (self._slope * stamp + self._offset) / ONE
 
-    def _begin(self, row: Row, rates: Rates) -> None:
+    def _begin(self, row: Assignment, rates: Rates) -> None:
         self._lines[row.id] = 0, 0
         for span in self._roster.times.spans(row):
             if slope := rates.get(span.phase):

@@ -8,7 +8,7 @@ gone. It isn't free while it keeps its row (`refill`), or while a scheduler hold
 from collections.abc import Iterable
 
 from flame.core.spans import Span
-from flame.roles.roster import Roster, Row
+from flame.roles.roster import Assignment, Roster
 from flame.telemetry.records import Wait
 
 
@@ -17,10 +17,10 @@ class WaitingClients:
 
     def __init__(self, roster: Roster) -> None:
         self._roster = roster
-        self._since: dict[str, tuple[Row, int]] = {}
-        self._waits: list[tuple[Row, Wait]] = []
+        self._since: dict[str, tuple[Assignment, int]] = {}
+        self._waits: list[tuple[Assignment, Wait]] = []
 
-    def begin(self, row: Row, stamp: int) -> None:
+    def begin(self, row: Assignment, stamp: int) -> None:
         """Let a client wait whose update was accepted at `stamp`."""
         self._since[row.node] = row, stamp - row.queued_ns
 
@@ -31,7 +31,7 @@ class WaitingClients:
         if member.gone or (member.row is None and node not in self._roster.held_back):
             self._note(*self._since.pop(node), stamp, is_over=True)
 
-    def close(self, combined: Iterable[int], stamp: int) -> list[tuple[Row, Wait]]:
+    def close(self, combined: Iterable[int], stamp: int) -> list[tuple[Assignment, Wait]]:
         """Return the waits until `stamp`, when the updates with these ids are combined."""
         ids, waiting, self._since = set(combined), self._since, {}
         for row, since in waiting.values():
@@ -41,7 +41,7 @@ class WaitingClients:
         waits, self._waits = self._waits, []
         return waits
 
-    def _note(self, row: Row, begin: int, end: int, *, is_over: bool) -> None:
+    def _note(self, row: Assignment, begin: int, end: int, *, is_over: bool) -> None:
         spans = self._roster.times.waiting_spans(row.node, begin, end)
         for span in spans or [Span("waiting", begin, begin)]:
             self._waits.append((row, Wait(row.id, span.phase, span.begin_ns, span.end_ns, is_over)))

@@ -8,7 +8,7 @@ from flame.methods.algorithm.wire import OWN
 from flame.methods.method import Bag, Key
 from flame.methods.uploads import Uploads
 from flame.policies.server_log import LoggingTo
-from flame.roles.roster import Row
+from flame.roles.roster import Assignment
 from flame.vectors import Vector, finite
 
 
@@ -32,7 +32,7 @@ class Intake:
         self.not_finite: set[str] = set()
         self._uploads = uploads
 
-    def find_fault(self, row: Row, update: Update) -> str | None:
+    def find_fault(self, row: Assignment, update: Update) -> str | None:
         """Say what is wrong with the answer to `row`; None if nothing is.
 
         An answer must repeat the numbers of its assignment, and carry the arrays that the method
@@ -47,7 +47,7 @@ class Intake:
         with LoggingTo(None):  # it decodes at arrival, which may fall into any cycle
             return self._uploads.fault(update.payload.tensors, self.seed(row))
 
-    def take(self, row: Row, update: Update, theta: Vector) -> tuple[Vector, Bag]:
+    def take(self, row: Assignment, update: Update, theta: Vector) -> tuple[Vector, Bag]:
         """Return the pseudo-gradient (p,) at theta, and all arrays of the upload."""
         sent = self._uploads.unpack(update.payload.tensors)
         delta = self._method.delta(sent, self.seed(row), self._uploads.layout, theta)
@@ -55,7 +55,7 @@ class Intake:
         self.not_finite = set() if sound else self.not_finite | {row.node}
         return delta, sent
 
-    def seed(self, row: Row) -> int:
+    def seed(self, row: Assignment) -> int:
         """Return the seed of the work of a row."""
         if row.seed is None:
             key = Key(self._seed, row.node, row.version, row.bin, row.draw, row.id)

@@ -20,7 +20,7 @@ from flame.core.events import ComputeDone, Event, PeerDown, Received
 from flame.core.messages import AGGREGATOR, Assign
 from flame.core.tensor import Tensor
 from flame.roles.client import trainers
-from flame.roles.server import Aggregator
+from flame.roles.server import ServerRole
 from flame.runtime.assembly import Roles
 from flame.runtime.held_weights import HeldWeights
 from flame.runtime.replay.results import Get, NotReproduced, Recorded, Results, checked, read_event
@@ -70,7 +70,7 @@ class Workers:
         self._work: dict[str, Compute] = {}
         self._combine: Combine | None = None
 
-    def answer(self, aggregator: Aggregator, recorded: Iterable[Recorded]) -> Iterator[Stepped]:
+    def answer(self, aggregator: ServerRole, recorded: Iterable[Recorded]) -> Iterator[Stepped]:
         """Feed recorded steps to the aggregator. Raises Divergence or NotReproduced."""
         for step in feed({AGGREGATOR: aggregator}, recorded, self._event):
             self._follow(step)
@@ -134,7 +134,7 @@ class SentDown:
         room = disk_usage(folder).free // 2
         with closing(Pack(folder / "sent.pack", budget=room)) as pack, suppress(Divergence):
             for step in real_steps(self._results, self._results.run.path / JOURNAL, self):
-                assert isinstance(step.machine, Aggregator)
+                assert isinstance(step.machine, ServerRole)
                 for each in step.effects or ():
                     if isinstance(each, Send) and isinstance(each.msg, Assign):
                         resent = step.machine.model.shelf.weights(each.msg.version)

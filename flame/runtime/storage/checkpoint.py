@@ -31,7 +31,7 @@ from flame.config.world import World
 from flame.roles.server import CLOSING
 from flame.runtime.storage.blobs import has_all_tensors
 from flame.runtime.storage.definitions import RecordingPickler, first_changed
-from flame.runtime.storage.run_files import Books, Place
+from flame.runtime.storage.run_files import FilePositions, RunFiles
 from flame.runtime.storage.signature import SIGNATURE_BYTES, is_signed, sign
 from flame.runtime.storage.spill import (
     SAVED,
@@ -75,7 +75,7 @@ class Checkpoint:
     """
 
     code: str
-    place: Place
+    place: FilePositions
     state: Any
 
     @classmethod
@@ -188,7 +188,7 @@ class Checkpoints:
     def __init__(
         self,
         run: Path,
-        books: Books,
+        books: RunFiles,
         every: int,
         commits: int | None = None,
         *,
@@ -242,7 +242,7 @@ class Checkpoints:
 
 def keeper(
     run: Path,
-    books: Books,
+    books: RunFiles,
     world: World,
     commits: int | None = None,
     is_stopping: Callable[[], bool] = lambda: False,

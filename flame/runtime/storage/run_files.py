@@ -28,7 +28,7 @@ from flame.core.time import in_seconds
 from flame.fleet.workloads import profiles
 from flame.policies.plugins import outside
 from flame.policies.server_log import logged_directions
-from flame.roles.server import Aggregator
+from flame.roles.server import ServerRole
 from flame.runtime.compute.host import kernels, processor
 from flame.runtime.storage.blobs import Pack
 from flame.runtime.storage.journal import Header, Inputs, Journal, JournalPlace, NoJournal
@@ -46,7 +46,7 @@ LIBRARIES = ("torch", "numpy", "transformers", "pydantic", "paho-mqtt", "amqtt")
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class FilePositions:
     """Positions in the files of a process, to truncate them to."""
 
     journal: JournalPlace
@@ -54,15 +54,15 @@ class Place:
 
 
 @dataclass(slots=True)
-class Books:
+class RunFiles:
     """The journal and the telemetry of one process."""
 
     journal: Journal | NoJournal
     sink: Writer
 
-    def place(self) -> Place:
+    def place(self) -> FilePositions:
         """Return the current positions."""
-        return Place(self.journal.place(), self.sink.place())
+        return FilePositions(self.journal.place(), self.sink.place())
 
     def close(self) -> None:
         self.journal.close()
@@ -77,10 +77,10 @@ def open_books(
     world: World,
     facts: Facts,
     nodes: list[str] | None = None,
-    place: Place | None = None,
+    place: FilePositions | None = None,
     fingerprints: tuple[str, str] | None = None,
     run_name: str | None = None,
-) -> Books:
+) -> RunFiles:
     """Open the files and write the process's RunMeta, or continue at `place`.
 
     nodes: the state machines of this process; None for all.
@@ -103,7 +103,7 @@ def open_books(
         meta = run_meta(condition, world, facts, nodes, fingerprints)
         sink.write(nodes[0] if nodes else AGGREGATOR, 0, None, meta)
     if not world.journal:
-        return Books(NoJournal(place.journal.seq if place else 0), sink)
+        return RunFiles(NoJournal(place.journal.seq if place else 0), sink)
     kind = Inputs if simulated else Journal
     pack = None
     if world.blobs != "none":
@@ -131,7 +131,7 @@ def open_books(
         labels=None if facts.labels is None else facts.labels.tolist(),
     )
     path, at = run / "journal" / f"{name}.jsonl", place.journal if place else None
-    return Books(kind(path, header, pack, buffered=simulated, place=at), sink)
+    return RunFiles(kind(path, header, pack, buffered=simulated, place=at), sink)
 
 
 def _blob_share(world: World, process: str) -> float:
@@ -231,7 +231,7 @@ def write_condition(
     write_atomically(run / "condition.json", plain)
 
 
-def verdict_of(aggregator: Aggregator, verdict: str, reason: str, wall_s: float) -> Verdict:
+def verdict_of(aggregator: ServerRole, verdict: str, reason: str, wall_s: float) -> Verdict:
     """Return the verdict of a run, given its aggregator."""
     at, virtual = aggregator.cycle.progress, in_seconds(aggregator.time.free_at)
     return Verdict(

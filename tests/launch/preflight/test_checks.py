@@ -6,7 +6,7 @@ import flame
 from flame.config.experiments import Resolved
 from flame.errors import ConfigError
 from flame.launch.preflight.findings import examine
-from flame.launch.preflight.plan import Plan
+from flame.launch.preflight.plan import RunPlan
 
 SMALL = {
     "task": {"type": "toy", "features": 4, "samples": 24},
@@ -33,7 +33,7 @@ OBJECTIONS = {
 
 
 def refused_by_command(condition, world, runs):
-    return examine(Plan("it", [Resolved("it", condition, {})], [world], runs)).issues[0]
+    return examine(RunPlan("it", [Resolved("it", condition, {})], [world], runs)).issues[0]
 
 
 @pytest.mark.slow

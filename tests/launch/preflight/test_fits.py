@@ -13,14 +13,23 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from flame.config import Condition
-from flame.launch.preflight.estimates.fits import LOAD, Fit, Job, first_late, fit, fitting_factor
+from flame.launch.preflight.estimates.fits import (
+    LOAD,
+    Fit,
+    TimedJob,
+    first_late,
+    fit,
+    fitting_factor,
+)
 from flame.launch.preflight.estimates.measure import LearnerFacts
 
 DELAYS = st.lists(st.integers(1, 60), min_size=1, max_size=12)
-JOBS = st.lists(st.builds(Job, st.integers(1, 60), st.integers(1, 20)), min_size=1, max_size=12)
+JOBS = st.lists(
+    st.builds(TimedJob, st.integers(1, 60), st.integers(1, 20)), min_size=1, max_size=12
+)
 
 
-def simulate(jobs: list[Job], cores: int) -> list[int]:
+def simulate(jobs: list[TimedJob], cores: int) -> list[int]:
     """Return when each job ends. All are ready at time 0, and each free core takes the next one."""
     free, ends = [0] * cores, []
     for job in jobs:
@@ -32,12 +41,12 @@ def simulate(jobs: list[Job], cores: int) -> list[int]:
 
 def late(delays: list[int], compute: int, cores: int, cohort: int) -> tuple[int, int] | None:
     """Return the result of `simulate` for jobs of equal length."""
-    return first_late([Job(delay, compute) for delay in delays], cores, cohort)
+    return first_late([TimedJob(delay, compute) for delay in delays], cores, cohort)
 
 
 @pytest.mark.slow
 @given(JOBS, st.integers(1, 4))
-def test_the_check_agrees_with_the_simulation(jobs: list[Job], cores: int) -> None:
+def test_the_check_agrees_with_the_simulation(jobs: list[TimedJob], cores: int) -> None:
     jobs = sorted(jobs)
     missed = [
         (job.delay, end)
