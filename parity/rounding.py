@@ -183,9 +183,9 @@ def _shares(pair: Pair) -> Iterator[tuple[str, float]]:
 
 
 def _update_shares(pair: Pair) -> dict[str, float]:
-    """Return for each trainer the largest difference in the norm of an update.
+    """Return for each client the largest difference in the norm of an update.
 
-    It is a share of that trainer's largest norm, since another one's may be far larger.
+    It is a share of that client's largest norm, since another one's may be far larger.
     """
     if any(run.level != "full" for run in pair.runs):
         return {}
@@ -198,7 +198,7 @@ def _update_shares(pair: Pair) -> dict[str, float]:
         return {}
     one, two = (updates[name].to_numpy() for name in ("delta_norm", "delta_norm_right"))
     sizes = pl.Series(np.nan_to_num(one, nan=0.0, posinf=0.0))
-    by_trainer = (
+    by_client = (
         updates.with_columns(apart=_apart(one, two), size=sizes)
         .group_by("trainer")
         .agg(pl.max("apart", "size"))
@@ -206,8 +206,8 @@ def _update_shares(pair: Pair) -> dict[str, float]:
     )
     smallest = SMALLEST_NORM * float(np.median(sizes))
     return {
-        f"the norm of an update of `{trainer}`": _share(apart, max(size, smallest))
-        for trainer, apart, size in by_trainer.rows()
+        f"the norm of an update of `{client}`": _share(apart, max(size, smallest))
+        for client, apart, size in by_client.rows()
     }
 
 

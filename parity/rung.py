@@ -2,7 +2,7 @@
 
     @rung("R1", "single_assignment", stage=3, tier=INV, needs="dispatch.id accepted.id")
     def single_assignment(pair: Pair, window: Window) -> Finding:
-        '''A trainer has at most one assignment in flight. ...'''
+        '''A client has at most one assignment in flight. ...'''
 
 The decorated function becomes a `Rung`. It returns a `Finding`, from which the engine makes the
 verdict. Its docstring is the rung's entry in `docs/reference/rungs.md`. Arguments of the decorator:

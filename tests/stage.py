@@ -1,4 +1,4 @@
-"""Runs one aggregator without trainers: a test creates each event, and sees its effects.
+"""Runs one server without clients: a test creates each event, and sees its effects.
 
 The test decides when an update arrives and what it contains, so that each commit can be checked by
 hand. theta starts at (0, 0), the server steps with learning rate 1, and delays are 1, 2, 3, ... s.
@@ -43,7 +43,7 @@ PLAIN: dict[str, Any] = {
 
 
 def condition(**changes: Any) -> Condition:
-    """Return a condition with three trainers, K = 2 and C = 3.
+    """Return a condition with three clients, K = 2 and C = 3.
 
     It is asynchronous, and each cycle commits. `changes` are keys of the condition.
     """
@@ -56,7 +56,7 @@ def numbers(*values: float) -> Tensor:
 
 
 def fingerprint(*nodes: str) -> str:
-    """Return what stands for a set of free trainers in telemetry, computed from its definition."""
+    """Return what stands for a set of free clients in telemetry, computed from its definition."""
     marks = (blake2b(node.encode(), digest_size=8).digest() for node in nodes)
     return f"{reduce(xor, (int.from_bytes(mark, 'big') for mark in marks), 0):016x}"
 
@@ -69,7 +69,7 @@ class StepEffects:
 
     @property
     def assigns(self) -> dict[str, Assign]:
-        """The assignments that were sent, by trainer."""
+        """The assignments that were sent, by client."""
         return {
             effect.to: effect.msg
             for effect in self.effects
@@ -101,7 +101,7 @@ class StepEffects:
 
 @dataclass
 class Stage:
-    """An aggregator, and the assignments that it has sent. now: time of the last step, in ns."""
+    """A server, and the assignments that it has sent. now: time of the last step, in ns."""
 
     condition: Condition
     init: Sequence[float] = (0.0, 0.0)
@@ -128,7 +128,7 @@ class Stage:
         return step
 
     def start(self) -> StepEffects:
-        """Start with all trainers."""
+        """Start with all clients."""
         return self.step(Started())
 
     def update(self, id: int, *delta: float, loss: float = 1.0) -> Received:

@@ -40,7 +40,7 @@ from parity.explainer.explain import explain
 from tests.determinism.digests import write_steps
 from tests.pairs.support import ASYNC, Harm, freeze_worker, kill_worker
 
-PLAIN_MAINS = fleet.worker_main, fleet.aggregator_main
+PLAIN_MAINS = fleet.worker_main, fleet.server_main
 
 APART: dict[str, Any] = {
     "baseline": "apart",
@@ -105,9 +105,9 @@ class Study:
         done = what(sim) if what else {}
         if done:
             os.environ[injected_faults.FAULT] = orjson.dumps(done).decode()
-            fleet.worker_main, fleet.aggregator_main = (
+            fleet.worker_main, fleet.server_main = (
                 injected_faults.worker,
-                injected_faults.aggregator,
+                injected_faults.server,
             )
         try:
             real = flame.run(
@@ -115,7 +115,7 @@ class Study:
             ).path
         finally:
             os.environ.pop(injected_faults.FAULT, None)
-            fleet.worker_main, fleet.aggregator_main = PLAIN_MAINS
+            fleet.worker_main, fleet.server_main = PLAIN_MAINS
         step = (
             first_step(real, sim, stamps=condition.tier == "exact", of=done.get("id"))
             if (real / "journal").is_dir()
@@ -139,7 +139,7 @@ class Study:
         )
 
     def overrun(self, number: int) -> Pairing:
-        """A computation takes so long that the next trainer's update arrives first."""
+        """A computation takes so long that the next client's update arrives first."""
         node, seconds = [("t0", 1.65), ("t1", 2.35), ("t2", 3.05)][number % 3]
         return self.pair(
             APART,
@@ -218,7 +218,7 @@ def records(run: Path, kind: str) -> list[dict[str, Any]]:
 
 
 def assigned_id(sim: Path, node: str, cycle: int) -> int:
-    """Return the id of a trainer's assignment in a cycle."""
+    """Return the id of a client's assignment in a cycle."""
     return next(
         each["id"]
         for each in records(sim, "dispatch")
@@ -239,7 +239,7 @@ def accepted_id(sim: Path, cycle: int, place: int) -> int:
 
 
 def journal(run: Path) -> list[dict[str, Any]]:
-    """Return the steps of the aggregator."""
+    """Return the steps of the server."""
     path = next(
         path for path in (run / "journal").iterdir() if path.name.startswith(("aggregator", "sim"))
     )
@@ -264,7 +264,7 @@ def step_of_close(run: Path, cycles: int) -> int:
 def first_step(real: Path, sim: Path, stamps: bool, of: int | None = None) -> int | None:
     """Return the first step of the real run that differs from the simulation.
 
-    Released rows, the content of updates, intrusions and selected trainers are compared.
+    Released rows, the content of updates, intrusions and selected clients are compared.
 
     stamps: compare stamps and timers too.
     of: the update that got the fault. The first difference must be at this update.

@@ -46,7 +46,7 @@ TROUBLES = {
     "none": lambda run: None,
     "worker killed": support.kill_worker,
     "worker lost": support.kill_worker,
-    "aggregator killed": support.kill_aggregator,
+    "server killed": support.kill_server,
     "broker killed": support.kill_broker,
     "interrupted": interrupt,
     "resumed": interrupt,

@@ -29,10 +29,10 @@ def worker(spec: processes.Spec, *rest: Any) -> None:
     processes.worker_main(spec, *rest)
 
 
-def aggregator(spec: processes.Spec, pipe: Connection) -> None:
-    """Run an aggregator with the fault of the environment."""
+def server(spec: processes.Spec, pipe: Connection) -> None:
+    """Run a server with the fault of the environment."""
     _install(spec)
-    processes.aggregator_main(spec, pipe)
+    processes.server_main(spec, pipe)
 
 
 def _install(spec: processes.Spec) -> None:

@@ -3,7 +3,7 @@
 
 A short real run of the toy is struck by a blow at a moment, N times each:
 
-    blows      Ctrl-C (to the launcher's group), TERM and KILL of the launcher, KILL of aggregator,
+    blows      Ctrl-C (to the launcher's group), TERM and KILL of the launcher, KILL of server,
                worker, broker
     moments    start (the run directory is there; of the run's processes: they are), middle (cycles
                have closed), end (the verdict is written; of a worker, which leaves before that: the
@@ -172,7 +172,7 @@ class Struck:
         return self.run is not None and (self.run / "verdict.json").exists()
 
     def closes(self) -> int:
-        """Cycles that the aggregator has closed."""
+        """Cycles that the server has closed."""
         lines = self.run and self.run / "telemetry" / "aggregator-1.jsonl"
         return lines.read_bytes().count(b'"kind":"agg_round"') if lines and lines.exists() else 0
 

@@ -3,8 +3,8 @@
     python -m bench.original.commit [COMMITS]
 
 A whole commit of `original` takes about half an hour. So after each commit of `original-cpu` one
-literal update is timed, of another trainer each time, and their mean is multiplied by the number of
-updates. The aggregator's time counts only for `original-cpu`. Evaluations are timed on a few rows.
+literal update is timed, of another client each time, and their mean is multiplied by the number of
+updates. The server's time counts only for `original-cpu`. Evaluations are timed on a few rows.
 """
 
 import sys

@@ -1,4 +1,4 @@
-"""A short pair of `original-cpu` with four trainers, and a run that is interrupted and resumed.
+"""A short pair of `original-cpu` with four clients, and a run that is interrupted and resumed.
 
     python -m bench.original.exact OUT_FOLDER
 

@@ -21,7 +21,7 @@ COMMON: dict[str, Any] = {
     "eval": {"every": 4},
     "stop": {"cycles": 12},
 }
-"""Trainers that remember, and payloads that build on earlier ones: both suffer from a mistake."""
+"""Clients that remember, and payloads that build on earlier ones: both suffer from a mistake."""
 
 RULES: dict[str, dict[str, Any]] = {
     "refill": {"loop": "async", "concurrency": 5, "refill": "at_arrival"},
@@ -41,7 +41,7 @@ ABSENCES: dict[str, Any] = {
     "availability": {"trace": "syn_50", "time_scale": 3000},
     "awareness": "none",
 }
-"""Half of the trainers are away, and others every 0.2 s."""
+"""Half of the clients are away, and others every 0.2 s."""
 
 FORMS = ("exact", "absences", "paced", "free")
 """The first two don't wait, so stragglers finish before they are cancelled; not so in `paced`."""

@@ -2,7 +2,7 @@
 
     python -m bench.real.two_hosts [RUN_SET] [--baseline NAME] [--clock-ahead 3600] [--plans N]
 
-    host a   10.77.0.1   mosquitto with TLS and passwords, the launcher, the aggregator, worker w0
+    host a   10.77.0.1   mosquitto with TLS and passwords, the launcher, the server, worker w0
     host b   10.77.0.2   worker w1, its monotonic clock an hour ahead, its own run folder
 
 Each host is a Linux namespace with its own network stack and monotonic clock. The files of worker
@@ -145,7 +145,7 @@ def main() -> int:
 
 
 def fault_flags(seed: int, file: Path) -> list[str]:
-    """Return the flags for the plan with this number, for ten trainers."""
+    """Return the flags for the plan with this number, for ten clients."""
     plan = random_plan(seed, Names(10), seconds=3.0).model_dump_json()
     file.write_text(plan)
     given = ["--faults", str(file)] if seed % 2 else ["--set", f"faults={plan}"]

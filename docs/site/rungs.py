@@ -29,7 +29,7 @@ so start with the first one that fails.
 KS is the Kolmogorov-Smirnov distance between two distributions, and TVD the total variation
 distance. A tolerance in percent is relative to the real run.
 
-A cycle closes with K accepted updates, while at most C trainers are in flight. D is the modelled
+A cycle closes with K accepted updates, while at most C clients are in flight. D is the modelled
 duration of a job. The [glossary](glossary.md) has the other words.
 """
 RULES = """\

@@ -1,4 +1,4 @@
-"""Scores of the trainers' own models, on the samples that they keep aside (`eval.held_out`)."""
+"""Scores of the clients' own models, on the samples that they keep aside (`eval.held_out`)."""
 
 import polars as pl
 
@@ -7,9 +7,9 @@ SCORED_SHARE = "held_out_share"
 
 
 def last_scores(scores: pl.DataFrame, versions: pl.Series) -> pl.DataFrame:
-    """Return each trainer's last row of `scores` for each version, whose number is `place`.
+    """Return each client's last row of `scores` for each version, whose number is `place`.
 
-    scores: columns at (the first version that has it), trainer, and values; in their order.
+    scores: columns at (the first version that has it), client, and values; in their order.
     """
     places = pl.DataFrame({"at": versions}).with_row_index("place")
     return (
@@ -21,9 +21,9 @@ def last_scores(scores: pl.DataFrame, versions: pl.Series) -> pl.DataFrame:
     )
 
 
-def over_trainers(scores: pl.DataFrame, versions: pl.Series, sign: int = 1) -> pl.DataFrame:
+def over_clients(scores: pl.DataFrame, versions: pl.Series, sign: int = 1) -> pl.DataFrame:
     """Return a row per version with what `flame.tasks.held_out.over_clients` computes, of the
-    trainers' last scores, and their `count`. The others are null before the first score.
+    clients' last scores, and their `count`. The others are null before the first score.
 
     scores: as for `last_scores`, with held_out; for `eval.per_client` also held_out_samples.
     sign: -1 if a lower score is better.

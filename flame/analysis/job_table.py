@@ -1,7 +1,7 @@
 """The table of jobs, `run.frame("job")`: their seconds by phase, and what they have cost.
 
 A client's own records count only if its update has arrived. Whether it had finished a job that was
-given up depends on the machine, so such a job counts as the aggregator models it.
+given up depends on the machine, so such a job counts as the server models it.
 """
 
 from typing import Any

@@ -1,4 +1,4 @@
-"""Follows each job through the aggregator's records: what its client did when, and how it ended.
+"""Follows each job through the server's records: what its client did when, and how it ended.
 
 `dispatch` has the planned spans, and `settled` may replace them. They are cut where the job is
 dropped, its client leaves, or the run ends. The waits of `agg_round` are added after them. Busy
@@ -98,7 +98,7 @@ class JobReader:
         self._converter: JobsWithoutSpans | None = None
 
     def read(self, kind: str, record: Plain, stamp: int) -> None:
-        """Take the aggregator's next record, as a line has it or as a row of a frame."""
+        """Take the server's next record, as a line has it or as a row of a frame."""
         if kind == "dispatch" and record.get("spans") is None:
             self._converter = self._converter or JobsWithoutSpans(self._condition)
         limit_s = self._condition.stop.runtime_s

@@ -15,7 +15,7 @@ import polars as pl
 from flame.analysis import curve as curves
 from flame.analysis.activity import Activity, activity
 from flame.analysis.basis import Basis, basis_of
-from flame.analysis.held_out import SCORED_SHARE, last_scores, over_trainers
+from flame.analysis.held_out import SCORED_SHARE, last_scores, over_clients
 from flame.analysis.ledger import KINDS, Ledger
 from flame.analysis.meaning import ScoreMeaning, meaning_of
 from flame.analysis.observed import LIMITED, ObservedRun, ObservedTarget
@@ -200,7 +200,7 @@ class LearningRun:
 
     @cached_property
     def device(self) -> str:
-        """Device of its trainers: `cpu`, `cuda:0`."""
+        """Device of its clients: `cpu`, `cuda:0`."""
         return ", ".join(sorted(set(self.run.telemetry.frame("run_meta")["device"]))) or "-"
 
     @cached_property
@@ -233,7 +233,7 @@ class LearningRun:
 
     @cached_property
     def metrics(self) -> pl.DataFrame:
-        """Score, loss and other metrics of each evaluation, and the scores of the trainers' own
+        """Score, loss and other metrics of each evaluation, and the scores of the clients' own
         models, if there are any. A metric with the name of a cost that the run has gets `task_`
         before it.
         """
@@ -323,12 +323,12 @@ class LearningRun:
 
     @property
     def _held_out(self) -> list[pl.Series]:
-        """Columns of `over_trainers`, if any trainer has a score."""
+        """Columns of `over_clients`, if any client has a score."""
         sizes = ["held_out_samples"] if self.run.condition.eval.per_client else []
         scores = self._merged_work("held_out", *sizes)
         if not scores.height:
             return []
-        columns = over_trainers(scores, self.evaluations["version"], self._task_sign)
+        columns = over_clients(scores, self.evaluations["version"], self._task_sign)
         share = columns.drop_in_place("count") / self.run.condition.clients
         return [*columns, share.alias(SCORED_SHARE)]
 
@@ -350,17 +350,17 @@ class LearningRun:
 
     @property
     def _personal_validation(self) -> list[pl.Series]:
-        """The mean score of personal models on their trainers' validation samples."""
+        """The mean score of personal models on their clients' validation samples."""
         if not self.run.condition.eval.validation:
             return []
         scores = self._merged_work("validation").rename({"validation": "held_out"})
         if not scores.height:
             return []
-        means = over_trainers(scores, self.evaluations["version"])["held_out"]
+        means = over_clients(scores, self.evaluations["version"])["held_out"]
         return [means.alias("personal_validation")]
 
     def client_scores(self) -> pl.DataFrame:
-        """Return commits, trainer and score: a row for each evaluation and each trainer that has a
+        """Return commits, client and score: a row for each evaluation and each client that has a
         score on its own test set. Raises ConfigError if the run has recorded none.
         """
         nodes = self.run.condition.nodes
@@ -478,7 +478,7 @@ class LearningRun:
 
     @cached_property
     def activity(self) -> Activity | None:
-        """How trainers and server spent their time. None below telemetry `full`."""
+        """How clients and server spent their time. None below telemetry `full`."""
         return activity(self.run, self.end) if self._full else None
 
     @cached_property

@@ -1,4 +1,4 @@
-"""Measured time of trainers and aggregator by phase, or of a whole run.
+"""Measured time of clients and server by phase, or of a whole run.
 
 A simulation measures what it computes, not what it models.
 """
@@ -10,7 +10,7 @@ import polars as pl
 
 from flame.store.rundir import RunDir
 
-SOURCES = {"trainer": "trainer_round", "aggregator": "agg_round"}
+SOURCES = {"client": "trainer_round", "server": "agg_round"}
 SCHEMA = {"who": pl.String(), "phase": pl.String(), "seconds": pl.Float64()}
 
 

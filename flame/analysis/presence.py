@@ -1,4 +1,4 @@
-"""When trainers were available, given the condition's traces, joins and leaves, and the recorded
+"""When clients were available, given the condition's traces, joins and leaves, and the recorded
 answers of its system model's rule.
 
 A stretch is [begin, end) in ns. Times outside the run, [0, end), are ignored.
@@ -19,7 +19,7 @@ Stretch = tuple[int, int]
 
 
 def available(run: RunDir, end: int) -> dict[str, list[Stretch]]:
-    """Return when each trainer was available, in [0, end).
+    """Return when each client was available, in [0, end).
 
     Raises ConfigError if the file of traces is missing, or has changed.
     """
@@ -76,5 +76,5 @@ def common(one: Iterable[Stretch], other: Iterable[Stretch]) -> int:
 
 
 def each(held: Mapping[str, Iterable[Stretch]]) -> Iterator[tuple[str, int, int]]:
-    """Yield (trainer, begin, end)."""
+    """Yield (client, begin, end)."""
     yield from ((node, begin, end) for node, stretches in held.items() for begin, end in stretches)

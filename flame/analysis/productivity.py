@@ -19,7 +19,7 @@ class Productivity:
     """Loss drop in nats, and per cost.
 
     per_gb: per 10^9 bytes in both directions.
-    per_compute_h: per measured hour on `device`, all trainers together.
+    per_compute_h: per measured hour on `device`, all clients together.
     """
 
     loss_drop: float | None

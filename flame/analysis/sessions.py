@@ -1,4 +1,4 @@
-"""Sessions: the periods in which a trainer was available, and the updates from each.
+"""Sessions: the periods in which a client was available, and the updates from each.
 
 The length of a session that began before the run or ended after it is unknown; `cut` marks these.
 """
@@ -13,7 +13,7 @@ SCHEMA = {"trainer": pl.String(), "begin_ns": pl.Int64(), "end_ns": pl.Int64()}
 
 
 def sessions(learned: LearningRun) -> pl.DataFrame:
-    """Return a row per session: trainer, begin_s, end_s, length_s, cut, number of assignments, and
+    """Return a row per session: client, begin_s, end_s, length_s, cut, number of assignments, and
     accepted uploads.
     """
     end = learned.end

@@ -2,8 +2,8 @@
 more change.
 
 Changes are part of the condition, so they happen in the same cycle in both worlds. Up to the first
-change, a run has the same bits as its parent. Only policies of the aggregator can change, since
-trainers don't know the cycle.
+change, a run has the same bits as its parent. Only policies of the server can change, since
+clients don't know the cycle.
 """
 
 from collections.abc import Callable, Sequence

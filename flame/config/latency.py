@@ -2,12 +2,12 @@
 
 Free runs give a whole testbed (`flame.config.testbed`). Runs with modelled delays give less:
 there are three distributions, each as quantiles at equal steps from the minimum to the maximum, in
-seconds: `legs_s`, a message in both directions and its wait at the aggregator; `hold_s`, how much
-longer a trainer took than modelled; `eval_s`, the same for an evaluation. Draws depend only on
+seconds: `legs_s`, a message in both directions and its wait at the server; `hold_s`, how much
+longer a client took than modelled; `eval_s`, the same for an evaluation. Draws depend only on
 their path. So two simulations with the same `draw` are equal, and with different draws they differ
 as two real runs do.
 
-This isn't part of a condition. In stamp order the aggregator waits for late messages, so no
+This isn't part of a condition. In stamp order the server waits for late messages, so no
 decision changes. In arrival order delays matter, and a simulation without them is too fast.
 """
 

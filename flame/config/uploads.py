@@ -28,7 +28,7 @@ def padded(condition: Condition, payload: Payload) -> Payload:
 
 
 def uploads_of(condition: Condition, facts: Facts) -> Uploads:
-    """Return what packs and checks uploads, the same for trainers and the aggregator."""
+    """Return what packs and checks uploads, the same for clients and the server."""
     method, payload = condition.method, condition.payload
     if isinstance(method, Algorithm):
         parts = facts.buffers, facts.frozen

@@ -185,7 +185,7 @@ class World(Frozen):
     def _check(self) -> Self:
         if self.workers + self.remote == 0:
             raise ValueError(
-                "there is no worker to host the trainers; set `workers` or `remote` to 1"
+                "there is no worker to host the clients; set `workers` or `remote` to 1"
                 " (`--workers 1`)"
             )
         if (self.broker_user or self.broker_ca or self.remote) and self.broker in OWN_BROKERS:

@@ -15,7 +15,7 @@ TimerKey = tuple[int, int, str, int]
 
 @dataclass
 class Started:
-    """All trainers are there; stamp 0."""
+    """All clients are there; stamp 0."""
 
     kind: Literal["started"] = "started"
 
@@ -31,7 +31,7 @@ class StopAsked:
 
 @dataclass
 class PeerDown:
-    """A trainer is lost, as its worker has failed too often: an intrusion."""
+    """A client is lost, as its worker has failed too often: an intrusion."""
 
     node: str
     why: str
@@ -40,7 +40,7 @@ class PeerDown:
 
 @dataclass
 class PeerUp:
-    """A trainer that was lost is there again: an intrusion."""
+    """A client that was lost is there again: an intrusion."""
 
     node: str
     kind: Literal["peer_up"] = "peer_up"
@@ -48,7 +48,7 @@ class PeerUp:
 
 @dataclass(frozen=True)
 class PeerChange:
-    """A trainer was lost or came back, after the aggregator had released so many rows."""
+    """A client was lost or came back, after the server had released so many rows."""
 
     released: int
     node: str
@@ -96,7 +96,7 @@ class ComputeFailed:
 
 @dataclass
 class Remembered:
-    """The memory that answer `job` left in an earlier incarnation of this trainer."""
+    """The memory that answer `job` left in an earlier incarnation of this client."""
 
     job: int
     kept: dict[str, Tensor]

@@ -1,8 +1,8 @@
 """How large an input may be. Each limit is far above real use, and is checked before any work."""
 
-MAX_TRAINERS = 10_000_000
+MAX_CLIENTS = 10_000_000
 MAX_TOY_NUMBERS = 2_000_000_000
-"""Trainers x samples x features of `task: toy`, all of which are in memory."""
+"""Clients x samples x features of `task: toy`, all of which are in memory."""
 MAX_POINTS = 10_000
 """Of one sweep, or of the grid that tunes a baseline."""
 MAX_RUNS = 100_000

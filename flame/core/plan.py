@@ -1,15 +1,15 @@
-"""The work that one assignment asks for, where it isn't always the same for a trainer."""
+"""The work that one assignment asks for, where it isn't always the same for a client."""
 
 from dataclasses import dataclass
 
 
 @dataclass
 class Plan:
-    """Decided by the aggregator when it assigns the work, and sent along with it.
+    """Decided by the server when it assigns the work, and sent along with it.
 
-    duration_ns: modelled time of the work, in place of that in the trainer's profile.
+    duration_ns: modelled time of the work, in place of that in the client's profile.
     steps: number of local steps; None for what the method's settings give.
-    samples: how many of the trainer's samples have arrived; None for all.
+    samples: how many of the client's samples have arrived; None for all.
     """
 
     duration_ns: int

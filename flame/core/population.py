@@ -1,4 +1,4 @@
-"""Names of trainers, and values by name, that cost nothing until they are used: of 10^6 trainers
+"""Names of clients, and values by name, that cost nothing until they are used: of 10^6 clients
 most are never selected.
 """
 

@@ -1,4 +1,4 @@
-"""What is known about a trainer's device before the run."""
+"""What is known about a client's device before the run."""
 
 from dataclasses import dataclass
 from typing import Any
@@ -9,7 +9,7 @@ class Profile:
     """A modelled device.
 
     delay_ns: duration of its usual work for a whole assignment.
-    samples: of its trainer.
+    samples: of its client.
     pass_ns: duration of evaluating all of them.
     """
 
@@ -19,7 +19,7 @@ class Profile:
     pass_ns: int = 0
 
     def __reduce__(self) -> tuple[Any, ...]:
-        """A checkpoint has one for each trainer that has worked; this is twice as fast."""
+        """A checkpoint has one for each client that has worked; this is twice as fast."""
         return Profile, (self.node, self.delay_ns, self.samples, self.pass_ns)
 
     def evaluation(self, rows: int | None) -> int:

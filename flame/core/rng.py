@@ -1,6 +1,6 @@
 """Derived random numbers: every draw has a path, and no state machine has a generator.
 
-The state of a generator depends on everything drawn before. `derive(seed, "perturb", trainer,
+The state of a generator depends on everything drawn before. `derive(seed, "perturb", client,
 version, bin, n)` gives the same number whatever happened before, in both worlds and after a resume.
 """
 
@@ -8,7 +8,7 @@ from functools import lru_cache
 from hashlib import blake2b
 
 
-@lru_cache(1 << 14, typed=True)  # in a simulation, trainer and aggregator ask for the same numbers
+@lru_cache(1 << 14, typed=True)  # in a simulation, client and server ask for the same numbers
 def derive(seed: int, *path: int | str) -> int:
     """Return a 64-bit unsigned integer that depends only on `seed` and `path`.
 

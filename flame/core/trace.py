@@ -161,7 +161,7 @@ class Trace:
 class UnfoldingTrace:
     """Answers as a repeating trace does, but reads its events only as far as it must.
 
-    Most runs end long before a generated trace does, and most trainers are asked only about now.
+    Most runs end long before a generated trace does, and most clients are asked only about now.
 
     events: in the order of time.
     whole: returns the trace that they make with this period, for questions beyond the first lap.

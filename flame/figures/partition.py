@@ -1,4 +1,4 @@
-"""Draws a partition: the samples of each trainer, by class."""
+"""Draws a partition: the samples of each client, by class."""
 
 from collections.abc import Sequence
 from pathlib import Path
@@ -18,7 +18,7 @@ NAMED = 40
 def plot_partition(
     counts: NDArray[np.int64], classes: Sequence[str], out: Path, name: str
 ) -> list[Path]:
-    """Draw counts (trainers, classes) as a map, and return the files."""
+    """Draw counts (clients, classes) as a map, and return the files."""
     figure = Sheet().figure(COLUMN, 0.9 + 0.16 * np.clip(len(classes), 6, NAMED))
     axes = figure.subplots()
     image = axes.imshow(counts.T, cmap="Blues", vmin=0, aspect="auto")
@@ -27,6 +27,6 @@ def plot_partition(
     labels = [each if len(each) <= 24 else f"{each[:23]}…" for each in classes[::every]]
     axes.set_yticks(range(0, len(classes), every), labels, parse_math=False)
     axes.xaxis.set_major_locator(MaxNLocator(6, integer=True))
-    axes.set_xlabel("trainer (number)")
+    axes.set_xlabel("client (number)")
     axes.grid(visible=False)
     return save(figure, out, name)

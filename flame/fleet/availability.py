@@ -1,4 +1,4 @@
-"""When each trainer of a condition is available: one trace per trainer, known before the run.
+"""When each client of a condition is available: one trace per client, known before the run.
 
 Traces belong to the condition, not to the seed, as delays do. They are generated or read from a
 file, in seconds, divided by `time_scale`, and repeat at their end:
@@ -43,7 +43,7 @@ GRID, HORIZON = 600, 536_400
 seconds.
 """
 AWAY = {"syn_10": 0.1, "syn_20": 0.2, "syn_50": 0.5}
-"""Fraction of cells in which a trainer is away."""
+"""Fraction of cells in which a client is away."""
 LANES = 4
 """Number of cells decided by one derived number, 16 bits each."""
 FORCED_START = [[0, 2], [300, 0], [1053, 2], [7162, 0]]
@@ -58,7 +58,7 @@ Events = Iterable[tuple[float, State]]
 
 
 def traces(condition: Condition, until: float = inf) -> Mapping[str, Trace]:
-    """Return the trace of each trainer, by name.
+    """Return the trace of each client, by name.
 
     until: the last stamp at which they must be right. Nothing later is generated.
     Raises ConfigError for an invalid file.
@@ -175,7 +175,7 @@ def _grid(share: float, node: str) -> Events:
 
 
 def _is_away(drawn: Any, cell: int, share: float) -> Any:
-    """Whether a trainer is away in a cell, given the number of its word; or an array of those."""
+    """Whether a client is away in a cell, given the number of its word; or an array of those."""
     return (drawn >> 16 * (cell % LANES)) & 0xFFFF < round(share * 2**16)
 
 
@@ -209,7 +209,7 @@ def _is_forced(client: Mapping[str, Any]) -> bool:
 
 
 def _last_event(entries: Iterable[Mapping[str, Any]], key: str) -> float:
-    """All clients of the file count, so that no trace depends on the number of trainers."""
+    """All clients of the file count, so that no trace depends on the number of clients."""
     records = (each for client in entries if isinstance(each := _plain(client.get(key)), list))
     return max((event[0] for each in records for event in each if _is_event(event)), default=0.0)
 

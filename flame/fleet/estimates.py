@@ -16,7 +16,7 @@ from flame.methods.algorithm.jobs import ClientProfile, MessageCost, Offer
 class ModelledClients:
     """It has the same numbers as the timetable, wherever speeds and links are constant.
 
-    samples: of each trainer, when all have arrived.
+    samples: of each client, when all have arrived.
     """
 
     def __init__(
@@ -80,7 +80,7 @@ class ModelledClients:
         return MessageCost(*times, joules, flops, round(counts.peak_bytes), fits)
 
     def steps(self, usual: Profile, loop: LoopKey | None = None) -> int:
-        """Return the steps that the method's settings give a trainer."""
+        """Return the steps that the method's settings give a client."""
         return self._steps(self._workloads.of_loop(loop), usual)
 
     def _steps(self, workloads: Workloads, usual: Profile) -> int:

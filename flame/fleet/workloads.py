@@ -1,12 +1,12 @@
-"""Modelled devices: how long a unit of work takes on each trainer.
+"""Modelled devices: how long a unit of work takes on each client.
 
 Devices belong to the condition, not to the seed, so replicates differ in everything but their
 devices. There are four sources, in seconds, all divided by `delays.factor`:
 
-- `values`: trainer i gets entry i, in turn.
+- `values`: client i gets entry i, in turn.
 - `lognormal`: drawn by name (`flame.config.fleet.draws`), and limited to `low` and `high`.
 - `registry`: read from a file (`flame.config.registry`).
-- `ai_benchmark`: each trainer is one of the phones measured by AI-Benchmark, drawn by name. A score
+- `ai_benchmark`: each client is one of the phones measured by AI-Benchmark, drawn by name. A score
   is a speed, so the delay is `reference_s` x median score / score. (For the 333 phones of the
   reference this gives 0.36 to 14.7 times `reference_s`.)
 
@@ -51,7 +51,7 @@ T = TypeVar("T")
 def profiles(
     condition: Condition, samples: Mapping[str, int], work: CountedWork | None = None
 ) -> Mapping[str, Profile]:
-    """Return the profile of each trainer, by name, created when it is first used.
+    """Return the profile of each client, by name, created when it is first used.
 
     Raises ConfigError for an invalid file.
     """
@@ -60,10 +60,8 @@ def profiles(
     return Derived(samples, partial(_of_all_samples, Workloads(condition, work).profile, samples))
 
 
-def _of_all_samples(
-    of_trainer: Callable[[str, int], T], samples: Mapping[str, int], node: str
-) -> T:
-    return of_trainer(node, samples[node])
+def _of_all_samples(of_client: Callable[[str, int], T], samples: Mapping[str, int], node: str) -> T:
+    return of_client(node, samples[node])
 
 
 def _profile(
@@ -84,7 +82,7 @@ class WorkShare(NamedTuple):
 
 
 class Workloads:
-    """The time of each trainer's work, for any number of samples.
+    """The time of each client's work, for any number of samples.
 
     counted: None if the work isn't counted, or not yet. Then times come from `delays`.
     """
@@ -199,7 +197,7 @@ class Workloads:
     def done(
         self, usual: Profile, plan: Plan | None, effort: Effort | None, order: Order | None
     ) -> WorkShare:
-        """Return how much of its planned work a trainer has done, given the effort it reports."""
+        """Return how much of its planned work a client has done, given the effort it reports."""
         if effort is None and self.counted is None:
             return WorkShare()
         plan = plan or Plan(usual.delay_ns)
@@ -275,7 +273,7 @@ def _batches_for(method: LocalSgd, samples: int, trained: int) -> int:
 def delays_per_assignment(condition: Condition, samples: int, delay: float) -> float:
     """Return how many times its device's delay an assignment takes.
 
-    samples: of the trainer.
+    samples: of the client.
     delay: of its device, in seconds; it matters only to work that `method.seconds` limits.
     """
     method = condition.method
@@ -329,9 +327,9 @@ def _passes(condition: Condition, cost: Cost | None) -> float:
 def unit_delays(
     condition: Condition, samples: Mapping[str, int] | None = None, work: CountedWork | None = None
 ) -> Mapping[str, float]:
-    """Return the modelled seconds of one unit of work for each trainer.
+    """Return the modelled seconds of one unit of work for each client.
 
-    samples: of each trainer; needed with `delays.per_pass` and with `hardware`.
+    samples: of each client; needed with `delays.per_pass` and with `hardware`.
 
     Raises ConfigError for an invalid file.
     """
@@ -343,7 +341,7 @@ def unit_delays(
     if condition.delays.per_pass is None:
         return delays
     if samples is None:
-        raise ValueError("with `delays.per_pass`, a unit of work depends on the trainers' samples")
+        raise ValueError("with `delays.per_pass`, a unit of work depends on the clients' samples")
     return Derived(samples, partial(_unit_delay, condition, delays, samples))
 
 
@@ -355,7 +353,7 @@ def _unit_delay(
 
 
 def device_delays(condition: Condition) -> Mapping[str, float]:
-    """Return the delay of each trainer's device, in seconds.
+    """Return the delay of each client's device, in seconds.
 
     Raises ConfigError for an invalid file.
     """
@@ -385,7 +383,7 @@ def _delays_of_source(condition: Condition) -> Mapping[str, float]:
 
 
 def networks(condition: Condition) -> Mapping[str, Wan]:
-    """Return the constant network that stands for each trainer's in estimates.
+    """Return the constant network that stands for each client's in estimates.
 
     It has the mean of a trace, and at most the server's bandwidth. Raises ConfigError for an
     invalid file.
@@ -412,7 +410,7 @@ def _usual_network(
 
 
 def traces_of_links(wan: Wan) -> dict[Direction, list[LinkTrace]]:
-    """Return the traces that trainers get in turn. Raises ConfigError for an invalid file."""
+    """Return the traces that clients get in turn. Raises ConfigError for an invalid file."""
     return {
         "down": read_traces(wan.down_trace, "network.down_trace"),
         "up": read_traces(wan.up_trace, "network.up_trace"),
@@ -420,7 +418,7 @@ def traces_of_links(wan: Wan) -> dict[Direction, list[LinkTrace]]:
 
 
 def own_networks(condition: Condition) -> Mapping[str, Wan]:
-    """Return the constant limits of each trainer's own link. Raises ConfigError."""
+    """Return the constant limits of each client's own link. Raises ConfigError."""
     wan, source, nodes = condition.network, condition.delays, condition.nodes
     if not wan.of_devices:
         has_list = isinstance(wan.down_mbit, tuple) or isinstance(wan.up_mbit, tuple)

@@ -113,7 +113,7 @@ def pair(
 ) -> Pair:
     """Run `condition` simulated and for real, and compare the runs.
 
-    A real run that is free, or that loses trainers, is compared with its `twin`.
+    A real run that is free, or that loses clients, is compared with its `twin`.
 
     free: run for real without modelled delays, in the order of arrival.
     rounding: the gap up to which hosts that round differently agree; 0 demands equal bits.

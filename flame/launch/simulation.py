@@ -11,7 +11,7 @@ from traceback import format_exception
 from flame.config.condition import Condition
 from flame.config.world import World
 from flame.core.events import StopAsked
-from flame.core.messages import AGGREGATOR
+from flame.core.messages import SERVER
 from flame.core.progress import Progress
 from flame.launch.folder.asking import StopRequest
 from flame.launch.policy_guards import draw_guard
@@ -71,17 +71,17 @@ def simulate(
     if reason is not None:
         inform(f"`--executor stacked` is off: {reason}")
     place = checkpoint.place if checkpoint else None
-    books = open_books(path, "sim", "1", condition, world, learner.facts, place=place)
+    run_files = open_books(path, "sim", "1", condition, world, learner.facts, place=place)
     if checkpoint is not None and has_moved:
         meta = run_meta(condition, world, learner.facts)
-        books.sink.write(AGGREGATOR, checkpoint.state.now, None, meta)
+        run_files.sink.write(SERVER, checkpoint.state.now, None, meta)
     watcher = _Watcher(
         ui, Ceilings(condition.stop.wall_s, condition.stop.cpu_s), asked, earlier_cycles
     )
     try:
         kept = checkpoint.state if checkpoint else None
-        with closing(books):
-            verdict = _run_simulation(path, books, prepared, watcher, kept)
+        with closing(run_files):
+            verdict = _run_simulation(path, run_files, prepared, watcher, kept)
     except Exception as error:  # write the reason into the run's directory
         _keep_error(path, "".join(format_exception(error)), error)
         verdict = Verdict("CRASH", describe_error(error))
@@ -102,7 +102,7 @@ def _keep_error(path: Path, traceback: str, error: Exception | None) -> None:
 
 def _run_simulation(
     path: Path,
-    books: RunFiles,
+    run_files: RunFiles,
     prepared: PreparedRun,
     watcher: "_Watcher",
     kept: SimulationState | None,
@@ -110,9 +110,9 @@ def _run_simulation(
     condition, world, learner = prepared.condition, prepared.world, prepared.learner
     facts = learner.facts
     watcher.cpu = CpuLog(path, goes_on=kept is not None)
-    roles = Roles(kept.aggregator, kept.trainers) if kept else Roles.new(condition, world, facts)
+    roles = Roles(kept.server, kept.clients) if kept else Roles.new(condition, world, facts)
     if counter := form_counter(condition, facts.work, lambda: learner, path):
-        roles.aggregator.count_with(counter)
+        roles.server.count_with(counter)
     executor = executor_of(path, condition, world, learner)
     notes = prepared.notes
     if notes and notes.jobs and world.executor is None:  # another may give other bits
@@ -122,15 +122,15 @@ def _run_simulation(
     if facts.work is not None and facts.work.is_audited:
         from flame.counting.audit import Auditor  # imports torch
 
-        audit = Auditor(path, learner, roles.aggregator).follow
+        audit = Auditor(path, learner, roles.server).follow
     with closing(executor):
         simulation = roles.simulation(
             path,
             executor,
-            books.journal,
-            books.sink,
+            run_files.journal,
+            run_files.sink,
             watcher=watcher,
-            keep=keeper(path, books, world, condition.stop.rounds, lambda: watcher.is_stopping),
+            keep=keeper(path, run_files, world, condition.stop.rounds, lambda: watcher.is_stopping),
             latency=latency_of(world),
             wire_roundtrip=world.wire == "roundtrip",
             spill=Spill(path),
@@ -148,13 +148,13 @@ def _run_simulation(
         watcher.meter.report(),
     ]
     for record in [each for each in records if each is not None]:
-        books.sink.write("aggregator", outcome.now, None, record)
-    aggregator = roles.aggregator
-    model = aggregator.model
-    write_model(path, facts, model.weights, aggregator.accountant, model.state)
+        run_files.sink.write("aggregator", outcome.now, None, record)
+    server = roles.server
+    model = server.model
+    write_model(path, facts, model.weights, server.accountant, model.state)
     if models is not None:
-        models.finish(aggregator.roster)
-    return verdict_of(aggregator, outcome.verdict, outcome.reason, outcome.wall_s)
+        models.finish(server.roster)
+    return verdict_of(server, outcome.verdict, outcome.reason, outcome.wall_s)
 
 
 def _record_host(path: Path, name: str, host: Host) -> None:

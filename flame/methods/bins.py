@@ -1,7 +1,7 @@
-"""Methods that work on bins: the data of each trainer are cut into batches once, and all trainers
+"""Methods that work on bins: the data of each client are cut into batches once, and all clients
 work on the batch with the same number.
 
-A commit moves all trainers on to the next bin. After the last bin a new lap begins (FwdLLM, USENIX
+A commit moves all clients on to the next bin. After the last bin a new lap begins (FwdLLM, USENIX
 ATC 2024).
 """
 
@@ -25,13 +25,13 @@ class OnBins(Method):
     max_bins: PositiveInt | None = None
 
     def bins(self, samples: int) -> int:
-        """Return how many bins every trainer can fill.
+        """Return how many bins every client can fill.
 
-        Raises ConfigError if the smallest trainer can't fill one.
+        Raises ConfigError if the smallest client can't fill one.
         """
         if samples < self.batch_size:
             raise ConfigError(
-                f"the smallest trainer has {samples} samples, less than one bin of"
+                f"the smallest client has {samples} samples, less than one bin of"
                 f" `method.batch_size` {self.batch_size}",
                 "lower `method.batch_size` or `clients`, or give more data",
             )
@@ -43,7 +43,7 @@ class OnBins(Method):
             number %= len(task.rows(client)) // self.batch_size
         rows = task.rows(client)[number * self.batch_size : (number + 1) * self.batch_size]
         if len(rows) < self.batch_size:
-            raise IndexError(f"trainer `{client}` has no bin {number}")
+            raise IndexError(f"client `{client}` has no bin {number}")
         return rows
 
     def objective(self, task: OpenTask, given: Given) -> Any:

@@ -1,7 +1,7 @@
 """How the pseudo-gradient of an upload is compressed: not at all, to 8 bits, or to its largest
 entries.
 
-With error feedback: the trainer adds what it didn't send to its next upload (Seide et al.,
+With error feedback: the client adds what it didn't send to its next upload (Seide et al.,
 Interspeech 2014; Stich et al., NeurIPS 2018). Other arrays of an upload aren't compressed.
 
 `feddyn`, `fedasync`, `fedrep`, `fedbn` and `up: seeds` can't be compressed. `wire_dtype` doesn't
@@ -23,7 +23,7 @@ class UpRule(Policy):
     """Base class of a compression rule."""
 
     remembers: ClassVar[bool] = True
-    """Whether the trainer keeps what it didn't send."""
+    """Whether the client keeps what it didn't send."""
 
     @abstractmethod
     def specs(self, delta: Spec, layout: Layout) -> dict[str, Spec]:

@@ -12,7 +12,7 @@ import polars as pl
 
 from flame.config.condition import Condition
 from flame.config.fleet.offline import offline_rule, work_ends
-from flame.config.rounds import frees_trainer_at_arrival
+from flame.config.rounds import frees_client_at_arrival
 from flame.core.spans import Span, while_online, with_pauses
 from flame.core.time import seconds
 from flame.core.trace import AnyTrace
@@ -23,11 +23,11 @@ Plain = Mapping[str, Any]
 
 
 class JobsWithoutSpans:
-    """An adapter for the aggregator's records, which it must get in order."""
+    """An adapter for the server's records, which it must get in order."""
 
     def __init__(self, condition: Condition) -> None:
         self._rule, self._leaves = offline_rule(condition), condition.population.leaves
-        self._has_waits = not frees_trainer_at_arrival(condition)
+        self._has_waits = not frees_client_at_arrival(condition)
         self._traces: Mapping[str, AnyTrace] = {}
         if self._rule != "continue":
             with suppress(ConfigError):  # without the file, all pauses come after the work
@@ -38,7 +38,7 @@ class JobsWithoutSpans:
         self._voided = set[int]()
 
     def convert(self, kind: str, record: Plain, stamp: int) -> Iterator[tuple[str, Plain]]:
-        """Yield the kinds and the records that today's aggregator would write for one."""
+        """Yield the kinds and the records that today's server would write for one."""
         self._follow(kind, record)
         match kind:
             case "dispatch" | "settled":
@@ -102,9 +102,9 @@ def _voided(job: int, stamp: int) -> Plain:
 
 
 def with_work_ns(dispatches: pl.DataFrame, finished: pl.DataFrame) -> pl.DataFrame:
-    """Fill in what only trainers recorded up to release 0.4. finished: their `trainer_round`.
+    """Fill in what only clients recorded up to release 0.4. finished: their `trainer_round`.
 
-    An unfinished job is taken to be as long as its trainer's longest.
+    An unfinished job is taken to be as long as its client's longest.
     """
     own = finished.select("id", own_ns="delay_ns").unique("id")
     jobs = dispatches.join(own, "id", "left", maintain_order="left")

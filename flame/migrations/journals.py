@@ -1,7 +1,7 @@
 """The journals and blobs of version 0.1, in today's form.
 
 What today's roles can't repeat is left out of the steps, so a replay doesn't compare it: the
-wording of reasons, and the digest of the ledger, which then included the joining of trainers.
+wording of reasons, and the digest of the ledger, which then included the joining of clients.
 """
 
 from collections.abc import Iterator
@@ -33,7 +33,7 @@ def modern_header(header: Plain) -> Plain:
 
 
 def modern_steps(steps: Iterator[Plain]) -> Iterator[Plain]:
-    """Yield the steps, without those in which trainers announced themselves."""
+    """Yield the steps, without those in which clients announced themselves."""
     for step in steps:
         if step["event"]["kind"] != "peer_up":
             effects = step["effects"] and [*map(_modern, step["effects"])]
@@ -71,7 +71,7 @@ def _modern(old: Plain) -> Plain:
 
 
 def _worked(result: Plain, effects: list[Plain]) -> Plain:
-    """Upload and norm are now results of the computation. The trainer used to derive them."""
+    """Upload and norm are now results of the computation. The client used to derive them."""
     worked = {name: result[name] for name in ("samples", "loss", "utility", "passes", "probes")}
     worked |= {"kind": "worked", "sent": {"delta": result["delta"]}, "norm": 0.0}
     for effect in effects:

@@ -8,7 +8,7 @@ from typing import Any
 from flame.config.files.original_devices import has_section
 from flame.config.fleet.link_traces import points_of
 from flame.config.fleet.trace_units import columns_of
-from flame.config.registry import DELAYS, TRACES, TRAINER, entries_of, numbers_first, read
+from flame.config.registry import CLIENT, DELAYS, TRACES, entries_of, numbers_first, read
 from flame.data.files import read_once
 from flame.data.names import by_numbers
 from flame.errors import ConfigError
@@ -53,7 +53,7 @@ def had_other_order(path: str) -> bool:
             listed = held.get("clients", held) if isinstance(held, Mapping) else held
             if isinstance(listed, Mapping):
                 keys.sort(key=numbers_first)
-            elif TRAINER.fullmatch(keys[0]) and keys[0] in listed[0].values():
+            elif CLIENT.fullmatch(keys[0]) and keys[0] in listed[0].values():
                 return False
             return keys != by_numbers(sorted(keys, key=numbers_first))
     return False
@@ -65,7 +65,7 @@ def names_owners_otherwise(path: str) -> bool:
     with suppress(ConfigError):
         if Path(path).is_file():
             keys = sorted(entries_of(read(path, DELAYS), path, DELAYS))
-            are_names = not any(key.isdecimal() or TRAINER.fullmatch(key) for key in keys)
+            are_names = not any(key.isdecimal() or CLIENT.fullmatch(key) for key in keys)
             return are_names and keys != by_numbers(keys)
     return False
 

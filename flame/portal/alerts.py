@@ -5,7 +5,7 @@ the rest as one event with their number.
 
 Besides the thresholds below, alerts name a lost client or broker, a crash, a dropped message or
 log, a client with two assignments (`residence_violation`), one given up without an absence
-(`trainer_evicted`), an update over 0.25 s early (`clock_skew`), and a simulation that is slower
+(`client_evicted`), an update over 0.25 s early (`clock_skew`), and a simulation that is slower
 than its simulated time after a minute.
 """
 
@@ -17,18 +17,18 @@ WINDOW_NS = 10_000_000_000
 GROWN = 3.0
 """An evaluation loss so many times above the first one means that the model diverges."""
 REFUSALS = 3
-"""So many refused updates of one trainer in a row are an alert."""
+"""So many refused updates of one client in a row are an alert."""
 SILENT_S, SLOWER = 60.0, 20.0
 """A pause between two cycles is an alert if it is as long as this, and so many times the usual."""
 
 SEVERITY = {
-    "trainer_lost": "error",
+    "client_lost": "error",
     "broker_lost": "error",
     "residence_violation": "error",
     "aggregation_stall": "error",
     "drift": "error",
     "crash": "error",
-    "trainer_evicted": "warning",
+    "client_evicted": "warning",
     "update_rejected": "warning",
     "control_drop": "warning",
     "sim_slower_than_real": "warning",
@@ -98,7 +98,7 @@ class Alerts:
         yield Counted(event)
 
     def accepted(self, path: str) -> None:
-        """Note that an update of a trainer was accepted."""
+        """Note that an update of a client was accepted."""
         self._refused.pop(path, None)
 
     def flush(self) -> Iterator[Counted]:
@@ -157,7 +157,7 @@ class Alerts:
     def ended(self, root: str, record: dict[str, Any], who: str) -> Iterator[Counted]:
         """Yield the end of the run, and its alert if there is one.
 
-        who: what the trainers were doing.
+        who: what the clients were doing.
         """
         name = {
             "STARVED": "aggregation_stall",

@@ -1,6 +1,6 @@
 """`flame portal save`: runs as one HTML file, which needs no server and no network.
 
-Its size is bounded. In a long run one point stands for several cycles. The trainers' rows are
+Its size is bounded. In a long run one point stands for several cycles. The clients' rows are
 thinned until they fit.
 
 The aim is 2 MB, but no client, run or new best score is left out for that.
@@ -26,7 +26,7 @@ MOST_BYTES = 1_600_000
 """Of data; the page itself has about 0.15 MB."""
 MOST_LAPS, MOST_EVENTS = 200, 300
 GROUP_POINTS = 128
-"""The rows of a group of trainers are thinned no further."""
+"""The rows of a group of clients are thinned no further."""
 SHOWN_BEFORE = 5
 """Cycles before the parting of two runs that the timeline shows."""
 PLACES = ("cycle", "version", "round", "vt", "wall", "merged", *SUMMED)
@@ -81,12 +81,12 @@ def pack(
     state: as for `History.meta`.
     """
     inner = [ROOT, *history.children(ROOT)]
-    trainers = [child for path in inner[1:] for child in history.children(path)]
+    clients = [child for path in inner[1:] for child in history.children(path)]
     first = None
     if parting is not None:
         before = (row for row in history.rows(ROOT) if row["cycle"] <= parting - SHOWN_BEFORE)
         first = max((row["vt"] for row in before), default=0.0)
-    lanes = history.lanes(ROOT, first, len(trainers))
+    lanes = history.lanes(ROOT, first, len(clients))
     del lanes["bars"]  # the page draws `jobs`
     packed: Record = {
         "meta": history.meta(state) | ranking(history.run),
@@ -99,7 +99,7 @@ def pack(
     room, points = most_bytes - len(orjson.dumps(packed)), MOST_POINTS
     while True:
         made = {path: _node(history, path, max(points, GROUP_POINTS)) for path in inner[1:]}
-        made |= {path: _node(history, path, points) for path in trainers}
+        made |= {path: _node(history, path, points) for path in clients}
         size = len(orjson.dumps(made))
         if size <= room or points == 1:
             packed["rows"] |= made

@@ -1,6 +1,6 @@
 """`/metrics`: the runs that are going on, in the text format of Prometheus.
 
-There is a value for each run and each group of trainers, not for each trainer, so the number of
+There is a value for each run and each group of clients, not for each client, so the number of
 labels is small.
 """
 

@@ -1,4 +1,4 @@
-"""Says for each trainer why it can't be chosen, and why its last update wasn't taken."""
+"""Says for each client why it can't be chosen, and why its last update wasn't taken."""
 
 from collections import defaultdict
 
@@ -6,7 +6,7 @@ from flame.portal.history import History
 from flame.store.rundir import RunDir
 
 NAMED = 8
-"""Trainers that are named for each reason; the others are counted."""
+"""Clients that are named for each reason; the others are counted."""
 
 
 def stall_report(run: RunDir) -> str:

@@ -1,7 +1,7 @@
 """Reads the telemetry of a run that may still grow.
 
-Each call of `Tail.read` returns what is new, first from the aggregator's file and then from those
-of the workers: what the aggregator's lines rest on was written before them.
+Each call of `Tail.read` returns what is new, first from the server's file and then from those
+of the workers: what the server's lines rest on was written before them.
 """
 
 from pathlib import Path
@@ -57,5 +57,5 @@ class Tail:
 
 
 def _leads(file: Path) -> bool:
-    """Whether a file has the aggregator's lines."""
+    """Whether a file has the server's lines."""
     return file.name.startswith(("aggregator", "sim"))

@@ -1,11 +1,11 @@
-"""Stores the memory of trainers in a real run, so that a restarted worker finds it.
+"""Stores the memory of clients in a real run, so that a restarted worker finds it.
 
-Some methods let a trainer keep something (SCAFFOLD's control variate). The worker writes it to
-`memory/<trainer>/<job>.safetensors` in the run's directory before the update is sent. A restarted
-worker loads all files, and the next assignment says which one counts. The aggregator deletes files
+Some methods let a client keep something (SCAFFOLD's control variate). The worker writes it to
+`memory/<client>/<job>.safetensors` in the run's directory before the update is sent. A restarted
+worker loads all files, and the next assignment says which one counts. The server deletes files
 that no checkpoint needs.
 
-Simulations don't use this: their checkpoints include the trainers.
+Simulations don't use this: their checkpoints include the clients.
 """
 
 import os
@@ -46,21 +46,21 @@ class Memories:
             move_durably(aside, path)
 
     def recall(self, client: str) -> Iterator[Remembered]:
-        """Yield all stored memories of a trainer, oldest first."""
+        """Yield all stored memories of a client, oldest first."""
         for job in sorted(self._jobs(client)):
-            with suppress(FileNotFoundError):  # the aggregator has just deleted it
+            with suppress(FileNotFoundError):  # the server has just deleted it
                 data = (self._folder / client / f"{job}.safetensors").read_bytes()
                 yield Remembered(job, self.spill.memory(client, as_results(bags.unpack(data))))
 
     def prune(self, taken: Mapping[str, int]) -> None:
-        """Delete memories from before the last accepted answer of each trainer. taken: its job."""
+        """Delete memories from before the last accepted answer of each client. taken: its job."""
         for client, last in taken.items():
             for job in self._jobs(client):
                 if job < last:
                     self.forget(client, job)
 
     def damaged(self) -> list[tuple[str, int]]:
-        """Return trainer and job of each file that can't be read."""
+        """Return client and job of each file that can't be read."""
         found = []
         for path in sorted(self._folder.glob("*/*.safetensors")):
             try:
@@ -73,25 +73,25 @@ class Memories:
         (self._folder / client / f"{job}.safetensors").unlink(missing_ok=True)
 
     def has(self, clients: list[str]) -> bool:
-        """Whether any of these trainers has a stored memory."""
+        """Whether any of these clients has a stored memory."""
         return any(self._jobs(client) for client in clients)
 
     def _jobs(self, client: str) -> list[int]:
         return [int(path.stem) for path in (self._folder / client).glob("*.safetensors")]
 
 
-class PersistentTrainer:
-    """A trainer whose memory and personal model are stored before its answer is sent."""
+class PersistentClient:
+    """A client whose memory and personal model are stored before its answer is sent."""
 
     def __init__(
-        self, client: str, trainer: Machine, memories: Memories, models: ClientModelFiles | None
+        self, client: str, role: Machine, memories: Memories, models: ClientModelFiles | None
     ) -> None:
         self._models = models
-        self._client, self._trainer, self._memories = client, trainer, memories
+        self._client, self._role, self._memories = client, role, memories
 
     @property
     def released(self) -> Sequence[TimerKey]:
-        return self._trainer.released
+        return self._role.released
 
     def step(self, now: int, event: Event) -> list[Effect]:
         self._memories.keep(self._client, event)
@@ -99,7 +99,7 @@ class PersistentTrainer:
             self._models.keep(self._client, event)
         if isinstance(event, ComputeDone):
             event = replace(event, result=self._memories.spill.result(self._client, event.result))
-        return self._trainer.step(now, event)
+        return self._role.step(now, event)
 
     def describe(self) -> str:
-        return self._trainer.describe()
+        return self._role.describe()

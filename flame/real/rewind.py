@@ -1,6 +1,6 @@
-"""Truncates the files of workers to a checkpoint of their aggregator.
+"""Truncates the files of workers to a checkpoint of their server.
 
-A worker's files have their own order and clock, which is one network delay behind the aggregator's.
+A worker's files have their own order and clock, which is one network delay behind the server's.
 They are truncated before the first line that is later than the checkpoint, or that belongs to a
 later assignment. Work that is repeated appears twice, once per incarnation, as after any restart of
 a worker.
@@ -13,7 +13,7 @@ from typing import Any
 
 import orjson
 
-from flame.core.messages import AGGREGATOR
+from flame.core.messages import SERVER
 
 Later = Callable[[dict[str, Any]], bool]
 
@@ -30,7 +30,7 @@ def rewind(run: Path, now: int, newest: int) -> int:
     ):
         for path in (run / folder).glob("*.jsonl"):
             worker, _, life = path.stem.rpartition("-")
-            if worker != AGGREGATOR:
+            if worker != SERVER:
                 _truncate(path, later)
                 lives = max(lives, int(life) + 1)
     return lives

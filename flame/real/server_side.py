@@ -1,6 +1,6 @@
-"""What the aggregator's process does around the state machine: presence, delivery and liveness.
+"""What the server's process does around the state machine: presence, delivery and liveness.
 
-It waits until all trainers are there, checks that they have the same model, data and code, and
+It waits until all clients are there, checks that they have the same model, data and code, and
 starts the clock, or continues it when a run is resumed. It keeps assignments until they are
 answered, and detects silent workers.
 """
@@ -13,7 +13,7 @@ from flame.core.effects import Stop
 from flame.core.events import PeerDown, PeerUp, Received, Started, StopAsked
 from flame.core.machine import Machine
 from flame.core.messages import (
-    AGGREGATOR,
+    SERVER,
     Assign,
     Cancel,
     End,
@@ -58,22 +58,22 @@ from flame.system.clocks import monotonic_ns
 from flame.system.warning import Notice
 from flame.telemetry.records import AggEval, AggRound, Fault, Lateness, Peer
 
-SHOWN_TRAINERS = 5
-"""Number of trainers that a message about a stall lists."""
+SHOWN_CLIENTS = 5
+"""Number of clients that a message about a stall lists."""
 REFUSALS = 3
-"""How many invalid updates a trainer may send in a row before the run goes on without it."""
+"""How many invalid updates a client may send in a row before the run goes on without it."""
 
 
 @dataclass(slots=True)
-class AggregatorSnapshot:
-    """State needed to resume the aggregator. Times are in ns since ready.
+class ServerSnapshot:
+    """State needed to resume the server. Times are in ns since ready.
 
     arrived: updates that wait for their turn, id -> (arrival, due).
     closed: when the last cycle closed.
     waited: time spent waiting for messages since then.
     """
 
-    aggregator: ServerRole
+    server: ServerRole
     dispatches: Dispatches
     arrived: dict[int, tuple[int, int]]
     pending: Pending
@@ -81,33 +81,33 @@ class AggregatorSnapshot:
     waited: int
 
 
-class AggregatorSide:
-    """Presence, delivery and liveness around the aggregator.
+class ServerSide:
+    """Presence, delivery and liveness around the server.
 
-    workers: the trainers of each worker.
+    workers: the clients of each worker.
     keep: is called between steps with the model version and a function that returns a snapshot.
     snapshot: state to resume from.
     lives: how many incarnations the workers of the interrupted run had; messages from those are
         refused.
     invitations: for the workers that join from other hosts.
-    prune: is called after a checkpoint with the last accepted answer of each trainer.
+    prune: is called after a checkpoint with the last accepted answer of each client.
     """
 
     def __init__(
         self,
-        aggregator: ServerRole,
+        server: ServerRole,
         digests: Presence,
         workers: Mapping[str, Sequence[str]],
         report: Callable[[Report], None],
-        keep: Callable[[int, Callable[[], AggregatorSnapshot]], bool] | None = None,
-        snapshot: AggregatorSnapshot | None = None,
+        keep: Callable[[int, Callable[[], ServerSnapshot]], bool] | None = None,
+        snapshot: ServerSnapshot | None = None,
         lives: int = 0,
         invitations: Mapping[str, Invitation] | None = None,
         prune: Callable[[Mapping[str, int]], None] | None = None,
         models: ClientModelFiles | None = None,
     ) -> None:
-        limits, self._prune, self._models = aggregator.condition.limits, prune, models
-        self._aggregator, self._digests, self._report = aggregator, digests, report
+        limits, self._prune, self._models = server.condition.limits, prune, models
+        self._server, self._digests, self._report = server, digests, report
         self._workers = workers
         self._keep = keep
         self._snapshot = snapshot
@@ -118,7 +118,7 @@ class AggregatorSide:
         self._dispatches = (
             snapshot.dispatches
             if snapshot
-            else Dispatches(seconds(limits.resend_s), aggregator.model.shelf.weights)
+            else Dispatches(seconds(limits.resend_s), server.model.shelf.weights)
         )
         self._liveness = Liveness(seconds(limits.grace_s), seconds(limits.compute_s))
         self._present: dict[str, Presence] = {}
@@ -133,8 +133,8 @@ class AggregatorSide:
     # ---- start
 
     def begin(self, driver: Driver) -> None:
-        """Wait for the trainers, for a limited time."""
-        self._report(Ready(AGGREGATOR))
+        """Wait for the clients, for a limited time."""
+        self._report(Ready(SERVER))
         for worker in self._invitations:
             self._invite(driver, worker, self._lives)
         driver.after(self._ready_wait, lambda: self._give_up(driver))
@@ -146,18 +146,18 @@ class AggregatorSide:
             driver.transport.invite(worker, self._absent[worker])
 
     def _give_up(self, driver: Driver) -> None:
-        """Start without the trainers that are missing, if there are enough others."""
+        """Start without the clients that are missing, if there are enough others."""
         if driver.origin is not None:
             return
         if (left := self._links.transfers.moved + self._ready_wait - monotonic_ns()) > 0:
             driver.after(left, lambda: self._give_up(driver))  # a worker is fetching the weights
             return
-        condition = self._aggregator.condition
+        condition = self._server.condition
         missing = [node for node in condition.nodes if node not in self._present]
         if len(self._present) < (condition.limits.min_trainers or condition.clients):
             self._crash(
                 driver,
-                f"{len(missing)} trainers were missing after {in_seconds(self._ready_wait):.0f}"
+                f"{len(missing)} clients were missing after {in_seconds(self._ready_wait):.0f}"
                 f" s: {', '.join(missing[:8])}",
             )
             return
@@ -169,7 +169,7 @@ class AggregatorSide:
     ) -> None:
         nodes = [presence.node for presence in presences]
         if self._workers.get(worker) != nodes:
-            driver.refuse(worker, f"this run has no worker `{worker}` with {len(nodes)} trainers")
+            driver.refuse(worker, f"this run has no worker `{worker}` with {len(nodes)} clients")
             return
         fault = next(filter(None, map(self._find_difference, presences)), None)
         if fault is not None and worker in self._invitations:
@@ -188,16 +188,16 @@ class AggregatorSide:
                 driver.note(Peer(presence.node, up=True, why="announced again", planned=False))
                 if presence.node in self._lost:
                     self._lost.remove(presence.node)
-                    driver.deliver(AGGREGATOR, PeerUp(presence.node))
+                    driver.deliver(SERVER, PeerUp(presence.node))
         if driver.origin is None and all(
-            node in self._present for node in self._aggregator.condition.nodes
+            node in self._present for node in self._server.condition.nodes
         ):
             self._start(driver)
 
     def _find_difference(self, presence: Presence) -> str | None:
-        if self._aggregator.roster.devices[presence.node] != presence.profile:
+        if self._server.roster.devices[presence.node] != presence.profile:
             return (
-                f"`{presence.node}` has a different modelled device than the aggregator expects;"
+                f"`{presence.node}` has a different modelled device than the server expects;"
                 " use the same files and flame version for both"
             )
         for what in ("init", "data", "code"):
@@ -205,12 +205,12 @@ class AggregatorSide:
             if mine != theirs:
                 return (
                     f"`{presence.node}` has a different {what} digest ({theirs}) than the"
-                    f" aggregator ({mine}); use the same data, model and flame version for both"
+                    f" server ({mine}); use the same data, model and flame version for both"
                 )
         return None
 
     def _send_open(self, driver: Driver, presence: Presence) -> None:
-        """Send a trainer its open assignment, with full weights if it was restarted."""
+        """Send a client its open assignment, with full weights if it was restarted."""
         self._repeat(
             driver,
             presence.node,
@@ -231,10 +231,10 @@ class AggregatorSide:
             self._send_open(driver, presence)
         if self._snapshot is None:
             driver.origin = self._since_close = monotonic_ns()
-            driver.deliver(AGGREGATOR, Started())
+            driver.deliver(SERVER, Started())
 
     def _crash(self, driver: Driver, reason: str) -> None:
-        driver.deliver(AGGREGATOR, StopAsked(reason, "CRASH"))
+        driver.deliver(SERVER, StopAsked(reason, "CRASH"))
 
     # ---- incoming messages
 
@@ -268,13 +268,13 @@ class AggregatorSide:
             self._on_query(driver, inbound.src, msg)
         elif driver.origin is None or not isinstance(msg, Update):
             when = " before the start" if driver.origin is None else ""
-            driver.refuse(inbound.src, f"a trainer sent a {msg.kind}{when}")
-        elif (fault := self._aggregator.find_fault(inbound.src, msg)) is not None:
+            driver.refuse(inbound.src, f"a client sent a {msg.kind}{when}")
+        elif (fault := self._server.find_fault(inbound.src, msg)) is not None:
             self._refuse_update(driver, inbound.src, f"its update {msg.id} {fault}")
         elif self._dispatches.close(inbound.src, msg.id, driver.now):
             self._refusals.pop(inbound.src, None)
             self._arrived[msg.id] = (inbound.at_ns - (driver.origin or 0), msg.stamp)
-            driver.deliver(AGGREGATOR, Received(inbound.src, msg))
+            driver.deliver(SERVER, Received(inbound.src, msg))
         elif not self._dispatches.was_cancelled(inbound.src, msg.id):
             driver.note(
                 Fault(
@@ -288,7 +288,7 @@ class AggregatorSide:
         lost = self._dispatches.on_query(node, query, driver.now)
         if lost:
             driver.note(Fault("lost", node, f"assignment {query.id} or its update didn't arrive"))
-        if lost and self._has_queried:  # once, or each trainer would get its own copy
+        if lost and self._has_queried:  # once, or each client would get its own copy
             self._has_queried = False
             driver.transport.repeat_tensors()
         self._repeat(driver, node, lost)
@@ -318,7 +318,7 @@ class AggregatorSide:
             driver.note(
                 Fault(
                     "reconnected",
-                    AGGREGATOR,
+                    SERVER,
                     "the connection was lost and restored; open assignments are sent again",
                 )
             )
@@ -337,7 +337,7 @@ class AggregatorSide:
         """Carry out an order from the launcher."""
         match order:
             case AskStop(why=why, verdict=verdict):
-                driver.deliver(AGGREGATOR, StopAsked(why, verdict))
+                driver.deliver(SERVER, StopAsked(why, verdict))
             case WorkerLost(worker=worker, nodes=nodes, why=why):
                 self._liveness.give_up(worker)
                 self._lose(driver, nodes, why)
@@ -352,10 +352,10 @@ class AggregatorSide:
             case Fetching(worker, done, total):
                 self._links.transfers.saw(worker, "down", Arriving(done, total), monotonic_ns())
             case Orphaned() | Finish():
-                driver.deliver(AGGREGATOR, StopAsked("the launcher has exited", "INTERRUPTED"))
+                driver.deliver(SERVER, StopAsked("the launcher has exited", "INTERRUPTED"))
 
     def _shut_out(self, driver: Driver, worker: str, why: str) -> None:
-        """Refuse all further packets of a worker, and go on without its trainers."""
+        """Refuse all further packets of a worker, and go on without its clients."""
         driver.transport.invite(worker, b"")
         driver.transport.shut_out(worker)
         self._absent.pop(worker, None)
@@ -370,7 +370,7 @@ class AggregatorSide:
         for node in nodes:
             self._lost.add(node)
             self._dispatches.void(node)
-            driver.deliver(AGGREGATOR, PeerDown(node, why))
+            driver.deliver(SERVER, PeerDown(node, why))
 
     def beat(self, driver: Driver) -> None:
         """Ask for overdue assignments, and report silent workers and long transfers."""
@@ -382,13 +382,13 @@ class AggregatorSide:
         if is_due := driver.now >= self._next_greeting:  # workers wait `ready_wait_s` for one
             self._next_greeting = driver.now + self._ready_wait // 8
         for worker in self._invitations if is_due or driver.origin is None else self._absent:
-            driver.transport.beat(Heartbeat(AGGREGATOR, self._digests.incarnation, [], 0), worker)
+            driver.transport.beat(Heartbeat(SERVER, self._digests.incarnation, [], 0), worker)
         if driver.is_behind:
             self._dispatches.postpone(driver.now)
         elif overdue := self._dispatches.overdue(driver.now):
             self._has_queried = True
             for node, query in overdue:
-                driver.post(AGGREGATOR, node, query)
+                driver.post(SERVER, node, query)
         if (text := self._links.look(driver, monotonic_ns())) is not None:
             self._report(Notice(text))
         self._check_workers(driver)
@@ -401,7 +401,7 @@ class AggregatorSide:
                 driver.transport.invite(worker, b"")
             for node in filter(self._lost.__contains__, self._workers[worker]):
                 self._lost.remove(node)
-                driver.deliver(AGGREGATOR, PeerUp(node))
+                driver.deliver(SERVER, PeerUp(node))
         now = monotonic_ns()
         # If this process has the slow link, the workers' packets wait at the broker.
         for worker, incarnation, why in self._liveness.silent(now - driver.transport.backlog()):
@@ -417,25 +417,23 @@ class AggregatorSide:
         """Report, once per cycle, if it hasn't closed `grace_s` after its last update was due."""
         if driver.origin is None or self._stalled == self._since_close:
             return
-        aggregator, now = self._aggregator, monotonic_ns()
-        expected = driver.origin + aggregator.roster.expected()
+        server, now = self._server, monotonic_ns()
+        expected = driver.origin + server.roster.expected()
         if now - max(
             self._since_close, expected, self._links.transfers.moved
-        ) > self._grace + seconds(aggregator.condition.eval.seconds):
+        ) > self._grace + seconds(server.condition.eval.seconds):
             self._stalled = self._since_close
-            table = stuck_table(
-                aggregator.condition.nodes, aggregator.roster, aggregator.cycle, SHOWN_TRAINERS
-            )
+            table = stuck_table(server.condition.nodes, server.roster, server.cycle, SHOWN_CLIENTS)
             self._report(Stalled(in_seconds(now - self._since_close), table))
 
     def _repeat(self, driver: Driver, node: str, messages: list[Message]) -> None:
         for msg in messages:
-            driver.post(AGGREGATOR, node, msg, again=True)
+            driver.post(SERVER, node, msg, again=True)
 
     # ---- outgoing messages
 
     def outgoing(self, driver: Driver, src: str, to: str, msg: Message) -> list[Message]:
-        """Return an assignment, preceded by the weights if the trainer needs them."""
+        """Return an assignment, preceded by the weights if the client needs them."""
         self._links.sends(msg)
         if isinstance(msg, Cancel):
             self._dispatches.cancel(to, msg.id)
@@ -445,34 +443,34 @@ class AggregatorSide:
     def stepped(self, driver: Driver, node: str, machine: Machine) -> None:
         """Record how late each released update was, and how long it waited for its turn."""
         now = driver.now
-        for _, rank, trainer, assign in machine.released:
+        for _, rank, client, assign in machine.released:
             if rank == UPDATE:
                 arrived, due = self._arrived.pop(assign)
-                if self._aggregator.condition.commit_order == "stamp":
+                if self._server.condition.commit_order == "stamp":
                     # A round that closes early in virtual time has still waited for declared dues.
                     due = self._latest_due = max(due, self._latest_due)
                 driver.note(
-                    Lateness(assign, trainer, in_seconds(arrived - due), in_seconds(now - arrived))
+                    Lateness(assign, client, in_seconds(arrived - due), in_seconds(now - arrived))
                 )
 
     def on_idle(self, driver: Driver) -> None:
         """Called between steps, when it is safe to write a checkpoint."""
         if self._models is not None:
-            self._models.prune(self._aggregator.roster)
+            self._models.prune(self._server.roster)
         if self._keep is not None and driver.origin is not None and driver.ended is None:
-            version = self._aggregator.cycle.progress.model_version
+            version = self._server.cycle.progress.model_version
             if (
                 self._keep(version, lambda: self._take_snapshot(driver, driver.origin or 0))
                 and self._prune is not None
             ):
-                roster = self._aggregator.roster
+                roster = self._server.roster
                 merged = {node: roster.last_merged(node) for node in roster.members}
                 self._prune({node: job for node, job in merged.items() if job})
 
-    def _take_snapshot(self, driver: Driver, origin: int) -> AggregatorSnapshot:
+    def _take_snapshot(self, driver: Driver, origin: int) -> ServerSnapshot:
         closed = self._since_close - origin
-        return AggregatorSnapshot(
-            self._aggregator,
+        return ServerSnapshot(
+            self._server,
             self._dispatches,
             self._arrived,
             driver.pending(),

@@ -1,1 +1,1 @@
-"""The aggregator and the trainer as state machines, and the state that the aggregator keeps."""
+"""The server and the client as state machines, and the state that the server keeps."""

@@ -1,16 +1,16 @@
-"""The trainer: receives one assignment at a time, computes, and sends one update.
+"""The client: receives one assignment at a time, computes, and sends one update.
 
     idle --Assign--> busy --ComputeDone--> idle
                      busy --PeerDown-----> idle (it was lost, and its work with it)
                      busy --Cancel-------> idle (it was dropped, and sends nothing)
-    idle --Weights-> idle                       (a restarted trainer gets its weights back)
+    idle --Weights-> idle                       (a restarted client gets its weights back)
 
 The update is sent when it is due, however long the computation took: `not_before` on the Compute
 effect holds the result back. So neither an emulated device nor an emulated network needs a sleep.
-The trainer uses only its time of receipt and the two times in the assignment, and never compares
+The client uses only its time of receipt and the two times in the assignment, and never compares
 clocks of two hosts.
 
-The session layer drops duplicates, so a second assignment while the trainer is busy is an error,
+The session layer drops duplicates, so a second assignment while the client is busy is an error,
 unless the condition cancels work: then it may have overtaken the `Cancel` of the first.
 """
 
@@ -32,7 +32,7 @@ from flame.core.events import (
     TimerKey,
 )
 from flame.core.machine import IllegalEvent
-from flame.core.messages import AGGREGATOR, Assign, Cancel, End, Payload, Update, Weights
+from flame.core.messages import SERVER, Assign, Cancel, End, Payload, Update, Weights
 from flame.core.population import Lazy
 from flame.core.profile import Profile
 from flame.core.tensor import Tensor
@@ -46,28 +46,28 @@ from flame.vectors import Layout
 Tensors = dict[str, Tensor]
 
 
-def trainers(
+def clients(
     condition: Condition,
     facts: Facts,
     level: Level = "full",
     devices: Mapping[str, Profile] | None = None,
 ) -> Mapping[str, "ClientRole"]:
-    """Return all trainers of a run. Each is created when it is first used.
+    """Return all clients of a run. Each is created when it is first used.
 
     devices: their profiles, if the process has them already.
     """
     devices = devices or profiles(condition, facts.samples, facts.work)
-    return Lazy(devices, partial(_trainer, condition, devices, facts.layout, level))
+    return Lazy(devices, partial(_client, condition, devices, facts.layout, level))
 
 
-def _trainer(
+def _client(
     condition: Condition, devices: Mapping[str, Profile], layout: Layout, level: Level, node: str
 ) -> "ClientRole":
     return ClientRole(condition, devices[node], layout, level)
 
 
 class ClientRole:
-    """One trainer.
+    """One client.
 
     level: telemetry level; records above it aren't created.
     layout: tensors that make up theta.
@@ -106,7 +106,7 @@ class ClientRole:
         """Describe the state in one line, for error messages."""
         state = "idle" if self._assign is None else f"busy, job {self._assign.id}"
         return (
-            f"trainer `{self.profile.node}` ({'stopped' if self._stopped else state}, version"
+            f"client `{self.profile.node}` ({'stopped' if self._stopped else state}, version"
             f" {self._version})"
         )
 
@@ -191,7 +191,7 @@ class ClientRole:
         """Return the memory that belongs to the last accepted answer.
 
         The server never used the answers since then, so their memory is dropped. That of later
-        answers stays: a restarted trainer may get a late copy of an old assignment.
+        answers stays: a restarted client may get a late copy of an old assignment.
         """
         kept = self._memory.get(assign.taken, {})
         if assign.taken and not kept and self._condition.remembers:
@@ -256,7 +256,7 @@ class ClientRole:
             result.accuracy,
         )
         if not self._detailed:
-            return [Send(AGGREGATOR, update)]
+            return [Send(SERVER, update)]
         finished = TrainerRound(
             assign.id,
             node,
@@ -285,7 +285,7 @@ class ClientRole:
         return [
             Emit(finished),
             Emit(TaskSend(assign.id, node, assign.due)),
-            Send(AGGREGATOR, update),
+            Send(SERVER, update),
         ]
 
     def _work_ns(self, assign: Assign) -> int:

@@ -1,7 +1,7 @@
-"""What can be sent to trainers: the current weights, and notes on the last commits.
+"""What can be sent to clients: the current weights, and notes on the last commits.
 
-The condition's payload rule chooses from these, given the version that a trainer has. Weights are
-kept as they travel (`payload.wire_dtype`). A payload is made once for all trainers with the same
+The condition's payload rule chooses from these, given the version that a client has. Weights are
+kept as they travel (`payload.wire_dtype`). A payload is made once for all clients with the same
 version.
 
 Weights of earlier versions are kept until the next step (`drop_old_weights`): one step may commit
@@ -39,7 +39,7 @@ class Downloads:
         return self._rule.keeps > 0
 
     def payload(self, held: int | None) -> Payload:
-        """Return the payload for a trainer that was last sent version `held`."""
+        """Return the payload for a client that was last sent version `held`."""
         if held not in self._made:
             self._made[held] = padded(self._condition, self._rule.payload(held, self))
         return self._made[held]

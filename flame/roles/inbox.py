@@ -9,7 +9,7 @@ In arrival order (fidelity tier) a row gets its stamp on arrival: max(frontier, 
 and the order is that in which messages arrived.
 
 Rules (docs/architecture.md#time-and-order):
-  - ids are compared as numbers, nodes as names; rows of the aggregator itself have the node "";
+  - ids are compared as numbers, nodes as names; rows of the server itself have the node "";
   - a row ends when it is released or voided; later arrivals for it are refused;
   - a row keeps its stamp, unless its round is settled (`flame.roles.timing.settlement`);
   - the frontier is the stamp of the last released row, and never decreases.
@@ -34,7 +34,7 @@ RANKS = ("stop", "fault", "join", "evaluation", "timer", "update", "deadline", "
 """Names of the ranks, for messages. The last one belongs to rank -1."""
 
 OWN = ""
-"""The node of the aggregator's own rows."""
+"""The node of the server's own rows."""
 
 Handle = tuple[int, str, int]
 """(rank, node, id): identifies a row, whatever its stamp."""
@@ -44,7 +44,7 @@ Key = TimerKey
 
 
 class Inbox:
-    """The rows that one aggregator waits for."""
+    """The rows that one server waits for."""
 
     def __init__(self, order: Literal["stamp", "arrival"]) -> None:
         self.frontier = 0

@@ -1,4 +1,4 @@
-"""Telemetry records of the aggregator's decisions."""
+"""Telemetry records of the server's decisions."""
 
 from collections.abc import Sequence
 

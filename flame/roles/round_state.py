@@ -1,4 +1,4 @@
-"""What the parts of the aggregator share, and all change."""
+"""What the parts of the server share, and all change."""
 
 from typing import NamedTuple
 

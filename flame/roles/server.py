@@ -1,4 +1,4 @@
-"""The aggregator: a state machine that runs unchanged in both worlds.
+"""The server: a state machine that runs unchanged in both worlds.
 
 How it works. Each event puts its content into the inbox, except for intrusions, which act at once.
 The inbox releases one row at a time. The machine handles that row completely, fills the free slots,
@@ -7,17 +7,17 @@ and only then asks for the next row. So the decisions depend only on the order o
     gathering --Started--> running --a stop rule holds--> closing --last eval--> stopped
                            running --intrusion, stuck, diverged----------------> stopped
 
-  gathering   nothing is sent before all trainers are there (stamp 0)
+  gathering   nothing is sent before all clients are there (stamp 0)
   running     updates are accepted or rejected, weighted and pooled; `goal` accepted updates close a
               cycle; the commit rules decide; free slots are filled again
   closing     no new work and no more updates; only running evaluations are waited for
   stopped     every event is ignored
 
 The commit of a `flame.Algorithm` is a computation, and so is its start. Until the result is there,
-no row is released and no loss of a trainer is handled, so the order of decisions stays the same.
+no row is released and no loss of a client is handled, so the order of decisions stays the same.
 
 The machine has no timeout of its own for late messages: it waits for the first row as long as it
-takes. The driver detects lost trainers and reports them as `PeerDown`, which voids their rows, and
+takes. The driver detects lost clients and reports them as `PeerDown`, which voids their rows, and
 as `PeerUp` if they come back.
 """
 
@@ -26,7 +26,7 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from flame.config.condition import Condition
-from flame.config.rounds import frees_slot_at_arrival, frees_trainer_at_arrival
+from flame.config.rounds import frees_client_at_arrival, frees_slot_at_arrival
 from flame.core.compute import Asked, Combined, Evaluated
 from flame.core.effects import Effect, SetTimer, Stop
 from flame.core.events import (
@@ -85,7 +85,7 @@ class ServerRole(ServerParts):
     `_after_close` and `_open_cycle`. `ServerParts` builds all that they use.
 
     level: telemetry level; records above it aren't created.
-    unplanned: what happened to the trainers of another run, to repeat it at the same points.
+    unplanned: what happened to the clients of another run, to repeat it at the same points.
     """
 
     def __init__(
@@ -192,8 +192,8 @@ class ServerRole(ServerParts):
             update.id, self.cycle.progress.cycle, update.utility, update.loss, update.accuracy
         )
         if frees_slot_at_arrival(self.condition):
-            self.roster.vacate(row, frees_trainer=frees_trainer_at_arrival(self.condition))
-        if self.scheduling is not None or not frees_trainer_at_arrival(self.condition):
+            self.roster.vacate(row, frees_client=frees_client_at_arrival(self.condition))
+        if self.scheduling is not None or not frees_client_at_arrival(self.condition):
             self.spending.wait(row, key[0])
         self.accepts += 1
         staleness = records.age(self.condition.staleness_unit, self.cycle.progress, row, key[0])
@@ -453,7 +453,7 @@ class ServerRole(ServerParts):
     # ---- for drivers
 
     def find_fault(self, node: str, update: Update) -> str | None:
-        """Say what is wrong with a trainer's answer to its open assignment; None if nothing is, or
+        """Say what is wrong with a client's answer to its open assignment; None if nothing is, or
         if it has none.
         """
         row = self.roster.open.get(update.id)
@@ -465,9 +465,7 @@ class ServerRole(ServerParts):
 
     def describe(self) -> str:
         """Describe the state in one line, for error messages."""
-        return (
-            f"aggregator ({self.phase}, {self.cycle.progress}, {self.roster.in_flight} in flight)"
-        )
+        return f"server ({self.phase}, {self.cycle.progress}, {self.roster.in_flight} in flight)"
 
 
 ON_EVENT: dict[type, Callable[[ServerRole, Any], None]] = {

@@ -1,4 +1,4 @@
-"""Explains why a run can't continue: the state of each trainer, and why it can't be selected."""
+"""Explains why a run can't continue: the state of each client, and why it can't be selected."""
 
 from collections.abc import Sequence
 
@@ -10,7 +10,7 @@ from flame.roles.round_state import RoundState
 from flame.roles.stragglers import Stragglers
 
 SHOWN = 20
-"""Number of trainers in the table; the others are only counted."""
+"""Number of clients in the table; the others are only counted."""
 
 
 class Watchdog:
@@ -52,7 +52,7 @@ class Watchdog:
 
 
 def stuck_table(nodes: Sequence[str], roster: Roster, cycle: Cycle, shown: int = SHOWN) -> str:
-    """Return one line per trainer, missing ones first."""
+    """Return one line per client, missing ones first."""
     nodes = sorted(nodes, key=lambda node: (_weight(roster, node), node))
     head = f"  {cycle.progress} has {len(cycle.accepted)} of {cycle.goal} updates"
     lines = [f"  {node}: {_state(roster, node)}" for node in nodes[:shown]]

@@ -1,6 +1,6 @@
-"""Frees the outdated weights of idle trainers, in a process that has all of them.
+"""Frees the outdated weights of idle clients, in a process that has all of them.
 
-Each trainer keeps the last model that it was sent. With many trainers, that would keep nearly every
+Each client keeps the last model that it was sent. With many clients, that would keep nearly every
 version of a run in memory, and in each checkpoint.
 """
 
@@ -23,8 +23,8 @@ def reach_of(condition: Condition) -> float:
 class HeldWeights:
     """Follows the messages of a run, in the order in which they are sent."""
 
-    def __init__(self, condition: Condition, trainers: Mapping[str, ClientRole]) -> None:
-        self._trainers, self._reach = trainers, reach_of(condition)
+    def __init__(self, condition: Condition, clients: Mapping[str, ClientRole]) -> None:
+        self._clients, self._reach = clients, reach_of(condition)
         self._assigned: dict[str, int] = {}
         self._idle: dict[str, int] = {}
         self._version = 0
@@ -46,4 +46,4 @@ class HeldWeights:
     def _drop_before(self, oldest: float) -> None:
         for node in [node for node, version in self._idle.items() if version < oldest]:
             del self._idle[node]
-            self._trainers[node].drop_weights()
+            self._clients[node].drop_weights()

@@ -11,7 +11,7 @@ for the same time. Results come last, so that all work of that time has been sub
 driver waits for one. `ties` shuffles them, to prove that no result depends on that order.
 
 Work that the server has cancelled is charged by the server, and nobody reads its result. So it is
-withdrawn from the executor, and the journal has a failure in its place, which the trainer ignores.
+withdrawn from the executor, and the journal has a failure in its place, which the client ignores.
 """
 
 import gc
@@ -38,7 +38,7 @@ from flame.core.events import (
     TimerKey,
 )
 from flame.core.machine import IllegalEvent
-from flame.core.messages import AGGREGATOR, Assign, Cancel, Message, Update
+from flame.core.messages import SERVER, Assign, Cancel, Message, Update
 from flame.roles.client import ClientRole
 from flame.roles.server import ServerRole
 from flame.runtime import codec
@@ -111,8 +111,8 @@ class SimulationState:
     hosts: the state of a simulated testbed, if there is one.
     """
 
-    aggregator: ServerRole
-    trainers: Mapping[str, ClientRole]
+    server: ServerRole
+    clients: Mapping[str, ClientRole]
     heap: list[tuple[int, float, int, str, Event | Computation]]
     soon: deque[tuple[str, Event | Computation]]
     cancelled: set[TimerKey]
@@ -129,14 +129,14 @@ class Simulation:
     latency: delays beyond the modelled ones.
     wire_roundtrip: encode and decode every message.
     ties: shuffles entries for the same time.
-    spill: takes the memory of trainers that RAM has no room for.
+    spill: takes the memory of clients that RAM has no room for.
     audit: sees each computation with its number, when it begins, and again with its result.
     """
 
     def __init__(
         self,
-        aggregator: ServerRole,
-        trainers: Mapping[str, ClientRole],
+        server: ServerRole,
+        clients: Mapping[str, ClientRole],
         executor: Executor,
         journal: Journal | NoJournal,
         sink: Sink,
@@ -151,15 +151,15 @@ class Simulation:
         audit: Callable[[int, Request, Result | None], None] | None = None,
         guard: Iterator[None] | None = None,
     ) -> None:
-        self._aggregator, self._trainers = aggregator, trainers
+        self._server, self._clients = server, clients
         self._executor = executor
         self._journal = journal
         self._sink = sink
         self._watcher = watcher
         self._keep, self._audit, self._guard = keep, audit, guard
         self._spill, self._models = spill or Spill(), models
-        is_large = aggregator.model.weights["theta"].nbytes >= SMALLEST
-        self._held = HeldWeights(aggregator.condition, trainers) if is_large else None
+        is_large = server.model.weights["theta"].nbytes >= SMALLEST
+        self._held = HeldWeights(server.condition, clients) if is_large else None
         self._wire_roundtrip, self._ties, self._latency = (
             wire_roundtrip,
             ties,
@@ -196,7 +196,7 @@ class Simulation:
     def start(self) -> None:
         """Start the run."""
         self._started = perf_counter()
-        self._step(AGGREGATOR, Started())
+        self._step(SERVER, Started())
 
     def advance(self) -> bool:
         """Handle the next entry. Returns False if the run has ended."""
@@ -207,9 +207,9 @@ class Simulation:
             return True
         asked = self._watcher.stop_asked() if self._watcher is not None else None
         if self._keep is not None:
-            self._keep(self._aggregator.cycle.progress.model_version, self.state)
+            self._keep(self._server.cycle.progress.model_version, self.state)
         if asked is not None:
-            self._step(AGGREGATOR, asked)
+            self._step(SERVER, asked)
             return True
         self._now, _, _, node, entry = heappop(self._heap)
         self._handle(node, entry)
@@ -219,8 +219,8 @@ class Simulation:
         """Return the current state. Write it before the next step, as it isn't a copy."""
         elapsed = perf_counter() - self._started
         return SimulationState(
-            self._aggregator,
-            self._trainers,
+            self._server,
+            self._clients,
             self._heap,
             self._soon,
             self._cancelled,
@@ -247,7 +247,7 @@ class Simulation:
         wall = perf_counter() - self._started
         if self._ended is None:
             raise RuntimeError(
-                f"no events are left, but the run hasn't ended: {self._aggregator.describe()}"
+                f"no events are left, but the run hasn't ended: {self._server.describe()}"
             )
         return Outcome(
             self._ended.verdict,
@@ -263,22 +263,22 @@ class Simulation:
             self._cancelled.discard(entry.key)
             return
         event = self._answer(node, entry) if isinstance(entry, Computation) else entry
-        late = self._latency.late(self._now, event) if node == AGGREGATOR else None
+        late = self._latency.late(self._now, event) if node == SERVER else None
         if late is not None:
-            self._write(AGGREGATOR, late)
+            self._write(SERVER, late)
         self._step(node, event)
         if type(event) is Received and type(event.msg) is Cancel:
             self._withdraw(node, self._at_work.get((node, event.msg.id)))  # a pool computes ahead
 
     def _withdraw(self, node: str, job: Computation | None) -> bool:
         """Returns whether the job is left out. A replay follows its journal instead."""
-        if job is None or node == AGGREGATOR or not self._trainers[node].has_dropped(job.number):
+        if job is None or node == SERVER or not self._clients[node].has_dropped(job.number):
             return False
         return isinstance(job.ticket, Scheduled) and job.ticket.withdraw()
 
     def _step(self, node: str, event: Event) -> None:
-        machine = self._aggregator if node == AGGREGATOR else self._trainers[node]
-        if guard := self._guard if node == AGGREGATOR else None:
+        machine = self._server if node == SERVER else self._clients[node]
+        if guard := self._guard if node == SERVER else None:
             next(guard, None)
         try:
             effects = machine.step(self._now, event)
@@ -317,7 +317,7 @@ class Simulation:
         record = effect.record
         self._write(node, record)
         if type(record) is Intrusion and (lost := record.change) and record.voided:
-            # For real, the work of a lost trainer has died with its process.
+            # For real, the work of a lost client has died with its process.
             self.schedule(self._now, lost.node, PeerDown(lost.node, lost.why))
 
     def _send(self, node: str, effect: Send) -> None:
@@ -353,13 +353,13 @@ class Simulation:
         self._cancelled.add(effect.key)
 
     def _stop(self, node: str, effect: Stop) -> None:
-        """End the run when the aggregator stops. If a trainer crashes, ask the aggregator to
+        """End the run when the server stops. If a client crashes, ask the server to
         stop.
         """
-        if node == AGGREGATOR:
+        if node == SERVER:
             self._ended = self._ended or effect
         elif effect.verdict == "CRASH":
-            self._step(AGGREGATOR, StopAsked(effect.reason, effect.verdict))
+            self._step(SERVER, StopAsked(effect.reason, effect.verdict))
 
     def _answer(self, node: str, job: Computation) -> Event:
         begun = perf_counter()
@@ -379,7 +379,7 @@ class Simulation:
         done = ComputeDone(job.number, self._spill.result(node, finished.result))
         if self._models is not None:
             self._models.keep(node, done)
-            self._models.prune(self._aggregator.roster)
+            self._models.prune(self._server.roster)
         return done
 
     def schedule(self, at: int, node: str, entry: Event | Computation, tie: float = 0.0) -> None:
@@ -408,7 +408,7 @@ class Simulation:
         elif kind is TrainerRound:
             record = TrainerRound(*vars(record).values())  # the journal's copy has no measurements
             record.phases = self._finished.phases | self._coded.pop((node, record.id), {})
-        stamp = self._aggregator.inbox.frontier if node == AGGREGATOR else None
+        stamp = self._server.inbox.frontier if node == SERVER else None
         self._sink.write(node, self._now, stamp, record)
 
     def _saw(self, record: AggRound | AggEval) -> None:

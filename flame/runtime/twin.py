@@ -1,7 +1,7 @@
-"""The driver of a twin: a simulation in which everything reaches the aggregator when it did in a
+"""The driver of a twin: a simulation in which everything reaches the server when it did in a
 real run.
 
-The aggregator's decisions follow from the rows that it releases and from their stamps. So it needs
+The server's decisions follow from the rows that it releases and from their stamps. So it needs
 to know nothing of this: it gets each row at the recorded stamp, and decides as it always does. No
 content is taken from the real run; every update and evaluation is computed again.
 """
@@ -14,7 +14,7 @@ from pydantic import TypeAdapter
 
 from flame.core.compute import Combine
 from flame.core.events import Event, Received, StopAsked, TimerFired, TimerKey
-from flame.core.messages import AGGREGATOR, Update
+from flame.core.messages import SERVER, Update
 from flame.roles.inbox import ANSWER, EVAL, OWN, UPDATE, Handle
 from flame.runtime.simulation import LAST, Computation, Simulation
 from flame.store.rundir import ORDER
@@ -42,7 +42,7 @@ class Twin(Simulation):
             return True
         if self._ended is not None:
             return False
-        self._step(AGGREGATOR, self._last_event)
+        self._step(SERVER, self._last_event)
         return True
 
     def schedule(self, at: int, node: str, entry: Event | Computation, tie: float = 0.0) -> None:
@@ -52,7 +52,7 @@ class Twin(Simulation):
             super().schedule(at, node, entry, tie)
         elif row in self._places:
             stamp, place = self._places[row]
-            if node == AGGREGATOR:
+            if node == SERVER:
                 super().schedule(stamp, node, entry, LAST + place)
             else:  # the clock of another host may run a little fast
                 super().schedule(min(at, stamp), node, entry, tie)
@@ -63,7 +63,7 @@ def _row_of(node: str, entry: Event | Computation) -> Handle | None:
     match entry:
         case Computation(task=Combine()):
             return None
-        case Computation(number=number) if node == AGGREGATOR:
+        case Computation(number=number) if node == SERVER:
             return (EVAL if number >= 0 else ANSWER, OWN, number)
         case Computation(number=number):
             return (UPDATE, node, number)

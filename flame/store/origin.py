@@ -36,7 +36,7 @@ Host = Mapping[str, str]
 class Origin:
     """Digests and hosts. None stands for what wasn't recorded.
 
-    data: of the data and their split among the trainers, which depends on the seed.
+    data: of the data and their split among the clients, which depends on the seed.
     contents: of the data before they are split.
     frozen, init: of the frozen weights, and the first values of the others.
     hosts: one for each time that the run went on elsewhere, and each kind of host of its Ray

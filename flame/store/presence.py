@@ -1,4 +1,4 @@
-"""When trainers were online, by their traces and by the recorded answers of a rule."""
+"""When clients were online, by their traces and by the recorded answers of a rule."""
 
 from collections import defaultdict
 from collections.abc import Iterator
@@ -8,7 +8,7 @@ from flame.store.rundir import RunDir
 
 
 def rule_traces(run: RunDir) -> dict[str, Trace]:
-    """Return what a rule has said of each trainer that it has ever kept out."""
+    """Return what a rule has said of each client that it has ever kept out."""
     events = defaultdict[str, list[Event]](list)
     records = run.telemetry.frame("presence", "_seq", "stamp_ns", "went", "came").sort("_seq")
     for _, stamp, went, came in records.iter_rows():
@@ -20,7 +20,7 @@ def rule_traces(run: RunDir) -> dict[str, Trace]:
 
 
 def online(trace: Trace, by_rule: Trace | None, end: int) -> Iterator[tuple[int, int]]:
-    """Yield the stretches before `end` in which both let a trainer train."""
+    """Yield the stretches before `end` in which both let a client train."""
     for begin, stop in _of(trace, 0, end):
         yield from [(begin, stop)] if by_rule is None else _of(by_rule, begin, stop)
 

@@ -38,7 +38,7 @@ from flame.config import Condition, World
 from flame.config.checks.ranges import ANY_NUMBERS
 from flame.config.fingerprint import condition_fp, named_files, run_fp, seedless_fp
 from flame.config.plug_in_code import keep_values
-from flame.core.messages import AGGREGATOR
+from flame.core.messages import SERVER
 from flame.errors import ConfigError, TelemetryError
 from flame.fleet.workloads import profiles
 from flame.folders import in_order
@@ -109,7 +109,7 @@ class RunName:
     time: str
     run_set: str
     baseline: str
-    trainers: int
+    clients: int
     seed: int
     world: Literal["real", "sim"]
 
@@ -119,14 +119,14 @@ class RunName:
         match = _NAME.fullmatch(name)
         if match is None:
             return None
-        time, run_set, baseline, trainers, seed, world = match.groups()
+        time, run_set, baseline, clients, seed, world = match.groups()
         return cls(
-            time, run_set, baseline, int(trainers), int(seed), "real" if world == "real" else "sim"
+            time, run_set, baseline, int(clients), int(seed), "real" if world == "real" else "sim"
         )
 
     def __str__(self) -> str:
         return (
-            f"{self.time}_{self.run_set}_{self.baseline}_n{self.trainers}_s{self.seed}_{self.world}"
+            f"{self.time}_{self.run_set}_{self.baseline}_n{self.clients}_s{self.seed}_{self.world}"
         )
 
 
@@ -137,7 +137,7 @@ class Verdict:
     wall_s: wall seconds from ready to stop.
     virtual_s: the last stamp, in seconds.
 
-    If the aggregator died, all values are those of the last reported close, and `accepts` is None.
+    If the server died, all values are those of the last reported close, and `accepts` is None.
     """
 
     verdict: str
@@ -349,9 +349,9 @@ class RunDir:
 
     @cached_property
     def delays(self) -> dict[str, int]:
-        """Modelled ns of each trainer's work.
+        """Modelled ns of each client's work.
 
-        If the run has too many to list them, these are the trainers that had an assignment, each
+        If the run has too many to list them, these are the clients that had an assignment, each
         with the work of its first.
         """
         named = (
@@ -360,14 +360,14 @@ class RunDir:
             .drop_nulls()
             .explode("nodes", "delays")
         )
-        if not named.height:  # an old run, where all trainers had one unit of work
+        if not named.height:  # an old run, where all clients had one unit of work
             return {
                 node: each.delay_ns
                 for node, each in profiles(
                     self.runnable, dict.fromkeys(self.condition.nodes, 1)
                 ).items()
             }
-        listed = {node: delay for node, delay in named.iter_rows() if node != AGGREGATOR}
+        listed = {node: delay for node, delay in named.iter_rows() if node != SERVER}
         if listed:
             return listed
         assigned = self.telemetry.frame("dispatch", "trainer", "work_ns").drop_nulls()
@@ -513,7 +513,7 @@ class RunDir:
             return None
         named = {
             "baseline": name_part(name.baseline),
-            "n": name.trainers,
+            "n": name.clients,
             "s": name.seed,
             "world": name.world,
         }

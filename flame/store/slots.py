@@ -1,9 +1,9 @@
-"""Reconstructs the slots of a run from its telemetry: which trainer worked on what, and when, in
+"""Reconstructs the slots of a run from its telemetry: which client worked on what, and when, in
 stamps.
 
 A slot begins with a dispatch. It ends when the cycle of its update closes (or, with `refill:
 at_arrival`, when that arrives), when the update is rejected, when the slot is given up, when its
-trainer is dropped or carried over as a straggler, or is lost or leaves. Slots still in use last
+client is dropped or carried over as a straggler, or is lost or leaves. Slots still in use last
 until the run's last stamp. Two runs of the exact tier have equal slots.
 """
 
@@ -37,13 +37,13 @@ class Slot:
     """One assignment. All times are stamps in ns.
 
     done: the end of its work and network delays, or when it was dropped.
-    due: when its update counts; later than `done` if its trainer was away.
+    due: when its update counts; later than `done` if its client was away.
     end: when the slot became free; 0 while it is in use in a run that is still being read.
     is_taken: whether its update was accepted.
     """
 
     id: int
-    trainer: str
+    client: str
     payload: str
     start: int
     done: int
@@ -54,9 +54,9 @@ class Slot:
 
 
 class Slots:
-    """Follows the aggregator's records, of a finished run or of one that goes on.
+    """Follows the server's records, of a finished run or of one that goes on.
 
-    all: the newest `most` slots. open: those in use, by trainer and id.
+    all: the newest `most` slots. open: those in use, by client and id.
     """
 
     def __init__(self, most: int | None = None) -> None:
@@ -70,7 +70,7 @@ class Slots:
                 start = record["stamp_ns"]
                 times = (start, start + record["delay_ns"], record["due_ns"])
                 slot = Slot(record["id"], record["trainer"], record["payload"], *times)
-                self.open[slot.trainer][slot.id] = slot
+                self.open[slot.client][slot.id] = slot
                 self.all.append(slot)
             case "settled" if own := self.open[record["trainer"]].get(record["id"]):
                 own.done, own.due = own.start + record["delay_ns"], record["due_ns"]
@@ -86,34 +86,34 @@ class Slots:
             case "peer" if not record["up"]:
                 self._read_leave(record["node"], stamp)
             case "intrusion":
-                for trainer, slots in self.open.items():
+                for client, slots in self.open.items():
                     for key in slots.keys() & (record["voided"] or ()):
-                        self._free(trainer, key, stamp, "void")
+                        self._free(client, key, stamp, "void")
 
-    def _read_leave(self, trainer: str, stamp: int) -> None:
-        for slot in [*self.open[trainer].values()]:
+    def _read_leave(self, client: str, stamp: int) -> None:
+        for slot in [*self.open[client].values()]:
             if not slot.is_taken:  # an accepted update stays valid
-                self._free(trainer, slot.id, stamp, "void")
+                self._free(client, slot.id, stamp, "void")
 
     def _read_update(self, record: Mapping[str, Any]) -> None:
-        trainer, key, stamp = record["trainer"], record["id"], record["interval_ns"][1]
+        client, key, stamp = record["trainer"], record["id"], record["interval_ns"][1]
         if not record["accepted"]:
-            self._free(trainer, key, stamp, "reject")
-        elif slot := self.open[trainer].get(key):
+            self._free(client, key, stamp, "reject")
+        elif slot := self.open[client].get(key):
             slot.is_taken = True
             if record.get("slot_freed"):
-                self._free(trainer, key, stamp, "arrival")
+                self._free(client, key, stamp, "arrival")
 
     def _read_straggler(self, record: Mapping[str, Any]) -> None:
-        trainer, key, stamp = record["trainer"], record["id"], record["stamp_ns"]
+        client, key, stamp = record["trainer"], record["id"], record["stamp_ns"]
         if not record["dropped"]:
-            self._free(trainer, key, stamp, "carry")
-        elif slot := self.open[trainer].get(key):
-            self._free(trainer, key, stamp, "drop")
+            self._free(client, key, stamp, "carry")
+        elif slot := self.open[client].get(key):
+            self._free(client, key, stamp, "drop")
             slot.done, slot.due = min(slot.done, slot.end), min(slot.due, slot.end)
 
-    def _free(self, trainer: str, key: int, stamp: int, ending: Ending) -> None:
-        if (slot := self.open[trainer].pop(key, None)) is not None:
+    def _free(self, client: str, key: int, stamp: int, ending: Ending) -> None:
+        if (slot := self.open[client].pop(key, None)) is not None:
             slot.end, slot.ending = max(slot.start, stamp), ending
 
 
@@ -134,6 +134,6 @@ def slots_of(run: RunDir) -> list[Slot]:
 
 
 def last_stamp(run: RunDir) -> int:
-    """Return the aggregator's last stamp; 0 if there is none."""
+    """Return the server's last stamp; 0 if there is none."""
     stamps = (run.telemetry.frame(kind)["_stamp_ns"].max() for kind in READ)
     return max((stamp for stamp in stamps if isinstance(stamp, int)), default=0)

@@ -90,10 +90,10 @@ def repeat_arms(
         return
     place = _place_for(jobs)
     say(f"repeating one run of each outdated arm: {len(jobs)} in all, {place.at_once} at a time")
-    crew = RunQueue(place, say)
-    for job, end in crew.carry_out(jobs, lambda job: crew.run(job, Ui())):
+    run_queue = RunQueue(place, say)
+    for job, end in run_queue.carry_out(jobs, lambda job: run_queue.run(job, Ui())):
         yield _conclude(job.outdated, end)
-    crew.pass_signals_on()
+    run_queue.pass_signals_on()
 
 
 def _place_for(jobs: Sequence[QueuedRun]) -> Processes:

@@ -327,11 +327,11 @@ def _elsewhere(
         elif "pool" not in job.world.model_fields_set:  # flame's own processes may fork
             job = replace(job, world=job.world.model_copy(update={"pool": "auto"}))
         job = replace(job, trials=counted_trials(job.condition))
-        return crew.run(job, ui.display(arm, is_here=False))
+        return run_queue.run(job, ui.display(arm, is_here=False))
 
-    crew, refusals = RunQueue(place, ui.signalled), list[str]()
+    run_queue, refusals = RunQueue(place, ui.signalled), list[str]()
     with closing(ArmTurns(batch, waiting)) as turns:
-        for arm, end in crew.carry_out(takewhile(lambda _: not refusals, turns), make):
+        for arm, end in run_queue.carry_out(takewhile(lambda _: not refusals, turns), make):
             turns.release(arm)
             if isinstance(end, ValuesRefused):
                 refusals.append(end)
@@ -343,12 +343,12 @@ def _elsewhere(
                 continue
             arm.take(end)
             if arm.is_interrupted and ui.keeps_signals and not batch.is_sweep:
-                crew.may_start = False
+                run_queue.may_start = False
             yield arm
     if not ui.keeps_signals:
-        crew.pass_signals_on()
-    if refusals and crew.may_start:
+        run_queue.pass_signals_on()
+    if refusals and run_queue.may_start:
         warn_user(f"the runs stay in one process: {refusals[0]}", TaskWarning)
         batch.world = batch.world.model_copy(update={"pool": 0})
-    if (refusals or may_stay) and crew.may_start:
+    if (refusals or may_stay) and run_queue.may_start:
         yield from _here(batch, [arm for arm in waiting if not arm.end], ui)

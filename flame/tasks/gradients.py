@@ -1,6 +1,6 @@
 """Keeps gradients for as long as a model version is worked on.
 
-All cycles of a bin ask a trainer for the gradient of the same samples at the same weights. Reusing
+All cycles of a bin ask a client for the gradient of the same samples at the same weights. Reusing
 it must never change a result, so a gradient is kept only if nothing random went into it:
 
 - A computation that draws from a global generator (a random transform, dropout that stays on) isn't

@@ -1,4 +1,4 @@
-"""Public samples, which each trainer gives up before it keeps any aside or trains."""
+"""Public samples, which each client gives up before it keeps any aside or trains."""
 
 from collections.abc import Callable, Generator
 from typing import TypeVar
@@ -16,7 +16,7 @@ Read = TypeVar("Read")
 
 
 def with_public(task: OpenTask, share: float, seed: int) -> OpenTask:
-    """Return the task with a share of each trainer's samples made public. Raises ConfigError."""
+    """Return the task with a share of each client's samples made public. Raises ConfigError."""
     if task.has_client_data:
         raise ConfigError(
             "`public` would give away samples of `client_train`, which only their client has",

@@ -1,4 +1,4 @@
-"""The digests of what trainers compute.
+"""The digests of what clients compute.
 
 They tell tensors apart and reveal damage. They needn't withstand an attacker, so the fastest hash
 does. Models keep BLAKE2b, so that their digests can be compared with those of any release.
@@ -18,7 +18,7 @@ HASHED_FAST = 4 << 10
 
 
 class ResultTensor(Tensor):
-    """A tensor that a trainer computed. Its digest is XXH3, fifty times as fast as BLAKE2b."""
+    """A tensor that a client computed. Its digest is XXH3, fifty times as fast as BLAKE2b."""
 
     __slots__ = ()
 
@@ -41,7 +41,7 @@ KINDS: dict[str, type[Tensor]] = {RESULT_MARK: ResultTensor, BLAKE3_MARK: Blake3
 
 
 def as_results(named: Mapping[str, Tensor]) -> dict[str, Tensor]:
-    """Return the same tensors as an upload, or as the memory of a trainer."""
+    """Return the same tensors as an upload, or as the memory of a client."""
     return {
         name: _as_kind(ResultTensor, each) if each.nbytes >= HASHED_FAST else each
         for name, each in named.items()

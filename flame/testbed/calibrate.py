@@ -5,7 +5,7 @@ Each value is measured with a single clock, so clocks of different hosts are nev
 
     duration   from an assignment to its update, for a unit of work        clients.<node>.delay
     hold       the part of it that exceeds the modelled duration           latency.hold_s
-    legs       arrival at the aggregator after the due time, without hold  latency.legs_s
+    legs       arrival at the server after the due time, without hold  latency.legs_s
     eval       release of an evaluation after its modelled end             latency.eval_s
 
 The file can be used as a registry of devices (`--set delays.registry=FILE`: another condition, with
@@ -52,7 +52,7 @@ ALWAYS, SOMETIMES = ("queue", "compute", "hold"), ("to_device", "to_host", "enco
 class Measurements:
     """Measured values of one or several runs.
 
-    updates: columns trainer, unit_s, hold_s, legs_s.
+    updates: columns client, unit_s, hold_s, legs_s.
     evals: seconds beyond the modelled duration of evaluations.
     """
 
@@ -207,7 +207,7 @@ def _evaluations(run: RunDir) -> Array:
 
 
 def _clients(run: RunDir, updates: pl.DataFrame) -> dict[str, Any]:
-    """Return the measured delay of each trainer; the modelled one if it sent no updates."""
+    """Return the measured delay of each client; the modelled one if it sent no updates."""
     took = {
         node: (median, n)
         for node, median, n in (

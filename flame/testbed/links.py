@@ -248,7 +248,7 @@ def fit_links(
         raise ConfigError(
             f"no {direction}load of {', '.join(untimed[:8])} was timed among the first {MOST} of"
             " a run, so nothing is known of that line",
-            "add a short run in which all trainers work, and none is dropped",
+            "add a short run in which all clients work, and none is dropped",
         )
     transfers, model = _fit_windows(rows, workers)
     model = _without_needless_limits(transfers, model)

@@ -1,4 +1,4 @@
-"""Each download follows `payload.down`, given the version that its trainer has."""
+"""Each download follows `payload.down`, given the version that its client has."""
 
 from collections import Counter
 from collections.abc import Iterator
@@ -9,7 +9,7 @@ from parity.evidence import Run
 from parity.single import CheckResult
 
 PATCHES = ("delta", "replay")
-"""Rules that send a payload of their own name to a trainer with an older version, if it is
+"""Rules that send a payload of their own name to a client with an older version, if it is
 shorter than the weights.
 """
 WORDS = {"full": "the full weights", "none": "no weights"}
@@ -60,9 +60,9 @@ def _messages(run: Run) -> dict[int, tuple[str, int]]:
 
 
 def _assignments(run: Run) -> Iterator[tuple[dict[str, Any], int | None]]:
-    """Yield each assignment, with the version that its trainer had.
+    """Yield each assignment, with the version that its client had.
 
-    A dropped assignment may have cut its download short, so the trainer then has none. A trainer
+    A dropped assignment may have cut its download short, so the client then has none. A client
     that a selector has asked gets the whole model with the question, and that download is booked on
     the assignment.
     """
@@ -73,7 +73,7 @@ def _assignments(run: Run) -> Iterator[tuple[dict[str, Any], int | None]]:
     for job in jobs.sort("_seq").iter_rows(named=True):
         while poll is not None and poll[0] < job["_seq"]:  # a poll follows its assignments
             poll = next(polls, None)
-        trainer = job["trainer"]
-        was_asked = poll is not None and poll[1] == job["cycle"] and trainer in poll[2]
-        yield job, None if was_asked and job["payload"] == "full" else held.get(trainer)
-        held[trainer] = None if job["id"] in dropped else job["model_version"]
+        client = job["trainer"]
+        was_asked = poll is not None and poll[1] == job["cycle"] and client in poll[2]
+        yield job, None if was_asked and job["payload"] == "full" else held.get(client)
+        held[client] = None if job["id"] in dropped else job["model_version"]

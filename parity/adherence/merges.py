@@ -101,7 +101,7 @@ def _why_unknown(spot: list[float | None] | None, pool: list[MergedValue]) -> st
     if None in spot:
         return "the model isn't finite"
     if any(each.samples is None for each in pool):
-        return "a trainer's record is missing"
+        return "a client's record is missing"
     if not (spot[0] or any(each.value for each in pool)):
         return "all updates are 0 at the recorded coordinate"
     return None

@@ -1,4 +1,4 @@
-"""Oort's pacer moves when the utilities of the exploited trainers say so."""
+"""Oort's pacer moves when the utilities of the exploited clients say so."""
 
 from collections import defaultdict
 from collections.abc import Mapping

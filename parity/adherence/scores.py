@@ -1,6 +1,6 @@
-"""The scores of a selection follow from what the trainers have reported.
+"""The scores of a selection follow from what the clients have reported.
 
-Only the chosen trainers have their scores recorded. So it can't be seen whether another one had a
+Only the chosen clients have their scores recorded. So it can't be seen whether another one had a
 better score.
 """
 
@@ -13,14 +13,14 @@ from parity.adherence.findings import is_close, number
 
 
 def by_scores(rule: Any, choice: RecordedChoice) -> Iterator[str]:
-    """Check that the scored trainers are the chosen ones."""
+    """Check that the scored clients are the chosen ones."""
     scored = sorted(score["trainer"] for score in choice.scores or ())
     if scored != sorted(choice.chosen):
         yield f"picked [{' '.join(scored)}], but the run chose [{' '.join(choice.chosen)}]"
 
 
 def by_reported_loss(rule: Any, choice: RecordedChoice) -> Iterator[str]:
-    """`rpow` scores a trainer by its last loss. A new one's infinite score is stored as null."""
+    """`rpow` scores a client by its last loss. A new one's infinite score is stored as null."""
     yield from by_scores(rule, choice)
     for score in (choice.scores or ()) if rule.variant == "rpow" else ():
         last = choice.accepted.get(score["trainer"])
@@ -59,7 +59,7 @@ def _oort_score_faults(score: dict[str, Any], choice: RecordedChoice) -> Iterato
 
 
 def _exploration_faults(rule: Any, choice: RecordedChoice, pool: list[str]) -> Iterator[str]:
-    """Hold the number of exploited trainers against epsilon, unless too few were eligible."""
+    """Hold the number of exploited clients against epsilon, unless too few were eligible."""
     size = len(choice.chosen)
     if size == len(pool):
         return
@@ -77,7 +77,7 @@ def _exploration_faults(rule: Any, choice: RecordedChoice, pool: list[str]) -> I
     exploited = sum(score["how"] == "exploit" for score in choice.scores or ())
     # Epsilon is 0 once all are explored, which the pool shows only for the eligible ones.
     if exploited < least or (exploited > most and explored < len(pool)):
-        yield f"exploited {exploited} of {size} trainers, although its epsilon is {epsilon:.3g}"
+        yield f"exploited {exploited} of {size} clients, although its epsilon is {epsilon:.3g}"
 
 
 def _utility_faults(rule: Any, choice: RecordedChoice, pool: list[str]) -> Iterator[str]:

@@ -1,7 +1,7 @@
 """Each selection follows `select`.
 
-Selectors that draw at random are repeated exactly. Of those that score trainers, the recorded
-scores are held against what the trainers have reported (`parity.adherence.scores`).
+Selectors that draw at random are repeated exactly. Of those that score clients, the recorded
+scores are held against what the clients have reported (`parity.adherence.scores`).
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -22,7 +22,7 @@ from parity.derived.changes import condition_in
 from parity.evidence import Run
 from parity.single import CheckResult
 
-NO_POOL = "the eligible trainers can't be reconstructed"
+NO_POOL = "the eligible clients can't be reconstructed"
 NO_PACER = "the pacer isn't repeated with dropped stragglers or a changing selector"
 ONLY_CHOSEN = "only the chosen have recorded scores, so the ranking isn't checked"
 
@@ -32,7 +32,7 @@ class Unknowable(Exception):
 
 
 def check_selections(run: Run) -> CheckResult:
-    """Check the selector's name, its choice, and that the chosen trainers got the assignments."""
+    """Check the selector's name, its choice, and that the chosen clients got the assignments."""
     at, unchecked, faults, checked = partial(condition_in, run), Unchecked(), list[str](), 0
     pacer = _pacer_of(run)
     for choice in choices_of(run):
@@ -70,7 +70,7 @@ def _general_faults(rule: Any, choice: RecordedChoice) -> Iterator[str]:
     if strangers := sorted(set(choice.assigned) - set(choice.chosen)):
         yield f"chose {_names(choice.chosen)}, but {_names(strangers)} got an assignment"
     if len(choice.chosen) > choice.slots:
-        yield f"chose {len(choice.chosen)} trainers for {choice.slots} free slots"
+        yield f"chose {len(choice.chosen)} clients for {choice.slots} free slots"
 
 
 def _names(nodes: list[str]) -> str:
@@ -95,7 +95,7 @@ def _by_name(rule: Any, choice: RecordedChoice) -> Iterator[str]:
 
 
 def _uniformly(rule: Any, choice: RecordedChoice) -> Iterator[str]:
-    """Repeat the first steps of a Fisher-Yates shuffle of the eligible trainers."""
+    """Repeat the first steps of a Fisher-Yates shuffle of the eligible clients."""
     if len(choice.chosen) >= choice.eligible:
         return
     if choice.places is None:
@@ -106,7 +106,7 @@ def _uniformly(rule: Any, choice: RecordedChoice) -> Iterator[str]:
         drawn.add(swapped.get(other, other))
         swapped[other] = swapped.get(step, step)
     if drawn != set(choice.places):
-        yield f"draws other trainers with this seed than {_names(choice.chosen)}"
+        yield f"draws other clients with this seed than {_names(choice.chosen)}"
 
 
 def _at_random(rule: Any, choice: RecordedChoice) -> Iterator[str]:
@@ -119,7 +119,7 @@ def _at_random(rule: Any, choice: RecordedChoice) -> Iterator[str]:
 
 
 def _first_of_all(choice: RecordedChoice, nodes: Sequence[str], key: int) -> Iterator[str]:
-    """Repeat the shuffle of `same_clients`: no eligible trainer comes before a chosen one."""
+    """Repeat the shuffle of `same_clients`: no eligible client comes before a chosen one."""
     if len(choice.chosen) >= choice.eligible:
         return
     stream, chosen = np.random.Philox(key=key), [*map(nodes.index, choice.chosen)]
@@ -131,7 +131,7 @@ def _first_of_all(choice: RecordedChoice, nodes: Sequence[str], key: int) -> Ite
     passed = numbers[~is_chosen & (firsts < firsts[is_chosen].max(initial=0))]
     is_too_many = len(passed) > len(nodes) - choice.eligible
     if is_too_many or (len(passed) and np.isin([*map(nodes.index, _pool(choice))], passed).any()):
-        yield f"draws other trainers with this seed than {_names(choice.chosen)}"
+        yield f"draws other clients with this seed than {_names(choice.chosen)}"
 
 
 def _by_turn(rule: Any, choice: RecordedChoice) -> Iterator[str]:
@@ -146,7 +146,7 @@ def _by_turn(rule: Any, choice: RecordedChoice) -> Iterator[str]:
 
 
 def _by_samples(choice: RecordedChoice, *path: int | str) -> Iterator[str]:
-    """Repeat the race among the trainers whose number of samples is known."""
+    """Repeat the race among the clients whose number of samples is known."""
     races = {
         node: log((derive(choice.seed, *path, node) + 1.0) / 2.0**64) / samples
         for node in _pool(choice)
@@ -155,7 +155,7 @@ def _by_samples(choice: RecordedChoice, *path: int | str) -> Iterator[str]:
     winners = [node for node in choice.chosen if node in races]
     losers = races.keys() - set(winners)
     if not (winners and losers):
-        raise Unknowable("too few trainers have recorded their number of samples")
+        raise Unknowable("too few clients have recorded their number of samples")
     last, best = min(winners, key=races.__getitem__), max(sorted(losers), key=races.__getitem__)
     if races[best] > races[last] * (1 - 1e-9):
         yield f"with `by: samples` draws `{best}` before `{last}`, but the run chose the latter"
@@ -188,7 +188,7 @@ def _with_replacement(rule: Any, choice: RecordedChoice) -> Iterator[str]:
     else:
         names = sorted(_pool(choice))
         if any(node not in choice.samples for node in names):
-            raise Unknowable("too few trainers have recorded their number of samples")
+            raise Unknowable("too few clients have recorded their number of samples")
         ends = np.cumsum([choice.samples[node] for node in names])
         drawn = [names[np.argmax(ends > number % int(ends[-1]))] for number in numbers]
     counted = sorted(node for node in drawn if node in choice.assigned)
@@ -197,7 +197,7 @@ def _with_replacement(rule: Any, choice: RecordedChoice) -> Iterator[str]:
 
 
 def _by_rest(rule: Any, choice: RecordedChoice) -> Iterator[str]:
-    """REFL takes a resting trainer only after all who have rested longer."""
+    """REFL takes a resting client only after all who have rested longer."""
 
     def tiredness(node: str) -> int:
         last = choice.last_chosen.get(node)

@@ -1,4 +1,4 @@
-"""How long each cycle took, next to the modelled duration of its slowest trainer.
+"""How long each cycle took, next to the modelled duration of its slowest client.
 
 Durations are read from the run's own clock: the wall clock of a real run, the virtual clock of a
 simulation. Stamps would hide every difference, because they are equal by design in the exact tier.

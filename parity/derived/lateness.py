@@ -1,6 +1,6 @@
 """How late updates usually are, and which ones a fault delayed.
 
-An update is *disturbed* when a worker, a connection or a trainer went down or came back between its
+An update is *disturbed* when a worker, a connection or a client went down or came back between its
 dispatch and its release. The usual jitter is measured on undisturbed updates only.
 """
 
@@ -87,7 +87,7 @@ def span_of(run: Run, update: int) -> tuple[int, int] | None:
 
 
 def end_ns(run: Run) -> int:
-    """Return the time of the aggregator's last record, in ns on the run's clock."""
+    """Return the time of the server's last record, in ns on the run's clock."""
     text = [
         run.frame(kind)["_t_ns"].max()
         for kind in ("agg_round", "accepted", "run_end", "intrusion", "dispatch")

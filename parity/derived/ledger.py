@@ -3,11 +3,11 @@
 An assignment begins with a dispatch. It must end exactly once, in one of four ways:
 
 - *close*: the cycle that contains its update closes.
-- *reject*: the aggregator refuses its update.
+- *reject*: the server refuses its update.
 - *drop*: it is cancelled, as that of a straggler or a dropout.
-- *void*: an intrusion cancels it, or its trainer leaves as planned.
+- *void*: an intrusion cancels it, or its client leaves as planned.
 
-`seq` numbers the aggregator's records in the order in which they were written. It decides what came
+`seq` numbers the server's records in the order in which they were written. It decides what came
 first, even between records with equal stamps.
 """
 
@@ -16,7 +16,7 @@ from dataclasses import dataclass
 import numpy as np
 import polars as pl
 
-from flame.config.rounds import frees_trainer_at_arrival
+from flame.config.rounds import frees_client_at_arrival
 from parity.evidence import Run
 
 ROW = {
@@ -41,8 +41,8 @@ class Ledger:
         accepts, accept_seq: how often its update was accepted, and when first.
         ends, end_seq: how often it ended (more than once is a fault), and when first.
         end_cycle, closed: the cycle in which it ended, and whether a closed cycle contains it.
-        free_seq: when its trainer could be free again, null if never. An accepted update occupies
-            its trainer at least until the next close, unless slots are refilled at arrival.
+        free_seq: when its client could be free again, null if never. An accepted update occupies
+            its client at least until the next close, unless slots are refilled at arrival.
     ends: one row for each end of an assignment: id, ending (close, reject, drop, void), seq, cycle.
     twice: the id of each repeated dispatch.
     strays: messages about releases and ends of assignments that were never dispatched.
@@ -59,9 +59,9 @@ class Ledger:
         return self.rows.filter(pl.col("ends") == 0)
 
     def successions(self) -> pl.DataFrame:
-        """Return `rows`, each with the previous assignment of the same trainer.
+        """Return `rows`, each with the previous assignment of the same client.
 
-        before_id, before_cycle: that assignment; null for a trainer's first one.
+        before_id, before_cycle: that assignment; null for a client's first one.
         overlaps: whether it was still open at this dispatch.
         """
         before = {
@@ -120,7 +120,7 @@ def _ends(run: Run, releases: pl.DataFrame) -> pl.DataFrame:
 
 
 def _departures(run: Run, rows: pl.DataFrame, ends: pl.DataFrame) -> pl.DataFrame:
-    """Return the assignments that end because their trainer leaves as planned.
+    """Return the assignments that end because their client leaves as planned.
 
     An update that was accepted before stays valid.
     """
@@ -149,7 +149,7 @@ def _with_endings(rows: pl.DataFrame, ends: pl.DataFrame) -> pl.DataFrame:
 
 
 def _free(run: Run, rows: pl.DataFrame) -> pl.Series:
-    if frees_trainer_at_arrival(run.condition):
+    if frees_client_at_arrival(run.condition):
         return rows["accept_seq"].fill_null(rows["end_seq"])
     closes = run.rounds["_seq"].sort().to_numpy()
     after = np.searchsorted(closes, rows["accept_seq"].fill_null(NEVER).to_numpy(), side="right")

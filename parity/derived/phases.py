@@ -1,4 +1,4 @@
-"""How long each phase of a job took, as measured by the trainers."""
+"""How long each phase of a job took, as measured by the clients."""
 
 import polars as pl
 

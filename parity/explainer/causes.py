@@ -204,10 +204,10 @@ def _never_received(case: Case) -> Evidence | None:
             .select("trainer", "_t_ns")
         )
         if sent.height and end_ns(side.run) - sent["_t_ns"][0] > jitter_s(side.run) * 1e9:
-            at, trainer = sent["_t_ns"][0] / 1e9, sent["trainer"][0]
+            at, client = sent["_t_ns"][0] / 1e9, sent["trainer"][0]
             return [
                 (
-                    f"{side.name} `{trainer}` sent update {side.update} at {at:.3f}, and it was"
+                    f"{side.name} `{client}` sent update {side.update} at {at:.3f}, and it was"
                     " never received"
                 ),
                 *_refused(side),

@@ -6,7 +6,7 @@ run whose code may not be executed.
 
 from typing import NamedTuple
 
-from flame.core.messages import AGGREGATOR
+from flame.core.messages import SERVER
 from flame.store.replays import CorruptFile, Divergence
 from flame.telemetry.mismatch import first_mismatch
 from parity.derived.released import journal_steps
@@ -27,7 +27,7 @@ class ComparedJob(NamedTuple):
 def why_results_differ(pair: Pair, names: tuple[str, str], record: Plain) -> str:
     """Return what is known of the computation behind a record or an update."""
     if record["kind"] == "agg_eval":
-        job = ComparedJob(AGGREGATOR, record["version"], "evaluate", "evaluated")
+        job = ComparedJob(SERVER, record["version"], "evaluate", "evaluated")
     else:
         job = ComparedJob(record["trainer"], record["id"], "work", "worked")
     try:
@@ -40,7 +40,7 @@ def why_results_differ(pair: Pair, names: tuple[str, str], record: Plain) -> str
             f"The runs asked for different computations: `request.{found.field}` is {one} in"
             f" {names[0]} and {two} in {names[1]}."
         )
-    what = "evaluation" if job.node == AGGREGATOR else "work"
+    what = "evaluation" if job.node == SERVER else "work"
     asked = f"Both runs asked for the same {what}, on version {requests[0]['version']}"
     if first_mismatch(*_common(*results)) is None:
         return f"{asked}, and got the same result, so the difference arose outside of it."

@@ -127,8 +127,8 @@ def _subject(quantity: str, decider: Decider | None, found: Mismatch, record: Pl
 
 
 def _about(record: Plain) -> str:
-    trainer, job = record.get("trainer"), record.get("id")
-    return f"update {job} of {trainer}" if trainer and job else trainer or ""
+    client, job = record.get("trainer"), record.get("id")
+    return f"update {job} of {client}" if client and job else client or ""
 
 
 def _action(record: Plain | None) -> str:

@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 
 import polars as pl
 
-from flame.core.messages import AGGREGATOR
+from flame.core.messages import SERVER
 from flame.migrations.reasons import comparable_reason
 from flame.store.replays import CorruptFile
 from flame.telemetry.columns import KINDS, columns
@@ -69,15 +69,15 @@ def first_split(pair: Pair, view: View, parted: Parting | None) -> Split | None:
     has_journals = parted is not None and None not in parted.step
     if not (parted and row and has_journals and parted.what == "content" and row.key[1] == UPDATE):
         return recorded
-    *_, trainer, job = row.key
+    *_, client, job = row.key
     for run in pair.runs:
         with suppress(CorruptFile):  # `replay_identity` reports a worker's damaged journal
-            if in_transit := _in_transit(run, trainer, job, row.cycle):
+            if in_transit := _in_transit(run, client, job, row.cycle):
                 return in_transit
     if recorded and recorded.one and recorded.one["kind"] == "trainer_round":
         return recorded
-    one, two = (_arrived(run, AGGREGATOR, job) for run in pair.runs)
-    about = {"trainer": trainer}
+    one, two = (_arrived(run, SERVER, job) for run in pair.runs)
+    about = {"trainer": client}
     return (one and two and split_of(row.cycle, one | about, two | about)) or recorded
 
 
@@ -181,24 +181,24 @@ def _as_record(effect: Plain) -> Plain:
     match effect:
         case {"kind": "emit", "record": record}:
             return dict(record)
-        case {"kind": "send", "to": trainer, "msg": message}:
-            return {**message, "trainer": trainer}
+        case {"kind": "send", "to": client, "msg": message}:
+            return {**message, "trainer": client}
         case {"kind": "compute", "request": request}:
             return {**request, "not_before": effect.get("not_before")}
-        case {"kind": "set_timer" | "cancel_timer" as action, "key": [*at, rank, trainer, job]}:
-            kind = "wake" if rank == TIMER and not trainer else TIMERS.get(rank, action)
+        case {"kind": "set_timer" | "cancel_timer" as action, "key": [*at, rank, client, job]}:
+            kind = "wake" if rank == TIMER and not client else TIMERS.get(rank, action)
             timer = {"kind": kind, "timer": action, "timer_ns": at[0] if at else None}
-            return timer | ({"trainer": trainer, "id": job} if trainer else {})
+            return timer | ({"trainer": client, "id": job} if client else {})
     return effect
 
 
-def _in_transit(run: Run, trainer: str, job: int, cycle: int) -> Split | None:
+def _in_transit(run: Run, client: str, job: int, cycle: int) -> Split | None:
     """Return the assignment or the update of a job if it arrived otherwise than it was sent."""
-    for sender, receiver in ((AGGREGATOR, trainer), (trainer, AGGREGATOR)):
+    for sender, receiver in ((SERVER, client), (client, SERVER)):
         sent, arrived = _sent(run, sender, job), _arrived(run, receiver, job)
         if sent is None or arrived is None or _hashes(sent) != _hashes(arrived):
             continue
-        about = {"trainer": trainer}
+        about = {"trainer": client}
         if found := split_of(cycle, sent | about, arrived | about):
             return found._replace(in_transit=run)
     return None

@@ -22,7 +22,7 @@ import numpy as np
 import polars as pl
 from numpy.typing import NDArray
 
-from flame.core.messages import AGGREGATOR
+from flame.core.messages import SERVER
 from parity.derived.lateness import disturbances
 from parity.derived.phases import with_phases
 from parity.evidence import Pair, Run
@@ -257,7 +257,7 @@ def _without_waiting(run: Run, took: Durations) -> Durations | None:
     The broker isn't measured, and is assumed to wait as much as the other processes.
     """
     used = run.frame("resource", "_node", "running_s", "ready_s")
-    is_server = pl.col("_node") == AGGREGATOR
+    is_server = pl.col("_node") == SERVER
     server, workers = used.filter(is_server), used.filter(~is_server)
     if not server.height or not workers.height or used["ready_s"].null_count():
         return None

@@ -74,8 +74,8 @@ def _records(lines: Sequence[PinLine], columns: Sequence[str]) -> Iterator[Plain
             if owners is None:
                 yield place | {"value": value}
                 continue
-            for trainer, each in zip_longest(_listed(line.get(owners)), _listed(value)):
-                yield place | {"trainer": trainer, "value": each}
+            for client, each in zip_longest(_listed(line.get(owners)), _listed(value)):
+                yield place | {"trainer": client, "value": each}
 
 
 def _before_choice(records: Sequence[Plain], one: Plain, two: Plain) -> list[Plain]:

@@ -1,4 +1,4 @@
-"""Invariants that compare the records of the trainers with those of the aggregator.
+"""Invariants that compare the records of the clients with those of the server.
 
 The clocks of two processes are never exactly equal: a worker's clock starts at its first
 assignment, which is late by one transfer. So times of different processes are compared with a
@@ -27,7 +27,7 @@ SHARE = 0.01
 
 
 def check_alternation(run: Run) -> CheckResult:
-    """Check that each trainer answers one assignment before it receives the next."""
+    """Check that each client answers one assignment before it receives the next."""
     both = [
         run.frame(kind, "trainer", "_incarnation", "_seq", "id").with_columns(kind=pl.lit(kind))
         for kind in ("task_recv", "task_send")
@@ -36,16 +36,16 @@ def check_alternation(run: Run) -> CheckResult:
     voided = {task for some in run.frame("intrusion")["voided"].drop_nulls() for task in some}
     voided |= straggler_ids(run, dropped=True)
     faults, open_id = [], dict[tuple[str, str], int | None]()
-    for trainer, life, _, task, kind in frame.iter_rows():
-        expected = open_id.get((trainer, life))
+    for client, life, _, task, kind in frame.iter_rows():
+        expected = open_id.get((client, life))
         if kind == "task_recv" and expected is not None and expected not in voided:
-            faults.append(f"`{trainer}` received id {task} before it had answered {expected}")
+            faults.append(f"`{client}` received id {task} before it had answered {expected}")
         if kind == "task_send" and expected != task:
             faults.append(
-                f"`{trainer}` sent id {task}, it had"
+                f"`{client}` sent id {task}, it had"
                 f" {'nothing' if expected is None else f'id {expected}'} to answer"
             )
-        open_id[trainer, life] = task if kind == "task_recv" else None
+        open_id[client, life] = task if kind == "task_recv" else None
     return CheckResult(frame.height, faults)
 
 
@@ -59,7 +59,7 @@ def check_send_times(run: Run) -> CheckResult:
 def _sent_in_sim(run: Run) -> CheckResult:
     rows = run.frame("task_send", "id", "_t_ns", "stamp_ns").drop_nulls()
     # After a round that was settled, the clock may be past a due when the assignment is sent. So
-    # it may if a trainer came online while the server waited for an update in order to settle it.
+    # it may if a client came online while the server waited for an update in order to settle it.
     may_settle = is_external(run.dir.condition.method) and waits_for_all(run.condition)
     come_late = has_rule(run) or not all_stay(run.condition) or run.condition.population.joins
     since = 0 if may_settle and come_late else run.frame("settled", "_t_ns")["_t_ns"].min()
@@ -95,12 +95,12 @@ def _beyond(sends: pl.DataFrame, how: str) -> Iterator[str]:
     )
     if off.height and quantile_share(sign * sends["slack_s"], JITTER_S, SHARE)[1] <= ALPHA:
         yield from (
-            f"`{trainer}` sent id {key} {by:.3f} s {how}" for key, trainer, by in off.iter_rows()
+            f"`{client}` sent id {key} {by:.3f} s {how}" for key, client, by in off.iter_rows()
         )
 
 
 def slacks(run: Run) -> pl.DataFrame:
-    """Return id, trainer and slack_s: how long after max(finished, due) each update was sent.
+    """Return id, client and slack_s: how long after max(finished, due) each update was sent.
 
     slack_s is in seconds on the worker's clock. Updates without complete measurements are left out,
     and so are assignments that were sent twice, whose due doesn't count from the dispatch.
@@ -164,7 +164,7 @@ def _resent(run: Run) -> pl.DataFrame:
 
 
 def check_answers(run: Run) -> CheckResult:
-    """Check that every released update was sent by its trainer."""
+    """Check that every released update was sent by its client."""
     released = run.frame("accepted", "id", "trainer").unique(maintain_order=True)
     unsent = released.join(
         run.frame("task_send", "id", "trainer"),
@@ -175,8 +175,8 @@ def check_answers(run: Run) -> CheckResult:
     return CheckResult(
         released.height,
         [
-            f"id {key} of `{trainer}` was released and never sent"
-            for key, trainer in unsent.iter_rows()
+            f"id {key} of `{client}` was released and never sent"
+            for key, client in unsent.iter_rows()
         ],
     )
 
@@ -184,7 +184,7 @@ def check_answers(run: Run) -> CheckResult:
 def check_lost_updates(run: Run) -> CheckResult:
     """Check that no sent update got lost.
 
-    An update is lost if a later one of the same trainer was committed, or one that any trainer sent
+    An update is lost if a later one of the same client was committed, or one that any client sent
     more than `limits.grace_s` later.
     """
     sent = run.frame("task_send", "id", "_t_ns", "stamp_ns").unique("id", keep="last")
@@ -204,8 +204,8 @@ def check_lost_updates(run: Run) -> CheckResult:
     if not run.dir.world.wait:  # an update may then be sent long before its turn
         overtaken = pl.col("last_seq") > pl.col("seq")
     faults = [
-        f"id {key} of `{trainer}` was sent at {at / 1e9:.3f} and never released"
-        for key, trainer, at in (
+        f"id {key} of `{client}` was sent at {at / 1e9:.3f} and never released"
+        for key, client, at in (
             missing.filter(overtaken).select("id", "trainer", "_t_ns").iter_rows()
         )
     ]
@@ -215,8 +215,8 @@ def check_lost_updates(run: Run) -> CheckResult:
 def check_duplicates(run: Run) -> CheckResult:
     """Check that no work is done twice.
 
-    Each (trainer, version, bin, draw) is dispatched and committed at most once. It is answered at
-    most once by each incarnation of its trainer.
+    Each (client, version, bin, draw) is dispatched and committed at most once. It is answered at
+    most once by each incarnation of its client.
     """
     key = ("trainer", "model_version", "bin", "round", "draw")
     rows = run.frame("dispatch", "id", *key).drop_nulls()
@@ -231,8 +231,8 @@ def check_duplicates(run: Run) -> CheckResult:
     ]
     for kind in ("trainer_round", "task_send"):
         faults += [
-            f"`{trainer}` has {n} {kind} records of id {task}"
-            for task, trainer, _, n in _repeats(run.frame(kind, *LIFE), LIFE)
+            f"`{client}` has {n} {kind} records of id {task}"
+            for task, client, _, n in _repeats(run.frame(kind, *LIFE), LIFE)
         ]
     members = run.members.select("id")
     faults += [f"id {task} was counted {n} times" for task, n in _repeats(members, ["id"])]

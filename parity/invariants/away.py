@@ -13,7 +13,7 @@ from parity.single import CheckResult
 
 
 def check_beliefs(run: Run) -> CheckResult:
-    """Check that no trainer gets an assignment while the aggregator knows that it is away."""
+    """Check that no client gets an assignment while the server knows that it is away."""
     traced, ruled = _check_traced(run), _check_ruled(run)
     return CheckResult(max(traced.n, ruled.n), [*traced.faults, *ruled.faults])
 
@@ -24,8 +24,8 @@ def _check_ruled(run: Run) -> CheckResult:
     sent = run.frame("dispatch", "_seq", "id", "trainer").select("id", seq="_seq", node="trainer")
     found = sent.sort("seq").join_asof(changes, on="seq", by="node", check_sortedness=False)
     faults = [
-        f"`{trainer}` got id {key}, when `online` of the system model kept it out"
-        for key, trainer in found.filter(~pl.col("online")).select("id", "node").iter_rows()
+        f"`{client}` got id {key}, when `online` of the system model kept it out"
+        for key, client in found.filter(~pl.col("online")).select("id", "node").iter_rows()
     ]
     return CheckResult(sent.height, faults)
 
@@ -42,15 +42,15 @@ def _check_traced(run: Run) -> CheckResult:
     )
     notice_ns = run.condition.notice_ns
     faults = [
-        f"`{trainer}` got id {key} at {stamp / 1e9:.6f}, when it was known to be away"
-        for key, trainer, stamp in rows.iter_rows()
-        if trainer in known and not known[trainer].available(max(0, stamp - notice_ns))
+        f"`{client}` got id {key} at {stamp / 1e9:.6f}, when it was known to be away"
+        for key, client, stamp in rows.iter_rows()
+        if client in known and not known[client].available(max(0, stamp - notice_ns))
     ]
     return CheckResult(rows.height, faults)
 
 
 def check_withholding(run: Run) -> CheckResult:
-    """Check that the update of an absent trainer is withheld until the trainer is back."""
+    """Check that the update of an absent client is withheld until the client is back."""
     if run.derived(known_traces) is None:
         return CheckResult(0)
     assigns, counted = check_traces(run), check_withheld(run)

@@ -9,14 +9,14 @@ import polars as pl
 from parity.evidence import Run
 from parity.single import CheckResult
 
-OF_ONE_TRAINER = ("planned", "lost")
-"""Faults that explain the repetitions of the trainer that they name."""
+OF_ONE_CLIENT = ("planned", "lost")
+"""Faults that explain the repetitions of the client that they name."""
 OF_ALL = ("disconnected", "reconnected", "gone", "respawn", "refused")
 """Faults of a process or a connection, which may explain any."""
 
 
 def check_repeats(run: Run) -> CheckResult:
-    """Check that each trainer with a repeated message had a reason for that."""
+    """Check that each client with a repeated message had a reason for that."""
     messages = run.frame("comm", "direction", "payload", "peer", "message_bytes", "_incarnation")
     faults = run.frame("fault", "what", "node")
     # A resumed server goes on in its own files, so only the workers' records show a new start.
@@ -24,11 +24,11 @@ def check_repeats(run: Run) -> CheckResult:
     if not lives:
         return CheckResult(0)
     was_resumed = lives > 1 or run.frame("run_meta", "_node")["_node"].is_duplicated().any()
-    was_disturbed = run.lost_trainers or faults["what"].is_in(OF_ALL).any()
+    was_disturbed = run.lost_clients or faults["what"].is_in(OF_ALL).any()
     if was_resumed or was_disturbed or run.dir.parent is not None:
         return CheckResult(0, note="a process or a connection was disturbed, or started again")
     disturbed = [
-        *faults.filter(pl.col("what").is_in(OF_ONE_TRAINER))["node"],
+        *faults.filter(pl.col("what").is_in(OF_ONE_CLIENT))["node"],
         *run.frame("peer", "node", "why").filter(why="announced again")["node"],
     ]
     checked = messages.filter(~pl.col("peer").is_in(disturbed))

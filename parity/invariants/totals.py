@@ -27,7 +27,7 @@ def check_counts(run: Run) -> CheckResult:
 
 
 def check_totals(run: Run) -> CheckResult:
-    """Check means of cohorts, totals of the run, passes of trainers and the rate, to 1e-9."""
+    """Check means of cohorts, totals of the run, passes of clients and the rate, to 1e-9."""
     faults = [*_cohorts(run), *_check_ends(run), *_passes(run), *_rate(run)]
     return CheckResult(run.rounds.height, faults)
 
@@ -83,7 +83,7 @@ def _check_ends(run: Run) -> Iterator[str]:
 
 
 def _passes(run: Run) -> Iterator[str]:
-    """Yield trainers with a wrong number of forward passes. A restarted worker counts from 0."""
+    """Yield clients with a wrong number of forward passes. A restarted worker counts from 0."""
     life = ("trainer", "_incarnation")
     rounds = (
         run.frame("trainer_round")

@@ -53,7 +53,7 @@ def _advances(run: Run, window: Window) -> pl.Series:
 
 
 def _changes_per_s(traces: Sequence[Trace], seconds: float) -> float:
-    """Return how often a trainer changes its state, per second."""
+    """Return how often a client changes its state, per second."""
     end = seconds * 1e9
     changes = sum(
         sum(0 < instant < min(end, trace.period or end) for instant in trace.instants)

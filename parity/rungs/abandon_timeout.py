@@ -23,7 +23,7 @@ from parity.single import CheckResult, check_each_run
 )
 def abandon_timeout(pair: Pair, window: Window) -> Finding:
     """A slot is given up exactly `availability.abandon_s` after its dispatch, in stamps. With
-    `dropouts: free`, it is when its trainer's absence becomes known, if that is earlier.
+    `dropouts: free`, it is when its client's absence becomes known, if that is earlier.
 
     A timeout on the wall clock means something else in each world. In arrival order a timer gets
     its stamp when it fires: never early, and at most `limits.grace_s` late.
@@ -63,10 +63,10 @@ def _age_limits(run: Run) -> dict[int, int]:
     traces = run.derived(known_traces) if _frees_absent(run.condition) else None
     sent = run.frame("dispatch").select("id", "trainer", "stamp_ns", "due_ns")
     limits = {}
-    for key, trainer, stamp, due in sent.iter_rows():
+    for key, client, stamp, due in sent.iter_rows():
         limits[key] = NO_TIME if timeout is None else timeout
-        # The law `belief` checks that the trainer was believed available at the dispatch.
-        leaves = traces[trainer].next_change(max(0, stamp - notice)) if traces else None
+        # The law `belief` checks that the client was believed available at the dispatch.
+        leaves = traces[client].next_change(max(0, stamp - notice)) if traces else None
         if leaves is not None and leaves + notice < due:
             limits[key] = min(limits[key], leaves + notice - stamp)
     return limits
@@ -78,39 +78,39 @@ def _allowed_lateness(run: Run) -> int:
 
 def _at_another_time(run: Run, limits: Mapping[int, int]) -> Iterator[str]:
     stamps = dict(run.frame("dispatch", "id", "stamp_ns").iter_rows())
-    for key, trainer, stamp, age in (
+    for key, client, stamp, age in (
         run.frame("abandoned")
         .sort("_seq")
         .select("id", "trainer", "stamp_ns", "age_ns")
         .iter_rows()
     ):
         if key not in stamps:
-            yield f"id {key} of `{trainer}` was given up and never dispatched"
+            yield f"id {key} of `{client}` was given up and never dispatched"
         elif limits[key] == NO_TIME:
-            yield f"id {key} of `{trainer}` was given up, but no absence was known"
+            yield f"id {key} of `{client}` was given up, but no absence was known"
         elif not 0 <= age - limits[key] <= _allowed_lateness(run) or stamp != stamps[key] + age:
             yield (
-                f"id {key} of `{trainer}` was given up after {in_seconds(stamp - stamps[key]):.6f}"
+                f"id {key} of `{client}` was given up after {in_seconds(stamp - stamps[key]):.6f}"
                 f" s (it says {in_seconds(age):.6f}), not {in_seconds(limits[key]):.6f}"
             )
 
 
 def _never(run: Run, limits: Mapping[int, int]) -> Iterator[str]:
     given = set(run.frame("abandoned")["id"].to_list()) | straggler_ids(run, dropped=False)
-    for key, trainer, age in _times_out(run):
+    for key, client, age in _times_out(run):
         if key not in given and age >= limits.get(key, NO_TIME) + _allowed_lateness(run):
             yield (
-                f"id {key} of `{trainer}` was out for {in_seconds(age):.6f} s and its"
+                f"id {key} of `{client}` was out for {in_seconds(age):.6f} s and its"
                 " slot wasn't given up"
             )
 
 
 def _times_out(run: Run) -> Iterator[tuple[int, str, int]]:
-    """Yield id, trainer and ns until the update came, or else until just before the last close."""
+    """Yield id, client and ns until the update came, or else until just before the last close."""
     released = run.frame("accepted", "_seq", "id", "trainer", "interval_ns").sort("_seq")
-    for key, trainer, (begun, ended) in released.select("id", "trainer", "interval_ns").iter_rows():
-        yield key, trainer, ended - begun
+    for key, client, (begun, ended) in released.select("id", "trainer", "interval_ns").iter_rows():
+        yield key, client, ended - begun
     last_close = max(run.rounds["stamp_ns"], default=0)
     for slot in slots_of(run.dir):
         if slot.ending == "open" and not slot.is_taken:
-            yield slot.id, slot.trainer, last_close - 1 - slot.start
+            yield slot.id, slot.client, last_close - 1 - slot.start

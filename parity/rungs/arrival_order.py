@@ -25,7 +25,7 @@ TOL = 0.7
 def arrival_order(pair: Pair, window: Window) -> Finding:
     """The contributors of a cycle arrive in the same order.
 
-    Staleness and the bits of a sum depend on the order. Trainers that contribute in one run only
+    Staleness and the bits of a sum depend on the order. Clients that contribute in one run only
     are left out.
 
     Tolerance in the fidelity tier: a mean rank correlation of 0.7 or more. It is enforced only
@@ -33,7 +33,7 @@ def arrival_order(pair: Pair, window: Window) -> Finding:
     """
     real, sim = _common(pair, window)
     if not real.height:
-        return skipped("no common cycle has two trainers in common")
+        return skipped("no common cycle has two clients in common")
     if pair.exact:
         return equal_rows("cycles", "cycle {cycle}", real, sim)
     effect = fmean(
@@ -82,7 +82,7 @@ def _common(pair: Pair, window: Window) -> tuple[pl.DataFrame, pl.DataFrame]:
 
 
 def _spearman(real: list[str], sim: list[str]) -> float:
-    """Return the rank correlation of two orders of the same trainers."""
+    """Return the rank correlation of two orders of the same clients."""
     places = {node: place for place, node in reversed(list(enumerate(sim)))}
     theirs = pl.Series([places[node] for node in real]).rank()
     return float(np.corrcoef(np.arange(len(real)), theirs.to_numpy())[0, 1])

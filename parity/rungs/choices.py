@@ -16,7 +16,7 @@ from parity.rung import DIAG, DIST, Finding, failed, passed, rung, skipped
 from parity.rungs.quantities import scores, without_scores
 
 BY_POOL = ("all",)
-"""Policies that choose by the set of eligible trainers alone."""
+"""Policies that choose by the set of eligible clients alone."""
 COMPONENTS = ("score", "utility", "uncertainty", "penalty")
 OTHER_CHOICE, OTHER_POOL = "different choice", "different pool"
 OVERLAP = 0.7
@@ -34,7 +34,7 @@ CHOICE = ("selection.eligible_fp", "selection.chosen", "selection.policy")
     unless=without_scores,
 )
 def selector_score(pair: Pair, window: Window) -> Finding:
-    """Which component of the scores of the chosen trainers differs most: utility, uncertainty or
+    """Which component of the scores of the chosen clients differs most: utility, uncertainty or
     the penalty for slow devices.
 
     The components come from different places, so the one that differs says where to look.
@@ -59,7 +59,7 @@ def selector_score(pair: Pair, window: Window) -> Finding:
     "Sdet", "selection_determinism", stage=3, tier=DIST, needs=CHOICE, upstream="A2", over="cycles"
 )
 def selection_determinism(pair: Pair, window: Window) -> Finding:
-    """The same trainers are chosen from the same pool.
+    """The same clients are chosen from the same pool.
 
     The first difference is named. If the pools differ, look at availability, or at an earlier
     decision. If the choices differ and the pools don't, look at the state and the random numbers
@@ -102,7 +102,7 @@ def selection_determinism(pair: Pair, window: Window) -> Finding:
 def _differing(real: pl.DataFrame, sim: pl.DataFrame) -> pl.DataFrame:
     """Return the selections that differ, and in what (`parted`).
 
-    A different number of chosen trainers alone doesn't count.
+    A different number of chosen clients alone doesn't count.
     """
     both = real.join(sim, on="number", suffix="_sim", maintain_order="left")
     other_choice = (pl.col("chosen") != pl.col("chosen_sim")) & (
@@ -125,7 +125,7 @@ def _differing(real: pl.DataFrame, sim: pl.DataFrame) -> pl.DataFrame:
     over="cycles",
 )
 def selection(pair: Pair, window: Window) -> Finding:
-    """Each selection chooses the same set of trainers.
+    """Each selection chooses the same set of clients.
 
     Sets that were chosen from different pools are left out in the fidelity tier, because arrivals
     decide who is free.

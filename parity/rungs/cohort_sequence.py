@@ -35,7 +35,7 @@ def _if_recorded(digest: str | None) -> dict[str, str]:
 
 
 ASPECTS: dict[str, Callable[[Plain], object]] = {
-    "trainers": lambda row: sorted(member["trainer"] for member in row["cohort"]),
+    "clients": lambda row: sorted(member["trainer"] for member in row["cohort"]),
     "order": lambda row: [member["trainer"] for member in row["cohort"]],
     "assigns": lambda row: {
         member["trainer"]: {name: member[name] for name in ASSIGN} for member in row["cohort"]
@@ -56,8 +56,8 @@ ASPECTS: dict[str, Callable[[Plain], object]] = {
 A mapping is compared where both have the key.
 """
 
-DECISIONS = ("trainers", "order", "assigns", "stamps", "progress")
-"""Aspects that the aggregator decides; the others are computed."""
+DECISIONS = ("clients", "order", "assigns", "stamps", "progress")
+"""Aspects that the server decides; the others are computed."""
 
 LOOKED_AT = (
     "cycle",
@@ -87,7 +87,7 @@ IN_TIME = ("stamps", "ledger")
     fidelity=DIAG,
 )
 def cohort_sequence(pair: Pair, window: Window) -> Finding:
-    """Each cycle has the same trainers, in the same order, and makes the same model.
+    """Each cycle has the same clients, in the same order, and makes the same model.
 
     This is the claim of the exact tier. Assign ids, staleness, rates, stamps, K, C, the reason of
     the close, the variance and the digests of uploads, model, server's memory and ledger must be
@@ -213,12 +213,12 @@ def _complete(pair: Pair, window: Window) -> Finding:
 def parted_aspects(real: Plain | None, sim: Plain | None, aspects: list[str]) -> list[str]:
     """Return the aspects in which a cycle differs.
 
-    Different sets of trainers are always in a different order too, so only the sets are named.
+    Different sets of clients are always in a different order too, so only the sets are named.
     """
     if real is None or sim is None:
         return ["presence"]
     found = [name for name in aspects if _differs(ASPECTS[name](real), ASPECTS[name](sim))]
-    return [name for name in found if name != "order" or "trainers" not in found]
+    return [name for name in found if name != "order" or "clients" not in found]
 
 
 def _differs(one: object, two: object) -> bool:
@@ -241,7 +241,7 @@ def _describe(real: Plain | None, sim: Plain | None, aspects: list[str]) -> list
     if real is None or sim is None:
         return [f"{'real' if real is None else 'sim'} has no record of it"]
     sides = {name: describe_difference(of(real), of(sim)) for name, of in ASPECTS.items()}
-    others = [f"{name}: {sides[name]}" for name in aspects if name not in ("trainers", "order")]
+    others = [f"{name}: {sides[name]}" for name in aspects if name not in ("clients", "order")]
     return [f"{sides['order']}   differs in: {', '.join(aspects)}", *others]
 
 

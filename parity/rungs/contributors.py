@@ -39,8 +39,8 @@ def contributors(pair: Pair, window: Window) -> Finding:
 
 
 def _sets(run: Run, window: Window) -> pl.DataFrame:
-    trainers = pl.col("cohort").list.eval(pl.element().struct.field("trainer")).list.sort()
-    return window.in_cycles(run.rounds).select("cycle", trainers)
+    clients = pl.col("cohort").list.eval(pl.element().struct.field("trainer")).list.sort()
+    return window.in_cycles(run.rounds).select("cycle", clients)
 
 
 def _from_equal_pools(pair: Pair, window: Window) -> bool:
@@ -52,7 +52,7 @@ def _from_equal_pools(pair: Pair, window: Window) -> bool:
 
 
 def _without_choice(run: Run) -> bool:
-    """Return whether every selection took all eligible trainers, and every cycle waited for all."""
+    """Return whether every selection took all eligible clients, and every cycle waited for all."""
     chosen = run.frame("selection", "chosen", "eligible").select(
         whole=pl.col("chosen").list.len() == pl.col("eligible")
     )["whole"]

@@ -1,4 +1,4 @@
-"""The speed of the eligible trainers."""
+"""The speed of the eligible clients."""
 
 import numpy as np
 import polars as pl
@@ -21,13 +21,13 @@ from parity.rung import DIST, Finding, measured, rung, skipped
     over="cycles",
 )
 def eligible_speed(pair: Pair, window: Window) -> Finding:
-    """At each selection, the eligible trainers have the same modelled durations.
+    """At each selection, the eligible clients have the same modelled durations.
 
-    Fast trainers come back sooner, so they are eligible more often. A pool of the right size can
+    Fast clients come back sooner, so they are eligible more often. A pool of the right size can
     still be too fast or too slow.
 
     The telemetry has only a fingerprint of the pool. The names follow from the ledger and the
-    traces, and count where the fingerprint confirms them. Beyond five million trainers times
+    traces, and count where the fingerprint confirms them. Beyond five million clients times
     selections the rung is skipped.
 
     Tolerance in the fidelity tier: KS 0.2 of the mean duration in the pool.
@@ -39,7 +39,7 @@ def eligible_speed(pair: Pair, window: Window) -> Finding:
     ]
     if not common[0].height:
         return skipped(
-            "no selection has a pool that is known in both runs: there are too many trainers, or"
+            "no selection has a pool that is known in both runs: there are too many clients, or"
             " the ledger doesn't explain the pools"
         )
     if pair.exact:
@@ -48,9 +48,9 @@ def eligible_speed(pair: Pair, window: Window) -> Finding:
 
 
 def _speeds(run: Run, window: Window) -> pl.DataFrame:
-    """Return the modelled durations of the eligible trainers at each selection: number, delays.
+    """Return the modelled durations of the eligible clients at each selection: number, delays.
 
-    Selections without eligible trainers, or with uncertain names, are left out.
+    Selections without eligible clients, or with uncertain names, are left out.
     """
     known, eligible = run.derived(durations), pools(run, window)
     numbered = in_order(eligible.table)

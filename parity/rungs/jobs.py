@@ -1,4 +1,4 @@
-"""The jobs of the trainers: measured and modelled durations."""
+"""The jobs of the clients: measured and modelled durations."""
 
 import numpy as np
 from numpy.typing import NDArray
@@ -152,7 +152,7 @@ def overruns(pair: Pair, window: Window) -> Finding:
     """The share of jobs in the real run that took longer than their modelled duration D; the first
     one is named.
 
-    An overrun makes an update late. In the exact tier the aggregator waits for it. In the fidelity
+    An overrun makes an update late. In the exact tier the server waits for it. In the fidelity
     tier it changes the order.
 
     Tolerance with `--strict`: 0.05.

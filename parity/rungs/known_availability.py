@@ -1,4 +1,4 @@
-"""What the aggregator believed, against the traces."""
+"""What the server believed, against the traces."""
 
 from collections.abc import Iterator
 
@@ -29,11 +29,11 @@ TOL = 0.05
     unless=without_absences,
 )
 def known_availability(pair: Pair, window: Window) -> Finding:
-    """The eligible trainers are those who are free and available by their traces, as far as the
-    awareness policy lets the aggregator know, and by the recorded answers of a rule.
+    """The eligible clients are those who are free and available by their traces, as far as the
+    awareness policy lets the server know, and by the recorded answers of a rule.
 
     Each selection and each released update is checked in both runs. An update must be sent while
-    its trainer is there. Wrong assignments show here too; `single_assignment` and
+    its client is there. Wrong assignments show here too; `single_assignment` and
     `update_accounting` tell the two apart.
 
     Tolerance in the fidelity tier: 0.05 of the population, and 0.05 of the updates.
@@ -43,7 +43,7 @@ def known_availability(pair: Pair, window: Window) -> Finding:
         table = pools(run, window).table
         if not table.height:
             return skipped(
-                f"{run.side} has no selections, or too many trainers and selections to check"
+                f"{run.side} has no selections, or too many clients and selections to check"
             )
         sent = _sending_times(run, window)
         away = list(_away(run, sent))
@@ -57,7 +57,7 @@ def known_availability(pair: Pair, window: Window) -> Finding:
         first = (
             faults[0]
             if faults
-            else f"the sizes of the pools are wrong by {effect:.0%} of the trainers"
+            else f"the sizes of the pools are wrong by {effect:.0%} of the clients"
         )
         return failed(
             f"{len(faults)} of {n} contradict the traces: {first}",
@@ -84,7 +84,7 @@ def _wrong_beliefs(table: pl.DataFrame) -> Iterator[str]:
 
 
 def _sending_times(run: Run, window: Window) -> pl.DataFrame:
-    """id, trainer and the modelled instant of sending, `stamp`, of each released update."""
+    """id, client and the modelled instant of sending, `stamp`, of each released update."""
     legs = run.frame("dispatch", "id", "up_ns").unique("id", keep="first")
     released = window.in_cycles(run.frame("accepted", "cycle", "id", "trainer", "due_ns"))
     known = in_order(released).join(legs, on="id", maintain_order="left")
@@ -99,6 +99,6 @@ def _away(run: Run, sent: pl.DataFrame) -> Iterator[str]:
         for (node,), own in parts.items()
         if node in known
     ]
-    for _, key, trainer, stamp in pl.concat([sent.clear(), *away]).sort("number").iter_rows():
-        when = f"{stamp / 1e9:.3f}, when its trainer is away by the trace"
-        yield f"id {key} of `{trainer}` is sent at {when}"
+    for _, key, client, stamp in pl.concat([sent.clear(), *away]).sort("number").iter_rows():
+        when = f"{stamp / 1e9:.3f}, when its client is away by the trace"
+        yield f"id {key} of `{client}` is sent at {when}"

@@ -1,4 +1,4 @@
-"""How long updates wait at the aggregator.
+"""How long updates wait at the server.
 
 The time is read from the wall clock of a real run, and from the virtual clock of a simulation. The
 wait begins when the update is delivered. In a real run, that is its due plus its measured lateness.
@@ -56,7 +56,7 @@ def _since_delivery(run: Run, then: pl.DataFrame) -> pl.DataFrame:
 def commit_lag(pair: Pair, window: Window) -> Finding:
     """In both runs, the same time passes from the delivery of an update to the close of its cycle.
 
-    The simulation doesn't know of time that an update spends at the real aggregator.
+    The simulation doesn't know of time that an update spends at the real server.
 
     Tolerance: KS 0.2 beyond a jitter of 0.05 s, and a mean difference of 2 s.
     """

@@ -66,13 +66,13 @@ def progress(pair: Pair, window: Window) -> Finding:
     """
 
     def count(rounds: pl.DataFrame) -> dict[str, int]:
-        trainers = (
+        clients = (
             rounds["cohort"].explode().struct.field("trainer").n_unique() if rounds.height else 0
         )
         return {
             "cycles": rounds.height,
             "bins": int(rounds["committed"].sum()),
-            "trainers": trainers,
+            "clients": clients,
         }
 
     return _at_common_instant(pair, window, count)

@@ -12,8 +12,8 @@ from parity.single import CheckResult, check_each_run
 
 RELATIVE, ABSOLUTE_S = 0.02, 0.005
 SHARE = 0.01
-TRAINER = ("queue", "to_device", "compute", "to_host", "hold", "encode")
-AGGREGATOR = ("wait", "work")
+CLIENT = ("queue", "to_device", "compute", "to_host", "hold", "encode")
+SERVER = ("wait", "work")
 OPTIONAL = ("to_device", "to_host", "encode")
 """Phases that a job may lack: only torch copies values to a device."""
 
@@ -45,13 +45,13 @@ def phase_sums(pair: Pair, window: Window) -> Finding:
 
 def check_phase_sums(run: Run) -> CheckResult:
     """Check that the phases of each job and cycle add up to the time that passed."""
-    sums = [("job", TRAINER, _jobs(run)), ("cycle", AGGREGATOR, _cycles(run))]
+    sums = [("job", CLIENT, _jobs(run)), ("cycle", SERVER, _cycles(run))]
     faults = [fault for what, names, frame in sums for fault in _faults(what, names, frame)]
     return CheckResult(sum(frame.height for _, _, frame in sums), faults)
 
 
 def _jobs(run: Run) -> pl.DataFrame:
-    """Return the jobs that one incarnation of a trainer both received and answered."""
+    """Return the jobs that one incarnation of a client both received and answered."""
     keys = ["id", "trainer", "_incarnation"]
     received, sent = (
         run.frame(kind, *keys, "_t_ns").rename({"_t_ns": "at"}).unique(keys, keep="first")
@@ -62,25 +62,24 @@ def _jobs(run: Run) -> pl.DataFrame:
     )
     records = (
         with_phases(run, *keys, "phases")
-        .select(*keys, *TRAINER, measured=pl.col("phases").is_not_null())
+        .select(*keys, *CLIENT, measured=pl.col("phases").is_not_null())
         .filter(pl.struct(keys).is_first_distinct(), "measured")
     )
     return _phase_totals(
-        records.join(walls, on=keys, maintain_order="left").rename({"id": "number"}), TRAINER
+        records.join(walls, on=keys, maintain_order="left").rename({"id": "number"}), CLIENT
     )
 
 
 def _cycles(run: Run) -> pl.DataFrame:
     wall = pl.col("wall_s") - pl.col("wall_s").shift(1)
     records = {
-        name: pl.col("phases").str.json_path_match(f"$.{name}").cast(pl.Float64)
-        for name in AGGREGATOR
+        name: pl.col("phases").str.json_path_match(f"$.{name}").cast(pl.Float64) for name in SERVER
     }
     return _phase_totals(
         run.rounds.with_columns(number="cycle", wall=wall, **records).drop_nulls(
             ["wall", "phases"]
         ),
-        AGGREGATOR,
+        SERVER,
     )
 
 

@@ -14,13 +14,13 @@ KEEP = "keep"
 UNFORCED = ("natural", "pool_size", "n_eff", "goal")
 """Reasons of commits that neither a cap nor a plateau forced."""
 CLASSES = 3
-"""Number of classes into which trainers are sorted by speed."""
+"""Number of classes into which clients are sorted by speed."""
 
 # ---- selections
 
 
 def speeds_of_chosen(run: Run, window: Window) -> pl.DataFrame:
-    """Return number and delays of each selection: the modelled durations of the chosen trainers."""
+    """Return number and delays of each selection: the modelled durations of the chosen clients."""
     delay = (
         pl.element()
         .replace_strict(run.derived(durations), default=None, return_dtype=pl.Float64)
@@ -32,7 +32,7 @@ def speeds_of_chosen(run: Run, window: Window) -> pl.DataFrame:
 
 
 def pool_at_opening(run: Run, window: Window) -> pl.DataFrame:
-    """Return the number of eligible trainers at the first selection of each cycle."""
+    """Return the number of eligible clients at the first selection of each cycle."""
     return (
         selections(run, window, "eligible")
         .unique("cycle", keep="first", maintain_order=True)
@@ -41,13 +41,13 @@ def pool_at_opening(run: Run, window: Window) -> pl.DataFrame:
 
 
 def scores(run: Run, window: Window) -> pl.DataFrame:
-    """Return each score: selection, trainer, how, score, utility, uncertainty, penalty."""
+    """Return each score: selection, client, how, score, utility, uncertainty, penalty."""
     frame = selections(run, window, "scores").select("scores").with_row_index("selection")
     return frame.explode("scores").drop_nulls("scores").unnest("scores")
 
 
 def penalised_counts(run: Run, window: Window) -> pl.DataFrame:
-    """Return how many scored trainers have a penalty, for each selection."""
+    """Return how many scored clients have a penalty, for each selection."""
     return (
         scores(run, window)
         .group_by("selection")
@@ -57,14 +57,14 @@ def penalised_counts(run: Run, window: Window) -> pl.DataFrame:
 
 
 def contributions(run: Run, window: Window) -> pl.DataFrame:
-    """Return how many updates each trainer contributed: trainer, count."""
+    """Return how many updates each client contributed: client, count."""
     return window.in_cycles(run.members)["trainer"].value_counts().sort("trainer")
 
 
 def speed_classes(run: Run, window: Window) -> pl.DataFrame:
-    """Return the speed class of each contributed update's trainer; 0 is the fastest.
+    """Return the speed class of each contributed update's client; 0 is the fastest.
 
-    Trainers of equal speed share a class.
+    Clients of equal speed share a class.
     """
     delays = run.derived(durations)
     ranks = {delay: rank for rank, delay in reversed(list(enumerate(sorted(delays.values()))))}
@@ -133,11 +133,11 @@ def without_gate(pair: Pair) -> Finding | None:
 
 
 def without_scores(pair: Pair) -> Finding | None:
-    """Return a skip if the selector gives trainers no scores."""
+    """Return a skip if the selector gives clients no scores."""
     select = pair.condition.select
     if isinstance(select, Scored):
         return None
-    return not_applicable(f"`select: {select.type}` gives trainers no scores")
+    return not_applicable(f"`select: {select.type}` gives clients no scores")
 
 
 def concurrency_exceeded(pair: Pair) -> Finding | None:

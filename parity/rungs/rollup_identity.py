@@ -26,10 +26,10 @@ MEANS, SUMS = ("loss", "staleness"), ("samples", "passes")
     over="cycles",
 )
 def rollup_identity(pair: Pair, window: Window) -> Finding:
-    """What trainers report adds up, however they are grouped.
+    """What clients report adds up, however they are grouped.
 
-    The accepted updates of all trainers give the aggregator's own count after every cycle. Sums and
-    means of groups of trainers give those of all trainers, also if some didn't report a value. The
+    The accepted updates of all clients give the server's own count after every cycle. Sums and
+    means of groups of clients give those of all clients, also if some didn't report a value. The
     portal shows these numbers.
     """
     return check_each_run(pair.runs, check_sums, "cycles")
@@ -43,7 +43,7 @@ def check_sums(run: Run) -> CheckResult:
         counted=pl.col("len").fill_null(0).cum_sum()
     )
     faults = [
-        f"cycle {cycle}: the trainers' updates are {counted}, the aggregator counts {accepts}"
+        f"cycle {cycle}: the clients' updates are {counted}, the server counts {accepts}"
         for cycle, accepts, _, counted in joined.filter(
             pl.col("accepts") != pl.col("counted")
         ).iter_rows()
@@ -52,7 +52,7 @@ def check_sums(run: Run) -> CheckResult:
 
 
 def _grouped(run: Run, cycles: list[int]) -> list[str]:
-    """Compare the metrics of groups with those of all trainers, with values left out at random."""
+    """Compare the metrics of groups with those of all clients, with values left out at random."""
     chosen = cycles[:: max(1, len(cycles) // SAMPLED)]
     work = run.frame("trainer_round", "id", *SUMS).unique("id")
     updates = run.accepts("id", "trainer", *MEANS).filter(pl.col("cycle").is_in(chosen))
@@ -68,7 +68,7 @@ def _grouped(run: Run, cycles: list[int]) -> list[str]:
         groups = found.setdefault(row["cycle"], {})
         groups.setdefault(tiers.get(row["trainer"], ""), []).append(metrics)
     return [
-        f"cycle {cycle}: groups of trainers and all trainers have different means"
+        f"cycle {cycle}: groups of clients and all clients have different means"
         for cycle, groups in found.items()
         if not _are_equal(
             roll_up(map(roll_up, groups.values())),

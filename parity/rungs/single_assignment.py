@@ -16,7 +16,7 @@ from parity.single import CheckResult, check_each_run
     upstream="S2",
 )
 def single_assignment(pair: Pair, window: Window) -> Finding:
-    """A trainer has at most one assignment at a time.
+    """A client has at most one assignment at a time.
 
     A slot is held from the dispatch until a cycle closes, or until the update is refused, dropped
     or given up. With `refill: at_arrival` it is held until the update is accepted.
@@ -25,7 +25,7 @@ def single_assignment(pair: Pair, window: Window) -> Finding:
 
 
 def check_overlaps(run: Run) -> CheckResult:
-    """Check that no trainer gets an assignment before its previous one has ended."""
+    """Check that no client gets an assignment before its previous one has ended."""
     ledger = run.derived(ledger_of)
     faults = [
         f"cycle {row['cycle']}: `{row['trainer']}` got id {row['id']} while id {row['before_id']}"

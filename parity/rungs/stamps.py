@@ -98,7 +98,7 @@ def _due_fault(row: Plain) -> str | None:
 def _echoes(run: Run) -> Iterator[pl.DataFrame]:
     """Yield all records that repeat the id of an assignment.
 
-    Columns: where, id, trainer, and, if they have them, dispatched, stamp and due.
+    Columns: where, id, client, and, if they have them, dispatched, stamp and due.
     """
     interval = pl.col("interval_ns")
     cycle = pl.format("cycle {}", pl.col("cycle").cast(pl.String).fill_null("None"))
@@ -145,9 +145,9 @@ def _wrong(echo: Plain, exact: bool) -> str | None:
     """Return the contradiction in words."""
     if not echo["known"]:
         return "was never dispatched"
-    trainer, begun, due = (echo[name + OWN] for name in ("trainer", "stamp_ns", "due_ns"))
-    if echo["trainer"] != trainer:
-        return f"is `{trainer}`'s, not `{echo['trainer']}`'s"
+    client, begun, due = (echo[name + OWN] for name in ("trainer", "stamp_ns", "due_ns"))
+    if echo["trainer"] != client:
+        return f"is `{client}`'s, not `{echo['trainer']}`'s"
     if echo.get("dispatched", begun) != begun:
         return f"dispatched at {_s(begun)}, echoed {_s(echo['dispatched'])}"
     if echo.get("due", due) != due:

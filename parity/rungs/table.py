@@ -61,9 +61,9 @@ COMPARISONS = (
     ),
     Comparison(
         id="A1", name="availability_shares", stage=2, unless=without_absences,
-        says="At each close, both runs have the same shares of trainers that can train, that can "
+        says="At each close, both runs have the same shares of clients that can train, that can "
             "only evaluate, and that are away.",
-        why="A run that is faster or slower than its twin meets other trainers at the same "
+        why="A run that is faster or slower than its twin meets other clients at the same "
             "progress. The states are those of the traces, and of a rule.",
         needs="agg_round.stamp_ns", rows=composition, what="closes", place="close of cycle {cycle}",
         by=tuple(
@@ -72,8 +72,8 @@ COMPARISONS = (
     ),
     Comparison(
         id="A2", name="eligibility", stage=2, upstream="A1",
-        says="At each selection, both runs have the same number of joined trainers, and of "
-            "eligible trainers.",
+        says="At each selection, both runs have the same number of joined clients, and of "
+            "eligible clients.",
         why="Selectors can only agree when they choose from the same pool. `selection_size` "
             "compares who is in it.",
         needs="selection.candidates selection.eligible",
@@ -86,7 +86,7 @@ COMPARISONS = (
     Comparison(
         id="S34", name="selection_size", stage=3, upstream="A2",
         unless=quantities.concurrency_exceeded,
-        says="Both runs choose the same number of trainers, and no dispatch exceeds the "
+        says="Both runs choose the same number of clients, and no dispatch exceeds the "
             "concurrency C.",
         why="Selection is the first decision of a cycle. In the exact tier the pool, the choice, "
             "the slots, K and C must be equal.",
@@ -115,7 +115,7 @@ COMPARISONS = (
     ),
     Comparison(
         id="A2c", name="selection_bias", stage=3, upstream="A2b",
-        says="Both runs choose trainers with the same modelled durations.",
+        says="Both runs choose clients with the same modelled durations.",
         why="Where the pools are equally fast and the choices aren't, the selector is biased. It "
             "may see different utilities in each run.",
         needs="selection.chosen", rows=quantities.speeds_of_chosen, what="selections",
@@ -124,7 +124,7 @@ COMPARISONS = (
     ),
     Comparison(
         id="Sd", name="slowness_penalty", stage=3, upstream="A2b", unless=quantities.without_scores,
-        says="In both runs, the same share of selections includes a trainer that is penalised for "
+        says="In both runs, the same share of selections includes a client that is penalised for "
             "being slow.",
         why="The preferred duration follows the utilities. When it runs away, the selector takes "
             "everybody, or only the fast.",
@@ -137,18 +137,18 @@ COMPARISONS = (
     ),
     Comparison(
         id="S2", name="participation", stage=3, upstream="S34 A2c",
-        says="Fast, middle and slow trainers contribute the same shares of the accepted updates.",
-        why="This decides whose data shape the model. In the exact tier each trainer must "
+        says="Fast, middle and slow clients contribute the same shares of the accepted updates.",
+        why="This decides whose data shape the model. In the exact tier each client must "
             "contribute the same number.",
-        needs="agg_round.cohort", rows=quantities.contributions, what="trainers",
+        needs="agg_round.cohort", rows=quantities.contributions, what="clients",
         place="{trainer}", sample=quantities.speed_classes,
         by=(Statistic(variation, "speed", 0.15, "TVD of speed classes"),),
     ),
     Comparison(
         id="DK3", name="eligible_per_cycle", stage=3, upstream="A1",
         says="At the first selection of each cycle, both runs have the same number of eligible "
-            "trainers.",
-        why="A policy that adapts K and C to the number of available trainers decides by this "
+            "clients.",
+        why="A policy that adapts K and C to the number of available clients decides by this "
             "number.",
         needs="selection.eligible", rows=quantities.pool_at_opening,
         by=(Statistic(ks, "eligible", 0.2),),
@@ -227,7 +227,7 @@ COMPARISONS = (
     Comparison(
         id="DK2", name="concurrency", stage=6, upstream="V5",
         says="The concurrency C is the same at each close.",
-        why="C bounds how many trainers are in flight, and so affects staleness and the order of "
+        why="C bounds how many clients are in flight, and so affects staleness and the order of "
             "arrivals.",
         needs="agg_round.concurrency", rows=closes("concurrency"),
         by=(Statistic(ks, "concurrency", 0.2, "KS of C", setting=True),),

@@ -31,18 +31,18 @@ from parity.single import CheckResult, check_each_run
     unless=without_absences,
 )
 def trace_fidelity(pair: Pair, window: Window) -> Finding:
-    """The update of a trainer that is away is withheld until the trace has it back, and no other
+    """The update of a client that is away is withheld until the trace has it back, and no other
     update is.
 
     An absence that is counted on another clock looks plausible everywhere. Each assign is checked
     against the trace: *missed* means away and not withheld, *spurious* means withheld and not away.
-    With `dropouts: drop`, a trainer that leaves during its upload is away too.
+    With `dropouts: drop`, a client that leaves during its upload is away too.
     """
     return check_each_run(pair.runs, check_traces, "assigns")
 
 
 def check_traces(run: Run) -> CheckResult:
-    """Check that the due of each assignment agrees with the trace of its trainer."""
+    """Check that the due of each assignment agrees with the trace of its client."""
     known, rule = run.derived(traces_of), offline_rule(run.condition)
     withheld = run.frame("withheld").select("id", held="due_ns").unique("id", keep="last")
     rows = run.frame(
@@ -71,7 +71,7 @@ def check_traces(run: Run) -> CheckResult:
 
 
 def _assigns(assigns: pl.DataFrame, trace: Trace | None, rule: OfflineWork) -> pl.DataFrame:
-    """Return the assignments of one trainer with `back`: when it can send, null for never."""
+    """Return the assignments of one client with `back`: when it can send, null for never."""
     if trace is None:
         return assigns.with_columns(back=pl.lit(None, pl.Int64))
     if rule != "continue":
@@ -86,9 +86,9 @@ def _fault(row: dict[str, Any]) -> str:
     """Return what is wrong with an assignment, in words."""
     who, done = f"id {row['id']} of `{row['trainer']}`", f"{in_seconds(row['done']):.3f}"
     if row["held"] is not None and row["back"] == row["done"]:
-        return f"{who} is withheld at {done} (spurious): by the trace its trainer is available"
+        return f"{who} is withheld at {done} (spurious): by the trace its client is available"
     if row["held"] is None and row["back"] != row["done"]:
-        return f"{who} isn't withheld at {done} (missed): by the trace its trainer is away"
+        return f"{who} isn't withheld at {done} (missed): by the trace its client is away"
     return (
         f"{who} counts at {in_seconds(row['due_ns']):.3f}, by the trace at"
         f" {_describe(row['counts'])}"

@@ -27,7 +27,7 @@ def update_accounting(pair: Pair, window: Window) -> Finding:
     An update ends once: its cycle closes, or it is refused, dropped or given up. Updates that are
     open when the run ends may stay open. A round may have fewer than K after a deadline or
     dropouts, and more only by updates that were carried over. With a scheduler, each cycle has the
-    updates that it chose, and no trainer that it holds back gets an assignment.
+    updates that it chose, and no client that it holds back gets an assignment.
     """
     return check_each_run(pair.runs, check_accounting, "closes and rows")
 
@@ -59,13 +59,13 @@ def _ends(ledger: Ledger) -> Iterator[str]:
         .agg(how=endings)
         .with_columns(pl.col("how").list.join(", "))
     )
-    for key, trainer, ends, accepts, told_ends in wrong.join(
+    for key, client, ends, accepts, told_ends in wrong.join(
         how, on="id", how="left", maintain_order="left"
     ).iter_rows():
         if ends > 1:
-            yield f"id {key} of `{trainer}` ended {ends} times: {told_ends}"
+            yield f"id {key} of `{client}` ended {ends} times: {told_ends}"
         if accepts > 1:
-            yield f"id {key} of `{trainer}` was accepted {accepts} times"
+            yield f"id {key} of `{client}` was accepted {accepts} times"
 
 
 def _uncounted_updates(ledger: Ledger, *, in_order: bool) -> Iterator[str]:
@@ -80,13 +80,13 @@ def _uncounted_updates(ledger: Ledger, *, in_order: bool) -> Iterator[str]:
         & (pl.col("accept_seq") < (-1 if last is None else last))
     )
     wrong = ledger.rows.filter((pl.col("closed") & (pl.col("accepts") == 0)) | overtaken)
-    for key, trainer, closed, cycle in wrong.select(
+    for key, client, closed, cycle in wrong.select(
         "id", "trainer", "closed", "end_cycle"
     ).iter_rows():
         if closed:
-            yield f"id {key} of `{trainer}` is in cycle {cycle} and was never accepted"
+            yield f"id {key} of `{client}` is in cycle {cycle} and was never accepted"
         else:
-            yield f"id {key} of `{trainer}` was accepted and is in no cycle"
+            yield f"id {key} of `{client}` was accepted and is in no cycle"
 
 
 def _overdue(run: Run, ledger: Ledger) -> Iterator[str]:
@@ -95,8 +95,8 @@ def _overdue(run: Run, ledger: Ledger) -> Iterator[str]:
     if run.condition.tier != "exact" or not isinstance(frontier, int):
         return
     lost = ledger.open.filter((pl.col("due_ns") < frontier) & (pl.col("accepts") == 0))
-    for key, trainer, due in lost.select("id", "trainer", "due_ns").iter_rows():
+    for key, client, due in lost.select("id", "trainer", "due_ns").iter_rows():
         yield (
-            f"id {key} of `{trainer}`, due at {due / 1e9:.6f}, was lost: the last close is at"
+            f"id {key} of `{client}`, due at {due / 1e9:.6f}, was lost: the last close is at"
             f" {frontier / 1e9:.6f}"
         )

@@ -26,7 +26,7 @@ Plain = dict[str, Any]
     upstream="U3 C3",
 )
 def withheld_delivery(pair: Pair, window: Window) -> Finding:
-    """A withheld update is released at the next available instant of its trainer, with its true
+    """A withheld update is released at the next available instant of its client, with its true
     staleness, and is never lost.
 
     Otherwise the simulation gets results from phones that are off. Updates that were given up, or
@@ -73,7 +73,7 @@ def _of_one(
 ) -> Iterator[str]:
     if known is not None and (counts := _counts(run, row, known[row["trainer"]])) != row["due_ns"]:
         yield (
-            f"counts at {row['due_ns'] / 1e9:.6f}, by its trainer's trace at"
+            f"counts at {row['due_ns'] / 1e9:.6f}, by its client's trace at"
             f" {'-' if counts is None else f'{counts / 1e9:.6f}'}"
         )
     update = released.get(row["id"])
@@ -87,7 +87,7 @@ def _of_one(
 
 
 def _counts(run: Run, withheld: Plain, trace: Trace) -> int | None:
-    """Return when a withheld update should count: once its trainer is back, plus the upload."""
+    """Return when a withheld update should count: once its client is back, plus the upload."""
     work_ns = withheld["work_ns"] or 0  # older runs lack it, and their work never pauses
     start = withheld["done_ns"] - withheld["up_ns"] - work_ns
     back = ready_to_send(offline_rule(run.condition), trace, start, work_ns)
@@ -100,7 +100,7 @@ def _lost_rows(run: Run) -> set[int]:
     """Return the ids of lost updates.
 
     An update is lost if it was never released, but a later one was: later by its stamp, or from the
-    same trainer.
+    same client.
     """
     rows = run.derived(ledger_of).rows.select(
         "id", "due_ns", "ends", later=pl.col("seq") < pl.col("seq").max().over("trainer")

@@ -24,9 +24,9 @@ MOST_S = 10.0
     unless=without_traces,
 )
 def withheld_wait(pair: Pair, window: Window) -> Finding:
-    """A withheld update is sent when the trace has its trainer back, by the clock of each run.
+    """A withheld update is sent when the trace has its client back, by the clock of each run.
 
-    A trainer that waits on another clock holds its update for minutes, or not at all.
+    A client that waits on another clock holds its update for minutes, or not at all.
 
     Tolerance: a mean difference of 10 s of trace time, and at least 0.25 s.
     """

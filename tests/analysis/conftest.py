@@ -57,7 +57,7 @@ def plain(simulate: Callable[..., RunDir]) -> LearningRun:
 
 @pytest.fixture(scope="session")
 def away(simulate: Callable[..., RunDir]) -> LearningRun:
-    """A run whose trainers come and go.
+    """A run whose clients come and go.
 
     One joins late, one leaves for good, and messages take time.
     """

@@ -22,7 +22,7 @@ KINDS = {
     "equal dues": BUFFERED,
     "slow evaluation": BUFFERED | {"eval": {"seconds": 2.5, "blocks": False}},
     "arrival order": BUFFERED | {"commit_order": "arrival", "pacing": "relative"},
-    "a trainer leaves": BUFFERED | {"concurrency": 10, "population": {"leaves": {"t2": 0.5}}},
+    "a client leaves": BUFFERED | {"concurrency": 10, "population": {"leaves": {"t2": 0.5}}},
     "questions": UNEQUAL | {"baseline": "power_of_choice", "concurrency": 3},
     "dropped stragglers": UNEQUAL | {"baseline": "oort", "concurrency": 5},
     "carried stragglers": UNEQUAL | {"baseline": "refl", "concurrency": 5},

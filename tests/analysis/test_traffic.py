@@ -27,7 +27,7 @@ def test_bytes_by_kind_are_all_bytes(plain: LearningRun) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("down", "spares"), [("always_full", True), ("once_per_version", False)])
-def test_weights_that_the_trainer_already_had_are_redundant(
+def test_weights_that_the_client_already_had_are_redundant(
     simulate: Callable[..., RunDir], down: str, spares: bool
 ) -> None:
     run = simulate(payload={"down": down})

@@ -1,4 +1,4 @@
-"""How trainers spent their time, compared with samples taken at many instants."""
+"""How clients spent their time, compared with samples taken at many instants."""
 
 import pytest
 from hypothesis import given
@@ -34,7 +34,7 @@ def test_stretches_are_sets_of_instants(
 
 
 def is_there(learned: LearningRun, node: str, at: int) -> bool:
-    """Return whether a trainer can train at an instant, from its trace and the population only."""
+    """Return whether a client can train at an instant, from its trace and the population only."""
     population = learned.run.condition.population
     joins, leaves = population.joins.get(node, 0) * 1e9, population.leaves.get(node, 1e18) * 1e9
     return joins <= at < leaves and traces(learned.run.condition)[node].available(at)
@@ -93,7 +93,7 @@ def test_sessions_follow_the_traces_and_contain_every_assignment(away: LearningR
     assert set(table["cut"].to_list()) == {True, False}
 
 
-def test_without_absences_each_trainer_has_one_session(plain: LearningRun) -> None:
+def test_without_absences_each_client_has_one_session(plain: LearningRun) -> None:
     table = sessions(plain)
     assert table.select("begin_s", "end_s", "cut").unique().rows() == [(0.0, plain.end / 1e9, True)]
     assert table.height == 6

@@ -70,7 +70,7 @@ def test_a_state_that_no_checkpoint_has_is_found(tmp_path, monkeypatch):
 
 
 @pytest.mark.slow
-def test_work_of_a_trainer_that_has_left_is_found(tmp_path, monkeypatch):
+def test_work_of_a_client_that_has_left_is_found(tmp_path, monkeypatch):
     monkeypatch.setattr(Roster, "leave", lambda self, node: None)
     leaving = PLAIN | {"population": {"leaves": {"t1": 0.015, "t2": 0.015}}}
     assert "work-of-absent" in try_simulation(leaving, tmp_path).faults

@@ -21,7 +21,7 @@ baselines:
   plain: {commit: [agg_goal], loop: async, method: backprop, server_opt: {type: sgd, lr: 0.5}}
 run_sets:
   small:
-    about: four trainers on made-up data
+    about: four clients on made-up data
     task: {type: toy, samples: 32}
     clients: 4
     buffer_size: 2

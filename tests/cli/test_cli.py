@@ -39,7 +39,7 @@ def test_help_imports_nothing_heavy(arguments: list[str]) -> None:
 def test_without_a_run_set_all_are_listed(flame: Any) -> None:
     result = flame("run", "--verbose")
     assert result.exit_code == 2
-    assert "four trainers on made-up data" in result.stderr
+    assert "four clients on made-up data" in result.stderr
     assert "flame run small --mode both" in result.stderr
     assert "toy-rates" in result.stderr
 
@@ -147,7 +147,7 @@ def test_a_run_replays_from_the_command_line(flame: Any, refused: Any, tmp_path:
     assert whole.stdout.count("identical") >= 2
     steps = flame("replay", str(path), "--node", "aggregator", "--until", "8", "--print")
     assert steps.exit_code == 0
-    assert "aggregator: Started()" in steps.stdout or "Started(" in steps.stdout
+    assert "server: Started()" in steps.stdout or "Started(" in steps.stdout
     assert flame("replay", str(path), "--node", "t9").exit_code == 2
     last = sum(int(line.split()[1]) for line in whole.stdout.splitlines()) - 1
     assert f"{last + 1} steps, identical" in flame("replay", str(path), "--until", str(last)).stdout

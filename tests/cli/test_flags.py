@@ -83,7 +83,7 @@ def test_a_time_limit_may_be_given_in_hours() -> None:
     assert hours == seconds
 
 
-def test_without_delays_all_trainers_are_equally_fast() -> None:
+def test_without_delays_all_clients_are_equally_fast() -> None:
     assert resolved(delays="on") == resolved()
     assert resolved(delays="off", delay_factor=4.0).delays.values == (1.0,)
     assert resolved(delays="off", delay_factor=4.0).delays.factor == 4

@@ -15,7 +15,7 @@ from tests.determinism.study import simulate
 
 
 def condition(**faults: Any) -> flame.Condition:
-    """Each of three trainers works from 1 to 5 s, and its update arrives at 6 s."""
+    """Each of three clients works from 1 to 5 s, and its update arrives at 6 s."""
     return flame.Condition(
         task="surrogate",
         clients=3,

@@ -88,7 +88,7 @@ def test_a_wrong_file_is_refused_with_its_cause(text, cause, tmp_path):
         trace_of(text, tmp_path)
 
 
-def test_trainers_get_the_files_of_a_folder_in_turn(tmp_path):
+def test_clients_get_the_files_of_a_folder_in_turn(tmp_path):
     for name, mbit in {"bus_10": 8, "bus_2": 1, ".hidden": 5}.items():
         (tmp_path / name).write_text(f"0 {mbit}\n")
     assert [file.name for file in trace_files(str(tmp_path))] == ["bus_2", "bus_10"]

@@ -93,7 +93,7 @@ def test_only_the_sweep_that_is_asked_for_is_expanded():
     assert_refused(lambda: registry.swept("big"), "10,000,000,000 points", "limit is 10,000")
 
 
-def test_too_many_trainers_are_refused():
+def test_too_many_clients_are_refused():
     assert_refused(lambda: condition_of(TWO | {"clients": 10**30}), "limit is 10,000,000")
 
 
@@ -121,7 +121,7 @@ def saved(tmp_path):
         pickle.dumps({10: np.float32(5), 9: 2}),
     ],
 )
-def test_each_delay_goes_to_its_trainer(saved, content):
+def test_each_delay_goes_to_its_client(saved, content):
     assert delays(saved(content), ["t0", "t1"], False) == [2, 5]
 
 

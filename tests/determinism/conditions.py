@@ -6,7 +6,7 @@ They are small and quick to run, and reach every rule of docs/architecture.md:
 - Thresholds are near the surrogate's variance V: about 2 for four uploads at p = 4, falling as 1/n
   and as the model learns.
 - Targets are within the range of its accuracy, from 0.68 at the start to 1 at the optimum.
-- Some runs can't succeed: too many trainers leave for good, or a limit on releases without a close
+- Some runs can't succeed: too many clients leave for good, or a limit on releases without a close
   is hit. Both worlds must find that out at the same stamp.
 """
 
@@ -27,8 +27,8 @@ They can't change a decision.
 def random_condition(seed: int) -> Condition:
     """Return the condition with this number."""
     rng = random.Random(f"condition {seed}")
-    trainers = rng.randint(4, 11)
-    goal = rng.randint(1, min(5, trainers))
+    clients = rng.randint(4, 11)
+    goal = rng.randint(1, min(5, clients))
     concurrency = goal + rng.choice([0, 1, 2, 4])
     sync, gated = rng.random() < 0.5, rng.random() < 0.5
     plain = {
@@ -39,11 +39,11 @@ def random_condition(seed: int) -> Condition:
             "parameters": rng.choice([2, 4]),
             "bins": rng.choice([2, 3, 5]),
         },
-        "clients": trainers,
+        "clients": clients,
         "buffer_size": goal,
         "concurrency": concurrency,
-        "delays": {"values": [rng.choice([0.2, 0.5, 0.5, 1.0, 2.5]) for _ in range(trainers)]},
-        "population": _population(rng, trainers, goal),
+        "delays": {"values": [rng.choice([0.2, 0.5, 0.5, 1.0, 2.5]) for _ in range(clients)]},
+        "population": _population(rng, clients, goal),
         "loop": "sync" if sync else "async",
         "select": _select(rng),
         "staleness": rng.choice(["exact", "same_bin", "accept"]),
@@ -77,7 +77,7 @@ def _evaluation(every: int, seconds: float, *, blocks: bool) -> dict[str, Any]:
 
 
 def _availability(seed: int) -> dict[str, Any]:
-    """Let trainers come and go every few seconds in half of the conditions."""
+    """Let clients come and go every few seconds in half of the conditions."""
     rng = random.Random(f"availability {seed}")
     if rng.random() < 0.5:
         return {}
@@ -128,22 +128,22 @@ def _family(seed: int) -> dict[str, Any]:
 def _sizes(seed: int, plain: dict[str, Any]) -> dict[str, Any]:
     """Change K and C every few cycles in half of the conditions, also within bins.
 
-    K rarely grows beyond the trainers that stay, because the run would starve. C is often a
-    multiple of K, so that it falls below the number of trainers in flight.
+    K rarely grows beyond the clients that stay, because the run would starve. C is often a
+    multiple of K, so that it falls below the number of clients in flight.
     """
     rng = random.Random(f"sizes {seed}")
     if rng.random() < 0.5:
         return {}
-    goal, trainers = plain["buffer_size"], plain["clients"]
-    staying = trainers - len(plain["population"]["leaves"])
+    goal, clients = plain["buffer_size"], plain["clients"]
+    staying = clients - len(plain["population"]["leaves"])
     most = (
-        trainers
+        clients
         if rng.random() < 0.1
-        else max(goal, min(staying, plain["limits"].get("max_rejects", trainers)))
+        else max(goal, min(staying, plain["limits"].get("max_rejects", clients)))
     )
     high = rng.randint(goal, min(most, plain["limits"].get("max_rejects", most)))
     concurrency = max(plain["concurrency"], rng.choice([1, 2, 3]) * goal)
-    bounded = rng.random() < 0.3 and max(high, concurrency) <= trainers
+    bounded = rng.random() < 0.3 and max(high, concurrency) <= clients
     tracking = {
         "type": "var_tracking",
         "target": rng.choice([1, 2, 2, 3]),
@@ -152,7 +152,7 @@ def _sizes(seed: int, plain: dict[str, Any]) -> dict[str, Any]:
         "goal_min": rng.randint(1, goal),
         "goal_max": high,
         "concurrency_min": rng.choice([None, None, concurrency]),
-        "concurrency_max": rng.randint(max(high, concurrency), trainers) if bounded else None,
+        "concurrency_max": rng.randint(max(high, concurrency), clients) if bounded else None,
     }
     long_bins = [
         {"type": "variance", "threshold": rng.choice([0.2, 0.6, 2.0])},
@@ -191,11 +191,11 @@ def _wan(seed: int) -> dict[str, Any]:
     }
 
 
-def _population(rng: random.Random, trainers: int, goal: int) -> dict[str, Any]:
-    """Let up to two trainers join late, and up to two leave. K rarely becomes unreachable."""
-    nodes = [f"t{number:0{len(str(trainers - 1))}}" for number in range(trainers)]
-    late = rng.sample(nodes, rng.randint(0, min(2, trainers - goal)))
-    spare = max(0, trainers - goal)
+def _population(rng: random.Random, clients: int, goal: int) -> dict[str, Any]:
+    """Let up to two clients join late, and up to two leave. K rarely becomes unreachable."""
+    nodes = [f"t{number:0{len(str(clients - 1))}}" for number in range(clients)]
+    late = rng.sample(nodes, rng.randint(0, min(2, clients - goal)))
+    spare = max(0, clients - goal)
     leavers = rng.sample(nodes, spare + 1 if rng.random() < 0.1 else rng.randint(0, min(2, spare)))
     return {
         "joins": {node: rng.randint(1, 12) / 2 for node in late},

@@ -20,8 +20,8 @@ import orjson
 import pytest
 
 from flame.config import Condition, World
-from flame.core.messages import AGGREGATOR
-from flame.roles.client import trainers
+from flame.core.messages import SERVER
+from flame.roles.client import clients
 from flame.roles.server import ServerRole
 from flame.runtime.compute.executors import Executor, Inline
 from flame.runtime.compute.learner import Learner
@@ -148,7 +148,7 @@ def simulate(
     try:
         return Simulation(
             ServerRole(of, facts, world.level),
-            trainers(of, facts, world.level),
+            clients(of, facts, world.level),
             executor or Inline(learner),
             books.journal,
             books.sink,
@@ -189,7 +189,7 @@ def sequence(run: Path) -> tuple[list[Any], list[str]]:
     models: list[str] = []
     for path in sorted((run / "journal").glob("*.jsonl")):
         for step in recorded_steps(run, path):
-            if step["node"] == AGGREGATOR:
+            if step["node"] == SERVER:
                 released += step["released"]
                 records = (
                     effect["record"] for effect in step["effects"] or () if effect["kind"] == "emit"

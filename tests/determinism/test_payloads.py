@@ -75,7 +75,7 @@ SHAPES: dict[str, dict[str, Any]] = {
         "server_opt": {"type": "trust_ratio", "rho": 0.5, "cap": 0.2},
     },
 }
-"""Bins wrap after three; trainers lag by several versions, join late and give up slots."""
+"""Bins wrap after three; clients lag by several versions, join late and give up slots."""
 
 
 TOY = {"type": "toy", "features": 150, "samples": 24}

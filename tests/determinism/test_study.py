@@ -269,6 +269,6 @@ def test_a_run_that_never_ends_is_stuck_and_one_that_starves_may_be() -> None:
     assert not is_stuck(Trace(verdict="COMPLETED"), doomed=False)
 
 
-def test_a_run_without_trainers_ends_and_names_them() -> None:
+def test_a_run_without_clients_ends_and_names_them() -> None:
     world: World = live(random_condition(3), replace(ROUGH, loss=1.0, faults=("none",)))
-    assert "trainers were missing after 120 s: t0, t1" in (world.trace.error or "")
+    assert "clients were missing after 120 s: t0, t1" in (world.trace.error or "")

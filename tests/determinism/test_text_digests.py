@@ -34,7 +34,7 @@ PLAIN: dict[str, Any] = {
 
 @pytest.fixture(scope="module", autouse=True)
 def data(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
-    """A generated data set of 72 training and 16 test lines, divided among three trainers."""
+    """A generated data set of 72 training and 16 test lines, divided among three clients."""
     from flame.tasks.text.data import ensure_partition
     from flame.tasks.text.data.fednlp import Corpus, write_corpus
 
@@ -58,7 +58,7 @@ def data(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
 def head(perturb: dict[str, Any], down: str, up: str, step: dict[str, Any]) -> Condition:
     """Return an asynchronous condition that trains a head in float32.
 
-    Some trainers are several versions behind.
+    Some clients are several versions behind.
     """
     method = {"type": "forward_gradient", "perturb": perturb, "up": up}
     changes = {

@@ -1,10 +1,10 @@
 """The decisions of a run, in a form that can be compared, and an audit of its slots.
 
-A `Trace` takes the place of a journal. From the aggregator's steps it keeps the keys of the
+A `Trace` takes the place of a journal. From the server's steps it keeps the keys of the
 released rows, the records of all decisions, and the head and digests of each assignment. It leaves
 out `now` and the faults of a real run. Two runs of one condition are equal if their traces are.
 
-The audit follows each slot through the records, without using the code of the aggregator: a slot is
+The audit follows each slot through the records, without using the code of the server: a slot is
 taken at a dispatch, and ends with exactly one close, reject or void.
 """
 
@@ -16,7 +16,7 @@ from typing import Any
 
 from flame.core.effects import Effect, Emit, Send
 from flame.core.events import Event, PeerChange
-from flame.core.messages import AGGREGATOR, Assign
+from flame.core.messages import SERVER, Assign
 from flame.roles.inbox import Key
 from flame.telemetry.records import (
     Abandoned,
@@ -52,7 +52,7 @@ class Trace:
     ) -> None:
         """Add one step, like a journal."""
         self.seq += 1
-        if node != AGGREGATOR:
+        if node != SERVER:
             return
         self.wall = now
         self.released += released
@@ -115,7 +115,7 @@ def _first(what: str, mine: Sequence[Any], other: Sequence[Any]) -> str:
 def faults_of_slots(trace: Trace) -> Iterator[str]:
     """Yield a message for each fault of the slots.
 
-    These are dispatches to a trainer that has a slot, more slots than C, and cohorts with a trainer
+    These are dispatches to a client that has a slot, more slots than C, and cohorts with a client
     twice.
     """
     slots: dict[int, str] = {}
@@ -144,7 +144,7 @@ def faults_of_slots(trace: Trace) -> Iterator[str]:
             case AggRound(cohort=cohort) if len({member.trainer for member in cohort}) < len(
                 cohort
             ):
-                yield f"a trainer twice in cycle {record.at.cycle}"
+                yield f"a client twice in cycle {record.at.cycle}"
 
 
 def _ended(record: Any, slots: dict[int, str], taken: set[int]) -> list[int]:
@@ -167,7 +167,7 @@ def faults_of_sizes(trace: Trace) -> Iterator[str]:
     """Yield a message for each fault of K and C.
 
     These are sizes that change within a cycle, a K above C, and cycles that close with another
-    number than K, unless all other trainers have left.
+    number than K, unless all other clients have left.
     """
     policies: dict[int, tuple[int, int]] = {}
     everybody = max((each.candidates for each in trace.of(Selection)), default=0)

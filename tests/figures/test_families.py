@@ -140,7 +140,7 @@ def test_bars_show_means_and_mark_targets_that_were_not_reached(
     assert not drawn(file, "far").figure.axes[0].patches
 
 
-def test_shares_are_those_of_the_trainers(figs: Callable[..., Path], home: Path) -> None:
+def test_shares_are_those_of_the_clients(figs: Callable[..., Path], home: Path) -> None:
     figure = drawn(figs(), "time").figure
     first = [
         patch

@@ -108,7 +108,7 @@ def test_baselines_are_compared_and_mixed_conditions_refused(
 @pytest.mark.parametrize(
     ("name", "rest", "says"),
     [
-        ("plot_step_timing", (), "| trainer | compute"),
+        ("plot_step_timing", (), "| client | compute"),
         ("audit_weight_redundancy", (), "redundant_share"),
         ("characterize_variance_curve", ("--rule", "cap,max=1"), "| cap,max=1 |"),
         ("profile_jvp", ("--probes", "1", "2", "--bins", "1"), "one by one"),

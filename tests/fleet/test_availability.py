@@ -24,11 +24,11 @@ PHONES = "devices/device_traces_300x6d.json"
 GENERATED = ["syn_10", "syn_20", "syn_50", "phone_2st", "phone_3st_50", "phone_3st_75"]
 
 
-def make_traces(trainers: int = 3, seed: int = 1, **availability: Any) -> Mapping[str, Trace]:
+def make_traces(clients: int = 3, seed: int = 1, **availability: Any) -> Mapping[str, Trace]:
     """Return the traces of a condition with these settings."""
     plain = {
         "stop": {"cycles": 1},
-        "clients": trainers,
+        "clients": clients,
         "buffer_size": 1,
         "concurrency": 1,
         "seed": seed,
@@ -86,13 +86,13 @@ def quantiles(values: list[float], *at: float) -> list[float]:
 @pytest.mark.parametrize(
     "availability", [{}, {"trace": "syn_0"}, {"time_scale": 7, "abandon_s": 90}]
 )
-def test_without_a_trace_trainers_are_always_available(availability: dict[str, Any]) -> None:
+def test_without_a_trace_clients_are_always_available(availability: dict[str, Any]) -> None:
     assert make_traces(**availability) == {"t0": ALWAYS, "t1": ALWAYS, "t2": ALWAYS}
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", GENERATED)
-def test_a_trace_depends_only_on_the_trainer(kind: str) -> None:
+def test_a_trace_depends_only_on_the_client(kind: str) -> None:
     few, more = make_traces(11, trace=kind), make_traces(12, seed=2, trace=kind)
     assert list(few) == [f"t{number:02}" for number in range(11)]
     assert all(more[node] == trace for node, trace in few.items())
@@ -378,7 +378,7 @@ def test_traces_are_created_lazily_and_once(monkeypatch: pytest.MonkeyPatch) -> 
     assert found.get("t7") is None
 
 
-def test_trainers_that_share_a_recorded_client_share_its_trace(tmp_path: Path) -> None:
+def test_clients_that_share_a_recorded_client_share_its_trace(tmp_path: Path) -> None:
     file = tmp_path / "two.json"
     file.write_text('{"1": {"2st": [[400, 0], [500, 2]]}, "2": {"2st": [[0, 2], [600, 0]]}}')
     found = make_traces(5, trace="file", path=str(file), reuse=True)

@@ -21,14 +21,14 @@ from tests.recorded import shared
 from tests.refusals import assert_refused
 
 REFERENCE = (53, 68, 65, 114)
-"""Of 300 trainers: fast (4 s at most), medium (8), slow (12), very slow."""
+"""Of 300 clients: fast (4 s at most), medium (8), slow (12), very slow."""
 
 
-def delays_of(trainers: int = 3, seed: int = 1, **delays: Any) -> list[float]:
-    """Return the delays of a condition in seconds, in the order of the trainers."""
+def delays_of(clients: int = 3, seed: int = 1, **delays: Any) -> list[float]:
+    """Return the delays of a condition in seconds, in the order of the clients."""
     plain = {
         "stop": {"cycles": 1},
-        "clients": trainers,
+        "clients": clients,
         "buffer_size": 1,
         "concurrency": 1,
         "seed": seed,
@@ -65,9 +65,9 @@ def store(tmp_path: Path) -> Callable[[Any], str]:
 @given(
     st.lists(st.floats(0.01, 1000), min_size=1, max_size=5), st.integers(1, 12), st.floats(0.1, 10)
 )
-def test_listed_values_are_used_in_turn(values: list[float], trainers: int, factor: float) -> None:
-    wanted = [seconds(values[number % len(values)] / factor) for number in range(trainers)]
-    assert [seconds(delay) for delay in delays_of(trainers, values=values, factor=factor)] == wanted
+def test_listed_values_are_used_in_turn(values: list[float], clients: int, factor: float) -> None:
+    wanted = [seconds(values[number % len(values)] / factor) for number in range(clients)]
+    assert [seconds(delay) for delay in delays_of(clients, values=values, factor=factor)] == wanted
 
 
 def test_the_lognormal_has_the_statistics_of_the_reference() -> None:

@@ -79,16 +79,16 @@ def test_each_assignment_is_drawn_once_in_each_form(pair: RunPair) -> None:
 
 
 @pytest.mark.slow
-def test_each_trainer_has_a_lane_without_overlaps(pair: RunPair) -> None:
+def test_each_client_has_a_lane_without_overlaps(pair: RunPair) -> None:
     names = [event["args"]["name"] for event in of(timeline_of(pair.sim), "M", name="thread_name")]
     assert names == ["cycles", "dispatches", "commits", *pair.sim.condition.nodes]
 
 
 @pytest.mark.slow
-def test_the_counter_in_flight_equals_that_of_the_aggregator(pair: RunPair) -> None:
+def test_the_counter_in_flight_equals_that_of_the_server(pair: RunPair) -> None:
     """The counter follows from the slots.
 
-    The aggregator recorded its own count after each cycle, at the same stamps or earlier.
+    The server recorded its own count after each cycle, at the same stamps or earlier.
     """
     made = timeline_of(pair.sim)
     held = {ns(event): event["args"]["in flight"] for event in of(made, "C", name="in flight")}
@@ -117,11 +117,11 @@ def test_an_overlap_has_its_own_lane(tmp_path: Path) -> None:
     run = write_run(tmp_path, condition(), "sim")
     Edit(run).repeat("dispatch", lambda record: record["id"] == 9, id=900)
     made = timeline_of(run)
-    trainer = next(slot.trainer for slot in slots_of(RunDir(run.path)) if slot.id == 900)
+    client = next(slot.trainer for slot in slots_of(RunDir(run.path)) if slot.id == 900)
     (lane,) = [
         event["tid"]
         for event in of(made, "M", name="thread_name")
-        if event["args"]["name"] == f"{trainer} (overlap)"
+        if event["args"]["name"] == f"{client} (overlap)"
     ]
     assert [event["args"]["id"] for event in of(made, "X", tid=lane)] == [900]
     assert faults(made) == []

@@ -69,7 +69,7 @@ def test_a_run_can_be_killed_several_times(tmp_path: Path) -> None:
 def test_checkpoints_are_written_at_the_requested_interval(tmp_path: Path) -> None:
     condition = Condition.model_validate(PLAIN)
     done = flame.run(condition, World(checkpoint=4), runs=tmp_path)
-    version = Checkpoint.read(done.path).state.aggregator.cycle.progress.model_version
+    version = Checkpoint.read(done.path).state.server.cycle.progress.model_version
     assert done.commits - 4 < version <= done.commits
     assert version % 4 == 0
     with pytest.raises(NoCheckpoint, match="before its first checkpoint"):
@@ -86,9 +86,7 @@ def test_the_flag_sets_the_interval(
     assert flame("run", "small", "--only", "plain", *asked).exit_code == 0
     (path,) = (tmp_path / "runs").iterdir()
     assert (path / "checkpoint").exists() == (kept is not None)
-    assert (
-        kept is None or Checkpoint.read(path).state.aggregator.cycle.progress.model_version == kept
-    )
+    assert kept is None or Checkpoint.read(path).state.server.cycle.progress.model_version == kept
     assert flame("run", "small", "--checkpoint", "-1").exit_code == 2
 
 
@@ -97,7 +95,7 @@ def test_a_checkpoint_is_accepted_by_its_format_not_by_the_source(
 ) -> None:
     done = flame.run(Condition.model_validate(PLAIN), runs=tmp_path)
     monkeypatch.setattr("flame.runtime.storage.checkpoint.code_digest", lambda: "0.0.0+else")
-    assert Checkpoint.read(done.path).state.aggregator.accepts <= done.accepts
+    assert Checkpoint.read(done.path).state.server.accepts <= done.accepts
     monkeypatch.setattr("flame.runtime.storage.checkpoint.FORMAT", b"FLC9")
     with pytest.raises(NoCheckpoint, match="format of another version"):
         Checkpoint.read(done.path)
@@ -142,7 +140,7 @@ def test_the_command_resumes_after_ctrl_c_and_after_a_kill(sent, ending, tmp_pat
     (path,) = (tmp_path / "cut").iterdir()
     verdict = RunDir(path).verdict
     assert (verdict and verdict.verdict) == ending
-    assert Checkpoint.read(path).state.aggregator.cycle.progress.model_version > 0
+    assert Checkpoint.read(path).state.server.cycle.progress.model_version > 0
     done = command("resume", str(path), runs=tmp_path)
     assert done.returncode == 0, done.stderr
     assert "COMPLETED" in done.stderr

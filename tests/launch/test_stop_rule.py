@@ -140,7 +140,7 @@ def test_a_killed_run_is_resumed_with_its_evaluations(last_round, has_checkpoint
     whole = flame.run(condition(), world, runs="whole")
     steps = checkpoint.Checkpoint.read(whole.path).place.journal.seq
     path = cut_short(condition(), world, Path("runs"), at=steps * (last_round - 2) // last_round)
-    progress = checkpoint.Checkpoint.read(path).state.aggregator.cycle.progress
+    progress = checkpoint.Checkpoint.read(path).state.server.cycle.progress
     assert last_round - 5 < progress.model_version < last_round
     if not has_checkpoint:
         (path / checkpoint.NAME).unlink()

@@ -24,7 +24,7 @@ def trip(node: str, lost: int, back: int) -> list[PeerChange]:
 @pytest.mark.slow
 @pytest.mark.warns("a round asks 6 clients and takes 3", more={"loop": "sync"})
 @pytest.mark.parametrize("more", [{}, AWAY, {"loop": "sync"}], ids=["async", "away", "sync"])
-def test_trainers_go_and_come_back_in_every_state(tmp_path: Path, more: dict[str, Any]) -> None:
+def test_clients_go_and_come_back_in_every_state(tmp_path: Path, more: dict[str, Any]) -> None:
     """After the first release some are free, some at work, and one waits for the close."""
     what = condition(SCAFFOLD, **more)
     changes = (*(each for node in what.nodes for each in trip(node, 1, 1)), *trip("t2", 8, 20))
@@ -35,7 +35,7 @@ def test_trainers_go_and_come_back_in_every_state(tmp_path: Path, more: dict[str
 
 
 @pytest.mark.slow
-def test_a_trainer_that_has_left_as_planned_does_not_come_back(tmp_path: Path) -> None:
+def test_a_client_that_has_left_as_planned_does_not_come_back(tmp_path: Path) -> None:
     what = condition(SCAFFOLD, population={"leaves": {"t2": 0.3}})
     done = run(what, World(unplanned=trip("t2", 0, 30)), runs=tmp_path)
     assert (done.verdict, "t2" in done.frame("accepted")["trainer"]) == ("COMPLETED", False)

@@ -56,7 +56,7 @@ TASKS: dict[str, tuple[str, list[str]]] = {
     ),
     "a client without samples": (
         "def clients(self, count): return [[0, 1], [2], [3], []]",
-        ["3 of 4 trainers", "at least one"],
+        ["3 of 4 clients", "at least one"],
     ),
     "a short column": (
         "def train(self): return X, Y, {'owner': Y[:3]}",

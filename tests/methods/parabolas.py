@@ -8,7 +8,7 @@ import numpy as np
 from flame.config import Condition
 from flame.core.compute import Evaluated
 from flame.core.tensor import Tensor
-from flame.roles.client import trainers
+from flame.roles.client import clients
 from flame.roles.server import ServerRole
 from flame.runtime.compute.executors import Inline
 from flame.runtime.compute.learner import Learner
@@ -111,20 +111,20 @@ class Closes(NoTelemetry):
 def federation(
     of: Condition, sink: NoTelemetry | None = None, **how: Any
 ) -> tuple[ServerRole, Simulation]:
-    """Return an aggregator, and a simulation that is ready to run.
+    """Return a server, and a simulation that is ready to run.
 
     how: arguments of `Simulation`.
     """
     learner = Learner(of)
     facts = learner.facts
-    aggregator = ServerRole(of, facts)
-    return aggregator, Simulation(
-        aggregator, trainers(of, facts), Inline(learner), NoJournal(), sink or NoTelemetry(), **how
+    server = ServerRole(of, facts)
+    return server, Simulation(
+        server, clients(of, facts), Inline(learner), NoJournal(), sink or NoTelemetry(), **how
     )
 
 
 def model(of: Condition) -> Vector:
     """Return theta, shape (p,), at the end of a simulated run."""
-    aggregator, simulation = federation(of)
+    server, simulation = federation(of)
     simulation.run()
-    return vector(aggregator.model.weights["theta"])
+    return vector(server.model.weights["theta"])

@@ -1,4 +1,4 @@
-"""Trainers that attack the model, or send absurd numbers.
+"""Clients that attack the model, or send absurd numbers.
 
 The attackers reverse the sign of their updates and send them 20 times as long.
 """
@@ -44,9 +44,9 @@ def accuracy(rule: str, attackers: int = 2) -> float:
         concurrency=10,
         aggregate=RULES[rule],
     )
-    aggregator, simulation = federation(of)
+    server, simulation = federation(of)
     simulation.run()
-    return simulation._executor._learner.task.evaluate(aggregator.model.weights).score
+    return simulation._executor._learner.task.evaluate(server.model.weights).score
 
 
 RULES: dict[str, Any] = {
@@ -116,12 +116,12 @@ def lying(honest: Any, lie: dict[str, Any]) -> Any:
 @pytest.mark.parametrize("lie", LIES)
 @pytest.mark.parametrize("goal", [1, 2])
 @pytest.mark.filterwarnings("ignore:invalid value:RuntimeWarning")  # FedNova divides 0 by 0
-def test_no_number_of_one_trainer_ends_a_run(lie: str, goal: int) -> None:
+def test_no_number_of_one_client_ends_a_run(lie: str, goal: int) -> None:
     """Where each cycle has a single update, that of the liar is all there is."""
     for each in METHODS:
         of = condition(commits=6, task="toy", clients=4, buffer_size=goal, concurrency=3, **each)
-        aggregator, simulation = federation(of)
+        server, simulation = federation(of)
         learner = simulation._executor._learner
         learner.run = lying(learner.run, LIES[lie])
         outcome = simulation.run()
-        assert (outcome.verdict, aggregator.cycle.progress.model_version) == ("COMPLETED", 6), each
+        assert (outcome.verdict, server.cycle.progress.model_version) == ("COMPLETED", 6), each

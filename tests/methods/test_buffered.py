@@ -32,14 +32,14 @@ def test_uploads_of_two_versions_weigh_the_same() -> None:
         delays={"values": [1, 2, 3, 5, 8]},
     )
     seen = Closes()
-    aggregator, simulation = federation(of, seen)
+    server, simulation = federation(of, seen)
     simulation.run()
     cohorts = [each.cohort for each in seen.closes]
     mixed = [len({upload.staleness for upload in cohort}) for cohort in cohorts]
     assert max(mixed) > 1
     steps = [np.mean([float(upload.trainer[1:]) for upload in cohort]) for cohort in cohorts]
     np.testing.assert_allclose(
-        vector(aggregator.model.weights["theta"]), [-sum(steps)], rtol=0, atol=1e-12
+        vector(server.model.weights["theta"]), [-sum(steps)], rtol=0, atol=1e-12
     )
 
 

@@ -106,21 +106,21 @@ def test_what_was_not_sent_is_sent_later(up: Any) -> None:
     gaps, kept = [], []
 
     def look(version: int, state: Any) -> None:
-        roster, trainers = aggregator.roster, state().trainers
-        if aggregator.cycle.accepted or not version:
+        roster, clients = server.roster, state().trainers
+        if server.cycle.accepted or not version:
             return
-        got, total = aggregator.model.memory["got"], 0.0
+        got, total = server.model.memory["got"], 0.0
         for node, member in roster.members.items():
-            memory = trainers[node]._memory.get(member.taken, {})
+            memory = clients[node]._memory.get(member.taken, {})
             unsent = vector(memory["unsent"]) if memory else 0.0
             total = total + member.count * steady(node, 63) - unsent
             kept.append(np.abs(unsent).max())
         gaps.append(np.abs(got - total).max())
 
     of = condition({"type": f"{__name__}:Steady"}, 60, task="toy", payload={"up": up}, **UNRELIABLE)
-    aggregator, simulation = federation(of, keep=look)
+    server, simulation = federation(of, keep=look)
     simulation.run()
-    assert min(aggregator.rejects, len(gaps) - 20) > 0
+    assert min(server.rejects, len(gaps) - 20) > 0
     assert max(kept) > 1e-3
     assert max(gaps) < 1e-12
 
@@ -142,7 +142,7 @@ def test_the_memory_of_a_method_does_not_contain_the_unsent_part() -> None:
 def test_the_model_learns_as_well_as_with_full_uploads(method: str, up: Any) -> None:
     found = []
     for each in ("full", up):
-        aggregator, simulation = federation(
+        server, simulation = federation(
             condition(
                 method,
                 60,
@@ -154,7 +154,7 @@ def test_the_model_learns_as_well_as_with_full_uploads(method: str, up: Any) -> 
             )
         )
         simulation.run()
-        weights = aggregator.model.weights
+        weights = server.model.weights
         found.append(simulation._executor._learner.task.evaluate(weights).loss)
     assert found[1] == pytest.approx(found[0], rel=0.02)
 

@@ -221,22 +221,22 @@ def largest_gap(commits: int, type: str, at_server: str, at_client: str, **chang
 
     def look(version: int, state: Any) -> None:
         nonlocal given_up
-        roster, trainers = aggregator.roster, state().trainers
+        roster, clients = server.roster, state().trainers
         given_up += any(row.owed for row in roster.open.values())
-        if not aggregator.cycle.accepted and version:
+        if not server.cycle.accepted and version:
             kept = [
-                trainers[node]._memory.get(member.taken, {})
+                clients[node]._memory.get(member.taken, {})
                 for node, member in roster.members.items()
             ]
             total = sum(vector(each[at_client])[0] for each in kept if each)
-            gaps.append(abs(aggregator.model.memory[at_server][0] - total / 8))
+            gaps.append(abs(server.model.memory[at_server][0] - total / 8))
 
-    aggregator, simulation = federation(
+    server, simulation = federation(
         condition({"type": type, "epochs": 2, "lr": 0.05}, commits, **UNRELIABLE | changes),
         keep=look,
     )
     simulation.run()
-    assert min(aggregator.rejects, given_up, len(gaps) - commits) > 0
+    assert min(server.rejects, given_up, len(gaps) - commits) > 0
     return max(gaps)
 
 
@@ -266,11 +266,11 @@ def test_the_servers_memory_is_the_mean_of_the_clients(
     ],
 )
 def test_c_is_the_mean_gradient_of_all_clients(commits: int, changes: Any, c: float) -> None:
-    aggregator, simulation = federation(
+    server, simulation = federation(
         condition(**{"method": {"type": "scaffold", "epochs": 2}, "commits": commits} | changes)
     )
     simulation.run()
-    assert aggregator.model.memory["c"] == pytest.approx([c], rel=0, abs=1e-12)
+    assert server.model.memory["c"] == pytest.approx([c], rel=0, abs=1e-12)
 
 
 # ---- what a client computes

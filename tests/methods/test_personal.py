@@ -41,9 +41,9 @@ def test_fedrep_trains_the_head_and_then_the_rest() -> None:
     assert [vector(each.kept["personal"])[0] for each in answers] == [1.5, 2.5]
     sent = [1 - vector(each.sent["delta"])[0] for each in answers]
     assert sent == pytest.approx([1.075, 1.375], rel=0, abs=1e-12)
-    aggregator, simulation = federation(of)
+    server, simulation = federation(of)
     simulation.run()
-    assert vector(aggregator.model.weights["theta"]) == pytest.approx([1.225, 1], rel=0, abs=1e-12)
+    assert vector(server.model.weights["theta"]) == pytest.approx([1.225, 1], rel=0, abs=1e-12)
 
 
 def test_clients_of_fedbn_that_differ_in_scale_send_the_same() -> None:
@@ -103,14 +103,14 @@ def test_a_client_that_is_selected_late_starts_from_the_first_model(
     method: dict[str, Any], personal: Any, server_opt: Any
 ) -> None:
     """After ten rounds, the server has changed only the shared part."""
-    aggregator, simulation = federation(condition(method, 10, server_opt=server_opt, **NORMED))
-    first = dict(aggregator.model.weights)
+    server, simulation = federation(condition(method, 10, server_opt=server_opt, **NORMED))
+    first = dict(server.model.weights)
     simulation.run()
-    before, after = vector(first["theta"]), vector(aggregator.model.weights["theta"])
+    before, after = vector(first["theta"]), vector(server.model.weights["theta"])
     assert after[personal].tobytes() == before[personal].tobytes()
     moved = np.delete(after - before, personal)
     assert (moved != 0).mean() > 0.9
-    same = aggregator.model.weights["buffers"] == first["buffers"]
+    same = server.model.weights["buffers"] == first["buffers"]
     assert same == (method["type"] == "fedbn")
 
 
@@ -118,9 +118,9 @@ def test_a_client_that_is_selected_late_starts_from_the_first_model(
 def test_ditto_does_not_change_the_global_model_with_buffers() -> None:
     found = []
     for name in ("local_sgd", "ditto"):
-        aggregator, simulation = federation(condition({"type": name}, 3, **NORMED))
+        server, simulation = federation(condition({"type": name}, 3, **NORMED))
         simulation.run()
-        found.append(aggregator.model.weights)
+        found.append(server.model.weights)
     assert found[0] == found[1]
 
 
@@ -132,9 +132,9 @@ def test_buffers_are_averaged_without_the_server_optimizer() -> None:
         task={"type": NORMED["task"], "second": 8},
     )
     sent = [vector(each.sent["buffers"]) for each in first_answers(of)]
-    aggregator, simulation = federation(of)
+    server, simulation = federation(of)
     simulation.run()
-    buffers = vector(aggregator.model.weights["buffers"])
+    buffers = vector(server.model.weights["buffers"])
     assert len(buffers) == 8
     np.testing.assert_allclose(buffers, np.average(sent, axis=0, weights=[32, 8]), rtol=1e-6)
 
@@ -143,10 +143,10 @@ def test_buffers_are_averaged_without_the_server_optimizer() -> None:
 @pytest.mark.parametrize("method", [methods.FedSgd(), *(kind(steps=2) for kind in LOCAL)])
 def test_a_model_in_single_precision_stays_one(method: methods.Method) -> None:
     goal = 1 if method.pools_samples else 2
-    aggregator, simulation = federation(condition(method, 2, buffer_size=goal, **NORMED))
-    first = aggregator.model.weights["theta"]
+    server, simulation = federation(condition(method, 2, buffer_size=goal, **NORMED))
+    first = server.model.weights["theta"]
     simulation.run()
-    last = aggregator.model.weights["theta"]
+    last = server.model.weights["theta"]
     assert (last.dtype, last != first) == ("float32", True)
     assert np.isfinite(vector(last)).all()
 

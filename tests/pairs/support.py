@@ -63,7 +63,7 @@ SCALARS: dict[str, Any] = ASYNC | {
     },
     "payload": {"down": "replay"},
 }
-"""Weights once per trainer, and from then on no vector in either direction."""
+"""Weights once per client, and from then on no vector in either direction."""
 
 
 LOCAL: dict[str, Any] = ASYNC | {
@@ -89,7 +89,7 @@ PHONES: dict[str, Any] = {
     "stop": {"cycles": 12},
     "availability": {"trace": "phone_2st", "time_scale": 20_000, "abandon_s": 12_000},
 }  # fmt: skip
-"""Trainers that come and go as phones do, a day in four seconds."""
+"""Clients that come and go as phones do, a day in four seconds."""
 
 IMPATIENT: dict[str, Any] = {"resend_s": 0.5, "heartbeat_s": 0.25, "grace_s": 1.5, "respawns": 50}
 """Limits that find a fault soon. On a busy machine they also take healthy processes for silent,
@@ -143,7 +143,7 @@ def launched(path: Path) -> dict[str, int]:
 def members(path: Path) -> list[psutil.Process]:
     """Return the live processes of the run's group, the oldest first.
 
-    The oldest one is the aggregator.
+    The oldest one is the server.
     """
     group = launched(path)["group"]
     found = [process for process in psutil.process_iter() if _group(process) == group]
@@ -171,8 +171,8 @@ def _worker(path: Path) -> int:
     return next(process.pid for process in members(path) if process.pid != launched(path)["group"])
 
 
-def kill_aggregator(path: Path) -> None:
-    """Kill the aggregator with SIGKILL, unless it has ended."""
+def kill_server(path: Path) -> None:
+    """Kill the server with SIGKILL, unless it has ended."""
     with suppress(ProcessLookupError):
         os.kill(launched(path)["group"], signal.SIGKILL)
 
@@ -220,7 +220,7 @@ def cycles(run: Run) -> list[tuple[Any, ...]]:
 
 
 def released(run: Run) -> list[list[Any]]:
-    """Return the keys of the released rows, from the aggregator's journal."""
+    """Return the keys of the released rows, from the server's journal."""
     file = next(
         path
         for path in (run.path / "journal").iterdir()

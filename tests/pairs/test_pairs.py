@@ -53,7 +53,7 @@ AWAY = {
 
 
 def held_out(run):
-    """Return the scores that accepted updates report for the trainers' models."""
+    """Return the scores that accepted updates report for the clients' models."""
     accepted = run.frame("accepted").select("id")
     scores = run.frame("trainer_round").join(accepted, on="id", how="semi").sort("id")
     return scores.select("id", "held_out", "scored").rows()
@@ -165,7 +165,7 @@ def test_a_pair_with_joins_leaves_and_a_time_budget_is_equal(tmp_path: Path):
     ],
     ids=["gated", "unaware", "local", "scaffold", "poisson"],
 )
-def test_a_pair_with_absent_trainers_is_equal(shape, tmp_path: Path):
+def test_a_pair_with_absent_clients_is_equal(shape, tmp_path: Path):
     what = condition(shape)
     sim, real = simulate(what, tmp_path), run_for_real(what, tmp_path)
     assert (sim.verdict, real.verdict) == ("COMPLETED", "COMPLETED")
@@ -190,7 +190,7 @@ def test_a_pair_with_absent_trainers_is_equal(shape, tmp_path: Path):
     ],
     ids=["refl", "feddance", "asking"],
 )
-def test_a_pair_with_forecasts_or_questions_to_trainers_is_equal(shape, tmp_path: Path):
+def test_a_pair_with_forecasts_or_questions_to_clients_is_equal(shape, tmp_path: Path):
     away = {"trace": "syn_20", "time_scale": 3000}
     what = condition(LOCAL, availability=away, awareness="oracular", stop={"cycles": 8}, **shape)
     sim, real = simulate(what, tmp_path), run_for_real(what, tmp_path)

@@ -16,7 +16,7 @@ from .support import (
     SCALARS,
     Harm,
     condition,
-    kill_aggregator,
+    kill_server,
     members,
     parted,
     run_for_real,
@@ -36,7 +36,7 @@ STATEFUL = SCAFFOLD | {
 @pytest.mark.real
 def test_faults_on_purpose_change_nothing(tmp_path: Path) -> None:
     what = condition(ASYNC, stop={"cycles": 60})
-    sim, ui = simulate(what, tmp_path), Harm(tmp_path, 10**9, kill_aggregator)
+    sim, ui = simulate(what, tmp_path), Harm(tmp_path, 10**9, kill_server)
     real = run_for_real(what, tmp_path, ui, faults=0.8)
     assert real.verdict == "COMPLETED", real.reason
     assert sum("is killed on purpose" in note for note in ui.notes) >= 2
@@ -45,16 +45,14 @@ def test_faults_on_purpose_change_nothing(tmp_path: Path) -> None:
 
 
 ALONE: dict[str, Any] = {"limits": {"respawns": 0}}
-"""The run ends when its aggregator is killed."""
+"""The run ends when its server is killed."""
 
 
 @pytest.mark.real
 @pytest.mark.parametrize("shape", [GATED, ASYNC, STATEFUL], ids=["gated", "async", "stateful"])
-def test_a_run_continues_when_its_aggregator_is_killed(
-    shape: dict[str, Any], tmp_path: Path
-) -> None:
+def test_a_run_continues_when_its_server_is_killed(shape: dict[str, Any], tmp_path: Path) -> None:
     what = condition(shape)
-    sim, ui = simulate(what, tmp_path), Harm(tmp_path, 4, kill_aggregator)
+    sim, ui = simulate(what, tmp_path), Harm(tmp_path, 4, kill_server)
     real = run_for_real(what, tmp_path, ui)
     assert real.verdict == "COMPLETED", real.reason
     assert any("continues from its last checkpoint" in note for note in ui.notes)
@@ -69,9 +67,9 @@ def test_a_run_continues_when_its_aggregator_is_killed(
 def test_a_run_killed_twice_ends_like_its_simulation(shape, tmp_path: Path):
     what, world = condition(shape | ALONE), World(kind="real")
     sim = simulate(what, tmp_path)
-    ui = Harm(tmp_path, 3, kill_aggregator)
+    ui = Harm(tmp_path, 3, kill_server)
     assert run_for_real(what, tmp_path, ui).verdict == "CRASH"
-    assert resume(ui.path, what, world, Harm(tmp_path, 6, kill_aggregator)).verdict == "CRASH"
+    assert resume(ui.path, what, world, Harm(tmp_path, 6, kill_server)).verdict == "CRASH"
     real = resume(ui.path, what, world)
     assert real.verdict == "COMPLETED"
     assert parted(real, sim) == []
@@ -86,7 +84,7 @@ def test_a_run_killed_twice_ends_like_its_simulation(shape, tmp_path: Path):
 @pytest.mark.real
 def test_the_clock_continues_from_its_last_value(tmp_path: Path):
     what = condition(ASYNC | ALONE)
-    ui = Harm(tmp_path, 8, kill_aggregator)
+    ui = Harm(tmp_path, 8, kill_server)
     run_for_real(what, tmp_path, ui)
     real = resume(ui.path, what, World(kind="real"))
     closes = real.frame("agg_round").select("wall_s", "stamp_ns").rows()
@@ -96,7 +94,7 @@ def test_the_clock_continues_from_its_last_value(tmp_path: Path):
 @pytest.mark.real
 def test_a_run_without_a_checkpoint_is_resumed_from_its_journal(tmp_path: Path):
     what = condition(ASYNC | ALONE)
-    ui = Harm(tmp_path, 3, kill_aggregator)
+    ui = Harm(tmp_path, 3, kill_server)
     run_for_real(what, tmp_path, ui, checkpoint=0)
     world, aside = (
         World(kind="real", checkpoint=0),

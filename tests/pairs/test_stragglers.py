@@ -1,4 +1,4 @@
-"""Real runs drop, carry over and replace the same trainers as their simulations.
+"""Real runs drop, carry over and replace the same clients as their simulations.
 
 `python -m bench.real.stragglers` runs every rule in every form.
 """
@@ -9,7 +9,7 @@ import flame
 from bench.real.stragglers import COMMON, RULES, broken_laws, pair_of
 from flame.analysis.waste import wasted
 from flame.store.rundir import RunDir
-from tests.pairs.support import Harm, kill_aggregator, parted, run_for_real, simulate
+from tests.pairs.support import Harm, kill_server, parted, run_for_real, simulate
 
 pytestmark = pytest.mark.real
 COSTS = ("passes", "down_bytes", "up_bytes")
@@ -33,8 +33,8 @@ def test_a_free_run_equals_its_twin(rule, tmp_path):
 
 
 @pytest.mark.slow
-def test_a_run_that_drops_stragglers_survives_the_death_of_its_aggregator(tmp_path):
+def test_a_run_that_drops_stragglers_survives_the_death_of_its_server(tmp_path):
     condition = flame.Condition(**COMMON | RULES["deadline"])
-    real = run_for_real(condition, tmp_path, harm := Harm(tmp_path, 4, kill_aggregator))
+    real = run_for_real(condition, tmp_path, harm := Harm(tmp_path, 4, kill_server))
     assert (real.verdict, bool(harm.notes)) == ("COMPLETED", True)
     assert parted(real, simulate(condition, tmp_path)) == []

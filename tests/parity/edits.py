@@ -100,7 +100,7 @@ class Edit:
         self.lines(apply)
 
     def add(self, record: Record, after: Callable[[Line], bool]) -> None:
-        """Add a record of the aggregator after the first line for which `after` is true."""
+        """Add a record of the server after the first line for which `after` is true."""
 
         def apply(lines: list[Line]) -> list[Line]:
             place = next(

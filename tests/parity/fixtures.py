@@ -66,7 +66,7 @@ ALWAYS_EXPLORING = {"type": "oort", "epsilon": 1, "epsilon_decay": 1}
 
 
 def condition(**changes: Any) -> Condition:
-    """Return a condition in which all four trainers contribute to each cycle.
+    """Return a condition in which all four clients contribute to each cycle.
 
     Bins take two or three iterations, and the cap forces some commits.
     """
@@ -103,7 +103,7 @@ def away(cycles: int = 40, **changes: Any) -> Condition:
 
 
 def guided(cycles: int = 12, **changes: Any) -> Condition:
-    """Return a condition whose selector scores the trainers."""
+    """Return a condition whose selector scores the clients."""
     return asynchronous(select=ALWAYS_EXPLORING, stop={"cycles": cycles}, **changes)
 
 
@@ -259,7 +259,7 @@ class Model:
         return len(self.busy) - len(self.owed)
 
     def dispatch(self, node: str) -> None:
-        """Write one assignment: the records of the aggregator and of the trainer."""
+        """Write one assignment: the records of the server and of the client."""
         self.serial += 1
         self.busy.add(node)
         delay = self.delays[node]
@@ -302,7 +302,7 @@ class Model:
             heappush(self.heap, (self.now + abandon, TIMER, node, row.id, None))
 
     def timer(self, id: int) -> None:
-        """Handle a timer: a trainer that is back, or a slot to give up."""
+        """Handle a timer: a client that is back, or a slot to give up."""
         row = self.open.get(id)
         if row is not None:
             self.owed.add(id)
@@ -312,7 +312,7 @@ class Model:
         self.refill()
 
     def train(self, row: Assignment, delay: int) -> None:
-        """Write the trainer's records of one job."""
+        """Write the client's records of one job."""
         at, write = row.at, self.writer.trainer
         total = self.passes[row.node] = self.passes.get(row.node, 0) + 2
         measured = {
@@ -491,7 +491,7 @@ class Model:
 
 
 def fingerprint(nodes: list[str]) -> str:
-    """Return the fingerprint of a set of trainers, as the roster computes it."""
+    """Return the fingerprint of a set of clients, as the roster computes it."""
     marks = [
         int.from_bytes(blake2b(node.encode(), digest_size=8).digest(), "big") for node in nodes
     ]
@@ -501,20 +501,20 @@ def fingerprint(nodes: list[str]) -> str:
 class Books:
     """The files of one synthetic run.
 
-    A simulation has one process, a real run an aggregator and a worker.
+    A simulation has one process, a real run a server and a worker.
     """
 
     def __init__(self, path: Path, world: World, meta: RunMeta, delays: dict[str, int]) -> None:
         clock, level = ("virtual" if world.kind == "sim" else "wall"), world.level
         self.sim, self._closed = world.kind == "sim", 0.0
-        self._aggregator = self._open(path, "aggregator", clock, level)
-        self._trainers = self._aggregator if self.sim else self._open(path, "w0", clock, level)
+        self._server = self._open(path, "aggregator", clock, level)
+        self._clients = self._server if self.sim else self._open(path, "w0", clock, level)
         hosts = (
-            [(self._aggregator, "aggregator", ["aggregator", *delays])]
+            [(self._server, "aggregator", ["aggregator", *delays])]
             if self.sim
             else [
-                (self._aggregator, "aggregator", ["aggregator"]),
-                (self._trainers, next(iter(delays)), list(delays)),
+                (self._server, "aggregator", ["aggregator"]),
+                (self._clients, next(iter(delays)), list(delays)),
             ]
         )
         for writer, node, hosted in hosts:
@@ -532,12 +532,12 @@ class Books:
         return Writer(path / "telemetry" / f"{process}-1.jsonl", path.name, "1", clock, level)
 
     def agg(self, now: int, record: Record) -> None:
-        """Write a record of the aggregator."""
-        self._aggregator.write("aggregator", self._clock(now), now, record)
+        """Write a record of the server."""
+        self._server.write("aggregator", self._clock(now), now, record)
 
-    def trainer(self, node: str, now: int, record: Record) -> None:
-        """Write a record of a trainer."""
-        self._trainers.write(node, self._clock(now), None, record)
+    def client(self, node: str, now: int, record: Record) -> None:
+        """Write a record of a client."""
+        self._clients.write(node, self._clock(now), None, record)
 
     def close_cycle(self, now: int, record: AggRound) -> None:
         """Write the record of a closed cycle, with measured values."""
@@ -556,8 +556,8 @@ class Books:
 
     def close(self) -> None:
         """Flush."""
-        self._aggregator.close()
-        self._trainers.close()
+        self._server.close()
+        self._clients.close()
 
 
 def write_run(

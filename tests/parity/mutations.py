@@ -125,7 +125,7 @@ def count_twice(pair: RunPair) -> None:
 
 
 def dispatch_early(pair: RunPair) -> None:
-    """Write a trainer's next assignment before the cycle closes that frees it."""
+    """Write a client's next assignment before the cycle closes that frees it."""
 
     def move(lines: list[Line]) -> list[Line]:
         assign = next(
@@ -167,7 +167,7 @@ def set_due(due: Callable[[Line], int], where: Callable[[Line], bool]) -> Callab
 
 
 def hurry(pair: RunPair) -> None:
-    """Make one trainer of the simulation a second faster."""
+    """Make one client of the simulation a second faster."""
     dues: dict[int, int] = {}
     Edit(pair.sim).each(
         "dispatch", lambda record: dues.update({record["id"]: record["due_ns"] - SECOND}), is_slow
@@ -177,7 +177,7 @@ def hurry(pair: RunPair) -> None:
 
 
 def is_slow(record: Line) -> bool:
-    """Return whether a record is about the slowest trainer."""
+    """Return whether a record is about the slowest client."""
     return bool(record["trainer"] == "t3")
 
 
@@ -202,7 +202,7 @@ def count_late(pair: RunPair) -> None:
 
 
 def send_early(pair: RunPair) -> None:
-    """Send every withheld update ten seconds before its trainer is back."""
+    """Send every withheld update ten seconds before its client is back."""
     shift = {"task_send": -10 * SECOND}
     Edit(pair.real).lines(
         lambda lines: [
@@ -232,26 +232,26 @@ MUTATIONS: dict[str, tuple[str, Spoil]] = {
         "K3b K4 K3 K2 Kt",
         sim(Edit.set, "agg_round", vclock_ns=multiply("vclock_ns", 3)),
     ),
-    "a trainer is faster in the sim": ("P3", hurry),
+    "a client is faster in the sim": ("P3", hurry),
     "updates are late": (
         "Lt",
         real(Edit.set, "lateness", lambda record: record["id"] % 4 == 0, late_s=0.4),
     ),
     "an update is later than the grace": ("Lt", real(Edit.set, "lateness", id_is(11), late_s=16.0)),
-    "fewer trainers are eligible": (
+    "fewer clients are eligible": (
         "A2 DK3 S34",
         sim(Edit.set, "selection", eligible=multiply("eligible", 0.5)),
     ),
     "a selection is missing": ("A2", real(Edit.drop, "selection", cycle_is(3))),
-    "the pool has other trainers": (
+    "the pool has other clients": (
         "S34",
         sim(Edit.set, "selection", cycle_is(3), eligible_fp="x"),
     ),
-    "another trainer is chosen": (
+    "another client is chosen": (
         "S34 A2c Sdet S1",
         sim(Edit.set, "selection", cycle_is(3), chosen=["t0", "t1", "t2", "t2"]),
     ),
-    "more trainers are in flight than C": (
+    "more clients are in flight than C": (
         "S34",
         sim(Edit.set, "dispatch", id_is(16), in_flight=5),
     ),
@@ -259,7 +259,7 @@ MUTATIONS: dict[str, tuple[str, Spoil]] = {
         "S2 P1",
         sim(Edit.set, "agg_round", cohort=member(3, trainer="t0")),
     ),
-    "a trainer is dispatched twice": ("R1", sim(Edit.repeat, "dispatch", id_is(6), id=900)),
+    "a client is dispatched twice": ("R1", sim(Edit.repeat, "dispatch", id_is(6), id=900)),
     "an id is dispatched twice": ("R1", sim(Edit.repeat, "dispatch", id_is(6))),
     "a dispatch precedes the close that frees its slot": ("R1", dispatch_early),
     "an update is computed twice": ("W1", sim(Edit.repeat, "trainer_round", id_is(6, 8))),
@@ -281,14 +281,14 @@ MUTATIONS: dict[str, tuple[str, Spoil]] = {
         sim(Edit.set, "accepted", id_is(9), interval_ns=[0, 1]),
     ),
     "an update echoes another assign": ("K6", real(Edit.set, "task_send", id_is(9), id=999)),
-    "an update of another trainer": ("K6", sim(Edit.set, "accepted", id_is(14), trainer="t0")),
+    "an update of another client": ("K6", sim(Edit.set, "accepted", id_is(14), trainer="t0")),
     "jobs overrun": (
         "Ovr",
         real(Edit.set, "trainer_round", lambda record: record["id"] < 20, overran=True),
     ),
     "an accept is not written": ("U4", sim(Edit.drop, "accepted", id_is(22))),
     "an update is lost": ("U4", lose),
-    "the aggregator counts an update twice": (
+    "the server counts an update twice": (
         "Ru",
         sim(Edit.set, "agg_round", cycle_is(7), accepts=add("accepts", 1)),
     ),
@@ -305,7 +305,7 @@ MUTATIONS: dict[str, tuple[str, Spoil]] = {
         "U5 L1",
         real(Edit.set, "agg_round", cycle_is(8), cohort=backwards("cohort")),
     ),
-    "updates wait at the aggregator": ("U6", real(Edit.set, "lateness", late_s=-3.0)),
+    "updates wait at the server": ("U6", real(Edit.set, "lateness", late_s=-3.0)),
     "evaluations hold up the run": (
         "U6e",
         real(Edit.set, "agg_eval", stamp_ns=add("stamp_ns", -5 * SECOND)),
@@ -414,7 +414,7 @@ ELSEWHERE: dict[str, tuple[str, Spoil, Condition]] = {
         ASYNC,
     ),
     "a slot is free too early": ("Sr", sim(Edit.set, "agg_round", cycle_is(5), in_flight=0), ASYNC),
-    "slow trainers are penalised": (
+    "slow clients are penalised": (
         "Sd",
         sim(Edit.set, "selection", scores=each("scores", penalty=0.1)),
         GUIDED,
@@ -429,7 +429,7 @@ ELSEWHERE: dict[str, tuple[str, Spoil, Condition]] = {
         sim(Edit.set, "agg_round", cycle_is(39), stamp_ns=add("stamp_ns", 1)),
         AWAY,
     ),
-    "fewer trainers are there": (
+    "fewer clients are there": (
         "A2 A3",
         sim(Edit.set, "selection", eligible=multiply("eligible", 0.5)),
         AWAY,

@@ -78,7 +78,7 @@ def books(table: Table) -> Books:
 
 
 def _void(found: Books, left: Row) -> None:
-    """End the open assignment of a trainer that leaves."""
+    """End the open assignment of a client that leaves."""
     for assign in found.rows.values():
         if (
             assign.trainer == left["node"]
@@ -97,7 +97,7 @@ def _ends(table: Table) -> Iterator[tuple[str, int, int, int]]:
 
 
 def _free_from(table: Table, assign: Assign) -> int | None:
-    """Return the earliest seq at which the trainer may be free again."""
+    """Return the earliest seq at which the client may be free again."""
     if assign.accepts:
         return next(
             (
@@ -112,10 +112,10 @@ def _free_from(table: Table, assign: Assign) -> int | None:
 
 def overlaps(table: Table) -> list[str]:
     """Do the same as `parity.rungs.single_assignment.check_overlaps`."""
-    known, by_trainer = books(table), defaultdict[str, list[Assign]](list)
+    known, by_client = books(table), defaultdict[str, list[Assign]](list)
     for assign in sorted(known.rows.values(), key=lambda assign: assign._seq):
-        by_trainer[assign.trainer].append(assign)
-    pairs = [pair for rows in by_trainer.values() for pair in pairwise(rows)]
+        by_client[assign.trainer].append(assign)
+    pairs = [pair for rows in by_client.values() for pair in pairwise(rows)]
     wrong = [
         (before, row)
         for before, row in pairs
@@ -140,8 +140,8 @@ def conservation(table: Table) -> list[str]:
     for close in rounds(table):
         twice = Counter(member["trainer"] for member in close["cohort"])
         faults += [
-            f"cycle {close['cycle']} counts `{trainer}` {times} times"
-            for trainer, times in sorted(twice.items())
+            f"cycle {close['cycle']} counts `{client}` {times} times"
+            for client, times in sorted(twice.items())
             if times > 1
         ]
     for close in rounds(table):
@@ -232,7 +232,7 @@ def _s(ns: int) -> str:
 
 
 def pools(table: Table, nodes: list[str]) -> list[tuple[set[str], str]]:
-    """Return the free trainers at each selection, and their fingerprint."""
+    """Return the free clients at each selection, and their fingerprint."""
     selections = sorted(table["selection"], key=itemgetter("_seq"))
     moves = list(_moves(table, selections))
     told = []
@@ -276,9 +276,7 @@ def against_trace(table: Table, traces: dict[str, Trace]) -> list[str]:
         back = traces[row["trainer"]].next_available(done) if row["trainer"] in traces else None
         counts = None if back is None else back + row["up_ns"]
         who, at = f"id {key} of `{row['trainer']}`", f"{done / 1e9:.3f}"
-        is_there, is_away = (
-            f"by the trace its trainer is {what}" for what in ("available", "away")
-        )
+        is_there, is_away = (f"by the trace its client is {what}" for what in ("available", "away"))
         if key in withheld and back == done:
             faults.append(f"{who} is withheld at {at} (spurious): {is_there}")
         elif key not in withheld and back != done:

@@ -24,7 +24,7 @@ Parted = tuple[RunPair, int, str]
 def ids(pair: RunPair, cycle: int) -> tuple[int, int]:
     """Return the assignments of FIRST and SECOND in a cycle."""
     rows = pair.sim.telemetry.frame("dispatch").select("trainer", "cycle", "id").rows()
-    found = {(trainer, at): key for trainer, at, key in rows}
+    found = {(client, at): key for client, at, key in rows}
     return found[FIRST, cycle], found[SECOND, cycle]
 
 
@@ -101,7 +101,7 @@ def respawned(folder: Path, cycle: int) -> Parted:
 
 
 def two_held_up(folder: Path, cycle: int) -> Parted:
-    """Restart FIRST's worker, which delays another of its trainers even more."""
+    """Restart FIRST's worker, which delays another of its clients even more."""
     parted = respawned(folder, cycle)
     pair = parted[0]
     rows = (

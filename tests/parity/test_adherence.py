@@ -196,7 +196,7 @@ BUGS = {
     ),
     "slots stay taken until the close": (
         FLUXTUNE,
-        (Roster, "vacate", lambda self, row, frees_trainer: None),
+        (Roster, "vacate", lambda self, row, frees_client: None),
         "`refill: at_arrival_distinct`",
     ),
     "a client doesn't wait for the close": (

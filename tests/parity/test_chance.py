@@ -52,7 +52,7 @@ def lengthen(pair: RunPair, shares: np.ndarray) -> None:
 def test_a_random_lead_passes_and_another_speed_fails(rung: str, tmp_path: Path) -> None:
     """Cycles whose durations differ by 60 % in both directions add up to a lead.
 
-    A simulation that ends before any trainer has left follows another distribution.
+    A simulation that ends before any client has left follows another distribution.
     """
     n = 150
     signs = np.random.default_rng(4).choice([-0.6, 0.6], n)
@@ -97,7 +97,7 @@ def test_a_share_of_time_is_compared_with_the_speed(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 def test_choices_are_enforced_only_if_the_pools_are_equal(tmp_path: Path) -> None:
-    """In every second selection of the simulation, the pool and the chosen trainers differ."""
+    """In every second selection of the simulation, the pool and the chosen clients differ."""
     pair = write_pair(tmp_path, fidelity(20, select="all"))
     assert result_of(pair, "S1")[0] == "PASS"
     numbered = iter(range(1_000))
@@ -117,7 +117,7 @@ def test_choices_are_enforced_only_if_the_pools_are_equal(tmp_path: Path) -> Non
 
 @pytest.mark.slow
 def test_contributors_are_not_enforced_if_the_pools_differ(tmp_path: Path) -> None:
-    """All trainers are chosen, and each cycle waits for all of them."""
+    """All clients are chosen, and each cycle waits for all of them."""
     pair = write_pair(tmp_path, fidelity(20, select="all"))
     Edit(pair.sim).each("agg_round", lambda record: record["cohort"][0].update(trainer="t9"))
     assert result_of(pair, "P1")[0] == "FAIL"
@@ -125,10 +125,10 @@ def test_contributors_are_not_enforced_if_the_pools_differ(tmp_path: Path) -> No
     assert result_of(pair, "P1")[0] == "DIAG"
 
 
-def test_a_trainer_may_leave_after_sending_its_update_but_not_before(
+def test_a_client_may_leave_after_sending_its_update_but_not_before(
     tmp_path: Path,
 ) -> None:
-    """`known_availability` checks where the trainer was when it sent the update."""
+    """`known_availability` checks where the client was when it sent the update."""
     pair = write_pair(tmp_path, away(40, **ARRIVING))
     Edit(pair.sim).each(
         "accepted", lambda record: record.update(interval_ns=[record["interval_ns"][0], 10**15])

@@ -139,12 +139,10 @@ def test_an_update_that_left_just_before_the_end_is_not_lost(tmp_path: Path) -> 
 @pytest.mark.slow
 def test_a_different_replay_is_logic_whatever_else_happened(tmp_path: Path) -> None:
     pair, *_ = race(tmp_path, 3)
-    set_replay_result(
-        pair.real, difference="step 41 of aggregator: effect 0 is ...", step=41, now=1
-    )
+    set_replay_result(pair.real, difference="step 41 of server: effect 0 is ...", step=41, now=1)
     story = explanation_of(pair)
     assert (story.cause, story.step, story.node) == ("LOGIC", 41, "aggregator")
-    assert story.command.endswith("--node aggregator --until 41 --print")
+    assert story.command.endswith("--node server --until 41 --print")
 
 
 @pytest.mark.slow

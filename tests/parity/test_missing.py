@@ -48,7 +48,7 @@ ABSENCES = [
     for column in columns(kind)
     if column.path[0] == "record"
 ]
-"""What rungs read beyond their needs, of trainers that are away."""
+"""What rungs read beyond their needs, of clients that are away."""
 
 
 def forget(edit: Edit, field: str) -> None:

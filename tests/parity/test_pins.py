@@ -194,7 +194,7 @@ def test_diff_takes_a_pin_on_either_side(fluxtune):
     assert diff(run, PINS / "fluxtune.pin") == diff(PINS / "fluxtune.pin", run) == equal
     code, said = diff(run, PINS / "fwdllm.pin")
     assert code == 1
-    assert said.startswith("In cycle 0, the choice of trainers")
+    assert said.startswith("In cycle 0, the choice of clients")
     assert diff(PINS / "fwdllm.pin", PINS / "fluxtune.pin")[0] == 2
 
 

@@ -1,4 +1,4 @@
-"""The eligible trainers at a selection that assigns nothing."""
+"""The eligible clients at a selection that assigns nothing."""
 
 import pytest
 

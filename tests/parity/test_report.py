@@ -41,7 +41,7 @@ def test_an_equal_pair_takes_four_lines(good: RunPair, judge: Judge) -> None:
         f"{good.real.label} and {good.sim.label}",
     ]
     lines = text(report, verbose=True).splitlines()
-    assert lines[0] == "fwdllm on toy, seed 1, 4 trainers, rounds of 4 (exact tier)"
+    assert lines[0] == "fwdllm on toy, seed 1, 4 clients, rounds of 4 (exact tier)"
     assert lines[7:9] == [
         "✓ Every step replayed: 200 steps had the same effects again.",
         "✓ Simulated 50 times faster: 0.60 s instead of 30.0 s.",
@@ -183,7 +183,7 @@ def test_several_pairs_make_one_table(tmp_path: Path, judge: Judge) -> None:
     ]
     _, exercised, last, _ = text(*reports).splitlines()
     assert exercised.startswith("  ✓ Exercised: 4 rounds")
-    assert last.startswith("fedbuff on toy, seed 1, 6 trainers, asynchronous rounds of 3")
+    assert last.startswith("fedbuff on toy, seed 1, 6 clients, asynchronous rounds of 3")
     assert last.rstrip().endswith("equal, bit for bit (EQUAL)")
     told = text(*reports, verbose=True)
     board = told[told.index("scoreboard") :]
@@ -251,7 +251,7 @@ def test_the_document_has_every_rung(good: RunPair, judge: Judge) -> None:
         "tol": 0.0,
         "n": 12,
     }
-    assert pair["title"] == "fwdllm on toy, seed 1, 4 trainers, rounds of 4"
+    assert pair["title"] == "fwdllm on toy, seed 1, 4 clients, rounds of 4"
     assert pair["proved"][0] == {"text": "Same decisions in 12 of 12 cycles.", "holds": True}
     assert pair["real"]["ended"]["verdict"] == "COMPLETED"
     (good.real.path / "verdict.json").unlink()

@@ -73,13 +73,13 @@ def lose(number: int, pair: RunPair) -> None:
 
 
 def leave(pair: RunPair) -> None:
-    """Let a trainer leave as planned while it works."""
+    """Let a client leave as planned while it works."""
     lose(48, pair)
     both(Edit.add, Peer("t3", False, "planned", True), last_dispatch)(pair)
 
 
 def void(pair: RunPair) -> None:
-    """End an assignment by the loss of its trainer."""
+    """End an assignment by the loss of its client."""
     lose(46, pair)
     both(Edit.add, Intrusion(Progress(cycle=11), "lost `t1`", [46]), last_dispatch)(pair)
 
@@ -161,9 +161,9 @@ SAID: list[tuple[str, Spoil, str, str]] = [
         "P3",
         sim(Edit.set, "dispatch", lambda record: record["trainer"] == "t1", trainer="t9"),
         "PASS",
-        "3 trainers",
+        "3 clients",
     ),
-    ("P3", sim(Edit.set, "dispatch", trainer="x"), "SKIP", "no trainer was dispatched in both"),
+    ("P3", sim(Edit.set, "dispatch", trainer="x"), "SKIP", "no client was dispatched in both"),
     (
         "T2",
         both(Edit.set, "trainer_round", phases={"queue": 0.0}),
@@ -268,7 +268,7 @@ def test_rungs_about_bins_and_gates_are_skipped_without_them(
 def test_rungs_about_absences_are_skipped_without_them(good: RunPair, judge: Judge) -> None:
     results = judge(good, "A1", "A3", "A4", "A4dur", "A5", "A6", "A7", "A8").results
     assert {result.reason for result in results} == {
-        "all trainers are always available (`availability.trace: syn_0`)"
+        "all clients are always available (`availability.trace: syn_0`)"
     }
 
 

@@ -69,7 +69,7 @@ def test_a_run_with_changing_sizes_satisfies_every_law_and_equals_itself(tracked
 
 
 def test_concurrency_is_checked_with_the_c_of_the_cycle(tracked: RunDir) -> None:
-    """The first cycles have C = 3. The largest C of the run would allow four trainers."""
+    """The first cycles have C = 3. The largest C of the run would allow four clients."""
     first = tracked.telemetry.frame("dispatch").row(2, named=True)
     assert (first["cycle"], first["in_flight"]) == (0, 3)
     assert max(sizes.concurrency for sizes in tracked.condition.possible_sizes) == 6
@@ -95,7 +95,7 @@ def test_sizes_must_be_constant_in_a_cycle_and_allowed(
 def test_a_report_shows_the_bounds_of_changing_sizes(tracked: RunDir) -> None:
     told = text(check(RunPair(tracked, tracked), LADDER, Options(force=True)), verbose=True)
     assert "sizes.type var_tracking" in told
-    assert "6 trainers, asynchronous rounds of 1 to 4, 2 to 6 at work" in told
+    assert "6 clients, asynchronous rounds of 1 to 4, 2 to 6 at work" in told
 
 
 @pytest.mark.slow
@@ -110,7 +110,7 @@ def test_sizes_are_those_of_the_last_change(tmp_path: Path) -> None:
 @pytest.mark.slow_except("with_replacement")
 @pytest.mark.parametrize("select", [{"type": "poisson", "rate": 0.4}, "with_replacement"])
 def test_a_drawn_cohort_may_find_slots_in_use(select, tmp_path):
-    """Those of the replacements of abandoned trainers. Their updates can also exceed K."""
+    """Those of the replacements of abandoned clients. Their updates can also exceed K."""
     chosen = Condition(
         baseline="fedsgd",
         seed=2,

@@ -1,4 +1,4 @@
-"""Made-up trainers, as Oort sees them."""
+"""Made-up clients, as Oort sees them."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -9,7 +9,7 @@ from flame.policies.select import SelectView
 
 @dataclass
 class Node:
-    """What the aggregator knows of a trainer."""
+    """What the server knows of a client."""
 
     duration: int = 1
     utility: float = 0.0

@@ -1,6 +1,6 @@
 """FluxTune's rules give the numbers that those of github.com/dhruvsgarg/flame give (bc02236).
 
-The expected values are from a copy of its aggregator and selector without logging and transport.
+The expected values are from a copy of its server and selector without logging and transport.
 """
 
 import numpy as np

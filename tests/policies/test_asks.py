@@ -1,4 +1,4 @@
-"""Selectors that ask trainers for their loss first.
+"""Selectors that ask clients for their loss first.
 
 Nothing is dispatched until the answers are there.
 """
@@ -25,7 +25,7 @@ from tests.stage import Stage
 
 @dataclass
 class History:
-    """What is known of one trainer. now: its true utility."""
+    """What is known of one client. now: its true utility."""
 
     loss: float = 0.0
     now: float = 0.0
@@ -37,7 +37,7 @@ class History:
 def view(nodes: dict[str, History], asked: Any = (), seed: int = 1) -> SelectView:
     """Return the view of a selector.
 
-    asked: trainers whose loss and utility are known.
+    asked: clients whose loss and utility are known.
     """
     answers = {node: ClientLoss(node, nodes[node].loss, nodes[node].now) for node in asked}
     return SelectView([*nodes], Progress(), seed, 0, nodes, answers=answers)
@@ -83,7 +83,7 @@ def test_ties_are_broken_at_random() -> None:
     assert len(seen) == 6
 
 
-# ---- in the aggregator
+# ---- in the server
 
 POWER = {
     "task": "toy",
@@ -146,7 +146,7 @@ def test_free_slots_wait_for_the_answers() -> None:
     assert [*heard.assigns] == ["t1", "t2"]
 
 
-def test_if_all_asked_trainers_leave_others_are_asked() -> None:
+def test_if_all_asked_clients_leave_others_are_asked() -> None:
     shape = {"select": "power_of_choice", "buffer_size": 1, "concurrency": 1}
     gone = Stage(Condition.model_validate(POWER | shape))
     question = asked(gone.start().effects)

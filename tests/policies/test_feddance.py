@@ -1,4 +1,4 @@
-"""FedDance: its utility by hand, and the accuracy that trainers report for it."""
+"""FedDance: its utility by hand, and the accuracy that clients report for it."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -22,7 +22,7 @@ A = [0.50, 0.58, 0.6, 0.66, 0.70]
 
 @dataclass
 class History:
-    """What is known of one trainer."""
+    """What is known of one client."""
 
     loss: float = 0.0
     accuracies: Sequence[float] = ()
@@ -40,7 +40,7 @@ def test_the_utility_equals_the_result_by_hand() -> None:
     assert 1 - exp(-1) == pytest.approx(0.63212, abs=5e-6)
 
 
-def test_a_trainer_that_gets_worse_has_the_smallest_gain_but_no_negative_utility() -> None:
+def test_a_client_that_gets_worse_has_the_smallest_gain_but_no_negative_utility() -> None:
     assert utility(10, 1.2, -0.3, 9, 4) == utility(10, 1.2, MIN_GAIN, 9, 4) > 0
     assert accuracy_gain(History(accuracies=[0.5])) is None
     assert accuracy_gain(History(accuracies=[0.5, 0.7])) == pytest.approx(0.2)
@@ -51,7 +51,7 @@ def choose(
 ) -> list[str]:
     """Select at 30 s, after three cycles that began at 0, 10 and 20 s.
 
-    away: trainers that were absent in some of them.
+    away: clients that were absent in some of them.
     """
     view = SelectView(
         [*nodes],
@@ -77,7 +77,7 @@ def test_loss_progress_and_availability_count() -> None:
     assert choose(nodes, 3, away=["d"]) == ["a", "b", "c"]
 
 
-def test_new_trainers_get_the_mean_utility_of_the_last_cohort() -> None:
+def test_new_clients_get_the_mean_utility_of_the_last_cohort() -> None:
     """I = 2 and A = 0.2. Earlier cohorts don't influence the mean."""
     nodes = {
         "last1": History(1.0, [0.5, 0.6], 2, 2),

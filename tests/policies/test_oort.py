@@ -28,7 +28,7 @@ from flame.policies.select.oort import (
     preferred_duration,
 )
 from flame.policies.select.pacer import Pacer, Pacing, advance_pacer
-from flame.roles.client import trainers
+from flame.roles.client import clients
 from flame.roles.server import ServerRole
 from flame.runtime.compute.executors import Inline
 from flame.runtime.compute.learner import Learner
@@ -48,7 +48,7 @@ from tests.policies.oort_views import Node, seen, view
 def scores(
     policy: Oort, nodes: dict[str, Node], cycle: int = 0, preferred: float = inf
 ) -> dict[str, Score]:
-    """Return the scores of the explored trainers."""
+    """Return the scores of the explored clients."""
     return by_name(policy.rate_nodes(view(nodes, cycle=cycle), preferred)[0], "exploit")
 
 
@@ -79,7 +79,7 @@ class TestScore:
         )
         assert rated["t100"].utility == pytest.approx((highest - 0.999) / (100 - 0.999))
 
-    def test_bounds_of_few_and_of_no_trainers(self) -> None:
+    def test_bounds_of_few_and_of_no_clients(self) -> None:
         assert bounds_of([2.0], 0.98) == pytest.approx((1.998, 2.0, 0.002))
         assert bounds_of([0.01], 0.98) == pytest.approx(
             (0.00999, 0.01, 1e-4)
@@ -105,7 +105,7 @@ class TestScore:
     @pytest.mark.parametrize(
         ("duration", "factor"), [(5, 1.0), (10, 1.0), (11, 100 / 121), (20, 0.25), (100, 0.01)]
     )
-    def test_slow_trainers_get_a_penalty(self, duration: int, factor: float) -> None:
+    def test_slow_clients_get_a_penalty(self, duration: int, factor: float) -> None:
         rated = scores(
             Oort(), {"a": seen(5.0, duration=duration), "b": seen(9.0)}, cycle=6, preferred=10.0
         )
@@ -130,7 +130,7 @@ class TestScore:
 
 
 class TestPreferredDuration:
-    """T is a percentile of the durations of all trainers, including busy ones."""
+    """T is a percentile of the durations of all clients, including busy ones."""
 
     @pytest.mark.parametrize(
         ("percentile", "duration"),
@@ -231,7 +231,7 @@ class TestPacer:
 
     @pytest.mark.slow
     def test_a_run_of_equal_rounds_relaxes_step_by_step(self) -> None:
-        """Ten trainers have equal utility, and one is chosen in each cycle.
+        """Ten clients have equal utility, and one is chosen in each cycle.
 
         At cycles 40, 60, ... the percentile rises, until T is infinite.
         """
@@ -268,11 +268,11 @@ class TestShares:
     def test_epsilon_decays_to_its_floor(self, cycle: int, share: float) -> None:
         assert Oort().share(view({"a": Node()}, cycle=cycle)) == pytest.approx(share, abs=1e-6)
 
-    def test_epsilon_is_0_when_all_trainers_are_explored(self) -> None:
+    def test_epsilon_is_0_when_all_clients_are_explored(self) -> None:
         assert Oort().share(view({"a": seen(1.0)})) == 0.0
         assert (
             Oort().share(view({"a": seen(1.0), "b": Node()}, free=["a"])) == 0.882
-        )  # busy trainers count too
+        )  # busy clients count too
 
     def hows(
         self, policy: Oort | AsyncOort, nodes: dict[str, Node], want: int, **at: Any
@@ -308,7 +308,7 @@ class TestShares:
 
     @pytest.mark.slow
     def test_filling_is_uniform(self) -> None:
-        """The only unexplored trainer is busy, and utilities differ by a factor of 100."""
+        """The only unexplored client is busy, and utilities differ by a factor of 100."""
         nodes = {f"a{value}": seen(10.0**value) for value in range(4)} | {"b": Node()}
         chosen = Counter[str]()
         for ordinal in range(2000):
@@ -320,7 +320,7 @@ class TestShares:
 
 
 class TestWhoIsSampled:
-    """Exploited trainers are above the cut-off, explored ones in the window of the fastest."""
+    """Exploited clients are above the cut-off, explored ones in the window of the fastest."""
 
     nodes = {
         name: seen(value)
@@ -397,7 +397,7 @@ class TestWhoIsSampled:
         assert Oort(percentile=5, window=0.1).choose(view(nodes), 3, None)[0] == ["t0", "t1", "t2"]
 
     @pytest.mark.slow
-    def test_slow_trainers_are_explored_less(self) -> None:
+    def test_slow_clients_are_explored_less(self) -> None:
         nodes, chosen = {"a": Node(10), "b": Node(20)}, Counter[str]()
         for ordinal in range(4000):
             chosen.update(Oort().choose(view(nodes, ordinal=ordinal), 1, None)[0])
@@ -405,9 +405,9 @@ class TestWhoIsSampled:
 
 
 class TestBlacklist:
-    """Bars trainers that took part too often, at most 0.3 of all.
+    """Bars clients that took part too often, at most 0.3 of all.
 
-    It is off by default. The most used trainers come first.
+    It is off by default. The most used clients come first.
     """
 
     nodes = {f"t{count}": seen(5.0, count=count) for count in range(1, 11)}
@@ -418,7 +418,7 @@ class TestBlacklist:
     def test_it_is_off_by_default(self) -> None:
         assert len(self.chosen(Oort())) == 10
 
-    def test_a_trainer_that_took_part_too_often_is_never_chosen(self) -> None:
+    def test_a_client_that_took_part_too_often_is_never_chosen(self) -> None:
         assert sorted(set(self.nodes) - set(self.chosen(Oort(blacklist=8)))) == ["t10", "t9"]
         assert self.chosen(Oort(blacklist=10)) == sorted(self.nodes)
 
@@ -452,7 +452,7 @@ class TestDraws:
             > 0.001
         )
 
-    def test_trainers_without_positive_weight_come_last(self) -> None:
+    def test_clients_without_positive_weight_come_last(self) -> None:
         assert {draw_names({"a": 1.0, "b": 0.0, "c": -3.0}, 1, seed)[0] for seed in range(200)} == {
             "a"
         }
@@ -461,7 +461,7 @@ class TestDraws:
 
 @dataclass
 class Arm:
-    """A trainer of the naive implementation.
+    """A client of the naive implementation.
 
     assigned: None if idle, else whether it was chosen by exploitation.
     """
@@ -601,7 +601,7 @@ MOVES = st.tuples(
 def test_the_rule_equals_a_naive_implementation(
     policy: Oort | AsyncOort, durations: list[int], moves: Any, seed: int
 ) -> None:
-    """Over a random history, both choose the same trainers, and never a busy one."""
+    """Over a random history, both choose the same clients, and never a busy one."""
     nodes = {f"t{place}": Node(duration) for place, duration in enumerate(durations)}
     model = Model({name: Arm(node.duration) for name, node in nodes.items()}, policy)
     busy, state, cycle = set[str](), None, 0
@@ -685,7 +685,7 @@ class TestRun:
         learner, trace = Learner(of), Trace()
         Simulation(
             ServerRole(of, learner.facts),
-            trainers(of, learner.facts),
+            clients(of, learner.facts),
             Inline(learner),
             cast(Journal, trace),
             NoTelemetry(),

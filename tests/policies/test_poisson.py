@@ -34,7 +34,7 @@ def test_each_client_is_selected_independently() -> None:
     assert shares == pytest.approx([0.2 / (1 - empty)] * 20, abs=0.03)
 
 
-def test_the_order_of_free_trainers_does_not_matter() -> None:
+def test_the_order_of_free_clients_does_not_matter() -> None:
     there, back = (
         Poisson(rate=0.5).cohort(SelectView(free, Progress(), 1, 7))
         for free in (NODES, NODES[::-1])
@@ -43,20 +43,20 @@ def test_the_order_of_free_trainers_does_not_matter() -> None:
 
 
 def closes(**changes: Any) -> list[Any]:
-    """Return the records of 40 cycles with 20 trainers."""
+    """Return the records of 40 cycles with 20 clients."""
     of = condition(
         {"type": "local_sgd"},
         40,
         **{"clients": 20, "select": {"type": "poisson", "rate": 0.2}} | changes,
     )
     seen = Closes()
-    aggregator, simulation = federation(of, seen)
+    server, simulation = federation(of, seen)
     simulation.run()
-    assert aggregator.accepts == sum(each.goal for each in seen.closes)
+    assert server.accepts == sum(each.goal for each in seen.closes)
     return seen.closes
 
 
-def test_a_cycle_closes_when_all_selected_trainers_have_answered() -> None:
+def test_a_cycle_closes_when_all_selected_clients_have_answered() -> None:
     found = closes()
     assert len(found) == 40
     assert all(each.goal == each.concurrency == len(each.cohort) for each in found)
@@ -64,7 +64,7 @@ def test_a_cycle_closes_when_all_selected_trainers_have_answered() -> None:
     assert len({each.goal for each in found}) > 3
 
 
-def test_a_trainer_that_drops_out_is_replaced() -> None:
+def test_a_client_that_drops_out_is_replaced() -> None:
     """One leaves while it works, and some give up. The number of answers in a cycle stays."""
     found = closes(
         delays={"values": [1, 2, 30]},

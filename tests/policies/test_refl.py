@@ -1,4 +1,4 @@
-"""REFL: selects trainers that will leave soon, and weighs stale updates by age and distance."""
+"""REFL: selects clients that will leave soon, and weighs stale updates by age and distance."""
 
 from collections import Counter
 from collections.abc import Sequence
@@ -19,7 +19,7 @@ from flame.policies.select import Refl, SelectView
 from flame.policies.select.refl import State, next_round
 
 UNTIL = {"A": 150, "B": 400, "C": 120, "D": 60}
-"""When each trainer leaves for good."""
+"""When each client leaves for good."""
 SURE = Refl(accuracy=1.0)
 
 
@@ -32,7 +32,7 @@ def view(
     return SelectView(nodes, Progress(cycle=cycle), seed, cycle, stamp=stamp, stays=stays)
 
 
-def test_trainers_that_leave_after_this_round_are_selected_first() -> None:
+def test_clients_that_leave_after_this_round_are_selected_first() -> None:
     """A and C, then B or D at random."""
     state = State(1, 0, expected=100.0)
     seen = Counter(tuple(SURE.choose(view(seed=seed), 3, state)[0]) for seed in range(200))
@@ -48,7 +48,7 @@ def test_the_expected_duration_follows_the_last_rounds() -> None:
     assert next_round(first, 3, 550).expected == 0.25 * 100 + 0.75 * 200
 
 
-def test_a_trainer_rests_for_five_rounds() -> None:
+def test_a_client_rests_for_five_rounds() -> None:
     nodes, state = [f"t{number:02}" for number in range(20)], None
     cohorts = []
     for cycle in range(30):

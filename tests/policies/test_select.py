@@ -72,7 +72,7 @@ def test_a_draw_reads_only_the_wanted_number_of_names() -> None:
 
 
 def test_pairs_are_uniform() -> None:
-    """15 pairs of 6 trainers in 6 000 draws.
+    """15 pairs of 6 clients in 6 000 draws.
 
     A correct draw fails this chi-square test once in a thousand times.
     """
@@ -83,7 +83,7 @@ def test_pairs_are_uniform() -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("want", [1, 5])
-def test_each_trainer_is_equally_likely(want: int) -> None:
+def test_each_client_is_equally_likely(want: int) -> None:
     seen = Counter(node for seed in range(6000) for node in chosen(Random(), view(seed=seed), want))
     assert chisquare([seen[node] for node in NODES]).pvalue > 0.001
 
@@ -100,7 +100,7 @@ def test_draws_depend_only_on_seed_and_ordinal() -> None:
 
 @pytest.mark.parametrize("policy", [All(), Random(), Random(every="round")])
 @pytest.mark.parametrize(("free", "want"), [(NODES, 6), (NODES, 9), (NODES[:2], 3), ([], 3)])
-def test_wanting_too_many_returns_all_trainers_sorted(
+def test_wanting_too_many_returns_all_clients_sorted(
     policy: All | Random, free: list[str], want: int
 ) -> None:
     assert chosen(policy, view(free[::-1]), want) == free
@@ -153,7 +153,7 @@ class TestEveryRound:
         assert len({tuple(chosen(self.policy, view(lap=lap), 3)) for lap in range(20)}) > 5
         assert len({tuple(chosen(self.policy, view(seed=seed), 3)) for seed in range(20)}) > 5
 
-    def test_a_trainer_that_drops_out_is_replaced_by_the_next(self) -> None:
+    def test_a_client_that_drops_out_is_replaced_by_the_next(self) -> None:
         ranked = self.ranked(0)
         for lost in ranked[:3]:
             free = [node for node in NODES if node != lost]
@@ -162,7 +162,7 @@ class TestEveryRound:
             )
 
     @pytest.mark.slow
-    def test_each_trainer_is_equally_likely_over_the_laps(self) -> None:
+    def test_each_client_is_equally_likely_over_the_laps(self) -> None:
         seen = Counter(
             node for lap in range(3000) for node in chosen(self.policy, view(lap=lap), 2)
         )

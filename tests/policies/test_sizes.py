@@ -17,12 +17,12 @@ SMALL = VarTracking(target=2, step=2, window=2, goal_min=2, goal_max=8)
 
 
 def sampled(
-    rule: VarTracking | Static, start: Sizes, closes: list[Close], trainers: int = 12
+    rule: VarTracking | Static, start: Sizes, closes: list[Close], clients: int = 12
 ) -> list[Sizes]:
     """Return K and C of the first cycle, and after each cycle."""
     found, state = [], None
     for pooled, committed in [(0, False), *closes]:
-        sizes, state = rule.sample(SizesView(start, trainers, pooled, committed), state)  # type: ignore[arg-type]
+        sizes, state = rule.sample(SizesView(start, clients, pooled, committed), state)  # type: ignore[arg-type]
         found.append(sizes)
     return found
 
@@ -101,7 +101,7 @@ def test_c_stays_over_its_lower_bound_and_over_k() -> None:
         5,
     )
     assert sampled(SMALL, Sizes(4, 4), short)[-1] == (2, 2)
-    assert sampled(SMALL, Sizes(8, 9), [(900, True)], trainers=9)[-1] == (8, 9)
+    assert sampled(SMALL, Sizes(8, 9), [(900, True)], clients=9)[-1] == (8, 9)
 
 
 RULES = st.builds(
@@ -124,7 +124,7 @@ def test_k_changes_by_at_most_one_step_and_both_stay_within_bounds(
     rule: VarTracking, more: int, closes: list[Close]
 ) -> None:
     start = Sizes(5, 5 + more)
-    found = sampled(rule, start, closes, trainers=15)
+    found = sampled(rule, start, closes, clients=15)
     assert all(abs(one.goal - other.goal) <= rule.step for one, other in pairwise(found))
     assert all(
         rule.goal_min <= sizes.goal <= min(rule.goal_max, sizes.concurrency) for sizes in found

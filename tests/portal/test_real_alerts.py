@@ -29,7 +29,7 @@ def alerts(run: Run) -> list[tuple[str, str]]:
     ("harm", "expected"),
     [
         (lambda _: None, []),
-        (kill_worker, [("trainer_lost", ROOT)]),
+        (kill_worker, [("client_lost", ROOT)]),
         (kill_broker, [("broker_lost", ROOT)]),
     ],
     ids=["healthy", "killed worker", "killed broker"],
@@ -42,12 +42,12 @@ def test_a_failure_is_one_alert(
 
 
 @pytest.mark.real
-def test_each_trainer_of_a_worker_that_stays_away_is_an_alert(tmp_path: Path) -> None:
+def test_each_client_of_a_worker_that_stays_away_is_an_alert(tmp_path: Path) -> None:
     what = condition(ASYNC, limits={"respawns": 0}, buffer_size=2, concurrency=4)
     run = run_for_real(what, tmp_path, Harm(tmp_path, 3, kill_worker))
     found, history = alerts(run), History(RunDir(run.path)).load()
-    assert {name for name, _ in found} == {"trainer_lost"}
-    assert len(found) == 4, "a worker hosts half of the eight trainers"
+    assert {name for name, _ in found} == {"client_lost"}
+    assert len(found) == 4, "a worker hosts half of the eight clients"
     for _, path in found:
         assert history.explain(path.rpartition("/")[2])[0] == "gone"
 

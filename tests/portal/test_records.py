@@ -117,8 +117,8 @@ def test_a_healthy_run_has_no_alert(tmp_path: Path, world: str) -> None:
 def test_each_alert_comes_once_and_at_its_place(tmp_path: Path) -> None:
     run = write_run(tmp_path, condition(), "sim")
     Edit(run).repeat("dispatch", id_is(9), id=900)
-    trainer = run.telemetry.frame("dispatch").filter(id=9)["trainer"][0]
-    place = next(path for path in History(run).load().paths() if path.endswith(f"/{trainer}"))
+    client = run.telemetry.frame("dispatch").filter(id=9)["trainer"][0]
+    place = next(path for path in History(run).load().paths() if path.endswith(f"/{client}"))
     assert alerts_of(RunDir(run.path)) == [("residence_violation", place)]
     Edit(run).each("agg_eval", lambda record: record.update(loss=None))
     assert ("drift", ROOT) in alerts_of(run)
@@ -149,7 +149,7 @@ def test_a_worker_that_was_killed_and_a_broker_that_was_gone(tmp_path: Path) -> 
     events = [event for event in all_of(run) if event["kind"] == "event"]
     alerts = [event for event in events if event["severity"] != "info"]
     assert [(event["class"], event["path"], event["count"]) for event in alerts] == [
-        ("trainer_lost", ROOT, 1),
+        ("client_lost", ROOT, 1),
         ("broker_lost", ROOT, 1),
         ("broker_lost", ROOT, 2),
     ]
@@ -168,14 +168,14 @@ def test_only_refusals_in_a_row_are_an_alert(tmp_path: Path) -> None:
     assert {name for name, _ in alerts_of(RunDir(run.path))} == {"update_rejected"}
 
 
-def test_a_trainer_says_why_it_was_not_chosen(tmp_path: Path) -> None:
+def test_a_client_says_why_it_was_not_chosen(tmp_path: Path) -> None:
     history = History(write_run(tmp_path, away(), "sim")).load()
     states = {history.explain(node) for node in history.condition.nodes}
     assert {word for word, _ in states} <= {"free", "at work", "away", "waiting", "gone"}
     assert all(why for _, why in states)
 
 
-def test_a_trainer_that_does_not_answer_is_late(tmp_path: Path) -> None:
+def test_a_client_that_does_not_answer_is_late(tmp_path: Path) -> None:
     history = History(write_run(tmp_path, asynchronous(), "real")).load()
     working = [node for node, jobs in history.derivation.slots.open.items() if jobs]
     assert working

@@ -3,7 +3,7 @@
 from types import SimpleNamespace
 from typing import Any
 
-from flame.core.messages import AGGREGATOR
+from flame.core.messages import SERVER
 from flame.real.driver import LONGEST, RECORDED, Driver
 
 
@@ -16,7 +16,7 @@ def test_of_many_faults_of_one_node_only_some_are_recorded() -> None:
             written.append(record)
 
     unused: Any = None
-    driver = Driver({AGGREGATOR: unused}, unused, unused, unused, unused, unused, Sink(), 1)  # type: ignore[arg-type]
+    driver = Driver({SERVER: unused}, unused, unused, unused, unused, unused, Sink(), 1)  # type: ignore[arg-type]
     for _ in range(1000):
         driver.refuse("t0", "x" * 10**6)
     driver.refuse("t1", "from another one")

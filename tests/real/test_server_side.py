@@ -1,4 +1,4 @@
-"""What the aggregator's process refuses or reports before its machine is involved."""
+"""What the server's process refuses or reports before its machine is involved."""
 
 from collections.abc import Sequence
 from dataclasses import replace
@@ -12,7 +12,7 @@ from flame.config import Condition
 from flame.core.effects import Send
 from flame.core.events import StopAsked
 from flame.core.messages import (
-    AGGREGATOR,
+    SERVER,
     Assign,
     Heartbeat,
     Payload,
@@ -28,7 +28,7 @@ from flame.core.time import SECOND
 from flame.fleet.workloads import profiles
 from flame.real import server_side
 from flame.real.control import Silent, Stalled, WorkerLost
-from flame.real.server_side import REFUSALS, AggregatorSide
+from flame.real.server_side import REFUSALS, ServerSide
 from flame.real.transport.invitation import Invitation
 from flame.real.transport.mqtt import Inbound
 from flame.real.transport.session import incarnation_of, life_of
@@ -40,19 +40,19 @@ from tests.determinism.fake_process import WholeMessages
 
 
 class Noting:
-    """A driver that keeps records, and steps the aggregator if it has one."""
+    """A driver that keeps records, and steps the server if it has one."""
 
-    def __init__(self, aggregator: ServerRole | None = None) -> None:
+    def __init__(self, server: ServerRole | None = None) -> None:
         self.notes: list[Any] = []
-        self.aggregator, self.origin, self.waited, self.now = aggregator, None, 0, 0
+        self.server, self.origin, self.waited, self.now = server, None, 0, 0
         self.is_behind = False
         self.side: Any = None
         self.transport = WholeMessages()
 
     def deliver(self, node: str, event: Any) -> None:
         """Step the machine. Its assignments go through the side, and then nowhere."""
-        assert self.aggregator is not None
-        for effect in self.aggregator.step(self.now, event):
+        assert self.server is not None
+        for effect in self.server.step(self.now, event):
             if isinstance(effect, Send):
                 self.side.outgoing(self, node, effect.to, effect.msg)
 
@@ -83,24 +83,22 @@ def test_an_incarnation_contains_its_number() -> None:
 def test_messages_from_before_a_resume_are_refused(kind: Any) -> None:
     condition = Condition.model_validate({"task": "toy", "stop": {"cycles": 3}})
     facts = Learner(condition).facts
-    aggregator = ServerRole(condition, facts)
-    mine = Presence(AGGREGATOR, "1", Profile(AGGREGATOR, 0), "init", "data", "code")
-    side, driver = AggregatorSide(aggregator, mine, {}, lambda report: None, lives=2), Noting()
+    server = ServerRole(condition, facts)
+    mine = Presence(SERVER, "1", Profile(SERVER, 0), "init", "data", "code")
+    side, driver = ServerSide(server, mine, {}, lambda report: None, lives=2), Noting()
     payload: Any = None
     late = Update(1, 0, 0, 0, 10, payload, 8, 1.0, None)
-    side.received(
-        driver, Inbound(kind, "t0", AGGREGATOR, incarnation_of("w0", 1), [late], ["t0"], 0)
-    )  # type: ignore[arg-type]
+    side.received(driver, Inbound(kind, "t0", SERVER, incarnation_of("w0", 1), [late], ["t0"], 0))  # type: ignore[arg-type]
     assert [(note.what, note.node) for note in driver.notes] == [("refused", "t0")]
     assert "w0.1" in driver.notes[0].detail
 
 
 DELAYS = [1.0, 2.0, 30.0]
-"""Of the three trainers, in seconds."""
+"""Of the three clients, in seconds."""
 
 
 class Clock:
-    """The wall clock of an aggregator's process, which sends a heartbeat each second.
+    """The wall clock of a server's process, which sends a heartbeat each second.
 
     It collects what is reported.
     """
@@ -121,13 +119,13 @@ class Clock:
         )
         facts = Learner(self.condition).facts
         profile = profiles(self.condition, facts.samples)
-        mine = Presence(AGGREGATOR, "1", Profile(AGGREGATOR, 0), "init", "data", "code")
+        mine = Presence(SERVER, "1", Profile(SERVER, 0), "init", "data", "code")
         self.driver, self.reports = (
             Noting(ServerRole(self.condition, facts)),
             list[Any](),
         )
-        self.side = AggregatorSide(
-            self.driver.aggregator, mine, {"w0": self.condition.nodes[:]}, self.reports.append
+        self.side = ServerSide(
+            self.driver.server, mine, {"w0": self.condition.nodes[:]}, self.reports.append
         )
         self.driver.side = self.side
         self.present = [
@@ -135,7 +133,7 @@ class Clock:
             for node in self.condition.nodes
         ]
         self.side.received(
-            self.driver, Inbound("presence", "w0", AGGREGATOR, "w0.0", self.present, [], 0)
+            self.driver, Inbound("presence", "w0", SERVER, "w0.0", self.present, [], 0)
         )  # type: ignore[arg-type]
 
     def stalls_until(self, second: int) -> list[tuple[float, str]]:
@@ -176,7 +174,7 @@ def test_a_stall_is_reported_once_until_a_cycle_closes(monkeypatch: pytest.Monke
     clock = Clock(monkeypatch)
     due, grace = int(max(DELAYS)), int(clock.condition.limits.grace_s)
     assert clock.stalls_until(due + grace) == [], (
-        "the slowest trainer takes its time, which is no stall"
+        "the slowest client takes its time, which is no stall"
     )
     [(waited, table)] = clock.stalls_until(500)
     assert waited == due + grace + 1
@@ -186,7 +184,7 @@ def test_a_stall_is_reported_once_until_a_cycle_closes(monkeypatch: pytest.Monke
     assert len(clock.stalls_until(900)) == 1
 
 
-def test_a_stall_names_only_some_of_many_trainers(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_stall_names_only_some_of_many_clients(monkeypatch: pytest.MonkeyPatch) -> None:
     clock = Clock(monkeypatch, clients=40, buffer_size=40, concurrency=40)
     [(_, table)] = clock.stalls_until(100)
     assert table.count("works on") == 5
@@ -194,19 +192,19 @@ def test_a_stall_names_only_some_of_many_trainers(monkeypatch: pytest.MonkeyPatc
 
 
 class Peers(Clock):
-    """A started run whose first cycle has given an assignment to each of its three trainers."""
+    """A started run whose first cycle has given an assignment to each of its three clients."""
 
     def receive(self, kind: Any, src: str, *messages: Any, nodes: Sequence[str] = ()) -> list[str]:
         """Return the records about refused messages."""
         self.driver.notes.clear()
-        inbound = Inbound(kind, src, AGGREGATOR, "w0.0", [*messages], [*nodes], 0)
+        inbound = Inbound(kind, src, SERVER, "w0.0", [*messages], [*nodes], 0)
         self.side.received(self.driver, inbound)  # type: ignore[arg-type]
         return [note.what for note in self.driver.notes if isinstance(note, Fault)]
 
     def update(self, node: str, **changes: Any) -> Update:
-        """Return a valid answer to the open assignment of a trainer, with changes."""
-        row = next(row for row in self.driver.aggregator.roster.open.values() if row.node == node)
-        theta = self.driver.aggregator.model.weights["theta"]
+        """Return a valid answer to the open assignment of a client, with changes."""
+        row = next(row for row in self.driver.server.roster.open.values() if row.node == node)
+        theta = self.driver.server.model.weights["theta"]
         valid = Update(
             row.id,
             row.version,
@@ -227,7 +225,7 @@ def peers(monkeypatch: pytest.MonkeyPatch) -> Peers:
 
 
 def test_a_worker_that_nobody_has_started_is_refused(peers: Peers) -> None:
-    there = Presence("t0", "w0.0", peers.driver.aggregator.roster.devices["t0"], "i", "d", "c")
+    there = Presence("t0", "w0.0", peers.driver.server.roster.devices["t0"], "i", "d", "c")
     for worker, messages in (("ghost", [there]), ("w0", [there]), ("w0", []), ("ghost", [])):
         assert peers.receive("presence", worker, *messages) == ["refused"]
     peers.stalls_until(100)
@@ -257,7 +255,7 @@ def test_a_worker_is_invited_until_it_is_there(peers: Peers) -> None:
 @pytest.mark.parametrize("pause", [20, 200])
 def test_a_remote_worker_that_was_silent_is_back_with_its_next_packet(monkeypatch, sign, pause):
     peers = Peers(monkeypatch, buffer_size=2)
-    transport, members = peers.driver.transport, peers.driver.aggregator.roster.members
+    transport, members = peers.driver.transport, peers.driver.server.roster.members
     vars(transport).update(invite=lambda *_: None, beat=lambda *_: True)
     peers.side._invitations = {"w0": Invitation("run", {}, {}, "init", "data", "code")}
     peers.stalls_until(pause)
@@ -280,7 +278,7 @@ def test_a_remote_worker_that_was_silent_is_back_with_its_next_packet(monkeypatc
 
 def test_a_long_download_is_shown_and_is_no_stall(peers):
     model = Payload("full", {"theta": Tensor("float32", (450_000,), bytes(1_800_000))})
-    peers.side.outgoing(peers.driver, AGGREGATOR, "t0", Weights(0, model))
+    peers.side.outgoing(peers.driver, SERVER, "t0", Weights(0, model))
     said = []
     for second in range(1, 61):
         beat = Heartbeat("w0", "w0.0", [], 0, received=25_000 * second)
@@ -314,10 +312,10 @@ MISFITS: list[dict[str, Any]] = [
 def test_an_update_that_does_not_fit_is_refused_and_the_right_one_counts(
     peers: Peers, wrong: dict[str, Any]
 ) -> None:
-    roster = peers.driver.aggregator.roster
+    roster = peers.driver.server.roster
     for _ in range(REFUSALS - 1):
         assert peers.receive("message", "t1", peers.update("t1", **wrong)) == ["refused"]
-    assert peers.receive("message", "t0", peers.update("t1")) == ["duplicate"], "of another trainer"
+    assert peers.receive("message", "t0", peers.update("t1")) == ["duplicate"], "of another client"
     assert len(roster.open) == 3
     assert peers.receive("message", "t1", peers.update("t1")) == []
     assert peers.receive("message", "t0", peers.update("t0", **wrong)) == ["refused"]
@@ -330,15 +328,15 @@ def test_an_update_before_the_start_is_refused(peers: Peers) -> None:
     assert [peers.receive("message", "t1", peers.update("t1")) for _ in range(5)] == [
         ["refused"]
     ] * 5
-    assert len(peers.driver.aggregator.roster.open) == 3
-    assert peers.driver.aggregator.phase == "running"
+    assert len(peers.driver.server.roster.open) == 3
+    assert peers.driver.server.phase == "running"
 
 
 def test_a_worker_that_confirms_its_assignments_and_never_answers_is_restarted(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     peers = Peers(monkeypatch, limits={"compute_s": 60})
-    busy = [row.id for row in peers.driver.aggregator.roster.open.values()]
+    busy = [row.id for row in peers.driver.server.roster.open.values()]
     silent = []
     while not silent and peers.driver.now < 500 * SECOND:
         peers.receive("beat", "w0", Heartbeat("w0", "w0.0", busy, 0))
@@ -348,16 +346,16 @@ def test_a_worker_that_confirms_its_assignments_and_never_answers_is_restarted(
     assert peers.driver.now < 130 * SECOND
 
 
-def test_a_trainer_that_sends_only_nonsense_is_set_aside(peers: Peers) -> None:
-    aggregator = peers.driver.aggregator
+def test_a_client_that_sends_only_nonsense_is_set_aside(peers: Peers) -> None:
+    server = peers.driver.server
     for _ in range(REFUSALS):
         assert peers.receive("message", "t1", peers.update("t1", version=9)) == ["refused"]
-    assert [node for node, member in aggregator.roster.members.items() if member.gone] == ["t1"]
-    assert aggregator.phase == "running"
-    assert sorted(row.node for row in aggregator.roster.open.values()) == ["t0", "t2"]
+    assert [node for node, member in server.roster.members.items() if member.gone] == ["t1"]
+    assert server.phase == "running"
+    assert sorted(row.node for row in server.roster.open.values()) == ["t0", "t2"]
 
 
-NAMES = st.sampled_from(["t0", "t1", "w0", "w9", AGGREGATOR, ""])
+NAMES = st.sampled_from(["t0", "t1", "w0", "w9", SERVER, ""])
 NUMBERS = st.sampled_from([-1, 0, 1, 2, 3, 2**63 - 1])
 REALS = st.floats(allow_nan=True)
 TENSORS = st.builds(
@@ -391,10 +389,10 @@ def test_nothing_that_a_peer_sends_raises_or_changes_the_run(data: st.DataObject
     with pytest.MonkeyPatch.context() as patch:
         peers = Peers(patch, method={"type": "local_sgd", "lr": 0.1})
         if data.draw(st.booleans(), "stopped"):
-            peers.driver.deliver(AGGREGATOR, StopAsked("it is over", "INTERRUPTED"))
-        aggregator = peers.driver.aggregator
-        before = aggregator.phase, aggregator.roster.ledger, aggregator.accepts
+            peers.driver.deliver(SERVER, StopAsked("it is over", "INTERRUPTED"))
+        server = peers.driver.server
+        before = server.phase, server.roster.ledger, server.accepts
         for _ in range(REFUSALS - 1):
             kind = data.draw(st.sampled_from([*ANYTHING]), "kind")
             peers.receive(kind, data.draw(NAMES, "sender"), data.draw(ANYTHING[kind]))
-        assert (aggregator.phase, aggregator.roster.ledger, aggregator.accepts) == before
+        assert (server.phase, server.roster.ledger, server.accepts) == before

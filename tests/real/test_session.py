@@ -14,7 +14,7 @@ from random import Random
 import pytest
 
 from flame.core.messages import (
-    AGGREGATOR,
+    SERVER,
     Assign,
     Cancel,
     End,
@@ -54,7 +54,7 @@ def full(version: int) -> Payload:
 
 
 def dispatches() -> Dispatches:
-    """The aggregator's side, with trainer `t` of the worker incarnation `a`."""
+    """The server's side, with client `t` of the worker incarnation `a`."""
     end = Dispatches(RESEND, full)
     end.present("t", "a", 0)
     return end
@@ -67,7 +67,7 @@ def lost(end: Dispatches, now: int) -> list[tuple[str, Message]]:
     ]
 
 
-# ---- the aggregator's end
+# ---- the server's end
 
 
 def test_only_queries_follow_a_slow_assignment_and_ever_more_rarely() -> None:
@@ -152,7 +152,7 @@ def test_only_the_first_answer_counts() -> None:
     ]
 
 
-def test_a_returning_trainer_gets_its_open_assignment() -> None:
+def test_a_returning_client_gets_its_open_assignment() -> None:
     end = dispatches()
     end.send("t", assign(1), 0)
     assert end.present("t", "a", 1) == [assign(1, sent=1)]
@@ -203,7 +203,7 @@ def test_weights_are_kept_while_an_assignment_needs_them() -> None:
     assert end.present("t", "b", 1) == [weights(0), assign(2, kind="none", sent=1)]
 
 
-def test_a_difference_is_preceded_by_weights_if_the_trainer_lacks_its_base() -> None:
+def test_a_difference_is_preceded_by_weights_if_the_client_lacks_its_base() -> None:
     end = dispatches()
     end.send("t", assign(1), 0)
     end.close("t", 1, 0)
@@ -226,7 +226,7 @@ def test_a_difference_is_used_only_with_its_base(held: int | None, taken: bool) 
     assert answers.receive("t", new) == ((new if taken else None), None)
 
 
-def test_an_abandoned_trainer_has_no_open_assignment() -> None:
+def test_an_abandoned_client_has_no_open_assignment() -> None:
     end = dispatches()
     end.send("t", assign(1), 0)
     end.void("t")
@@ -235,7 +235,7 @@ def test_an_abandoned_trainer_has_no_open_assignment() -> None:
     assert not end.close("t", 1, 0)
 
 
-# ---- the trainers' end
+# ---- the clients' end
 
 
 def test_a_repeated_assignment_gets_the_same_update_without_a_new_computation() -> None:
@@ -278,7 +278,7 @@ def test_unneeded_weights_are_ignored() -> None:
 def test_a_new_incarnation_runs_an_old_assignment_before_the_open_one() -> None:
     """A late copy of an answered assignment may arrive.
 
-    The trainer can't handle it together with the open one.
+    The client can't handle it together with the open one.
     """
     end = Answers()
     end.receive("t", assign(5))
@@ -288,7 +288,7 @@ def test_a_new_incarnation_runs_an_old_assignment_before_the_open_one() -> None:
     assert end.receive("t", assign(9)) == (assign(9), None)
 
 
-def test_trainers_of_one_worker_are_independent() -> None:
+def test_clients_of_one_worker_are_independent() -> None:
     end = Answers()
     for node, number in (("t", 1), ("u", 2)):
         assert end.receive(node, assign(number)) == (assign(number), None)
@@ -305,7 +305,7 @@ def test_other_messages_are_passed_on() -> None:
 
 @dataclass
 class Life:
-    """One incarnation of the worker: what its trainers compute and have, and which ids they did."""
+    """One incarnation of the worker: what its clients compute and have, and which ids they did."""
 
     name: str
     answers: Answers = field(default_factory=Answers)
@@ -314,7 +314,7 @@ class Life:
     ran: set[tuple[str, int]] = field(default_factory=set)
 
     def take(self, node: str, msg: Message) -> None:
-        """Do what a trainer does. Raises where it couldn't handle the message."""
+        """Do what a client does. Raises where it couldn't handle the message."""
         assert node not in self.running, f"`{node}` runs {self.running[node]} and got {msg}"
         if isinstance(msg, Weights):
             self.held[node] = msg.version
@@ -333,7 +333,7 @@ NODES = ("t", "u")
 
 
 class Walk:
-    """A worker with two trainers, an aggregator, and the messages between them."""
+    """A worker with two clients, a server, and the messages between them."""
 
     def __init__(self, seed: int) -> None:
         self.rng = Random(seed)
@@ -368,7 +368,7 @@ class Walk:
         self.hits.update(f"{to} {msg.kind}" for msg in messages)
         self.bag += [(to, node, msg) for msg in messages]
 
-    # the aggregator
+    # the server
 
     def dispatch(self) -> None:
         node = self.rng.choice(NODES)
@@ -415,7 +415,7 @@ class Walk:
         for node, number in list(self.life.running.items()):
             del self.life.running[node]
             self.life.answers.sent(node, update(number))
-            self.put(AGGREGATOR, node, [update(number)])
+            self.put(SERVER, node, [update(number)])
 
     def beat(self) -> None:
         self.dispatches.on_heartbeat(list(NODES), self.life.answers.busy(), self.now)
@@ -432,7 +432,7 @@ class Walk:
                 self.deliver(*parcel)
 
     def deliver(self, to: str, node: str, msg: Message) -> None:
-        if to == AGGREGATOR:
+        if to == SERVER:
             if isinstance(msg, Query):
                 self.put("worker", node, self.dispatches.on_query(node, msg, self.now))
             elif self.dispatches.close(node, getattr(msg, "id", 0), 0):
@@ -441,7 +441,7 @@ class Walk:
             return
         deliver, repeat = self.life.answers.receive(node, msg)
         if repeat is not None:
-            self.put(AGGREGATOR, node, [repeat])
+            self.put(SERVER, node, [repeat])
         if deliver is not None:
             self.life.take(node, deliver)
 
@@ -487,9 +487,7 @@ def test_the_walks_cover_all_cases() -> None:
     hits = sum((finished_walk(seed).hits for seed in range(20)), Counter())
     assert hits["worker weights"] > 20
     assert hits["worker assign"] > sum(finished_walk(seed).serial for seed in range(20))
-    assert hits[f"{AGGREGATOR} update"] > sum(
-        len(finished_walk(seed).answered) for seed in range(20)
-    )
+    assert hits[f"{SERVER} update"] > sum(len(finished_walk(seed).answered) for seed in range(20))
     assert hits["die"] > 20
     assert min(hits[f"dispatch {kind}"] for kind in ("none", "full", "replay")) > 20
 

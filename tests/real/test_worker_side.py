@@ -8,11 +8,11 @@ import pytest
 
 import flame
 from flame.core.events import ComputeDone, Received, Remembered
-from flame.core.messages import AGGREGATOR, Assign, Heartbeat, Payload, Update
+from flame.core.messages import SERVER, Assign, Heartbeat, Payload, Update
 from flame.real.transport.gauge import Arriving
 from flame.real.transport.session import Answers
 from flame.real.worker_side import WorkerSide
-from flame.roles.client import trainers
+from flame.roles.client import clients
 from flame.runtime.compute.learner import Learner
 from tests.determinism.fake_process import inbound
 
@@ -26,7 +26,7 @@ def test_an_assignment_is_reported_until_its_update_has_left_the_process() -> No
         now=0,
     )
     side = WorkerSide("w0", "w0.0", [], lambda report: None)
-    side.outgoing(driver, "t0", AGGREGATOR, Update(7, 0, 0, 0, 0, Payload("update"), 8, 0.0, 0.0))
+    side.outgoing(driver, "t0", SERVER, Update(7, 0, 0, 0, 0, Payload("update"), 8, 0.0, 0.0))
     side.beat(driver)
     driver.is_behind = False
     side.beat(driver)
@@ -34,28 +34,28 @@ def test_an_assignment_is_reported_until_its_update_has_left_the_process() -> No
 
 
 @pytest.mark.parametrize(("heard", "replaced"), [("1", False), ("2", False), ("3", True)])
-def test_even_the_first_heartbeat_may_be_of_a_new_aggregator(heard: str, replaced: bool) -> None:
-    driver, side = Mock(), WorkerSide("w1", "w1.1", [], print, 10**12, aggregator=2)
-    side.received(driver, inbound("beat", AGGREGATOR, "", heard, []))
+def test_even_the_first_heartbeat_may_be_of_a_new_server(heard: str, replaced: bool) -> None:
+    driver, side = Mock(), WorkerSide("w1", "w1.1", [], print, 10**12, server=2)
+    side.received(driver, inbound("beat", SERVER, "", heard, []))
     assert driver.end.called == replaced
 
 
 @pytest.mark.parametrize("late", [1, 2, 3, 4])
 @pytest.mark.parametrize("oldest", [1, 2, 4])
-def test_a_late_copy_does_not_cost_a_restarted_trainer_its_memory(late: int, oldest: int) -> None:
+def test_a_late_copy_does_not_cost_a_restarted_client_its_memory(late: int, oldest: int) -> None:
     condition = flame.Condition(method="scaffold", stop={"cycles": 9})
     learner = Learner(condition)
 
-    def answer(trainer, answers, job):
+    def answer(client, answers, job):
         full = Payload("full", dict(learner.facts.init))
         assign, _ = answers.receive("t0", Assign(job, job, 0, 0, 0, 0, 1, 0, full, job - 1))
         if assign is None:
             return None
-        worked = learner.run(trainer.step(0, Received(AGGREGATOR, assign))[-1].request)
-        answers.sent("t0", trainer.step(1, ComputeDone(job, worked))[-1].msg)
+        worked = learner.run(client.step(0, Received(SERVER, assign))[-1].request)
+        answers.sent("t0", client.step(1, ComputeDone(job, worked))[-1].msg)
         return worked
 
-    first, again = (trainers(condition, learner.facts)["t0"] for _ in range(2))
+    first, again = (clients(condition, learner.facts)["t0"] for _ in range(2))
     done = {job: answer(first, Answers(), job) for job in range(1, 6)}
     for job in range(oldest, 5):
         again.step(0, Remembered(job, done[job].kept))

@@ -105,7 +105,7 @@ def test_speeds_have_a_mean_of_one_and_the_given_spread():
 
 
 @pytest.mark.slow
-def test_trainer_and_aggregator_record_the_same_varied_work(tmp_path):
+def test_client_and_server_record_the_same_varied_work(tmp_path):
     condition = flame.Condition(
         speed_variation={"sd": 0.3}, commit=["agg_goal"], stop={"cycles": 3}
     )

@@ -1,4 +1,4 @@
-"""Trainers that go away and come back: withheld updates, abandoned slots, and selection."""
+"""Clients that go away and come back: withheld updates, abandoned slots, and selection."""
 
 from contextlib import nullcontext
 from pathlib import Path
@@ -53,7 +53,7 @@ def test_a_synchronous_cycle_dispatches_as_many_as_it_still_needs(
 
 @pytest.mark.slow
 @pytest.mark.parametrize("shape", [SYNC, ASYNC], ids=["sync", "async"])
-def test_a_withheld_update_counts_when_its_trainer_is_back(
+def test_a_withheld_update_counts_when_its_client_is_back(
     shape: dict[str, Any], tmp_path: Any
 ) -> None:
     done = run(tmp_path, **shape)
@@ -70,7 +70,7 @@ def test_a_withheld_update_counts_when_its_trainer_is_back(
 
 @pytest.mark.slow
 @pytest.mark.parametrize("shape", [SYNC, ASYNC], ids=["sync", "async"])
-def test_a_slot_is_abandoned_after_the_exact_timeout_and_its_trainer_stays_busy(
+def test_a_slot_is_abandoned_after_the_exact_timeout_and_its_client_stays_busy(
     shape: dict[str, Any], tmp_path: Any
 ) -> None:
     done = run(tmp_path, **shape)
@@ -91,7 +91,7 @@ def test_a_slot_is_abandoned_after_the_exact_timeout_and_its_trainer_stays_busy(
 
 
 @pytest.mark.slow
-def test_trainers_believed_away_are_not_selected(tmp_path: Any) -> None:
+def test_clients_believed_away_are_not_selected(tmp_path: Any) -> None:
     done = run(tmp_path, **SYNC, awareness="oracular")
     given = traces(Condition.model_validate(AWAY | SYNC))
     dispatched = done.frame("dispatch").iter_rows(named=True)
@@ -106,7 +106,7 @@ def test_availability_is_judged_at_the_stamp_and_not_at_the_wall_clock(tmp_path:
     assert set(stage.answer(1, at=100).assigns) == {"t0"}
 
 
-def test_a_trainer_that_can_never_answer_gets_no_work(tmp_path: Path) -> None:
+def test_a_client_that_can_never_answer_gets_no_work(tmp_path: Path) -> None:
     """Otherwise the run would wait for its update for ever."""
     away = recorded(tmp_path, HERE, HERE, GONE)
     stage = Stage(condition(buffer_size=3, availability=away, awareness="none"))
@@ -119,7 +119,7 @@ def test_a_trainer_that_can_never_answer_gets_no_work(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_a_blacklist_of_all_trainers_ends_the_run(tmp_path: Path) -> None:
+def test_a_blacklist_of_all_clients_ends_the_run(tmp_path: Path) -> None:
     barred = {"type": "oort", "blacklist": 0, "blacklist_share": 1}
     done = run(tmp_path, **ASYNC | {"select": barred, "availability": {}})
     assert done.verdict == "STARVED"
@@ -149,7 +149,7 @@ def test_a_return_is_known_when_its_notice_has_come(awareness, notice_s, dispatc
 
 @pytest.mark.slow
 @pytest.mark.real
-def test_late_notices_send_work_to_absent_trainers_in_both_worlds(parity_ladder):
+def test_late_notices_send_work_to_absent_clients_in_both_worlds(parity_ladder):
     late = {"awareness": "notified", "availability": AWAY["availability"] | {"notice_s": 3000}}
     what = Condition.model_validate(AWAY | ASYNC | late)
     report = parity_ladder(what, real={"wait": False, "workers": 1})

@@ -1,4 +1,4 @@
-"""The trainer: one assignment at a time, and one update for each, at its due."""
+"""The client: one assignment at a time, and one update for each, at its due."""
 
 from dataclasses import replace
 from typing import Any
@@ -9,7 +9,7 @@ from flame.core.compute import Evaluated, Work, Worked
 from flame.core.effects import Compute, Emit, Send, Stop
 from flame.core.events import ComputeDone, ComputeFailed, Received, Remembered, Started
 from flame.core.machine import IllegalEvent
-from flame.core.messages import AGGREGATOR, Assign, End, Payload, Update, Weights
+from flame.core.messages import SERVER, Assign, End, Payload, Update, Weights
 from flame.core.profile import Profile
 from flame.core.rng import derive
 from flame.core.tensor import Tensor
@@ -28,7 +28,7 @@ RESULT = Worked({"delta": numbers(3.0, 4.0)}, 8, 0.7, 1.5, 5.0, passes=4, probes
 RELATIVE = {"commit_order": "arrival", "pacing": "relative"}
 
 
-def trainer(**changes: Any) -> ClientRole:
+def client(**changes: Any) -> ClientRole:
     return ClientRole(condition(**changes), Profile("t1", SECOND), LAYOUT)
 
 
@@ -36,7 +36,7 @@ def assigned(machine: ClientRole, assign: Assign = ASSIGN, now: int = 11 * SECON
     """Return the computation that an assignment starts."""
     (compute,) = [
         effect
-        for effect in machine.step(now, Received(AGGREGATOR, assign))
+        for effect in machine.step(now, Received(SERVER, assign))
         if isinstance(effect, Compute)
     ]
     return compute
@@ -50,7 +50,7 @@ def asked(machine: ClientRole, assign: Assign = ASSIGN) -> Work:
 
 
 def test_an_assignment_is_computed_with_the_received_weights() -> None:
-    compute = assigned(trainer(seed=5))
+    compute = assigned(client(seed=5))
     assert compute.job == 7
     assert compute.request == Work(
         "t1", 3, 1, derive(5, "perturb", "t1", 3, 1, 4), {"theta": THETA}
@@ -60,7 +60,7 @@ def test_an_assignment_is_computed_with_the_received_weights() -> None:
 def test_the_share_of_a_split_follows_from_the_assignments_id() -> None:
     method = {"type": "forward_gradient", "perturb": {"type": "split", "shares": 3}}
     seeds = [
-        asked(trainer(method=method), replace(ASSIGN, id=number)).seed for number in (7, 8, 9, 10)
+        asked(client(method=method), replace(ASSIGN, id=number)).seed for number in (7, 8, 9, 10)
     ]
     assert [seed % 3 for seed in seeds] == [1, 2, 0, 1]
 
@@ -70,25 +70,25 @@ def test_with_absolute_pacing_an_update_is_sent_at_its_due() -> None:
 
     So the transfer isn't added to D, and no clocks are compared.
     """
-    assert assigned(trainer(), now=111 * SECOND).not_before == 112 * SECOND
+    assert assigned(client(), now=111 * SECOND).not_before == 112 * SECOND
 
 
 def test_with_relative_pacing_an_update_is_sent_d_after_the_receipt() -> None:
-    assert assigned(trainer(**RELATIVE), now=111 * SECOND).not_before == 113 * SECOND
+    assert assigned(client(**RELATIVE), now=111 * SECOND).not_before == 113 * SECOND
 
 
 def test_an_update_repeats_its_assignment_and_has_the_stamp_of_its_due() -> None:
-    machine = trainer()
+    machine = client()
     assigned(machine)
     effects = machine.step(13 * SECOND, ComputeDone(7, RESULT, overrun=True))
     update = Update(7, 3, 1, 2, 12 * SECOND, Payload("update", RESULT.sent), 8, 0.7, 1.5)
-    assert [effect for effect in effects if isinstance(effect, Send)] == [Send(AGGREGATOR, update)]
+    assert [effect for effect in effects if isinstance(effect, Send)] == [Send(SERVER, update)]
     assert Emit(TaskSend(7, "t1", 12 * SECOND)) in effects
 
 
 def test_the_job_is_recorded() -> None:
-    machine = trainer()
-    received = machine.step(11 * SECOND, Received(AGGREGATOR, ASSIGN))[0]
+    machine = client()
+    received = machine.step(11 * SECOND, Received(SERVER, ASSIGN))[0]
     assert received == Emit(TaskRecv(7, "t1", 3, 1, 2, 10 * SECOND, 12 * SECOND))
     finished = machine.step(13 * SECOND, ComputeDone(7, RESULT, overrun=True))
     record = TrainerRound(7, "t1", 3, 1, 2, SECOND, True, 4, 2, 4, 0.7, 1.5, 5.0, 8, steps=1)
@@ -96,7 +96,7 @@ def test_the_job_is_recorded() -> None:
 
 
 def test_passes_add_up_over_jobs() -> None:
-    machine = trainer()
+    machine = client()
     for number in (7, 8):
         assigned(machine, replace(ASSIGN, id=number))
         finished = machine.step(0, ComputeDone(number, RESULT))
@@ -105,17 +105,17 @@ def test_passes_add_up_over_jobs() -> None:
 
 
 def test_a_lower_level_records_nothing_and_changes_nothing() -> None:
-    quiet, loud = ClientRole(condition(), Profile("t1", SECOND), LAYOUT, "commits"), trainer()
-    for event in (Received(AGGREGATOR, ASSIGN), ComputeDone(7, RESULT)):
+    quiet, loud = ClientRole(condition(), Profile("t1", SECOND), LAYOUT, "commits"), client()
+    for event in (Received(SERVER, ASSIGN), ComputeDone(7, RESULT)):
         done = [effect for effect in loud.step(0, event) if not isinstance(effect, Emit)]
         assert quiet.step(0, event) == done
 
 
 class TestWeights:
-    """The weights that a trainer has."""
+    """The weights that a client has."""
 
     def test_an_empty_payload_keeps_weights_and_u(self) -> None:
-        machine = trainer()
+        machine = client()
         assigned(machine, replace(ASSIGN, payload=Payload("full", {"theta": THETA, "u": U})))
         machine.step(0, ComputeDone(7, RESULT))
         assert asked(machine, replace(ASSIGN, id=8, payload=Payload("none"))).given == {
@@ -124,7 +124,7 @@ class TestWeights:
         }
 
     def test_new_weights_without_u_remove_it(self) -> None:
-        machine = trainer()
+        machine = client()
         assigned(machine, replace(ASSIGN, payload=Payload("full", {"theta": THETA, "u": U})))
         machine.step(0, ComputeDone(7, RESULT))
         assert asked(machine, replace(ASSIGN, id=8, version=4)).given == {"theta": THETA}
@@ -133,14 +133,14 @@ class TestWeights:
         with pytest.raises(
             IllegalEvent,
             match=(
-                r"trainer `t1` \(idle, version None\) got assign 7, which needs the weights of"
+                r"client `t1` \(idle, version None\) got assign 7, which needs the weights of"
                 r" version 3"
             ),
         ):
-            assigned(trainer(), replace(ASSIGN, payload=Payload("none")))
+            assigned(client(), replace(ASSIGN, payload=Payload("none")))
 
     def test_an_empty_payload_with_other_weights_is_illegal(self) -> None:
-        machine = trainer()
+        machine = client()
         assigned(machine)
         machine.step(0, ComputeDone(7, RESULT))
         with pytest.raises(
@@ -150,11 +150,9 @@ class TestWeights:
             assigned(machine, replace(ASSIGN, id=8, version=4, payload=Payload("none")))
 
     def test_a_new_incarnation_is_given_its_weights(self) -> None:
-        machine = trainer()
+        machine = client()
         assert (
-            machine.step(
-                0, Received(AGGREGATOR, Weights(3, Payload("full", {"theta": THETA, "u": U})))
-            )
+            machine.step(0, Received(SERVER, Weights(3, Payload("full", {"theta": THETA, "u": U}))))
             == []
         )
         assert asked(machine, replace(ASSIGN, payload=Payload("none"))).given == {
@@ -170,8 +168,8 @@ class TestMemory:
     """
 
     def scaffold(self, *answers: int) -> ClientRole:
-        """Return a trainer that has given these answers. Answer n leaves c = (n, n)."""
-        machine = trainer(task="toy", method="scaffold")
+        """Return a client that has given these answers. Answer n leaves c = (n, n)."""
+        machine = client(task="toy", method="scaffold")
         for number in answers:
             assigned(machine, replace(ASSIGN, id=number))
             machine.step(0, ComputeDone(number, replace(RESULT, kept=self.memory(number))))
@@ -201,7 +199,7 @@ class TestMemory:
         assert asked(machine, replace(ASSIGN, id=8, taken=7)).kept == self.memory(7)
 
     def test_only_a_method_that_remembers_needs_one(self) -> None:
-        assert asked(trainer(), replace(ASSIGN, taken=6)).kept == {}
+        assert asked(client(), replace(ASSIGN, taken=6)).kept == {}
         with pytest.raises(IllegalEvent, match="assign 7, which needs the memory of answer 6"):
             assigned(self.scaffold(), replace(ASSIGN, taken=6))
 
@@ -210,24 +208,24 @@ class TestIllegal:
     """The error names the machine, its state and the event."""
 
     def busy(self) -> ClientRole:
-        machine = trainer()
+        machine = client()
         assigned(machine)
         return machine
 
     def test_a_second_assign_while_busy(self) -> None:
         with pytest.raises(
             IllegalEvent,
-            match=r"trainer `t1` \(busy, job 7, version 3\) got Received.*Assign\(id=8",
+            match=r"client `t1` \(busy, job 7, version 3\) got Received.*Assign\(id=8",
         ):
-            self.busy().step(0, Received(AGGREGATOR, replace(ASSIGN, id=8)))
+            self.busy().step(0, Received(SERVER, replace(ASSIGN, id=8)))
 
     def test_weights_while_busy(self) -> None:
         with pytest.raises(IllegalEvent, match="busy, job 7"):
-            self.busy().step(0, Received(AGGREGATOR, Weights(3, Payload("full", {"theta": THETA}))))
+            self.busy().step(0, Received(SERVER, Weights(3, Payload("full", {"theta": THETA}))))
 
     def test_an_unexpected_result(self) -> None:
         with pytest.raises(IllegalEvent, match=r"idle, version None\) got ComputeDone"):
-            trainer().step(0, ComputeDone(7, RESULT))
+            client().step(0, ComputeDone(7, RESULT))
 
     def test_a_result_of_another_job(self) -> None:
         with pytest.raises(IllegalEvent, match=r"job 7, version 3\) got ComputeDone\(job=8"):
@@ -237,24 +235,24 @@ class TestIllegal:
         with pytest.raises(IllegalEvent, match="Evaluated"):
             self.busy().step(0, ComputeDone(7, Evaluated(1.0, 0.5, 8)))
 
-    def test_an_event_that_is_not_for_trainers(self) -> None:
+    def test_an_event_that_is_not_for_clients(self) -> None:
         with pytest.raises(IllegalEvent, match="got Started"):
-            trainer().step(0, Started())
+            client().step(0, Started())
 
 
 class TestEnd:
-    """A stopped trainer does nothing."""
+    """A stopped client does nothing."""
 
     def test_the_end_of_the_run(self) -> None:
-        machine = trainer()
-        assert machine.step(0, Received(AGGREGATOR, End("12 cycles"))) == [
+        machine = client()
+        assert machine.step(0, Received(SERVER, End("12 cycles"))) == [
             Stop("COMPLETED", "12 cycles")
         ]
-        assert machine.describe() == "trainer `t1` (stopped, version None)"
-        assert machine.step(0, Received(AGGREGATOR, ASSIGN)) == []
+        assert machine.describe() == "client `t1` (stopped, version None)"
+        assert machine.step(0, Received(SERVER, ASSIGN)) == []
 
     def test_a_job_that_fails_twice_names_node_job_and_error(self) -> None:
-        machine = trainer()
+        machine = client()
         assigned(machine)
         assert machine.step(0, ComputeFailed(7, "MemoryError: full")) == [
             Stop("CRASH", "`t1`: job 7 failed twice: MemoryError: full")

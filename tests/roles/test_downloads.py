@@ -1,4 +1,4 @@
-"""The shelf: from any version that a trainer has, what it is sent leads to the current weights."""
+"""The shelf: from any version that a client has, what it is sent leads to the current weights."""
 
 from typing import Any
 
@@ -105,11 +105,11 @@ class Server:
         return self.shelf.payload(held)
 
     def kinds(self) -> list[str]:
-        """Return the kind of payload for each version that a trainer can have."""
+        """Return the kind of payload for each version that a client can have."""
         return [self.sent(held).kind for held in range(self.shelf.version)]
 
     def after(self, held: int) -> dict[str, Tensor]:
-        """Return the weights of a trainer that had version `held`, after it applied its payload."""
+        """Return the weights of a client that had version `held`, after it applied its payload."""
         payload, at = self.sent(held), self.cycle.progress
         if payload.kind == "full":
             return payload.tensors
@@ -216,7 +216,7 @@ def test_a_log_that_takes_longer_than_the_grace_is_not_sent() -> None:
     assert Split(shares=2, of=MeanOf(probes=3)).random_count(LAYOUT) == 3 * 315
 
 
-def test_trainers_in_one_process_apply_a_log_once(monkeypatch: Any) -> None:
+def test_clients_in_one_process_apply_a_log_once(monkeypatch: Any) -> None:
     server = Server()
     for _ in range(20):
         server.commit()

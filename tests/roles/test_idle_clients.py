@@ -43,8 +43,8 @@ def phones(tmp_path):
     return {"trace": "file", "path": str(tmp_path / "phones.json"), "reuse": True}
 
 
-def crowd(trainers, updates=40, **changes):
-    sizes = {"clients": trainers, "buffer_size": 4, "concurrency": 4, "stop": {"accepts": updates}}
+def crowd(clients, updates=40, **changes):
+    sizes = {"clients": clients, "buffer_size": 4, "concurrency": 4, "stop": {"accepts": updates}}
     usual = {"select": "random", "delays": {"lognormal": {}}, "refill": "at_arrival"}
     return condition(**usual | sizes | changes)
 
@@ -206,8 +206,8 @@ def test_an_unfolding_trace_answers_as_the_whole_one(kind, scale):
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_shared_traces_change_the_free_trainers_as_separate_ones_do(phones, seed):
-    """The next return is also held against a search of all trainers."""
+def test_shared_traces_change_the_free_clients_as_separate_ones_do(phones, seed):
+    """The next return is also held against a search of all clients."""
     given, random = crowd(80, availability=phones), Random(seed)
     shared, later = traces(given), dict.fromkeys(["t03", "t40"])
     devices = {node: Profile(node, seconds(5)) for node in given.nodes}
@@ -236,7 +236,7 @@ def test_shared_traces_change_the_free_trainers_as_separate_ones_do(phones, seed
         rosters[0] = pickle.loads(pickle.dumps(rosters[0]))
 
 
-def test_free_trainers_survive_a_pickle_and_give_their_columns():
+def test_free_clients_survive_a_pickle_and_give_their_columns():
     nodes = Names(12)
     free = FreeNodes(nodes, {node: 10 + nodes.index(node) for node in reversed(nodes)})
     for node in ("t02", "t11", "t00"):
@@ -251,7 +251,7 @@ def test_free_trainers_survive_a_pickle_and_give_their_columns():
 
 
 @pytest.mark.parametrize("seed", range(8))
-def test_feddance_skips_only_trainers_that_cant_win(seed):
+def test_feddance_skips_only_clients_that_cant_win(seed):
     random, nodes = Random(seed), Names(60)
     members = {node: Member(Profile(node, 1)) for node in nodes}
     members["t07"].count, members["t07"].loss = 1, (loss := random.choice([-1.0, 0.0, 2.0]))

@@ -1,4 +1,4 @@
-"""The roster: a trainer has at most one assignment, and each assignment ends exactly once."""
+"""The roster: a client has at most one assignment, and each assignment ends exactly once."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -51,7 +51,7 @@ def test_an_assignment_has_its_due_and_progress() -> None:
         (90, Legs(0, 500), 700),
     ],
 )
-def test_a_trainer_must_be_available_when_it_sends_its_update(
+def test_a_client_must_be_available_when_it_sends_its_update(
     stamp: int, legs: Legs, due: int
 ) -> None:
     """It is away from 100 to 200, and works for 10."""
@@ -63,7 +63,7 @@ def test_a_trainer_must_be_available_when_it_sends_its_update(
     )
 
 
-def test_an_update_sent_before_its_trainer_leaves_for_good_arrives() -> None:
+def test_an_update_sent_before_its_client_leaves_for_good_arrives() -> None:
     roster = roster_of("t0", traces={"t0": Trace.of([(100, "UN_AVL")])})
     assert roster.times.due("t0", 80, Legs(5, 50)) == 145
     assert roster.times.due("t0", 95, Legs(0, 0)) is None
@@ -96,7 +96,7 @@ def test_only_what_was_taken_can_be_closed() -> None:
         roster.close([row.id])
 
 
-def test_the_open_assignment_of_a_leaving_trainer_ends() -> None:
+def test_the_open_assignment_of_a_leaving_client_ends() -> None:
     roster = roster_of("t0")
     row = roster.dispatch("t0", 0, Progress(), "full")
     assert roster.leave("t0") is row
@@ -138,7 +138,7 @@ def test_the_digest_shows_whether_histories_are_equal() -> None:
 
 
 class TestFreeNodes:
-    """A list of free trainers with access in O(1), and a fingerprint of the set."""
+    """A list of free clients with access in O(1), and a fingerprint of the set."""
 
     @pytest.mark.slow
     @given(st.lists(st.sampled_from(NODES)), st.booleans())
@@ -210,7 +210,7 @@ class Unsearched(Names):
         raise AssertionError("the free nodes were walked over")
 
 
-def test_no_operation_iterates_over_the_free_trainers() -> None:
+def test_no_operation_iterates_over_the_free_clients() -> None:
     """The cost of a dispatch must not grow with the number of clients."""
     roster = roster_of(*NODES[1:])
     roster.free._nodes = Unsearched(len(NODES))
@@ -225,7 +225,7 @@ def test_no_operation_iterates_over_the_free_trainers() -> None:
 
 
 class RosterMachine(RuleBasedStateMachine):
-    """Random operations, compared with a simple model: a list of rows and a set of trainers."""
+    """Random operations, compared with a simple model: a list of rows and a set of clients."""
 
     def __init__(self) -> None:
         super().__init__()

@@ -22,7 +22,7 @@ def started(**changes: object) -> Stage:
 
 
 def one_at_a_time(**changes: object) -> Stage:
-    """Return a stage with one trainer and K = C = 1: an update each second closes a cycle."""
+    """Return a stage with one client and K = C = 1: an update each second closes a cycle."""
     return started(clients=1, buffer_size=1, concurrency=1, **changes)
 
 
@@ -160,7 +160,7 @@ class TestEvaluation:
         assert len(stage.scored(1).records(AggEval)) == 2
         assert stage.scored(3).stop is not None
 
-    def test_a_trainer_lost_after_the_stop_is_only_reported(self) -> None:
+    def test_a_client_lost_after_the_stop_is_only_reported(self) -> None:
         stage = one_at_a_time(stop={"cycles": 1}, eval={"every": 1})
         stage.answer(1)
         step = stage.step(PeerDown("t0", "gone"))

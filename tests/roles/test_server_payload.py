@@ -1,4 +1,4 @@
-"""What the aggregator sends to trainers: weights, the direction u, and server memory."""
+"""What the server sends to clients: weights, the direction u, and server memory."""
 
 from typing import Any
 
@@ -23,7 +23,7 @@ GUIDED: dict[str, Any] = {"type": "forward_gradient", "perturb": "guided"}
 SEEDS: dict[str, Any] = {"type": "forward_gradient", "up": "seeds"}
 
 
-def one_trainer(**changes: Any) -> Stage:
+def one_client(**changes: Any) -> Stage:
     """Return a stage with K = C = 1 and two bins, which commits in each second cycle."""
     plain = {
         "clients": 1,
@@ -45,7 +45,7 @@ def rounds(stage: Stage, count: int) -> list[StepEffects]:
 
 
 def test_the_record_says_which_kind_was_sent() -> None:
-    stage = one_trainer(payload={"down": "once_per_version"})
+    stage = one_client(payload={"down": "once_per_version"})
     recorded = [step.records(Dispatch)[0].payload for step in rounds(stage, 3)]
     assert recorded == ["full", "none", "full"]
 
@@ -90,7 +90,7 @@ def test_one_step_may_send_more_versions_than_a_rule_reaches_back_to(down: str) 
 
 def test_u_goes_with_weights_for_odd_bins_from_version_1_on() -> None:
     """With the bins 0 0 1 1 0 0, u is the unweighted sum of the last committed bin's uploads."""
-    steps = rounds(one_trainer(method=GUIDED), 6)
+    steps = rounds(one_client(method=GUIDED), 6)
     assert [sorted(step.assigns["t0"].payload.tensors) for step in steps] == [
         ["theta"],
         ["theta"],
@@ -103,12 +103,12 @@ def test_u_goes_with_weights_for_odd_bins_from_version_1_on() -> None:
 
 
 def test_u_comes_from_the_previous_bin() -> None:
-    steps = rounds(one_trainer(method=GUIDED), 8)
+    steps = rounds(one_client(method=GUIDED), 8)
     assert vector(steps[6].assigns["t0"].payload.tensors["u"]).tolist() == [11.0, 0.0]
 
 
 def test_u_waits_for_a_payload_of_weights() -> None:
-    steps = rounds(one_trainer(method=GUIDED, payload={"down": "once_per_version"}), 4)
+    steps = rounds(one_client(method=GUIDED, payload={"down": "once_per_version"}), 4)
     assert [sorted(step.assigns["t0"].payload.tensors) for step in steps] == [
         ["theta"],
         [],
@@ -127,7 +127,7 @@ def test_server_memory_of_a_method_is_sent_with_theta() -> None:
         assert vector(stage.step(answer).assigns["t0"].payload.tensors["c"]).tolist() == c
 
 
-def test_an_assignment_names_the_last_accepted_answer_of_its_trainer() -> None:
+def test_an_assignment_names_the_last_accepted_answer_of_its_client() -> None:
     stage = Stage(condition(clients=2, buffer_size=1, concurrency=2, staleness="same_bin"))
     assert {assign.taken for assign in stage.start().assigns.values()} == {0}
     assert stage.answer(1).assigns["t0"].taken == 1
@@ -136,7 +136,7 @@ def test_an_assignment_names_the_last_accepted_answer_of_its_trainer() -> None:
 
 
 def test_an_assignment_has_its_progress_and_the_time_of_sending() -> None:
-    stage = one_trainer()
+    stage = one_client()
     stage.start()
     assign = stage.answer(1, at=1.75).assigns["t0"]  # late by the wall
     assert (assign.id, assign.version, assign.bin, assign.iteration) == (2, 0, 0, 1)
@@ -148,7 +148,7 @@ def test_an_assignment_has_its_progress_and_the_time_of_sending() -> None:
 
 
 def test_a_commit_does_not_modify_sent_tensors() -> None:
-    stage = one_trainer()
+    stage = one_client()
     first = stage.start().assigns["t0"].payload.tensors["theta"]
     stage.answer(1, 5.0, 5.0)
     stage.answer(2, 5.0, 5.0)
@@ -167,7 +167,7 @@ class TestLegs:
     )
     def test_by_hand(self, down: str, legs: list[float]) -> None:
         steps = rounds(
-            one_trainer(
+            one_client(
                 network=self.WAN, payload={"down": down}, commit=[{"type": "cap", "max": 5}]
             ),
             2,
@@ -181,7 +181,7 @@ class TestLegs:
 
     def test_u_is_sent_too(self) -> None:
         """The direction for guided perturbations adds 32 bytes in version 1 and odd bins."""
-        steps = rounds(one_trainer(network=self.WAN, method=GUIDED), 3)
+        steps = rounds(one_client(network=self.WAN, method=GUIDED), 3)
         assigns = [step.assigns["t0"] for step in steps]
         assert [assign.due - assign.stamp for assign in assigns] == [
             round(legs * SECOND) for legs in (2.7, 2.7, 3.7)
@@ -207,18 +207,18 @@ class TestLegs:
         ids=str,
     )
     def test_the_modelled_bytes_are_those_of_the_upload(self, changes: dict[str, Any]) -> None:
-        """The due is computed from the bytes that the trainer then sends."""
+        """The due is computed from the bytes that the client then sends."""
         of = condition(task="toy", network=self.WAN, **changes)
         learner = Learner(of)
         layout = learner.facts.layout
-        trainer = ClientRole(of, Profile("t0", SECOND), layout=layout)
+        client = ClientRole(of, Profile("t0", SECOND), layout=layout)
         assign = Assign(1, 0, 0, 0, 0, 0, 2 * SECOND, 0, Payload("full", dict(learner.facts.init)))
         (asked,) = [
             effect
-            for effect in trainer.step(0, Received("aggregator", assign))
+            for effect in client.step(0, Received("aggregator", assign))
             if isinstance(effect, Compute)
         ]
-        done = trainer.step(2 * SECOND, ComputeDone(1, learner.run(asked.request)))
+        done = client.step(2 * SECOND, ComputeDone(1, learner.run(asked.request)))
         (sent,) = [effect.msg for effect in done if isinstance(effect, Send)]
         assert isinstance(sent, Update)
         assert (

@@ -1,4 +1,4 @@
-"""Trainers that join, leave or get lost.
+"""Clients that join, leave or get lost.
 
 Planned changes are rows of the inbox, unplanned ones are intrusions.
 """
@@ -25,7 +25,7 @@ class TestPlanned:
         assert step.assigns["t2"].stamp == 1_500_000_000
         assert step.records(Peer) == [Peer("t2", up=True, why="planned", planned=True)]
 
-    def test_a_leaving_trainer_loses_its_open_assignment(self) -> None:
+    def test_a_leaving_client_loses_its_open_assignment(self) -> None:
         stage = self.stage()
         stage.start()
         stage.answer(1)
@@ -41,9 +41,9 @@ class TestPlanned:
 
 
 class TestLost:
-    """A lost trainer is an intrusion: its assignment is void, and the run continues."""
+    """A lost client is an intrusion: its assignment is void, and the run continues."""
 
-    def test_an_unreleased_update_of_a_lost_trainer_is_void(self) -> None:
+    def test_an_unreleased_update_of_a_lost_client_is_void(self) -> None:
         stage = Stage(condition(clients=4))
         stage.start()
         stage.answer(2)  # waits for t0's
@@ -51,7 +51,7 @@ class TestLost:
         stage.answer(1)
         assert stage.machine.accepts == 1
 
-    def test_a_lost_idle_trainer_is_not_selected_again(self) -> None:
+    def test_a_lost_idle_client_is_not_selected_again(self) -> None:
         stage = Stage(condition(buffer_size=1, concurrency=1))
         stage.start()
         stage.step(PeerDown("t1", "gone"))
@@ -66,7 +66,7 @@ class TestLost:
         assert again.records(Intrusion)[0].voided == []
         assert stage.machine.membership.voids == 1
 
-    def test_a_trainer_lost_before_its_planned_join_never_joins(self) -> None:
+    def test_a_client_lost_before_its_planned_join_never_joins(self) -> None:
         """Otherwise it would get work, and the run would wait for it for ever."""
         stage = Stage(condition(population={"joins": {"t2": 1.5}}))
         stage.start()
@@ -77,7 +77,7 @@ class TestLost:
         assert "t2" not in stage.answer(1).assigns | stage.answer(2).assigns
         assert "t2" not in stage.machine.roster.members
 
-    def test_losing_too_many_trainers_ends_the_run(self) -> None:
+    def test_losing_too_many_clients_ends_the_run(self) -> None:
         stage = Stage(condition())
         stage.start()
         stage.step(PeerDown("t0", "gone"))

@@ -1,4 +1,4 @@
-"""The records of the aggregator: selections, dispatches, closed cycles, and why a run is stuck."""
+"""The records of the server: selections, dispatches, closed cycles, and why a run is stuck."""
 
 from math import log, sqrt
 from typing import Any
@@ -24,7 +24,7 @@ from flame.telemetry.records import (
 from tests.stage import Stage, StepEffects, condition, fingerprint
 
 
-def test_a_selection_records_the_eligible_trainers() -> None:
+def test_a_selection_records_the_eligible_clients() -> None:
     stage = Stage(condition(clients=4, concurrency=3))
     (first,) = stage.start().records(Selection)
     assert (first.candidates, first.eligible, first.chosen, first.in_flight, first.pending) == (
@@ -43,7 +43,7 @@ def test_a_selection_records_the_eligible_trainers() -> None:
     assert second.at.cycle == 1  # after the close
 
 
-def test_a_selection_records_the_scores_of_the_chosen_trainers() -> None:
+def test_a_selection_records_the_scores_of_the_chosen_clients() -> None:
     stage = Stage(condition(buffer_size=1, concurrency=2, clients=2, select="async_oort"))
     (first,) = stage.start().records(Selection)
     assert first.scores == [
@@ -177,7 +177,7 @@ def table(stage: Stage) -> list[str]:
 
 
 class TestStuckTable:
-    """A line for each trainer, but only for some of many."""
+    """A line for each client, but only for some of many."""
 
     def test_each_state_is_described(self) -> None:
         stage = Stage(

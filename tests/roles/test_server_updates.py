@@ -1,4 +1,4 @@
-"""Updates at the aggregator: illegal, ignored, diverged, stale and accepted ones."""
+"""Updates at the server: illegal, ignored, diverged, stale and accepted ones."""
 
 from dataclasses import replace
 from math import inf, nan
@@ -28,7 +28,7 @@ class TestIllegal:
         with pytest.raises(
             IllegalEvent,
             match=(
-                r"^aggregator \(running, round 1, 3 in flight\) got"
+                r"^server \(running, round 1, 3 in flight\) got"
                 r" Received.*End"
             ),
         ):
@@ -82,7 +82,7 @@ class TestIllegal:
 class TestDropped:
     """An unexpected message is counted as a fault, and changes nothing."""
 
-    def test_an_answer_from_another_trainer(self) -> None:
+    def test_an_answer_from_another_client(self) -> None:
         stage = started()
         msg = stage.update(1).msg
         step = stage.step(Received("t1", msg))
@@ -127,7 +127,7 @@ class TestDiverged:
         assert stage.answer(2, 0.0, value).stop is None, "it isn't the second one in a row"
         assert (stage.machine.accepts, stage.machine.rejects) == (1, 2)
 
-    def test_one_trainer_cannot_end_the_run(self) -> None:
+    def test_one_client_cannot_end_the_run(self) -> None:
         stage = started(buffer_size=1, delays={"values": [1, 50, 50]})
         for assign in (1, 4, 5, 6, 7):
             assert stage.answer(assign, 0.0, nan).stop is None
@@ -168,7 +168,7 @@ class TestStalenessAndSlots:
         step = stage.answer(3)
         return stage, step.records(Accepted)
 
-    def test_exact_rejects_a_late_update_and_frees_its_trainer(self) -> None:
+    def test_exact_rejects_a_late_update_and_frees_its_client(self) -> None:
         stage, (judged,) = self.straggler("exact")
         assert (judged.accepted, judged.reason, judged.rate) == (
             False,

@@ -1,4 +1,4 @@
-"""A task whose trainers can be computed together."""
+"""A task whose clients can be computed together."""
 
 from typing import Any
 
@@ -14,7 +14,7 @@ class Centred(nn.Module):
 
 
 class Mlp(flame.Task):
-    """Samples of a random linear map. uneven: the trainers have 3, 4, 5, ... samples."""
+    """Samples of a random linear map. uneven: the clients have 3, 4, 5, ... samples."""
 
     dropout: float = 0.0
     norm: bool = False

@@ -86,10 +86,10 @@ def test_spilled_memory_is_resumed_in_another_place(is_damaged, tmp_path, monkey
 
 
 @pytest.mark.slow
-def test_idle_trainers_keep_no_outdated_weights(tmp_path):
+def test_idle_clients_keep_no_outdated_weights(tmp_path):
     of = wide(clients=24, stop={"rounds": 11})
     run = flame.run(of, flame.World(checkpoint=10), runs=tmp_path)
-    assert Checkpoint.read(run.path).state.aggregator.cycle.progress.model_version == 10
+    assert Checkpoint.read(run.path).state.server.cycle.progress.model_version == 10
     assert (run.path / "checkpoint").stat().st_size // MODEL == 1, "only the current model"
 
 

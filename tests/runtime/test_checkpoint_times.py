@@ -44,7 +44,7 @@ class Stopping(Ui):
 def test_a_stopped_run_keeps_all_its_rounds(baseline, tmp_path):
     condition = flame.Condition(baseline=baseline, stop={"rounds": 6})
     stopped = flame.run(condition, runs=tmp_path, ui=Stopping())
-    assert Checkpoint.read(stopped.path).state.aggregator.cycle.progress.model_version == 3
+    assert Checkpoint.read(stopped.path).state.server.cycle.progress.model_version == 3
     resumed = flame.run(condition, runs=tmp_path, resume=True)
     whole = flame.run(condition, runs=tmp_path / "whole")
     assert resumed.path == stopped.path

@@ -24,10 +24,10 @@ from flame.core.events import (
     TimerKey,
 )
 from flame.core.machine import IllegalEvent
-from flame.core.messages import AGGREGATOR, End
+from flame.core.messages import SERVER, End
 from flame.core.profile import Profile
 from flame.core.time import SECOND
-from flame.roles.client import ClientRole, trainers
+from flame.roles.client import ClientRole, clients
 from flame.roles.server import ServerRole
 from flame.runtime.codec import size
 from flame.runtime.compute.executors import Finished, Inline, Ticket
@@ -108,7 +108,7 @@ def simulated(
     facts, steps, ledger = Learner(of).facts, Steps(), how.pop("sink", None) or Records()
     world = Simulation(
         ServerRole(of, facts),
-        trainers(of, facts),
+        clients(of, facts),
         executor or Inline(Learner(of)),
         steps,
         ledger,
@@ -140,7 +140,7 @@ def test_the_clock_jumps_forward_to_the_next_event() -> None:
     updates = [
         (now, event.msg.stamp)
         for node, now, event, _, _ in steps.steps
-        if node == AGGREGATOR and isinstance(event, Received)
+        if node == SERVER and isinstance(event, Received)
     ]  # type: ignore[union-attr]
     assert len(updates) > 6
     assert all(now == stamp for now, stamp in updates)
@@ -173,7 +173,7 @@ def test_long_work_due_after_the_end_is_never_computed(monkeypatch: pytest.Monke
 class TestCrash:
     """A second failure ends the run, and the end is recorded."""
 
-    def test_a_job_of_a_trainer(self) -> None:
+    def test_a_job_of_a_client(self) -> None:
         outcome, _, ledger = simulated(
             SMALL, Answering(SMALL, work=Finished(None, "MemoryError: full", 0.0))
         )
@@ -204,7 +204,7 @@ class TestCrash:
         with pytest.raises(
             IllegalEvent,
             match=(
-                r"^aggregator \(running.*update 1 of `t0`.*\n  step 5 at 00:00:01\.000"
+                r"^server \(running.*update 1 of `t0`.*\n  step 5 at 00:00:01\.000"
                 r" virtual\nhint: .*--until 5"
             ),
         ):
@@ -223,10 +223,10 @@ class TestWatching:
         assert all(record.wall_s >= 0 for record in ledger.of(AggRound))
         assert all(record.phases == {"compute": seconds} for record in ledger.of(TrainerRound))
 
-    def test_a_record_has_its_time_and_the_aggregators_stamp(self) -> None:
+    def test_a_record_has_its_time_and_the_servers_stamp(self) -> None:
         for node, t_ns, stamp_ns, record in simulated(SMALL)[2].lines:
             assert (stamp_ns is None) == (
-                node != AGGREGATOR or (isinstance(record, Comm) and record.direction == "up")
+                node != SERVER or (isinstance(record, Comm) and record.direction == "up")
             )
             assert stamp_ns is None or stamp_ns <= t_ns
 
@@ -295,7 +295,7 @@ def test_messages_are_passed_by_reference_unless_encoded(
 
 
 class Puppet:
-    """An aggregator with given effects for each event."""
+    """A server with given effects for each event."""
 
     released: Sequence[TimerKey] = ()
     model = SimpleNamespace(weights={"theta": np.zeros(1)})
@@ -403,14 +403,14 @@ class TestOrder:
             played({"Started": [timer(1, 10)]})
 
 
-def test_a_trainer_that_stops_does_not_end_the_run() -> None:
+def test_a_client_that_stops_does_not_end_the_run() -> None:
     """Its Stop concerns only itself. A crash would end the run."""
-    trainer = ClientRole(SMALL, Profile("t0", SECOND), Learner(SMALL).facts.layout)
+    client = ClientRole(SMALL, Profile("t0", SECOND), Learner(SMALL).facts.layout)
     puppet = Puppet(
         {"Started": [Send("t0", End("over")), timer(1, 10)], 1: [Stop("COMPLETED", "mine")]}
     )
     outcome = Simulation(
-        puppet, {"t0": trainer}, Inline(Learner(SMALL)), NoJournal(), Records()
+        puppet, {"t0": client}, Inline(Learner(SMALL)), NoJournal(), Records()
     ).run()  # type: ignore[arg-type]
     assert outcome.reason == "mine"
     assert [what for _, what in puppet.heard] == ["Started", 1]

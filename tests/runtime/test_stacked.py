@@ -1,4 +1,4 @@
-"""Work that is computed together gives what each trainer computes alone."""
+"""Work that is computed together gives what each client computes alone."""
 
 from itertools import product
 from pathlib import Path
@@ -21,7 +21,7 @@ from flame.vectors import tensor, vector
 
 
 class Picky(flame.LocalSgd):
-    """Fails for trainer t2."""
+    """Fails for client t2."""
 
     def work(self, task: Any, given: Any) -> Any:
         if given.client == "t2" and given.version:
@@ -104,7 +104,7 @@ def test_a_stack_takes_one_call(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.mark.parametrize("method", ["local_sgd", "scaffold"])
 def test_plain_steps_on_unequal_batches_share_their_passes(method, monkeypatch) -> None:
-    """The trainers have 3 to 10 samples. Six take two steps or three, and two only one."""
+    """The clients have 3 to 10 samples. Six take two steps or three, and two only one."""
     of, passes = learner({"type": method, "batch_size": 4}, uneven=True), []
     inner = Descents._pass
     monkeypatch.setattr(Descents, "_pass", lambda *given: passes.append(given[2]) or inner(*given))
@@ -120,7 +120,7 @@ def test_batches_whose_samples_depend_on_each_other_are_not_padded(task) -> None
         assert vector(one.sent["delta"]) == pytest.approx(vector(two.sent["delta"]), abs=1e-6)
 
 
-def test_a_failure_is_the_one_trainers_alone() -> None:
+def test_a_failure_is_the_one_clients_alone() -> None:
     executor = Stacked(learner(f"{__name__}:Picky"))
     tickets = [executor.submit(work) for work in works(executor._learner)]
     errors = [ticket.wait().error for ticket in tickets]

@@ -1,4 +1,4 @@
-"""Each transcript shows what the aggregator does today.
+"""Each transcript shows what the server does today.
 
 `pytest --update-scenarios` writes them again. Review the diff.
 """

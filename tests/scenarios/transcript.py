@@ -1,12 +1,12 @@
-"""Transcripts: a condition, followed by events and what the aggregator did after each.
+"""Transcripts: a condition, followed by events and what the server did after each.
 
     # what it shows
     condition: {buffer_size: 2, concurrency: 3}  YAML, over `tests.stage.PLAIN`; also `init: [0, 0]`
     ---
-    start                                    all trainers are there, and the run is ready
+    start                                    all clients are there, and the run is ready
       t0 <- assign 1: ...                    indented: the expected output, written by `play`
 
-Events: `up NODE ...`, `ready`, `start` (both, for all trainers), `update ID [(D, D)]`, `timer RANK
+Events: `up NODE ...`, `ready`, `start` (both, for all clients), `update ID [(D, D)]`, `timer RANK
 [NODE]`, `eval VERSION SCORE`, `failed VERSION WHY`, `down NODE WHY` and `stop WHY`.
 
 Each may end with `at SECONDS`. Otherwise an update arrives at its due, and other events happen at
@@ -44,7 +44,7 @@ EVENT = re.compile(r"(?P<verb>\w+)(?P<rest>.*?)(?:\s+at (?P<at>[\d.]+))?$")
 
 
 def play(text: str) -> str:
-    """Return the transcript with today's output of the aggregator."""
+    """Return the transcript with today's output of the server."""
     head, mark, body = text.partition("\n---\n")
     if not mark:
         raise ValueError("a transcript has a line `---` between its condition and its events")

@@ -54,8 +54,8 @@ def test_state_does_not_reach_the_next_run(
     settings = {"baseline": "fedavg", "select": "leaving:Leaving", "stop": {"rounds": 1}}
     conditions = [flame.Condition(**settings, seed=seed) for seed in (1, 2)]
     jobs = [QueuedRun(each, flame.World(), "two", tmp_path / "runs") for each in conditions]
-    crew = RunQueue(Processes(1), print)
-    ends = [end for _, end in crew.carry_out(jobs, lambda job: crew.run(job, Ui()))]
+    run_queue = RunQueue(Processes(1), print)
+    ends = [end for _, end in run_queue.carry_out(jobs, lambda job: run_queue.run(job, Ui()))]
     del sys.modules["leaving"]
     assert [getattr(end, "verdict", end) for end in ends] == ["COMPLETED"] * 2
     launchers = {(end.path / "launcher.json").read_text() for end in ends}

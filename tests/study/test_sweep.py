@@ -224,11 +224,11 @@ def test_a_killed_simulation_does_not_stop_the_others(
 
     def make(cycles: int) -> End:
         job = QueuedRun(conditions[cycles], World(), "small", tmp_path)
-        return crew.run(job, Ui() if cycles == 4 else Killer())
+        return run_queue.run(job, Ui() if cycles == 4 else Killer())
 
     conditions = {n: load(registry(n)).swept("steps")[0][1].condition for n in (10**6, 4)}
-    crew = RunQueue(Processes(2), print)
-    ends = dict(crew.carry_out(conditions, make))
+    run_queue = RunQueue(Processes(2), print)
+    ends = dict(run_queue.carry_out(conditions, make))
     assert "killed; if memory ran out" in ends[10**6]
     assert ends[4].verdict == "COMPLETED"
 

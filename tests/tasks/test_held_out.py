@@ -8,7 +8,7 @@ import polars as pl
 import pytest
 
 import flame
-from flame.analysis.held_out import over_trainers
+from flame.analysis.held_out import over_clients
 from flame.config import Condition
 from flame.core.compute import Evaluate, Work, Worked
 from flame.errors import ConfigError
@@ -94,20 +94,20 @@ def test_tasks_without_a_score_are_refused() -> None:
         assert_refused(lambda of=of: Learner(of), "eval.held_out", task)
 
 
-def test_each_trainer_counts_once_with_its_last_score() -> None:
+def test_each_client_counts_once_with_its_last_score() -> None:
     scores = pl.DataFrame(
         [(5, "a", 0.0), (20, "a", 1.0), (10, "b", 0.5), (30, "c", 0.0)],
         ["at", "trainer", "held_out"],
         orient="row",
     )
-    table = over_trainers(scores, pl.Series([20, 4, 10, 40]))
+    table = over_clients(scores, pl.Series([20, 4, 10, 40]))
     assert table["held_out"].to_list() == [0.75, None, 0.25, 0.5]
     assert table["held_out_low"].to_list() == pytest.approx([0.55, None, 0.05, 0.1])
     assert table["held_out_high"].to_list() == pytest.approx([0.95, None, 0.45, 0.9])
 
 
 @pytest.mark.slow
-def test_a_shared_model_is_scored_on_all_trainers_also_those_that_never_train(tmp_path) -> None:
+def test_a_shared_model_is_scored_on_all_clients_also_those_that_never_train(tmp_path) -> None:
     of = toy(clients=8, buffer_size=2, concurrency=2, stop={"rounds": 2})
     run = flame.run(of, flame.World(level="summary"), runs=tmp_path)
     learner, weights = open_trained(run.path)

@@ -67,12 +67,12 @@ def test_statistics_are_averaged_by_samples_and_the_counter_stays_an_integer(
     server_opt: str,
 ) -> None:
     """Each client sees one batch with all its samples, and moves by a tenth."""
-    aggregator, simulation = federation(condition(server_opt={"type": server_opt, "lr": 1.0}))
+    server, simulation = federation(condition(server_opt={"type": server_opt, "lr": 1.0}))
     simulation.run()
     x = X.transpose(1, 0, 2, 3).astype(float) / 255
     nine, three = (part.reshape(2, -1) for part in (x[:, :9], x[:, 9:]))
     seen = [np.r_[0.1 * each.mean(1), 0.9 + 0.1 * each.var(1, ddof=1)] for each in (nine, three)]
-    weights = aggregator.model.weights
+    weights = server.model.weights
     assert vector(weights["buffers"]) == pytest.approx(0.75 * seen[0] + 0.25 * seen[1], abs=1e-6)
     counter = Learner(condition()).task.module(weights)[0].num_batches_tracked
     assert counter.dtype == torch.int64

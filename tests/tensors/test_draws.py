@@ -35,7 +35,7 @@ def test_any_names_get_the_numbers_that_they_get_alone(names, path):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("count", [0, 1, 7, 10, 11, 1001])
-def test_trainers_and_numbers_get_their_own_draws(way, count):
+def test_clients_and_numbers_get_their_own_draws(way, count):
     names = Names(count)
     by_name = draws.derive_by_name(draws.texts_of(names), 5, "select", 12)
     assert by_name.tolist() == [derive(5, "select", 12, name) for name in names]

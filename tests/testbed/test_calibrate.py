@@ -29,7 +29,7 @@ from tests.refusals import assert_refused
 def real(tmp_path: Path) -> RunDir:
     """A real run in arrival order.
 
-    Its trainers take exactly their modelled time, and updates arrive up to 0.1 s late.
+    Its clients take exactly their modelled time, and updates arrive up to 0.1 s late.
     """
     return write_run(tmp_path, fidelity(20), "real", noise=3)
 
@@ -46,7 +46,7 @@ def test_latencies_are_what_the_run_took_beyond_the_model(real: RunDir) -> None:
     assert made["measured"]["updates"] == sum(each["n"] for each in made["clients"].values()) == 80
 
 
-def test_a_slower_trainer_is_measured(real: RunDir) -> None:
+def test_a_slower_client_is_measured(real: RunDir) -> None:
     def slow(record: dict[str, Any]) -> None:
         record["phases"]["hold"] += 0.04
 

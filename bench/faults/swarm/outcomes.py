@@ -86,9 +86,9 @@ def run_in_memory(condition: Condition, latency: NoLatency | None = None) -> Run
         copied, learner = prepared.condition, prepared.learner
         roles = Roles.new(copied, World(), learner.facts)
         if counter := form_counter(copied, learner.facts.work, lambda: learner):
-            roles.aggregator.count_with(counter)
+            roles.server.count_with(counter)
         sink = SimpleNamespace(write=write, takes=lambda level: True)
-        parts = roles.aggregator, roles.trainers, Inline(learner), NoJournal(), sink
+        parts = roles.server, roles.trainers, Inline(learner), NoJournal(), sink
         end = Simulation(*parts, latency=latency).run()
     return RunHistory(end.verdict, end.reason, records)
 

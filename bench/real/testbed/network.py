@@ -1,6 +1,6 @@
 """A testbed on one machine: a network namespace for each host, with the kernel's TCP between them.
 
-    server (launcher, aggregator, mosquitto) ==== router ---- a host for each worker
+    server (launcher, server, mosquitto) ==== router ---- a host for each worker
 
 Each direction of each line is shaped by `tc tbf`, and long lines pass `delay_line`. Needs root,
 iproute2 and mosquitto.

@@ -97,8 +97,8 @@ def _cycles(run: flame.Run, condition: flame.Condition) -> Cycles:
     draws = dict(run.frame("dispatch").select("id", "draw").rows())
     updates = {}
     accepted = run.frame("accepted").select("id", "trainer", "version", "own_bin")
-    for number, trainer, version, bin_number in accepted.rows():
-        key = Key(condition.seed, trainer, version, bin_number, draws[number], number)
-        updates[number] = Update(int(trainer[1:]), version, bin_number, condition.method.seed(key))
+    for number, client, version, bin_number in accepted.rows():
+        key = Key(condition.seed, client, version, bin_number, draws[number], number)
+        updates[number] = Update(int(client[1:]), version, bin_number, condition.method.seed(key))
     cohorts = run.frame("agg_round")["cohort"].to_list()
     return [[updates[member["id"]] for member in cohort] for cohort in cohorts]

@@ -36,18 +36,18 @@ def server(folder: Path) -> None:
     print("Error of the models' times in %: mean, and worst, over three seeds")
     print(f"| loop | clients | {' | '.join(f'load {load:g}' for load in LOADS)} |")
     highest = 0.0
-    for trainers in (100, 300):
+    for clients in (100, 300):
         for loop in LOOPS:
             cells = []
             for load in LOADS:
                 results = [
-                    Sharing(loop, load, line, trainers, seed=seed).compare(folder)
+                    Sharing(loop, load, line, clients, seed=seed).compare(folder)
                     for seed, line in zip(SEEDS, LINES, strict=True)
                 ]
                 errors = 100 * np.abs(np.concatenate([errors for errors, _ in results]))
                 cells.append(f"{errors.mean():.1f}, {errors.max():.1f}")
                 highest = max(highest, *(use for _, use in results))
-            print(f"| {loop} | 100 of {trainers} | {' | '.join(cells)} |", flush=True)
+            print(f"| {loop} | 100 of {clients} | {' | '.join(cells)} |", flush=True)
     print(f"Highest use of the link in any window: {highest:.6f} of its limit")
 
 

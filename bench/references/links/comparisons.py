@@ -72,7 +72,7 @@ class Sharing:
 
     load: the seconds that the server's link needs for one transfer of each client at work, over 10.
     line: a client's own bandwidth, as a share of the server's.
-    trainers: the population, of which `slots` are at work.
+    clients: the population, of which `slots` are at work.
     """
 
     loop: str

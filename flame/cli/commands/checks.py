@@ -37,7 +37,7 @@ def repeat(
     Of a folder, repeat one run of each arm that another flame version made, and say which changed.
     """
     from flame.cli.screens.progress import progress
-    from flame.launch import repeat as reproduction
+    from flame.launch.repeat import repeat as repeat_run
     from flame.launch.replicate import open_run
     from flame.store.rundir import is_run
 
@@ -47,7 +47,7 @@ def repeat(
     trust_if_asked(run, trust_code)
     stored = open_run(run)
     with closing(progress(stored.condition)) as shown:
-        _, is_same, how = reproduction.repeat(stored, runs or Path("runs"), shown, device)
+        _, is_same, how = repeat_run(stored, runs or Path("runs"), shown, device)
     say(how)
     return WELL if is_same else BAD
 

@@ -52,7 +52,7 @@ class Outcome:
     """How one run ended.
 
     run: None if it failed before it could write a verdict; `broke` then has the error.
-    held_out: last mean score of the trainers' models on the samples that they keep aside.
+    held_out: last mean score of the clients' models on the samples that they keep aside.
     scored_round: the round of `score`, if that isn't the last; else 0.
     """
 

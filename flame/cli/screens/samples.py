@@ -40,7 +40,7 @@ def show(task: Generative, setting: Setting, out: Path | None, name: str) -> Non
     if len(table) > LINES:
         typer.echo(f"and {len(table) - LINES} more; `--out` writes them all")
     sizes = list(data.samples.values())
-    typer.echo(f"{len(sizes)} trainers have {min(sizes)} to {max(sizes)} samples")
+    typer.echo(f"{len(sizes)} clients have {min(sizes)} to {max(sizes)} samples")
     for note in data.notes():
         typer.echo(f"warning: {note}", err=True)
     if out is not None:
@@ -66,16 +66,16 @@ def _marked(text: str) -> str:
 
 
 def _counts(data: Encoded) -> pl.DataFrame:
-    """Return the samples and trained tokens of each owner, or of each trainer if there are none."""
-    trainer_of = np.empty(len(data.origins), np.int64)
-    trainers = list(data.samples)
-    for number, trainer in enumerate(trainers):
-        trainer_of[data.rows(trainer)] = number
-    groups = data.owners or Owners(trainers, trainer_of)
-    trained = [np.count_nonzero(sample.labels != IGNORED) for sample in data.all[: len(trainer_of)]]
+    """Return the samples and trained tokens of each owner, or of each client if there are none."""
+    client_of = np.empty(len(data.origins), np.int64)
+    clients = list(data.samples)
+    for number, client in enumerate(clients):
+        client_of[data.rows(client)] = number
+    groups = data.owners or Owners(clients, client_of)
+    trained = [np.count_nonzero(sample.labels != IGNORED) for sample in data.all[: len(client_of)]]
     first_samples = np.unique(groups.numbers, return_index=True)[1]
     columns: dict[str, Any] = {"owner": groups.names} if data.owners else {}
-    columns["trainer"] = [trainers[number] for number in trainer_of[first_samples]]
+    columns["client"] = [clients[number] for number in client_of[first_samples]]
     columns["samples"] = groups.counts
     columns["trained tokens"] = np.bincount(groups.numbers, trained).astype(np.int64)
     return pl.DataFrame(columns)

@@ -4,7 +4,7 @@
     mobiperf_traces.yaml    traces: {device_001: {states_2st: [[0, UN_AVL], [753, AVL_TRAIN]]}}
     synthetic_traces.yaml   traces: {syn_50: {pattern: EVENTS, per_trainer: {n300: {NAME: EVENTS}}}}
 
-As in the original, trainer n has device n, and a trainer without synthetic events has the pattern.
+As in the original, client n has device n, and a client without synthetic events has the pattern.
 """
 
 import re
@@ -28,7 +28,7 @@ def has_section(held: Any, name: str) -> bool:
     )
 
 
-def original_trainers(held: Mapping[str, Any], path: str) -> Mapping[str, Any]:
+def original_clients(held: Mapping[str, Any], path: str) -> Mapping[str, Any]:
     """Return the entries of a registry. Raises ConfigError."""
     entries = _without_gaps(held["trainers"], f"{path}: trainers")
     for name, entry in entries.items():
@@ -38,7 +38,7 @@ def original_trainers(held: Mapping[str, Any], path: str) -> Mapping[str, Any]:
 
 
 def original_traces(
-    held: Mapping[str, Any], path: str, key: str, trainers: int
+    held: Mapping[str, Any], path: str, key: str, clients: int
 ) -> dict[str, dict[str, Any]]:
     """Return the phones of a file, or its synthetic trace `key`. Raises ConfigError."""
     traces = check_mapping(held["traces"], f"{path}: traces")
@@ -63,7 +63,7 @@ def original_traces(
         for name, events in group.items()
         if events
     }
-    if others := set(range(1, trainers + 1)) - own.keys():
+    if others := set(range(1, clients + 1)) - own.keys():
         place = f"{where}.pattern (for trainer_{min(others):03})"
         own |= dict.fromkeys(others, _events(trace.get("pattern"), place))
     return {f"trainer_{number:03}": {key: events} for number, events in own.items()}

@@ -2,7 +2,7 @@
 
 sweeps:
   alpha-and-bins:
-    about: how skewed trainers and long bins interact
+    about: how skewed clients and long bins interact
     run_set: learn
     only: [fwdllm]                        # default: all its baselines
     seeds: [1, 2]                         # default: its own

@@ -105,7 +105,7 @@ class Delays(Frozen):
                 f"exactly one of {named} must be set; set one, and remove the others with `null`"
             )
         if self.values == ():
-            raise ValueError("`values` is empty; give one delay in seconds per trainer")
+            raise ValueError("`values` is empty; give one delay in seconds per client")
         if self.reuse and self.registry is None:
             raise ValueError("`reuse: true` has no effect without `registry`; use `reuse: false`")
         return self

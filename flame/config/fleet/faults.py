@@ -15,7 +15,7 @@ from typing import Annotated, Literal, NamedTuple
 from pydantic import Field, NonNegativeInt, PositiveInt
 
 from flame.config.fleet.draws import uniform
-from flame.core.messages import AGGREGATOR
+from flame.core.messages import SERVER
 from flame.core.time import seconds
 from flame.policies.policy import Frozen
 
@@ -78,10 +78,10 @@ class Faults(Frozen):
         return self.partitions + self.crashes
 
     def misfit(self, nodes: Sequence[str]) -> str | None:
-        """Say why the plan doesn't fit these trainers, and the remedy; None if it does."""
+        """Say why the plan doesn't fit these clients, and the remedy; None if it does."""
         workers = [worker_of(node, nodes, self.workers) for node in nodes[: self.workers]]
         for who in (each.who for each in self.outages):
-            if who not in nodes and who not in (*workers, BROKER, AGGREGATOR):
+            if who not in nodes and who not in (*workers, BROKER, SERVER):
                 return (
                     f"`faults` names `{who}`, which isn't part of the run; use {nodes[0]} to"
                     f" {nodes[-1]}, w0 to {workers[-1]}, `broker` or `aggregator`"
@@ -106,7 +106,7 @@ class Faults(Frozen):
 
 
 def worker_of(who: str, nodes: Sequence[str], workers: int) -> str:
-    """Return the worker that hosts a trainer. Other names are returned unchanged."""
+    """Return the worker that hosts a client. Other names are returned unchanged."""
     return f"w{nodes.index(who) % workers}" if who in nodes else who
 
 
@@ -136,7 +136,7 @@ class FaultModel:
         return Fate(1 + (draw("doubled") < plan.doubled), late)
 
     def reachable(self, node: str, at: int) -> int:
-        """Return the first time from `at` on at which a message to or from a trainer can leave."""
+        """Return the first time from `at` on at which a message to or from a client can leave."""
         for span in self._spans(node, self._plan.outages):
             at = span.stop if at in span else at
         return at
@@ -164,6 +164,6 @@ class FaultModel:
         return tuple(crashed), start
 
     def _spans(self, node: str, outages: Sequence[Outage]) -> list[range]:
-        """Return the outages that affect a trainer, in order."""
-        own = (node, worker_of(node, self._nodes, self._plan.workers), BROKER, AGGREGATOR)
+        """Return the outages that affect a client, in order."""
+        own = (node, worker_of(node, self._nodes, self._plan.workers), BROKER, SERVER)
         return sorted((each.span for each in outages if each.who in own), key=lambda it: it.start)

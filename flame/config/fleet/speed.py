@@ -24,7 +24,7 @@ class SpeedVariation(Frozen):
     ) -> int:
         """Return the ns that work takes in the cycle of this model version and iteration.
 
-        earlier: how many jobs the trainer has had in that cycle.
+        earlier: how many jobs the client has had in that cycle.
         """
         further = (earlier,) if earlier else ()  # first jobs have the factors of stored runs
         quantile = uniform("speed", seed, node, version, iteration, *further)

@@ -25,7 +25,7 @@ class Streaming(Frozen):
     order: Literal["shuffled", "given"] = "shuffled"
 
     def arrived(self, samples: int, stamp: int, fewest: int) -> int:
-        """Return how many of a trainer's samples are there at a stamp, and at least `fewest`."""
+        """Return how many of a client's samples are there at a stamp, and at least `fewest`."""
         share = self.at_start + (1 - self.at_start) * in_seconds(stamp) / self.full_after_s
         count = int(share * samples + 1e-9)  # 0.3 of 10 are three despite rounding
         return min(samples, max(count, fewest))

@@ -51,12 +51,12 @@ class Wan(Frozen):
                 raise ValueError(f"`{way}_trace` is empty; name a file or a folder, or give `null`")
             if getattr(self, f"{way}_mbit") is not None:
                 raise ValueError(
-                    f"`{way}_trace` and `{way}_mbit` both give the bandwidth of a trainer's link;"
+                    f"`{way}_trace` and `{way}_mbit` both give the bandwidth of a client's link;"
                     " remove one of them with `null`"
                 )
             if self.of_devices:
                 raise ValueError(
-                    f"`{way}_trace` and `of_devices` both give the bandwidth of a trainer's link;"
+                    f"`{way}_trace` and `of_devices` both give the bandwidth of a client's link;"
                     " remove one of them"
                 )
         if self.trace_offset_s and not self.traces:
@@ -84,17 +84,17 @@ class Wan(Frozen):
         """Whether the time of a transfer depends on when it begins."""
         return bool(self.traces or self.server_mbits)
 
-    def mbit(self, way: Direction, trainer: int = 0) -> float | None:
-        """Return the constant bandwidth of the trainer with this number."""
+    def mbit(self, way: Direction, client: int = 0) -> float | None:
+        """Return the constant bandwidth of the client with this number."""
         given = self.down_mbit if way == "down" else self.up_mbit
-        return given[trainer % len(given)] if isinstance(given, tuple) else given
+        return given[client % len(given)] if isinstance(given, tuple) else given
 
     def down(self, size: int) -> int:
-        """Return the ns that a payload of `size` bytes takes to a trainer."""
+        """Return the ns that a payload of `size` bytes takes to a client."""
         return self._leg(size, self.mbit("down"))
 
     def up(self, size: int) -> int:
-        """Return the ns that a payload of `size` bytes takes to the aggregator."""
+        """Return the ns that a payload of `size` bytes takes to the server."""
         return self._leg(size, self.mbit("up"))
 
     def _leg(self, size: int, mbit: float | None) -> int:

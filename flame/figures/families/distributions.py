@@ -1,4 +1,4 @@
-"""Cumulative distributions, a curve per arm: the busy shares of trainers, their energy, how often
+"""Cumulative distributions, a curve per arm: the busy shares of clients, their energy, how often
 they took part, and the lengths of their engagements. A curve shows the fraction up to each value,
 and the legend has the median.
 """

@@ -1,4 +1,4 @@
-"""Distribution of the length of sessions, in which a trainer is online, or of their uploads.
+"""Distribution of the length of sessions, in which a client is online, or of their uploads.
 
 A curve shows the fraction of sessions up to each value. Sessions that began before the run or ended
 after it have an unknown length, and are only counted in the caption.

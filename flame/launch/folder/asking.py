@@ -1,6 +1,6 @@
 """Requests to end a run: a signal to its launcher, or a file in its directory (`flame stop`).
 
-They are only recorded here. The driver passes them to the aggregator as a `StopAsked` event, so the
+They are only recorded here. The driver passes them to the server as a `StopAsked` event, so the
 run ends in order: as INTERRUPTED, with a readable journal and telemetry. A signal then goes on to
 the program that has started the run, or its loop over seeds would begin the next one.
 """

@@ -16,7 +16,7 @@ from flame.store.rundir import is_run
 
 LOOK_S = 0.1
 PATIENCE_S = 60.0
-"""The aggregator and the workers get 10 s each, their process group 6 s; the rest is for a busy
+"""The server and the workers get 10 s each, their process group 6 s; the rest is for a busy
 machine.
 """
 

@@ -20,5 +20,5 @@ def gpu_lanes(world: World, measured: Iterable[LearnerFacts]) -> list[str]:
         return []
     first, *others = list_devices(world.device)
     alike = [first, *(gpu for gpu in others if processor(gpu) == processor(first))]
-    needed = max(max(facts.device_bytes, facts.aggregator_bytes) for facts in on_gpus)
+    needed = max(max(facts.device_bytes, facts.server_bytes) for facts in on_gpus)
     return gpu_places({gpu: free(gpu) for gpu in alike}, needed) or [first]

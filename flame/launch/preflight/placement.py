@@ -1,6 +1,6 @@
 """Assigns the processes of a real run to devices and cores.
 
-Workers are assigned in turn. The aggregator gets the device or core with the fewest workers and,
+Workers are assigned in turn. The server gets the device or core with the fewest workers and,
 among several, the most free memory. This module only decides;
 `flame.launch.preflight.estimates.measure` looks at the machine.
 """
@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TypeVar
 
-from flame.core.messages import AGGREGATOR
+from flame.core.messages import SERVER
 from flame.launch.preflight.issue import Issue, cannot
 
 P = TypeVar("P", str, int)
@@ -39,7 +39,7 @@ class Seat:
 def seats(
     workers: Sequence[str], gpus: Sequence[Gpu], cores: Sequence[int] = ()
 ) -> dict[str, Seat]:
-    """Return the place of each worker and of the aggregator.
+    """Return the place of each worker and of the server.
 
     gpus: GPUs to use; none for `cpu`.
     cores: cores to pin processes to; none for no pinning.
@@ -50,9 +50,9 @@ def seats(
     pinned = (
         {worker: pins[number % len(pins)] for number, worker in enumerate(workers)} if pins else {}
     )
-    dealt[AGGREGATOR] = _emptiest(devices, dealt, free)
+    dealt[SERVER] = _emptiest(devices, dealt, free)
     if pins:
-        pinned[AGGREGATOR] = _emptiest(pins, pinned, {})
+        pinned[SERVER] = _emptiest(pins, pinned, {})
     return {name: Seat(device, (pinned[name],) if pins else ()) for name, device in dealt.items()}
 
 
@@ -62,15 +62,15 @@ def _emptiest(places: Sequence[P], taken: Mapping[str, P], free: Mapping[P, int]
 
 
 def crowded_gpus(
-    placed: Mapping[str, Seat], gpus: Sequence[Gpu], worker: int, aggregator: int | None = None
+    placed: Mapping[str, Seat], gpus: Sequence[Gpu], worker: int, server: int | None = None
 ) -> Iterator[Issue]:
     """Yield a problem for each GPU without enough memory.
 
-    worker, aggregator: the bytes that they need; None for as many as a worker.
+    worker, server: the bytes that they need; None for as many as a worker.
     """
     for gpu in gpus:
         needs = [
-            aggregator if name == AGGREGATOR and aggregator is not None else worker
+            server if name == SERVER and server is not None else worker
             for name, seat in placed.items()
             if seat.device == gpu.name
         ]

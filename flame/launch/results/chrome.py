@@ -2,9 +2,9 @@
 
 Each run is a process. All runs share one time axis, the stamps. A process has:
 
-- a row per trainer with the phases of its jobs (`SLICES`), where `withheld` is a pause; overlapping
+- a row per client with the phases of its jobs (`SLICES`), where `withheld` is a pause; overlapping
   jobs get an extra row;
-- rows of the aggregator: `cycles`, `dispatches`, `commits`; what takes no logical time is drawn a
+- rows of the server: `cycles`, `dispatches`, `commits`; what takes no logical time is drawn a
   microsecond long;
 - async slices `in flight`, one per assignment, until its slot is free;
 - flows from a dispatch over the training to the commit;
@@ -27,7 +27,7 @@ from flame.store.slots import Slot, last_stamp, slots_of
 
 Event = dict[str, Any]
 
-CYCLES, DISPATCHES, COMMITS, FIRST_TRAINER = 1, 2, 3, 10
+CYCLES, DISPATCHES, COMMITS, FIRST_CLIENT = 1, 2, 3, 10
 """Thread numbers. 0 has the counters."""
 INSTANT = 1_000
 """Drawn length of something that takes no time, in ns."""
@@ -102,7 +102,7 @@ def events(run: RunDir, pid: int) -> list[Event]:
 
 
 def _lanes(jobs: Iterable[TimedJob], nodes: Sequence[str]) -> list[Lane]:
-    """Return a lane per trainer, and further ones for overlapping work."""
+    """Return a lane per client, and further ones for overlapping work."""
     own: dict[str, list[list[TimedJob]]] = {node: [[]] for node in nodes}
     for job in (job for job in jobs if job.spans):
         levels = own.setdefault(job.client, [[]])
@@ -118,7 +118,7 @@ def _lanes(jobs: Iterable[TimedJob], nodes: Sequence[str]) -> list[Lane]:
         for depth, level in enumerate(levels)
     ]
     return [
-        Lane(FIRST_TRAINER + number, name, tuple(level))
+        Lane(FIRST_CLIENT + number, name, tuple(level))
         for number, (name, level) in enumerate(named)
     ]
 
@@ -197,7 +197,7 @@ def _dispatches(slots: Sequence[Slot]) -> Iterator[Event]:
     long = _lengths(batches.keys())
     for stamp, batch in batches.items():
         details = {
-            "trainers": [slot.trainer for slot in batch],
+            "clients": [slot.client for slot in batch],
             "payloads": [slot.payload for slot in batch],
         }
         yield _slice(DISPATCHES, f"dispatch {len(batch)}", stamp, stamp + long[stamp], **details)
@@ -214,7 +214,7 @@ def _lengths(stamps: Iterable[int]) -> dict[int, int]:
 
 def _in_flight(slots: Sequence[Slot], pid: int) -> Iterator[Event]:
     for slot in slots:
-        common = {"cat": "in flight", "id": f"{pid}.{slot.id}", "tid": 0, "name": slot.trainer}
+        common = {"cat": "in flight", "id": f"{pid}.{slot.id}", "tid": 0, "name": slot.client}
         yield common | {
             "ph": "b",
             "ts": slot.start / 1000,

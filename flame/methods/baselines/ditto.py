@@ -1,9 +1,9 @@
-"""Ditto: FedAvg, with a personal model for each trainer besides (Li et al., ICML 2021, algorithm
+"""Ditto: FedAvg, with a personal model for each client besides (Li et al., ICML 2021, algorithm
 1).
 
     v <- v - lr (g(v) + mu (v - theta))        mu is the paper's lambda
 
-The trainer keeps v, which starts at the first model of the run, and never sends it.
+The client keeps v, which starts at the first model of the run, and never sends it.
 """
 
 from typing import ClassVar, Literal

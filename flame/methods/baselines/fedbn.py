@@ -26,11 +26,11 @@ class FedBn(Personal):
         return layout.norms
 
     def personal_model(self, layout: Layout, given: Bag, memory: Bag) -> Bag:
-        """Return the model with the trainer's own statistics."""
+        """Return the model with the client's own statistics."""
         return {**super().personal_model(layout, given, memory), **memory}
 
     def work(self, task: OpenTask, given: Given) -> Answer:
-        """Train with the trainer's own statistics."""
+        """Train with the client's own statistics."""
         if "buffers" in given.memory:
             task.set_buffers(given.memory["buffers"])
         answer, buffers = super().work(task, given), task.buffers()

@@ -1,4 +1,4 @@
-"""FedDyn: a linear term in the loss of each trainer makes all their minima coincide (Acar et al.,
+"""FedDyn: a linear term in the loss of each client makes all their minima coincide (Acar et al.,
 ICLR 2021, algorithm 1).
 
     x     <- x - lr (g - g_i + alpha (x - theta))
@@ -6,7 +6,7 @@ ICLR 2021, algorithm 1).
     h     <- h + (alpha / N) sum (theta - x_i)
     theta <- theta - mean (theta - x_i) - h / alpha
 
-The trainer keeps g_i and the server keeps h. Both start at 0, and h is always the mean of all N
+The client keeps g_i and the server keeps h. Both start at 0, and h is always the mean of all N
 g_i.
 """
 
@@ -65,5 +65,5 @@ class FedDyn(LocalSgd):
         return mean + (h / self.alpha).astype(mean.dtype), {"h": h}
 
     def beside(self, memory: Bag, at: Progress) -> Bag:
-        """Send nothing: trainers don't need h."""
+        """Send nothing: clients don't need h."""
         return {}

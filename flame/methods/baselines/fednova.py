@@ -2,8 +2,8 @@
 
     G = tau sum p_i (theta - x_i) / a_i        tau = sum p_i a_i, or sum p_i K_i with mu > 0
 
-a_i is the sum of the weights of the trainer's gradients (`Optimizer.reach`): K_i for plain SGD,
-more with momentum, less with mu. So a trainer that takes more steps has no larger influence.
+a_i is the sum of the weights of the client's gradients (`Optimizer.reach`): K_i for plain SGD,
+more with momentum, less with mu. So a client that takes more steps has no larger influence.
 """
 
 from collections.abc import Sequence

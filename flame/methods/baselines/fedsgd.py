@@ -1,4 +1,4 @@
-"""FedSGD: one gradient over all samples of a trainer per round (McMahan et al., AISTATS 2017)."""
+"""FedSGD: one gradient over all samples of a client per round (McMahan et al., AISTATS 2017)."""
 
 from collections.abc import Mapping
 from typing import Any, ClassVar, Literal

@@ -1,7 +1,7 @@
-"""Base class of methods with personal tensors, which each trainer keeps while the others are
+"""Base class of methods with personal tensors, which each client keeps while the others are
 averaged.
 
-The server never changes its own copy of a personal tensor. So a trainer that takes part for the
+The server never changes its own copy of a personal tensor. So a client that takes part for the
 first time starts from the first model of the run.
 """
 
@@ -27,7 +27,7 @@ class Personal(LocalSgd):
 
     @abstractmethod
     def personal(self, layout: Layout) -> Collection[str]:
-        """Return the names of the tensors that each trainer keeps."""
+        """Return the names of the tensors that each client keeps."""
 
     def shared(self, layout: Layout) -> NDArray[np.bool_]:
         """Return a mask (p,) of the shared coordinates."""
@@ -45,13 +45,13 @@ class Personal(LocalSgd):
         return whole
 
     def personal_model(self, layout: Layout, given: Bag, memory: Bag) -> Bag:
-        """Return the given shared tensors, and the trainer's own ones."""
+        """Return the given shared tensors, and the client's own ones."""
         theta = given["theta"].copy()
         theta[~self.shared(layout)] = memory["personal"]
         return {**given, "theta": theta}
 
     def work(self, task: OpenTask, given: Given) -> Answer:
-        """Train, starting from the shared tensors as sent and from the trainer's own ones."""
+        """Train, starting from the shared tensors as sent and from the client's own ones."""
         shared, theta = self.shared(task.facts.layout), given.theta.copy()
         if "personal" in given.memory:
             theta[~shared] = given.memory["personal"]

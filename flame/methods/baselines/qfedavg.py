@@ -1,8 +1,8 @@
-"""q-FedAvg: trainers with a larger loss get more weight (Li et al., ICLR 2020, algorithm 2).
+"""q-FedAvg: clients with a larger loss get more weight (Li et al., ICLR 2020, algorithm 2).
 
     G = sum F_i^q w_i / sum (q F_i^(q-1) |w_i|^2 + F_i^q / lr)        w_i = (theta - x_i) / lr
 
-F_i is the trainer's mean loss at theta. Sizes count only in the selection: by default trainers are
+F_i is the client's mean loss at theta. Sizes count only in the selection: by default clients are
 drawn in proportion to their samples, so with q = 0 this has FedAvg's objective.
 """
 

@@ -6,7 +6,7 @@ equations 4 and 5).
          or the gradient of all samples at theta
     c    <- c + (1/N) sum (c_i' - c_i)
 
-The trainer keeps c_i and the server keeps c. Both start at 0. An update that isn't accepted changes
+The client keeps c_i and the server keeps c. Both start at 0. An update that isn't accepted changes
 neither, so c is always the mean of all N c_i.
 """
 

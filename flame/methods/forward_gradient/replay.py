@@ -1,8 +1,8 @@
-"""Payload `replay`: sends the commits since the trainer's version instead of weights.
+"""Payload `replay`: sends the commits since the client's version instead of weights.
 
     theta_{t+1} = server_opt(theta_t, G),   G = sum omega_i delta_i / n
 
-Each delta_i is recomputed from (seed, scalars, choice). The trainer repeats the server's steps with
+Each delta_i is recomputed from (seed, scalars, choice). The client repeats the server's steps with
 the same functions in the same order, so it gets the same bits. With `up: seeds` no vector is sent
 except the first weights. The payload includes a digest of the last theta, so a processor that
 computes other bits is detected.
@@ -37,14 +37,14 @@ from flame.vectors import array, ordered_sum, tensor, vector, weighted_mean
 Numbers = NDArray[np.generic]
 
 KEPT = 31
-"""Number of commits that are kept; trainers with an older version are sent full weights."""
+"""Number of commits that are kept; clients with an older version are sent full weights."""
 HEADER = 64
 """Approximate overhead in bytes per tensor: its name, dtype and shape in the message header."""
 DRAWN = 60_000_000
 """Limit on the random numbers for replaying one payload. A core draws about 3 x 10^7 a second, so 2
 s.
 
-A worker sends no heartbeat while a trainer replays, and is killed after `limits.grace_s` (15 s)
+A worker sends no heartbeat while a client replays, and is killed after `limits.grace_s` (15 s)
 without one. So the limit must stay far below that, even on a slow or shared core.
 """
 
@@ -102,7 +102,7 @@ class Replay(DownRule):
     ) -> dict[str, Tensor]:
         """Replay the commits.
 
-        Raises ValueError if the result isn't the aggregator's weights.
+        Raises ValueError if the result isn't the server's weights.
         """
         commits, digest = read(payload.tensors)
         theta, direction = held["theta"], held["theta"]
@@ -110,8 +110,8 @@ class Replay(DownRule):
             theta, direction = _STEPS.take(theta, commit, terms)
         if theta.digest != digest:
             raise ValueError(
-                f"replaying {len(commits)} commits gave weights {theta.digest}, the aggregator has"
-                f" {digest}; this machine rounds differently from the aggregator's: use"
+                f"replaying {len(commits)} commits gave weights {theta.digest}, the server has"
+                f" {digest}; this machine rounds differently from the server's: use"
                 " `payload.down: once_per_version`"
             )
         return {"theta": theta} | (
@@ -148,7 +148,7 @@ def _length(payload: Payload) -> int:
 
 
 class _StepCache:
-    """Replayed commits, shared by all trainers of this process."""
+    """Replayed commits, shared by all clients of this process."""
 
     def __init__(self) -> None:
         self._steps: OrderedDict[tuple[Tensor, Commit, Terms], tuple[Tensor, Tensor]] = (

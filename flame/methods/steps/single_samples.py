@@ -6,14 +6,14 @@ from flame.vectors import vector
 
 
 def check_single_samples(task: OpenTask, client: str) -> None:
-    """Raise ConfigError if a trainer has a single sample, and the model can't train on one."""
+    """Raise ConfigError if a client has a single sample, and the model can't train on one."""
     if not (task.facts.layout.norms or task.facts.buffers):
         return
     name = next((name for name, size in task.facts.samples.items() if size == 1), None)
     if name is not None and (error := error_of_one_sample(task, client)):
         raise ConfigError(
             f"`{name}` trains on a single sample, on which the model fails: {error}",
-            "give each trainer two samples or more, as with `partition.min_samples: 2`; or use"
+            "give each client two samples or more, as with `partition.min_samples: 2`; or use"
             " group norm instead of batch norm",
         )
 

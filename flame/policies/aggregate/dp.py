@@ -1,4 +1,4 @@
-"""Central differential privacy at the level of trainers: DP-FedAvg (McMahan et al., ICLR 2018).
+"""Central differential privacy at the level of clients: DP-FedAvg (McMahan et al., ICLR 2018).
 
     G = (sum of D_i min(1, C / ||D_i||) + noise) / K        noise ~ N(0, (z C)^2) per coordinate
 
@@ -83,7 +83,7 @@ class DpMean(AggregateRule):
         """Return the privacy spent after so many commits, by Renyi differential privacy; None if
         unbounded.
 
-        rate: q, the probability that a trainer takes part in a commit.
+        rate: q, the probability that a client takes part in a commit.
         """
         if not commits:
             return 0.0

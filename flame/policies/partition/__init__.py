@@ -1,4 +1,4 @@
-"""Rules that split the samples among the trainers."""
+"""Rules that split the samples among the clients."""
 
 from collections.abc import Mapping
 from typing import Annotated, Any
@@ -46,11 +46,11 @@ def deal(
     seed: int,
     columns: Mapping[str, NDArray[Any]] | None = None,
 ) -> list[Positions]:
-    """Return the positions of each trainer's samples.
+    """Return the positions of each client's samples.
 
     columns: further data of each sample, by name.
 
-    Raises ValueError if a trainer would get no samples, ConfigError if a column is missing.
+    Raises ValueError if a client would get no samples, ConfigError if a column is missing.
     """
     if clients > len(labels):
         raise ValueError(f"{len(labels)} samples can't be split among {clients} clients")

@@ -1,4 +1,4 @@
-"""Unequal labels and sizes: each label is split among the trainers by a Dirichlet draw (NIID-Bench:
+"""Unequal labels and sizes: each label is split among the clients by a Dirichlet draw (NIID-Bench:
 Li et al., ICDE 2022; Yurochkin et al., ICML 2019).
 """
 
@@ -27,7 +27,7 @@ class Dirichlet(Policy):
     min_samples: PositiveInt = 10
 
     def deal(self, labels: NDArray[np.integer], clients: int, seed: int) -> list[Positions]:
-        """Split all samples. Raises ValueError if no draw gives each trainer enough."""
+        """Split all samples. Raises ValueError if no draw gives each client enough."""
         piles = piles_by_label(labels, seed)
         cuts = self._cuts([len(pile) for pile in piles], clients, seed)
         counts = [
@@ -43,7 +43,7 @@ class Dirichlet(Policy):
             for size in sizes:
                 shares = random.dirichlet(np.full(clients, self.alpha))
                 shares[held >= sum(sizes) / clients] = 0
-                if not shares.sum():  # a small alpha can give every share to trainers that are full
+                if not shares.sum():  # a small alpha can give every share to clients that are full
                     break
                 ends = (np.cumsum(shares / shares.sum()) * size).astype(np.int64)[:-1]
                 cuts.append(ends)
@@ -52,6 +52,6 @@ class Dirichlet(Policy):
                 if held.min() >= self.min_samples:
                     return cuts
         raise ValueError(
-            f"no draw with alpha {self.alpha:g} gives each of {clients} trainers {self.min_samples}"
+            f"no draw with alpha {self.alpha:g} gives each of {clients} clients {self.min_samples}"
             f" of {sum(sizes)} samples (`partition.min_samples`)"
         )

@@ -10,7 +10,7 @@ from flame.system.warning import Mistake
 
 
 def unused_samples(rule: PartitionRule, samples: Mapping[str, int], total: int) -> Iterator[str]:
-    """Yield a warning if whole classes or parts go to no trainer. samples: of each trainer."""
+    """Yield a warning if whole classes or parts go to no client. samples: of each client."""
     if isinstance(rule, Labels) and (unused := total - sum(samples.values())):
         yield Mistake(
             f"`partition: labels` leaves {unused} of {total} samples unused, since none of the"
@@ -18,7 +18,7 @@ def unused_samples(rule: PartitionRule, samples: Mapping[str, int], total: int) 
         )
     if isinstance(rule, Stored) and (used := sum(samples.values())) < total:
         yield (
-            f"the trainers get the first {len(samples)} parts of `{rule.name}`, which have {used}"
+            f"the clients get the first {len(samples)} parts of `{rule.name}`, which have {used}"
             f" of the {total} training samples"
         )
 
@@ -27,10 +27,10 @@ class MergedOwners(str):
     """A warning that is a `Mistake` unless `clients` is written, which a task doesn't know."""
 
 
-def merged_owners(rule: Column, owners: int, trainers: int) -> Iterator[str]:
-    """Yield a warning if trainers have the samples of several owners."""
-    if owners > trainers:
+def merged_owners(rule: Column, owners: int, clients: int) -> Iterator[str]:
+    """Yield a warning if clients have the samples of several owners."""
+    if owners > clients:
         yield MergedOwners(
-            f"`{rule.by}` has {owners} owners, so each of the {trainers} trainers gets the samples"
-            f" of up to {-(-owners // trainers)}; for the natural split, give `clients: {owners}`"
+            f"`{rule.by}` has {owners} owners, so each of the {clients} clients gets the samples"
+            f" of up to {-(-owners // clients)}; for the natural split, give `clients: {owners}`"
         )

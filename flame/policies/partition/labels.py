@@ -1,4 +1,4 @@
-"""A fixed number of labels per trainer (NIID-Bench: Li et al., ICDE 2022, "#C = k")."""
+"""A fixed number of labels per client (NIID-Bench: Li et al., ICDE 2022, "#C = k")."""
 
 from typing import Literal
 
@@ -22,14 +22,14 @@ class Labels(Policy):
     per_client: PositiveInt = 2
 
     def deal(self, labels: NDArray[np.integer], clients: int, seed: int) -> list[Positions]:
-        """Split all samples, except those of labels that no trainer has.
+        """Split all samples, except those of labels that no client has.
 
         Raises ValueError if there are fewer labels than `per_client`.
         """
         piles = piles_by_label(labels, seed)
         if self.per_client > len(piles):
             raise ValueError(
-                f"each trainer needs {self.per_client} labels, but the data have {len(piles)}"
+                f"each client needs {self.per_client} labels, but the data have {len(piles)}"
                 " (`partition.per_client`)"
             )
         counts = np.zeros((len(piles), clients), np.int64)
@@ -42,7 +42,7 @@ class Labels(Policy):
         return deal_piles(piles, counts, seed)
 
     def _own_labels(self, labels: int, clients: int, seed: int) -> NDArray[np.int64]:
-        """Return the labels (clients, per_client) of each trainer."""
+        """Return the labels (clients, per_client) of each client."""
         first, places = np.arange(clients)[:, None] % labels, np.arange(labels - 1, dtype=np.int64)
         others = places + (places >= first)
         keys = derive_by_number(clients, seed, "partition", "labels")

@@ -1,4 +1,4 @@
-"""Few labels per trainer: samples are sorted by label and cut into shards of equal size (McMahan et
+"""Few labels per client: samples are sorted by label and cut into shards of equal size (McMahan et
 al., AISTATS 2017, section 3).
 """
 

@@ -27,7 +27,7 @@ class UnequalSizes(Policy):
         if free < 0:
             raise ValueError(
                 f"{len(labels)} samples aren't enough for {self.min_samples} for each of {clients}"
-                " trainers (`partition.min_samples`)"
+                " clients (`partition.min_samples`)"
             )
         random = generator(seed, "sizes")
         weights = (

@@ -1,4 +1,4 @@
-"""Sends the bits in which the weights differ from those that the trainer has.
+"""Sends the bits in which the weights differ from those that the client has.
 
 The XOR of two close numbers has zeros in its upper bytes, which needn't be sent. A difference in
 floats wouldn't do, as before + (after - before) isn't always after.

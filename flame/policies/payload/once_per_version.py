@@ -1,4 +1,4 @@
-"""Weights once per trainer and model version (FluxTune)."""
+"""Weights once per client and model version (FluxTune)."""
 
 from typing import Literal
 

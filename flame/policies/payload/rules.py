@@ -1,7 +1,7 @@
 """The interface of a payload rule.
 
-The rule decides what a trainer is sent, given the version it has. If that is less than the weights,
-the rule has two parts: `payload` at the aggregator, and `follow` at the trainer, which recovers the
+The rule decides what a client is sent, given the version it has. If that is less than the weights,
+the rule has two parts: `payload` at the server, and `follow` at the client, which recovers the
 weights.
 """
 
@@ -76,12 +76,12 @@ class DownRule(Policy):
 
     @abstractmethod
     def payload(self, held: int | None, shelf: Shelf) -> Payload:
-        """Return what to send. held: the last version sent to this trainer; None if there is
+        """Return what to send. held: the last version sent to this client; None if there is
         none.
         """
 
     def note(self, at: Progress, uploads: Sequence[MergedUpload], terms: Terms) -> Any:
-        """Return what to remember about a commit, to send it to trainers later."""
+        """Return what to remember about a commit, to send it to clients later."""
 
     def follow(
         self, held: Mapping[str, Tensor], payload: Payload, at: tuple[int, int], terms: Terms

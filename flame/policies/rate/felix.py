@@ -2,7 +2,7 @@
 
     omega = min(1, c (1 + s)^-a + (1 - c) beta(U)),   beta(U) = 1.5 - (1 + U)^-b
 
-beta grows from 0.5 at U = 0 towards 1.5, so a late update of a trainer with a high loss may still
+beta grows from 0.5 at U = 0 towards 1.5, so a late update of a client with a high loss may still
 count a lot. U is Oort's utility, |bin| sqrt(mean of squared per-sample losses).
 """
 

@@ -15,7 +15,7 @@ class RateView:
     """One update when it is accepted.
 
     staleness: in the condition's unit.
-    utility: Oort's U, as reported by the trainer; 0 if that isn't finite.
+    utility: Oort's U, as reported by the client; 0 if that isn't finite.
     delta: the upload (p,).
     running: (p,) rate-weighted sum of this cycle's earlier updates, in canonical order; None before
         the first one, and if `wants_running` is false.

@@ -1,4 +1,4 @@
-"""Select all free trainers."""
+"""Select all free clients."""
 
 from typing import Literal
 

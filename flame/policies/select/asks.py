@@ -1,6 +1,6 @@
-"""Base class of selectors that first ask trainers for their loss at the current model.
+"""Base class of selectors that first ask clients for their loss at the current model.
 
-The aggregator computes the answers, as it does evaluations. No trainer is selected until they are
+The server computes the answers, as it does evaluations. No client is selected until they are
 there.
 """
 
@@ -12,7 +12,7 @@ from flame.policies.select.view import SelectView
 
 @dataclass(frozen=True, slots=True)
 class Question:
-    """nodes: the trainers to ask. rows: samples that each evaluates; None for all.
+    """nodes: the clients to ask. rows: samples that each evaluates; None for all.
     timed: whether the answer takes modelled time, and counts with its bytes and passes.
     """
 
@@ -31,6 +31,6 @@ class Asks(ABC):
 
     @abstractmethod
     def question(self, view: SelectView, want: int) -> Question:
-        """Return what to ask in order to select `want` of the free trainers. There is at least
+        """Return what to ask in order to select `want` of the free clients. There is at least
         one.
         """

@@ -1,4 +1,4 @@
-"""Selects the trainers with the highest scores."""
+"""Selects the clients with the highest scores."""
 
 from collections.abc import Iterator, Mapping
 from heapq import nlargest
@@ -12,7 +12,7 @@ from flame.tensors.draws import derive_by_name
 
 
 def best(scores: Mapping[str, float], want: int, view: SelectView) -> tuple[Score, ...]:
-    """Return up to `want` trainers, sorted by name. Ties are broken at random."""
+    """Return up to `want` clients, sorted by name. Ties are broken at random."""
 
     def key(node: str) -> tuple[float, int]:
         return scores[node], derive(view.seed, "select", view.ordinal, "tie", node)
@@ -24,6 +24,6 @@ def best(scores: Mapping[str, float], want: int, view: SelectView) -> tuple[Scor
 
 
 def winners_of_ties(view: SelectView) -> Iterator[str]:
-    """Yield the free trainers in the order in which `best` takes those with equal scores."""
+    """Yield the free clients in the order in which `best` takes those with equal scores."""
     ties = derive_by_name(view.free_texts(), view.seed, "select", view.ordinal, "tie")
     return (view.free[place] for place in np.argsort(ties)[::-1])

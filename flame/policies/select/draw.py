@@ -16,7 +16,7 @@ MIN_WEIGHT = 1e-12
 
 
 def draw_by_samples(view: SelectView, size: int, *path: int | str) -> list[str]:
-    """Return up to `size` free trainers, drawn by their number of samples."""
+    """Return up to `size` free clients, drawn by their number of samples."""
     drawn = draw_places(view.free_texts(), view.free_samples(), size, view.seed, *path)
     return [view.free[place] for place in drawn]
 

@@ -1,6 +1,6 @@
 """FedBuff's selection (Nguyen et al., AISTATS'22): free slots are refilled uniformly at random.
 
-This draws the same trainers as `random` with `every: cycle`. FedBuff differs from it in its rate
+This draws the same clients as `random` with `every: cycle`. FedBuff differs from it in its rate
 and commit rule.
 """
 

@@ -1,19 +1,19 @@
-"""FedDance: prefers trainers that were present, have a high loss and still improve (2025, algorithm
+"""FedDance: prefers clients that were present, have a high loss and still improve (2025, algorithm
 1, section 6.1).
 
-The K trainers with the largest U are selected:
+The K clients with the largest U are selected:
 
     U = V I A (1 + log10(R + 1) / (10 (1 + J)))
 
-  V   1 - exp(-5 c / 50), where the trainer was present in c of the last 50 rounds
+  V   1 - exp(-5 c / 50), where the client was present in c of the last 50 rounds
   I   mean training loss of its last answer
   A   mean gain in training accuracy per answer, over its last five; at least 1e-6
   R   the round, a cycle, counted from 0
   J   the round of its last accepted answer; 0 if there is none
 
-A trainer without an accepted answer gets the mean I of the last cohort; one with fewer than two
+A client without an accepted answer gets the mean I of the last cohort; one with fewer than two
 accuracies gets its mean A, or the minimum if that is undefined. A selection looks at 50 stamps for
-each free trainer that may win. It needs a classification task, and an extra forward pass in each
+each free client that may win. It needs a classification task, and an extra forward pass in each
 step.
 
 The paper is "FedDance: Efficient Participant Selection for Federated Learning in Highly Dynamic
@@ -32,7 +32,7 @@ from flame.telemetry.records import Score
 
 ROUNDS = 50
 MIN_GAIN = 1e-6
-"""Minimum of A, so that a trainer that doesn't improve can still be selected."""
+"""Minimum of A, so that a client that doesn't improve can still be selected."""
 
 
 class State(NamedTuple):
@@ -103,7 +103,7 @@ class FedDance(Policy):
 def _scores_that_may_win(
     bounds: dict[str, float], score: Callable[[str], float], want: int
 ) -> dict[str, float]:
-    """Score trainers until `want` of them beat the upper bounds of all the others."""
+    """Score clients until `want` of them beat the upper bounds of all the others."""
     scores, ascending = dict[str, float](), list[float]()
     for node in sorted(bounds, key=bounds.__getitem__, reverse=True):
         if len(ascending) - bisect_right(ascending, bounds[node]) >= want:

@@ -1,6 +1,6 @@
-"""The oracle: selects by the current utility of every trainer.
+"""The oracle: selects by the current utility of every client.
 
-Other selectors use the utility that a trainer last reported. Here every free trainer is asked
+Other selectors use the utility that a client last reported. Here every free client is asked
 before each selection, which takes no modelled time. So this is an upper bound for selection by
 utility, not a usable method.
 """

@@ -1,11 +1,11 @@
-"""Oort's pacer: how slow a trainer may be before its score is reduced (OSDI'21, section 4.3, and
+"""Oort's pacer: how slow a client may be before its score is reduced (OSDI'21, section 4.3, and
 its code).
 
-Trainers that are slower than the preferred duration T, a percentile of all modelled durations, get
+Clients that are slower than the preferred duration T, a percentile of all modelled durations, get
 a penalty. At every `step`-th cycle from the second on, the pacer compares the utility gained by
 exploitation in the last two windows of `step` cycles, W1 and W2:
 
-    |W2 - W1| <= 0.1 W1    slow trainers are needed       percentile + delta, at most 100
+    |W2 - W1| <= 0.1 W1    slow clients are needed       percentile + delta, at most 100
     |W2 - W1| >= 5 W1      utility changes fast anyway    percentile - delta, at least delta
 
 The utility of a window is the sum over its cycles of sum(U) / (n + 1e-4), over the n exploited
@@ -75,7 +75,7 @@ def after_selection(
 ) -> Pacer:
     """Return the pacer after a selection.
 
-    A trainer that is selected again was free, so nothing more comes from its earlier assignment.
+    A client that is selected again was free, so nothing more comes from its earlier assignment.
     """
     again = frozenset(chosen)
     out = [entry for entry in pacer.out if entry[0] not in again]

@@ -1,7 +1,7 @@
 """Power of choice: of some random candidates, those with the largest loss (Cho et al., AISTATS
 2022).
 
-`candidates` trainers are drawn without replacement, in proportion to their number of samples. From
+`candidates` clients are drawn without replacement, in proportion to their number of samples. From
 these the ones with the largest loss are selected:
 
     pow    loss on all their samples at the current model; asking for it takes time
@@ -12,7 +12,7 @@ Asking takes as long as the slowest candidate needs for those samples, plus both
 network. Nobody gets an assignment meanwhile. The downloads and passes of all candidates count as
 costs of the run, and those who are selected don't download the model again.
 
-With as many candidates as wanted trainers this is sampling by number of samples. With all trainers
+With as many candidates as wanted clients this is sampling by number of samples. With all clients
 as candidates, those with the largest loss are selected.
 """
 

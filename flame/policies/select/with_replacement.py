@@ -1,6 +1,6 @@
 """Sampling with replacement, which many proofs of convergence assume (Li et al., ICLR 2020).
 
-A cohort is a multiset. A trainer that is drawn twice trains once, and the commit takes its update
+A cohort is a multiset. A client that is drawn twice trains once, and the commit takes its update
 twice (`flame.roles.cycle.as_drawn`). So a round may have fewer than `buffer_size` uploads, and the
 `combine` of an algorithm gets that reply twice.
 
@@ -40,7 +40,7 @@ class WithReplacement(CohortRule):
         drawn = np.searchsorted(ends, [number % int(ends[-1]) for number in numbers], "right")
         return sorted(view.free[place] for place in by_name[drawn])
 
-    def expected(self, trainers: int) -> float:
+    def expected(self, clients: int) -> float:
         """A selector doesn't know `buffer_size`. `Condition.expected_uploads` is the true one."""
         return 1.0
 

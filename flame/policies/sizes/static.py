@@ -17,7 +17,7 @@ class Static(Policy):
     def sample(self, view: SizesView, state: None) -> tuple[Sizes, None]:
         return view.start, state
 
-    def possible(self, start: Sizes, trainers: int) -> Sequence[Sizes]:
+    def possible(self, start: Sizes, clients: int) -> Sequence[Sizes]:
         return (start,)
 
-    def misfit(self, start: Sizes, trainers: int) -> str | None: ...
+    def misfit(self, start: Sizes, clients: int) -> str | None: ...

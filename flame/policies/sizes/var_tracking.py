@@ -85,39 +85,39 @@ class VarTracking(Policy):
             return min(goal + self.step, self.goal_max)
         return lower if bins and needed <= self.target * lower else goal
 
-    def _sizes(self, goal: int, start: Sizes, trainers: int) -> Sizes:
+    def _sizes(self, goal: int, start: Sizes, clients: int) -> Sizes:
         proportional = (2 * goal * start.concurrency + start.goal) // (2 * start.goal)
-        low, high = self._bounds(start, trainers)
+        low, high = self._bounds(start, clients)
         return Sizes(goal, max(goal, min(max(proportional, low), high)))
 
-    def _bounds(self, start: Sizes, trainers: int) -> tuple[int, int]:
+    def _bounds(self, start: Sizes, clients: int) -> tuple[int, int]:
         """Return the bounds of C."""
-        return self.concurrency_min or 1, self.concurrency_max or max(trainers, start.concurrency)
+        return self.concurrency_min or 1, self.concurrency_max or max(clients, start.concurrency)
 
-    def possible(self, start: Sizes, trainers: int) -> Sequence[Sizes]:
+    def possible(self, start: Sizes, clients: int) -> Sequence[Sizes]:
         return [
-            self._sizes(goal, start, trainers) for goal in range(self.goal_min, self.goal_max + 1)
+            self._sizes(goal, start, clients) for goal in range(self.goal_min, self.goal_max + 1)
         ]
 
-    def misfit(self, start: Sizes, trainers: int) -> str | None:
+    def misfit(self, start: Sizes, clients: int) -> str | None:
         k, c = start
-        low, high = self._bounds(start, trainers)
+        low, high = self._bounds(start, clients)
         if not self.goal_min <= k <= self.goal_max:
             given = f"`sizes.goal_min` = {self.goal_min} .. `sizes.goal_max` = {self.goal_max}"
             return (
                 f"`buffer_size` K = {k} is outside {given}; choose a `buffer_size` within these"
                 " bounds, or other bounds"
             )
-        if self.goal_max > trainers:
+        if self.goal_max > clients:
             return (
-                f"`sizes.goal_max` = {self.goal_max} is over `clients` N = {trainers}: such a"
-                f" cycle could never close; lower it (`goal_max: {trainers}`) or raise N"
+                f"`sizes.goal_max` = {self.goal_max} is over `clients` N = {clients}: such a"
+                f" cycle could never close; lower it (`goal_max: {clients}`) or raise N"
                 f" (`clients: {self.goal_max}`)"
             )
-        if self.concurrency_max and high > trainers:
+        if self.concurrency_max and high > clients:
             return (
-                f"`sizes.concurrency_max` = {high} is over `clients` N = {trainers}: slots would"
-                f" stay empty; lower it (`concurrency_max: {trainers}`) or raise N (`clients:"
+                f"`sizes.concurrency_max` = {high} is over `clients` N = {clients}: slots would"
+                f" stay empty; lower it (`concurrency_max: {clients}`) or raise N (`clients:"
                 f" {high}`)"
             )
         if high < self.goal_max:

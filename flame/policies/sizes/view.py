@@ -22,8 +22,8 @@ class SizesView:
     committed: whether the last cycle ended with a commit.
     staleness: mean over the updates of the last cycle, in `staleness_unit`; None if it had none.
     variance: V of the bin, as the commit rules saw it at that close; None if they saw none.
-    eligible: how many trainers can be selected now: they have no work, and are believed available.
-    working: how many slots are in use. With `eligible`, it counts the trainers that could work.
+    eligible: how many clients can be selected now: they have no work, and are believed available.
+    working: how many slots are in use. With `eligible`, it counts the clients that could work.
     threshold: that of the variance gate; None without one.
     iteration: the cycles that the open bin has had; 0 after a commit.
     """
@@ -47,11 +47,11 @@ class SizesRule(Protocol):
         """Return K and C for the cycle that opens, and the next state (None at first)."""
         ...
 
-    def possible(self, start: Sizes, trainers: int) -> Sequence[Sizes]:
+    def possible(self, start: Sizes, clients: int) -> Sequence[Sizes]:
         """Return all values of K and C that can occur."""
         ...
 
-    def misfit(self, start: Sizes, trainers: int) -> str | None:
+    def misfit(self, start: Sizes, clients: int) -> str | None:
         """Return why it doesn't fit the condition's K and C, as `reason; remedy`; None if it
         does.
         """

@@ -1,8 +1,8 @@
 // The cards of a node. A card has an element, `update`, and `close` where something has to end.
 // A view has its runs, `groups` of those that share a line, the path of the node, and `look`: how it is drawn.
 
-const nameOf = (path) => path.split("/").at(-1).replace(/^trainers$/, "clients");
-const isTrainer = (path) => path.split("/").length > 2;
+const nameOf = (path) => path.split("/").at(-1);
+const isClient = (path) => path.split("/").length > 2;
 const plural = (count, word) => `${fmt(count)} ${word}${count === 1 ? "" : "s"}`;
 const keysOf = (view) => Object.assign({}, ...view.runs.map((run) => run.meta.keys));
 const link = (path, text, rest) => h("a", { href: address({ path, t: null, mark: null, ...rest }) }, text);
@@ -86,10 +86,10 @@ const unfolded = {};
 function metricsCard(view) {
   const charts = new Map(), body = h("div"), note = quiet(), { look, path } = view;
 
-  /** `training loss (mean)`, `accuracy (server)`; at a trainer the bare name. */
+  /** `training loss (mean)`, `accuracy (server)`; at a client the bare name. */
   function titleOf({ label, reduction }) {
     if (reduction === "own") return `${label} (server)`;
-    return isTrainer(path) || reduction === "last" ? label : `${label} (${reduction})`;
+    return isClient(path) || reduction === "last" ? label : `${label} (${reduction})`;
   }
 
   function update() {
@@ -99,7 +99,7 @@ function metricsCard(view) {
     for (const [name, key] of Object.entries(keysOf(view))) {
       const made = linesOf(view, name, look.axis, key.reduction === "own", key.reduction === "sum"), title = titleOf(key);
       const values = made.flatMap((line) => line.points[1]).filter((value) => value != null);
-      if (!values.length || (isTrainer(path) && key.reduction === "max" && name !== "late_s")) continue;
+      if (!values.length || (isClient(path) && key.reduction === "max" && name !== "late_s")) continue;
       const group = (groups[key.group] ||= { charts: [], constant: [] });
       if (values.length > 1 && values.every((value) => value === values[0])) {
         group.constant.push(`${title} ${fmt(values[0], key.unit)}`);
@@ -134,7 +134,7 @@ function toolbar({ look, runs, go }) {
     toggle("logx", "log x"), toggle("logy", "log y"), runs.length > 2 && toggle("each", "each run"));
 }
 
-// ---- groups and trainers
+// ---- groups and clients
 
 const COLUMNS = ["accepts", "loss", "staleness", "bytes_up", "work_s", "late_s"];
 
@@ -145,12 +145,12 @@ function childrenCard(view) {
   const button = (text, isPressed, change) =>
     h("button", { "aria-pressed": `${isPressed}`, onclick: () => { change(); update(); } }, text);
   const choose = (each) => button(named(each), each === run, () => { run = each; });
-  const gone = (child) => (child.alive < child.trainers ? `, ${child.trainers - child.alive} gone` : "");
+  const gone = (child) => (child.alive < child.clients ? `, ${child.clients - child.alive} gone` : "");
   const doing = ([state, why]) => h("span", { class: `is ${state.replace(" ", "-")}`, title: why }, state);
-  const now = (child) => (child.state ? doing(child.state) : plural(child.trainers, "client") + gone(child));
+  const now = (child) => (child.state ? doing(child.state) : plural(child.clients, "client") + gone(child));
 
   function update() {
-    const { children, trainers } = run.nodes[view.path], { keys } = run.meta, metric = sort || "loss";
+    const { children, clients } = run.nodes[view.path], { keys } = run.meta, metric = sort || "loss";
     const columns = COLUMNS.filter((name) => children.some((child) => name in child.total));
     made.element.hidden = !columns.includes("accepts");
     if (made.element.hidden) return;
@@ -169,8 +169,8 @@ function childrenCard(view) {
     body.replaceChildren(
       h("div", { class: "row" }, view.runs.length > 1 && view.runs.map(choose)),
       h("div", { class: "beside" }, table([kind, run.meta.verdict ? "at the end" : "now", ...heads], rows), chart.element),
-      children.length < trainers && kind === "client"
-        ? quiet(`The newest ${children.length} of ${trainers} are listed.`) : "");
+      children.length < clients && kind === "client"
+        ? quiet(`The newest ${children.length} of ${clients} are listed.`) : "");
     chart.draw(ordered.filter((child) => run.at(child.path).cycles.length).slice(0, HUES).map((child, hue) => {
       const points = run.at(child.path).points(metric, look.axis, true, keys[metric].reduction === "sum");
       return { label: nameOf(child.path), hue, dash: hue % 2 ? [6, 3] : null, points };
@@ -182,7 +182,7 @@ function childrenCard(view) {
   return made;
 }
 
-/** What a trainer is doing, and why it can't be chosen or wasn't. */
+/** What a client is doing, and why it can't be chosen or wasn't. */
 function stateCard(view) {
   const body = h("div"), said = (run) => {
     const [state, why] = run.nodes[view.path].state;
@@ -204,7 +204,7 @@ function timelineCard(view) {
     shown?.close();
     shown = new Timeline(runs, lanes, range, pointed,
       (ends) => view.keep({ t: ends.map((end) => end.toPrecision(6)).join("_") }));
-    const [drawn, all] = [shown.trainers.length, Math.max(...lanes.map((each) => each.trainers))];
+    const [drawn, all] = [shown.clients.length, Math.max(...lanes.map((each) => each.clients))];
     const parts = [drawn < all && `These are ${drawn} of ${all} clients. The page of a client has its own timeline.`,
       runs.length < view.runs.length && `These are the first ${runs.length} runs.`,
       lanes.some((each) => !each.whole) && 'This is a part of the jobs. In Python, run.frame("job") has them all.'];

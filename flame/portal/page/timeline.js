@@ -10,9 +10,9 @@ const UNUSED = ["dropped", "rejected", "left"];
 class Timeline extends Plot {
   /** lanes: of each run. range: [from, to], or null. mark: a moment to point at. show: called when it moves. */
   constructor(runs, lanes, range, mark, show) {
-    const trainers = [...new Set(lanes.flatMap((each) => Object.keys(each.jobs)))].slice(0, MOST);
+    const clients = [...new Set(lanes.flatMap((each) => Object.keys(each.jobs)))].slice(0, MOST);
     const lane = BAR * runs.length + GAP, bars = lanes.flatMap((each) => Object.values(each.jobs).flat());
-    super(lane * trainers.length + FOOT, { runs, lanes, trainers, lane, mark, show, hits: [] });
+    super(lane * clients.length + FOOT, { runs, lanes, clients, lane, mark, show, hits: [] });
     const end = Math.max(...lanes.map((each) => each.end));
     const first = bars.reduce((least, [, , , , spans]) => Math.min(least, spans[0]?.[1] ?? end), end);
     const part = Math.min(1, 400 / (bars.length || 1)); // more bars can't be told apart
@@ -39,11 +39,11 @@ class Timeline extends Plot {
   }
 
   draw() {
-    const { trainers, range } = this, short = (name) => (name.length > 9 ? `${name.slice(0, 8)}…` : name);
-    const names = { splits: () => trainers.map((_, place) => place + 0.5), values: () => trainers.map(short) };
+    const { clients, range } = this, short = (name) => (name.length > 9 ? `${name.slice(0, 8)}…` : name);
+    const names = { splits: () => clients.map((_, place) => place + 0.5), values: () => clients.map(short) };
     this.make([this.all, [null, null]], {
       series: [{}, {}],
-      scales: { x: { time: false, min: range[0], max: range[1] }, y: { range: [0, trainers.length], dir: -1 } },
+      scales: { x: { time: false, min: range[0], max: range[1] }, y: { range: [0, clients.length], dir: -1 } },
       axes: [{ unit: "s", size: 24, gap: 4, space: 90 }, { ...names, size: 64, gap: 6, grid: { show: false } }],
       cursor: { y: false, points: { show: false }, drag: { x: true, y: false } },
       hooks: { draw: [() => this.paint()], setCursor: [() => this.point()], setScale: [() => this.moved()] },
@@ -61,7 +61,7 @@ class Timeline extends Plot {
     const tall = (BAR - 1.5) * ratio;
     const x = (time) => Math.min(Math.max(this.plot.valToPos(time, "x", true), left), left + width);
     this.hits = [];
-    const bar = (run, trainer, all, y) => {
+    const bar = (run, client, all, y) => {
       const [, , ending, , spans] = all, colour = hue(run.line.hue);
       if (!spans.length) return;
       for (const [phase, from, to] of spans.filter(([, from, to]) => x(to) > x(from))) {
@@ -76,11 +76,11 @@ class Timeline extends Plot {
         pen.fillRect(x(end) - 3 * ratio, y - 2 * ratio, 3 * ratio, tall + 4 * ratio);
       }
       const place = [x(start) - left, x(end) - left, y - top].map((each) => each / ratio);
-      if (place[1] > place[0]) this.hits.push([...place, run, trainer, all]);
+      if (place[1] > place[0]) this.hits.push([...place, run, client, all]);
     };
-    this.trainers.forEach((trainer, place) => this.runs.forEach((run, row) => {
+    this.clients.forEach((client, place) => this.runs.forEach((run, row) => {
       const y = top + (place * this.lane + GAP / 2 + row * BAR) * ratio;
-      (this.lanes[row].jobs[trainer] || []).forEach((each) => bar(run, trainer, each, y));
+      (this.lanes[row].jobs[client] || []).forEach((each) => bar(run, client, each, y));
     }));
     if (!(this.mark >= this.range[0] && this.mark <= this.range[1])) return;
     pen.fillStyle = css("--bad");
@@ -93,12 +93,12 @@ class Timeline extends Plot {
     const hit = this.hits.find(([left, right, top]) => x >= left - 1 && x <= right + 1 && y >= top && y <= top + BAR);
     this.tip.hidden = !hit;
     if (!hit) return;
-    const [, , , run, trainer, [id, cycle, ending, slot, spans]] = hit, at = (time) => `${time.toFixed(2)} s`;
+    const [, , , run, client, [id, cycle, ending, slot, spans]] = hit, at = (time) => `${time.toFixed(2)} s`;
     const sent = run.meta.in_rounds ? `round ${cycle + 1}` : `cycle ${cycle}`;
     const lines = [id === null ? sent : `job ${id}, ${sent}`,
       ...spans.map(([phase, from, to]) => `${PHASES[phase]} ${at(from)} to ${at(to)}`),
       { "carried over": slot, "given up": "its slot was given up" }[slot], ENDINGS[ending] ?? ending];
-    this.tip.replaceChildren(h("b", {}, `${trainer}, ${run.line.label}`),
+    this.tip.replaceChildren(h("b", {}, `${client}, ${run.line.label}`),
       ...lines.filter(Boolean).map((line) => h("div", {}, line)));
     this.tip.style = `left:${Math.min(x + 76, this.width - 230)}px;top:${y + 24}px`;
   }

@@ -10,10 +10,10 @@ from multiprocessing.process import BaseProcess
 from time import monotonic, sleep
 from typing import Any
 
-from flame.core.messages import AGGREGATOR
+from flame.core.messages import SERVER
 from flame.real.control import Founded
 from flame.real.processes.hosting import Spec
-from flame.real.processes.mains import aggregator_main, worker_main
+from flame.real.processes.mains import server_main, worker_main
 from flame.real.transport.seal import write_key
 from flame.real.transport.session import incarnation_of
 from flame.runtime.compute.executors import fork_server, without_main
@@ -68,7 +68,7 @@ def _has_group(pipe: PipeEnd, wait_s: float) -> bool:
 
 
 class Fleet:
-    """The aggregator and the workers of one run."""
+    """The server and the workers of one run."""
 
     def __init__(self, spec: Spec) -> None:
         self._context = fork_server()
@@ -82,11 +82,11 @@ class Fleet:
 
         Raises StartError if the first one doesn't start in time.
         """
-        self._start(AGGREGATOR, [AGGREGATOR], aggregator_main, ())
+        self._start(SERVER, [SERVER], server_main, ())
         if not self._spec.group:
-            self.kill(AGGREGATOR)
+            self.kill(SERVER)
             raise StartError(
-                f"the aggregator's process didn't start within {self._wait_s:.0f} s, or ended at"
+                f"the server's process didn't start within {self._wait_s:.0f} s, or ended at"
                 " once\nhint: see logs/aggregator.log; this machine may be too busy for a"
                 " real run; try again later"
             )
@@ -125,7 +125,7 @@ class Fleet:
             self._spec = replace(self._spec, group=process.pid)
 
     def remote(self) -> dict[str, list[str]]:
-        """Return the workers that are started on other hosts, with their trainers."""
+        """Return the workers that are started on other hosts, with their clients."""
         return {
             name: nodes for name, nodes in self._spec.slots().items() if name in self._spec.remote()
         }

@@ -1,7 +1,7 @@
 """The workers that stay, as the launcher's host knows them: `flame workers add` and `remove`.
 
 There is a file for each broker and user in `$XDG_STATE_HOME/flame/workers`, which only its owner
-can read. The order of the workers decides which trainers each gets. A removed worker leaves a gap
+can read. The order of the workers decides which clients each gets. A removed worker leaves a gap
 that the next new one fills, so a machine can be replaced without moving the others.
 """
 

@@ -1,6 +1,6 @@
 """Loses, doubles and delays the messages of a real run on purpose, as a plan of faults says.
 
-Every assignment and every update passes the aggregator's process, so it happens there, between the
+Every assignment and every update passes the server's process, so it happens there, between the
 session layer and the transport. That works with every broker, and with workers on other hosts.
 """
 
@@ -36,7 +36,7 @@ class FaultyNetwork:
     def carry(
         self, loop: Loop, node: str, msg: Message, deliver: Callable[[Message], None]
     ) -> None:
-        """Deliver a message to or from a trainer: now, later, twice or never."""
+        """Deliver a message to or from a client: now, later, twice or never."""
         if self._model is None or not isinstance(msg, Assign | Update):
             deliver(msg)
             return
@@ -50,7 +50,7 @@ class FaultyNetwork:
         if copies != 1 or late:
             what = ("lost", f"{in_seconds(late):.3f} s late", "doubled")[copies]
             loop.note(Fault("planned", node, f"{msg.kind} {msg.id} is {what}"))
-        if isinstance(msg, Assign):  # so that the trainer waits only for the time that is left
+        if isinstance(msg, Assign):  # so that the client waits only for the time that is left
             msg = replace(msg, sent_now=msg.sent_now + late)
         for _ in range(copies):
             loop.after(late, partial(deliver, msg))

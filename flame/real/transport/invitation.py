@@ -1,4 +1,4 @@
-"""What a worker on another host needs to join a run. The aggregator publishes it on the worker's
+"""What a worker on another host needs to join a run. The server publishes it on the worker's
 topic `invite`, as long as the worker isn't there.
 
 The reader may be another version of flame, so this is plain JSON with a schema number and the
@@ -25,7 +25,7 @@ class Invitation:
     """condition, world: as JSON. init, data, code: digests that a worker must share.
     life: smallest number that the worker's next incarnation may have.
     place: where the run continues, if it was resumed: ns since ready, and the last assignment.
-    lives: number of incarnations that workers had before this aggregator was started.
+    lives: number of incarnations that workers had before this server was started.
     fingerprints: of run and condition, for a worker that lacks the file of `start_from`.
     modules: the digest of each file of the user's code.
     extends: the shorter run that this one continues.

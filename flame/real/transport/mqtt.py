@@ -11,9 +11,9 @@ becomes `Refused` with a reason; nothing from the network raises an exception.
     link      its threads   ---- broker ---->  mailbox_put(Raw | Connected | Disconnected | Delayed)
 
 Tensors travel once to each process: if a message has the same tensors as the last one to that
-process, they are left out, and the envelope names the earlier message. So hundreds of trainers in a
+process, they are left out, and the envelope names the earlier message. So hundreds of clients in a
 few processes are sent a model a few times, and share its memory. Traffic is still counted for each
-trainer, as they stand for devices.
+client, as they stand for devices.
 
 While both ends are connected, messages arrive in order per sender, and each is returned once. If a
 connection is lost, messages may be lost or reordered, as brokers differ in what they keep. The
@@ -29,7 +29,7 @@ from typing import Any, Literal
 
 from flame.config.sections import Limits
 from flame.core.messages import (
-    AGGREGATOR,
+    SERVER,
     Assign,
     Cancel,
     End,
@@ -92,7 +92,7 @@ ALLOWED: dict[topics.Kind, Any] = {
 class Inbound:
     """A decoded and checked message.
 
-    kind: `message` for a node; `presence`: the trainers of worker `src` are there; `gone`: `nodes`
+    kind: `message` for a node; `presence`: the clients of worker `src` are there; `gone`: `nodes`
         of worker `src` have left;
         `beat`: a heartbeat of its main loop; `end`: the run is over.
     at_ns: monotonic time at which the last packet arrived.
@@ -174,10 +174,10 @@ class MqttTransport:
 
     name: of the process: `aggregator`, or that of a worker.
     incarnation: of the process.
-    slots: the trainers of each worker, for the aggregator; a worker needs only its own.
+    slots: the clients of each worker, for the server; a worker needs only its own.
     keys: the key of each of these workers.
     mailbox_put: receives packets, called from another thread.
-    hears: also subscribe to the aggregator's heartbeats, for workers without a launcher.
+    hears: also subscribe to the server's heartbeats, for workers without a launcher.
     """
 
     run: str
@@ -218,11 +218,11 @@ class MqttTransport:
     @property
     def nodes(self) -> Sequence[str]:
         """The state machines of this process."""
-        return [AGGREGATOR] if self._aggregates else self.slots[self.name]
+        return [SERVER] if self._aggregates else self.slots[self.name]
 
     @property
     def _aggregates(self) -> bool:
-        return self.name == AGGREGATOR
+        return self.name == SERVER
 
     def _wiring(self) -> Wiring:
         client_id = f"flame-{self.run}-{self.name}-{self.incarnation}".replace(".", "-")  # for NATS
@@ -260,7 +260,7 @@ class MqttTransport:
         will = self._frame("presence", self.name, self._envelope(self.name, "", self.nodes), [])
         if len(will) > MAX_WILL:
             raise TransportError(
-                f"the last will of worker `{self.name}` lists {len(self.nodes)} trainers in"
+                f"the last will of worker `{self.name}` lists {len(self.nodes)} clients in"
                 f" {len(will)} bytes, but MQTT allows {MAX_WILL}\nhint: raise --workers"
             )
         return will
@@ -324,7 +324,7 @@ class MqttTransport:
         return self._link.is_sending
 
     def announce(self, presences: Sequence[Presence]) -> None:
-        """Publish, retained, the trainers of this worker."""
+        """Publish, retained, the clients of this worker."""
         outside = self._envelope(self.name, "", [presence.node for presence in presences])
         messages = [codec.pieces(presence) for presence in presences]
         nbytes = len(self._frame("presence", self.name, outside, messages))
@@ -338,7 +338,7 @@ class MqttTransport:
     def beat(self, heartbeat: Heartbeat, worker: str | None = None) -> bool:
         """Send a heartbeat once. Returns False if not connected.
 
-        worker: the receiver, if this is the aggregator.
+        worker: the receiver, if this is the server.
         """
         kind: topics.Kind = "alive" if worker else "beat"
         frame = self._frame(
@@ -523,7 +523,7 @@ class MqttTransport:
         if outside.run != self.run:
             raise _Misplaced(f"a message of another run, `{outside.run}`, from `{outside.src}`")
         speakers = {"from": self.slots[worker], "presence": [worker], "beat": [worker]}
-        if outside.src not in speakers.get(kind, [AGGREGATOR]):
+        if outside.src not in speakers.get(kind, [SERVER]):
             raise _Misplaced(f"a message from `{outside.src}` on `{kind}/{worker}`")
         if kind in ("from", "to") and outside.dst not in self.nodes:
             raise _Misplaced(f"a message from `{outside.src}` to `{outside.dst}`")
@@ -549,7 +549,7 @@ class MqttTransport:
         nodes = [message.node for message in messages if isinstance(message, Presence)]
         if nodes and nodes != outside.nodes:
             raise _Misplaced(
-                f"a presence of {len(nodes)} trainers, but its envelope lists {len(outside.nodes)}"
+                f"a presence of {len(nodes)} clients, but its envelope lists {len(outside.nodes)}"
                 " others"
             )
         newest = self._heard[worker].life

@@ -3,17 +3,17 @@
 A transport may lose messages when a broker restarts, deliver them twice, or reach a restarted
 worker. State machines don't notice any of this:
 
-- At the aggregator, `Dispatches` keeps each open assignment and sends it again until it is
-  answered: when its trainer returns, when the connection does, and when it is known to be lost. A
-  restarted trainer has no weights, so it is sent the full ones first if the assignment needs them.
+- At the server, `Dispatches` keeps each open assignment and sends it again until it is
+  answered: when its client returns, when the connection does, and when it is known to be lost. A
+  restarted client has no weights, so it is sent the full ones first if the assignment needs them.
 - No timeout can tell a lost message from a slow one, but order can. If no heartbeat has confirmed
   an assignment for `resend_s`, a small query follows it. A worker that isn't working on it returns
   the query, behind its updates. So if the query is back and the update isn't, one of the two
   messages was lost. Queries may be lost too, and are repeated with growing pauses.
-- At the trainer, `Answers` runs each assignment once. If it arrives again, the last update is sent
-  again. A restarted trainer may be given an old assignment late; it ignores others until that is
+- At the client, `Answers` runs each assignment once. If it arrives again, the last update is sent
+  again. A restarted client may be given an old assignment late; it ignores others until that is
   done, and the open one is sent again.
-- A `Cancel` isn't confirmed. If it is lost, the trainer may ignore its next assignment, so it goes
+- A `Cancel` isn't confirmed. If it is lost, the client may ignore its next assignment, so it goes
   before every repetition of that.
 
 Seeds are derived, so repeated work gives the same bits.
@@ -47,12 +47,12 @@ class _Open:
 
 
 class Dispatches:
-    """The aggregator's part. Times are in ns since ready.
+    """The server's part. Times are in ns since ready.
 
     resend: pause before the first query.
     recall: returns the full weights of a version.
 
-    A repeated assignment gets a new `sent_now`, so that the trainer waits only for the remaining
+    A repeated assignment gets a new `sent_now`, so that the client waits only for the remaining
     time. `newest` is the largest id sent so far.
     """
 
@@ -68,7 +68,7 @@ class Dispatches:
         self._cancelled: dict[str, int] = {}
 
     def send(self, node: str, assign: Assign, now: int) -> list[Message]:
-        """Return the messages for a new assignment: itself, after the weights if the trainer needs
+        """Return the messages for a new assignment: itself, after the weights if the client needs
         them.
         """
         self._open[assign.id] = _Open(node, assign, now)
@@ -91,7 +91,7 @@ class Dispatches:
         return True
 
     def present(self, node: str, incarnation: str, now: int) -> list[Message]:
-        """A trainer has announced itself. Returns what to send it."""
+        """A client has announced itself. Returns what to send it."""
         if self._incarnation.get(node) != incarnation:
             self._incarnation[node] = incarnation
             self._holds[node] = None
@@ -143,7 +143,7 @@ class Dispatches:
             row.sent = now
 
     def void(self, node: str) -> None:
-        """Drop the open assignment of a lost trainer."""
+        """Drop the open assignment of a lost client."""
         open_id = self._by_node.pop(node, None)
         if open_id is not None:
             del self._open[open_id]
@@ -199,15 +199,15 @@ def life_of(incarnation: str) -> int:
 
 
 def builds_on(assign: Assign) -> tuple[int, ...]:
-    """Return the versions of which a trainer needs one, unless it is sent full weights."""
+    """Return the versions of which a client needs one, unless it is sent full weights."""
     base = assign.payload.base
     return (assign.version,) if base is None else (assign.version, base)
 
 
 class Answers:
-    """The part of a worker, for all its trainers.
+    """The part of a worker, for all its clients.
 
-    oldest: for each trainer, the first answer whose memory was restored.
+    oldest: for each client, the first answer whose memory was restored.
     """
 
     def __init__(self, oldest: Mapping[str, int] | None = None) -> None:
@@ -218,7 +218,7 @@ class Answers:
         self._newest: dict[str, int] = {}
 
     def receive(self, node: str, msg: Message) -> tuple[Message | None, Message | None]:
-        """Return what to pass to the trainer, and what to send back. Both are None for a
+        """Return what to pass to the client, and what to send back. Both are None for a
         duplicate.
         """
         if isinstance(msg, Weights):
@@ -245,7 +245,7 @@ class Answers:
         return msg, None
 
     def sent(self, node: str, update: Update) -> None:
-        """A trainer has answered."""
+        """A client has answered."""
         self._running.pop(node, None)
         self._last[node] = update
 

@@ -1,11 +1,11 @@
 """The names of a run's MQTT topics. Each belongs to one worker.
 
-    flame/<run>/from/<worker>       messages for the aggregator
-    flame/<run>/presence/<worker>   retained: its trainers are there, or have left
+    flame/<run>/from/<worker>       messages for the server
+    flame/<run>/presence/<worker>   retained: its clients are there, or have left
     flame/<run>/beat/<worker>       heartbeats of its main loop
-    flame/<run>/to/<worker>         messages for its trainers
+    flame/<run>/to/<worker>         messages for its clients
     flame/<run>/end/<worker>        retained: the run is over
-    flame/<run>/alive/<worker>      heartbeats of the aggregator
+    flame/<run>/alive/<worker>      heartbeats of the server
     flame/<run>/invite/<worker>     retained: what it needs to join from another host
     flame/<run>/fetch/<worker>      before it joins: it asks for the initial weights
     flame/<run>/weights/<worker>    those

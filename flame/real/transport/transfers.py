@@ -1,4 +1,4 @@
-"""Follows the transfers between the aggregator and its workers, to show the long ones. No IO."""
+"""Follows the transfers between the server and its workers, to show the long ones. No IO."""
 
 from dataclasses import dataclass
 

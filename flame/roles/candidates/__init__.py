@@ -1,1 +1,1 @@
-"""The trainers that a selector can choose from, and asking them for their losses."""
+"""The clients that a selector can choose from, and asking them for their losses."""

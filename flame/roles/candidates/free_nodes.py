@@ -1,4 +1,4 @@
-"""The trainers that can be selected, at a few bytes for each that never is."""
+"""The clients that can be selected, at a few bytes for each that never is."""
 
 from array import array
 from collections.abc import Iterator, Mapping
@@ -17,15 +17,15 @@ ABSENT = -1
 
 
 class FreeNodes(FreeColumns):
-    """The trainers that can be selected: a sequence with O(1) index, add and remove.
+    """The clients that can be selected: a sequence with O(1) index, add and remove.
 
-    At first it has all `nodes` in order. samples: of each trainer.
+    At first it has all `nodes` in order. samples: of each client.
     """
 
     def __init__(self, nodes: Names, samples: Mapping[str, int] | None = None) -> None:
         self._nodes, self._samples, self._size = nodes, samples or {}, len(nodes)
         self._order = array("i", np.arange(len(nodes), dtype=np.intc).tobytes())
-        """The number of the trainer at each place."""
+        """The number of the client at each place."""
         self._places = self._order[:]
         self._mark: int | None = None
 
@@ -69,7 +69,7 @@ class FreeNodes(FreeColumns):
         return f"{self._mark:016x}"
 
     def add(self, node: str) -> None:
-        """Add a trainer that isn't there, at the end."""
+        """Add a client that isn't there, at the end."""
         number = self._nodes.index(node)
         self._order[self._size], self._places[number] = number, self._size
         self._size += 1
@@ -77,7 +77,7 @@ class FreeNodes(FreeColumns):
             self._mark ^= self._marks[number]
 
     def place_of(self, node: str) -> int:
-        """Return the index of a trainer. Raises KeyError if it isn't there."""
+        """Return the index of a client. Raises KeyError if it isn't there."""
         place = self._places[int(node[1:])] if node in self._nodes else ABSENT
         if place == ABSENT:
             raise KeyError(node)
@@ -89,7 +89,7 @@ class FreeNodes(FreeColumns):
         return self.place_of(node)
 
     def remove(self, node: str) -> None:
-        """Remove a trainer; the last one moves to its index. Raises KeyError if it isn't there."""
+        """Remove a client; the last one moves to its index. Raises KeyError if it isn't there."""
         place, order = self.place_of(node), self._order
         self._size -= 1
         number, last = order[place], order[self._size]
@@ -112,7 +112,7 @@ class FreeNodes(FreeColumns):
         return np.resize(np.array(listed, np.float64), len(nodes))
 
     def __getstate__(self) -> tuple[Any, ...]:
-        """Only the trainers that have moved are stored."""
+        """Only the clients that have moved are stored."""
         numbers = self._numbers()
         moved = np.flatnonzero(numbers != np.arange(self._size))
         return self._nodes, self._samples, self._size, moved, numbers[moved], self._mark

@@ -43,7 +43,7 @@ class Bookings:
         self._edges = edges
 
     def book(self, start: float, size: int, limit: float, fair: FairRates) -> float:
-        """Book a transfer, and return its end. limit: the rate of the trainer's own link.
+        """Book a transfer, and return its end. limit: the rate of the client's own link.
 
         It gets its fair rate where that is left. What it then lacks, it takes from the earliest
         rate that nobody has booked, if need be after its fair end.

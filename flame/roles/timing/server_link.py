@@ -62,8 +62,8 @@ class ServerLink:
         """Prepare for the transfers of trips that all begin at `stamp`.
 
         ready: returns when a trip's upload starts, given when its download arrives; None if never.
-        at_work: the trainers whose earlier assignments are still open.
-        has_others: whether other trainers than these can be selected later.
+        at_work: the clients whose earlier assignments are still open.
+        has_others: whether other clients than these can be selected later.
         """
         now, in_flight = in_seconds(stamp), len(at_work) + len(trips)
         self._recent.extend(trips)

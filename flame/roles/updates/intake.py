@@ -1,4 +1,4 @@
-"""Checks and unpacks the updates that trainers send."""
+"""Checks and unpacks the updates that clients send."""
 
 import numpy as np
 
@@ -24,7 +24,7 @@ def further_arrays(sent: Bag) -> Bag:
 class Intake:
     """Reads updates as the condition's method defines them.
 
-    not_finite: the trainers whose updates were taken since the last finite one.
+    not_finite: the clients whose updates were taken since the last finite one.
     """
 
     def __init__(self, condition: Condition, uploads: Uploads) -> None:

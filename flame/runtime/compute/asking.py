@@ -15,11 +15,11 @@ BATCH = 256
 """Number of samples per evaluation."""
 
 Counted = Callable[[str, int], int]
-"""Returns how many samples count for the utility of a trainer that has so many."""
+"""Returns how many samples count for the utility of a client that has so many."""
 
 
 def client_losses(task: OpenTask, ask: Ask, theta: Vector, counted: Counted) -> Asked:
-    """Return the loss of each trainer at theta (p,); 0 if it isn't finite, as in the roster."""
+    """Return the loss of each client at theta (p,); 0 if it isn't finite, as in the roster."""
     return Asked([_client_loss(task, ask, node, theta, counted) for node in ask.nodes])
 
 

@@ -9,7 +9,7 @@ from typing import Protocol
 from flame.config.latency import Law, draw_ns, read_law
 from flame.config.world import World
 from flame.core.events import Event, Received
-from flame.core.messages import AGGREGATOR, Message, Update
+from flame.core.messages import SERVER, Message, Update
 from flame.core.time import in_seconds
 from flame.telemetry.records import Lateness
 
@@ -26,7 +26,7 @@ class Latency(Protocol):
         ...
 
     def late(self, now: int, event: Event) -> Lateness | None:
-        """Return how late the update is that the aggregator receives; None if that isn't
+        """Return how late the update is that the server receives; None if that isn't
         recorded.
         """
         ...
@@ -52,11 +52,11 @@ class DrawnLatency:
         self.law, self.draw = law, draw
 
     def leg(self, src: str, to: str, msg: Message) -> int:
-        trainer, assign = (to if src == AGGREGATOR else src), getattr(msg, "id", 0)
-        return draw_ns(self.law.legs_s, self.draw, "legs", trainer, assign) // 2
+        client, assign = (to if src == SERVER else src), getattr(msg, "id", 0)
+        return draw_ns(self.law.legs_s, self.draw, "legs", client, assign) // 2
 
     def beyond(self, node: str, job: int) -> int:
-        law = self.law.eval_s if node == AGGREGATOR else self.law.hold_s
+        law = self.law.eval_s if node == SERVER else self.law.hold_s
         return draw_ns(law, self.draw, "beyond", node, job)
 
     def late(self, now: int, event: Event) -> Lateness | None:

@@ -3,7 +3,7 @@
 A thread for each process takes the most urgent task from one queue. Results wait in memory until
 the clock reaches them, so the pool runs ahead only as far as they have room.
 
-If the method reuses gradients, further work of a trainer on the same version and bin waits in a
+If the method reuses gradients, further work of a client on the same version and bin waits in a
 queue of the process that has its gradient. No other process takes it from there: that one would
 need as long for the gradient as the owner needs to finish what it is doing.
 """

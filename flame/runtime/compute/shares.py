@@ -1,6 +1,6 @@
 """Shares of an evaluation, as tasks of a pool.
 
-The aggregator decides nothing until an evaluation is done. If one process computed all of it, the
+The server decides nothing until an evaluation is done. If one process computed all of it, the
 others would soon run out of work.
 """
 

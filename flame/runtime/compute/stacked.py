@@ -1,4 +1,4 @@
-"""Computes the work of many trainers at once, for models so small that a call takes longer than its
+"""Computes the work of many clients at once, for models so small that a call takes longer than its
 arithmetic.
 
 Each piece of work runs in a greenlet. Where it needs a gradient or slopes it pauses. When all have
@@ -35,7 +35,7 @@ from flame.vectors import Vector, from_bfloat16, tensor, vector
 ROUNDING = 1e-3
 """The largest relative difference of an update that counts as rounding."""
 STACKED_BYTES = 128 << 20
-"""The models of the trainers that are computed together."""
+"""The models of the clients that are computed together."""
 TIPPED = 0.1
 """The share of updates that may differ more: rounding can tip a ReLU or a choice of the top k."""
 
@@ -188,7 +188,7 @@ def why_alone(condition: Condition, learner: Learner, allow_rounding: bool = Fal
     `allow_rounding`, the same bits.
     """
     if isinstance(condition.method, Algorithm) or plans_work(condition):
-        return "the work of each trainer has a plan of its own"
+        return "the work of each client has a plan of its own"
     if not learner.task.stacks:
         return (
             "this needs the toy, or a `flame.Task` without dropout, augmented inputs, batch norm"

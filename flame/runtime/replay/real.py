@@ -1,7 +1,7 @@
 """Replays the journals of a real run.
 
 Each process has its own journal, with the messages that it received. If their tensors aren't
-stored, they come from the other side: `Workers` computes what the aggregator received, and
+stored, they come from the other side: `Workers` computes what the server received, and
 `SentDown` finds what the workers did.
 """
 
@@ -17,42 +17,42 @@ from typing import Any
 from flame.core.compute import Combine, Worked
 from flame.core.effects import Compute, Send
 from flame.core.events import ComputeDone, Event, PeerDown, Received
-from flame.core.messages import AGGREGATOR, Assign
+from flame.core.messages import SERVER, Assign
 from flame.core.tensor import Tensor
-from flame.roles.client import trainers
+from flame.roles.client import clients
 from flame.roles.server import ServerRole
 from flame.runtime.assembly import Roles
 from flame.runtime.held_weights import HeldWeights
 from flame.runtime.replay.results import Get, NotReproduced, Recorded, Results, checked, read_event
-from flame.runtime.replay.stepping import Stepped, feed, has_aggregator, open_journal
+from flame.runtime.replay.stepping import Stepped, feed, has_server, open_journal
 from flame.runtime.storage.blobs import Blobs, Pack
 from flame.runtime.storage.spill import Spill
 from flame.store.replays import Divergence
 from flame.tasks.task import Facts
 
-JOURNAL = f"journal/{AGGREGATOR}-1.jsonl"
-"""The aggregator's journal. It has only one, since a resume cuts it back and continues it."""
+JOURNAL = f"journal/{SERVER}-1.jsonl"
+"""The server's journal. It has only one, since a resume cuts it back and continues it."""
 
 
 def real_steps(results: Results, path: Path, sent_down: "SentDown") -> Iterator[Stepped]:
     """Replay a journal that has every step. Raises Divergence at the first difference."""
     header, facts, recorded = open_journal(results, path)
     condition, blobs = results.condition, results.blobs
-    if not has_aggregator(header):
+    if not has_server(header):
         get = partial(_Named, sent_down.get) if blobs.is_partial else blobs.get
-        machines = trainers(condition, facts, header["level"])
+        machines = clients(condition, facts, header["level"])
         return feed(machines, recorded, partial(read_event, get=get))
     roles = Roles.new(condition, results.run.world, facts)
-    if blobs.lacks_some_of(AGGREGATOR):
-        return Workers(results, facts).answer(roles.aggregator, recorded)
+    if blobs.lacks_some_of(SERVER):
+        return Workers(results, facts).answer(roles.server, recorded)
     return feed(roles.by_node(), recorded, partial(read_event, get=blobs.get))
 
 
 class Workers:
-    """Stands in for the workers of a real run, while the journal of its aggregator is replayed.
+    """Stands in for the workers of a real run, while the journal of its server is replayed.
 
     computes_all: whether stored updates are computed too.
-    keep: is called with the trainer and the result of each work that is computed.
+    keep: is called with the client and the result of each work that is computed.
     """
 
     def __init__(
@@ -63,30 +63,30 @@ class Workers:
         keep: Callable[[str, ComputeDone], None] = lambda node, done: None,
     ) -> None:
         self._results, self._keep = results, keep
-        self._trainers = trainers(results.condition, facts, "summary")
-        self._held, self._spill = HeldWeights(results.condition, self._trainers), Spill()
-        # What a trainer remembers isn't in this journal, and later updates build on it.
+        self._clients = clients(results.condition, facts, "summary")
+        self._held, self._spill = HeldWeights(results.condition, self._clients), Spill()
+        # What a client remembers isn't in this journal, and later updates build on it.
         self._computes_all = computes_all or results.condition.remembers
         self._work: dict[str, Compute] = {}
         self._combine: Combine | None = None
 
-    def answer(self, aggregator: ServerRole, recorded: Iterable[Recorded]) -> Iterator[Stepped]:
-        """Feed recorded steps to the aggregator. Raises Divergence or NotReproduced."""
-        for step in feed({AGGREGATOR: aggregator}, recorded, self._event):
+    def answer(self, server: ServerRole, recorded: Iterable[Recorded]) -> Iterator[Stepped]:
+        """Feed recorded steps to the server. Raises Divergence or NotReproduced."""
+        for step in feed({SERVER: server}, recorded, self._event):
             self._follow(step)
             yield step
 
     def _follow(self, step: Stepped) -> None:
         if isinstance(step.event, PeerDown):
-            self._trainers[step.event.node].step(0, step.event)
+            self._clients[step.event.node].step(0, step.event)
         elif isinstance(step.event, Received):
-            self._held.sent(step.event.src, AGGREGATOR, step.event.msg)
+            self._held.sent(step.event.src, SERVER, step.event.msg)
         for sent in step.effects or ():
             if isinstance(sent, Compute) and isinstance(sent.request, Combine):
                 self._combine = sent.request
             if isinstance(sent, Send) and isinstance(sent.msg, Assign):
-                self._held.sent(AGGREGATOR, sent.to, sent.msg)
-                begun = self._trainers[sent.to].step(0, Received(AGGREGATOR, sent.msg))
+                self._held.sent(SERVER, sent.to, sent.msg)
+                begun = self._clients[sent.to].step(0, Received(SERVER, sent.msg))
                 self._work[sent.to] = next(each for each in begun if isinstance(each, Compute))
 
     def _event(self, event: Recorded) -> Event:
@@ -97,19 +97,19 @@ class Workers:
         return read_event(event, self._results.blobs.get)
 
     def _update(self, event: Recorded) -> Event:
-        """Return the arrival of an update, and let its trainer finish the work."""
+        """Return the arrival of an update, and let its client finish the work."""
         node, update = event["src"], event["msg"]
         what, work = f"update {update['id']} of {node}", self._work.pop(node, None)
         if work is None or work.job != update["id"]:
             raise NotReproduced(f"{what} answers no open assignment")
         if not self._computes_all and (stored := self._results.stored(event)) is not None:
-            self._trainers[node].step(0, ComputeDone(work.job, Worked({}, 0, 0.0, 0.0, 0.0)))
+            self._clients[node].step(0, ComputeDone(work.job, Worked({}, 0, 0.0, 0.0, 0.0)))
             return stored
         result = self._results.instead_of_stored(work.request)
         assert isinstance(result, Worked)
         tensors = checked(result.sent, update["payload"]["tensors"], what)
         self._keep(node, ComputeDone(work.job, result))
-        self._trainers[node].step(0, ComputeDone(work.job, self._spill.result(node, result)))
+        self._clients[node].step(0, ComputeDone(work.job, self._spill.result(node, result)))
         return read_event(event, tensors.__getitem__)
 
 
@@ -124,7 +124,7 @@ class SentDown:
         if digest not in blobs and blobs.is_partial:
             raise NotReproduced("what workers were sent doesn't fit on the disk of TMPDIR")
         if digest not in blobs:
-            raise NotReproduced(f"the aggregator's journal doesn't lead to tensor {digest}")
+            raise NotReproduced(f"the server's journal doesn't lead to tensor {digest}")
         return blobs.get(digest)
 
     @cached_property
@@ -144,7 +144,7 @@ class SentDown:
 
 
 class _Named(Tensor):
-    """A tensor that is loaded only if more than its digest is needed. Trainers pass most on."""
+    """A tensor that is loaded only if more than its digest is needed. Clients pass most on."""
 
     def __init__(self, get: Get, digest: str) -> None:
         self._get, self._digest, self.view = get, digest, None

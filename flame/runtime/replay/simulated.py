@@ -17,7 +17,7 @@ from flame.core.compute import Request, Work
 from flame.core.effects import Effect
 from flame.core.events import ComputeDone, Event, StopAsked, TimerKey
 from flame.core.machine import IllegalEvent, Machine
-from flame.core.messages import AGGREGATOR
+from flame.core.messages import SERVER
 from flame.core.time import in_seconds
 from flame.errors import TelemetryError
 from flame.migrations.added import without_added_fields
@@ -93,7 +93,7 @@ class FromJournal:
         return OnDemand(partial(self._answer, task, self.results.begin(task)))
 
     def _answer(self, task: Request, begun: Ticket | None) -> Finished:
-        step = self.result_of(task.node if isinstance(task, Work) else AGGREGATOR)
+        step = self.result_of(task.node if isinstance(task, Work) else SERVER)
         if step is None:
             return Finished(self.results.instead_of_stored(task, begun), None, 0.0)
         if step["event"]["kind"] == FAILED:
@@ -128,7 +128,7 @@ class _Journal(NoJournal):
         self._next = next(recorded, None)
         self._steps: list[Stepped] = []
         self._asked = b""
-        self.node, self.unexpected = AGGREGATOR, False
+        self.node, self.unexpected = SERVER, False
 
     def take(self) -> list[Stepped]:
         """Return the steps since the last call."""
@@ -190,7 +190,7 @@ class _Journal(NoJournal):
         if not is_here or recorded["event"]["kind"] not in kinds:
             raise self._differs(recorded, what)
         if recorded["asked"] != self._asked.hex():
-            raise self._differs(recorded, "the trainers or the aggregator computed something else")
+            raise self._differs(recorded, "the clients or the server computed something else")
         return recorded
 
     def _differs(self, recorded: Recorded, what: str) -> Divergence:

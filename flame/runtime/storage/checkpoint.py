@@ -71,7 +71,7 @@ class Checkpoint:
 
     code: digest of the code that wrote it.
     place: length of the run's files.
-    state: `sim.State` or `AggregatorSnapshot`.
+    state: `sim.State` or `ServerSnapshot`.
     """
 
     code: str
@@ -182,26 +182,26 @@ class Checkpoints:
     is_timed: whether `EVERY_S` and `SHARE` apply. A state grows with the clients that have worked,
         so a fixed number of commits would make a run quadratic.
     is_stopping: tells whether the next step ends the run, as was asked.
-    has_trainers: whether the state includes the trainers, as that of a simulation does.
+    has_clients: whether the state includes the clients, as that of a simulation does.
     """
 
     def __init__(
         self,
         run: Path,
-        books: RunFiles,
+        run_files: RunFiles,
         every: int,
         commits: int | None = None,
         *,
         is_timed: bool = False,
         is_stopping: Callable[[], bool] = lambda: False,
-        has_trainers: bool = False,
+        has_clients: bool = False,
     ) -> None:
-        self._run, self._books, self._every = run, books, every
+        self._run, self._run_files, self._every = run, run_files, every
         self._is_timed, self._is_stopping = is_timed, is_stopping
         self._begun = self._written = self._not_before = perf_counter()
         self._spent_s, self._seen = 0.0, -1
         self._last: int | None = None
-        self._has_trainers = has_trainers
+        self._has_clients = has_clients
         self._before_the_end = commits - 1 if commits else None
 
     def keep(self, version: int, state: Callable[[], Any]) -> bool:
@@ -214,11 +214,11 @@ class Checkpoints:
         if not is_due:
             return False
         snapshot = state()
-        if snapshot.aggregator.phase == CLOSING:  # it has dropped the work that was under way
+        if snapshot.server.phase == CLOSING:  # it has dropped the work that was under way
             return False
         self._last, begun = version, perf_counter()
-        snapshot.aggregator.model.shelf.drop_old_weights()  # as its next step would
-        Checkpoint(code_digest(), self._books.place(), snapshot).write(self._run)
+        snapshot.server.model.shelf.drop_old_weights()  # as its next step would
+        Checkpoint(code_digest(), self._run_files.place(), snapshot).write(self._run)
         self._written = perf_counter()
         took_s = self._written - begun
         self._spent_s += took_s
@@ -236,13 +236,13 @@ class Checkpoints:
 
     def _helps_an_extension(self) -> bool:
         """One with spilled memory would be deleted when the run ends (`free_disk`)."""
-        is_kept = not (self._has_trainers and has_spilled(self._run))
+        is_kept = not (self._has_clients and has_spilled(self._run))
         return is_kept and not has_all_tensors(self._run)
 
 
 def keeper(
     run: Path,
-    books: RunFiles,
+    run_files: RunFiles,
     world: World,
     commits: int | None = None,
     is_stopping: Callable[[], bool] = lambda: False,
@@ -253,11 +253,11 @@ def keeper(
     is_timed = is_simulated and world.checkpoint is None
     checkpoints = Checkpoints(
         run,
-        books,
+        run_files,
         every,
         commits,
         is_timed=is_timed,
         is_stopping=is_stopping,
-        has_trainers=is_simulated,
+        has_clients=is_simulated,
     )
     return checkpoints.keep if every else None

@@ -1,7 +1,7 @@
 """The personal model of each client, as it was scored after its last update that counted.
 
 A client's memory wouldn't give that model: FedRep's has only the head, and an algorithm's can be
-anything. So whoever has a trainer writes the model of each job to `clients/`, and the aggregator's
+anything. So whoever has a client writes the model of each job to `clients/`, and the server's
 process deletes those that can't count any more. A resume writes again what came after its
 checkpoint. At the end, `clients.json` names the file of each client that has trained, and its CRC.
 """

@@ -26,7 +26,7 @@ def take_over(shorter: RunDir, path: Path, condition: Condition) -> Checkpoint:
     if len(shorter.run) != len(longer.run):  # positions in the files would move
         raise NoCheckpoint("it was renamed")
     checkpoint = Checkpoint.read(shorter.path)
-    if checkpoint.state.aggregator.phase != RUNNING:
+    if checkpoint.state.server.phase != RUNNING:
         raise NoCheckpoint("its checkpoint is from after its last round")
     for folder in ("blobs", SAVED):
         if (shorter.path / folder).is_dir():
@@ -40,7 +40,7 @@ def take_over(shorter: RunDir, path: Path, condition: Condition) -> Checkpoint:
         grown = _copy_blocks(file, longer)
         place = replace(checkpoint.place.telemetry, size=checkpoint.place.telemetry.size + grown)
         checkpoint.place = replace(checkpoint.place, telemetry=place)
-    checkpoint.state.aggregator.condition = condition
+    checkpoint.state.server.condition = condition
     checkpoint.write(path)
     return checkpoint
 

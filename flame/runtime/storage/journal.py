@@ -42,7 +42,7 @@ class Header:
     init: digests of the weights of version 0, by name.
     layout: tensors that make up theta.
     nodes: state machines of this process; None for all.
-    samples: number of samples of each trainer, in order of their names.
+    samples: number of samples of each client, in order of their names.
     latency: measured delays that a simulation drew from (`flame.config.latency.Law`).
     level: telemetry level.
     blobs: whether tensors are stored.

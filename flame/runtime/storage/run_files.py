@@ -21,7 +21,7 @@ from flame.config.fingerprint import condition_fp, run_fp
 from flame.config.latency import read_law
 from flame.config.world import World
 from flame.core.direction import declared_directions
-from flame.core.messages import AGGREGATOR, Presence
+from flame.core.messages import SERVER, Presence
 from flame.core.profile import Profile
 from flame.core.tensor import digest_of
 from flame.core.time import in_seconds
@@ -101,7 +101,7 @@ def open_books(
     )
     if place is None:
         meta = run_meta(condition, world, facts, nodes, fingerprints)
-        sink.write(nodes[0] if nodes else AGGREGATOR, 0, None, meta)
+        sink.write(nodes[0] if nodes else SERVER, 0, None, meta)
     if not world.journal:
         return RunFiles(NoJournal(place.journal.seq if place else 0), sink)
     kind = Inputs if simulated else Journal
@@ -135,10 +135,10 @@ def open_books(
 
 
 def _blob_share(world: World, process: str) -> float:
-    """Return a process's part of the budget. The aggregator sees as much as all workers."""
+    """Return a process's part of the budget. The server sees as much as all workers."""
     if world.kind == "sim":
         return world.blob_budget
-    return world.blob_budget / (2 if process == AGGREGATOR else 2 * len(world.names))
+    return world.blob_budget / (2 if process == SERVER else 2 * len(world.names))
 
 
 def run_meta(
@@ -151,8 +151,8 @@ def run_meta(
     """Return the first record of a process. The arguments are those of `open_books`."""
     devices = profiles(condition, facts.samples, facts.work)
     if nodes is None:
-        lists_trainers = world.level == "full" and condition.clients <= LISTED
-        nodes = [AGGREGATOR, *(condition.nodes if lists_trainers else ())]
+        lists_clients = world.level == "full" and condition.clients <= LISTED
+        nodes = [SERVER, *(condition.nodes if lists_clients else ())]
     plug_ins = (each for phase in condition.phases.values() for each in outside(phase))
     directions = logged_directions(plug_ins)
     directions |= declared_directions(condition.task, condition.method, score=facts.score)
@@ -183,7 +183,7 @@ def run_meta(
 
 
 def presence(node: str, incarnation: str, profile: Profile, facts: Facts, code: str) -> Presence:
-    """Return the announcement of a trainer. Its digests must match the aggregator's."""
+    """Return the announcement of a client. Its digests must match the server's."""
     return Presence(node, incarnation, profile, digest_of(facts.init), data_digest(facts), code)
 
 
@@ -231,15 +231,15 @@ def write_condition(
     write_atomically(run / "condition.json", plain)
 
 
-def verdict_of(aggregator: ServerRole, verdict: str, reason: str, wall_s: float) -> Verdict:
-    """Return the verdict of a run, given its aggregator."""
-    at, virtual = aggregator.cycle.progress, in_seconds(aggregator.time.free_at)
+def verdict_of(server: ServerRole, verdict: str, reason: str, wall_s: float) -> Verdict:
+    """Return the verdict of a run, given its server."""
+    at, virtual = server.cycle.progress, in_seconds(server.time.free_at)
     return Verdict(
         verdict,
         reason,
         at.cycle,
         at.model_version,
-        aggregator.accepts,
+        server.accepts,
         wall_s,
         virtual,
         virtual / wall_s if wall_s else None,

@@ -1,4 +1,4 @@
-"""Moves the memory of trainers to disk when it outgrows its share of RAM.
+"""Moves the memory of clients to disk when it outgrows its share of RAM.
 
 A spilled tensor is a file in the run's `spilled/`, which is deleted with the tensor. A checkpoint
 takes the files that it needs to `memory/`, instead of copying their content.
@@ -28,9 +28,9 @@ from flame.vectors import vector
 
 SPILLED, SAVED = "spilled", "memory"
 IN_RAM = 256 << 20
-"""Bytes of trainers' memory that a process holds. The system caches the files while it has room."""
+"""Bytes of clients' memory that a process holds. The system caches the files while it has room."""
 VERSIONS = 2
-"""A trainer keeps what its last answer left, and what it had before, in case of a rejection."""
+"""A client keeps what its last answer left, and what it had before, in case of a rejection."""
 SMALLEST = 4 << 10
 """A file would save nothing for fewer bytes."""
 
@@ -100,12 +100,12 @@ def saved_files(run: Path) -> list[Path]:
 
 
 def has_spilled(run: Path) -> bool:
-    """Whether some memory of trainers is on disk."""
+    """Whether some memory of clients is on disk."""
     return any(run.glob(f"{SPILLED}/flame-*/*")) or any(run.glob(f"{SAVED}/*.tensor"))
 
 
 def ram_for_memory() -> int:
-    """Return the bytes of trainers' memory beyond which it goes to disk."""
+    """Return the bytes of clients' memory beyond which it goes to disk."""
     return min(IN_RAM, available_memory() // 4)
 
 
@@ -118,7 +118,7 @@ class Spill:
         self._held, self._numbers = 0, count()
 
     def result(self, node: str, result: Result) -> Result:
-        """Return a result with what its trainer keeps in the right place."""
+        """Return a result with what its client keeps in the right place."""
         if isinstance(result, Worked) and result.kept:
             kept = self.memory(node, result.kept)
             return result if kept is result.kept else replace(result, kept=kept)

@@ -1,7 +1,7 @@
 """Why a run under `delays` gives no time for doing less, `refuted_saving.txt`.
 
 Most runs don't have this file. Like the counted work, it is decided once, where the run starts. The
-aggregator's process, resumes and replays read it.
+server's process, resumes and replays read it.
 """
 
 from pathlib import Path

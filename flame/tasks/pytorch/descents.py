@@ -1,6 +1,6 @@
-"""The local SGD of many trainers at once. Their weights stay in one stack for all steps.
+"""The local SGD of many clients at once. Their weights stay in one stack for all steps.
 
-Short batches are padded with a sample that doesn't count. A trainer's batches get a width that
+Short batches are padded with a sample that doesn't count. A client's batches get a width that
 depends on them alone, and so does its result, whoever else is in the stack.
 """
 
@@ -26,7 +26,7 @@ from flame.vectors import Vector
 STACK_BYTES = 4 << 20
 """The weights of one stack on the CPU, which should stay in the processor's cache."""
 WIDTHS = 8
-"""A trainer's only batch is padded to a multiple of this."""
+"""A client's only batch is padded to a multiple of this."""
 
 
 class Descents:
@@ -38,7 +38,7 @@ class Descents:
         self._model, self._parameters, self._read = model, parameters, read
 
     def __call__(self, wanted: Sequence[Descent]) -> list[tuple[Vector, Vector]]:
-        """Return the new x (p,) of each trainer, and the losses of all its samples."""
+        """Return the new x (p,) of each client, and the losses of all its samples."""
         found: dict[int, tuple[Vector, Vector]] = {}
         for width, places in self._stacks(wanted):
             descended = self._descend([wanted[place] for place in places], width)
@@ -72,8 +72,8 @@ class Descents:
                 gradients = self._split(self._corrected(wanted, gradients, x[:active]))
             for weight, gradient in zip(weights, gradients, strict=True):
                 weight.sub_(gradient * rates[:active].view(-1, *[1] * (weight.dim() - 1)))
-        by_trainer = zip(device.get(losses).swapaxes(0, 1), counts.swapaxes(0, 1), strict=True)
-        return zip(device.get(x), (seen[counted] for seen, counted in by_trainer), strict=True)
+        by_client = zip(device.get(losses).swapaxes(0, 1), counts.swapaxes(0, 1), strict=True)
+        return zip(device.get(x), (seen[counted] for seen, counted in by_client), strict=True)
 
     def _split(self, stack: Tensor) -> list[Tensor]:
         """Return views (n, ...) of vectors (n, p), one for each parameter."""

@@ -211,17 +211,17 @@ class Function:
 
 
 class Batches:
-    """The objectives of several trainers, computed in one call. samples: of one after another."""
+    """The objectives of several clients, computed in one call. samples: of one after another."""
 
     def __init__(
-        self, model: Model, parameters: Parameters, samples: Samples, trainers: int, training: bool
+        self, model: Model, parameters: Parameters, samples: Samples, clients: int, training: bool
     ) -> None:
         self._model, self._training, self._dtype = model, training, parameters.flat.dtype
         self._x, self._y = map_tensors(
-            lambda each: model.place(each).unflatten(0, (trainers, -1)), (samples.x, samples.y)
+            lambda each: model.place(each).unflatten(0, (clients, -1)), (samples.x, samples.y)
         )
         self._parameters, every = parameters, range(len(parameters.tensors))
-        self._function = Function(model, parameters, samples.size // trainers, every)
+        self._function = Function(model, parameters, samples.size // clients, every)
 
     def gradient(self, theta: Vector) -> tuple[Vector, Vector]:
         device = self._model.device

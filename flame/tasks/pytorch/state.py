@@ -1,4 +1,4 @@
-"""Nested state, such as a `state_dict`, as the flat arrays that a trainer remembers.
+"""Nested state, such as a `state_dict`, as the flat arrays that a client remembers.
 
 It isn't pickled, since a run's files are data and never code.
 """

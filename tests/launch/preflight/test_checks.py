@@ -27,7 +27,7 @@ ERRORS = {
 }
 OBJECTIONS = {
     "time_scale` has no effect": {"availability": {"time_scale": 10}},
-    "only 3 trainers stay": EVERYBODY | TRIMMED | {"population": {"leaves": {"t0": 1000.0}}},
+    "only 3 clients stay": EVERYBODY | TRIMMED | {"population": {"leaves": {"t0": 1000.0}}},
     "but no cap": {"baseline": "fwdllm", "commit": [{"type": "variance", "threshold": 0.5}]},
 }
 

@@ -24,7 +24,7 @@ def test_random_kills_are_seeded_and_as_many_as_the_restarts() -> None:
     assert 5 < first[-1][0] < 40, "every two seconds or so"
 
 
-def test_a_trainer_crashes_with_its_worker_and_only_on_this_host() -> None:
+def test_a_client_crashes_with_its_worker_and_only_on_this_host() -> None:
     assert kills_of(condition(faults=PLAN), REAL) == [(1, "broker"), (2, "w1")]
     far = World(kind="real", broker="far:1883", workers=1, remote=1)
     assert kills_of(condition(faults=PLAN), far) == []

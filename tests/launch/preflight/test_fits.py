@@ -80,7 +80,7 @@ def test_the_fastest_cohort_is_the_hardest(
 
 
 def condition(**changes: object) -> Condition:
-    """Return a condition with four trainers, all of which take part in each cycle."""
+    """Return a condition with four clients, all of which take part in each cycle."""
     plain = {
         "clients": 4,
         "buffer_size": 4,
@@ -149,8 +149,8 @@ def test_more_workers_than_cores_do_not_help() -> None:
     assert fitted(tight, 4, 4, 0.6, 0.0).late is None
 
 
-def test_trainers_are_assigned_to_workers_in_turn() -> None:
-    """Both fast trainers share a worker.
+def test_clients_are_assigned_to_workers_in_turn() -> None:
+    """Both fast clients share a worker.
 
     One queue for both cores would be fast enough, but the queue of that worker isn't.
     """
@@ -181,7 +181,7 @@ def test_the_load_is_that_of_the_sizes_whose_cycles_are_shortest() -> None:
     assert fitted(dynamic, 2, 2, 0.0, 0.3).load == pytest.approx(0.3 * (1 + 1 / 2))
 
 
-def test_trainers_with_more_samples_need_and_have_more_time() -> None:
+def test_clients_with_more_samples_need_and_have_more_time() -> None:
     local = condition(method={"type": "local_sgd", "batch_size": 4}, eval={"every": 0})
     assert fitted(local, 2, 2, 0.1, 0.0, (4, 8, 12, 40)).load == pytest.approx(
         0.1 * (1 + 1 / 2 + 1 / 4 + 1 / 8)
@@ -204,7 +204,7 @@ def test_the_proposed_factor_is_small_enough(unit_s: float) -> None:
 
 
 @pytest.mark.parametrize(("here", "remote", "load"), [(0, 2, 0.0), (1, 1, 0.2), (2, 0, 4.2)])
-def test_trainers_on_other_hosts_need_nothing_of_this_one(here: int, remote: int, load: float):
+def test_clients_on_other_hosts_need_nothing_of_this_one(here: int, remote: int, load: float):
     sizes = {"clients": 4, "buffer_size": 4, "concurrency": 4}
     chosen = Condition(task="toy", delays={"values": [10, 0.5]}, stop={"cycles": 1}, **sizes)
     samples = dict.fromkeys(chosen.nodes, 8)

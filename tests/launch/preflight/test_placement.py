@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from flame.core.messages import AGGREGATOR
+from flame.core.messages import SERVER
 from flame.launch.preflight.placement import Gpu, Seat, crowded_gpus, report, seats
 from flame.tasks.device import list_devices
 from tests.refusals import assert_refused
@@ -38,7 +38,7 @@ def test_devices_differ_by_at_most_one_worker(
     workers: int, free: list[int], cores: list[int]
 ) -> None:
     placed = seats(names(workers), cards(*free), cores)
-    assert set(placed) == {*names(workers), AGGREGATOR}
+    assert set(placed) == {*names(workers), SERVER}
     for of, places in (
         (lambda seat: seat.device, [f"cuda:{number}" for number in range(len(free))]),
         (lambda seat: seat.cores[0], cores),
@@ -47,21 +47,19 @@ def test_devices_differ_by_at_most_one_worker(
             taken = Counter(of(placed[name]) for name in names(workers))
             counts = [taken[place] for place in places]
             assert max(counts) - min(counts) <= 1
-            assert taken[of(placed[AGGREGATOR])] == min(counts)
+            assert taken[of(placed[SERVER])] == min(counts)
     assert free or {seat.device for seat in placed.values()} == {"cpu"}
     assert cores or not any(seat.cores for seat in placed.values())
 
 
-def test_workers_take_turns_and_the_aggregator_gets_the_emptiest_device() -> None:
+def test_workers_take_turns_and_the_server_gets_the_emptiest_device() -> None:
     placed = seats(names(4), cards(10, 10, 40))
     assert [placed[name].device for name in names(4)] == ["cuda:0", "cuda:1", "cuda:2", "cuda:0"]
-    assert placed[AGGREGATOR].device == "cuda:2", (
-        "of two with one worker, where more memory is free"
-    )
+    assert placed[SERVER].device == "cuda:2", "of two with one worker, where more memory is free"
     assert seats(names(2), [], [3, 5, 7]) == {
         "w0": Seat("cpu", (3,)),
         "w1": Seat("cpu", (5,)),
-        AGGREGATOR: Seat("cpu", (7,)),
+        SERVER: Seat("cpu", (7,)),
     }
 
 
@@ -99,11 +97,11 @@ def test_the_report_lists_the_placement_and_idle_devices() -> None:
     placed = seats(names(3), cards(8, 8))
     assert report(placed, ["cuda:0", "cuda:1", "cuda:2"]) == [
         "cuda:0: w0, w2",
-        "cuda:1: w1, aggregator",
+        "cuda:1: w1, server",
         "idle: cuda:2",
     ]
     assert report(seats(names(3), [])) == []
-    assert report(seats(names(1), [], [0, 4])) == ["cores: w0 0, aggregator 4"]
+    assert report(seats(names(1), [], [0, 4])) == ["cores: w0 0, server 4"]
 
 
 @pytest.mark.slow
@@ -134,4 +132,4 @@ def test_pinned_processes_stay_on_their_cores(
     cores = sorted(os.sched_getaffinity(0))
     assert seen["w0"] == [cores[0]]
     assert seen["w1"] == [cores[1 % len(cores)]]
-    assert len(seen[AGGREGATOR]) == 1
+    assert len(seen[SERVER]) == 1

@@ -1,4 +1,4 @@
-"""The recipe of a backdoor against three aggregators, held against a plain loop."""
+"""The recipe of a backdoor against three servers, held against a plain loop."""
 
 from pathlib import Path
 

@@ -25,7 +25,7 @@ def test_a_dropped_assignment_wastes_the_passes_of_its_own_steps():
 
 
 def penalties(run):
-    """Return Oort's penalty of each trainer in each selection."""
+    """Return Oort's penalty of each client in each selection."""
     scores = run.frame("selection")["scores"].to_list()
     return [[round(score["penalty"], 6) for score in selection] for selection in scores]
 
@@ -37,7 +37,7 @@ def test_oort_judges_a_client_by_its_last_message():
 
 
 @pytest.mark.warns("`select: oort` has nothing to choose")
-def test_oort_judges_a_trainer_by_the_samples_that_have_arrived():
+def test_oort_judges_a_client_by_the_samples_that_have_arrived():
     """At first each has one sample and takes one step. Later they take 2, 4, 6 and 8 steps."""
     run = flame.run(condition(flame.FedAvg(), 2, select="oort", streaming={"full_after_s": 0.01}))
     assert penalties(run) == [[1, 1, 1, 1], [1, 1, round(4 / 9, 6), 0.25]]

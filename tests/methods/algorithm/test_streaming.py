@@ -1,4 +1,4 @@
-"""While data arrive, work, time and weights follow what a trainer has at that moment."""
+"""While data arrive, work, time and weights follow what a client has at that moment."""
 
 import polars as pl
 import pytest
@@ -66,7 +66,7 @@ def test_every_method_works_on_the_samples_that_are_there(task, method):
         assert (own[0], own[-1]) == (every[0] // 10, every[-1])
 
 
-def test_a_trainer_always_has_enough_for_one_step():
+def test_a_client_always_has_enough_for_one_step():
     streaming = Streaming(full_after_s=10)
     assert [streaming.arrived(40, seconds * 10**9, 8) for seconds in (0, 3, 10, 99)] == [
         8,

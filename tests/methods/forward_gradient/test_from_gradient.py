@@ -29,8 +29,8 @@ def method(estimator=None):
     return flame.ForwardGradient(estimator=estimator, perturb=MeanOf(probes=5), up="seeds")
 
 
-def work(trainer, seed, node="t1", bin=0, **weights):
-    return trainer.run(Work(node, 0, bin, seed, {**trainer.facts.init, **weights}))
+def work(client, seed, node="t1", bin=0, **weights):
+    return client.run(Work(node, 0, bin, seed, {**client.facts.init, **weights}))
 
 
 def test_slopes_are_those_of_forward_mode():
@@ -60,8 +60,8 @@ def test_passes_and_cost_are_those_of_the_device(device):
 @pytest.mark.slow
 def test_a_gradient_is_reused_only_for_the_same_samples_weights_and_buffers():
     own = task(model=network)
-    trainer = learner(own, method=method())
-    shifted = {name: tensor(vector(values) + 0.25) for name, values in trainer.facts.init.items()}
+    client = learner(own, method=method())
+    shifted = {name: tensor(vector(values) + 0.25) for name, values in client.facts.init.items()}
     requests = [
         {},
         {"node": "t0"},
@@ -72,9 +72,9 @@ def test_a_gradient_is_reused_only_for_the_same_samples_weights_and_buffers():
     for seed in range(3):
         for request in requests:
             fresh = learner(own, method=method())
-            assert work(trainer, seed, **request) == work(fresh, seed, **request)
+            assert work(client, seed, **request) == work(fresh, seed, **request)
     verified = 2  # the first reuse, and the one after eight more
-    assert trainer.counts() == {"gradient_misses": 5 + verified, "gradient_hits": 10 - verified}
+    assert client.counts() == {"gradient_misses": 5 + verified, "gradient_hits": 10 - verified}
 
 
 class AlwaysDropping(nn.Linear):
@@ -104,35 +104,35 @@ def unwatched_draw():
 )
 def test_nothing_random_is_reused(parts):
     own = task(**parts)
-    trainer = learner(own, method=method())
-    results = [work(trainer, seed) for seed in range(4)]
+    client = learner(own, method=method())
+    results = [work(client, seed) for seed in range(4)]
     assert results == [work(learner(own, method=method()), seed) for seed in range(4)]
     assert len({result.loss for result in results}) == 4
-    assert trainer.counts()["gradient_hits"] == 0
+    assert client.counts()["gradient_hits"] == 0
 
 
 def test_training_accuracy_is_counted_for_every_update():
-    trainer = learner(task(), method=method(), select="feddance")
-    accuracies = {work(trainer, seed).accuracy for seed in range(4)}
+    client = learner(task(), method=method(), select="feddance")
+    accuracies = {work(client, seed).accuracy for seed in range(4)}
     assert len(accuracies) == 1
     assert None not in accuracies
 
 
 def test_the_cache_drops_the_gradient_that_was_unused_for_longest(monkeypatch):
-    trainer = learner(task(), method=method())
-    monkeypatch.setattr(gradients, "MOST_BYTES", 2 * trainer.facts.init["theta"].nbytes)
+    client = learner(task(), method=method())
+    monkeypatch.setattr(gradients, "MOST_BYTES", 2 * client.facts.init["theta"].nbytes)
     for node, bin in [("t0", 0), ("t0", 0), ("t1", 0), ("t0", 0), ("t1", 1), ("t0", 0), ("t1", 0)]:
-        work(trainer, 1, node, bin)
-    assert trainer.counts() == {"gradient_misses": 5, "gradient_hits": 2}
+        work(client, 1, node, bin)
+    assert client.counts() == {"gradient_misses": 5, "gradient_hits": 2}
 
 
 @pytest.mark.slow
 def test_the_recorded_difference_is_that_from_the_central_difference():
     own, device = task(model=network), CentralDifference(h=0.3)
-    trainer = learner(own, method=method(FromGradient(charged_as=device, compare_every=1)))
-    found, literal = work(trainer, 1), work(learner(own, method=method(device)), 1)
-    theta = vector(trainer.facts.init["theta"])
-    length = norm(trainer.task.objective(trainer.task.rows("t1")[:8]).gradient(theta)[1])
+    client = learner(own, method=method(FromGradient(charged_as=device, compare_every=1)))
+    found, literal = work(client, 1), work(learner(own, method=method(device)), 1)
+    theta = vector(client.facts.init["theta"])
+    length = norm(client.task.objective(client.task.rows("t1")[:8]).gradient(theta)[1])
     gap = abs(vector(found.sent["scalars"])[0] - vector(literal.sent["scalars"])[0])
     assert gap > 0.001 * length
     assert found.metrics == {"slope_difference": pytest.approx(gap / length, rel=1e-3)}

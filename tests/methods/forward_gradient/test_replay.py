@@ -1,4 +1,4 @@
-"""When trainers get the log of the last commits instead of the weights."""
+"""When clients get the log of the last commits instead of the weights."""
 
 from dataclasses import dataclass
 

@@ -1,4 +1,4 @@
-"""`up: seeds`: clients send scalars, and the aggregator rebuilds their uploads bit for bit."""
+"""`up: seeds`: clients send scalars, and the server rebuilds their uploads bit for bit."""
 
 from types import SimpleNamespace
 from typing import Any
@@ -80,9 +80,7 @@ def answer(rule: PerturbRule, seed: int, dtype: str, up: str, towards: bool = Tr
 @pytest.mark.parametrize("rule", RULES, ids=str)
 @settings(max_examples=20)
 @given(seed=st.integers(0, 2**64 - 1), towards=st.booleans())
-def test_the_aggregator_rebuilds_the_same_bits(
-    rule: Any, dtype: str, seed: int, towards: bool
-) -> None:
+def test_the_server_rebuilds_the_same_bits(rule: Any, dtype: str, seed: int, towards: bool) -> None:
     method = ForwardGradient(perturb=rule, up="seeds")
     seed, other = (method.seed(Key(seed, "t0", 1, 0, draw, 7)) for draw in (0, 1))
     dense, seeds = (answer(rule, seed, dtype, up, towards) for up in ("dense", "seeds"))

@@ -44,8 +44,8 @@ class Bench:
         """Return a worker that hosts `nodes`."""
         return self._keep(connect(self.arm, self.run, name, {name: nodes}, **more))  # type: ignore[arg-type]
 
-    def aggregator(self, slots: Mapping[str, Sequence[str]] = SLOTS, **more: object) -> Peer:
-        """Return the process of the aggregator. slots: the trainers of each worker."""
+    def server(self, slots: Mapping[str, Sequence[str]] = SLOTS, **more: object) -> Peer:
+        """Return the process of the server. slots: the clients of each worker."""
         return self._keep(connect(self.arm, self.run, "aggregator", slots, **more))  # type: ignore[arg-type]
 
     def _keep(self, peer: Peer) -> Peer:

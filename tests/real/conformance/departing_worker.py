@@ -1,4 +1,4 @@
-"""A worker process that announces its trainers and waits to be killed.
+"""A worker process that announces its clients and waits to be killed.
 
 Arguments: RUN NAME HOST PORT NODES...
 """
@@ -16,7 +16,7 @@ from .arms import key_of
 
 
 def main(run: str, name: str, host: str, port: str, *nodes: str) -> None:
-    """Announce the trainers, then wait for at most a minute."""
+    """Announce the clients, then wait for at most a minute."""
     transport = MqttTransport(
         run,
         name,

@@ -115,11 +115,11 @@ def test_sending_a_message_that_is_too_long_raises(monkeypatch: pytest.MonkeyPat
         end.send("t0", "aggregator", update(1))
 
 
-def test_more_trainers_than_a_will_or_a_presence_can_name_are_refused() -> None:
+def test_more_clients_than_a_will_or_a_presence_can_name_are_refused() -> None:
     many = tuple(f"t{number:05}" for number in range(8_000))
     with pytest.raises(
         TransportError,
-        match=r"the last will of worker `w0` lists 8000 trainers(.|\n)*raise --workers",
+        match=r"the last will of worker `w0` lists 8000 clients(.|\n)*raise --workers",
     ):
         transport("w0", many)
     with pytest.raises(TransportError, match=r"the presence of worker `w0`(.|\n)*raise --workers"):

@@ -54,7 +54,7 @@ FORGED = {
 
 
 def open_at(name: str) -> Callable[[str, bytes], Any]:
-    """Return a function that opens a packet at the aggregator, or at a worker."""
+    """Return a function that opens a packet at the server, or at a worker."""
     end: MqttTransport = connect(
         Loopback(), "run", name, SLOTS if name == "aggregator" else {name: SLOTS[name]}
     ).transport
@@ -78,7 +78,7 @@ def test_a_message_needs_the_key_of_its_worker(kind: str) -> None:
 
 
 def test_a_worker_is_never_sent_an_update() -> None:
-    """Its trainers couldn't do anything with it."""
+    """Its clients couldn't do anything with it."""
     opened = open_at("w0")(*sealed("run", "to/w0", packet("aggregator", "t0", update(1), "1")))
     assert "on a topic for to" in opened.why
 
@@ -92,7 +92,7 @@ def test_a_packet_cannot_be_moved_to_another_topic() -> None:
 
 
 def test_a_worker_cannot_speak_for_another() -> None:
-    """It has a key, but its packets name trainers of another worker."""
+    """It has a key, but its packets name clients of another worker."""
     receive = open_at("aggregator")
     for place, data in (
         ("from/w1", packet("t0", "aggregator", update(1), "w1.0")),
@@ -165,14 +165,14 @@ def test_assignments_for_an_earlier_incarnation_are_ignored() -> None:
         assert isinstance(end.open(Raw(*sealed("run", "to/w0", data), 0)), Inbound) is taken
 
 
-def test_the_aggregator_names_the_incarnation_that_it_has_heard_of() -> None:
+def test_the_server_names_the_incarnation_that_it_has_heard_of() -> None:
     hub = Loopback()
-    aggregator = connect(hub, "run", "aggregator", SLOTS)
+    server = connect(hub, "run", "aggregator", SLOTS)
     for life in ("w0.0", "w0.1"):
         worker = connect(hub, "run", "w0", {"w0": ("t0",)}, incarnation=life)
         worker.transport.announce(worker.presences())
-        aggregator.inbound("presence")
-        aggregator.transport.send("t0", "aggregator", assign(1))
+        server.inbound("presence")
+        server.transport.send("t0", "aggregator", assign(1))
         mail = worker.mailbox.get(timeout=EVENT_S)
         assert isinstance(mail, Raw)
         outside, _ = envelope.unpack(chunks.parse(mail.payload[:-TAG_BYTES]).piece)

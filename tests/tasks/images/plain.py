@@ -79,9 +79,9 @@ def jobs_of(run, condition):
     draws = dict(run.frame("dispatch").select("id", "draw").rows())
     rounds = {}
     accepted = run.frame("accepted").select("id", "trainer", "version", "own_bin")
-    for number, trainer, version, own_bin in accepted.rows():
-        seed = method.seed(Key(condition.seed, trainer, version, own_bin, draws[number], number))
-        rows = learner.task.rows(trainer)
+    for number, client, version, own_bin in accepted.rows():
+        seed = method.seed(Key(condition.seed, client, version, own_bin, draws[number], number))
+        rows = learner.task.rows(client)
         batches = [*islice(method.batch_rows(rows, seed), method.count_steps(len(rows), 1))]
         rounds.setdefault(version, []).append((seed, len(rows), batches))
     return torch.tensor(vector(learner.facts.init["theta"])), [*rounds.values()]

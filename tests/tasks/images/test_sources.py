@@ -24,8 +24,8 @@ READER = "flame/data/pictures.py"
 TEN = [f"class {9 - number}" for number in range(10)]  # not in sorted order
 
 
-def opened(data, trainers=2, partition="uniform", **task):
-    sizes = dict.fromkeys(("clients", "buffer_size", "concurrency"), trainers)
+def opened(data, clients=2, partition="uniform", **task):
+    sizes = dict.fromkeys(("clients", "buffer_size", "concurrency"), clients)
     task = {"type": "images", "data": data, **task}
     fields = {"partition": partition, "method": "local_sgd", "stop": {"rounds": 1}}
     return Learner(flame.Condition(task=task, **sizes, **fields)).task
@@ -171,7 +171,7 @@ def test_mistakes_are_refused_with_a_remedy(digits):
     assert_refused(lambda: opened("digits", size=8), "`task.size: 16`")
     assert_refused(lambda: opened("digits", norm="group"), "`norm` has no effect")
     assert_refused(lambda: opened("digits", trainable="lora"), "`trainable` has no effect")
-    assert_refused(lambda: opened("digits", trainers=1501), "`digits` can't be split")
+    assert_refused(lambda: opened("digits", clients=1501), "`digits` can't be split")
 
 
 @pytest.mark.slow

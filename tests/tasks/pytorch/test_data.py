@@ -131,11 +131,11 @@ def test_each_process_opens_only_its_own_data():
     assert work(worker).sent == work(pooled).sent
     assert work(worker).held_out == evaluate(learner(task(test=lambda: (X[60:], Y[60:])))).score
     assert opened == ["train 1", "test 1"]
-    aggregator = learner(split, hosted=(), eval={"held_out_after": "assignment"})
-    assert evaluate(aggregator) == evaluate(pooled)
+    server = learner(split, hosted=(), eval={"held_out_after": "assignment"})
+    assert evaluate(server) == evaluate(pooled)
     assert opened[2:] == ["test"]
-    assert aggregator.facts.data == worker.facts.data
-    assert aggregator.facts.model == worker.facts.model
+    assert server.facts.data == worker.facts.data
+    assert server.facts.model == worker.facts.model
     metrics = evaluate(learner(sites([], test=None))).metrics
     assert metrics.items() > evaluate(pooled).metrics.items()
     assert metrics["held_out"] == pytest.approx(evaluate(pooled).score)

@@ -70,7 +70,7 @@ def model(tmp_path_factory: pytest.TempPathFactory) -> Make:
 
 
 def run_cycle(condition: Condition) -> tuple[Worked, Evaluated]:
-    """Return the answer of one trainer, and the evaluation."""
+    """Return the answer of one client, and the evaluation."""
     learner = Learner(condition, prefix_cache=False)
     weights = learner.facts.init
     return learner.run(Work("t1", 0, 0, 7, weights)), learner.run(Evaluate(0, weights))

@@ -3,7 +3,7 @@ tier).
 
 All assignments of a cohort start at the same time. Each worker runs its jobs one by one, earliest
 due first, so the j-th job ends after j times the compute time. This must not exceed its modelled
-delay D. Since it isn't known which C trainers are selected, the check assumes the fastest ones,
+delay D. Since it isn't known which C clients are selected, the check assumes the fastest ones,
 which is the worst case.
 
 That covers a single cohort. For a continuous load, the sum of compute time / D over the cohort,
@@ -51,9 +51,7 @@ class Fit:
 
     def __str__(self) -> str:
         if self.late is not None:
-            return (
-                f"a trainer that should take {self.late[0]:.3g} s would take {self.late[1]:.3g} s"
-            )
+            return f"a client that should take {self.late[0]:.3g} s would take {self.late[1]:.3g} s"
         return f"computing needs {self.load:.2f} of at most {self.room:.2f} cores"
 
 
@@ -62,7 +60,7 @@ def fit(
 ) -> Fit:
     """Compare the measured compute times with the modelled delays.
 
-    remote: workers on other hosts. Their speed is unknown, so their trainers are left out.
+    remote: workers on other hosts. Their speed is unknown, so their clients are left out.
     """
     devices, units = profiles(condition, measured.samples, measured.work), condition.method.units
     jobs = [
@@ -102,7 +100,7 @@ def fitting_factor(
 
 
 class TimedJob(NamedTuple):
-    """The work of one trainer, in ns. delay: modelled; compute: measured."""
+    """The work of one client, in ns. delay: modelled; compute: measured."""
 
     delay: int
     compute: int

@@ -1,6 +1,6 @@
 """Estimates how much memory the state machines of a run need at most.
 
-Each trainer of a real run keeps the weights that it was last sent; those of a simulation share the
+Each client of a real run keeps the weights that it was last sent; those of a simulation share the
 few versions that still count. The pool of a bin keeps its uploads, and each slot has weights and an
 upload at both ends. A job of forward gradients holds all its probes at once.
 """
@@ -19,8 +19,8 @@ from flame.runtime.held_weights import reach_of
 from flame.runtime.storage.spill import IN_RAM, VERSIONS
 from flame.system.allocation import peak_memory
 
-TRAINER, TRACED = 1 << 10, 30 << 10
-"""Bytes for a trainer, and for one with an availability trace."""
+CLIENT, TRACED = 1 << 10, 30 << 10
+"""Bytes for a client, and for one with an availability trace."""
 CYCLES = 60
 """Assumed cycles of a bin without a cap, as in FwdLLM."""
 BESIDE_PROBES = 6
@@ -31,16 +31,16 @@ BOOKS_BYTES = 64 << 20
 
 def bytes_held(condition: Condition, vector: int, *, real: bool = False) -> int:
     """Return the estimate in bytes. vector: size of theta."""
-    sizes, trainers = condition.possible_sizes, condition.clients
-    slots = min(max(each.concurrency for each in sizes), trainers)
+    sizes, clients = condition.possible_sizes, condition.clients
+    slots = min(max(each.concurrency for each in sizes), clients)
     if real:
-        vectors = trainers + 5 * slots
+        vectors = clients + 5 * slots
     else:
         vectors = 2 * versions_held(condition) + min(slots, AHEAD_BYTES // max(vector, 1))
     vectors += probe_vectors(condition)
-    each = TRAINER if condition.availability.trace == "syn_0" else TRACED
-    memory = min(IN_RAM, VERSIONS * trainers * vector) if condition.remembers else 0
-    return trainers * each + (vectors + most_uploads(condition)) * vector + memory
+    each = CLIENT if condition.availability.trace == "syn_0" else TRACED
+    memory = min(IN_RAM, VERSIONS * clients * vector) if condition.remembers else 0
+    return clients * each + (vectors + most_uploads(condition)) * vector + memory
 
 
 def probe_vectors(condition: Condition) -> int:
@@ -56,7 +56,7 @@ def probe_vectors(condition: Condition) -> int:
 
 
 def versions_held(condition: Condition) -> int:
-    """Return about how many models the trainers of a simulation have between them."""
+    """Return about how many models the clients of a simulation have between them."""
     if reach_of(condition):  # each has computed its own
         return int(min(condition.clients, (reach_of(condition) + 1) * condition.concurrency))
     return min(condition.clients, 2 * ceil(condition.concurrency / condition.buffer_size))

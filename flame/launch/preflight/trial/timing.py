@@ -30,7 +30,7 @@ LONG_S, BRIEF_S = 2.0, 0.1
 ESTIMATED_FROM_S = 10 * LONG_S
 """An evaluation that would take longer is only estimated."""
 STEPS = 4
-"""So many local steps stand for the work of a simulated trainer."""
+"""So many local steps stand for the work of a simulated client."""
 
 
 def note_times(condition: Condition, learner: Learner, notes: TrialNotes, precise: bool) -> None:
@@ -43,9 +43,9 @@ def note_times(condition: Condition, learner: Learner, notes: TrialNotes, precis
     notes.device_bytes = peak(device)
     release(device)
     notes.evaluate_s = _evaluation_s(learner, precise) if condition.eval.every else None
-    notes.aggregator_bytes = max(opening_bytes, peak(device))
+    notes.server_bytes = max(opening_bytes, peak(device))
     if (notes.evaluate_s or 0.0) > ESTIMATED_FROM_S:  # no whole batch has been evaluated
-        notes.aggregator_bytes = max(notes.aggregator_bytes, notes.device_bytes)
+        notes.server_bytes = max(notes.server_bytes, notes.device_bytes)
     learner.gradients = GradientCache(learner.task)  # a run records its own hits
 
 

@@ -1,4 +1,4 @@
-"""Perturbations: the directions that a trainer probes, and what it uploads."""
+"""Perturbations: the directions that a client probes, and what it uploads."""
 
 from typing import Annotated
 

@@ -2,7 +2,7 @@
 direction.
 
 For each tensor, the candidate with the largest cosine to u is kept. FwdLLM draws 10 m candidates
-for a cohort of m trainers and gives trainer j the j-th best. Here each trainer draws 10 and keeps
+for a cohort of m clients and gives client j the j-th best. Here each client draws 10 and keeps
 one, as the original FluxTune does. The estimate is biased, mainly by the last term below,
 because all tensors share one slope. e_t is the direction of u in tensor t, and z the largest of ten
 standard normals (E z = 1.539, E z^2 = 2.71):
@@ -68,7 +68,7 @@ class Guided(PerturbRule):
     def choice(
         self, seed: int, layout: Layout, towards: Vector | None, index: int | None
     ) -> Choice:
-        """Return the candidate that was kept for each tensor; the aggregator may no longer have
+        """Return the candidate that was kept for each tensor; the server may no longer have
         u.
         """
         if towards is None:

@@ -10,7 +10,7 @@ modulo S, so any S successive assignments cover every tensor.
 The factor S: in the mean over n uploads, each coordinate appears in only n / S of them. With the
 factor, the mean over a cohort that covers all shares is an unbiased gradient, and so is every mean
 in expectation over the turns. Without it G would be g / S. SPRY's server averages each layer over
-the trainers that had it, which is the same if each share was assigned equally often.
+the clients that had it, which is the same if each share was assigned equally often.
 
 The benefit is on the device, which computes tangents of its share alone. The variance of a cohort's
 mean stays the same: p / S coordinates, each seen by 1 / S of the uploads. With one gaussian probe

@@ -1,1 +1,1 @@
-"""The datasets of a `flame.Task`, and their split among the trainers."""
+"""The datasets of a `flame.Task`, and their split among the clients."""

@@ -1,4 +1,4 @@
-"""Splits one dataset among the trainers, by the task's `clients` or by the `partition`."""
+"""Splits one dataset among the clients, by the task's `clients` or by the `partition`."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
@@ -22,7 +22,7 @@ WITHOUT_LABELS = (rules.Column, rules.UnequalSizes, rules.Uniform)
 
 
 def by_partition(source: Source, setting: Setting) -> list[Rows]:
-    """Return the rows of each trainer. Raises Unreadable."""
+    """Return the rows of each client. Raises Unreadable."""
     rule, columns = setting.partition, source.columns
     labels = None if type(rule) in WITHOUT_LABELS else _labels(source)
     if isinstance(rule, BY_LABEL):
@@ -48,7 +48,7 @@ def by_partition(source: Source, setting: Setting) -> list[Rows]:
 
 
 def doubts_on_split(source: Source, setting: Setting, samples: Mapping[str, int]) -> Iterator[str]:
-    """Yield what the user may not expect of `by_partition`. samples: of each trainer."""
+    """Yield what the user may not expect of `by_partition`. samples: of each client."""
     rule = setting.partition
     yield from unused_samples(rule, samples, source.size)
     columns = source.columns | source.inner_columns
@@ -74,24 +74,24 @@ def by_owner(given: Sequence[Any], size: int, count: int) -> list[Rows]:
         is_whole = rows.dtype.kind in "iu" or (rows.dtype.kind == "f" and not (rows % 1).any())
         if rows.ndim != 1 or not is_whole:
             raise Unreadable(
-                f"returns {rows.dtype}{list(rows.shape)} for a trainer from `clients`",
+                f"returns {rows.dtype}{list(rows.shape)} for a client from `clients`",
                 f"return row numbers, or a mask of {size} booleans",
             )
         parts.append(rows.astype(np.int64))
     if len(parts) > count:
         raise Unreadable(
-            f"gives samples to {len(parts)} trainers from `clients`, but there are {count}",
+            f"gives samples to {len(parts)} clients from `clients`, but there are {count}",
             f"set `clients: {len(parts)}`",
         )
     if len(parts) != count or not all(map(len, parts)):
         raise Unreadable(
-            f"gives samples to {sum(len(part) > 0 for part in parts)} of {count} trainers",
+            f"gives samples to {sum(len(part) > 0 for part in parts)} of {count} clients",
             "return at least one for each",
         )
     every = np.concatenate(parts)
     if every.min() < 0 or every.max() >= size:
         raise Unreadable(
-            f"gives its trainers rows from {every.min()} to {every.max()}, but there are {size}",
+            f"gives its clients rows from {every.min()} to {every.max()}, but there are {size}",
             "count rows from 0",
         )
     return parts

@@ -1,4 +1,4 @@
-"""The rows of a prepared data set that each trainer has. `flame.data` reads and prepares them."""
+"""The rows of a prepared data set that each client has. `flame.data` reads and prepares them."""
 
 from flame.data.prepared import find, prepare, present
 from flame.data.sources import PREPARED

@@ -1,4 +1,4 @@
-"""Which rows of a prepared data set each trainer has, and which are evaluated.
+"""Which rows of a prepared data set each client has, and which are evaluated.
 
 Both depend on the data alone, so runs with different seeds share them. A partition that the data
 set carries is used as it is; any other is made when it is needed.
