@@ -29,7 +29,6 @@ SHOWS_RUNS = (
     "flame/launch/results/",
     "flame/portal/",
     "flame/pytest_parity.py",
-    "flame/launch/results/chrome.py",
     "flame/store/presence.py",
     "flame/store/differences.py",
 )
