@@ -44,10 +44,10 @@ class LateBins(flame.Policy):
             return 1 if ratio > 1.5 and not is_falling else -1 if ratio < 0.5 else 0
         return 0
 
-    def possible(self, start, trainers):
+    def possible(self, start, clients):
         return [Sizes(goal, start.concurrency) for goal in range(self.goal_min, self.goal_max + 1)]
 
-    def misfit(self, start, trainers):
+    def misfit(self, start, clients):
         if self.goal_min <= start.goal <= self.goal_max <= start.concurrency:
             return None
         return "K may leave its bounds; keep `goal_min` <= K <= `goal_max` <= `concurrency`"
@@ -76,8 +76,8 @@ class ByOnline(flame.Policy):
         slots = max(view.start.goal, min(slots, view.trainers))
         return Sizes(view.start.goal, slots), (slots, online)
 
-    def possible(self, start, trainers):
-        return [Sizes(start.goal, slots) for slots in range(start.goal, trainers + 1)]
+    def possible(self, start, clients):
+        return [Sizes(start.goal, slots) for slots in range(start.goal, clients + 1)]
 
-    def misfit(self, start, trainers):
+    def misfit(self, start, clients):
         return None

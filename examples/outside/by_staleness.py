@@ -27,8 +27,8 @@ class ByStaleness(flame.Policy):
         slots = max(view.start.goal, min(slots, view.trainers))
         return Sizes(view.start.goal, slots), slots
 
-    def possible(self, start: Sizes, trainers: int) -> list[Sizes]:
-        return [Sizes(start.goal, slots) for slots in range(start.goal, trainers + 1)]
+    def possible(self, start: Sizes, clients: int) -> list[Sizes]:
+        return [Sizes(start.goal, slots) for slots in range(start.goal, clients + 1)]
 
-    def misfit(self, start: Sizes, trainers: int) -> str | None:
+    def misfit(self, start: Sizes, clients: int) -> str | None:
         return "`sizes.low` is over `sizes.high`; swap them" if self.low > self.high else None

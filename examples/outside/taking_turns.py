@@ -1,4 +1,4 @@
-"""Two policies of your own: a selector that lets all trainers take turns, and a rate that halves
+"""Two policies of your own: a selector that lets all clients take turns, and a rate that halves
 with age.
 """
 
@@ -12,11 +12,11 @@ from flame.policies.select import SelectView
 
 
 class TakingTurns(flame.Policy):
-    """Choose the trainers with the fewest accepted updates; of equals, by name."""
+    """Choose the clients with the fewest accepted updates; of equals, by name."""
 
     def choose(self, view: SelectView, want: int, state: None) -> tuple[list[str], None]:
-        """At most `want` free trainers, sorted by name."""
-        ranked = sorted(view.free, key=lambda trainer: (view.nodes[trainer].count, trainer))
+        """At most `want` free clients, sorted by name."""
+        ranked = sorted(view.free, key=lambda client: (view.nodes[client].count, client))
         return sorted(ranked[:want]), state
 
 

@@ -1,4 +1,4 @@
-"""A backdoor against three aggregators, with the accuracy and the attack's success in one table."""
+"""A backdoor against three aggregation rules: accuracy and the attack's success in one table."""
 
 import flame
 from flame.examples.algorithms.backdoor import Backdoor

@@ -3,7 +3,8 @@
     Telemetry(run / "telemetry").frame("dispatch", "id", "trainer")
 
 Each process has a file: lines of a real process, blocks of a simulation. Both are read in parts,
-and kept packed (`flame.telemetry.frame_cache`). So only the requested kinds and columns take memory.
+and kept packed (`flame.telemetry.frame_cache`). So only the requested kinds and columns take
+memory.
 
 - An incomplete end, from a process that was killed, is dropped, and its file is listed in `torn`.
 - Anything else that is invalid raises an error with file, place and reason.

@@ -16,22 +16,19 @@ READ_STORED_DATA = (
     "flame/telemetry/records.py",
 )
 HAVE_DOCUMENTED_MEMBERS = (
+    "flame/config/condition_arguments.pyi",
     "flame/config/testbed.py",
-    "flame/policies/select/poisson.py",
-    "flame/policies/select/view.py",
-    "flame/policies/select/with_replacement.py",
-    "flame/policies/sizes/",
+    "flame/policies/sizes/view.py",
 )
-"""These define a field or an argument `trainers` that the reference shows."""
+"""These define a field `trainers` that the reference shows."""
 STORED_OR_DOCUMENTED = re.compile(
     r"""
-    `[^`\n]*`
-    | "[^"\s]*" | '[^'\s]*'                       # one name
+    `[^`\s]*` | "[^"\s]*" | \['trainer'\]          # one name
     | "(?=[^"\n]*(?:_|\bid\b|\w\.\w))[\w .:]*"    # a list of columns
     | \.trainer\b | \btrainer=                    # the column, of a record or in polars
     | \b(?:view|work)\.trainers\b | min_trainers | by_trainer
     | TrainerHistory | TrainerRound | trainer_round | trainer_speed
-    | --node\ aggregator | aggregator\.log
+    | --node\ aggregator | logs/aggregator | --min-initial-trainers
     """,
     re.VERBOSE,
 )

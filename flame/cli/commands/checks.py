@@ -71,7 +71,10 @@ def _repeat_folder(folder: Path, runs: Path, device: str | None, *, trust_code: 
 def replay(
     run: RunPath,
     node: Annotated[
-        str | None, typer.Option(metavar="NODE", help="Only this node: aggregator, t0, ...")
+        str | None,
+        typer.Option(
+            metavar="NODE", help="Only this client, such as t0. The server is `aggregator`."
+        ),
     ] = None,
     until: Annotated[
         int | None, typer.Option(metavar="STEP", help="Up to and including this step.")

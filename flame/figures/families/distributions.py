@@ -52,8 +52,7 @@ class Busy(Family):
             seeds = [activity.busy for activity in arm.activities]
             median = _median(arm, "busy_median", lambda share: f"{number(100 * share)} %")
             _draw_cumulative(axes, arm, seeds, 0.01, scene.label(arm, median))
-        word = "client" if scene.is_in_rounds else "trainer"
-        axes.set_ylabel(f"share of {word}s (fraction)")
+        axes.set_ylabel("share of clients (fraction)")
         axes.set_xlim(-2, 102)
         (axes, *below)[-1].set_xlabel("busy share of the time (%)")
         if has_server:
@@ -61,7 +60,7 @@ class Busy(Family):
             server = f"Bars are the server's {'measured' if is_real else 'modelled'} work."
         else:
             server = "These runs model no time for the server."
-        told = [f"Curves show the share of the time that each {word} computes.", server]
+        told = ["Curves show the share of the time that each client computes.", server]
         return Picture(
             [axes, *below], [*told, describe_seeds(scene.arms)], entries=entries_of(axes)
         )

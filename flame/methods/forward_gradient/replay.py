@@ -135,7 +135,7 @@ class Replay(DownRule):
         if not stateless(terms.server_opt):
             return (
                 "`payload.down: replay` repeats the server's steps, but `server_opt:"
-                f" {terms.server_opt.type}` has a state that trainers don't have; use `sgd`,"
+                f" {terms.server_opt.type}` has a state that clients don't have; use `sgd`,"
                 " `trust_ratio` without `momentum` or a `clip` before one of them, or"
                 " `payload.down: once_per_version`"
             )
