@@ -56,9 +56,10 @@ def gaining_shapes(module: nn.Module, batch: int) -> Shapes:
 
 
 def _suits_processor() -> bool:
-    has = getattr(torch.cpu, "get_capabilities", dict)()
+    has: dict[str, Any] = getattr(torch.cpu, "get_capabilities", dict)()
     is_amd = has.get("sse4a")  # on Intel's processors, MKL uses AVX-512 itself
-    return bool(is_amd and has.get("avx512_f") and torch.backends.mkl.is_available())
+    mkl: Any = torch.backends.mkl
+    return bool(is_amd and has.get("avx512_f") and mkl.is_available())
 
 
 @cache
