@@ -1,6 +1,6 @@
 """Faults in the code of a real run, for `bench/faults/explainer.py`.
 
-`worker` and `aggregator` replace the main functions of the processes, and install one fault. The
+`worker` and `server` replace the main functions of the processes, and install one fault. The
 fault is a JSON object such as `{"what": "sleep", "id": 7, "seconds": 0.9}`. It is passed in the
 environment variable `FAULT`, which also reaches processes that a fork server starts.
 """

@@ -1,4 +1,4 @@
-about: The real server forgets which weights a trainer holds, and sends them before every job.
+about: The real server forgets which weights a client holds, and sends them before every job.
 world: real
 edits:
   - file: flame/real/transport/session.py

@@ -118,7 +118,7 @@ class ServerSide:
         self._dispatches = (
             snapshot.dispatches
             if snapshot
-            else Dispatches(seconds(limits.resend_s), server.model.shelf.weights)
+            else Dispatches(seconds(limits.resend_s), server.model.downloads.weights)
         )
         self._liveness = Liveness(seconds(limits.grace_s), seconds(limits.compute_s))
         self._present: dict[str, Presence] = {}

@@ -110,7 +110,7 @@ class ServerRole(ServerParts):
         """
         self._now, self.released = now, []
         self.out.clear()  # a step that has raised leaves its effects
-        self.model.shelf.drop_old_weights()
+        self.model.downloads.drop_old_weights()
         handle = ON_EVENT.get(type(event))
         if handle is None:
             raise IllegalEvent(self, event)

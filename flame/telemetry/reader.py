@@ -61,7 +61,7 @@ class Telemetry:
         self.files = files_of(path)
         self.torn: set[str] = set()
         """Names of files whose incomplete end was dropped."""
-        self._shelves: dict[str, FrameCache] = {}
+        self._caches: dict[str, FrameCache] = {}
         intact(path.parent, f"{path.name}/{COMPACTED}/*")
         self._compacted = _is_compacted(path, self.files)
         if not self.files and not self._compacted:
@@ -74,15 +74,15 @@ class Telemetry:
 
         Raises KeyError for an unknown kind.
         """
-        if self._compacted and kind not in self._shelves:
+        if self._compacted and kind not in self._caches:
             file = self.path / COMPACTED / f"{kind}.parquet"
             if file.is_file() and file.stat().st_size > SMALL_BYTES:
                 return _read_parquet(file, kind, names)
-            shelf = FrameCache(schema(kind))
-            shelf.put(_read_parquet(file, kind, ()))
-            self._shelves[kind] = shelf
+            cache = FrameCache(schema(kind))
+            cache.put(_read_parquet(file, kind, ()))
+            self._caches[kind] = cache
         self.load(kind)
-        return self._shelves[kind].take(*names)
+        return self._caches[kind].take(*names)
 
     def lines(self, *kinds: str) -> Iterator[Line]:
         """Yield the records of these kinds, or of all, as plain data in file order."""
@@ -91,12 +91,12 @@ class Telemetry:
 
     def load(self, *kinds: str) -> None:
         """Prepare several kinds in one pass over the files."""
-        shelves = {kind: FrameCache(schema(kind)) for kind in kinds if kind not in self._shelves}
-        if shelves and not self._compacted:
+        caches = {kind: FrameCache(schema(kind)) for kind in kinds if kind not in self._caches}
+        if caches and not self._compacted:
             for part in self._parts():
-                for kind, frame in part.frames(shelves).items():
-                    shelves[kind].put(frame)
-            self._shelves |= shelves
+                for kind, frame in part.frames(caches).items():
+                    caches[kind].put(frame)
+            self._caches |= caches
 
     def kinds(self) -> list[str]:
         """Return the kinds that have records. This reads everything."""

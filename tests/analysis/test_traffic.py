@@ -55,7 +55,7 @@ def test_phases_are_sums_of_what_was_measured(plain: LearningRun) -> None:
     took = sorted(each["phases"]["compute"] for each in records(plain.run.path, "trainer_round"))
     (row,) = phases(plain.run).rows(named=True)
     assert (row["who"], row["phase"], row["n"], row["share"]) == (
-        "trainer",
+        "client",
         "compute",
         len(took),
         1.0,

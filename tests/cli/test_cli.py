@@ -58,9 +58,7 @@ def test_a_run_set_ends_with_a_table(flame: Any, tmp_path: Path) -> None:
     assert result.exit_code == 0, result.output
     names = [RunName.parse(path.name) for path in sorted((tmp_path / "runs").iterdir())]
     assert [
-        (name.run_set, name.baseline, name.trainers, name.seed, name.world)
-        for name in names
-        if name
+        (name.run_set, name.baseline, name.clients, name.seed, name.world) for name in names if name
     ] == [
         ("small", "gated", 4, 1, "sim"),
         ("small", "gated", 4, 2, "sim"),

@@ -165,7 +165,7 @@ def test_its_file_gives_the_shipped_condition(tmp_path):
     (file := tmp_path / "theirs.yaml").write_text(FILE)
     assert conditions(load(file), "main") == conditions(shipped(), "original")
     sync, other = conditions(load(file), "on_toy")
-    assert (sync.trainers, sync.goal, sync.concurrency, other.concurrency) == (8, 2, 3, 5)
+    assert (sync.clients, sync.buffer_size, sync.concurrency, other.concurrency) == (8, 2, 3, 5)
     assert (sync.task.type, sync.partition.type, sync.delays.factor) == ("toy", "uniform", 4)
     assert (sync.availability.trace, sync.stop.rounds, sync.stop.stall) == (
         "phone_3st_50",

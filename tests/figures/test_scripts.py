@@ -47,7 +47,7 @@ def script(tmp_path_factory, monkeypatch, capsys):
 @pytest.mark.slow
 def test_a_script_runs_in_a_process_of_its_own(home, tmp_path):
     line = [sys.executable, SCRIPTS / "plot_step_timing.py", of(home, "paper_fwdllm")[0]]
-    assert b"| trainer | compute" in subprocess.check_output(line, cwd=tmp_path, timeout=COMMAND_S)
+    assert b"| client | compute" in subprocess.check_output(line, cwd=tmp_path, timeout=COMMAND_S)
 
 
 def of(home: Path, baseline: str) -> list[Path]:

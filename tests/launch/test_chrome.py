@@ -117,7 +117,7 @@ def test_an_overlap_has_its_own_lane(tmp_path: Path) -> None:
     run = write_run(tmp_path, condition(), "sim")
     Edit(run).repeat("dispatch", lambda record: record["id"] == 9, id=900)
     made = timeline_of(run)
-    client = next(slot.trainer for slot in slots_of(RunDir(run.path)) if slot.id == 900)
+    client = next(slot.client for slot in slots_of(RunDir(run.path)) if slot.id == 900)
     (lane,) = [
         event["tid"]
         for event in of(made, "M", name="thread_name")

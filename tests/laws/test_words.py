@@ -12,6 +12,7 @@ import pytest
 ROOT = Path(__file__).parents[2]
 READ_STORED_DATA = (
     "flame/migrations/",
+    "flame/old_names.py",
     "flame/config/files/original_devices.py",
     "flame/telemetry/records.py",
 )

@@ -106,7 +106,7 @@ def test_what_was_not_sent_is_sent_later(up: Any) -> None:
     gaps, kept = [], []
 
     def look(version: int, state: Any) -> None:
-        roster, clients = server.roster, state().trainers
+        roster, clients = server.roster, state().clients
         if server.cycle.accepted or not version:
             return
         got, total = server.model.memory["got"], 0.0

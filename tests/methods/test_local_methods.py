@@ -221,7 +221,7 @@ def largest_gap(commits: int, type: str, at_server: str, at_client: str, **chang
 
     def look(version: int, state: Any) -> None:
         nonlocal given_up
-        roster, clients = server.roster, state().trainers
+        roster, clients = server.roster, state().clients
         given_up += any(row.owed for row in roster.open.values())
         if not server.cycle.accepted and version:
             kept = [

@@ -313,7 +313,7 @@ class Model:
 
     def train(self, row: Assignment, delay: int) -> None:
         """Write the client's records of one job."""
-        at, write = row.at, self.writer.trainer
+        at, write = row.at, self.writer.client
         total = self.passes[row.node] = self.passes.get(row.node, 0) + 2
         measured = {
             "queue": 0.001,

@@ -104,7 +104,7 @@ def test_history_has_what_a_stream_would_have_sent(tmp_path: Path) -> None:
 
 
 def test_tiers_are_thirds_by_speed() -> None:
-    assert tiers_of({"a": 5, "b": 5}) == {"a": "trainers", "b": "trainers"}
+    assert tiers_of({"a": 5, "b": 5}) == {"a": "clients", "b": "clients"}
     assert tiers_of({"a": 1, "b": 9, "c": 4}) == {"a": "fast", "b": "slow", "c": "medium"}
     assert tiers_of({}) == {}
 

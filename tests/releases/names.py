@@ -21,7 +21,7 @@ from pydantic import BaseModel
 
 from flame.cli.entry import app
 from flame.config import Condition, World
-from flame.migrations.old_names import new_names
+from flame.old_names import new_names
 from flame.telemetry.columns import KINDS, schema
 
 LIST = Path(__file__).with_suffix(".txt")

@@ -68,7 +68,7 @@ def test_one_step_may_send_more_versions_than_a_rule_reaches_back_to(down: str) 
         payload={"down": down},
     )
     stage = Stage(of, init=np.linspace(-1, 1, 2000).tolist())
-    dispatches = Dispatches(SECOND, stage.machine.model.shelf.weights)
+    dispatches = Dispatches(SECOND, stage.machine.model.downloads.weights)
     for node in of.nodes:
         dispatches.present(node, "a", 0)
     for node, assign in stage.start().assigns.items():

@@ -21,7 +21,7 @@ from tests.parity.fixtures import condition, write_pair, write_run
 def test_a_name_is_parsed_into_its_parts(name: str, run_set: str, baseline: str) -> None:
     parsed = RunName.parse(name)
     assert parsed is not None
-    assert (parsed.run_set, parsed.baseline, parsed.trainers, parsed.seed, parsed.world) == (
+    assert (parsed.run_set, parsed.baseline, parsed.clients, parsed.seed, parsed.world) == (
         run_set,
         baseline,
         10,

@@ -88,7 +88,7 @@ def run_in_memory(condition: Condition, latency: NoLatency | None = None) -> Run
         if counter := form_counter(copied, learner.facts.work, lambda: learner):
             roles.server.count_with(counter)
         sink = SimpleNamespace(write=write, takes=lambda level: True)
-        parts = roles.server, roles.trainers, Inline(learner), NoJournal(), sink
+        parts = roles.server, roles.clients, Inline(learner), NoJournal(), sink
         end = Simulation(*parts, latency=latency).run()
     return RunHistory(end.verdict, end.reason, records)
 

@@ -1,4 +1,4 @@
-about: The real server keeps its cached payloads after a commit, so trainers get old weights.
+about: The real server keeps its cached payloads after a commit, so clients get old weights.
 world: real
 edits:
   - file: flame/roles/downloads.py

@@ -1,4 +1,4 @@
-about: A real worker gives each of its trainers the samples of the next one.
+about: A real worker gives each of its clients the samples of the next one.
 world: real
 in_replay: true
 edits:

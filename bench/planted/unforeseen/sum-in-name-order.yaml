@@ -1,4 +1,4 @@
-about: The real server adds updates up in the order of their trainers' names, which changes last bits.
+about: The real server adds updates up in the order of their clients' names, which changes last bits.
 world: real
 edits:
   - file: flame/roles/model.py

@@ -54,7 +54,7 @@ class Site:
 
     server: Host
     workers: tuple[Host, ...]
-    trainers: int
+    clients: int
     tcp: str = "cubic"
     queue_ms: int = 50
     nodelay: bool = True

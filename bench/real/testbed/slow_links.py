@@ -43,7 +43,7 @@ def main() -> None:
     parser.add_argument("folder", type=Path)
     folder, wanted = parser.parse_args().folder, {}
     for mbit in RATES:
-        site = Site(Host(mbit, mbit), (Host(100, 100),) * 2, trainers=2, queue_ms=200)
+        site = Site(Host(mbit, mbit), (Host(100, 100),) * 2, clients=2, queue_ms=200)
         condition = condition_of(site, FEATURES, updates=UPDATES, buffer_size=2, concurrency=2)
         wanted[folder / f"{mbit}"] = site, condition
     runs = run_all(wanted, len(wanted)).values()

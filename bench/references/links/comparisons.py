@@ -78,7 +78,7 @@ class Sharing:
     loop: str
     load: float
     line: float
-    trainers: int = 100
+    clients: int = 100
     slots: int = 100
     updates: int = 600
     seed: int = 1
@@ -87,7 +87,7 @@ class Sharing:
     def compare(self, folder: Path) -> tuple[NDArray[np.float64], float]:
         """Return the relative error of each model's time, and the link's highest use."""
         random, rate = Random(self.seed), self.slots * self.size / (10 * self.load)
-        work_s = [round(10 * random.lognormvariate(0, 0.7), 6) for _ in range(self.trainers)]
+        work_s = [round(10 * random.lognormvariate(0, 0.7), 6) for _ in range(self.clients)]
         mbit, loop = rate * 8e-6, LOOPS[self.loop]
         goal = loop["buffer_size"] * self.slots // 100
         wan = {"seconds": LATENCY_S, "server_down_mbit": mbit, "server_up_mbit": mbit}
@@ -106,7 +106,7 @@ class Sharing:
         clients = [model.Client(work_s[int(name[1:])], down, up) for name in chosen]
         expected = model.times_of_models(
             clients[: self.slots],
-            iter(clients[self.slots :]) if self.trainers > self.slots else None,
+            iter(clients[self.slots :]) if self.clients > self.slots else None,
             size=self.size,
             latency=LATENCY_S,
             goal=goal,

@@ -137,7 +137,7 @@ class SentDown:
                 assert isinstance(step.machine, ServerRole)
                 for each in step.effects or ():
                     if isinstance(each, Send) and isinstance(each.msg, Assign):
-                        resent = step.machine.model.shelf.weights(each.msg.version)
+                        resent = step.machine.model.downloads.weights(each.msg.version)
                         for value in (*each.msg.payload.tensors.values(), *resent.tensors.values()):
                             pack.put(value)
         return Blobs(folder)

@@ -7,8 +7,8 @@ the run continues as if it hadn't been interrupted.
     signature | FORMAT | where the digests start | pickle | digests of its classes, JSON
 
 Reading a pickle can run any code, so it is signed with a key of the user who wrote it
-(`runtime.books.signature`). Any version of flame loads it that has the same format and the same
-classes (`runtime.books.definitions`).
+(`runtime.storage.signature`). Any version of flame loads it that has the same format and the same
+classes (`runtime.storage.definitions`).
 
 A checkpoint is written only when the files that it relies on are on the disk. The tests imitate a
 loss of power by emptying files; no power was cut.
@@ -217,7 +217,7 @@ class Checkpoints:
         if snapshot.server.phase == CLOSING:  # it has dropped the work that was under way
             return False
         self._last, begun = version, perf_counter()
-        snapshot.server.model.shelf.drop_old_weights()  # as its next step would
+        snapshot.server.model.downloads.drop_old_weights()  # as its next step would
         Checkpoint(code_digest(), self._run_files.place(), snapshot).write(self._run)
         self._written = perf_counter()
         took_s = self._written - begun

@@ -57,7 +57,9 @@ class IntegerProduct(Product):
         if weight.shape[1] > WIDEST:
             return weight
         rounded = _round_rows(weight, panel := _loops().W_PANEL)
-        panels = torch.from_numpy(rounded.pairs).unflatten(0, (len(rounded.pairs) // panel, panel))
+        panels = torch.unflatten(
+            torch.from_numpy(rounded.pairs), 0, (len(rounded.pairs) // panel, panel)
+        )
         # torch aligns its memory with the lines of the cache, which NumPy doesn't.
         return replace(rounded, pairs=panels.mT.contiguous().numpy())
 

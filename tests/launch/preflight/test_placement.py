@@ -97,11 +97,11 @@ def test_the_report_lists_the_placement_and_idle_devices() -> None:
     placed = seats(names(3), cards(8, 8))
     assert report(placed, ["cuda:0", "cuda:1", "cuda:2"]) == [
         "cuda:0: w0, w2",
-        "cuda:1: w1, server",
+        "cuda:1: w1, aggregator",
         "idle: cuda:2",
     ]
     assert report(seats(names(3), [])) == []
-    assert report(seats(names(1), [], [0, 4])) == ["cores: w0 0, server 4"]
+    assert report(seats(names(1), [], [0, 4])) == ["cores: w0 0, aggregator 4"]
 
 
 @pytest.mark.slow

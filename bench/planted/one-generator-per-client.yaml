@@ -1,4 +1,4 @@
-about: A real trainer's random numbers depend on how much it has computed before.
+about: A real client's random numbers depend on how much it has computed before.
 world: real
 edits:
   - file: flame/roles/client.py

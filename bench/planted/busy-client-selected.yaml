@@ -1,4 +1,4 @@
-about: The simulation can select a trainer whose update still waits for its cycle to close.
+about: The simulation can select a client whose update still waits for its cycle to close.
 world: sim
 edits:
   - file: flame/roles/roster.py
