@@ -3,7 +3,8 @@
     python -m bench.speed.ratios [--only NAME ...] [--turns 3] [--trees FOLDER[,SETTING=VALUE] ...]
     python -m bench.speed.ratios --whole 5 --only lenet --trees . OTHER_RELEASE
 
-Each side has a process of its own, on one thread, and they take turns. The figures are medians.
+Each side has a process of its own, on one thread. They take turns after every round, since the
+speed of a machine drifts within seconds. The figures are medians of whole runs.
 
 round   a further round with its evaluation, over the loop's. Below 1, flame wins.
 run     the short run as a whole, with flame's opening, trial and records, but without imports.
@@ -38,7 +39,7 @@ ROOT = Path(__file__).parents[2]
 LARGEST_GAP, ACCURACY_APART, LIMIT_S = 0.02, 0.08, 600
 
 
-def by_loop(work, train, test, rows, settings, ends):
+def by_loop(work, train, test, rows, settings, end_round):
     model, (x, y), draws = work.first_model(), train, np.random.default_rng(1)
     layout = torch.channels_last if work.channels_last else torch.preserve_format
     model.to(memory_format=layout)
@@ -78,11 +79,11 @@ def by_loop(work, train, test, rows, settings, ends):
             logits = torch.cat([model(each.to(memory_format=layout)) for each in batches])
             accuracy = (logits.argmax(1) == test[1]).float().mean().item()
             cross_entropy(logits, test[1]).item()
-        ends.append(cpu_seconds())
+        end_round()
     return accuracy, lambda: model
 
 
-def by_flame(work, train, test, rows, settings, ends):
+def by_flame(work, train, test, rows, settings, end_round):
     import flame
 
     class Data(flame.Task):
@@ -110,7 +111,8 @@ def by_flame(work, train, test, rows, settings, ends):
 
     class Clock(flame.Callback):
         def on_evaluation(self, round, metrics):
-            ends.extend([cpu_seconds()] if round else [])
+            if round:
+                end_round()
 
     method = {"lr": work.lr, "optimizer": work.optimizer}
     method |= {"batch_size": work.batch, "epochs": work.epochs}
@@ -119,8 +121,6 @@ def by_flame(work, train, test, rows, settings, ends):
     chosen |= {"clients": work.clients, "buffer_size": work.cohort, "concurrency": work.cohort}
     chosen |= {"stop": {"rounds": work.rounds}, "eval": {"every": 1}}
     run = flame.run(flame.Condition(task=Data(), **chosen, **settings), log=Clock())
-    if own:  # the trial has computed its second round
-        del ends[:1]
     return run.curve()["score"][-1], run.model
 
 
@@ -134,8 +134,17 @@ def cpu_seconds():
 
 
 def serve(tree, written):
-    """Answer one request a line: a workload, and its rounds; null for the check of results."""
-    answers, held = os.fdopen(os.dup(1), "w"), {}
+    """Answer one request a line: a workload, and its rounds; null for the check of results.
+
+    After each round it answers null, and waits for an empty line.
+    """
+    answers, held, ends = os.fdopen(os.dup(1), "w"), {}, []
+
+    def end_round():
+        ends.append(cpu_seconds())
+        print("null", file=answers, flush=True)
+        sys.stdin.readline()
+
     os.dup2(2, 1)
     torch.set_num_threads(1)
     sys.path[:0] = [tree] if tree else []
@@ -145,8 +154,10 @@ def serve(tree, written):
         work = replace(work, rounds=rounds) if rounds else work.without_shuffling()
         if (name, rounds) not in held:
             held = {(name, rounds): work.drawn()}
-        begun, ends = cpu_seconds(), []
-        accuracy, model = side(work, *held[name, rounds], settings, ends)
+        begun, ends[:] = cpu_seconds(), []
+        accuracy, model = side(work, *held[name, rounds], settings, end_round)
+        if rounds and (work.penalty or work.has_own_server):
+            del ends[:1]  # flame's trial has computed the second round
         seconds, round_s = cpu_seconds() - begun, (ends[-1] - ends[0]) / max(1, len(ends) - 1)
         if not rounds and work.baseline == "fedavg":
             torch.save(flat(model()) - flat(work.first_model()), "moved.pt")
@@ -173,8 +184,8 @@ class Side:
                 stderr=log,
             )
 
-    def ask(self, name, rounds):
-        print(json.dumps([name, rounds]), file=self._process.stdin, flush=True)
+    def ask(self, line):
+        print(line, file=self._process.stdin, flush=True)
         answer = self._process.stdout.readline()
         return json.loads(answer or sys.exit((self.folder / "log").read_text()[-3000:]))
 
@@ -183,15 +194,23 @@ class Side:
         self._temporary.cleanup()
 
 
+def in_turns(sides, name, rounds):
+    """Run a workload on all sides, a round at a time, and return their answers."""
+    answers = {side: side.ask(json.dumps([name, rounds])) for side in sides}
+    while waiting := [side for side in sides if answers[side] is None]:
+        answers |= {side: side.ask("") for side in waiting}
+    return answers
+
+
 def measure(name, loop, flames, turns):
     """Print a line for each flame, and yield whether its results are the loop's."""
     work, found = WORKLOADS[name], {side: [] for side in flames}
-    for side in (loop, *flames):
-        side.ask(name, None)  # it also pays for imports
+    in_turns([loop, *flames], name, None)  # it also pays for imports
     for turn in range(turns):
-        plain_s, plain_round_s, expected = loop.ask(name, work.rounds)
-        for side in flames[:: (-1) ** turn]:
-            whole_s, round_s, accuracy = side.ask(name, work.rounds)
+        answers = in_turns([loop, *flames[:: (-1) ** turn]], name, work.rounds)
+        plain_s, plain_round_s, expected = answers[loop]
+        for side in flames:
+            whole_s, round_s, accuracy = answers[side]
             found[side].append((round_s / plain_round_s, whole_s / plain_s, accuracy))
     for side in flames:
         a_round, run, accuracy = map(median, zip(*found[side], strict=True))
@@ -211,7 +230,7 @@ def measure(name, loop, flames, turns):
 def whole_seconds(tree, name, rounds):
     begun = cpu_seconds()
     with closing(Side(tree)) as side:
-        side.ask(name, rounds)
+        in_turns([side], name, rounds)
     return cpu_seconds() - begun
 
 
