@@ -36,10 +36,9 @@ class ScoreMeaning:
 def meaning_of(run: RunDir) -> ScoreMeaning:
     """Raises TelemetryError."""
     processes = run.telemetry.frame("run_meta")
-    used = {text.partition("; ")[2] or PLAIN for text in processes["kernels"].drop_nulls()}
     return ScoreMeaning(
         orjson.loads(next(iter(processes["directions"].drop_nulls()), "{}")),
-        None if run.condition.kernels in UNASKED else " and ".join(sorted(used)),
+        None if run.condition.kernels in UNASKED else " and ".join(sorted(run.used_kernels)),
         read_caveats(run.path),
         read_answer_scores(run).doubts,
         run.telemetry.frame("run_end")["has_coded_sizes"].any(),

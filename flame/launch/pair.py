@@ -159,9 +159,16 @@ def run_both(condition: Condition, sim: World, real: World, runner: Runner) -> t
         done = runner.run(condition, real)
     if done.verdict == "CRASH" and not any(done.path.glob("telemetry/*")):
         raise TelemetryError(f"the real run crashed before it recorded anything: {done.reason}")
-    if simulated is None or needs_twin(done):
+    if simulated is None or needs_twin(done) or _round_differently(simulated, done):
         simulated = runner.twin(done, sim)
     return simulated, done
+
+
+def _round_differently(*runs: Run) -> bool:
+    """`kernels: auto` may have kept only one of them, with `plain`."""
+    one, other = (RunDir(each.path) for each in runs)
+    is_mixed = one.condition.kernels != other.condition.kernels
+    return is_mixed and one.condition.tier == "exact" and one.used_kernels != other.used_kernels
 
 
 def compare(real: Path, sim: Path, options: "Options | None" = None) -> "Report":

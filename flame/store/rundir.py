@@ -59,6 +59,7 @@ from flame.store.parents import Lineage, with_parents
 from flame.system.durable import write_durably
 from flame.system.machine import is_anothers
 from flame.system.quoting import name_part, shell_word
+from flame.tasks.task import PLAIN
 from flame.telemetry.checksums import intact
 from flame.telemetry.reader import Telemetry
 from flame.user_code.code import (
@@ -464,6 +465,12 @@ class RunDir:
     def libraries(self) -> dict[str, str]:
         """Library versions, by name."""
         return {str(name): str(version) for name, version in self._field("libraries").items()}
+
+    @property
+    def used_kernels(self) -> set[str]:
+        """What its processes have computed with, as `Facts.kernels` names it."""
+        recorded = self.telemetry.frame("run_meta")["kernels"].drop_nulls()
+        return {text.partition("; ")[2] or PLAIN for text in recorded}
 
     @property
     def verdict(self) -> Verdict | None:

@@ -5,12 +5,15 @@ the evaluation. It is computed if that costs under a tenth of the arm: for its f
 for any that is older than all which have agreed, as after a study that was only partly made again.
 """
 
+from contextlib import closing
+
 from flame.launch.preflight.preparing import PreparedRun
 from flame.launch.preflight.trial.beginning import can_repeat, repeat_beginning
 from flame.store.identity import Differences
 from flame.store.rundir import RunDir
 from flame.system.one_call import taken_once
 from flame.tasks.guarded_files import guarding_files
+from flame.tasks.task import PLAIN
 
 FEWEST_ROUNDS = 10
 
@@ -19,6 +22,11 @@ def other_beginning(run: RunDir, prepared: PreparedRun, found: Differences, seed
     """Say how a finished run began otherwise; empty if it didn't, or if that can't be told."""
     if not can_repeat(run, prepared.learner, found):
         return ""
+    if run.condition.kernels == PLAIN and prepared.learner.facts.kernels not in (None, PLAIN):
+        prepared.close()  # `auto` keeps such a run, but doesn't have its bits
+        condition = prepared.condition.model_copy(update={"kernels": PLAIN})
+        with closing(PreparedRun(condition, prepared.world, {})) as plain:
+            return other_beginning(run, plain, found, seeds)
     rounds = run.verdict.cycles if run.verdict else 0
     arm = prepared.condition.model_dump_json(exclude={"seed"})
     oldest_agreed = taken_once(other_beginning, dict[str, str])
