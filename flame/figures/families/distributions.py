@@ -142,7 +142,7 @@ class ClientEnergy(Family):
 
 
 class Participation(Family):
-    """How many assignments each client got. A client that was never selected counts with none."""
+    """How many jobs each client got. A client that was never selected counts with none."""
 
     family: Literal["participation"] = "participation"
     needs_full: ClassVar[bool] = True
@@ -160,9 +160,9 @@ class Participation(Family):
             median = fmean(seed.at(50) or 0.0 for seed in seeds)
             label = scene.label(arm, f", lower median {number(median)}")
             _draw_cumulative(axes, arm, seeds, 1.0, label)
-        axes.set_xlabel("assignments of a client (count)")
+        axes.set_xlabel("jobs of a client (count)")
         axes.set_ylabel("share of clients (fraction)")
-        told = "Assignments include dropped jobs, and clients that were never selected count too."
+        told = "Dropped jobs count, and so do clients that were never selected."
         return Picture([axes], [told, describe_seeds(scene.arms)], entries=entries_of(axes))
 
 
