@@ -49,6 +49,6 @@ def waste_in_words(path: Path, condition: Condition, world: World) -> str:
     energy = f", {joules:.3g} J" if joules else ""
     more = f" and {total['rejected']} rejected" if total["rejected"] else ""
     return (
-        f"; {total['dropped']} of {assigned} assignments dropped{more}, wasting"
+        f"; {total['dropped']} of {assigned} jobs dropped{more}, wasting"
         f" {total['work_s']:.3g} s of work{energy} and {total['bytes'] / 1e6:.3g} MB of traffic"
     )

@@ -26,7 +26,7 @@ class Server(Frozen):
 
     down_mbit, up_mbit: its link, which all transfers share.
     down_unevenness, up_unevenness: standard deviation of the logarithm of a transfer's share.
-    update_s: from the arrival of an update to the assignments that follow.
+    update_s: from the arrival of an update to the jobs that follow.
     commit_s: what a commit adds to that.
     upkeep_s: other work for each update, such as checkpoints, which delays only the next update.
     eval_s: one evaluation, beside all this.
@@ -79,11 +79,11 @@ class SlowStart(Frozen):
 
 
 class Work(Frozen):
-    """How the time of an assignment follows from a device's `unit_s`.
+    """How the time of a job follows from a device's `unit_s`.
 
     unit: `pass`, a forward pass of 8 samples, of `tokens` each if they are texts; or `step`, the
         method's own unit.
-    setup: units that each assignment takes on top of its work.
+    setup: units that each job takes on top of its work.
     per_step: passes that each step takes on top of those of its samples.
     growth: time grows with this power of the parameters; None if that is unknown.
     spread: factors on the time, each as likely as the others.
@@ -110,7 +110,7 @@ class Work(Frozen):
         return self
 
     def units(self, condition: Condition, samples: int, step_s: float) -> float:
-        """Return the units of an assignment. Raises ConfigError if the method can't tell.
+        """Return the units of a job. Raises ConfigError if the method can't tell.
 
         step_s: the condition's modelled time of a step, for work that `method.seconds` limits.
         """
@@ -177,7 +177,7 @@ class Testbed(Frozen):
     workers: client i is on worker i modulo their number, as in a real run.
     warnings: texts that each forecast repeats.
     server: the server's host and link.
-    work: how the time of an assignment follows from a worker's `unit_s`.
+    work: how the time of a job follows from a worker's `unit_s`.
     slow_start: how TCP holds messages back; None if it never does.
     measured: what the calibration covered; None if that is unknown.
     """

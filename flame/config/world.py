@@ -114,7 +114,7 @@ class World(Frozen):
     blobs: disk space for the tensors of journals. A replay computes again what didn't fit. `all`
         keeps every one; `none` keeps none, and turns replays off. `auto` is 64MiB for a simulation
         on this host's CPU, and else 1GiB.
-    checkpoint: number of commits between checkpoints (`flame resume`); 0 for none; None for 1 in
+    checkpoint: number of rounds between checkpoints (`flame resume`); 0 for none; None for 1 in
         real runs, and in simulations for one every 5 s or 25 commits, as far as they take under a
         fortieth of the time. Unless it is 0, a simulation also writes one when it is stopped.
     client_models_gb: disk space for the personal models of clients, up to a quarter of the free

@@ -6,6 +6,7 @@ REWORDED = {
     r"^(\d+) commits\b": r"\1 rounds",
     "s of stamp time": "s of simulated time",
     "trainer": "client",
+    "assignments missed": "jobs missed",
     "cycle (closing|has closed)": r"round \1",
     r"(?s)(\n| \(round |, round ).*": "",
 }

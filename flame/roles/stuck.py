@@ -81,4 +81,4 @@ def _state(roster: Roster, node: str) -> str:
         return "is free, but was not selected"
     if member.row.id in roster.taken:
         return f"update {member.row.id} is accepted, and waits for the others"
-    return f"works on assignment {member.row.id}, due {clock_text(member.row.due)}"
+    return f"works on job {member.row.id}, due {clock_text(member.row.due)}"

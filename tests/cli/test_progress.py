@@ -153,7 +153,7 @@ def test_runs_side_by_side_share_the_screen_until_the_last_ends():
 
 
 @pytest.mark.parametrize(
-    "finding", ["epsilon 14.3 at delta 0.1 (one note; another)", "3 of 9 assignments dropped"]
+    "finding", ["epsilon 14.3 at delta 0.1 (one note; another)", "3 of 9 jobs dropped"]
 )
 def test_a_terminal_shows_what_a_run_has_spent(finding):
     console, out = terminal(80)

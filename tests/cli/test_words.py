@@ -1,13 +1,16 @@
 """A user of FedAvg and its relatives reads none of the words of FwdLLM's family."""
 
+import json
 import re
 from pathlib import Path
 
 import pytest
 
 import flame as library
+from flame.launch.results.chrome import trace
+from flame.store.rundir import RunDir
 
-FOREIGN = re.compile(r"commit|cycle|\bbins?\b|goal|resend|stamp|run-set|\blaps?\b", re.IGNORECASE)
+FOREIGN = re.compile(r"(?i)commit|cycle|\bbins?\b|goal|resend|stamp|run-set|\blaps?\b|assignment")
 EXPERIMENTS = """
 run_sets:
   mine:
@@ -61,3 +64,14 @@ def test_a_run_describes_itself_in_rounds(stop, tmp_path):
     run = library.run(library.Condition(**settings), library.World(pool=0), runs=tmp_path)
     assert f"rounds={run.rounds}," in repr(run)
     assert foreign_lines(f"{run!r}\n{run._repr_html_()}") == []
+    events = json.loads(trace([RunDir(run.path)]))["traceEvents"]
+    names = [each.get("args", {}).get("name", each["name"]) for each in events]
+    assert "round 1" in names
+    assert foreign_lines("\n".join(names)) == []
+
+
+def test_a_condition_prints_what_was_written():
+    written = {"clients": 12, "network": {"up_mbit": 1.0}, "stop": {"rounds": 6}}
+    text = repr(library.Condition(method=library.FedAvg(), **written))
+    assert all(f"{name}={value}" in text for name, value in written.items())
+    assert foreign_lines(text) == []

@@ -48,7 +48,7 @@ BASELINES = {
 }
 FINDINGS = [
     r"epsilon \S+ at delta",
-    "assignments dropped, wasting",
+    "jobs dropped, wasting",
     "can only evaluate count as offline",
     "which other threads share",
     "so this isn't the baseline",

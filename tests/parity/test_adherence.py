@@ -202,7 +202,7 @@ BUGS = {
     "a client doesn't wait for the close": (
         FLUXTUNE,
         (server, "frees_trainer_at_arrival", lambda condition: True),
-        "at most one assignment at a time",
+        "at most one job at a time",
     ),
     "the pacer never moves": (
         PACED,

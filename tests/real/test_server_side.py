@@ -178,7 +178,7 @@ def test_a_stall_is_reported_once_until_a_cycle_closes(monkeypatch: pytest.Monke
     )
     [(waited, table)] = clock.stalls_until(500)
     assert waited == due + grace + 1
-    assert table.startswith("  round 1 has 0 of 3 updates\n  t0: works on assignment 1")
+    assert table.startswith("  round 1 has 0 of 3 updates\n  t0: works on job 1")
     clock.close()
     assert clock.stalls_until(500 + grace) == []
     assert len(clock.stalls_until(900)) == 1

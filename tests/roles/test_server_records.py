@@ -196,7 +196,7 @@ class TestStuckTable:
             "  t1: has left the run",
             "  t4: has not joined",
             "  t0: update 1 is accepted, and waits for the others",
-            "  t2: works on assignment 3, due 00:00:03.500",
+            "  t2: works on job 3, due 00:00:03.500",
             "  t3: is free, but was not selected",
         ]
 

@@ -28,7 +28,7 @@ def price(
     sets: Sets = None,
     experiments: ExperimentsFile = None,
 ) -> None:
-    """Show seconds, memory, joules and bytes of an assignment, for each baseline and device."""
+    """Show seconds, memory, joules and bytes of a job, for each baseline and device."""
     from flame.cli.screens.hardware import show_prices
 
     show_prices(name, hardware, only, sets or [], experiments)

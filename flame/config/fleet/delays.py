@@ -80,7 +80,7 @@ class Delays(Frozen):
     reuse: whether clients may share the entries of a registry that is too short.
     floor: shorter delays are raised to this, before `factor` divides them.
     factor: divides all delays. It also divides the times from `hardware`.
-    per_pass: makes the delays those of one forward pass, instead of one step or assignment. Time
+    per_pass: makes the delays those of one forward pass, instead of one step or job. Time
         then grows with samples and tokens, and every pass goes through the whole network.
     computing_s: seconds that one forward pass takes to compute; a backward or forward-mode pass
         counts twice. Work lasts as long as the longer of its delay and its passes.

@@ -1,7 +1,7 @@
 """A plan of faults: what happens to messages, and who is cut off or crashes when.
 
 In a condition the plan delays updates, by the same amounts in both worlds: like every modelled
-delay, it is part of the due of an assignment. A real run also suffers the faults of a plan
+delay, it is part of the due of a job. A real run also suffers the faults of a plan
 (`flame.real.transport.faulty`, `flame.launch.preflight.faults`), which changes no decision.
 The selector doesn't know of the outages. If many messages are lost in a real run, lower
 `limits.resend_s` and `limits.heartbeat_s`.
@@ -52,7 +52,7 @@ class Faults(Frozen):
     retry_s: modelled time after which a lost message is sent again.
     workers: number of workers, if the plan names one. They get the clients in turn.
     seed: chooses the messages, together with the seed of the run.
-    lost: the share of assignments and updates that are lost.
+    lost: the share of jobs and updates that are lost.
     doubled: the share that arrive twice.
     late: the share that arrive late.
     partitions: outages of the network. Messages wait until these are over.
@@ -124,7 +124,7 @@ class FaultModel:
         self._plan, self._nodes, self._seed = plan, nodes, seed
 
     def fate(self, direction: Direction, assign: int, attempt: int) -> Fate:
-        """Return what happens to an assignment or its update, when it is sent for that time."""
+        """Return what happens to a job or its update, when it is sent for that time."""
 
         def draw(what: str) -> float:
             return uniform("fault", self._seed, plan.seed, direction, assign, attempt, what)

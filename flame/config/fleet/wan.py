@@ -28,7 +28,7 @@ class Wan(Frozen):
     seconds: the latency of one way, in seconds.
     down_mbit: the download bandwidth of each client in Mbit/s; None for unlimited. Of a list,
         clients get the entries in turn.
-    up_mbit: the upload bandwidth of each client, in the same form.
+    up_mbit: the upload bandwidth of each client in Mbit/s, or a list of them.
     """
 
     seconds: NonNegativeFloat = 0.0

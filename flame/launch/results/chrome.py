@@ -4,8 +4,8 @@ Each run is a process. All runs share one time axis, the stamps. A process has:
 
 - a row per client with the phases of its jobs (`SLICES`), where `withheld` is a pause; overlapping
   jobs get an extra row;
-- rows of the server: `cycles`, `dispatches`, `commits`; what takes no logical time is drawn a
-  microsecond long;
+- rows of the server: `cycles`, `dispatches`, `commits`, or with FedAvg and its relatives `rounds`,
+  `dispatches`, `models`; what takes no logical time is drawn a microsecond long;
 - async slices `in flight`, one per assignment, until its slot is free;
 - flows from a dispatch over the training to the commit;
 - counters: in flight, V, version.
@@ -22,6 +22,7 @@ from typing import Any
 import orjson
 
 from flame.analysis.jobs import TimedJob, jobs_of
+from flame.config.wording.words import is_in_rounds
 from flame.store.rundir import RunDir
 from flame.store.slots import Slot, last_stamp, slots_of
 
@@ -80,10 +81,11 @@ def events(run: RunDir, pid: int) -> list[Event]:
     slots = slots_of(run)
     rounds = run.telemetry.frame("agg_round").sort("cycle", maintain_order=True).rows(named=True)
     lanes = _lanes(jobs_of(run).all, run.condition.nodes)
+    in_rounds = is_in_rounds(run.condition)
     found = [
         *_work(lanes),
-        *_cycles(rounds),
-        *_commits(rounds),
+        *_cycles(rounds, in_rounds=in_rounds),
+        *_commits(rounds, in_rounds=in_rounds),
         *_dispatches(slots),
         *_in_flight(slots, pid),
         *_flows(lanes, pid),
@@ -97,7 +99,7 @@ def events(run: RunDir, pid: int) -> list[Event]:
             event["tid"],
         )
     )
-    names = _names(f"{run.world.kind} {run.label}", lanes, pid)
+    names = _names(f"{run.world.kind} {run.label}", lanes, pid, in_rounds=in_rounds)
     return [{"pid": pid} | event for event in (*names, *found)]
 
 
@@ -123,11 +125,11 @@ def _lanes(jobs: Iterable[TimedJob], nodes: Sequence[str]) -> list[Lane]:
     ]
 
 
-def _names(process: str, lanes: Sequence[Lane], pid: int) -> Iterator[Event]:
+def _names(process: str, lanes: Sequence[Lane], pid: int, *, in_rounds: bool) -> Iterator[Event]:
     threads = [
-        (CYCLES, "cycles"),
+        (CYCLES, "rounds" if in_rounds else "cycles"),
         (DISPATCHES, "dispatches"),
-        (COMMITS, "commits"),
+        (COMMITS, "models" if in_rounds else "commits"),
         *((lane.tid, lane.name) for lane in lanes),
     ]
     yield {"ph": "M", "tid": 0, "name": "process_name", "args": {"name": process}}
@@ -164,20 +166,22 @@ def _work(lanes: Sequence[Lane]) -> Iterator[Event]:
                 yield _slice(lane.tid, name, span.begin_ns, span.end_ns, **place)
 
 
-def _cycles(rounds: Sequence[Event]) -> Iterator[Event]:
+def _cycles(rounds: Sequence[Event], *, in_rounds: bool) -> Iterator[Event]:
     """Yield each cycle, from the previous close to its own."""
     start = 0
     for row in rounds:
         place = {name: row[name] for name in ("bin", "iteration", "goal", "concurrency")}
         place["lap"] = row["round"]
-        yield _slice(CYCLES, f"cycle {row['cycle']}", start, max(start, row["stamp_ns"]), **place)
+        name = f"round {row['model_version'] + 1}" if in_rounds else f"cycle {row['cycle']}"
+        yield _slice(CYCLES, name, start, max(start, row["stamp_ns"]), **place)
         start = max(start, row["stamp_ns"])
 
 
-def _commits(rounds: Sequence[Event]) -> Iterator[Event]:
+def _commits(rounds: Sequence[Event], *, in_rounds: bool) -> Iterator[Event]:
     long = _lengths({row["stamp_ns"] for row in rounds})
+    word = "model" if in_rounds else "commit"
     for row in rounds:
-        name = f"commit v{row['model_version'] + 1}" if row["committed"] else "keep"
+        name = f"{word} v{row['model_version'] + 1}" if row["committed"] else "keep"
         members = [member["trainer"] for member in row["cohort"]]
         details = {
             "cycle": row["cycle"],

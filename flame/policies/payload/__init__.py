@@ -1,4 +1,4 @@
-"""What is sent to clients with an assignment, and in which precision."""
+"""What is sent to clients with a job, and in which precision."""
 
 from flame.policies.payload.always_full import AlwaysFull
 from flame.policies.payload.delta import Delta

@@ -1,4 +1,4 @@
-"""Full weights with every assignment."""
+"""Full weights with every job."""
 
 from typing import Literal
 

@@ -4,7 +4,7 @@ The rule is that of `oort.py`, except for rounding. In an asynchronous loop ofte
 refilled. Oort rounds the number of exploited clients down, which would be 0 as long as epsilon is
 positive. So the number is rounded at random, with the right mean.
 
-A client with an assignment can't be selected, but still counts where the rule looks at all
+A client with a job can't be selected, but still counts where the rule looks at all
 clients: for the pacer, the blacklist, whether any client is unexplored, and by default for T.
 """
 

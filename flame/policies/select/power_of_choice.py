@@ -9,7 +9,7 @@ these the ones with the largest loss are selected:
     rpow   loss reported with their last accepted update; infinite before the first
 
 Asking takes as long as the slowest candidate needs for those samples, plus both legs of the
-network. Nobody gets an assignment meanwhile. The downloads and passes of all candidates count as
+network. Nobody gets a job meanwhile. The downloads and passes of all candidates count as
 costs of the run, and those who are selected don't download the model again.
 
 With as many candidates as wanted clients this is sampling by number of samples. With all clients

@@ -23,7 +23,7 @@ class Callback:
     def on_evaluation(self, round: int, metrics: Mapping[str, float]) -> None:
         """A model was evaluated. A resumed run repeats the evaluations since its checkpoint.
 
-        round: the number of commits that made the model.
+        round: the number of rounds that made the model.
         metrics: `score`, `loss`, the task's other metrics, and the modelled time `time_s`.
         """
 

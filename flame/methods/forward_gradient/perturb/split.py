@@ -1,11 +1,11 @@
-"""Each assignment probes only a share of the trainable tensors (SPRY: Panchal et al., NeurIPS
+"""Each job probes only a share of the trainable tensors (SPRY: Panchal et al., NeurIPS
 2024).
 
     v = 0 outside share s,   ghat = S d v,   E[ghat] = S P_s g
 
 P_s projects on the coordinates of share s, of S shares. Shares are runs of neighbouring tensors in
-theta's order: of T tensors, tensor i is in share floor(i S / T). Assignment number n gets share n
-modulo S, so any S successive assignments cover every tensor.
+theta's order: of T tensors, tensor i is in share floor(i S / T). Job number n gets share n
+modulo S, so any S successive jobs cover every tensor.
 
 The factor S: in the mean over n uploads, each coordinate appears in only n / S of them. With the
 factor, the mean over a cohort that covers all shares is an unbiased gradient, and so is every mean
