@@ -27,7 +27,7 @@ STORED_OR_DOCUMENTED = re.compile(
     `[^`\s]*` | "[^"\s]*" | \['trainer'\]          # one name
     | "(?=[^"\n]*(?:_|\bid\b|\w\.\w))[\w .:]*"    # a list of columns
     | \.trainer\b | \btrainer=                    # the column, of a record or in polars
-    | \b(?:view|work)\.trainers\b | min_trainers | by_trainer
+    | \b(?:view|work)\.trainers\b | min_trainers | by_trainer | trainers:\ another\ name
     | TrainerHistory | TrainerRound | trainer_round | trainer_speed
     | --node\ aggregator | logs/aggregator | --min-initial-trainers
     """,
