@@ -22,6 +22,8 @@ NOT_REPEATED = {
     "fault": "detail",
     "intrusion": "what",
     "peer": "why",
+    "run_end": "reason",
+    "stop": "reason",
     "update": "derivative",
 }
 

@@ -1,12 +1,14 @@
-"""The reasons that earlier releases stored for the end of a run."""
+"""The words that earlier releases stored for the end of a run."""
 
 import re
+from typing import Any
 
 REWORDED = {
     r"^(\d+) commits\b": r"\1 rounds",
     "s of stamp time": "s of simulated time",
     "trainer": "client",
     "assignments missed": "jobs missed",
+    "^aggregator:": "server:",
     "cycle (closing|has closed)": r"round \1",
     r"(?s)(\n| \(round |, round ).*": "",
 }
@@ -18,3 +20,13 @@ def comparable_reason(reason: str) -> str:
     for old, new in REWORDED.items():
         reason = re.sub(old, new, reason)
     return reason
+
+
+def comparable_texts(ending: dict[str, Any]) -> dict[str, Any]:
+    """Return the same for the `reason` and the `doubts` of a `run_end` or a `stop`."""
+    texts: dict[str, Any] = {}
+    if "reason" in ending:
+        texts["reason"] = comparable_reason(ending["reason"])
+    if ending.get("doubts"):
+        texts["doubts"] = [each.replace("`wan.", "`network.") for each in ending["doubts"]]
+    return texts

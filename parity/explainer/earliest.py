@@ -16,7 +16,7 @@ from typing import Any, NamedTuple
 import polars as pl
 
 from flame.core.messages import SERVER
-from flame.migrations.reasons import comparable_reason
+from flame.migrations.reasons import comparable_texts
 from flame.store.replays import CorruptFile
 from flame.telemetry.columns import KINDS, columns
 from flame.telemetry.mismatch import Mismatch, first_mismatch
@@ -85,8 +85,8 @@ def split_of(cycle: int, one: Plain | None, two: Plain | None) -> Split | None:
     """Return the first field in which two records differ; None if they are equal."""
     if one is None or two is None or one["kind"] != two["kind"]:
         return Split(cycle, one, two, None)
-    if one["kind"] == "run_end" and "reason" in one.keys() & two.keys():
-        one, two = (end | {"reason": comparable_reason(end["reason"])} for end in (one, two))
+    if one["kind"] == "run_end":
+        one, two = (end | comparable_texts(end) for end in (one, two))
     # A run of an earlier release lacks the newer fields.
     names = in_causal_order(one["kind"], (one.keys() & two.keys()) - MEASURED)
     if all(one[name] == two[name] for name in names):
