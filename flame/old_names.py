@@ -13,7 +13,7 @@ NEW_NAMES = {
 """Today's name for each old one, by the class that has the setting."""
 OF_A_DUMP = {
     "Condition": ("commit_order", "pacing", "staleness_unit"),
-    "StopRules": ("accepts", "cpu_s", "wall_s"),
+    "StopRules": ("rule_reads", "wall_s"),
 }
 """Keys that mark a dump. The last follows the renamed ones, also if the dump was sorted."""
 

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 import yaml
+from pydantic import create_model
 
 import flame
 from flame.analysis.swept import swept
@@ -62,6 +63,23 @@ def test_over_a_dump_the_old_name_wins(saved):
     for made in (Condition(**saved(dump)), Condition.model_validate_json(json.dumps(saved(dump)))):
         assert (made.clients, made.buffer_size, made.stop.rounds) == (8, 1, 9)
         assert (made.network.seconds, made.network.up_mbit) == (3, None)
+
+
+def test_it_also_wins_over_a_dump_without_none():
+    dump = fedavg(**NEW).model_dump(exclude_none=True)
+    dump["stop"]["commits"] = 9
+    made = Condition(**dump, trainers=8)
+    assert (made.clients, made.stop.rounds) == (8, 9)
+
+
+@pytest.mark.parametrize(
+    ("base", "old", "new"), [(Condition, "trainers", "clients"), (StopRules, "commits", "rounds")]
+)
+def test_the_default_of_a_subclass_is_never_ignored(base, old, new):
+    with pytest.raises(ConfigError, match=f"name it `{new}`"):
+        create_model("Mine", __base__=base, **{old: (int, 20)})
+    assert create_model("Mine", __base__=base, **{new: (int, 20)}).model_fields[new].default == 20
+    assert getattr(create_model("Mine", __base__=flame.Policy, **{old: (int, 20)})(), old) == 20
 
 
 def test_a_new_name_over_an_old_dump_is_never_ignored():
