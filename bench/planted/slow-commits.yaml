@@ -8,4 +8,4 @@ edits:
 
       _commit = Model.commit
       Model.commit = lambda *given: time.sleep(2) or _commit(*given)
-cause: ["server works .* for each commit"]
+cause: ["server works .* for each round"]

@@ -6,8 +6,8 @@ edits:
     old: "        job.ticket = job.ticket or"
     new: |2-
               if type(job.task).__name__ == "Evaluate":
-                  weights = dict(self._aggregator.model.weights)
-                  job = Job(job.number, replace(job.task, weights=weights), None)
+                  weights = dict(self._server.model.weights)
+                  job = Computation(job.number, replace(job.task, weights=weights), None)
               job.ticket = job.ticket or
 cause: ["evaluat", "later|newer|weights|other (model|version)"]
 condition:
