@@ -41,6 +41,7 @@ def switches():
         "ATEN_CPU_CAPABILITY": "default",
         "MKL_CBWR": "COMPATIBLE",  # MKL_ENABLE_INSTRUCTIONS works on Intel's processors only
         "NPY_DISABLE_CPU_FEATURES": " ".join(optional),
+        "NUMBA_CPU_NAME": "generic",
         "ONEDNN_MAX_CPU_ISA": "SSE41",
         "OPENBLAS_CORETYPE": "Nehalem",
     }

@@ -177,9 +177,8 @@ class Launch:
         if self.learner.facts.summary:
             self.ui.described(self.learner.facts.summary)
         later = self.learner.trial_warnings  # the pre-flight may have added some after the trial
-        fallbacks = [note for note in self.learner.notes if note.startswith("`kernels")]
         for warning in dict.fromkeys(
-            [*self.prepared.task_warnings, *self.prepared.warnings, *later, *fallbacks]
+            [*self.prepared.task_warnings, *self.prepared.warnings, *later, *self.learner.fallbacks]
         ):
             self._record_and_warn(path, warning)
         size = model_bytes(self.learner.facts.init)
