@@ -46,7 +46,7 @@ jobs:
           flame run quick-pairs --only fluxtune --mode both --no-wait --workers 1 --yes
       - name: Tests
         run: |
-          python -m pytest -rs -m 'not slow' tests/launch tests/telemetry tests/data tests/user_code tests/system
+          python -m pytest -rs -m 'not slow' tests/launch tests/study tests/store tests/telemetry tests/data tests/user_code tests/system
           make test-core PYTHON=python
 
   thirds:
