@@ -87,7 +87,7 @@ class Work(Frozen):
     per_step: passes that each step takes on top of those of its samples.
     growth: time grows with this power of the parameters; None if that is unknown.
     spread: factors on the time, each as likely as the others.
-    clients: factors for clients that are slower or faster than the others of their worker.
+    trainers: factors for clients that are slower or faster than the others of their worker.
     tokens: the length of each text in a `pass`.
     parameters: the size of the model that was measured.
     """

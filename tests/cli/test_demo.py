@@ -13,7 +13,7 @@ import pytest
 
 ROOT = Path(__file__).parents[2]
 CHEAPER = {"--mode both --workers 2 --no-wait": "--seeds 1,2 --pool 0 --set stop.rounds=1"}
-JARGON = r"\b(lap|bin|it|version) \d|\b(acc|V|K|C|D|cap|clients?|in flight|note: warning)\b"
+JARGON = r"\b(lap|bin|it|version) \d|\b(acc|V|K|C|D|cap|trainers?|in flight|note: warning)\b"
 SETTING = r"(?<![\w/.])[a-z]+_[a-z_]+(?![\w/])"
 
 
