@@ -30,7 +30,7 @@ Names = tuple[str, str]
 class Member:
     """One contributor of a cycle, in commit order."""
 
-    client: str
+    trainer: str
     id: int
     dispatched_ns: int
     stamp_ns: int
@@ -114,7 +114,7 @@ class Story:
 
     def _cohorts(self) -> list[str]:
         contributors = [
-            [f"{each.client} {each.stamp_ns / 1e9:.3f}" for each in cohort.members]
+            [f"{each.trainer} {each.stamp_ns / 1e9:.3f}" for each in cohort.members]
             for cohort in self.cohorts
         ]
         both = zip(self.names, show_both(*contributors), self.cohorts, strict=True)

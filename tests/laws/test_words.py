@@ -15,6 +15,7 @@ READ_STORED_DATA = (
     "flame/old_names.py",
     "flame/config/files/original_devices.py",
     "flame/telemetry/records.py",
+    "parity/explainer/story.py",  # its fields are the keys of `flame parity --json`
 )
 HAVE_DOCUMENTED_MEMBERS = (
     "flame/config/condition_arguments.pyi",

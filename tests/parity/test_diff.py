@@ -120,7 +120,7 @@ def test_a_changed_effect_is_found_at_its_step(
     story = orjson.loads(capsys.readouterr().out)
     assert (story["cause"], story["node"], story["step"]) == ("LOGIC", "aggregator", at[0])
     assert "isn't a function of its inputs" in story["evidence"][0]
-    assert story["command"] == f"flame replay {forged} --node server --until {at[0]} --print"
+    assert story["command"] == f"flame replay {forged} --node aggregator --until {at[0]} --print"
     assert main([str(forged), str(clean)]) == 1
     assert "→" in capsys.readouterr().out
 

@@ -142,7 +142,7 @@ def test_a_different_replay_is_logic_whatever_else_happened(tmp_path: Path) -> N
     set_replay_result(pair.real, difference="step 41 of server: effect 0 is ...", step=41, now=1)
     story = explanation_of(pair)
     assert (story.cause, story.step, story.node) == ("LOGIC", 41, "aggregator")
-    assert story.command.endswith("--node server --until 41 --print")
+    assert story.command.endswith("--node aggregator --until 41 --print")
 
 
 @pytest.mark.slow

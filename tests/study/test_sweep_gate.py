@@ -166,7 +166,7 @@ def test_the_size_of_a_sweep_is_that_of_its_largest_run(
         lambda: found.machine.needed + (small.machine.held + large.machine.held) // 2,
     )
     [issue] = examine(arms, tmp_path / "runs").issues
-    assert (issue.blocking, issue.what[-13:]) == (False, " (at buffer_size=20)")
+    assert (issue.blocking, issue.what[-20:]) == (False, " (at buffer_size=20)")
 
 
 def test_the_number_of_parallel_runs_follows_from_free_memory(monkeypatch) -> None:
