@@ -138,11 +138,11 @@ def serve(tree, written):
 
     After each round it answers null, and waits for an empty line.
     """
-    answers, held, ends = os.fdopen(os.dup(1), "w"), {}, []
+    answers, held, ends = os.dup(1), {}, []
 
     def end_round():
         ends.append(cpu_seconds())
-        print("null", file=answers, flush=True)
+        os.write(answers, b"null\n")
         sys.stdin.readline()
 
     os.dup2(2, 1)
@@ -161,7 +161,7 @@ def serve(tree, written):
         seconds, round_s = cpu_seconds() - begun, (ends[-1] - ends[0]) / max(1, len(ends) - 1)
         if not rounds and work.baseline == "fedavg":
             torch.save(flat(model()) - flat(work.first_model()), "moved.pt")
-        print(json.dumps([seconds, round_s, accuracy]), file=answers, flush=True)
+        os.write(answers, f"{json.dumps([seconds, round_s, accuracy])}\n".encode())
 
 
 class Side:
