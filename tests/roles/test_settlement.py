@@ -306,9 +306,7 @@ def test_a_stamp_that_is_not_the_true_one_breaks_a_law(boards, tmp_path, monkeyp
     monkeypatch.setattr(
         "flame.roles.inbox.Inbox.move", lambda self, key, at: move(self, key, at + 1)
     )
-    assert "dues" in broken_laws(
-        flame.run(condition(StopsEarly(), hardware=boards), runs=tmp_path)
-    )
+    assert "dues" in broken_laws(flame.run(condition(StopsEarly(), hardware=boards), runs=tmp_path))
 
 
 @pytest.mark.slow
