@@ -12,5 +12,5 @@ class Papaya(flame.Scheduler):
         for job in server.working:
             if server.version - job.version > self.max_staleness:
                 server.cancel(job.client)
-        if len(server.waiting) >= server.buffer_size:
+        if len(server.waiting) >= server.goal:
             server.combine(server.waiting)

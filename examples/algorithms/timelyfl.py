@@ -12,7 +12,7 @@ class TimelyFl(flame.Scheduler):
     def send(self, server, client):
         if "end_s" not in server.notes:
             usual = sorted(server.cost(each).total_s for each in server.cohort)
-            server.notes["end_s"] = server.time_s + usual[: server.buffer_size][-1]
+            server.notes["end_s"] = server.time_s + usual[: server.goal][-1]
         room_s, whole = server.notes["end_s"] - server.time_s + 1e-9, server.cost(client)
         if whole.total_s <= room_s:  # as many times its usual work as fit
             times = int((room_s - whole.down_s - whole.up_s) / whole.work_s)

@@ -26,7 +26,7 @@ class Cadence(flame.Scheduler):
         return flame.Message(server.weights, steps=steps)
 
     def schedule(self, server):
-        if server.working or len(server.waiting) < server.buffer_size:
+        if server.working or len(server.waiting) < server.goal:
             return
         notes, is_warm = server.notes, server.version >= WARM_UP
         step_s, sync_s = measure(server)

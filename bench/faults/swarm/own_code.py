@@ -91,7 +91,7 @@ class Stepping(flame.Scheduler):
             if way > 1:
                 server.call(self.gather, server.waiting, 0.5, waits=waits % 2)
                 notes["gathered"] = notes.get("gathered", 0) + 1
-        if notes.get("gathered", 0) >= server.buffer_size:
+        if notes.get("gathered", 0) >= server.goal:
             if server.waiting:
                 server.combine(server.waiting)
             else:
