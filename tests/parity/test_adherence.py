@@ -201,7 +201,7 @@ BUGS = {
     ),
     "a client doesn't wait for the close": (
         FLUXTUNE,
-        (server, "frees_trainer_at_arrival", lambda condition: True),
+        (server, "frees_client_at_arrival", lambda condition: True),
         "at most one job at a time",
     ),
     "the pacer never moves": (

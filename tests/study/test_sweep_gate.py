@@ -72,7 +72,7 @@ def test_a_warning_names_its_points_and_can_be_forced(
     said = " ".join(refused.output.split())
     assert said.count("warning") == 1
     assert (
-        "(at commit=variance(threshold 50.0), commit=variance(threshold 50.0) buffer_size=1)"
+        "(at commit=variance(threshold 50.0), buffer_size=1 commit=variance(threshold 50.0))"
         in said
     )
     assert flame("sweep", "it", "--dry-run").exit_code == 2
