@@ -18,11 +18,11 @@ from pydantic import (
     model_validator,
 )
 
-from flame.config.errors import explain
 from flame.config.kinship import importing_nothing
 from flame.config.layers import Layer, Patch, stack
 from flame.errors import plain_values
 from flame.policies.policy import Frozen
+from flame.policies.validation import explain
 
 C = TypeVar("C", bound=BaseModel)
 

@@ -9,9 +9,7 @@ from pydantic import BaseModel, ValidationError
 
 from flame.errors import ConfigError
 from flame.policies.usual_names import shown_path
-from flame.policies.validation import Place, explain, unknown_key
-
-__all__ = ["POLICIES", "ConfigError", "Place", "explain", "explaining", "unknown_key"]
+from flame.policies.validation import Place, explain
 
 POLICIES = (
     "method",

@@ -5,11 +5,12 @@ from io import StringIO
 import pytest
 from rich.console import Console
 
-from flame.cli.screens.progress import Live, Plain, State, columns, fit_parts, progress, span
+from flame.cli.screens.progress import Live, Plain, fit_parts, progress
 from flame.config.condition import Condition
 from flame.config.stops import StopRules
 from flame.core.progress import Progress
 from flame.launch.results import progress as module
+from flame.launch.results.progress import State, columns, span
 from flame.system.warning import Notice
 from flame.telemetry.records import AggEval
 

@@ -8,6 +8,7 @@ import orjson
 import pytest
 
 from flame.cli import consoles
+from flame.data.texts import corpus
 from flame.errors import ConfigError
 from flame.folders import data_folder
 from flame.real.processes import probing
@@ -15,7 +16,6 @@ from flame.real.processes.probing import Answer, Question, compare_hosts, data_d
 from flame.real.transport.link import Raw
 from flame.real.transport.seal import KEY, KEY_BYTES, write_key
 from flame.tasks.text.data import prepare
-from flame.tasks.text.data.tables import corpus
 
 
 def test_common_and_different_data_sets_are_named() -> None:

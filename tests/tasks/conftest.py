@@ -8,9 +8,9 @@ import numpy as np
 import pytest
 
 from flame.config import Condition
+from flame.data.fednlp import Corpus, write_corpus
 from flame.runtime.compute.learner import Learner
 from flame.tasks.text.data import ensure_partition
-from flame.tasks.text.data.fednlp import Corpus, write_corpus
 from flame.tasks.text.pretrained import locate
 
 WORDS = (

@@ -22,7 +22,7 @@ from flame.cli.screens import follow
 from flame.cli.screens.answers import show_answers
 from flame.cli.screens.approving import MakingFlags
 from flame.cli.screens.debugging import display
-from flame.cli.screens.progress import Applies, Live, Plain, Printed, progress
+from flame.cli.screens.progress import Live, Plain, Printed, progress
 from flame.cli.screens.slopes import show_slope_differences
 from flame.config.condition import Condition
 from flame.config.stops import STOPPED_EARLY
@@ -31,6 +31,7 @@ from flame.config.world import World
 from flame.costs import JOULES, SECONDS, Scale
 from flame.launch.pair import Runner, compare, run_both
 from flame.launch.preflight.plan import RunPlan
+from flame.launch.results.progress import Applies
 from flame.launch.run import Run
 from flame.launch.twin import twin
 from flame.store.rundir import GOOD, RunDir

@@ -9,13 +9,14 @@ from traceback import format_exception
 
 from rich.console import Console
 
-from flame.cli.screens.progress import Applies, Live, Plain, progress
+from flame.cli.screens.progress import Live, Plain, progress
 from flame.config.condition import Condition
 from flame.config.plug_in_code import code_of
 from flame.config.world import World
 from flame.errors import ConfigError
 from flame.launch.preflight.findings import Findings
 from flame.launch.preflight.plan import RunPlan
+from flame.launch.results.progress import Applies
 
 
 def has_breakpoints(conditions: Iterable[Condition]) -> bool:

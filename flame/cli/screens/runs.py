@@ -12,7 +12,6 @@ from rich.text import Text
 
 from flame.analysis.settings import describe, differing, settings_of
 from flame.cli.consoles import BAD, REFUSED, WELL, confirm, table, wrapped
-from flame.cli.screens.progress import span
 from flame.config.stops import STOPPED_EARLY
 from flame.config.wording.words import is_in_rounds
 from flame.launch.folder.clean import Trace, trace
@@ -25,6 +24,7 @@ from flame.launch.folder.listing import (
     why_unreadable,
 )
 from flame.launch.folder.prune import PruneRules, choose_runs, may_be_alive, remove
+from flame.launch.results.progress import span
 from flame.store.rundir import GOOD, RunDir, RunDirError
 
 SHOWN = 20

@@ -47,9 +47,6 @@ from flame.real.transport.chunks import ChunkError, MessageId, Reassembly
 from flame.real.transport.envelope import Envelope, EnvelopeError
 from flame.real.transport.gauge import Arriving
 from flame.real.transport.link import (
-    Connected,
-    Delayed,
-    Disconnected,
     Link,
     Mail,
     MqttLink,
@@ -561,16 +558,3 @@ def _with_tensors(msg: Message, tensors: dict[str, Tensor]) -> Message:
     """Return a copy of an assignment, an update or weights with other tensors."""
     assert isinstance(msg, Assign | Update | Weights)
     return replace(msg, payload=replace(msg.payload, tensors=tensors))
-
-
-__all__ = [
-    "Connected",
-    "Delayed",
-    "Disconnected",
-    "Inbound",
-    "Mail",
-    "MqttTransport",
-    "Raw",
-    "Refused",
-    "TransportError",
-]

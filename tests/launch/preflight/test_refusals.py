@@ -8,9 +8,9 @@ import h5py
 import numpy as np
 import pytest
 
+from flame.data.fednlp import Corpus, write_corpus
 from flame.launch.folder.clean import Trace
 from flame.launch.preflight import findings
-from flame.tasks.text.data.fednlp import Corpus, write_corpus
 from tests.cli.fixtures import Flame, Refused
 
 
