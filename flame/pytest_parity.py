@@ -106,9 +106,8 @@ def parity_measures(request: pytest.FixtureRequest) -> Callable[..., None]:
         from flame.launch.pins import renew_numbers, why_numbers_differ
 
         pin, clash = _take_pin(request, pinned)
-        paths = [run.path for run in runs]
-        numbers = figure_numbers(paths, target, window)
-        if changed := why_numbers_differ(pin, numbers, rounding, paths):
+        numbers = figure_numbers([run.path for run in runs], target, window)
+        if changed := why_numbers_differ(pin, numbers, rounding):
             if not request.config.getoption("--parity-pin"):
                 pytest.fail(changed, pytrace=False)
             if clash:

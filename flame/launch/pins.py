@@ -1,6 +1,5 @@
 """What the fixtures for pytest check besides a pair: pins, and a simulation by itself."""
 
-from collections.abc import Sequence
 from math import isclose
 from pathlib import Path
 
@@ -53,9 +52,7 @@ def renew_pin(pin: Path, simulation: Path) -> None:
     write_pin(pin, lines_of(_opened(simulation)))
 
 
-def why_numbers_differ(
-    pin: Path, numbers: Numbers, rounding: float, runs: Sequence[Path] = ()
-) -> str | None:
+def why_numbers_differ(pin: Path, numbers: Numbers, rounding: float) -> str | None:
     """Name the pinned numbers of figures that have changed; None if the pin holds.
 
     Numbers that the pin doesn't have are left out, since a later flame may derive more.

@@ -456,12 +456,6 @@ class RunDir:
         return None if stored is None else Parent(**stored)
 
     @property
-    def code_files(self) -> str | None:
-        """The checksums of flame's files that 0.5 and 0.6 recorded. Now origin.json has marks."""
-        marks = self._stored.get("code_files")
-        return marks if isinstance(marks, str) else None
-
-    @property
     def libraries(self) -> dict[str, str]:
         """Library versions, by name."""
         return {str(name): str(version) for name, version in self._field("libraries").items()}

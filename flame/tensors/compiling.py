@@ -20,12 +20,10 @@ FLAGS = ("-std=c99", "-O3", "-march=native", "-shared", "-fPIC")
 COMPILE_S = 60.0
 
 
-def compiled_library(
-    source: Path, signatures: Mapping[str, Sequence[Any]], flags: Sequence[str] = ()
-) -> ctypes.CDLL | None:
+def compiled_library(source: Path, signatures: Mapping[str, Sequence[Any]]) -> ctypes.CDLL | None:
     """Return the library of a C file; None if it can't be compiled."""
     try:
-        compiled = _load(source, flags)
+        compiled = _load(source)
         for name, (result, *arguments) in signatures.items():
             function = getattr(compiled, name)
             function.restype, function.argtypes = result, arguments
@@ -35,8 +33,8 @@ def compiled_library(
     return compiled
 
 
-def _load(source: Path, flags: Sequence[str]) -> ctypes.CDLL:
-    command = [*shlex.split(os.environ.get("CC") or "cc"), *FLAGS, *flags]
+def _load(source: Path) -> ctypes.CDLL:
+    command = [*shlex.split(os.environ.get("CC") or "cc"), *FLAGS]
     check_compiler(command[0])
     recipe = repr((command, native_target(), source.read_bytes()))
     name = f"{source.stem}-{blake2b(recipe.encode(), digest_size=8).hexdigest()}.so"
