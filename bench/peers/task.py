@@ -24,5 +24,6 @@ class Benchmark(flame.Task):
         return [range(client * size, (client + 1) * size) for client in range(count)]
 
     def test(self) -> tuple[Tensor, ...]:
-        """A task must have these samples, but the runs don't evaluate."""
-        return WORKLOADS[self.workload].rows(0)
+        """The batch of one more client. Only the last model is scored."""
+        work = WORKLOADS[self.workload]
+        return work.rows(work.clients)

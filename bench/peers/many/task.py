@@ -22,7 +22,7 @@ class ManyClients(flame.Task):
         return *work.data, _owners(work)
 
     def test(self) -> tuple[Tensor, ...]:
-        """A task must have these samples, but the runs don't evaluate."""
+        """Only the last model is scored."""
         return POPULATIONS[self.workload].draw(64)
 
 
