@@ -3,6 +3,7 @@
 import subprocess
 import sys
 from pathlib import Path
+from threading import Lock
 
 import pytest
 
@@ -10,6 +11,7 @@ import flame
 from flame.launch.run import resume
 from flame.launch.ui import Ui
 from flame.store.rundir import RunDir
+from flame.user_code.cells import Cells
 from tests.refusals import assert_refused
 from tests.user_code.conftest import SETTINGS, edit, model_of, result_of
 from tests.waiting import COMMAND_S
@@ -142,6 +144,28 @@ def test_a_run_goes_on_when_its_kernel_is_gone(kernel, monkeypatch):
 def test_a_value_that_cannot_be_copied_is_named(kernel):
     main = kernel()(CELL + "import threading\nNAMES = threading.Lock()")
     assert_refused(main.condition, "`Mine.width` uses `NAMES`", "inside the function")
+
+
+def test_the_locals_around_a_class_are_copied_only_if_it_uses_them():
+    lock, unused, rate = Lock(), "a value that no method reads", 0.25
+
+    def callback():
+        return lock, unused
+
+    class Part(flame.Policy):
+        size: int = 1
+
+    class Local(flame.Policy):
+        part: "Part"
+
+        def read(self):
+            return rate
+
+    cells = Cells.of([Local])
+    assert unused.encode() not in cells.pickled
+    with cells.unpacked() as copies:
+        copy = copies[Local.__qualname__](part={"size": 2})
+        assert (copy.read(), copy.part.size) == (rate, 2)
 
 
 @pytest.mark.slow
