@@ -95,6 +95,21 @@ def test_a_state_is_not_printed_twice() -> None:
     ]
 
 
+@pytest.mark.parametrize(("every", "scores"), [(1, "0.100 0.200 0.300"), (3, "- - 0.300")])
+def test_a_log_has_each_slow_round_once(every, scores):
+    asked = Condition(baseline="fedavg", stop={"rounds": 3}, eval={"every": every})
+    ui = Plain(asked.stop, out := StringIO(), pause=0.0)
+    ui.applies = module.Applies.to(asked)
+    ui.started("run", "real")
+    for version in (1, 2, 3):
+        ui.closed(SECOND, 1.0, Progress(cycle=version, model_version=version), 2)
+        if version % every == 0:
+            ui.scored(version / 10, 1.0)
+            ui.evaluated(AggEval(Progress(), version, 0, 1.0, version / 10, 8, {}))
+    ui.ended("COMPLETED", "")
+    assert [line.split()[4] for line in out.getvalue().splitlines()[1:-1]] == scores.split()
+
+
 def test_a_log_has_the_first_score():
     console = Console(file=(out := StringIO()), force_terminal=False, width=120)
     ui = progress(Condition(stop=CYCLES), console)
