@@ -157,8 +157,11 @@ def _run_simulation(
     return verdict_of(server, outcome.verdict, outcome.reason, outcome.wall_s)
 
 
-def _record_host(path: Path, name: str, host: Host) -> None:
-    """Add a host of a Ray cluster to the run's origin, if it is of a new kind."""
+def _record_host(path: Path, here: Learner, name: str, host: Host, fallbacks: list[str]) -> None:
+    """Add a host of a Ray cluster to the run's origin if it is of a new kind, and pass on notes."""
+    for note in fallbacks:
+        if note not in here.fallbacks:
+            warn_of_run(f"on {name}: {note}")
     origin = origin_of(RunDir(path))
     if host in origin.hosts:
         return
@@ -193,7 +196,7 @@ def executor_of(path: Path, condition: Condition, world: World, learner: Learner
         made: Executor = start(learner if world.executor == "stacked" else make)
         if isinstance(made, Ray):
             made.data, made.may_cancel = inputs_of(learner), learner.may_be_cancelled
-            made.on_host = partial(_record_host, path)
+            made.on_host = partial(_record_host, path, learner)
         return made if world.executor == "stacked" else combining_here(made, condition, learner)
     return local_executor(condition, world, learner, path / SPILLED)
 

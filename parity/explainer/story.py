@@ -100,13 +100,15 @@ class Story:
 
     def lines(self) -> list[str]:
         """Return the cause, the evidence and the command as lines of text."""
-        lines = [self.headline, *(self.first.lines() if self.first else ()), *self._cohorts()]
+        lines = [*(self.first.lines() if self.first else ()), *self._cohorts()]
         if self.row is not None:
             lines += [
                 f"row {self.row}: {name} {_place(place)}"
                 for name, place in zip(self.names, (self.real, self.sim), strict=True)
             ]
-        return [*lines, *self.evidence, f"hint: {self.command}"]
+        # Other inputs are the cause itself, of which the rest only shows the effects.
+        lines = [*self.evidence, *lines] if self.cause == "INPUTS" else [*lines, *self.evidence]
+        return [self.headline, *lines, f"hint: {self.command}"]
 
     def plain(self) -> dict[str, Any]:
         """Return the story as plain values, for JSON."""

@@ -57,8 +57,8 @@ RECHECK_S = 60.0
 
 Weights = tuple[tuple[str, Tensor], ...]
 """What tasks of the same model version have in common. Tensors compare by digest."""
-Answer = tuple[str, Host | None, list[Finished]]
-"""The name and the description of a host, and its results for a batch of tasks.
+Answer = tuple[str, Host | None, list[str], list[Finished]]
+"""The name and the description of a host, its `Learner.fallbacks`, and its results for a batch.
 
 A host that can't load the task has no description.
 """
@@ -196,9 +196,10 @@ class Ray:
         """What `inputs_of` must return on each host; None for anything."""
         self.may_cancel = False
         """Whether work may be withdrawn."""
-        self.on_host: Callable[[str, Host], None] = lambda name, host: None
-        """Gets the name and the description of each host, once it has computed something."""
-        self._hosts, self._reported = SimpleQueue[tuple[str, Host]](), list[tuple[str, Host]]()
+        self.on_host: Callable[[str, Host, list[str]], None] = lambda name, host, fallbacks: None
+        """Gets what an `Answer` says of each host, once it has computed something."""
+        self._hosts = SimpleQueue[tuple[str, Host, list[str]]]()
+        self._reported = list[tuple[str, Host, list[str]]]()
         # With GPUs, Ray by default ends a process after each call, and with it the loaded model.
         self._compute = ray.remote(
             num_cpus=cpus, num_gpus=gpus, max_calls=0, scheduling_strategy=SPREAD
@@ -267,9 +268,9 @@ class Ray:
         self._running.pop(batch)
         error = done.exception()
         if error is None:
-            name, host, results = done.result()
+            name, host, fallbacks, results = done.result()
             if host is not None:
-                self._hosts.put((name, host))
+                self._hosts.put((name, host, fallbacks))
                 self._seconds = max(results[-1].seconds, 1e-6)
         else:
             cause = getattr(error, "cause", None) or error  # without Ray's own stack trace
@@ -316,11 +317,12 @@ def _compute(job: list[Any], weights: dict[str, Tensor], tasks: Sequence[Request
         learner, host = _learner(*job)
     except Exception as error:  # loading the user's task may raise anything
         failure = Finished(None, describe_error(error), 0.0, traceback=format_exc())
-        results, host = [failure] * len(tasks), None
+        results, host, fallbacks = [failure] * len(tasks), None, []
     else:
         results = [attempt(learner, with_weights(task, weights)) for task in tasks]
+        fallbacks = learner.fallbacks
     named = (replace(each, error=each.error and f"on {name}: {each.error}") for each in results)
-    return name, host, [*named]
+    return name, host, fallbacks, [*named]
 
 
 @lru_cache(1)
