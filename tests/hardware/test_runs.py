@@ -193,6 +193,11 @@ def test_a_factor_alone_divides_the_times(boards):
     assert flame.price(faster)["seconds"][0] == pytest.approx(EPOCH_S / 10)
 
 
+def test_delays_beside_hardware_say_that_they_have_no_effect(boards):
+    [said] = warnings_of(condition(hardware=boards, delays={"values": [2.0]}))
+    assert said.startswith("of `delays` only `factor` has an effect")
+
+
 def test_checkpointed_says_that_it_does_not_act_on_a_users_model(boards):
     made = condition({"type": "backprop", "checkpointed": True}, hardware=boards)
     assert "saves no memory" in " ".join(warnings_of(made))
