@@ -316,7 +316,8 @@ function processesCard(view) {
   const body = h("div"), range = (values, unit) =>
     (values ? [h("b", {}, fmt(values.mean, unit)), quiet(` at most ${fmt(values.max, unit)}`)] : "-");
   const rowsOf = (run) => Object.entries(run.nodes.root.processes).map(([name, each]) =>
-    row([named(run), `, ${name}`], [each.host, range(each.cpu_percent, "%"), range(each.rss_bytes, "B")]));
+    row([named(run), `, ${name === "aggregator" ? "server" : name}`],
+      [each.host, range(each.cpu_percent, "%"), range(each.rss_bytes, "B")]));
   const made = card("resources", "Resources", body, () => {
     const rows = view.runs.flatMap(rowsOf);
     made.element.hidden = !rows.length;
