@@ -18,6 +18,8 @@ from flame.store.rundir import RunDir
 Path = tuple[str, ...]
 NOT_SETTINGS = ("limits", "source")
 """Limits are in no fingerprint, and the user's code is compared on its own."""
+SET_BY_TUNING = ("eval", "validation")
+"""A tuning gives its runs `auto` here, where they had 0 up to release 0.13."""
 
 
 def with_former_defaults(request: RunRequest) -> tuple[RunDir, str] | None:
@@ -51,13 +53,18 @@ def _could_count(run: RunDir, request: RunRequest) -> bool:
 def _were_defaults(run: RunDir, paths: Iterable[Path]) -> bool:
     """Otherwise the user has written these values then, and now asks for another run."""
     had_other_baseline = origin_of(run).baseline not in (None, baseline_digest(run.condition))
-    return had_other_baseline or all(map(run.had_former_default, paths))
+    return had_other_baseline or all(
+        run.release < (0, 14) if path == SET_BY_TUNING else run.had_former_default(path)
+        for path in paths
+    )
 
 
 def _former(stored: Condition, asked: Condition) -> dict[Path, Any]:
     """Return the stored values that differ; none if the request has chosen one of its own."""
     had, has = (as_counted(each.model_dump(mode="json")) for each in (stored, asked))
     wanted = dict[Path, Any]()
+    if asked.eval.validation == "auto" and not stored.eval.validation:
+        has["eval"]["validation"] = wanted[SET_BY_TUNING] = 0
     for name in has:
         parts = dict(_differing(had[name], has[name], (name,)))
         if not parts or _are_defaults(has, [*parts]):
