@@ -20,7 +20,7 @@ from parity.invariants.check import LAWS, check_laws
 from parity.pin import RENEW, lines_of, read_pin, shortened, write_pin
 
 MISSING = "`{}` doesn't exist. " + f"{RENEW} writes it; commit it with your test."
-AFTER_UPGRADE = "If you have upgraded flame, see the corrected results in CHANGELOG.md."
+AFTER_UPGRADE = "If you have upgraded flame, see the new defaults and corrections in CHANGELOG.md."
 IF_MEANT = f"If you meant to change the result, {RENEW} renews the pin."
 
 
