@@ -208,7 +208,7 @@ class Launch:
             for text in warnings_after(path, self.condition, facts):
                 if text not in self.prepared.warnings:
                     self._record_and_warn(path, text)
-            if _scores_answers(self.condition):
+            if _scores_answers(self.condition) and verdict.verdict != "DIVERGED":
                 self._score_answers(path)
         (path / UNSCORED).unlink(missing_ok=True)
         free_disk(path, may_resume=verdict.verdict in CUT_SHORT)
@@ -243,7 +243,9 @@ class Launch:
         """A failure ends the run as that of any other evaluation does, so it can be resumed."""
         try:
             if verdict.verdict not in ("CRASH", "INTERRUPTED"):
-                score_last_model(path, self.prepared)
+                why = score_last_model(path, self.prepared)
+                if why and verdict.verdict not in (*CUT_SHORT, "DIVERGED"):
+                    write_verdict(path, verdict := replace(verdict, verdict="DIVERGED", reason=why))
         except Exception as error:  # other runs may follow
             reason = f"the last model wasn't scored: {describe_error(error)}"
             if verdict.verdict in GOOD:

@@ -68,7 +68,13 @@ from flame.roles.inbox import (
 from flame.roles.parts import ServerParts
 from flame.roles.scheduling import Scheduling
 from flame.roles.sizes_view import sizes_view
-from flame.roles.stop_rules import Ending, budget_exhausted, limit_reached, norm_outgrown
+from flame.roles.stop_rules import (
+    Ending,
+    budget_exhausted,
+    divergence,
+    limit_reached,
+    norm_outgrown,
+)
 from flame.roles.updates.digests import upload_digest
 from flame.roles.updates.intake import further_arrays
 from flame.tasks.task import Facts
@@ -414,7 +420,9 @@ class ServerRole(ServerParts):
     def _release_eval(self, key: Key, result: Evaluated) -> None:
         self.recorder.evaluated(key, result)
         rules, is_running = self.condition.stop, self.phase == RUNNING
-        if end := self.evaluations.ending_after(key, result, rules, is_running=is_running):
+        if why := divergence(result, key[3], self.condition):
+            self._stop("DIVERGED", why)
+        elif end := self.evaluations.ending_after(key, result, rules, is_running=is_running):
             self._close_down(end)
 
     def _release_timer(self, key: Key, content: None) -> None:

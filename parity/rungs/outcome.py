@@ -147,7 +147,7 @@ def _each(rounds: pl.DataFrame, value: pl.Expr) -> NDArray[np.float64]:
 evaluated = partial(rung, stage=8, tier=DIST, upstream="F13 K8 L1", over="bins")
 
 
-@evaluated("C1", "convergence", needs="agg_eval.score agg_eval.version")
+@evaluated("C1", "convergence", needs="agg_eval.version")
 def convergence(pair: Pair, window: Window) -> Finding:
     """The score, such as accuracy, is the same at every model version that both runs evaluated.
 
@@ -158,7 +158,7 @@ def convergence(pair: Pair, window: Window) -> Finding:
     return _evaluate(pair, window, "score", 0.05)
 
 
-@evaluated("C2", "convergence_loss", needs="agg_eval.loss agg_eval.version")
+@evaluated("C2", "convergence_loss", needs="agg_eval.version")
 def convergence_loss(pair: Pair, window: Window) -> Finding:
     """The evaluation loss is the same at every model version that both runs evaluated.
 
@@ -187,6 +187,10 @@ def _evaluate(pair: Pair, window: Window, column: str, tol: float) -> Finding:
                 for values in (real, sim)
             ),
         )
+    are_finite = [{f"version {at}": each[at] is not None for at in common} for each in (real, sim)]
+    common = [version for version in common if real[version] is not None]
+    if are_finite[0] != are_finite[1] or not common:
+        return equal("finite evaluations", *are_finite)
     verdict = pair.real.verdict
     short = verdict is not None and verdict.virtual_s < SHORT_S
     note = f"in less than {SHORT_S:.0f} s, learning has hardly begun" if short else ""

@@ -88,7 +88,8 @@ REQUIRED: tuple[RequiredField, ...] = (
     *_fields("agg_round", "grad_norm", rows=pl.col("committed")),
     *_fields("agg_round", "vclock_ns", _sim),
     *_fields("agg_round", "lag_s phases", _real),
-    *_fields("agg_eval", "version stamp_ns loss score samples", _has_evaluation),
+    # A loss or score that isn't finite is null, which C1 and C2 compare as a value.
+    *_fields("agg_eval", "version stamp_ns samples", _has_evaluation),
     *_fields(
         "selection",
         "cycle candidates eligible chosen in_flight concurrency goal policy eligible_fp",

@@ -16,7 +16,7 @@ from parity.evidence import CLOCK, SIDES, kinds_of
 from parity.rungs import LADDER
 from parity.rungs.required_fields import REQUIRED
 from tests.parity.edits import Edit
-from tests.parity.fixtures import away, guided, write_pair
+from tests.parity.fixtures import away, condition, fidelity, guided, write_pair
 
 Judge = Callable[..., Report]
 SCORES = "selection.scores"
@@ -123,3 +123,16 @@ def test_missing_scores_of_a_scoring_selector_fail(tmp_path: Path, judge: Judge)
     report = judge(pair, "TC1", "Sd")
     assert "`selection.scores` is required" in report.of("TC1").reason
     assert report.of("Sd").reason == "real has no `selection.scores`"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("made", [condition, lambda: fidelity(120)])
+@pytest.mark.parametrize(("name", "rung"), [("score", "C1"), ("loss", "C2")])
+@pytest.mark.parametrize("every", [1, 3])
+def test_an_evaluation_that_is_not_finite_equals_only_another(
+    made, name, rung, every, tmp_path, judge
+):
+    pair = write_pair(tmp_path, made())
+    for run, verdict in ((pair.sim, "FAIL"), (pair.real, "PASS")):
+        Edit(run).set("agg_eval", lambda record: record["version"] % every == 0, **{name: None})
+        assert judge(pair, "TC1", rung).of(rung).verdict == verdict
