@@ -105,3 +105,16 @@ def test_nan_weights_of_a_task_without_a_module_have_no_score():
     theta = np.full_like(vector(learner.facts.init["theta"]), nan)
     assert isnan(learner.run(Evaluate(1, {"theta": tensor(theta)})).score)
     assert isnan(learner.task.score_rows(np.arange(4), {"theta": theta}))
+
+
+@pytest.mark.slow
+@pytest.mark.filterwarnings("ignore::RuntimeWarning")
+@pytest.mark.parametrize("up", ["full", "int8", {"type": "top_k", "share": 0.5}])
+def test_personal_models_that_diverge_alone_end_the_run(up, tmp_path):
+    def run(mu):
+        method = {"type": "ditto", "mu": mu, "lr": 0.1, "steps": 40}
+        asked = condition(method, 3, task=Small(), eval={"held_out": 0.2}, payload={"up": up})
+        return flame.run(asked, runs=tmp_path)
+
+    assert run(1).verdict == "COMPLETED"
+    assert run(1e4).verdict == "DIVERGED"
