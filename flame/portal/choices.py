@@ -23,6 +23,7 @@ from flame.store.reported import (
     REPLACED,
     SWEPT,
     ListedRun,
+    as_rivals,
     list_run,
     old_tunings,
     report,
@@ -50,11 +51,13 @@ def choices_of(summaries: Mapping[Path, Record]) -> list[Record]:
             if listed.is_whole:
                 shown[path] = _shown(run, run.last_wanted, tuple(edits_of_user(run)))
     earlier = of_earlier_code([*shown.values()])
-    for reported in map(report, by_world.values()):
+    for runs in by_world.values():
+        reported, with_swept = report(runs), as_rivals(runs)
         arms = reported.arms
         for listed, why in reported.left_out.items():
             found[listed.path] |= {"is_of_sweep": why == SWEPT, "is_replaced": why == REPLACED}
-        order = ranks([{run.seed: _standing(summaries[run.path]) for run in arm} for arm in arms])
+        rivals = (with_swept.get(arm[0], arm) for arm in arms)
+        order = ranks([{run.seed: _standing(summaries[run.path]) for run in arm} for arm in rivals])
         outdated = _outdated_among_rivals(arms, summaries)
         rank_of = {at: rank for rank, at in enumerate(order) if outdated.isdisjoint(arms[at])}
         mixed = _mixed_inputs([run for arm in arms for run in arm if run.path in shown], shown)

@@ -138,7 +138,12 @@ class ReportedRuns(Generic[R]):
         yield from filter(None, [swept_seeds_note(run.seed for run in self.left_out_as(SWEPT))])
 
 
-def report(listed: Iterable[R]) -> ReportedRuns[R]:
+def as_rivals(listed: Iterable[R]) -> dict[R, list[R]]:
+    """Return each run's arm with the seeds that only a sweep has run, which its rivals share."""
+    return {run: arm for arm in report(listed, with_swept=True).arms for run in arm}
+
+
+def report(listed: Iterable[R], *, with_swept: bool = False) -> ReportedRuns[R]:
     """Group runs into arms. One that isn't whole is never averaged: if chosen, it stands alone."""
     runs = sorted(listed, key=lambda run: (run.place, run.name))
     simulated = {run.run_fp for run in runs if run.is_whole and run.arm.kind == "sim"}
@@ -155,7 +160,7 @@ def report(listed: Iterable[R]) -> ReportedRuns[R]:
             left_out[run] = "forked" if run.is_fork else "unfinished"
         elif run.is_replaced:
             left_out[run] = REPLACED
-        elif asked[key] and run.seed not in asked[key]:
+        elif asked[key] and run.seed not in asked[key] and not with_swept:
             left_out[run] = SWEPT
         elif run.arm.kind == "real" and run.run_fp in simulated and not run.is_chosen:
             left_out[run] = "real with a simulation"

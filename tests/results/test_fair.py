@@ -19,6 +19,9 @@ from flame.figures.canvas import Sheet
 from flame.figures.families.bars import Bar, draw_bars
 from flame.figures.looks import SPARE
 from flame.figures.published import Published
+from flame.portal.choices import choices_of
+from flame.portal.history import summarize
+from flame.store.files.sweep_mark import mark
 from tests.figures.reading import drawn, words
 
 pytestmark = pytest.mark.slow
@@ -62,6 +65,16 @@ def test_best_compares_on_the_seeds_that_rivals_share(metric, tmp_path):
     assert flame.open_runs([*poor, good[1]]).best(metric).paths == [good[1].path]
     with pytest.raises(ConfigError, match="no seed in common"):
         flame.open_runs([poor[0], good[1]]).best(metric)
+
+
+def test_a_winner_that_is_run_with_new_seeds_meets_its_rivals_on_those_of_the_sweep(tmp_path):
+    validated = {"eval": {"validation": 0.3}}
+    for lr in (1e-5, 0.1):
+        mark(simulate(tmp_path, lr=lr, seed=0, **validated).path, is_of_sweep=True)
+    again = [simulate(tmp_path, lr=0.1, seed=seed, **validated).path for seed in (1, 2)]
+    assert flame.open_runs(tmp_path).best().paths == again
+    listed = {path: summarize(path, "COMPLETED") for path in sorted(tmp_path.glob("2*"))}
+    assert [choice.get("rank") for choice in choices_of(listed)] == [1, None, 0, 0]
 
 
 @pytest.mark.warns("the best settings were chosen on the test set")
