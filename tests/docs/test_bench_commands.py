@@ -28,6 +28,7 @@ SMALLEST = {
     "references.forward_costs": ("traffic", "37.1 MB sent, 9.1 MB"),
     "references.links": ("cost", "1000 at work, async"),
     "references.system_models": ("", "Little's law"),
+    "speed.ratios": ("--only own-server --turns 1", r"own-server +\d"),
     "speed.reuse": ("--repeats 1", r"a repeat costs 0\.\d"),
     "speed.online_rule": ("--clients 3000 --repeats 1", "fedbuff, coin: .* times"),
     "speed.surrogate_scale": ("--clients 2000 --accepts 300", "2000 .* MB"),
