@@ -53,6 +53,20 @@ def key_of_this_test():
 
 
 @pytest.fixture(autouse=True)
+def consoles_of_this_test():
+    """A process reads its screen's width once, but each test may set another."""
+    _forget_consoles()
+    yield
+    _forget_consoles()  # for the fixtures of the next module
+
+
+def _forget_consoles():
+    if consoles := sys.modules.get("flame.cli.consoles"):
+        consoles.out.cache_clear()
+        consoles.err.cache_clear()
+
+
+@pytest.fixture(autouse=True)
 def classes_of_this_test():
     """Readers compare their classes with those read nearby, as in another test's folder."""
     if numbering := sys.modules.get("flame.data.class_numbers"):

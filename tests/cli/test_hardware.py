@@ -9,7 +9,7 @@ from torch import nn
 from typer.testing import CliRunner
 
 import flame
-from flame.cli import app, consoles
+from flame.cli import app
 from flame.config.fleet.hardware import read_group
 from flame.counting import benchmark, benchmark_models
 from flame.hardware.counts import Counts
@@ -20,8 +20,6 @@ from tests.counting.small import TwoLayers, condition, device_file
 def in_a_folder(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("COLUMNS", "200")
-    consoles.out.cache_clear()
-    consoles.err.cache_clear()
 
 
 def typed(command, exit_code=0):

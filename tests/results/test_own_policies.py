@@ -7,7 +7,7 @@ import yaml
 from typer.testing import CliRunner
 
 import flame
-from flame.cli import app, consoles
+from flame.cli import app
 from flame.config.wording.described import describe
 from flame.figures.families import FAMILIES
 from flame.store.rundir import RunDir
@@ -66,9 +66,6 @@ def folder(tmp_path_factory):
 def inside(folder, monkeypatch):
     monkeypatch.chdir(folder)
     terminal(monkeypatch, 200)
-    yield
-    consoles.out.cache_clear()
-    consoles.err.cache_clear()
 
 
 def typed(command):
