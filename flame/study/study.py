@@ -25,6 +25,7 @@ from flame.config.world import World
 from flame.errors import ComparisonWarning, ConfigError
 from flame.launch.folder.asking import LOOK_S
 from flame.launch.policy_guards import own_policies
+from flame.launch.preflight.checks.doubts import unseen_personal_models
 from flame.launch.preflight.estimates.memory import memory_of_run
 from flame.launch.preflight.findings import Findings, examine
 from flame.launch.preflight.preparing import counted_trials, sharing_trials
@@ -145,6 +146,8 @@ def tune(
 
     asked: the world of the experiment's own runs. Tuning is simulated, with the telemetry of costs.
     """
+    for search in searches:
+        _check_stop_rule(search)
     for text in overwritten_differences(searches):
         ui.on_notice(Notice(text, ComparisonWarning))
     grids = [*map(trial_arms, searches)]
@@ -169,6 +172,14 @@ def tune(
             Winners(runs).elect(winner, next((arm.done for arm in grid if arm.done), None))
         chosen.append((point, winner))
     return chosen
+
+
+def _check_stop_rule(search: Search) -> None:
+    """Refuse now what would refuse any winner. The grid's runs lack that rule, so they pass."""
+    conditions = [condition for _, condition in search.written] or [search.untuned]
+    first, *others = map(unseen_personal_models, conditions)
+    if first and all(others):
+        raise ConfigError(*f"{search.baseline}: {first}".split("; ", 1))
 
 
 def carry_out(

@@ -191,6 +191,22 @@ def test_another_eval_replaces_a_winner_and_calls_with_one_seed_add_up():
     assert "1 of former winners of the tuning; to see one" in table.notes[0]
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("override", [{}, {"ditto": {"method.lr": None}}])
+def test_a_stop_rule_with_personal_models_is_refused_before_the_grid(override):
+    assert_refused(
+        lambda: study(
+            ["fedavg", "ditto"],
+            eval={"validation": 0.2, "held_out": 0.2},
+            stop={"rounds": 3, "rule": {"type": "saturation", "warm_up": 0, "patience": 2}},
+            tune=RATES | {"override": override},
+        ),
+        "ditto: `stop.rule`",
+        "`stop.rule_reads`",
+    )
+    assert not [*Path("runs").glob("*/condition.json")]
+
+
 def test_a_target_is_one_of_personal_models():
     results = study(
         "ditto", tune=None, eval={"held_out": 0.3}, partition={"type": "dirichlet", "alpha": 0.1}
