@@ -33,7 +33,8 @@ class Change(Frozen):
     """New values for fields of the condition when `cycle` (counted from 0) opens: `{server_opt.lr:
     0.1}`.
 
-    cycle: the cycle from which the values hold.
+    cycle: the values hold once the server has collected updates so often. For FedAvg and its
+        relatives, that is after so many rounds.
     set: the new values, by the dotted paths of their settings.
     """
 
@@ -49,7 +50,7 @@ class Change(Frozen):
     def patches(self) -> list[Patch]:
         """The changes in the form used for the command line."""
         return [
-            Patch(tuple(key.split(".")), value, f"changes at cycle {self.cycle}: {key}")
+            Patch(tuple(key.split(".")), value, f"changes at {self.cycle}: {key}")
             for key, value in self.set.items()
         ]
 
@@ -87,7 +88,7 @@ def conditions_by_cycle(
         except ValidationError as error:
             fault = explain(error, type(condition), plain)
             raise ValueError(
-                f"the change at cycle {change.cycle} is invalid: {fault.what}; {fault.hint}"
+                f"the change at {change.cycle} is invalid: {fault.what}; {fault.hint}"
             ) from None
     return made
 

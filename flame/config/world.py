@@ -115,7 +115,7 @@ class World(Frozen):
         keeps every one; `none` keeps none, and turns replays off. `auto` is 64MiB for a simulation
         on this host's CPU, and else 1GiB.
     checkpoint: number of rounds between checkpoints (`flame resume`); 0 for none; None for 1 in
-        real runs, and in simulations for one every 5 s or 25 commits, as far as they take under a
+        real runs, and in simulations for one every 5 s or 25 rounds, as far as they take under a
         fortieth of the time. Unless it is 0, a simulation also writes one when it is stopped.
     client_models_gb: disk space for the personal models of clients, up to a quarter of the free
         space. Those that train first get it, and each counts as at least 0.1 MB.

@@ -7,7 +7,9 @@ from pathlib import Path
 import pytest
 
 import flame as library
+from flame.errors import ConfigError
 from flame.launch.results.chrome import trace
+from flame.policies.setting_index import index, meanings_of
 from flame.store.rundir import RunDir
 
 FOREIGN = re.compile(r"(?i)commit|cycle|\bbins?\b|goal|resend|stamp|run-set|\blaps?\b|assignment")
@@ -75,3 +77,23 @@ def test_a_condition_prints_what_was_written():
     text = repr(library.Condition(method=library.FedAvg(), **written))
     assert all(f"{name}={value}" in text for name, value in written.items())
     assert foreign_lines(text) == []
+
+
+def test_the_meanings_that_refusals_quote_have_such_words_only_as_names():
+    """`commit` and `sizes` hold the rules of FwdLLM's family."""
+    old = re.compile(r"(?i)trainer|aggregator|\bwan\b|commit|goal|cycle|resend")
+    meanings = {
+        meanings_of(owner).get(path.rpartition(".")[2], "")
+        for path, setting in index().items()
+        for owner in setting.owners
+        if path.partition(".")[0] not in ("commit", "sizes")
+    }
+    assert len(meanings) > 300
+    assert [text for text in meanings if old.search(re.sub("`[^`]*`", "", text))] == []
+
+
+def test_an_invalid_change_is_named_by_the_number_that_a_fork_was_given():
+    changes = [{"cycle": 3, "set": {"server_opt.lr": "fast"}}]
+    with pytest.raises(ConfigError, match="the change at 3 is invalid") as refusal:
+        library.Condition(baseline="fedavg", stop={"rounds": 6}, changes=changes)
+    assert foreign_lines(str(refusal.value)) == []

@@ -114,7 +114,7 @@ def test_changing_momentum_keeps_its_state(tmp_path: Path) -> None:
         ([{"cycle": 3, "set": {"method.perturb": "single"}}], "`method`"),
         ([{"cycle": 3, "set": {}}], "`set`"),
         ([{"cycle": 3, "set": {"rate": "felix"}}, {"cycle": 2, "set": {"rate": "felix"}}], "order"),
-        ([{"cycle": 3, "set": {"server_opt.rl": 1}}], r"cycle 3 .*`server_opt\.rl`"),
+        ([{"cycle": 3, "set": {"server_opt.rl": 1}}], r"change at 3 .*`server_opt\.rl`"),
         ([{"cycle": 3, "set": {"commit.plateau.eps": 1}}], "`plateau`"),
         ([{"cycle": 3, "set": {"commit": []}}], "`commit`"),
     ],

@@ -84,7 +84,7 @@ class Faults(Frozen):
             if who not in nodes and who not in (*workers, BROKER, SERVER):
                 return (
                     f"`faults` names `{who}`, which isn't part of the run; use {nodes[0]} to"
-                    f" {nodes[-1]}, w0 to {workers[-1]}, `broker` or `aggregator`"
+                    f" {nodes[-1]}, w0 to {workers[-1]}, `broker`, or `aggregator` for the server"
                 )
         return None
 

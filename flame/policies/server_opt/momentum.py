@@ -78,7 +78,7 @@ class DelayedNesterov(Policy):
 
     lr: the server's learning rate.
     beta: the momentum.
-    period: the commits between two updates of the momentum, N.
+    period: the rounds between two updates of the momentum, N.
     """
 
     type: Literal["delayed_nesterov"] = "delayed_nesterov"
