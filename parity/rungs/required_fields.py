@@ -96,13 +96,18 @@ REQUIRED: tuple[RequiredField, ...] = (
     ),
     *_fields("selection", "scores", under=_has_scores),
     *_fields("dispatch", "cycle id trainer stamp_ns due_ns delay_ns up_ns payload in_flight"),
-    *_fields(
-        "accepted", "cycle id trainer accepted version staleness interval_ns due_ns loss utility"
-    ),
+    *_fields("accepted", "cycle id trainer accepted version staleness interval_ns due_ns"),
+    *_fields("accepted", "loss utility", rows=pl.col("reason").ne_missing("not_finite")),
     *_fields("accepted", "rate", rows=pl.col("accepted")),
     *_fields("task_recv", "id trainer due_ns"),
     *_fields("task_send", "id trainer stamp_ns"),
-    *_fields("trainer_round", "id trainer delay_ns overran passes loss utility samples phases"),
+    *_fields("trainer_round", "id trainer delay_ns overran passes samples phases"),
+    # A job that has diverged has no norm, or stands for no samples.
+    *_fields(
+        "trainer_round",
+        "loss utility",
+        rows=pl.col("delta_norm").is_not_null() & pl.col("samples").ne_missing(0),
+    ),
     *_fields("comm", "direction payload id message_bytes"),
     *_fields("lateness", "id late_s", _real),
 )

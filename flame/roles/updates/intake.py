@@ -1,5 +1,7 @@
 """Checks and unpacks the updates that clients send."""
 
+from math import isnan
+
 import numpy as np
 
 from flame.config.condition import Condition
@@ -52,6 +54,8 @@ class Intake:
         sent = self._uploads.unpack(update.payload.tensors)
         delta = self._method.delta(sent, self.seed(row), self._uploads.layout, theta)
         sound = finite(delta) and all(finite(each) for each in sent.values() if each is not delta)
+        if self._method.has_personal_models and not update.samples and isnan(update.loss):
+            sound = False  # the client's own model has diverged, which no upload need show
         self.not_finite = set() if sound else self.not_finite | {row.node}
         return delta, sent
 
