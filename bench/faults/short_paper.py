@@ -97,9 +97,10 @@ def drawn_numbers(runs: Path) -> np.ndarray:
     figs = Figs(ROOT / "figs.yaml", TARGET)
     given = {arm: [*runs.glob(f"{arm if arm in SYSTEMS else 'device'}/*_sim")] for arm in figs.arms}
     arms = ArmSet(figs, runs, given, blind=False).all
-    shown = [arm for arm in arms if arm.key in (*SYSTEMS, "fluxtune_r4", "fluxtune_resend")]
     found = []
     for figure in filter(attrgetter("of_arms"), figs.figures.values()):  # a row repeats others
+        fourth = getattr(figure, "versus", None) or "fluxtune_r4"
+        shown = [arm for arm in arms if arm.key in (*SYSTEMS, fourth)]
         for axes in figure.draw(Scene(shown, TARGET)).figure.axes:
             found += [line.get_xydata() for line in axes.lines]
             found += [bar.get_bbox().get_points() for bar in axes.patches]
