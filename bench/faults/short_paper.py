@@ -99,8 +99,8 @@ def drawn_numbers(runs: Path) -> np.ndarray:
     arms = ArmSet(figs, runs, given, blind=False).all
     found = []
     for figure in filter(attrgetter("of_arms"), figs.figures.values()):  # a row repeats others
-        fourth = getattr(figure, "versus", None) or "fluxtune_r4"
-        shown = [arm for arm in arms if arm.key in (*SYSTEMS, fourth)]
+        keys = (*SYSTEMS, "fluxtune_r4", getattr(figure, "versus", None))
+        shown = [arm for arm in arms if arm.key in keys]
         for axes in figure.draw(Scene(shown, TARGET)).figure.axes:
             found += [line.get_xydata() for line in axes.lines]
             found += [bar.get_bbox().get_points() for bar in axes.patches]
