@@ -149,6 +149,12 @@ def pytest_collection():
         gc.enable()
 
 
+def pytest_sessionfinish():
+    """pytest would walk over all objects five more times, for seconds each, to find its garbage."""
+    gc.collect()
+    gc.freeze()
+
+
 def pytest_addoption(parser: pytest.Parser) -> None:
     """Add `--third`, and `--update-scenarios`, which rewrites `tests/scenarios/*.txt`.
 

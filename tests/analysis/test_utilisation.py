@@ -40,6 +40,7 @@ def is_there(learned: LearningRun, node: str, at: int) -> bool:
     return joins <= at < leaves and traces(learned.run.condition)[node].available(at)
 
 
+@pytest.mark.slow
 def test_shares_agree_with_sampled_instants(away: LearningRun) -> None:
     modelled = {each["id"]: each["delay_ns"] for each in records(away.run.path, "trainer_round")}
     work: dict[str, list[Stretch]] = {}

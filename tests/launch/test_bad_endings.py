@@ -23,6 +23,7 @@ class Display(Ui):
         self.verdict = verdict
 
 
+@pytest.mark.slow
 def test_a_run_that_starves_is_logged_also_when_it_is_kept(caplog):
     condition = flame.Condition(baseline="fedavg", **STARVING)
     run = flame.run(condition)

@@ -207,6 +207,7 @@ def test_limits_alone_may_differ_in_a_longer_run():
         assert not longer(other, rule)
 
 
+@pytest.mark.slow
 def test_it_sees_the_curve_without_the_first_and_the_final_evaluation():
     evaluation = {"rows": 64, "every": 2, "seconds": 0.001, "initial": True, "final": True}
     run = flame.run(condition(Watching(), rounds=7, eval=evaluation))
@@ -220,6 +221,7 @@ def test_it_sees_the_curve_without_the_first_and_the_final_evaluation():
     assert (run.verdict, view.lower_is_better) == ("COMPLETED", False)
 
 
+@pytest.mark.slow
 def test_it_learns_that_the_score_is_an_error():
     class Erring(flame.FedAvg):
         lower_is_better: bool = True

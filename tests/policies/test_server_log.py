@@ -100,7 +100,7 @@ def test_a_run_and_its_curve_file_give_the_built_in_columns_on_request(straight,
     assert [pinned[name][0] for name in BUILT_IN] == pytest.approx(expected[-1])
 
 
-@pytest.mark.slow_except("4")
+@pytest.mark.slow
 @pytest.mark.parametrize("every", [1, 4, 6])
 def test_a_table_has_the_means_over_the_run_however_often_it_was_evaluated(every, tmp_path):
     run = flame.run(fluxtune(eval={"rows": 64, "every": every}), runs=tmp_path)

@@ -168,7 +168,7 @@ def test_known_errors_are_told_by_their_words():
     assert [*filter(is_error, errors + others)] == errors
 
 
-@pytest.mark.slow_except("assignment")
+@pytest.mark.slow
 @pytest.mark.parametrize("after", ["evaluation", "assignment"])
 def test_clients_are_ranked_by_the_tasks_score_beside_an_algorithms_own(after, tmp_path):
     shares = {"held_out": 0.4, "per_client": True, "held_out_after": after}

@@ -25,7 +25,7 @@ def assert_scores_its_model(run):
     assert table_of(run).frame["score_mean"][0] == pytest.approx(accuracy)
 
 
-@pytest.mark.slow_except("own")
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "method", [flame.FedAvg(steps=1), flame.Algorithm(steps=1)], ids=["built-in", "own"]
 )
@@ -55,6 +55,7 @@ def test_the_last_model_exists_after_the_servers_work(level):
     assert run.curve()["time"].to_list() == pytest.approx([22, 33])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["sim", pytest.param("real", marks=pytest.mark.slow)])
 def test_a_peak_keeps_to_the_smaller_test_set(kind):
     world = flame.World(kind="real", wait=False, workers=1) if kind == "real" else kind

@@ -53,7 +53,7 @@ def test_a_user_can_build_a_job_with_the_fields_of_release_0_12():
     assert (job.down_bytes, job.up_bytes) == (100, 600)
 
 
-@pytest.mark.slow_except("34-100")
+@slow
 @pytest.mark.parametrize(("down", "up"), [(34, 100), (0.25, 0.5), (0, 0), (1, 3)])
 def test_time_joules_and_traffic_follow_the_sizes(down, up):
     run = flame.run(fedavg(Scaled(down=down, up=up, server_s=(0.1,))))
@@ -70,6 +70,7 @@ def test_time_joules_and_traffic_follow_the_sizes(down, up):
     assert_balanced(run)
 
 
+@slow
 def test_a_runs_time_has_the_servers_seconds_of_an_unscored_last_round():
     run = flame.run(fedavg(Scaled(server_s=(0.1,)), network={}, eval={"every": 2}))
     assert run.virtual_s == pytest.approx(3 * (1 + 4 * 0.1))

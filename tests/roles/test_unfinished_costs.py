@@ -42,7 +42,7 @@ def test_an_open_question_has_cost_what_was_spent_on_it(tmp_path):
     assert [*broken_balances(run)] == []
 
 
-@pytest.mark.slow_except("1")
+@pytest.mark.slow
 @pytest.mark.parametrize("rounds", [1, 3])
 def test_an_upload_counts_when_it_arrives_at_a_busy_server(rounds, tmp_path):
     model = Ckks(ciphertext_bytes=1000, crypt_s=0, add_s=5)
@@ -53,6 +53,7 @@ def test_an_upload_counts_when_it_arrives_at_a_busy_server(rounds, tmp_path):
     assert [*broken_balances(run)] == []
 
 
+@pytest.mark.slow
 def test_each_clients_joules_add_up_without_a_look_at_each_open_job(tmp_path, monkeypatch):
     looks, activity = [], JobTimes.activity
     monkeypatch.setattr(JobTimes, "activity", lambda *given: looks.append(1) or activity(*given))

@@ -255,7 +255,7 @@ class StopsEarly(flame.Algorithm):
         client.step(client.loss(client.model(x), y))
 
 
-@pytest.mark.slow_except("ckks")
+@slow
 @pytest.mark.parametrize(
     "model",
     [Ckks(watts=WATTS, crypt_s=50), SecureAggregation(watts=WATTS, agree_s=10)],

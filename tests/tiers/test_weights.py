@@ -25,6 +25,7 @@ slow = pytest.mark.slow
 DELAYS = {"delays": {"values": STEP_S}}
 
 
+@slow
 def test_a_cloud_that_waits():
     cloud, edges = first(), [[0, 3], [1], [2]]
     for _ in range(3):

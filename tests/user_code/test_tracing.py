@@ -48,6 +48,7 @@ def traced(monkeypatch, *scales, code=MISTAKE):
     return first_call(Path("real"), Path("sim"))
 
 
+@pytest.mark.slow
 def test_the_line_is_named_with_both_values_despite_a_timer_and_without_the_key(
     project, monkeypatch
 ):

@@ -46,7 +46,7 @@ def deciding(decide, step=None):
     return Deciding(steps=1)
 
 
-@pytest.mark.slow_except("adam")
+@slow
 @pytest.mark.parametrize("optimizer", ["momentum", "adam"])
 def test_server_opt_and_schedules_see_only_rounds(optimizer):
     local = {"steps": 2, "lr": 0.3, "lr_schedule": {"type": "step", "every": 1, "gamma": 0.5}}

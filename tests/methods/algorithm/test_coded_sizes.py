@@ -29,6 +29,7 @@ def notes_on(run, *metrics):
     return " ".join(flame.open_runs(run.path).table(metrics=[*metrics]).notes)
 
 
+@pytest.mark.slow
 def test_links_are_the_tensors_without_headers_whose_share_a_table_names():
     row = last_row(run := flame.run(condition("fedavg", 2)))
     assert row["uplink"] == row["downlink"] == 8 * MODEL_BYTES < row["up_bytes"]
