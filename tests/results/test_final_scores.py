@@ -56,7 +56,7 @@ def test_the_last_model_exists_after_the_servers_work(level):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("kind", ["sim", pytest.param("real", marks=pytest.mark.slow)])
+@pytest.mark.parametrize("kind", ["sim", "real"])
 def test_a_peak_keeps_to_the_smaller_test_set(kind):
     world = flame.World(kind="real", wait=False, workers=1) if kind == "real" else kind
     plain = flame.run(condition("fedavg", eval={"rows": 7}))
