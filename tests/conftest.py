@@ -87,6 +87,30 @@ def only_values_of_projects():
         yield
 
 
+@pytest.fixture(scope="session")
+def class_digests():
+    """flame's cache of them, as a dict whose entries can be renewed, and what computes one."""
+    from flame.runtime.storage import definitions
+
+    known, compute = {}, definitions._digest.__wrapped__
+
+    def digest(kind):
+        return known.get(kind) or known.setdefault(kind, compute(kind))
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(definitions, "_digest", digest)
+        yield known, compute
+
+
+@pytest.fixture(autouse=True)
+def digests_without_this_tests_patches(class_digests):
+    """Else other processes refuse the checkpoints of later tests, as those of another class."""
+    known, compute = class_digests
+    earlier = len(known)
+    yield
+    known.update({kind: compute(kind) for kind in [*known][earlier:]})
+
+
 @pytest.fixture(autouse=True)
 def warnings_of_this_test():
     """A process gives a warning once for each file, which may hold many tests."""
