@@ -1,4 +1,4 @@
-"""Draws the README's picture: the demo, simulated and with real waits. It needs idle cores.
+"""Draws the picture of docs/parity.md: the demo, simulated and with real waits, on idle cores.
 
 python -m bench.manual.pair_picture docs/pair.png
 """
