@@ -52,6 +52,7 @@ def test_no_name_of_a_metric_is_a_pattern_or_steers_the_terminal(tmp_path):
 
 
 @pytest.mark.slow
+@pytest.mark.warns("the loss drop starts")
 def test_the_references_that_share_no_model_have_no_traffic(tmp_path):
     for method in ("centralized", "fedavg", "local_only"):
         sizes = {"buffer_size": 1} if method == "centralized" else {}

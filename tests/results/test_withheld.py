@@ -35,6 +35,7 @@ def row_of(run, *metrics, **options):
 
 
 @pytest.mark.warns("counted costs are off")
+@pytest.mark.warns("are uncertain")
 def test_a_failed_audit_withholds_its_costs():
     run = flame.run(condition(HeavyLater(), 12, hardware="raspberry_pi_5"))
     row = row_of(run, "score", "energy", "time", "traffic")
