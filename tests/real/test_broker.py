@@ -151,6 +151,20 @@ def test_a_used_port_is_an_error_with_a_remedy(kind: str, tmp_path: Path) -> Non
     assert not made.alive()
 
 
+def test_no_system_hands_out_the_port_of_a_broker() -> None:
+    """Linux begins at 32768, Windows and macOS at 49152."""
+    assert all(1024 <= broker_module._free_port() < 32768 for _ in range(20))
+
+
+def test_without_a_free_port_the_remedy_is_named(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as other:
+        monkeypatch.setattr(broker_module, "PORTS", [other.getsockname()[1]])
+        with pytest.raises(BrokerError, match=r"no port .* is free(.|\n)*HOST:PORT"):
+            opened("embedded", tmp_path).start(EVENT_S)
+
+
 @pytest.mark.slow
 def test_a_broker_that_ends_at_once_is_reported_with_its_log(tmp_path: Path) -> None:
     made = PrivateBroker(
