@@ -10,7 +10,7 @@ REWORDED = {
     "assignments missed": "jobs missed",
     "^aggregator:": "server:",
     "cycle (closing|has closed)": r"round \1",
-    r"(?s)(\n| \(round |, round ).*": "",
+    r"(?s)(\n| \(round |, round |; the last update of ).*": "",
 }
 """The last pattern is the server's state, which the records of both runs have too."""
 

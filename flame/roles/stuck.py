@@ -8,6 +8,7 @@ from flame.roles.cycle import Cycle
 from flame.roles.roster import Roster
 from flame.roles.round_state import RoundState
 from flame.roles.stragglers import Stragglers
+from flame.roles.updates.intake import Intake
 
 SHOWN = 20
 """Number of clients in the table; the others are only counted."""
@@ -20,10 +21,17 @@ class Watchdog:
     """
 
     def __init__(
-        self, condition: Condition, state: RoundState, stragglers: Stragglers, *, is_scheduled: bool
+        self,
+        condition: Condition,
+        state: RoundState,
+        stragglers: Stragglers,
+        intake: Intake,
+        *,
+        is_scheduled: bool,
     ) -> None:
         self._condition, self._stragglers, self._is_scheduled = condition, stragglers, is_scheduled
         self._roster, self._inbox, self._cycle = state
+        self._intake = intake
         self.since_close = 0
 
     def why_starved_by_rule(self, *, can_advance: bool) -> str | None:
@@ -48,6 +56,9 @@ class Watchdog:
             why += ". If it needs more replies, raise `limits.max_rejects`" if starved else ""
         if is_short and self._cycle.accepted:
             why += f"; too few are left for `aggregate: {self._condition.aggregate.type}`"
+        if diverged := sorted(self._intake.diverged)[:SHOWN]:
+            why += f"; the last update of {', '.join(diverged)} wasn't finite, so check the rate"
+            why += " and the data"
         return f"{why}\n{stuck_table(self._condition.nodes, self._roster, self._cycle)}"
 
 

@@ -12,6 +12,7 @@ from torch.nn.functional import cross_entropy
 import flame
 from flame.core.compute import Evaluate
 from flame.launch import last_model, lifecycle
+from flame.migrations.reasons import comparable_reason
 from flame.runtime.compute.learner import Learner
 from flame.store.rundir import RunDir
 from flame.tasks.pytorch.evaluation.in_batches import _are_nan
@@ -243,6 +244,15 @@ def test_a_personal_model_that_its_metric_cannot_score_has_not_diverged(tmp_path
     run = flame.run(personal("local_only", task=Unscorable()), runs=tmp_path)
     assert run.frame("trainer_round")["held_out"].null_count() == 3
     assert (run.verdict, run.frame("accepted")["accepted"].all()) == ("COMPLETED", True)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", ["fedavg", "local_only"])
+def test_a_run_that_needs_a_diverging_client_names_it(name, tmp_path):
+    run = flame.run(personal({"type": name, "lr": 0.1, "steps": 5}, task=Unscaled()), runs=tmp_path)
+    assert run.verdict == "STARVED"
+    assert "; the last update of t0 wasn't finite" in run.reason.splitlines()[0]
+    assert "finite" not in comparable_reason(run.reason)  # as in the runs of earlier releases
 
 
 @pytest.mark.slow

@@ -27,11 +27,13 @@ class Intake:
     """Reads updates as the condition's method defines them.
 
     not_finite: the clients whose updates were taken since the last finite one.
+    diverged: the clients whose latest update wasn't finite.
     """
 
     def __init__(self, condition: Condition, uploads: Uploads) -> None:
         self._seed, self._method = condition.seed, condition.method
         self.not_finite: set[str] = set()
+        self.diverged: set[str] = set()
         self._uploads = uploads
 
     def find_fault(self, row: Assignment, update: Update) -> str | None:
@@ -57,6 +59,7 @@ class Intake:
         if self._method.has_personal_models and not update.samples and isnan(update.loss):
             sound = False  # the client's own model has diverged, which no upload need show
         self.not_finite = set() if sound else self.not_finite | {row.node}
+        (self.diverged.discard if sound else self.diverged.add)(row.node)
         return delta, sent
 
     def seed(self, row: Assignment) -> int:
