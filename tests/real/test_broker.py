@@ -69,14 +69,14 @@ def test_a_private_broker_starts_answers_restarts_on_its_port_and_stops(
     port, first = made.port, made.pid
     assert made.alive()
     assert first is not None
-    probe(made.host, port, 1.0)
+    probe(made.host, port, EVENT_S)
     processes = family(first)
     os.kill(first, signal.SIGKILL)
     wait_until(lambda: not made.alive())
     made.restart(EVENT_S)
     assert (made.port, made.alive()) == (port, True)
     assert made.pid != first
-    probe(made.host, port, 1.0)
+    probe(made.host, port, EVENT_S)
     assert gone(processes)
     processes = family(made.pid or 0)
     made.stop()
@@ -221,8 +221,9 @@ def test_an_external_broker_is_only_probed(tmp_path: Path) -> None:
     made = opened("embedded", tmp_path)
     made.start(EVENT_S)
     external = open_broker(f"{made.host}:{made.port}", tmp_path, Limits())
-    external.start(1.0)
-    assert (external.alive(), external.pid) == (True, None)
+    external.start(EVENT_S)
+    wait_until(external.alive)
+    assert external.pid is None
     external.stop()
     assert made.alive()
     with pytest.raises(BrokerError, match="restart"):
@@ -230,7 +231,7 @@ def test_an_external_broker_is_only_probed(tmp_path: Path) -> None:
     made.stop()
     assert not external.alive()
     with pytest.raises(BrokerError, match=rf"{made.host}:{made.port}.*refused\nhint: "):
-        external.start(1.0)
+        external.start(EVENT_S)
 
 
 @pytest.mark.slow

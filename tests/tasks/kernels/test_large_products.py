@@ -18,6 +18,7 @@ from flame.store.rundir import RunDir
 from flame.tasks.kernels import large_products as products
 from flame.tasks.kernels.large_products import gaining_shapes, large_products
 from flame.tasks.task import LARGE_PRODUCTS, PLAIN
+from tests.waiting import EVENT_S
 
 SHAPES = frozenset({(256, 192), (192, 256)})
 
@@ -192,10 +193,10 @@ def test_another_thread_keeps_torchs_bits_while_jobs_begin_and_end(taken):
         other, *jobs = map(threads.submit, (multiply, work, work))
         try:
             for job in jobs:
-                job.result(60)
+                job.result(EVENT_S)
         finally:
             done.set()
-        other.result(60)
+        other.result(EVENT_S)
     assert len(taken) == 200
     assert not is_replaced()
 
