@@ -374,7 +374,7 @@ class ServerSide:
 
     def beat(self, driver: Driver) -> None:
         """Ask for overdue assignments, and report silent workers and long transfers."""
-        self._report(Alive(driver.now))
+        self._report(Alive(driver.now, self._connected))
         if not self._connected:
             return
         for worker, invitation in self._absent.items():  # somebody may have replaced the last one

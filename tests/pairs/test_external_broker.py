@@ -1,0 +1,65 @@
+"""A broker that flame didn't start counts as lost only if the server has lost it."""
+
+import socket
+from contextlib import suppress
+from socketserver import BaseRequestHandler, ThreadingTCPServer
+from threading import Event, Thread
+
+import pytest
+
+from flame.config.condition import Limits
+from flame.real.brokers.broker import open_broker
+from flame.real.processes import watch
+from tests.waiting import EVENT_S
+
+from .support import ASYNC, Harm, condition, cycles, run_for_real, simulate
+
+pytestmark = [pytest.mark.real, pytest.mark.slow]
+
+WITHOUT_RESTARTS = condition(ASYNC, limits={"respawns": 0})
+
+
+@pytest.fixture
+def broker(tmp_path):
+    made = open_broker("embedded", tmp_path / "broker", Limits())
+    made.start(EVENT_S)
+    yield made
+    made.stop()
+
+
+def forward(source, sink):
+    with suppress(OSError):
+        while data := source.recv(1 << 16):
+            sink.sendall(data)
+        sink.shutdown(socket.SHUT_WR)
+
+
+def test_a_run_goes_on_while_its_broker_takes_no_new_connection(broker, tmp_path):
+    """On a full line, a new connection can take longer than the launcher waits for it."""
+    is_full = Event()
+
+    class Line(BaseRequestHandler):
+        def handle(self):
+            if not is_full.is_set():
+                with socket.create_connection((broker.host, broker.port)) as far:
+                    Thread(target=forward, args=(far, self.request), daemon=True).start()
+                    forward(self.request, far)
+
+    with ThreadingTCPServer(("127.0.0.1", 0), Line) as line:
+        Thread(target=line.serve_forever, daemon=True).start()
+        ui = Harm(tmp_path, 1, lambda path: is_full.set())
+        address = f"127.0.0.1:{line.server_address[1]}"
+        real = run_for_real(WITHOUT_RESTARTS, tmp_path, ui, broker=address)
+        line.shutdown()
+    assert ui.done
+    assert real.verdict == "COMPLETED", real.reason
+    assert cycles(real) == cycles(simulate(WITHOUT_RESTARTS, tmp_path))
+
+
+def test_a_run_ends_when_its_broker_is_gone(broker, tmp_path, monkeypatch):
+    monkeypatch.setattr(watch, "END_WAIT_S", 1.0)  # no worker can hear of the end
+    ui, address = Harm(tmp_path, 1, lambda path: broker.stop()), f"{broker.host}:{broker.port}"
+    endless = condition(ASYNC, limits={"respawns": 0}, stop={"cycles": 100_000})
+    real = run_for_real(endless, tmp_path, ui, broker=address)
+    assert real.verdict == "CRASH"
+    assert f"the broker at {address}" in real.reason
