@@ -392,6 +392,7 @@ class ServerSide:
         if (text := self._links.look(driver, monotonic_ns())) is not None:
             self._report(Notice(text))
         self._check_workers(driver)
+        self._check_delivery(driver)
         self._check_stall(driver)
 
     def _check_workers(self, driver: Driver) -> None:
@@ -412,6 +413,14 @@ class ServerSide:
             self._report(Silent(worker, incarnation, why))
             if incarnation is not None:
                 self._invite(driver, worker, life_of(incarnation) + 1)
+
+    def _check_delivery(self, driver: Driver) -> None:
+        """End the run if not even this process's echoes come back: no worker then seems silent."""
+        limits = self._server.condition.limits
+        idle_s = driver.transport.idle_beats * limits.heartbeat_s
+        if idle_s > limits.ready_wait_s + limits.grace_s:
+            why = f"the broker has delivered nothing for {idle_s:.0f} s"
+            self._crash(driver, f"{why}\nhint: look at its access list, and resume the run")
 
     def _check_stall(self, driver: Driver) -> None:
         """Report, once per cycle, if it hasn't closed `grace_s` after its last update was due."""

@@ -176,3 +176,19 @@ def test_closing_without_a_broker_ends_in_time(broker: PrivateBroker) -> None:
     assert not end.link.flush(0.01)
     assert not end.link.hint(end.topic, b"x")
     broker.start(EVENT_S)
+
+
+@pytest.mark.slow
+def test_beats_are_idle_only_while_nothing_is_delivered(broker: PrivateBroker) -> None:
+    end = End(broker, "idle")
+    end.link.backlog()
+    assert end.link.flush(EVENT_S)
+    assert end.link.gauge.idle_beats == 0
+    end.link._client.unsubscribe(f"{end.topic}/echo")  # as if an access list forbade it
+    for _ in range(3):
+        end.link.backlog()
+    assert end.link.gauge.idle_beats == 3
+    end.send(1)
+    end.next(Raw)
+    assert end.link.gauge.idle_beats == 0
+    end.link._stop()

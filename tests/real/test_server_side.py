@@ -295,6 +295,15 @@ def test_nobody_is_silent_while_packets_wait_at_the_broker(peers):
     assert not any(isinstance(each, Silent) for each in peers.reports)
 
 
+def test_a_run_ends_if_its_broker_delivers_nothing(peers):
+    """With the default limits, 135 s are between 67 and 68 heartbeats."""
+    peers.driver.deliver = lambda node, event: peers.reports.append(event)
+    for beats, verdicts in ((67, []), (68, ["CRASH"])):
+        peers.driver.transport.idle_beats = beats
+        peers.side.beat(peers.driver)
+        assert [each.verdict for each in peers.reports if isinstance(each, StopAsked)] == verdicts
+
+
 MISFITS: list[dict[str, Any]] = [
     {"version": 7},
     {"bin": 5},

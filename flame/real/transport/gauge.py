@@ -29,10 +29,13 @@ class Gauge:
 
     round_trip: the shortest time that the broker took to answer; 0 before its first answer.
     partial: bytes so far of the packet that is being read from the socket.
+    idle_beats: heartbeats since anything was delivered, or a large packet has moved. Unlike a
+        time, this doesn't grow while the process is suspended.
     """
 
     round_trip: int = 0
     partial: int = 0
+    idle_beats: int = 0
     _bytes_per_second: int = 2 * SMALLEST_PACKET
     _unanswered: dict[int, tuple[int, int]] = field(default_factory=dict)
 
@@ -46,6 +49,7 @@ class Gauge:
         self.round_trip = min(self.round_trip or took, took)
         if nbytes >= SMALLEST_PACKET:
             self._bytes_per_second = nbytes * SECOND // took
+            self.idle_beats = 0
 
     def packet_bytes(self, message_bytes: int) -> int:
         """Return the size of packets that reach the broker within a second.
@@ -64,6 +68,8 @@ class GaugedClient(Client):
         """bufsize: what is missing of the packet."""
         data = super()._sock_recv(bufsize)
         self.gauge.partial = self.gauge.partial + len(data) if 0 < len(data) < bufsize else 0
+        if self.gauge.partial:
+            self.gauge.idle_beats = 0
         if data:
             self._ping_t = 0.0  # the answer to a ping may wait behind a long download
         return data

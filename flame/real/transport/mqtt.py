@@ -423,6 +423,11 @@ class MqttTransport:
         """The shortest time that the broker took to answer, in ns."""
         return self._link.gauge.round_trip
 
+    @property
+    def idle_beats(self) -> int:
+        """How many heartbeats have passed since anything moved through the broker."""
+        return self._link.gauge.idle_beats
+
     def backlog(self) -> int:
         """Return the most ns that a packet for this process may have waited at the broker."""
         return self._link.backlog()
