@@ -56,9 +56,10 @@ class Watchdog:
             why += ". If it needs more replies, raise `limits.max_rejects`" if starved else ""
         if is_short and self._cycle.accepted:
             why += f"; too few are left for `aggregate: {self._condition.aggregate.type}`"
-        if diverged := sorted(self._intake.diverged)[:SHOWN]:
-            why += f"; the last update of {', '.join(diverged)} wasn't finite, so check the rate"
-            why += " and the data"
+        if diverged := sorted(self._intake.diverged):
+            more = f" and {len(diverged) - SHOWN} more" if len(diverged) > SHOWN else ""
+            why += f"; the last update of {', '.join(diverged[:SHOWN])}{more} wasn't finite, so"
+            why += " check the rate and the data"
         return f"{why}\n{stuck_table(self._condition.nodes, self._roster, self._cycle)}"
 
 
