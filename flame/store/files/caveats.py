@@ -37,6 +37,26 @@ def accident_of(run: RunDir) -> str | None:
         return None
     try:
         end = run.telemetry.frame("run_end", "with_fewer", "by_accident")
+        return next(iter(end.filter("by_accident")["with_fewer"]), None) or _without_lost(run)
     except TelemetryError:  # whoever reads its results reports that
         return None
-    return next(iter(end.filter("by_accident")["with_fewer"]), None)
+
+
+def _without_lost(run: RunDir) -> str | None:
+    """Say if rounds have closed while clients were lost, although others took their places."""
+    frame = run.telemetry.frame
+    lost_at: dict[str, int] = {}
+    missed = set()
+    for cycle, change in frame("intrusion", "cycle", "change").drop_nulls("change").rows():
+        if not change["up"]:
+            lost_at.setdefault(change["node"], cycle)
+        elif lost_at.pop(change["node"], cycle) < cycle:
+            missed.add(change["node"])
+    for last in frame("run_end", "cycle")["cycle"]:
+        missed |= {node for node, cycle in lost_at.items() if cycle < last}
+    if missed:  # one that was to leave anyway is no accident
+        missed -= set(frame("peer", "node", "up").filter(up=False)["node"])
+    if not missed:
+        return None
+    more = f" and {len(missed) - 1} more" if len(missed) > 1 else ""
+    return f"lost `{min(missed)}`{more} by accident and went on, so it never counts as the best"
