@@ -2,9 +2,6 @@
 
 from collections.abc import Mapping
 from functools import cache
-from typing import TypeVar
-
-T = TypeVar("T")
 
 NEW_NAMES = {
     "Condition": {"trainers": "clients", "goal": "buffer_size", "wan": "network"},
@@ -25,7 +22,7 @@ def new_names(kind: type) -> Mapping[str, str]:
     return next((NEW_NAMES[owner] for owner in owners if owner in NEW_NAMES), {})
 
 
-def without_overwritten(given: Mapping[str, T], owner: str) -> dict[str, T]:
+def without_overwritten[T](given: Mapping[str, T], owner: str) -> dict[str, T]:
     """Drop the entries of a dump over which a program has written their old names."""
     keys, marks = [*given], OF_A_DUMP[owner]
     dumped = keys[: keys.index(marks[-1])] if given.keys() >= {*marks} else []

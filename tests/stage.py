@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from functools import reduce
 from hashlib import blake2b
 from operator import xor
-from typing import Any, TypeVar
+from typing import Any
 
 import numpy as np
 
@@ -24,8 +24,6 @@ from flame.roles.server import ServerRole
 from flame.tasks.task import Facts
 from flame.telemetry.records import Level
 from flame.vectors import Layout, tensor, vector
-
-T = TypeVar("T")
 
 PLAIN: dict[str, Any] = {
     "task": {"type": "surrogate", "parameters": 2, "bins": 3},
@@ -86,7 +84,7 @@ class StepEffects:
         """The end of the run, if it ended."""
         return next((effect for effect in self.effects if isinstance(effect, Stop)), None)
 
-    def records(self, kind: type[T]) -> list[T]:
+    def records[T](self, kind: type[T]) -> list[T]:
         """Return the emitted records of a kind."""
         return [
             effect.record
@@ -94,7 +92,7 @@ class StepEffects:
             if isinstance(effect, Emit) and isinstance(effect.record, kind)
         ]
 
-    def of(self, kind: type[T]) -> list[T]:
+    def of[T](self, kind: type[T]) -> list[T]:
         """Return the effects of a kind."""
         return [effect for effect in self.effects if isinstance(effect, kind)]
 

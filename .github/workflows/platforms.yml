@@ -18,7 +18,6 @@ jobs:
       fail-fast: false
       matrix:
         system: [ubuntu-latest, windows-latest, macos-latest]
-        python: ["3.11", "3.12", "3.13", "3.14"]
     runs-on: ${{ matrix.system }}
     timeout-minutes: 60
     defaults:
@@ -28,7 +27,7 @@ jobs:
       - uses: actions/checkout@v4
       - uses: actions/setup-python@v5
         with:
-          python-version: ${{ matrix.python }}
+          python-version-file: .python-version
       - name: Install
         run: |
           python -m pip install uv
@@ -65,7 +64,7 @@ jobs:
           fetch-depth: 0
       - uses: actions/setup-python@v5
         with:
-          python-version: "3.11"
+          python-version-file: .python-version
       - run: |
           sudo apt-get update && sudo apt-get install -y mosquitto
           .ci/run
@@ -81,7 +80,7 @@ jobs:
       - uses: actions/checkout@v4
       - uses: actions/setup-python@v5
         with:
-          python-version: "3.11"
+          python-version-file: .python-version
       - run: |
           sudo apt-get update && sudo apt-get install -y mosquitto
           python -m pip install uv

@@ -182,7 +182,7 @@ class Struck:
             return self.launcher.pid
         try:
             stored = orjson.loads((self.run / "launcher.json").read_bytes()) if self.run else {}
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return None
         if blow.whom == "broker":
             return stored.get("broker")
@@ -204,7 +204,7 @@ class Struck:
             if pid is None or psutil.Process(pid).status() == psutil.STATUS_ZOMBIE:
                 return False
             (os.killpg if blow.whom == "group" else os.kill)(pid, blow.sent)
-        except (psutil.NoSuchProcess, ProcessLookupError):
+        except psutil.NoSuchProcess, ProcessLookupError:
             return False
         return True
 

@@ -3,13 +3,10 @@ the toy pair, a new project with its test, a figure, and a language model on a C
 devices that come with flame.
 
     python -m bench.manual.installs                            # all ways, with this Python
-    python -m bench.manual.installs pip-git --python python3.13
+    python -m bench.manual.installs pip-git --python /path/to/python
 
 What is committed is installed. torch has the version of constraints.txt, since each other one is a
 download of gigabytes; `--own-torch` uses the one that `--python` has instead.
-
-`make test-core` passes with Python 3.12 and torch 2.6, and its tests of torch and of resuming
-with Python 3.14 and torch 2.16.
 """
 
 import argparse

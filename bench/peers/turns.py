@@ -100,7 +100,7 @@ class Simulator:
                 if monotonic() > deadline or self._started.poll():
                     raise EOFError
             return self._link.recv()
-        except (EOFError, ConnectionError):
+        except EOFError, ConnectionError:
             log = self._log.read_text(errors="replace")[-3000:]
             raise Failed(f"`{self.entry}` has ended or hangs:\n{log}") from None
 

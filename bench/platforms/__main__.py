@@ -9,7 +9,6 @@ set-ups for the next call, and `NAME/log.txt` has all that the commands of a che
 import argparse
 import sys
 import traceback
-from functools import partial
 from pathlib import Path
 
 from bench.platforms import arm, checkpoints, laptops, newest, slurm
@@ -18,8 +17,6 @@ from bench.platforms.trial import ROOT, PlatformTrial
 CHECKS = {
     "windows-use": laptops.use_on_windows,
     "windows-tests": laptops.tests_on_windows,
-    "python-3.13": partial(laptops.other_python, "3.13"),
-    "python-3.14": partial(laptops.other_python, "3.14"),
     "newest-libraries": newest.libraries,
     "slurm-array": slurm.array,
     "arm-worker": arm.worker,

@@ -1,4 +1,4 @@
-"""flame on Windows' own Python under Wine, and on newer Pythons."""
+"""flame on Windows' own Python under Wine."""
 
 import json
 import re
@@ -58,15 +58,6 @@ def _core_tests(trial: PlatformTrial, *python: str | Path) -> str:
 
 def _outcome(printed: str) -> str:
     return re.findall(r"\d+ passed.*", printed)[-1]
-
-
-def other_python(version: str, trial: PlatformTrial) -> Iterator[str]:
-    python = trial.set_up("python", version) / "env" / "bin" / "python"
-    trial.call("uv", "pip", "install", "--python", python, "--no-deps", "--reinstall", trial.wheel)
-    yield _readme(trial, python)
-    yield _pair(trial, "toy", "fwdllm", python.with_name("flame"))
-    trial.environment["PYTHONPATH"] = str(trial.clone)
-    yield _core_tests(trial, python)
 
 
 @contextmanager

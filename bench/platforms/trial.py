@@ -48,10 +48,10 @@ class PlatformTrial:
         assert code == 0, f"{words} ended with {code}:\n{printed[-3000:]}"
         return printed
 
-    def set_up(self, platform: str, version: str = "") -> Path:
+    def set_up(self, platform: str) -> Path:
         """Run the script of a platform, and return its folder."""
-        folder = self.setups / f"{platform}{version}"
-        self.call("bash", self.script(platform), folder, self.clone, version)
+        folder = self.setups / platform
+        self.call("bash", self.script(platform), folder, self.clone)
         return folder
 
     def script(self, platform: str) -> Path:

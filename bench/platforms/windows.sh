@@ -4,14 +4,15 @@
 # ends all programs of this folder.
 set -euo pipefail
 mkdir -p "$1/bin"; top=$(realpath "$1"); checkout=$(realpath "$2"); cd "$top"
+version=$(cat "$checkout/.python-version")
 [ ! -e ready ] || exit 0
 
 apt-get -o DPkg::Lock::Timeout=150 install -qq -y --no-install-recommends \
     wine wine64 binutils-mingw-w64-x86-64
 [ -e py/python.exe ] || CONDA_OVERRIDE_WIN=10 micromamba create -q -y -r "$top/mamba" -p "$top/py" \
-    --platform win-64 --override-channels -c conda-forge python=3.11
+    --platform win-64 --override-channels -c conda-forge "python=$version"
 rm -rf mamba py/lib  # `lib` beside `Lib` would hide the standard library
-uv pip install -q --python-platform x86_64-pc-windows-msvc --python-version 3.11 \
+uv pip install -q --python-platform x86_64-pc-windows-msvc --python-version "$version" \
     --target py/Lib/site-packages -c "$checkout/constraints.txt" \
     -r "$checkout/pyproject.toml" -r "$checkout/bench/platforms/for_tests.txt" pip
 

@@ -98,7 +98,7 @@ def main() -> int:
     )
     print(f"loop        {loop_s:5.1f} s, {loop_s / len(expected):.1f} s a run")
     print(f"experiment  {experiment_s:5.1f} s, {experiment_s / loop_s:.2f} of the loop's")
-    print(f"equal models: {sum(map(str.__eq__, models, expected))} of {len(expected)}")
+    print(f"equal models: {sum(map(str.__eq__, models, expected, strict=True))} of {len(expected)}")
     return int(models != expected)
 
 

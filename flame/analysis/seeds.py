@@ -63,7 +63,7 @@ def medians(
     spent: for each arm, what its seeds that missed had spent at their end. Empty if the
         values are no costs to a target.
     """
-    found = [*map(_median, map(OverSeeds, costs), spent)]
+    found = [*map(_median, map(OverSeeds, costs), spent, strict=False)]
     return found if any(each and each.missed for each in found) else []
 
 

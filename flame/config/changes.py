@@ -7,7 +7,7 @@ clients don't know the cycle.
 """
 
 from collections.abc import Callable, Sequence
-from typing import Annotated, Any, TypeVar
+from typing import Annotated, Any
 
 from pydantic import (
     BaseModel,
@@ -23,8 +23,6 @@ from flame.config.layers import Layer, Patch, stack
 from flame.errors import plain_values
 from flame.policies.policy import Frozen
 from flame.policies.validation import explain
-
-C = TypeVar("C", bound=BaseModel)
 
 CHANGEABLE = ("select", "staleness", "rate", "commit", "server_opt", "sizes")
 
@@ -66,7 +64,7 @@ class Change(Frozen):
         return self
 
 
-def conditions_by_cycle(
+def conditions_by_cycle[C: BaseModel](
     condition: C, changes: Sequence[Change], make: Callable[[dict[str, Any]], C]
 ) -> dict[int, C]:
     """Return the condition after each change, by cycle.

@@ -5,9 +5,7 @@ most are never selected.
 from collections.abc import Callable, Collection, ItemsView, Iterator, Mapping, Sequence, ValuesView
 from functools import lru_cache
 from itertools import chain, cycle, islice
-from typing import Any, TypeVar, overload
-
-T = TypeVar("T")
+from typing import Any, overload
 
 
 class Names(Sequence[str]):
@@ -56,7 +54,7 @@ def _number_of(name: str, last: str) -> int | None:
     return int(name[1:]) if is_within and name.isascii() and name[1:].isdecimal() else None
 
 
-class Lazy(Mapping[str, T]):
+class Lazy[T](Mapping[str, T]):
     """Values by name. `make` creates each when it is first used.
 
     names: the first ones, with a fast `in`. Others can be added.
@@ -100,14 +98,14 @@ class Lazy(Mapping[str, T]):
         return len(self._names) + len(self._added)
 
 
-class Derived(Lazy[T]):
+class Derived[T](Lazy[T]):
     """Values that never change. A pickle leaves them out, as they can be made again."""
 
     def __reduce__(self) -> tuple[Any, ...]:
         return Derived, (self._names, self._make)
 
 
-class InTurn(Mapping[str, T]):
+class InTurn[T](Mapping[str, T]):
     """The i-th name has the i-th value. If there are fewer values, they are dealt again."""
 
     def __init__(self, names: Sequence[str], values: Sequence[T]) -> None:
@@ -135,21 +133,21 @@ class InTurn(Mapping[str, T]):
         return _ItemsInTurn(self)
 
 
-class _ValuesInTurn(ValuesView[T]):
+class _ValuesInTurn[T](ValuesView[T]):
     _mapping: InTurn[T]
 
     def __iter__(self) -> Iterator[T]:
         return islice(cycle(self._mapping.dealt), len(self._mapping))
 
 
-class _ItemsInTurn(ItemsView[str, T]):
+class _ItemsInTurn[T](ItemsView[str, T]):
     _mapping: InTurn[T]
 
     def __iter__(self) -> Iterator[tuple[str, T]]:
         return zip(self._mapping, self._mapping.values(), strict=True)
 
 
-class Same(InTurn[T]):
+class Same[T](InTurn[T]):
     """One value for all names."""
 
     def __init__(self, names: Sequence[str], value: T) -> None:

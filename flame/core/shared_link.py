@@ -17,13 +17,10 @@ from dataclasses import dataclass, field
 from heapq import heappop, heappush
 from math import inf
 from operator import attrgetter
-from typing import Generic, TypeVar
-
-Item = TypeVar("Item")
 
 
 @dataclass(slots=True)
-class _Group(Generic[Item]):
+class _Group[Item]:
     """transfers: a heap of (reading at its end, serial, weight, item).
 
     offset: of its clock against the one that it runs with.
@@ -40,7 +37,7 @@ class _Group(Generic[Item]):
     transfers: list[tuple[float, int, float, Item]] = field(default_factory=list)
 
 
-class SharedLink(Generic[Item]):
+class SharedLink[Item]:
     """Times are in seconds and must not decrease. Rates are in bytes per second, and finite.
 
     digits: to which limits are rounded; None to leave them as they are.

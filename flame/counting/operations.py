@@ -141,7 +141,7 @@ def _bilinear(args: Arguments, out: Any) -> Operation:
         for axis in sorted(expanded):
             shape.insert(axis, 1)
         shapes.append(shape)
-    flops = 2 * prod(map(max, *shapes))
+    flops = 2 * prod(map(max, *shapes, strict=False))
     return Operation("product", flops, bytes_in((args[:3], out)))
 
 

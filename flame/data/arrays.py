@@ -94,7 +94,7 @@ def _leaf_inputs(table: Table, path: Path) -> NDArray[Any]:
     x = table.require("x")
     try:
         values = x.to_numpy() if x.dtype == pl.String else np.stack([*x.to_numpy()], dtype="f4")
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         what = f"the `x` of `{path}` are neither texts nor lists of equally many numbers"
         raise ConfigError(what, "read them with `flame.data.read_columns`") from None
     if values.dtype == np.float32 and len(missing := np.argwhere(np.isnan(values))):

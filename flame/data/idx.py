@@ -34,7 +34,7 @@ def read_idx(path: Path | str) -> NDArray[np.uint8]:
         shape = np.frombuffer(content[4:start], ">u4")
         if content[:3] == b"\0\0\x08":
             return np.frombuffer(content, np.uint8, offset=start).reshape(shape)
-    except (ValueError, IndexError, EOFError, OSError, zlib.error):  # cut short, or damaged
+    except ValueError, IndexError, EOFError, OSError, zlib.error:  # cut short, or damaged
         pass
     raise ConfigError(f"`{path}` isn't a whole idx file of bytes", "download it again")
 

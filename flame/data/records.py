@@ -142,7 +142,7 @@ def _leaf_rows(held: dict[str, Any], where: str) -> list[tuple[str, Any]]:
             for number, (x, y) in enumerate(zip(own["x"], own["y"], strict=True), 1):
                 row = {"user": user, "x": leaf_input(x, user), "y": y}
                 rows.append((f"sample {number} of user `{user}`", row))
-    except (KeyError, TypeError, ValueError):
+    except KeyError, TypeError, ValueError:
         what = f"{where} has no lists `x` and `y` of one length for user `{user}`"
         raise ConfigError(what, "run LEAF's preprocessing again") from None
     return rows

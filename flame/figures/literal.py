@@ -37,7 +37,7 @@ def _has_formulas(text: Text) -> bool:
     try:
         for line in text.get_text().splitlines():
             MathTextParser("path").parse(line, prop=text.get_fontproperties())
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return False
     return "$" not in FORMULA.sub("", text.get_text().replace(r"\$", ""))
 

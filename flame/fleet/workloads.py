@@ -20,7 +20,7 @@ from dataclasses import replace
 from functools import partial
 from math import ceil, isclose
 from statistics import median
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from flame.config.condition import Condition
 from flame.config.fleet.delays import Lognormal, tokens_of
@@ -45,8 +45,6 @@ from flame.methods.cost import Cost
 from flame.methods.forward_gradient import ForwardGradient
 from flame.methods.local_sgd import LocalSgd
 
-T = TypeVar("T")
-
 
 def profiles(
     condition: Condition, samples: Mapping[str, int], work: CountedWork | None = None
@@ -60,7 +58,9 @@ def profiles(
     return Derived(samples, partial(_of_all_samples, Workloads(condition, work).profile, samples))
 
 
-def _of_all_samples(of_client: Callable[[str, int], T], samples: Mapping[str, int], node: str) -> T:
+def _of_all_samples[T](
+    of_client: Callable[[str, int], T], samples: Mapping[str, int], node: str
+) -> T:
     return of_client(node, samples[node])
 
 

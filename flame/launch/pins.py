@@ -61,7 +61,7 @@ def why_numbers_differ(pin: Path, numbers: Numbers, rounding: float) -> str | No
         return MISSING.format(pin)
     try:
         pinned = TypeAdapter(Numbers).validate_python(read_file(pin) or None)
-    except (ConfigError, ValidationError):
+    except ConfigError, ValidationError:
         return f"`{pin}` is no pin of measures; restore it, or write it again with {RENEW}."
 
     def is_same(one: float | None, other: float | None) -> bool:
@@ -72,7 +72,7 @@ def why_numbers_differ(pin: Path, numbers: Numbers, rounding: float) -> str | No
     changes = []
     for name, before in pinned.items():
         now = shortened(name, numbers.get(name, []))
-        if len(now) != len(before) or not all(map(is_same, before, now)):
+        if len(now) != len(before) or not all(map(is_same, before, now, strict=True)):
             changes.append(f"✗ {name}: {shortened(name, before)} in the pin, but now {now}")
     if not changes:
         return None

@@ -6,16 +6,14 @@ from typing import Any, Self
 Pair = tuple[Any, Any]
 
 
-class SinglePass(Generator[Pair, None, None]):
+class SinglePass(Generator[Pair]):
     """A generator that calls `on_empty_pass` if a loop over it finds it used up by the one before.
 
     A loop that takes a few batches at a time also ends with an empty pass. So the pass before must
     have had most of the batches.
     """
 
-    def __init__(
-        self, batches: Generator[Pair, None, None], on_empty_pass: Callable[[], None]
-    ) -> None:
+    def __init__(self, batches: Generator[Pair], on_empty_pass: Callable[[], None]) -> None:
         self._batches, self._on_empty_pass = batches, on_empty_pass
         self._taken = self._in_this_pass = self._in_last_pass = 0
 

@@ -92,6 +92,6 @@ def single_blob(folder: Path, digest: str) -> Tensor | None:
         value = (
             Tensor("bfloat16", stored.shape, stored.tobytes()) if is_bfloat16 else tensor(stored)
         )
-    except (OSError, EOFError, ValueError, KeyError):
+    except OSError, EOFError, ValueError, KeyError:
         return None
     return value if value.digest == digest else None

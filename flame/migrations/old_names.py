@@ -1,14 +1,12 @@
 """Fingerprints, digests and pickles have the old names of four settings (`flame.old_names`)."""
 
 from collections.abc import Mapping
-from typing import Any, TypeVar
+from typing import Any
 
 from flame.old_names import NEW_NAMES, new_names
 
-T = TypeVar("T")
 
-
-def under_old_names(by_name: Mapping[str, T], names: Mapping[str, str]) -> dict[str, T]:
+def under_old_names[T](by_name: Mapping[str, T], names: Mapping[str, str]) -> dict[str, T]:
     """names: a part of `NEW_NAMES`."""
     old_names = {new: old for old, new in names.items()}
     return {old_names.get(name, name): value for name, value in by_name.items()}

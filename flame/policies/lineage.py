@@ -6,14 +6,13 @@ only has other defaults does just what its built-in parent does.
 
 from inspect import get_annotations, isabstract, isfunction
 from operator import is_not
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from pydantic import BaseModel
 
 from flame.policies.plugins import is_built_in
 from flame.policies.policy import Policy
 
-Settings = TypeVar("Settings", bound=BaseModel)
 OF_PYDANTIC = ("__", "_abc_", "model_config", "model_post_init")
 """How the names begin that Python and pydantic add to every class."""
 
@@ -60,7 +59,7 @@ def acting_type(policy: Any) -> str:
     return str(cast(Any, kind).model_fields["type"].default)
 
 
-def as_parent(policy: Settings) -> Settings:
+def as_parent[Settings: BaseModel](policy: Settings) -> Settings:
     """Return an object of its `parent_of`, with the settings that this has."""
     parent = parent_of(type(policy))
     assert parent is not None
@@ -68,7 +67,7 @@ def as_parent(policy: Settings) -> Settings:
     return cast(Settings, parent.model_construct(policy.model_fields_set & {*settings}, **settings))
 
 
-def as_acting(settings: Settings) -> Settings:
+def as_acting[Settings: BaseModel](settings: Settings) -> Settings:
     """Return a condition or a policy with each class inside as its `acting_class`, for checks."""
     if acting_class(type(settings)) is not type(settings):
         settings = as_parent(settings)
@@ -77,7 +76,7 @@ def as_acting(settings: Settings) -> Settings:
         parts = value if isinstance(value, tuple) else (value,)
         if parts and all(isinstance(part, BaseModel) for part in parts):
             acting = (*map(as_acting, parts),)
-            if any(map(is_not, acting, parts)):
+            if any(map(is_not, acting, parts, strict=True)):
                 changed[name] = acting if isinstance(value, tuple) else acting[0]
     if not changed:
         return settings

@@ -52,7 +52,7 @@ def _decode(packet: bytes) -> tuple[Head, bytes]:
     head, _, data = packet.partition(b"\n")
     try:
         return _HEADS.validate_json(head), zlib.decompressobj().decompress(data, PART_BYTES)
-    except (ValueError, zlib.error):
+    except ValueError, zlib.error:
         raise ValueError("a packet of a transfer is invalid") from None
 
 

@@ -3,12 +3,12 @@ interrupted.
 """
 
 from dataclasses import dataclass
+from time import monotonic_ns
 
 from flame.core.compute import Request
 from flame.core.events import TimerKey
 from flame.core.time import in_seconds
 from flame.runtime.compute.executors import Computed
-from flame.system.clocks import monotonic_ns
 
 
 @dataclass(slots=True)

@@ -7,6 +7,7 @@ answered, and detects silent workers.
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
+from time import monotonic_ns
 from typing import Any
 
 from flame.core.effects import Stop
@@ -54,7 +55,6 @@ from flame.roles.inbox import UPDATE
 from flame.roles.server import ServerRole
 from flame.roles.stuck import stuck_table
 from flame.runtime.storage.client_models import ClientModelFiles
-from flame.system.clocks import monotonic_ns
 from flame.system.warning import Notice
 from flame.telemetry.records import AggEval, AggRound, Fault, Lateness, Peer
 

@@ -7,7 +7,7 @@
 from functools import cached_property
 from json import detect_encoding
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import orjson
 from pydantic import TypeAdapter, ValidationError
@@ -17,8 +17,6 @@ from flame.errors import ConfigError
 from flame.folders import in_order
 from flame.store.rundir import RunDir, RunDirError, Verdict
 from flame.telemetry.reader import Telemetry
-
-M = TypeVar("M")
 
 SUFFIX = ".curve.json"
 MARK, FORMAT = "flame_curve", 1
@@ -37,7 +35,7 @@ class CurveFile(RunDir):
         self._migrated = {}
         self.code = None
 
-    def part(self, key: str, model: TypeAdapter[M]) -> M:
+    def part[M](self, key: str, model: TypeAdapter[M]) -> M:
         """Return a checked part of the file. Raises RunDirError."""
         try:
             return model.validate_json(orjson.dumps(self._field(key)), strict=True)

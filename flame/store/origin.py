@@ -100,7 +100,7 @@ def _stored_origin(run: RunDir) -> Origin:
     for file in intact(run.path, NAME):
         try:
             return _ORIGIN.validate_json(file.read_bytes())
-        except (OSError, ValueError):
+        except OSError, ValueError:
             raise TelemetryError(f"`{file}` can't be read; use a good copy of the run") from None
     has_records = any(run.path.glob("telemetry/*"))
     records = run.telemetry.frame("run_meta").to_dicts() if has_records else []
@@ -116,7 +116,7 @@ def _stored_origin(run: RunDir) -> Origin:
 
 
 def python_of(run: RunDir) -> str:
-    """Return the minor version of Python that made a run, such as `3.11`."""
+    """Return the minor version of Python that made a run, such as `3.14`."""
     return ".".join(run.libraries.get("python", PYTHON).split(".")[:2])
 
 

@@ -11,7 +11,6 @@ from collections.abc import Collection, Hashable, Iterable, Iterator
 from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
-from typing import Generic, TypeVar
 
 from flame.store.arms import ArmKey, arm_of, is_whole
 from flame.store.curve_file import CurveFile
@@ -105,10 +104,7 @@ def is_in_scope(run: RunDir, run_set: str | None, winners: Winners) -> bool:
     return run.name is not None and run.name.run_set == run_set.replace("_", "-")
 
 
-R = TypeVar("R", bound=ListedRun)
-
-
-def with_outdated_rules(runs: Collection[R]) -> set[R]:
+def with_outdated_rules[R: ListedRun](runs: Collection[R]) -> set[R]:
     """Return the runs that followed a wrong rule, where a run of a later release here didn't."""
     kinds = {(run.release, run.corrections) for run in runs}
     return {
@@ -119,7 +115,7 @@ def with_outdated_rules(runs: Collection[R]) -> set[R]:
 
 
 @dataclass(frozen=True)
-class ReportedRuns(Generic[R]):
+class ReportedRuns[R: ListedRun]:
     """arms: the runs of each, by seed. left_out: the others, oldest first, with the reason."""
 
     arms: list[list[R]]
@@ -138,12 +134,12 @@ class ReportedRuns(Generic[R]):
         yield from filter(None, [swept_seeds_note(run.seed for run in self.left_out_as(SWEPT))])
 
 
-def as_rivals(listed: Iterable[R]) -> dict[R, list[R]]:
+def as_rivals[R: ListedRun](listed: Iterable[R]) -> dict[R, list[R]]:
     """Return each run's arm with the seeds that only a sweep has run, which its rivals share."""
     return {run: arm for arm in report(listed, with_swept=True).arms for run in arm}
 
 
-def report(listed: Iterable[R], *, with_swept: bool = False) -> ReportedRuns[R]:
+def report[R: ListedRun](listed: Iterable[R], *, with_swept: bool = False) -> ReportedRuns[R]:
     """Group runs into arms. One that isn't whole is never averaged: if chosen, it stands alone."""
     runs = sorted(listed, key=lambda run: (run.place, run.name))
     simulated = {run.run_fp for run in runs if run.is_whole and run.arm.kind == "sim"}

@@ -28,7 +28,8 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from functools import cached_property
 from pathlib import Path
-from typing import Any, Literal, Self, TypeVar, cast
+from stat import S_ISREG
+from typing import Any, Literal, Self, cast
 
 import orjson
 from pydantic import TypeAdapter, ValidationError
@@ -74,8 +75,6 @@ from flame.user_code.code import (
 from flame.user_code.stored import FOLDER as CODE
 from flame.user_code.stored import is_trusted, read_code, trust
 from flame.user_code.values import LostValues, named, needing_all_values
-
-M = TypeVar("M")
 
 STORED_FORMAT = {"format": FORMAT}
 ORDER, MOVED, WANTED, UNSCORED = "order.json", "model.json", "wanted", "unscored"
@@ -571,7 +570,9 @@ def is_run(path: Path) -> bool:
     gives the reason.
     """
     try:
-        return (path / "condition.json").is_file()
+        return S_ISREG((path / "condition.json").stat().st_mode)  # `is_file` hides the error
+    except FileNotFoundError, NotADirectoryError:
+        return False
     except OSError:
         return True
 
@@ -660,12 +661,12 @@ def _unusable(path: Path, crashed: bool, was_killed: Callable[[Path], bool]) -> 
         return str(error)
 
 
-def _validate(model: TypeAdapter[M], path: Path, stored: Any) -> M:
+def _validate[M](model: TypeAdapter[M], path: Path, stored: Any) -> M:
     """Validate stored JSON. Raises RunDirError with the field."""
     return _valid(path, lambda: model.validate_json(orjson.dumps(stored)))
 
 
-def _valid(path: Path, read: Callable[[], M]) -> M:
+def _valid[M](path: Path, read: Callable[[], M]) -> M:
     try:
         return read()
     except KeyError as error:
@@ -700,7 +701,7 @@ def _read(path: Path) -> bytes | None:
         return path.read_bytes()
     except TelemetryError as error:
         raise RunDirError(str(error)) from None
-    except (FileNotFoundError, NotADirectoryError, IsADirectoryError):
+    except FileNotFoundError, NotADirectoryError, IsADirectoryError:
         return None
     except OSError as error:
         raise RunDirError(f"`{path}` can't be read: {error.strerror}") from None

@@ -212,6 +212,6 @@ def is_revision(setting: str) -> bool:
 def _read(file: Path) -> Winner:
     try:
         return _WINNER.validate_json(file.read_bytes())
-    except (OSError, ValidationError):
+    except OSError, ValidationError:
         hint = "delete it, and run its experiment again, which keeps all finished runs"
         raise ConfigError(f"`{file}` can't be read as the result of a tuning", hint) from None

@@ -141,7 +141,7 @@ class _Process:
         pipe = self._child.pipe
         try:
             message: Report | End | _Notice | None = pipe.recv() if pipe.poll(seconds) else None
-        except (EOFError, OSError):
+        except EOFError, OSError:
             if self._is_stopped:  # a run that has begun ends in order
                 raise NotBegun from None
             message = f"{KILLED}; if memory ran out, use `--pool 0`, or fewer `--jobs` in a sweep"

@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from itertools import islice
 from pathlib import Path
 from time import sleep
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from flame.config.condition import Condition
 from flame.config.world import World
@@ -23,7 +23,6 @@ from flame.launch.run import Run, launching, run, start
 from flame.launch.ui import Ui
 from flame.study.relay import Report
 
-T = TypeVar("T")
 End = Run | str
 """A run that has ended, or why there is none."""
 KILLED = "its process was killed"
@@ -110,7 +109,7 @@ class RunQueue:
         self._place, self._say, self._asked = place, say, StopRequest()
         self.may_start = True
 
-    def carry_out(
+    def carry_out[T](
         self, items: Iterable[T | None], make: Callable[[T], End]
     ) -> Iterator[tuple[T, End]]:
         """Yield each item when its run has ended.

@@ -184,7 +184,7 @@ def _check_stop_rule(search: Search) -> None:
 
 def carry_out(
     batch: RunBatch, found: Findings, ui: StudyUi, close_task: Callable[[], None]
-) -> Generator[PlannedRun, None, None]:
+) -> Generator[PlannedRun]:
     """Make the missing runs, and yield each arm when its run has ended.
 
     close_task: frees what the pre-flight has opened, since other processes open it themselves.
@@ -200,7 +200,7 @@ def carry_out(
 
 def _on_this_host(
     batch: RunBatch, found: Findings, ui: StudyUi, close_task: Callable[[], None]
-) -> Generator[PlannedRun, None, None]:
+) -> Generator[PlannedRun]:
     waiting = batch.waiting
     at_once = min(batch.jobs or found.at_once, len(waiting))
     if at_once < 2 and not batch.is_sweep:
@@ -236,7 +236,7 @@ def _may_inherit(batch: RunBatch, close_task: Callable[[], None]) -> bool:
 
 def _with_cluster(
     batch: RunBatch, found: Findings, ui: StudyUi, close_task: Callable[[], None]
-) -> Generator[PlannedRun, None, None]:
+) -> Generator[PlannedRun]:
     """Let Ray make whole runs. Of a single one, and of one that goes on, it gets the clients."""
     from flame.runtime.compute.cluster import check_device
     from flame.study.on_ray import Cluster
@@ -324,7 +324,7 @@ def _make_here(batch: RunBatch, arm: PlannedRun, ui: StudyUi) -> None:
 
 def _elsewhere(
     batch: RunBatch, waiting: Sequence[PlannedRun], place: RunHost, ui: StudyUi
-) -> Generator[PlannedRun, None, None]:
+) -> Generator[PlannedRun]:
     may_stay = batch.cluster is not None and not batch.is_only_on_cluster
 
     def make(arm: PlannedRun) -> End:

@@ -81,7 +81,7 @@ def _cached(group: Path, prefix: str) -> int:
     try:
         stat = dict(line.split() for line in (group / "memory.stat").read_text().splitlines())
         return sum(int(stat.get(prefix + key, 0)) for key in ("active_file", "inactive_file"))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return 0
 
 

@@ -27,7 +27,6 @@ FILLED_BY = {
 }
 """For each cache on disk, the files and folders whose code decides what it holds."""
 NAME_DIGITS, CODE_DIGITS = 8, 6
-# No group is possessive: before 3.11.5, Python matches those wrongly.
 _COMMENT_OR_STRING = re.compile(
     rb"""
     (?=[\n\#"'])  # this first test makes the search several times as fast

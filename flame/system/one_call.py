@@ -3,9 +3,8 @@
 from collections.abc import Callable, Hashable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
-T = TypeVar("T")
 _taken = ContextVar[dict[Hashable, Any] | None]("taken_in_this_call", default=None)
 
 
@@ -20,7 +19,7 @@ def one_call() -> Iterator[None]:
         _taken.reset(token)
 
 
-def taken_once(key: Hashable, take: Callable[[], T]) -> T:
+def taken_once[T](key: Hashable, take: Callable[[], T]) -> T:
     """Return what `take` first gave for this key. Outside of `one_call`, it is always called."""
     if (taken := _taken.get()) is None:
         return take()

@@ -11,9 +11,9 @@ import os
 import signal
 import subprocess
 import sys
-from collections.abc import Sequence
-from contextlib import suppress
-from multiprocessing import get_context
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
+from multiprocessing import get_context, get_start_method, set_start_method
 from multiprocessing.context import SpawnContext
 from typing import Any, cast
 
@@ -40,6 +40,26 @@ def start_context(*, from_server: bool) -> SpawnContext:
     """Return what forks the fork server or this process; without fork, what starts a new Python."""
     method = "forkserver" if from_server else "fork"
     return cast(SpawnContext, get_context(method if CAN_FORK else "spawn"))
+
+
+def fork_by_default() -> None:
+    """Let the workers of a user's `DataLoader` be forks, if the system has them.
+
+    Python's default, a fork server, would run the script again, and can't import a run's classes.
+    """
+    set_start_method("fork" if CAN_FORK else None, force=True)
+
+
+@contextmanager
+def forking_by_default() -> Iterator[None]:
+    """Do so for a while in the user's own process, unless it has chosen `spawn`."""
+    before = get_start_method(allow_none=True)
+    if before != "spawn":
+        fork_by_default()
+    try:
+        yield
+    finally:
+        set_start_method(before, force=True)
 
 
 def collect_only_in_forks() -> None:

@@ -4,16 +4,13 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import wraps
 from pathlib import Path
 from types import TracebackType
-from typing import Literal, ParamSpec, TypeVar
+from typing import Literal
 
 from flame.errors import ConfigError
 from flame.system.tracebacks import is_users_file
 
-Arguments = ParamSpec("Arguments")
-T = TypeVar("T")
 
-
-def with_short_errors(function: Callable[Arguments, T]) -> Callable[Arguments, T]:
+def with_short_errors[**Arguments, T](function: Callable[Arguments, T]) -> Callable[Arguments, T]:
     """Decorate a public function that calls the user's code."""
 
     @wraps(function)

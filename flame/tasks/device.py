@@ -19,7 +19,7 @@ from contextlib import AbstractContextManager, contextmanager, nullcontext, supp
 from dataclasses import dataclass, field
 from functools import reduce
 from time import perf_counter
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import numpy as np
 from numpy.typing import NDArray
@@ -30,7 +30,6 @@ from flame.system.allocation import available_memory
 if TYPE_CHECKING:
     import torch
 
-M = TypeVar("M", bound="torch.nn.Module")
 
 CONTEXT_BYTES = 512 << 20
 """GPU memory that a process needs before it stores anything."""
@@ -240,7 +239,7 @@ class Device:
         yield
         self.spent[phase] = self.spent.get(phase, 0.0) + perf_counter() - started
 
-    def hold(self, module: M) -> M:
+    def hold[M: "torch.nn.Module"](self, module: M) -> M:
         """Move a module to the device. What is tied stays so, which `to` doesn't promise.
 
         Raises ConfigError if the device can't hold its numbers.

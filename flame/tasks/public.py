@@ -1,7 +1,6 @@
 """Public samples, which each client gives up before it keeps any aside or trains."""
 
 from collections.abc import Callable, Generator
-from typing import TypeVar
 
 import numpy as np
 
@@ -11,8 +10,6 @@ from flame.tasks.generators import seeded
 from flame.tasks.held_out import hold_out
 from flame.tasks.task import OpenTask, PublicRows, Rows
 from flame.tasks.views import view_of
-
-Read = TypeVar("Read")
 
 
 def with_public(task: OpenTask, share: float, seed: int) -> OpenTask:
@@ -30,9 +27,7 @@ def with_public(task: OpenTask, share: float, seed: int) -> OpenTask:
     return view_of(split, held_out=task.held_out, public=PublicRows(rows[order], seed))
 
 
-def read_public(
-    task: OpenTask, size: int, read: Callable[[Rows], Read]
-) -> Generator[Read, None, None]:
+def read_public[Read](task: OpenTask, size: int, read: Callable[[Rows], Read]) -> Generator[Read]:
     """Yield the public samples in batches, always the same. Raises ConfigError."""
     if (public := task.public) is None:
         raise ConfigError("`public_batches` has no samples", "set `public`, such as 0.1")

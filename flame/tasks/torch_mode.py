@@ -19,11 +19,9 @@ import sys
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext, suppress
 from dataclasses import dataclass, field
-from typing import Any, TypeVar
+from typing import Any
 
 from flame.errors import ConfigError
-
-T = TypeVar("T")
 
 NO_KERNEL = " does not have a deterministic implementation"
 """What torch says after the name of such an operation."""
@@ -60,7 +58,7 @@ class TorchMode:
             return self.products()
         return self._switched(threads)
 
-    def compute(self, call: Callable[[], T], *, opening: bool = False) -> T:
+    def compute[T](self, call: Callable[[], T], *, opening: bool = False) -> T:
         """Call a function in this mode, twice if need be.
 
         Raises ConfigError if the GPU runs out of memory.

@@ -168,7 +168,7 @@ class Block:
         lines = {kind: _lines(run, kind, frame) for kind, frame in frames.items()}
         try:
             return [next(lines[kind]) for kind in order if kind in lines]
-        except (StopIteration, ValueError, TypeError, pl.exceptions.PolarsError):
+        except StopIteration, ValueError, TypeError, pl.exceptions.PolarsError:
             raise _corrupt(self._file, self._start, "its columns don't match") from None
 
     def _decode(

@@ -91,7 +91,7 @@ def _recorded(run: Path) -> dict[str, tuple[int, int]] | None:
             stored = orjson.loads(path.read_bytes())
             found |= {name: (size, checksum) for name, (size, checksum) in stored["files"].items()}
             whole = crc32(orjson.dumps(stored["files"])) == stored["crc32"]
-        except (ValueError, TypeError, LookupError, AttributeError):
+        except ValueError, TypeError, LookupError, AttributeError:
             whole = False
         if not whole:
             raise TelemetryError(f"`{path}` was changed; use a good copy of the run")

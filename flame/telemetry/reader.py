@@ -158,7 +158,7 @@ def _is_compacted(path: Path, files: list[Path]) -> bool:
     try:
         manifest = orjson.loads(file.read_bytes())
         return manifest["v"] == VERSION and (not files or manifest.get("sizes") == _sizes(files))
-    except (ValueError, TypeError, LookupError):
+    except ValueError, TypeError, LookupError:
         raise TelemetryError(f"`{file}` was changed; use a good copy of the run") from None
 
 
@@ -186,5 +186,5 @@ def _read_parquet(file: Path, kind: str, names: tuple[str, ...]) -> pl.DataFrame
             stored = pl.read_parquet(file, glob=False)
             return stored if stored.schema == schema(kind) else _completed(kind, stored)
         return complete(kind, pl.scan_parquet(file, glob=False)).select(wanted).collect()
-    except (pl.exceptions.ComputeError, pl.exceptions.InvalidOperationError, OSError):
+    except pl.exceptions.ComputeError, pl.exceptions.InvalidOperationError, OSError:
         raise TelemetryError(f"`{file}` is corrupt; use a good copy of the run") from None

@@ -104,7 +104,7 @@ def read_code(run: Path) -> Code | None:
         return Code(dict(index["sources"]), modules, cells, values=_read_values(folder / VALUES))
     except OSError as error:
         what = f"`{error.filename}` can't be read: {error.strerror}"
-    except (orjson.JSONDecodeError, LookupError, TypeError, AttributeError):
+    except orjson.JSONDecodeError, LookupError, TypeError, AttributeError:
         what = f"`{folder / INDEX}` was changed"
     raise ValueError(f"{what}; use a good copy of the run")
 

@@ -75,7 +75,7 @@ def _read_in(text: str) -> frozenset[str]:
     """Return the attributes that a text reads, and the strings by which it may look one up."""
     try:
         nodes = [*ast.walk(ast.parse(text))]
-    except (SyntaxError, ValueError):
+    except SyntaxError, ValueError:
         return frozenset(re.findall(r"\.(\w+)", text))
     read = {node.attr for node in nodes if isinstance(node, ast.Attribute)}
     variables = {node.id for node in nodes if isinstance(node, ast.Name)}

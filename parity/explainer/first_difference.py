@@ -3,11 +3,10 @@
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from itertools import zip_longest
-from typing import Any, Literal, TypeVar
+from typing import Any, Literal
 
 from parity.derived.released import ReleasedUpdates, Row, StepEffect, View
 
-Item = TypeVar("Item", Row, StepEffect, dict[str, Any])
 What = Literal["row", "content", "effects"]
 
 
@@ -30,7 +29,7 @@ class Parting:
     effects: tuple[StepEffect | None, ...] = ()
 
 
-def first_unequal(
+def first_unequal[Item: (Row, StepEffect, dict[str, Any])](
     real: Iterable[Item], sim: Iterable[Item], is_same: Callable[[Item, Item], bool]
 ) -> tuple[int | None, Item | None, Item | None]:
     """Return the first place at which two sequences differ, and what each has there.

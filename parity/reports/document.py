@@ -5,11 +5,10 @@
 
 from collections.abc import Sequence
 from dataclasses import asdict
-from typing import Any, Literal, cast
+from typing import Any, Literal, TypedDict, cast
 
 import orjson
 from pydantic import ConfigDict, TypeAdapter, with_config
-from typing_extensions import TypedDict
 
 from flame.config.wording.described import describe
 from flame.telemetry.records import Level

@@ -10,8 +10,6 @@ They are small and quick to run, and reach every rule of docs/architecture.md:
   is hit. Both worlds must find that out at the same stamp.
 """
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

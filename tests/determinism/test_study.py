@@ -4,8 +4,6 @@
 run is stuck. Each rule that is removed must be noticed.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import cache
 from itertools import pairwise

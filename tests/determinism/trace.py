@@ -8,8 +8,6 @@ The audit follows each slot through the records, without using the code of the s
 taken at a dispatch, and ends with exactly one close, reject or void.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Any

@@ -1,9 +1,7 @@
 """A clone works, or says why it doesn't, before anything is installed."""
 
-import os
 import shutil
 import subprocess
-import sys
 from functools import partial
 
 import pytest
@@ -15,13 +13,12 @@ run = partial(subprocess.run, capture_output=True, text=True, timeout=COMMAND_S)
 
 
 @pytest.mark.parametrize("goal", ["demo", "setup"])
-def test_make_names_a_python_that_is_too_old(tmp_path, goal):
-    for name in ("Makefile", "pyproject.toml", "constraints.txt"):
+@pytest.mark.parametrize("python", ["echo Python 3.11.2", "echo Python 3.15.1", "missing"])
+def test_make_names_a_python_that_does_not_fit(tmp_path, goal, python):
+    for name in ("Makefile", "pyproject.toml", "constraints.txt", ".python-version"):
         shutil.copy(ROOT / name, tmp_path)
-    (tmp_path / "sitecustomize.py").write_text("import sys; sys.version_info = (3, 9, 6)")
-    as_old = os.environ | {"PYTHONPATH": str(tmp_path)}
-    done = run(["make", goal, f"PYTHON={sys.executable}"], cwd=tmp_path, env=as_old)
-    assert f"needs Python 3.11 or newer, but {sys.executable} is 3.9\n" in done.stderr
+    done = run(["make", goal, f"PYTHON={python}"], cwd=tmp_path)
+    assert f"needs Python 3.14, but `{python}` is missing or has another version\n" in done.stderr
     assert not (tmp_path / ".venv").exists()
 
 

@@ -12,7 +12,7 @@ NAMES = re.compile(
     r"|sys\.(platform|getwindowsversion)|platform\.(system|platform|uname|mac_ver|win32_ver)"
     r"|psutil\.(LINUX|WINDOWS|MACOS|POSIX)|signal\.(SIG(KILL|USR.|HUP|ALRM)|alarm|pthread_\w+)"
     r"|os\.(name|uname|fork|kill(pg)?|getppid|[gs]et(pgid|sid|e?uid)|sched_\w+|pread|pwrite)"
-    r"|time\.(process_time|monotonic_ns)"
+    r"|time\.process_time"
 )
 TEXTS = re.compile(r"/(proc|sys|dev|tmp)(/.*)?|forkserver")
 ARGUMENTS = {"pass_fds", "preexec_fn", "process_group", "start_new_session", "creationflags"}

@@ -153,7 +153,7 @@ def members(path: Path) -> list[psutil.Process]:
 def _group(process: psutil.Process) -> int | None:
     try:
         return os.getpgid(process.pid) if process.status() != psutil.STATUS_ZOMBIE else None
-    except (ProcessLookupError, psutil.NoSuchProcess):
+    except ProcessLookupError, psutil.NoSuchProcess:
         return None
 
 

@@ -49,7 +49,7 @@ def gone(lines):
 def _is_offered(kind, where, name):
     try:
         found = resolve_name(where)
-    except (ImportError, AttributeError, ValueError):
+    except ImportError, AttributeError, ValueError:
         return False
     if kind == "call":
         return name in _arguments(found) | {""}

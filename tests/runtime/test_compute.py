@@ -9,6 +9,7 @@ from dataclasses import replace
 from functools import partial
 from queue import SimpleQueue
 from threading import Event
+from time import monotonic_ns
 from types import SimpleNamespace
 
 import pytest
@@ -18,7 +19,6 @@ from flame.core.compute import Evaluate, Evaluated, Request, Result, Work, Worke
 from flame.runtime.compute.executors import Computed, ComputeThread, Inline, attempt
 from flame.runtime.compute.learner import Learner
 from flame.runtime.compute.pool import Pool
-from flame.system.clocks import monotonic_ns
 from tests.stage import condition, numbers
 from tests.waiting import EVENT_S
 

@@ -71,7 +71,9 @@ def test_class_weights_and_metrics_hold_for_the_whole_test_set(settings, tmp_pat
     assert last["loss"] == pytest.approx(cross_entropy(logits, y, weight=WEIGHTS).item(), abs=1e-5)
     assert last["score"] == last["error"] == pytest.approx((logits.argmax(1) != y).float().mean())
     usual = run_of(flame.Text(**settings, trainable=trainable), tmp_path)
-    assert not all(map(torch.equal, run.model().parameters(), usual.model().parameters()))
+    assert not all(
+        map(torch.equal, run.model().parameters(), usual.model().parameters(), strict=True)
+    )
 
 
 @pytest.mark.slow

@@ -13,7 +13,7 @@ from typing import Any
 
 import simpy
 
-Process = Generator[Any, Any, None]
+Process = Generator[Any, Any]
 Link = Callable[[simpy.Environment, int], Process]
 """Makes the process of a transfer of so many bytes."""
 

@@ -1,14 +1,13 @@
 """What the rule `online` of a system model sees (docs/devices.md#availability-by-a-rule)."""
 
 from dataclasses import dataclass, field
-from typing import Any, TypeVar
+from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
 
 from flame.errors import ConfigError
 
-T = TypeVar("T")
 RULE = "`online` of the `system_model`"
 
 
@@ -56,7 +55,7 @@ class Clients:
         """
         return self._given("labels", self._labels, "give it `wants_labels = True`").copy()
 
-    def _given(self, name: str, value: T | None, remedy: str) -> T:
+    def _given[T](self, name: str, value: T | None, remedy: str) -> T:
         if value is None:
             raise ConfigError(f"{RULE} reads `clients.{name}`", remedy)
         self._read.add(name)

@@ -71,7 +71,7 @@ def age(text: str) -> timedelta:
         )
     try:
         return timedelta(**{UNITS[match[2]]: int(match[1])})
-    except (OverflowError, ValueError):
+    except OverflowError, ValueError:
         raise ConfigError(
             f"`--older-than {text}` is older than any run",
             "use a smaller one, such as `52w`",
@@ -137,7 +137,7 @@ def _has_intact_records(path: Path) -> bool:
     try:
         run = RunDir(path)
         run.telemetry, origin_of(run)
-    except (TelemetryError, OSError):
+    except TelemetryError, OSError:
         return False
     return True
 

@@ -8,12 +8,9 @@ among several, the most free memory. This module only decides;
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import TypeVar
 
 from flame.core.messages import SERVER
 from flame.launch.preflight.issue import Issue, cannot
-
-P = TypeVar("P", str, int)
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,7 +53,9 @@ def seats(
     return {name: Seat(device, (pinned[name],) if pins else ()) for name, device in dealt.items()}
 
 
-def _emptiest(places: Sequence[P], taken: Mapping[str, P], free: Mapping[P, int]) -> P:
+def _emptiest[P: (str, int)](
+    places: Sequence[P], taken: Mapping[str, P], free: Mapping[P, int]
+) -> P:
     counts = Counter(taken.values())
     return min(places, key=lambda place: (counts[place], -free.get(place, 0)))
 

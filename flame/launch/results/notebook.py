@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from html import escape
 from logging import ERROR
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, ClassVar, TypeVar
+from typing import TYPE_CHECKING, Any, ClassVar
 
 from flame.analysis.learning_run import LearningRun
 from flame.config.condition import Condition
@@ -21,7 +21,6 @@ from flame.system.warning import Notice, tell
 if TYPE_CHECKING:
     from parity.engine import Report
 
-T = TypeVar("T")
 GREEN, RED, AMBER = "#1a7f37", "#cf222e", "#9a6700"
 
 
@@ -109,7 +108,7 @@ class NotebookProgress(Stateful):
             self._output.handle.update(shown, raw=True)
 
 
-def count_runs(ends: Iterable[T], total: int) -> Iterator[T]:
+def count_runs[T](ends: Iterable[T], total: int) -> Iterator[T]:
     """Yield the ends of runs that go side by side. A notebook shows how many there have been."""
     if _kernel_shell() is None:
         yield from ends

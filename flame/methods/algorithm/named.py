@@ -80,7 +80,7 @@ def _to_array(name: Any, value: Any, what: str) -> NDArray[Any]:
         raise ConfigError(f"{what} has the key {name!r}", f'use a string, such as "{name}"')
     try:
         tensor = torch.as_tensor(value).detach().to_dense()
-    except (TypeError, ValueError, RuntimeError):
+    except TypeError, ValueError, RuntimeError:
         raise ConfigError(
             f"`{name}` in {what} is a `{type(value).__name__}`, which can't become a tensor",
             "use `torch.frombuffer(bytearray(value), dtype=torch.uint8)`"

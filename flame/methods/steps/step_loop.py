@@ -1,17 +1,16 @@
 """What all loops of local steps have in common: on vectors, in a torch module, or in a stack."""
 
 from collections.abc import Callable, Iterable
-from typing import Any, NamedTuple, TypeVar, cast
+from typing import Any, NamedTuple, cast
 
 from flame.methods.method import Bag, Given
 from flame.vectors import Vector
 
 Correction = Callable[[Any, Any, Given], Any]
 """A method's `correct_gradient`."""
-Hook = TypeVar("Hook", bound=Callable[..., Any])
 
 
-def per_tensor(correct_gradient: Hook) -> Hook:
+def per_tensor[Hook: Callable[..., Any]](correct_gradient: Hook) -> Hook:
     """Declare that a `correct_gradient` treats each value alone, and works on torch tensors too.
 
     It then gets one tensor of the module at a time, and nothing is copied from the device.

@@ -63,7 +63,7 @@ def _has_group(pipe: PipeEnd, wait_s: float) -> bool:
     """Whether the first process has created the process group, which the others join."""
     try:
         return pipe.poll(wait_s) and isinstance(pipe.recv(), Founded)
-    except (EOFError, OSError):
+    except EOFError, OSError:
         return False
 
 

@@ -14,7 +14,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
 from math import inf
-from multiprocessing import get_context, parent_process, set_start_method
+from multiprocessing import get_context, parent_process
 from pathlib import Path
 from secrets import token_hex
 from threading import Thread
@@ -30,7 +30,7 @@ from flame.real.transport.link import Raw
 from flame.real.transport.seal import KEY, Unsealed
 from flame.runtime.compute.executors import without_main
 from flame.store.rundir import RunName
-from flame.system.processes import PipeEnd
+from flame.system.processes import PipeEnd, fork_by_default
 from flame.system.source import code_digest
 
 POLL_S = 0.25
@@ -97,7 +97,7 @@ class OfferedRun:
 
 def _main(host: Host, call: Call, key: bytes, pipe: PipeEnd) -> None:
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # until it has joined; the worker ends it
-    set_start_method(None, force=True)  # or a `DataLoader` would have to pickle its dataset
+    fork_by_default()
     Thread(target=_end_with_worker, daemon=True).start()
     try:
         work = hand_in if call.wants_records else join

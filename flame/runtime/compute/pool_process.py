@@ -88,7 +88,7 @@ class PoolProcess:
                 f"a process of the pool gave no result in {self._socket.gettimeout():g} s; raise"
                 " `limits.compute_s`, or use `--pool 0`"
             ) from None
-        except (EOFError, OSError, psutil.Error):
+        except EOFError, OSError, psutil.Error:
             raise BrokenExecutor(
                 "a process of the pool has ended; if memory ran out, use a smaller `--pool`"
             ) from None

@@ -206,7 +206,7 @@ def why_alone(condition: Condition, learner: Learner, allow_rounding: bool = Fal
         return f"this model fails in a stack: {type(error).__name__}: {error}"
     if together == (alone := [*map(learner.run, works)]):
         return None
-    if sum(map(_is_close, together, alone)) < (1 - TIPPED) * len(works):
+    if sum(map(_is_close, together, alone, strict=True)) < (1 - TIPPED) * len(works):
         return "this work gets other results in a stack, by more than rounding"
     if condition.tier == "exact" and not allow_rounding:
         return "this model gets other bits in a stack, by rounding; `--allow-rounding` accepts that"

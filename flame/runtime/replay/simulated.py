@@ -69,7 +69,7 @@ def simulated_steps(results: Results, path: Path) -> Iterator[Stepped]:
             yield from journal.take()
         journal.finish()
         records.finish()
-    except (Divergence, CorruptFile, TelemetryError):
+    except Divergence, CorruptFile, TelemetryError:
         raise
     except Exception as error:  # a user's policy may raise anything, as it did in the run
         yield from journal.take()

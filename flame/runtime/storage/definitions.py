@@ -19,6 +19,8 @@ from typing import Any, BinaryIO
 
 from pydantic import BaseModel
 
+from flame.system.annotated import annotations_of
+
 LIBRARIES = sys.stdlib_module_names | {"numpy", "pydantic", "torch"}
 """These read their own older pickles."""
 
@@ -48,7 +50,7 @@ def first_changed(definitions: Mapping[str, str]) -> str | None:
         module, _, name = where.partition(":")
         try:
             found = reduce(getattr, name.split("."), import_module(module))
-        except (ImportError, AttributeError):
+        except ImportError, AttributeError:
             return name
         if _digest(found) != digest:
             return name
@@ -71,7 +73,7 @@ def _of_class(kind: type) -> Iterator[Any]:
         return
     for base in kind.__mro__:
         if not _is_library(base):
-            yield getattr(base, "__annotations__", {}), vars(base).get("__slots__")
+            yield annotations_of(base), vars(base).get("__slots__")
             for name, member in sorted(vars(base).items()):
                 yield from ((name, part) for part in _of_member(member))
 

@@ -37,6 +37,6 @@ def read_answer_scores(run: RunDir) -> StoredAnswerScores:
         return unscored
     try:
         stored = TypeAdapter(StoredAnswerScores).validate_json(file.read_bytes())
-    except (OSError, ValidationError):
+    except OSError, ValidationError:
         raise RunDirError(f"`{file}` is damaged; `run.score_answers()` writes it again") from None
     return stored if stored.commits == run.verdict.commits else unscored

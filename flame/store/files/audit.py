@@ -73,7 +73,7 @@ def read_audit(run: Path) -> dict[str, AuditedJob]:
     """Return the audited jobs by the reason for their audit. Raises TelemetryError."""
     try:
         return _adapter().validate_json((run / NAME).read_bytes()) if (run / NAME).exists() else {}
-    except (OSError, ValidationError):
+    except OSError, ValidationError:
         raise TelemetryError(f"`{run / NAME}` is damaged; use a complete copy of the run") from None
 
 

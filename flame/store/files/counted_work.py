@@ -41,7 +41,7 @@ def read_work(run: Path, *, is_counted: bool) -> CountedWork | None:
         return None
     try:
         return work_from_text((run / NAME).read_bytes())
-    except (OSError, ValidationError):
+    except OSError, ValidationError:
         raise TelemetryError(
             f"`{run / NAME}` is missing or damaged; use a complete copy of the run"
         ) from None

@@ -68,5 +68,5 @@ def cpu_seconds(run: RunDir) -> float | None:
 def _logged(run: Path) -> float | None:
     try:
         return float(orjson.loads((run / NAME).read_bytes())["cpu_s"])
-    except (OSError, ValueError, TypeError, KeyError):
+    except OSError, ValueError, TypeError, KeyError:
         return None

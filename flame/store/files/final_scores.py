@@ -29,7 +29,7 @@ def with_final(run: RunDir, evaluations: pl.DataFrame) -> pl.DataFrame:
     for file in intact(run.path, NAME) if run.ended else ():
         try:
             final = pl.from_dicts([orjson.loads(file.read_bytes())], evaluations.schema)
-        except (OSError, ValueError):
+        except OSError, ValueError:
             raise TelemetryError(f"`{file}` can't be read; use a good copy of the run") from None
         return pl.concat([evaluations.filter(pl.col("version") < final["version"][0]), final])
     return evaluations

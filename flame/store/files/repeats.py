@@ -36,6 +36,6 @@ def repeated_arm(run: Path, today: FlameCode | None = None) -> RepeatedArm | Non
     """Return what was found with today's code; None if the arm is still to be repeated."""
     try:
         found = _REPEATED.validate_json((run / NAME).read_bytes())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     return found if found.flame and not code_edits(found.flame, today) else None

@@ -109,7 +109,7 @@ def parsed_arguments(arguments: Any) -> Any:
     """Return the arguments of a call, as an object if they are one in JSON."""
     try:
         parsed = json.loads(arguments)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return arguments
     return parsed if isinstance(parsed, dict) else arguments
 
@@ -118,7 +118,7 @@ def weight_of(message: Message) -> float:
     """Return the `weight` of an answer; with 0 it is only context. Raises ValueError."""
     try:
         return float(message.get("weight", 1))
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         raise ValueError(f"the weight {shown(message['weight'])} is neither 0 nor 1") from None
 
 

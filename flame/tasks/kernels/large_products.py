@@ -70,7 +70,7 @@ def _works() -> bool:
         # torch warns once in a process that a kernel is replaced.
         with warnings.catch_warnings(action="ignore"), large_products(frozenset({(256, 250)})):
             found = torch.mm(x, x.T, out=x.new_empty(250, 250))
-    except (AttributeError, RuntimeError, TypeError):
+    except AttributeError, RuntimeError, TypeError:
         return False
     return torch.equal(found.double(), x.double() @ x.double().T)
 

@@ -56,7 +56,7 @@ def try_product(product: Product) -> str:
     try:
         prepared = product.prepare(weight)
         result = product.multiply(x, prepared, bias)
-    except (AttributeError, RuntimeError, TypeError):
+    except AttributeError, RuntimeError, TypeError:
         return "torch doesn't have it for this processor"
     exact = linear(x.double(), weight.double(), bias.double())
     error = float((result - exact).norm() / exact.norm())

@@ -24,7 +24,7 @@ def are_other_models(one: str, other: str) -> bool:
         if Path(one).is_dir() and Path(other).is_dir():
             return not Path(one).samefile(other) and _have_other_weights(Path(one), Path(other))
         names = {_name_on_hub(one), _name_on_hub(other)}
-    except (ConfigError, OSError):  # the adapter doesn't need its base, which may be another user's
+    except ConfigError, OSError:  # the adapter doesn't need its base, which may be another user's
         return False
     return len(names) > 1 and None not in names
 

@@ -94,7 +94,7 @@ def are_equal(one: Tensor, other: Tensor) -> bool:
     if (one.shape, one.dtype, one.device) != (other.shape, other.dtype, other.device):
         return False
     if (parts := inner_tensors(one))[0] is not one:
-        return all(map(are_equal, parts, inner_tensors(other)))
+        return all(map(are_equal, parts, inner_tensors(other), strict=False))
     one, other = one.detach().to_dense(), other.detach().to_dense()
     return torch.equal(one, other) or bool(((one == other) | (one.isnan() & other.isnan())).all())
 

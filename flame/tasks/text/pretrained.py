@@ -14,7 +14,6 @@ from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from functools import cached_property
 from hashlib import blake2b
-from inspect import signature
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal
 
@@ -24,6 +23,7 @@ from numpy.typing import NDArray
 from flame.data.downloads import FILES, NAME, VOCABULARY, cached_model, download_model
 from flame.errors import ConfigError
 from flame.folders import in_order
+from flame.system.annotated import signature
 from flame.system.file_digests import sha256_of
 from flame.tasks.text.blocks import TokenizedTexts, tokenize_in_blocks
 from flame.tasks.text.data.token_ids import stored_ids

@@ -9,10 +9,10 @@ in the publishing thread.
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field
+from time import monotonic_ns
 
 from flame.real.transport.gauge import Gauge
 from flame.real.transport.link import Connected, Disconnected, Raw, TransportError, Wiring
-from flame.system.clocks import monotonic_ns
 
 
 @dataclass(slots=True)

@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 from contextlib import suppress
-from inspect import Parameter, signature
+from inspect import Parameter
 from typing import Any
 from warnings import catch_warnings, filterwarnings
 
@@ -10,6 +10,7 @@ import torch
 from torch import Tensor
 
 from flame.errors import ConfigError
+from flame.system.annotated import signature
 from flame.tasks.pytorch.data.samples import LABELS, Samples
 from flame.tasks.pytorch.model import Arguments, Model, returned_loss
 from flame.tasks.pytorch.nested import tensors

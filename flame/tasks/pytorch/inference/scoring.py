@@ -309,7 +309,7 @@ def _declared_path(probe: Probe, declared: Path) -> Path:
     """Return the path of `Probe.tensors` that a declaration means; it may count from the end."""
     try:
         wanted = at_path(probe.outputs, declared)
-    except (AttributeError, LookupError, TypeError):
+    except AttributeError, LookupError, TypeError:
         wanted = None
     for path, output in probe.tensors.items():
         if output is wanted:

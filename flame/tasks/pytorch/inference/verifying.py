@@ -94,7 +94,7 @@ def has_same_loss(probe: Probe, reading: Reading) -> bool:
     """Whether the loss is the default one, for a model that returns only a copy of its logits."""
     try:
         default = float(reading.criterion.losses(probe.real(reading.path), probe.y.cpu()).mean())
-    except (IndexError, RuntimeError):  # labels beyond the classes
+    except IndexError, RuntimeError:  # labels beyond the classes
         return False
     return isclose(default, probe.loss(real=True), rel_tol=1e-5)
 
@@ -109,7 +109,7 @@ def has_same_slopes(probe: Probe, path: Path, criterion: Criterion) -> bool:
     at = at.clone().requires_grad_()
     try:
         (default,) = torch.autograd.grad(criterion.losses(at, probe.y.cpu()).mean(), at)
-    except (IndexError, RuntimeError):  # labels beyond the classes
+    except IndexError, RuntimeError:  # labels beyond the classes
         return False
     return slopes is not None and is_proportional(slopes, default)
 
