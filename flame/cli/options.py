@@ -112,8 +112,9 @@ def panel(title: str, **shared: Any) -> Any:
     """Declare options under one heading of `--help`."""
 
     def option(metavar: str | None, help: str, *names: str, **rest: Any) -> Any:
+        # `description` is typer's new word, but Flower needs a typer that only knows `help`.
         return typer.Option(
             *names, metavar=metavar, help=help, rich_help_panel=title, **shared, **rest
-        )  # type: ignore[misc]
+        )  # type: ignore[call-overload]
 
     return option

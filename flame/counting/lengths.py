@@ -42,7 +42,7 @@ def survey_lengths(
     draw = np.random.Generator(np.random.Philox(key=derive(0, "lengths")))
     asked = sorted(draw.integers(len(clients), size=SURVEYED).tolist())
     by_length = partial(_by_length, data, min(batch_size, 2))
-    examples = by_length([draw.choice(rows_of(clients[number])) for number in asked])
+    examples = by_length([int(draw.choice(rows_of(clients[number]))) for number in asked])
     if len(examples) == 1:
         return LengthSurvey(examples, {})
     of_clients, longest, longest_batch = {}, 0.0, rows_of(clients[0])[:1]

@@ -19,7 +19,7 @@ def one_call() -> Iterator[None]:
         _taken.reset(token)
 
 
-def taken_once[T](key: Hashable, take: Callable[[], T]) -> T:
+def taken_once[T](key: object, take: Callable[[], T]) -> T:
     """Return what `take` first gave for this key. Outside of `one_call`, it is always called."""
     if (taken := _taken.get()) is None:
         return take()

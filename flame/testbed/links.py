@@ -171,7 +171,7 @@ class _Transfers:
             return np.asarray(got / self.nbytes)
         # Bytes that are missing at the end would have come at the rate of an open window.
         unused = np.maximum(server - shares.sum(axis=1, keepdims=True), 0)
-        rate = self.integral(self._active * np.minimum(own, shares + unused)) / self.took
+        rate = self.integral(np.minimum(own, shares + unused) * self._active) / self.took
         rate = np.maximum(rate, 1e-9)
         waits = np.maximum(self._due_s - self._due_bytes / rate, 0)
         modelled = self.took + waits + (self.nbytes - got) / rate

@@ -58,10 +58,8 @@ def _compute_times(run: Run) -> NDArray[np.float64]:
 
     Shape (jobs, 2), in seconds.
     """
-    return with_phases(run, "delay_ns").select("compute", "delay_ns").drop_nulls().to_numpy() * [
-        1.0,
-        1e-9,
-    ]
+    times = with_phases(run, "delay_ns").select("compute", "delay_ns").drop_nulls().to_numpy()
+    return np.asarray(times * [1.0, 1e-9])
 
 
 @rung(

@@ -86,7 +86,9 @@ def _read(path: Path) -> str:
 
 def _verdict_file(product: Product) -> Path:
     # Hosts with different processors may share a home folder.
-    features = sorted(getattr(torch.cpu, "get_capabilities", dict)().items())
+    features: list[tuple[str, object]] = sorted(
+        getattr(torch.cpu, "get_capabilities", dict)().items()
+    )
     machine = [torch.__version__, platform.machine(), features or platform.node()]
     if product is INT16:  # the others are torch's code
         machine.append(cache_mark("trial of int16"))
