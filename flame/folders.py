@@ -8,11 +8,12 @@ from pathlib import Path
 
 from flame.errors import ConfigError
 from flame.system.machine import longest_path
+from flame.system.paths import is_file
 
 _PACKAGE = Path(__file__).parent
 SHIPPED_FILES = _PACKAGE if (_PACKAGE / "experiments.yaml").is_file() else _PACKAGE.parent
 """Has examples/, studies/ and experiments.yaml: the package, or the top of a checkout."""
-OF_SYSTEMS = ("Thumbs.db", "desktop.ini", "__MACOSX")
+OF_SYSTEMS = ("Thumbs.db", "desktop.ini", "__MACOSX", "lost+found", "System Volume Information")
 """What file managers leave in folders."""
 ROOM_FOR_FILES = 70
 """The most characters that the path of a file adds to that of its run."""
@@ -68,6 +69,18 @@ def weights_file(start_from: str) -> Path:
         return path
     files = [path / f"adapter_model.{ending}" for ending in ("safetensors", "bin")]
     return next(filter(Path.is_file, files), path)
+
+
+def check_access(path: Path) -> None:
+    """Raise ConfigError for what `glob` and `is_file` would pass over for lack of permission."""
+    try:
+        if not is_file(path) and path.is_dir():
+            os.scandir(path).close()
+    except PermissionError as error:
+        raise ConfigError(
+            f"`{path}` can't be read: {error.strerror}",
+            "check its permissions, and those of its folders",
+        ) from None
 
 
 def in_order(paths: Iterable[Path]) -> list[Path]:

@@ -13,7 +13,7 @@ from numpy.typing import NDArray
 
 from flame.data.places import check_split, find_folder
 from flame.errors import ConfigError
-from flame.folders import data_folder
+from flame.folders import check_access, data_folder
 
 DEBIAN = "usr/share/datasets/fashion-mnist"
 
@@ -24,6 +24,7 @@ def read_idx(path: Path | str) -> NDArray[np.uint8]:
     path: a file in the IDX format of MNIST.
     """
     path = Path(path)
+    check_access(path)
     if not path.is_file():
         raise ConfigError(f"there is no `{path}`", "give the path of an idx file")
     content = path.read_bytes()

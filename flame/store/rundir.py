@@ -28,7 +28,6 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from functools import cached_property
 from pathlib import Path
-from stat import S_ISREG
 from typing import Any, Literal, Self, cast
 
 import orjson
@@ -59,10 +58,12 @@ from flame.migrations.misread import may_be_cut, with_former_skip
 from flame.store.parents import Lineage, with_parents
 from flame.system.durable import write_durably
 from flame.system.machine import is_anothers
+from flame.system.paths import is_file
 from flame.system.quoting import name_part, shell_word
 from flame.tasks.task import PLAIN
 from flame.telemetry.checksums import intact
 from flame.telemetry.reader import Telemetry
+from flame.user_code.cells import OtherPython
 from flame.user_code.code import (
     Code,
     is_in_project,
@@ -570,9 +571,7 @@ def is_run(path: Path) -> bool:
     gives the reason.
     """
     try:
-        return S_ISREG((path / "condition.json").stat().st_mode)  # `is_file` hides the error
-    except FileNotFoundError, NotADirectoryError:
-        return False
+        return is_file(path / "condition.json")
     except OSError:
         return True
 
@@ -669,6 +668,8 @@ def _validate[M](model: TypeAdapter[M], path: Path, stored: Any) -> M:
 def _valid[M](path: Path, read: Callable[[], M]) -> M:
     try:
         return read()
+    except OtherPython as error:
+        raise RunDirError(f"`{path.parent}` can't be loaded: {error}") from None
     except KeyError as error:
         raise RunDirError(f"`{path}` has no `{error.args[0]}`") from None
     except ValidationError as error:

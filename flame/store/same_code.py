@@ -1,8 +1,8 @@
 """Lets the runs of one script share a row, although its classes have had several digests.
 
 A digest counts paths from the script's folder, so it changes when the script moves within its
-project. A run also records the digest with the whole paths (`Origin.same_sources`), and so links
-the runs beside it that have either.
+project. It also changes when lines are wrapped. A run records a second digest, which does neither
+(`Origin.same_sources`), and so links the runs beside it that have either.
 """
 
 from collections.abc import Iterable

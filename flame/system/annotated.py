@@ -5,8 +5,29 @@ An annotation may name what is defined later, or imported only for type checkers
 """
 
 import inspect
-from annotationlib import Format, get_annotations
+from annotationlib import Format, ForwardRef, call_evaluate_function, get_annotations
 from functools import partial
+from typing import Any, TypeAliasType, get_args, get_origin
 
 annotations_of = partial(get_annotations, format=Format.FORWARDREF)
 signature = partial(inspect.signature, annotation_format=Format.FORWARDREF)
+
+
+def value_of_alias(alias: TypeAliasType) -> Any:
+    """Return what `type Name = ...` stands for; only its text, if it leads to itself."""
+    if _leads_to(alias, value := _evaluated(alias), {alias}):
+        return ForwardRef(call_evaluate_function(alias.evaluate_value, Format.STRING))
+    return value
+
+
+def _evaluated(alias: TypeAliasType) -> Any:
+    return call_evaluate_function(alias.evaluate_value, Format.FORWARDREF)
+
+
+def _leads_to(alias: TypeAliasType, value: Any, seen: set[TypeAliasType]) -> bool:
+    if type(value) is not TypeAliasType:
+        parts = value if type(value) is list else (get_origin(value), *get_args(value))
+        return any(_leads_to(alias, each, seen) for each in parts if each not in (None, value))
+    if value in seen:
+        return value is alias
+    return _leads_to(alias, _evaluated(value), seen | {value})

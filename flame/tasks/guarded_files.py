@@ -51,6 +51,8 @@ def _refuse_losses(event: str, arguments: tuple[Any, ...]) -> None:
         return
     paths = (each for each in arguments[: PATHS_OF_EVENTS[event]] if not isinstance(each, int))
     for path in {os.path.abspath(os.fsdecode(each)) for each in paths} - made:
+        if os.path.basename(path).startswith("pymp-"):  # a `DataLoader`'s worker cleans up
+            continue
         if os.path.isdir(path) or (os.path.isfile(path) and os.path.getsize(path)):
             raise PermissionError(f"flame doesn't change `{path}` during a check")
         made.add(path)

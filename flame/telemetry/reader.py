@@ -20,6 +20,7 @@ import orjson
 import polars as pl
 
 from flame.errors import TelemetryError
+from flame.system.paths import is_file
 from flame.telemetry.blocks import Block, read_blocks
 from flame.telemetry.checksums import intact
 from flame.telemetry.columns import KINDS, columns, complete, schema
@@ -153,7 +154,7 @@ def _sizes(files: Iterable[Path]) -> dict[str, int]:
 def _is_compacted(path: Path, files: list[Path]) -> bool:
     """Whether the Parquet files are complete and up to date."""
     file = path / COMPACTED / "manifest.json"
-    if not file.is_file():
+    if not is_file(file):
         return False
     try:
         manifest = orjson.loads(file.read_bytes())
@@ -179,7 +180,7 @@ def _completed(kind: str, stored: pl.DataFrame) -> pl.DataFrame:
 
 def _read_parquet(file: Path, kind: str, names: tuple[str, ...]) -> pl.DataFrame:
     wanted = [*(names or schema(kind))]
-    if not file.is_file():
+    if not is_file(file):
         return _without_records(kind)[wanted] if names else _without_records(kind)
     try:
         if not names:
