@@ -154,6 +154,7 @@ def logged(run, name):
     return set(run.curve()[f"train_{name}"].drop_nulls())
 
 
+@pytest.mark.warns("exactly FedAvg's results")
 def test_a_scripts_annotations_and_aliases_go_with_its_run(kernel):
     own = kernel()(ALIASES)
     first = flame.run(flame.Condition(task=own.Mine(), method=own.Reading(), **SHORT))
