@@ -15,12 +15,13 @@ signature = partial(inspect.signature, annotation_format=Format.FORWARDREF)
 
 def value_of_alias(alias: TypeAliasType) -> Any:
     """Return what `type Name = ...` stands for; only its text, if it leads to itself."""
-    if _leads_to(alias, value := _evaluated(alias), {alias}):
+    if _leads_to(alias, value := evaluated(alias), {alias}):
         return ForwardRef(call_evaluate_function(alias.evaluate_value, Format.STRING))
     return value
 
 
-def _evaluated(alias: TypeAliasType) -> Any:
+def evaluated(alias: TypeAliasType) -> Any:
+    """Return what it stands for, which may hold the alias again."""
     return call_evaluate_function(alias.evaluate_value, Format.FORWARDREF)
 
 
@@ -30,4 +31,4 @@ def _leads_to(alias: TypeAliasType, value: Any, seen: set[TypeAliasType]) -> boo
         return any(_leads_to(alias, each, seen) for each in parts if each not in (None, value))
     if value in seen:
         return value is alias
-    return _leads_to(alias, _evaluated(value), seen | {value})
+    return _leads_to(alias, evaluated(value), seen | {value})

@@ -33,7 +33,11 @@ def parts_of_code(code: CodeType, *, ignores_layout: bool = False) -> Iterator[A
         else:
             yield step.opname, step.arg, step.argrepr
     for handler in getattr(dis.Bytecode(code), "exception_entries", ()):
-        yield number(handler.start), number(handler.end), number(handler.target)
+        start, end, target = map(number, (handler.start, handler.end, handler.target))
+        if ignores_layout:  # which may split a range
+            yield from ((step, target) for step in range(start, end))
+        else:
+            yield start, end, target
 
 
 def _without_layout(steps: list[dis.Instruction]) -> Iterator[dis.Instruction]:
@@ -45,7 +49,7 @@ def _without_layout(steps: list[dis.Instruction]) -> Iterator[dis.Instruction]:
                 yield step._replace(opname=half, arg=None, argrepr=variable)
         elif name in ("LOAD_FAST", "STORE_FAST"):
             yield step._replace(opname=name, arg=None)
-        elif not _stores_line(following):
+        elif name != "NOT_TAKEN" and not _stores_line(following):
             yield step
 
 

@@ -8,6 +8,7 @@ from flame.data.images.file_table import names_in
 from flame.data.pictures import read_folder
 from flame.data.splits import files_of
 from tests.cli.fixtures import inaccessible  # noqa: F401
+from tests.platforms import needs_links
 from tests.refusals import assert_refused
 
 
@@ -32,3 +33,13 @@ def test_a_file_in_a_closed_folder(inaccessible, tmp_path, read):  # noqa: F811
     (file := tmp_path / "rows.csv").write_text("1,2\n")
     inaccessible(tmp_path)
     assert_refused(lambda: read(file), "rows.csv", "Permission denied")
+
+
+@needs_links
+def test_linked_pictures_count_once_or_are_refused(pets, tmp_path_factory):
+    Image.new("RGB", (2, 2)).save((more := tmp_path_factory.mktemp("more")) / "2.png")
+    for link, target in {"cat/more": more, "cat/loop": pets, "dog/same": pets / "dog"}.items():
+        (pets / link).symlink_to(target)
+    assert read_folder(pets)[1].tolist() == [0, 0, 1]
+    (pets / "bird").symlink_to(pets / "unmounted")
+    assert_refused(lambda: read_folder(pets), "bird", "doesn't exist")

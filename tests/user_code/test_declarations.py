@@ -1,0 +1,107 @@
+"""Code of a script that no function names still counts, so an edit of it makes new runs."""
+
+import pytest
+
+import flame
+from flame.config.plug_in_code import code_of
+from tests.refusals import assert_refused
+from tests.user_code.conftest import SETTINGS, edit, forget_modules
+
+HEAD = """
+import enum, functools, flame, pydantic
+from dataclasses import dataclass
+from typing import Annotated, Any, Literal, NamedTuple, TypedDict
+from task import Mine
+
+@dataclass(frozen=True)
+class Decay[T]:
+    def factor(self):
+        return 0.5
+
+def algorithm(used=None, setting=int):
+    class Own(flame.Algorithm):
+        held: setting | None = None
+
+        def fit(self, client):
+            used
+
+    return Own
+"""
+CASES = {
+    "alias": "type Some = Decay | None\nOwn = algorithm(setting=Some)",
+    "recursive": "type Some = Decay | list[Some]\nOwn = algorithm(setting=Some)",
+    "generic": "Own = algorithm(setting=Decay[float])",
+    "dataclass": "@dataclass\nclass Outer:\n d: Decay | None\nOwn = algorithm(setting=Outer)",
+    "tuple": "class Outer(NamedTuple):\n d: Decay\nOwn = algorithm(setting=Outer)",
+    "dict": "class Outer(TypedDict):\n d: Decay\nOwn = algorithm(setting=Outer)",
+    "enum": "class Mode(enum.Enum):\n A = 1\n @property\n def k(self): return 0.5"
+    "\nOwn = algorithm(Mode)",
+    "cached": "class Table:\n @functools.cache\n def __getitem__(self, i): return 0.5"
+    "\nOwn = algorithm(Table)",
+    "new": "class Half:\n def __new__(cls): return 0.5\nOwn = algorithm(Half)",
+    "metaclass": "class Meta(type):\n def k(cls): return 0.5\nclass Some(metaclass=Meta): pass"
+    "\nOwn = algorithm(Some)",
+    "in a list": "class Half:\n def __new__(cls): return 0.5\nOwn = algorithm([Half])",
+    "validator": "class Given(pydantic.BaseModel):"
+    "\n x: Annotated[float, pydantic.AfterValidator(lambda v: v * 0.5), pydantic.Field(gt=0)]"
+    "\n y: str = pydantic.Field('a', pattern='a')\nOwn = algorithm(Given)",
+}
+FILTERED = """
+Own = algorithm(lambda mean: [k for k in mean if k.startswith("fc") or k.endswith("bias")])
+"""
+SUBCLASS = """
+class Schedule(pydantic.BaseModel):
+    kind: Literal["flat"] = "flat"
+
+class Cosine(Schedule):
+    pass
+
+class Steps(Schedule):
+    kind: Literal["steps"] = "steps"
+"""
+
+
+def condition(own, method):
+    return flame.Condition(task=own.Mine(), method=method, **SETTINGS)
+
+
+def digests(kernel, text):
+    """Return the one of the fingerprint, and the one that links runs."""
+    own = kernel()(HEAD + text)
+    [both] = code_of(condition(own, own.Own())).same_sources.items()
+    return both
+
+
+@pytest.mark.parametrize("case", CASES)
+def test_an_edit_changes_both_digests(kernel, monkeypatch, case):
+    before = digests(kernel, CASES[case])
+    assert digests(kernel, CASES[case]) == before
+    monkeypatch.setitem(globals(), "HEAD", HEAD.replace("0.5", "0.1"))
+    assert {*digests(kernel, CASES[case].replace("0.5", "0.1"))}.isdisjoint(before)
+
+
+def test_the_module_of_a_settings_class_counts(kernel, project):
+    (project / "decays.py").write_text(HEAD)
+    text = "import decays\nOwn = algorithm(setting=decays.Decay)"
+    before = digests(kernel, text)
+    edit("decays.py", "0.5", "0.25")
+    forget_modules(project)
+    assert {*digests(kernel, text)}.isdisjoint(before)
+
+
+def test_a_wrapped_condition_keeps_the_link(kernel):
+    wrapped = FILTERED.replace("[k for", "[\nk\nfor").replace(" if", "\nif").replace(" or", "\nor")
+    assert digests(kernel, wrapped)[1] == digests(kernel, FILTERED)[1]
+
+
+def test_a_class_that_its_values_do_not_tell_is_refused(kernel):
+    own = kernel()(HEAD + SUBCLASS)
+    kind = own.algorithm(setting=own.Schedule | own.Steps)
+    assert type(condition(own, kind(held=own.Steps())).method.held) is own.Steps
+    assert_refused(lambda: condition(own, kind(held=own.Cosine())), "`Own.held` is a `Cosine`")
+
+
+def test_a_class_that_only_a_value_names_is_refused(kernel):
+    own = kernel()(HEAD)
+    method = own.algorithm(setting=own.Any)(held=own.Decay())
+    assert_refused(lambda: flame.run(condition(own, method)), "annotate that setting with `Decay`")
