@@ -397,11 +397,11 @@ def test_nothing_that_a_peer_sends_raises_or_changes_the_run(data: st.DataObject
     """Unless it is a valid answer to an open assignment."""
     with pytest.MonkeyPatch.context() as patch:
         peers = Peers(patch, method={"type": "local_sgd", "lr": 0.1})
-        if data.draw(st.booleans(), "stopped"):
+        if data.draw(st.booleans(), label="stopped"):
             peers.driver.deliver(SERVER, StopAsked("it is over", "INTERRUPTED"))
         server = peers.driver.server
         before = server.phase, server.roster.ledger, server.accepts
         for _ in range(REFUSALS - 1):
-            kind = data.draw(st.sampled_from([*ANYTHING]), "kind")
-            peers.receive(kind, data.draw(NAMES, "sender"), data.draw(ANYTHING[kind]))
+            kind = data.draw(st.sampled_from([*ANYTHING]), label="kind")
+            peers.receive(kind, data.draw(NAMES, label="sender"), data.draw(ANYTHING[kind]))
         assert (server.phase, server.roster.ledger, server.accepts) == before
