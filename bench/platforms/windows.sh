@@ -15,8 +15,9 @@ rm -rf mamba py/lib  # `lib` beside `Lib` would hide the standard library
 uv pip install -q --python-platform x86_64-pc-windows-msvc --python-version "$version" \
     --target py/Lib/site-packages -c "$checkout/constraints.txt" \
     -r "$checkout/pyproject.toml" -r "$checkout/bench/platforms/for_tests.txt" pip
-# Wine 8 lacks this function, and Python's `shutil` does without it.
-echo 'import _winapi; vars(_winapi).pop("CopyFile2", None)' > py/Lib/site-packages/wine.pth
+# Wine 8 lacks this function and parts of WMI. Python's `shutil` and `platform` do without them.
+echo 'import _winapi, sys; vars(_winapi).pop("CopyFile2", None); sys.modules["_wmi"] = None' \
+    > py/Lib/site-packages/wine.pth
 
 cat > wine.sh <<END
 export WINEPREFIX="$top/prefix" WINEPATH="Z:$top/py;Z:$top/py/Library/bin" WINEDEBUG=-all LC_ALL=C.UTF-8
