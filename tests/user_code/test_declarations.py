@@ -101,6 +101,35 @@ def test_a_class_that_its_values_do_not_tell_is_refused(kernel):
     assert_refused(lambda: condition(own, kind(held=own.Cosine())), "`Own.held` is a `Cosine`")
 
 
+MODELS = """
+class Box[V](pydantic.BaseModel):
+    v: V
+
+class Aliased(pydantic.BaseModel):
+    v: float = pydantic.Field(1, alias="V")
+
+class Halved(pydantic.BaseModel):
+    v: Annotated[float, pydantic.AfterValidator(lambda v: v / 2)]
+
+class Excluded(pydantic.BaseModel):
+    v: float = pydantic.Field(1, exclude=True)
+"""
+
+
+@pytest.mark.parametrize(("name", "value"), [("Box", "Box[int](v=2)"), ("Aliased", "Aliased(V=2)")])
+def test_a_plain_model_is_restored_with_its_values(kernel, name, value):
+    text = f"class Own(flame.Algorithm):\n held: {name}\nmethod = Own(held={value})"
+    own = kernel()(HEAD + MODELS + text)
+    written = condition(own, own.method).model_dump(mode="json")["method"]
+    assert condition(own, written).method.held.v == 2
+
+
+@pytest.mark.parametrize("name", ["Halved", "Excluded"])
+def test_a_value_that_would_change_is_refused(kernel, name):
+    own = kernel()(f"{HEAD}{MODELS}method = algorithm(setting={name})(held={name}(v=2))")
+    assert_refused(lambda: condition(own, own.method), "`Own.held.v` would have another value")
+
+
 def test_a_class_that_only_a_value_names_is_refused(kernel):
     own = kernel()(HEAD)
     method = own.algorithm(setting=own.Any)(held=own.Decay())
