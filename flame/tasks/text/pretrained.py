@@ -36,8 +36,8 @@ os.environ.setdefault("TOKENIZERS_PARALLELISM", "false")
 MINILM = "sentence-transformers/all-MiniLM-L6-v2"
 AS_DATA: dict[str, Any] = {"local_files_only": True, "trust_remote_code": False}
 """Options of `from_pretrained`. Without the second it asks whether to run a model's code."""
-AS_MODEL: dict[str, Any] = AS_DATA | {"use_kernels": False}
-"""Else transformers downloads compiled layers for a GPU, whose work flame can't count."""
+MODEL_OPTIONS: dict[str, Any] = AS_DATA | {"use_kernels": False}
+"""On a GPU, transformers would otherwise replace layers by kernels that it downloads."""
 
 # Version of how weights and texts are read. It is part of the digest, under which results are kept.
 LOADING = 3
@@ -170,7 +170,7 @@ class Pretrained:
                 dtype=torch.float32,
                 output_loading_info=True,
                 key_mapping=names,
-                **AS_MODEL,
+                **MODEL_OPTIONS,
             )
         model.config.use_cache = False  # it is for generating text
         whole = dict(model.named_parameters())
