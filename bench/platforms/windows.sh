@@ -15,7 +15,7 @@ rm -rf mamba py/lib  # `lib` beside `Lib` would hide the standard library
 uv pip install -q --python-platform x86_64-pc-windows-msvc --python-version "$version" \
     --target py/Lib/site-packages -c "$checkout/constraints.txt" \
     -r "$checkout/pyproject.toml" -r "$checkout/bench/platforms/for_tests.txt" pip
-# Wine 8 lacks this function and parts of WMI. Python's `shutil` and `platform` do without them.
+# Wine 8 lacks `CopyFile2` and parts of WMI. Python's `shutil` and `platform` do without them.
 echo 'import _winapi, sys; vars(_winapi).pop("CopyFile2", None); sys.modules["_wmi"] = None' \
     > py/Lib/site-packages/wine.pth
 
