@@ -1,20 +1,22 @@
 """Gives the user's files their contents back, after flame has called the code without a run.
 
 Just before the code changes a file, a copy goes to flame's state folder. That needs no links, and
-holds for absolute paths too. If the process is killed, the next one restores the files. What may be
-somebody else's work stays.
+holds for absolute paths too. At the first line at which the code has closed the file, its stamp is
+noted. Any other stamp shows somebody else's work, which is never undone (`undoing`).
 """
 
 import os
-import pickle
 import shutil
 import socket
 import threading
+from collections import defaultdict
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from functools import cache
 from pathlib import Path
 from tempfile import mkdtemp
+from time import monotonic
+from types import CodeType
 from typing import NamedTuple
 from uuid import uuid4
 
@@ -22,28 +24,25 @@ import psutil
 
 from flame.errors import ConfigError
 from flame.folders import state_folder
-from flame.system.machine import changed_ns
-from flame.system.warning import inform, warn_user
+from flame.system.warning import inform
 from flame.user_code import inputs
 from flame.user_code.recording import outputs_among
-from flame.user_code.watching import WRITING, Use, watched_by
+from flame.user_code.undoing import After, Before, History, held_by, note, restore, stamp_of
+from flame.user_code.watching import WRITING, Use, at_next_lines, watched_by
 
-INDEX = "index"
 LAST_WRITE_NS = 2 * 10**9
-"""A change so long after the last sign of a killed process may be somebody else's."""
+"""A change so long after the last sign of a killed process is somebody else's."""
+BRIEF_S = 0.1
+"""A file that the code has open for longer may get another program's writes too."""
+_OF_DATA = ("data", "rows")
 
 
-class Before(NamedTuple):
-    """copy: its name in the folder of copies. size: before it was appended to.
+class _Write(NamedTuple):
+    """since: None during a call that replaces the file, and so any other write in that time."""
 
-    link: where it pointed to. The file was missing if it has none of these.
-    """
-
-    path: str
-    copy: str = ""
-    size: int | None = None
-    modified_ns: int = 0
-    link: str = ""
+    thread: int
+    callers: list[CodeType]
+    since: float | None
 
 
 class SavedFiles:
@@ -52,66 +51,85 @@ class SavedFiles:
     def __init__(self, *, only_replaced: bool, may_refuse: bool) -> None:
         self._only_replaced, self._may_refuse = only_replaced, may_refuse
         self._folder: Path | None = None
-        self._known: dict[str, bool] = {}
+        self._files = defaultdict[str, History](History)
+        self._writes: dict[str, _Write] = {}
+        self._staying: set[str] = set()
         self._busy_before = {*threading.enumerate()} - {threading.current_thread()}
         self.is_wanted = self.has_undone = False
 
     def __call__(self, use: Use) -> None:
-        is_data = use.purpose in ("data", "rows")
-        if self._only_replaced and (is_data or use.how not in ("written", "removed")):
-            return
         if use.how not in (*WRITING, "named") or use.name[0] == "$":
             return
-        if threading.current_thread() in self._busy_before:
+        path, is_data = os.path.abspath(use.name), use.purpose in _OF_DATA
+        may_stay = self._only_replaced and (is_data or use.how not in ("written", "removed"))
+        if (
+            may_stay and path not in self._files
+        ) or threading.current_thread() in self._busy_before:
             return
         if self._folder is not None:
             os.utime(self._folder)
-        if inputs.is_users_file(use.name):
-            self._protect(os.path.abspath(use.name), use)
+        if inputs.is_users_file(path):
+            self._protect(path, use)
+        if self._writes:
+            at_next_lines(use.callers, self._end_writes)
 
     def _protect(self, path: str, use: Use) -> None:
-        # A file of which only the size is known needs a copy before it is replaced.
-        if self._known.get(path) or (path in self._known and use.how == "appended"):
-            return
         if os.path.islink(path):
-            self._known[path] = use.how == "removed"
-            self._note(Before(path, link=os.readlink(path)))
             if use.how != "removed" and os.path.exists(path):
                 self._protect(os.path.realpath(path), use)
-        elif not os.path.exists(path):  # a download of data stays, and needn't be made again
-            self._known[path] = True
-            if use.purpose not in ("data", "rows") and not self._only_replaced:
-                self._note(Before(path))
-        elif not os.path.isdir(path):
-            self._keep(path, use)
-        elif use.how == "removed":
-            for name in os.listdir(path):
+        elif os.path.isdir(path):
+            for name in os.listdir(path) if use.how == "removed" else ():
                 self._protect(os.path.join(path, name), use)
+            if path not in self._files:
+                return
+        known = self._files.get(path)
+        if known is None or known.needs_note(stamp_of(path), is_appended=use.how == "appended"):
+            if (before := self._before(path, use)) is None:
+                return
+            self._note(before)
+        if (earlier := self._writes.get(path)) is None:
+            self._note(After(path, None, is_open=True))
+        since = (earlier and earlier.since) or (None if use.how == "written" else monotonic())
+        self._writes[path] = _Write(threading.get_ident(), use.callers, since)
 
-    def _keep(self, path: str, use: Use) -> None:
-        stamp = inputs.stamp_of(path)
-        is_only_read = use.purpose != "code" or inputs.size_in(stamp) > inputs.HUGE_BYTES
-        if not stamp or (use.how == "named" and is_only_read):
-            return
-        if use.how == "named" and use.value != "open" and _is_text(path):
-            return
+    def _before(self, path: str, use: Use) -> Before | None:
+        """Return None for a file that stays as the code leaves it."""
+        if (stamp := stamp_of(path)) is None and (self._only_replaced or use.purpose in _OF_DATA):
+            self._staying.add(path)  # a download needn't be made again
+        if path in self._staying:
+            return None
+        if stamp is None:
+            return Before(path, None)
+        if os.path.islink(path):
+            return Before(path, stamp, link=os.readlink(path))
+        if not os.path.isfile(path) or (use.how == "named" and _is_only_read(path, use)):
+            return None
         if (run := _run_that_writes(path)) is not None:  # which a restored file would set back
             if self._may_refuse:
                 what = f"your code would change `{path}`, which the run `{run.name}` is writing"
                 raise ConfigError(what, "wait until that run has ended")
-            return
-        self._known[path], now = use.how != "appended", os.stat(path)
+            return None
         if use.how == "appended":
-            self._note(Before(path, "", now.st_size, now.st_mtime_ns))
-            return
+            return Before(path, stamp)
         name = f"{uuid4().hex[:12]}-{os.path.basename(path)[-80:]}"
         shutil.copy(path, self._made_folder() / name)
-        self._note(Before(path, name, None, now.st_mtime_ns))
+        return Before(path, stamp, name)
 
-    def _note(self, before: Before) -> None:
-        """The index is on the disk, where the workers of a `DataLoader` add to it too."""
-        with open(self._made_folder() / INDEX, "ab") as index:
-            index.write(pickle.dumps((*before,)))
+    def _end_writes(self, code: CodeType) -> None:
+        """A function goes on, so the calls that it has made have returned."""
+        writes = [*self._writes.items()]
+        own = [(path, it) for path, it in writes if it.thread == threading.get_ident()]
+        past = [(path, it, stamp_of(path)) for path, it in own if code in it.callers]
+        now, held = monotonic(), held_by([psutil.Process()] if past else [])
+        for path, write, stamp in past:
+            if os.path.realpath(path) in held:
+                self._writes[path] = write._replace(since=write.since or monotonic())
+            elif self._writes.pop(path, None):
+                self._note(After(path, stamp, was_long=now - (write.since or now) > BRIEF_S))
+
+    def _note(self, row: Before | After) -> None:
+        self._files[row.path].add(row)
+        note(self._made_folder(), row)
 
     def _made_folder(self) -> Path:
         if self._folder is None:
@@ -119,10 +137,18 @@ class SavedFiles:
         return self._folder
 
     def close(self) -> None:
+        self._writes.clear()
         if self._folder is not None and self.is_wanted:
             shutil.rmtree(self._folder, ignore_errors=True)
         elif self._folder is not None:
-            self.has_undone = bool(_restore(self._folder))
+            restored = restore(self._folder)
+            self.has_undone = bool(restored)
+            for outer in _nested:  # which would take this for another program's work
+                for path in filter(outer._files.__contains__, restored):
+                    outer._note(After(path, stamp_of(path), is_open=path in outer._writes))
+
+
+_nested: list[SavedFiles] = []
 
 
 @contextmanager
@@ -140,41 +166,47 @@ def keeping_files(
         yield saved
         return
     _restore_after_kills()
+    _nested.append(saved)
     try:
         with watched_by(saved):
             yield saved
     finally:
+        _nested.remove(saved)
         saved.close()
 
 
 @contextmanager
 def going_on(run: Path) -> Iterator[None]:
     """Let other processes know where the record of a run is, which names the files it writes."""
-    note = _own_folder("going") / _process()
+    mark = _own_folder("going") / _process()
     with suppress(OSError):
-        note.write_bytes(os.fsencode(run.absolute()))
+        mark.write_bytes(os.fsencode(run.absolute()))
     try:
         yield
     finally:
         with suppress(OSError):
-            note.unlink()
+            mark.unlink()
 
 
-def _is_text(path: str) -> bool:
-    """Libraries write text through Python, which is seen. Any other change is the user's edit."""
+def _is_only_read(path: str, use: Use) -> bool:
+    """Of a file that a library is given. Text is written through Python, which is seen."""
+    if use.purpose != "code" or os.path.getsize(path) > inputs.HUGE_BYTES:
+        return True
+    if use.value == "open":
+        return False
     with suppress(OSError), open(path, "rb") as file:
         return b"\0" not in file.read(4096)
     return True
 
 
 def _run_that_writes(path: str) -> Path | None:
-    for note in _own_folder("going").iterdir():
+    for mark in _own_folder("going").iterdir():
         with suppress(OSError):  # it has just ended
-            if _has_ended(note.name):
-                note.unlink()
-            elif note.name == _process():
+            if _has_ended(mark.name):
+                mark.unlink()
+            elif mark.name == _process():
                 continue
-            elif record := inputs.read_record(run := Path(os.fsdecode(note.read_bytes()))):
+            elif record := inputs.read_record(run := Path(os.fsdecode(mark.read_bytes()))):
                 home = record.homes[""]
                 written = [it._replace(name=os.path.join(home, it.name)) for it in record.inputs]
                 if path in outputs_among(written).paths:
@@ -211,78 +243,5 @@ def _restore_after_kills() -> None:
             with suppress(OSError):  # another process was first
                 until = folder.stat().st_mtime_ns + LAST_WRITE_NS
                 mine = folder.rename(folder.with_name(f"{_process()}-{folder.name}"))
-                for path in _restore(mine, until):
+                for path in restore(mine, until):
                     inform(f"`{path}` is restored: flame was killed while it tried your code")
-
-
-def _restore(folder: Path, until: int | None = None) -> list[str]:
-    """Return the files that had changed. until: leave those that were written later."""
-    entries, restored, failed = list[Before](), list[str](), list[str]()
-    with suppress(OSError, EOFError, pickle.UnpicklingError), open(folder / INDEX, "rb") as index:
-        while True:
-            entries.append(Before(*pickle.load(index)))
-    paths = {each.path for each in entries if not _is_as_before(each, folder)}
-    theirs = _written_by_others(paths, until) if paths else paths
-    entries.sort(key=lambda each: len(each.path))  # a folder is removed after its files
-    for each in reversed(entries):
-        try:
-            if each.path in theirs:
-                failed += [f"`{each.path}` (another program writes it)"] * bool(each.copy)
-            elif not _is_as_before(each, folder):
-                restored += [each.path] * _undo(each, folder)
-        except OSError as error:
-            failed += [f"`{each.path}` ({error.strerror})"] * bool(each.copy)
-    if failed:
-        kept = folder.rename(folder.with_name(f"kept-{folder.name}"))
-        warn_user(f"{', '.join(failed)} can't be restored; the earlier contents are in `{kept}`")
-    else:
-        shutil.rmtree(folder, ignore_errors=True)
-    return restored
-
-
-def _is_as_before(before: Before, folder: Path) -> bool:
-    with suppress(OSError):
-        if before.link:
-            return os.readlink(before.path) == before.link
-        size = (folder / before.copy).stat().st_size if before.copy else before.size
-        now = os.lstat(before.path)
-        return (now.st_size, now.st_mtime_ns) == (size, before.modified_ns)
-    return not (before.copy or before.link or os.path.lexists(before.path))
-
-
-def _written_by_others(paths: set[str], until: int | None) -> set[str]:
-    """Return those that another run writes, another program has open, or that changed later."""
-    others = (each for each in psutil.process_iter(["open_files"]) if each.pid != os.getpid())
-    files = (file for each in others for file in each.info["open_files"] or ())
-    held = {file.path for file in files if getattr(file, "mode", "w") != "r"}
-    return {
-        path
-        for path in filter(os.path.isfile, paths)
-        if os.path.realpath(path) in held
-        or _run_that_writes(path)
-        or (until and changed_ns(os.lstat(path)) > until)
-    }
-
-
-def _undo(before: Before, folder: Path) -> bool:
-    """A file is restored in its place, since it may be open, or have other links."""
-    path = Path(before.path)
-    if before.size is not None:
-        if path.stat().st_size < before.size:
-            return False
-        os.truncate(path, before.size)
-    elif before.copy or before.link:
-        path.parent.mkdir(parents=True, exist_ok=True)
-        if before.link or path.is_symlink():
-            path.unlink(missing_ok=True)
-        if before.link:
-            path.symlink_to(before.link)
-            return True
-        (shutil.copyfile if path.exists() else shutil.copy)(folder / before.copy, path)
-    elif any(each.path == str(path.resolve()) for each in psutil.Process().open_files()):
-        return False  # a later run of this process would write to a log that is gone
-    else:  # a new folder stays if somebody else has put a file into it
-        path.rmdir() if path.is_dir(follow_symlinks=False) else path.unlink()
-        return True
-    os.utime(path, ns=(before.modified_ns, before.modified_ns))
-    return True

@@ -101,8 +101,9 @@ COMMANDS = {
 
 @pytest.mark.slow_except("dry run")
 @pytest.mark.parametrize("command", COMMANDS)
-def test_a_command_without_a_run_changes_no_file(finished, flame, command):
+def test_a_command_without_a_run_changes_no_file(finished, flame, monkeypatch, command):
     before = files()
+    monkeypatch.setattr(saved_files, "BRIEF_S", COMMAND_S)
     done = flame(*(word.replace("RUN", str(finished)) for word in COMMANDS[command]))
     assert done.exit_code == 0, done.output
     assert files() == before
@@ -221,6 +222,96 @@ def test_what_others_write_during_a_trial_stays(old):
                 write(name, "x")
     assert {Path(name).read_text() for name in (*theirs, "b/log")} == {"x"}
     assert not Path("new/mine").exists()
+
+
+@pytest.fixture
+def other(old):
+    """Return a function that lets another program write or remove a file."""
+    program = "import os\nwhile True: exec(input()); print(flush=True)"
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": subprocess.DEVNULL}
+    with subprocess.Popen([sys.executable, "-Sc", program], text=True, **pipes) as process:
+
+        def change(name, mode="w"):
+            line = f"with open({name!r}, {mode!r}) as file: file.write('theirs')"
+            print(line if mode else f"os.remove({name!r})", file=process.stdin, flush=True)
+            assert process.stdout.readline()
+
+        yield change
+
+
+def kept():
+    return sorted(file.read_text() for file in Path("state/flame/saved").glob("kept-*/*"))
+
+
+@pytest.mark.filterwarnings("ignore:.*can't be restored")
+@pytest.mark.parametrize("writes_again", [False, True])
+@pytest.mark.parametrize(
+    ("name", "ours", "theirs", "left", "copies"),
+    [
+        ("best.pt", "w", "w", "theirs", ["best.pt"]),
+        ("best.pt", "w", "a", "trialtheirs", ["best.pt"]),
+        ("best.pt", "w", None, None, ["best.pt"]),
+        ("best.pt", None, "w", "theirs", ["best.pt"]),
+        ("a/log", "a", "a", "a/logtrialtheirs", []),
+        ("a/log", "a", "w", "theirs", []),
+        ("new", "w", "w", "theirs", []),
+        ("new", "a", "a", "trialtheirs", []),
+    ],
+)
+def test_another_programs_write_to_the_same_file_stays(
+    other, monkeypatch, name, ours, theirs, left, copies, writes_again
+):
+    def trial():
+        write(name, mode=ours) if ours else os.remove(name)
+        other(name, theirs)
+        if writes_again:
+            write(name, "more", mode=ours) if ours else os.remove(name)
+
+    monkeypatch.setattr(saved_files, "BRIEF_S", COMMAND_S)
+    tried(trial)
+    assert (Path(name).read_text() if Path(name).exists() else None, kept()) == (left, copies)
+
+
+def test_what_is_undone_in_a_file_that_the_code_held_open_is_kept(other, monkeypatch):
+    def trial():
+        with open("a/log", "a", buffering=1) as log:
+            other("a/log", "a")
+            print("trial", file=log)
+
+    monkeypatch.setattr(saved_files, "BRIEF_S", -1)
+    tried(trial)
+    assert (Path("a/log").read_text(), kept()) == ("a/log", ["a/logtheirstrial\n"])
+
+
+def test_an_inner_trial_is_no_other_program(old):
+    before = files()
+    with keeping_files():
+        tried(lambda: write("best.pt"))
+        tried(lambda: write("best.pt", "again"))
+    assert (files(), kept()) == (before, [])
+
+
+@pytest.mark.filterwarnings("ignore:.*can't be restored")
+def test_what_is_written_right_after_a_kill_stays(other, monkeypatch):
+    def trial():
+        write("best.pt"), write("b/log"), write("a/log", mode="a"), write("new")
+        return open("config.txt", "w")
+
+    with monkeypatch.context() as killed:
+        killed.setattr(saved_files.SavedFiles, "close", lambda _: None)
+        killed.setattr(saved_files, "BRIEF_S", COMMAND_S)
+        with ThreadPoolExecutor(1) as thread, keeping_files():
+            held = thread.submit(trial).result()
+    held.close()
+    names = ("best.pt", "a/log", "new", "config.txt")
+    for name in names:
+        other(name, "a")
+    monkeypatch.setattr(saved_files, "LAST_WRITE_NS", COMMAND_S * 10**9)
+    monkeypatch.setattr(saved_files, "_has_ended", lambda name: not name.startswith("kept"))
+    tried()
+    texts = [Path(name).read_text() for name in (*names, "b/log")]
+    assert texts == ["trialtheirs", "a/logtrialtheirs", "trialtheirs", "config.txt", "b/log"]
+    assert kept() == ["best.pt", "theirs"]
 
 
 def test_huge_data_that_are_mapped_for_writing_are_not_copied(old, monkeypatch):
