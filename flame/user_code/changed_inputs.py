@@ -16,7 +16,7 @@ from flame.system.one_call import taken_once
 from flame.user_code import inputs
 from flame.user_code.code import Code
 from flame.user_code.inputs import FOLDER, KEY, MISSING, Input, Record, digest_now, read_record
-from flame.user_code.recording import ignored_names, outputs_among
+from flame.user_code.recording import Recorder, ignored_names, outputs_among, settled
 from flame.user_code.values import named
 
 OF_THE_JOB = re.compile(
@@ -179,6 +179,14 @@ def _compared(record: Record) -> list[Input]:
 
 def _shown(name: str) -> str:
     return name.removeprefix(os.getcwd() + os.sep)
+
+
+def count_inputs(recorder: Recorder, *, with_data: bool) -> int | None:
+    """Count what a process has read that would cost a run; None if it couldn't be watched."""
+    seen = [*recorder.seen.values()]
+    found = [it._replace(is_data=it.is_data and not with_data) for it in settled(seen)]
+    digests = digests_by_name(Record({}, recorder.ignored, found))
+    return None if any(it.how == "unwatched" for it in seen) else sum(map(bool, digests.values()))
 
 
 def digests_by_name(record: Record) -> dict[str, str]:

@@ -99,7 +99,7 @@ class Recorder:
         """Join the files of all processes."""
         run, self.run = self.run, None
         if run is not None and (record := inputs.read_record(run)) is not None:
-            found = dict.fromkeys(_settled([*dict.fromkeys(record.inputs)]))
+            found = dict.fromkeys(settled([*dict.fromkeys(record.inputs)]))
             _replace(run, record._replace(inputs=[it for it in found if it not in self._unseen]))
 
 
@@ -207,7 +207,7 @@ class Outputs(NamedTuple):
         return not self.paths.isdisjoint([path, *map(str, Path(path).parents)])
 
 
-def _settled(found: list[Input]) -> Iterator[Input]:
+def settled(found: list[Input]) -> Iterator[Input]:
     """Tell inputs from outputs, and put the files of a folder in its place."""
     yield from (each for each in found if each.is_variable)
     files = [each for each in found if not each.is_variable]

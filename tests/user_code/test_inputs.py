@@ -15,9 +15,11 @@ import pytest
 from safetensors.numpy import save_file
 
 import flame as library
+from flame.analysis.saved import curve_text
+from flame.store.curve_file import SUFFIX
 from flame.store.rundir import RunDir
 from flame.telemetry.checksums import forget_checksums
-from flame.user_code.inputs import NAME, read_record
+from flame.user_code.inputs import NAME, Input, Record, read_record
 from tests.user_code.conftest import forget_modules, model_of
 
 MODULE = """
@@ -319,6 +321,44 @@ def test_no_mean_has_seeds_with_other_inputs(write, monkeypatch):
     assert "2 that had other contents of `in/scale.txt` than the newest seed" in mixed.notes[0]
     with pytest.warns(UserWarning, match="other contents of"):
         assert rows(1, 2).frame["seeds"].to_list() == [3]
+
+
+def test_curve_files_tell_seeds_with_other_inputs_apart(write, monkeypatch):
+    define("os.getenv('SEED'); os.getenv('NOISE'); return text()")
+
+    def export(seed):
+        monkeypatch.setenv("SEED", str(seed))
+        Path(f"curves/{(run := go_on(seed=seed)).name}{SUFFIX}").write_text(curve_text(RunDir(run)))
+        return run
+
+    def table(*more):
+        found = library.open_runs(["curves", *more]).table(metrics=["time"])
+        return found.frame["seeds"].to_list(), " ".join(found.notes)
+
+    Path("curves").mkdir()
+    export(1), export(2)
+    assert table()[0] == [2]
+    write(0.5)
+    monkeypatch.setenv("SEED", "4")
+    beside = go_on(seed=4, runs="beside").parent
+    assert "2 that had other contents of" in table(beside)[1]
+    monkeypatch.setenv("NOISE", "loud")
+    export(3)
+    seeds, notes = table()
+    assert (seeds, "contents of `$NOISE` and other contents of a file" in notes) == ([1], True)
+    texts = {file: file.read_text() for file in Path("curves").iterdir()}
+    assert not any(word in text for word in ("scale.txt", "loud") for text in texts.values())
+    with monkeypatch.context() as listed:
+        listed.setenv("FLAME_IGNORES", "NOISE,in/scale.txt")
+        assert table()[0] == [3]
+    for file, text in texts.items():  # as those of earlier releases
+        file.write_text(text.replace('"inputs":', '"unknown":'))
+    assert table()[0] == [3]
+
+
+def test_a_name_need_not_be_valid_text(tmp_path):
+    Record({}, [], found := [Input("read", "caf\udce9"), Input("read", "é")]).write(tmp_path)
+    assert read_record(tmp_path).inputs == found
 
 
 def test_an_experiment_computes_again_on_purpose(write):
