@@ -182,4 +182,6 @@ def _differ(one: str | None, other: str | None) -> bool:
 def edited_modules(one: Origin, other: Origin) -> str:
     """Name the files that both have, but with other code."""
     before, after = one.modules or {}, other.modules or {}
-    return ", ".join(f"`{file}`" for file in before if _differ(before[file], after.get(file)))
+    same = [{*pair} for each in (one, other) for pair in each.same_sources.items()]
+    edited = (file for file in before if _differ(before[file], after.get(file)))
+    return ", ".join(f"`{file}`" for file in edited if {before[file], after[file]} not in same)

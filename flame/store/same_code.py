@@ -1,8 +1,8 @@
 """Lets the runs of one script share a row, although its classes have had several digests.
 
-A digest changes when the script moves within its project, and may change with a release. A new run
-records the other digests that its classes have in its folder (`Origin.same_sources`), and so links
-the runs beside it that have any of them.
+A digest changes when the script moves within its project or a module gets annotations, and may
+change with a release. A new run records the other digests that its classes have in its folder
+(`Origin.same_sources`), and so links the runs beside it that have any of them.
 """
 
 from collections.abc import Iterable
@@ -20,8 +20,6 @@ from flame.policies.plugins import outside
 from flame.store.curve_file import SUFFIX
 from flame.store.origin import NAME
 from flame.store.rundir import RunDir, is_run
-from flame.user_code.cell_digests import names_a_copy
-from flame.user_code.code import module_of
 
 
 class SameCode:
@@ -38,9 +36,8 @@ class SameCode:
         return run
 
     def versions(self, run: RunDir) -> list[Condition]:
-        """Return a script's condition under each of its digests; none for any other run."""
-        policies = outside(run.own_condition)
-        own = {each.source for each in policies if names_a_copy(module_of(each.type), each.type)}
+        """Return a condition under each digest of its plug-ins; none if it has no plug-ins."""
+        own = {each.source for each in outside(run.own_condition)}
         if not own or run.changed_files():  # fingerprints need the contents of the files
             return []
         choices = product(*(self._groups.get(source, [source]) for source in own))

@@ -58,9 +58,14 @@ def _script_and_imports() -> dict[str, Module]:
     return read_modules(imports) | {"__main__": Module("__main__", Path(), b"\n".join(cells))}
 
 
+def noted_sources() -> tuple[str, ...]:
+    """Return them with one character for a byte."""
+    return tuple(_SOURCES.values())
+
+
 def named_variables() -> dict[str, str]:
     """Return those of the environment that a source has in quotes or after `$`."""
-    words = _found_in(tuple(_SOURCES.values()))[0]
+    words = _found_in(noted_sources())[0]
     return {name: os.environ[name] for name in sorted(words.intersection(os.environ))}
 
 
@@ -69,7 +74,7 @@ def is_typed(text: str) -> bool:
 
 
 def typed_keys() -> frozenset[str]:
-    return _found_in(tuple(_SOURCES.values()))[1]
+    return _found_in(noted_sources())[1]
 
 
 def mark_of(key: str) -> str:

@@ -19,6 +19,7 @@ If the run was moved, paths that are relative to a module's `__file__` start in 
 import os
 from contextlib import suppress
 from dataclasses import replace
+from functools import lru_cache
 from hashlib import blake2b
 from pathlib import Path
 from typing import Any
@@ -124,6 +125,16 @@ def made_with(run: Path) -> tuple[str, str | None] | None:
         cells = orjson.loads((run / FOLDER / INDEX).read_bytes())["cells"]
         return cells["python"], cells.get("folder")
     return None
+
+
+@lru_cache(1 << 14)
+def digests_in(run: Path) -> frozenset[tuple[str, str]]:
+    """Return a run's plug-ins and modules by name. A study asks before each of its runs."""
+    with suppress(OSError, ValueError, LookupError, TypeError, AttributeError):
+        index = orjson.loads((run / FOLDER / INDEX).read_bytes())
+        modules = ((name, entry["digest"]) for name, entry in index["modules"].items())
+        return frozenset([*index["sources"].items(), *modules])
+    return frozenset()
 
 
 def _read_module(run: Path, name: str, index: dict[str, Any]) -> Module:

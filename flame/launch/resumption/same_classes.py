@@ -1,9 +1,11 @@
-"""Finds the stored runs that have a script's classes under another digest.
+"""Finds the stored runs that have the user's classes under another digest.
 
 A digest counts paths from the script's folder, so it changes when the script moves within its
 project. Another release or Python may give another one too: those up to 0.14 hashed bytecode. So
 the classes of such a run are loaded, if they are trusted, and hashed as today's are. None of their
 functions is called. New runs record the digests that were found, so that tables give all one row.
+
+The same goes for a module that has only got other annotations (`annotated_modules`).
 """
 
 from collections.abc import Iterator
@@ -18,10 +20,12 @@ from flame.store.origin import Origin, origin_of
 from flame.store.rundir import RunDir, named_like_runs
 from flame.store.user_values import other_readable_values
 from flame.system.one_call import one_call, taken_once
+from flame.user_code.annotated_modules import reannotated
+from flame.user_code.cell_digests import names_a_copy
 from flame.user_code.cells import PYTHON, Cells
-from flame.user_code.code import EARLIER_SOURCES, Code, copied_source
+from flame.user_code.code import EARLIER_SOURCES, Code, copied_source, module_of, module_source
 from flame.user_code.project_paths import script_folder
-from flame.user_code.stored import is_trusted, made_with
+from flame.user_code.stored import digests_in, is_trusted, made_with
 
 
 @one_call()
@@ -29,11 +33,14 @@ def note_earlier_sources(condition: Condition, runs: Path) -> None:
     """Let the `Code` of a condition have the other digests of its classes among some runs."""
     with CODE_LOCK:
         code = code_of(condition)
-    if code.cells is None or code.same_sources:
+    if {*code.sources.values()} <= {*code.same_sources.values()}:
         return
 
     def note() -> None:
-        for run in taken_once((_made_otherwise, runs), lambda: [*_made_otherwise(runs)]):
+        others = [*_with_edited_modules(runs, code)]
+        if code.cells is not None:
+            others += taken_once((_made_otherwise, runs), lambda: [*_made_otherwise(runs)])
+        for run in others:
             for its, todays in same_sources(run, code).items():
                 EARLIER_SOURCES[todays].add(its)
 
@@ -41,26 +48,43 @@ def note_earlier_sources(condition: Condition, runs: Path) -> None:
 
 
 def same_sources(run: RunDir, code: Code, *, may_move: bool = True) -> dict[str, str]:
-    """Return today's digest for each other one that the run has of the same class.
+    """Return today's digest for each other one that the run has of the same class or module.
 
     may_move: also if the paths are the same, and only the script is elsewhere.
     """
     with suppress(TelemetryError):
-        stored, today = run.code, Origin(script_values=code.script_values)
-        if not (stored and stored.cells and code.cells and _is_made_otherwise(run)):
+        if (stored := run.code) is None:
             return {}
-        seed, folders = run.condition.seed, [stored.cells.folder or script_folder()]
-        folders += [script_folder()] * may_move
-        others = [(where, its) for where, its in stored.sources.items() if where in code.sources]
-        others = [(where, its) for where, its in others if its != code.sources[where]]
-        if not others or other_readable_values(origin_of(run), today) or not is_trusted(stored):
-            return {}
-        return {
-            its: code.sources[where]
-            for where, its in others
-            if any(_source(stored, where, seed, each) == code.sources[where] for each in folders)
-        }
+        same = reannotated(stored.modules, code.modules)
+        for where, its in stored.sources.items() if same or _is_made_otherwise(run) else ():
+            if (todays := code.sources.get(where, its)) == its:
+                continue
+            if not names_a_copy(module_of(where), where):
+                is_same = bool(same) and module_source(where, its, stored.modules) == todays
+            else:
+                is_same = todays in _sources_of_class(run, where, code, may_move=may_move)
+            same |= {its: todays} if is_same else {}
+        return same
     return {}
+
+
+def _sources_of_class(run: RunDir, where: str, code: Code, *, may_move: bool) -> Iterator[object]:
+    stored, today = run.code, Origin(script_values=code.script_values)
+    if stored and stored.cells and not other_readable_values(origin_of(run), today):
+        folders = [stored.cells.folder or script_folder(), *[script_folder()] * may_move]
+        for folder in folders if is_trusted(stored) else ():
+            yield _source(stored, where, run.condition.seed, folder)
+
+
+def _with_edited_modules(runs: Path, code: Code) -> Iterator[RunDir]:
+    """Yield one run for each version of the code."""
+    now = {name: module.digest for name, module in code.modules.items()}
+    with suppress(OSError):  # whatever needs the folder says so
+        versions = {digests_in(it): it for it in named_like_runs(runs.absolute())} if now else {}
+        for its, path in versions.items():
+            with suppress(TelemetryError):
+                if any(now.get(name, digest) != digest for name, digest in its):
+                    yield RunDir(path)
 
 
 def _made_otherwise(runs: Path) -> Iterator[RunDir]:

@@ -1,0 +1,131 @@
+"""Annotations in a module, and a folder that is named after the clock, cost no run."""
+
+from pathlib import Path
+
+import pytest
+
+import flame as library
+from flame.user_code.annotated_modules import reannotated
+from flame.user_code.modules import Module
+from flame.user_code.output_places import _output_places
+from tests.user_code.conftest import SETTINGS, edit, forget_modules, model_of
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "is_same"),
+    [
+        ("def f(x): return x", "def f(x: int) -> 'int':\n 'Doc.'\n return x", True),
+        ("A = 1\ndef f(): b = 2", "A: int = 1\ndef f(): b: int = 2", True),
+        ("def f(x): ...", "from torch import Tensor\ndef f(x: Tensor): ...", True),
+        ("class A:\n @property\n def f(s): ...", "class A:\n @property\n def f(s) -> A: ...", True),
+        ("def f(x): return 1", "def f(x: int): return 2", False),
+        ("def f(x): ...", "from torch import Tensor\ndef f(x): ...", False),
+        ("class A:\n x = 1", "class A:\n x: int = 1", False),
+        ("class A:\n x: int = 1", "class A:\n x: float = 1", False),
+        ("def f():\n class A:\n  if 1: x = 1", "def f():\n class A:\n  if 1: x: int = 1", False),
+        ("@f.register\ndef g(x: int): ...", "@f.register\ndef g(x: str): ...", False),
+        ("def f(x: int): ...\ng = jit.script(f)", "def f(x): ...\ng = jit.script(f)", False),
+        ("def f(x: A): ...\nget_type_hints(f)", "def f(x: B): ...\nget_type_hints(f)", False),
+    ],
+)
+def test_only_annotations_that_nothing_reads_are_harmless(before, after, is_same):
+    versions = ({"a": Module("a", Path("a.py"), text.encode())} for text in (before, after))
+    assert bool(reannotated(*versions)) == is_same
+
+
+SCRIPT = """
+import flame, task
+class Scripted(task.Mine): ...
+"""
+
+
+@pytest.mark.slow_except("module")
+@pytest.mark.parametrize("place", ["module", "script"])
+def test_runs_from_before_an_annotation_are_kept_and_go_on(project, kernel, monkeypatch, place):
+    def run(seed, rounds=5, runs="runs"):
+        forget_modules(project)
+        task = "task:Mine" if place == "module" else kernel()(SCRIPT).Scripted()
+        settings = SETTINGS | {"stop": {"rounds": rounds}, "method": "method:Late"}
+        condition = library.Condition(task=task, seed=seed, **settings)
+        return library.run(condition, runs=runs, resume=True).path
+
+    monkeypatch.setenv("FLAME_CORES", "1")
+    first = run(1)
+    monkeypatch.setenv("INTERRUPT", "1")
+    cut = run(2)
+    edit("models.py", "def net(width):", "def net(width: int) -> nn.Module:")
+    assert (run(1), run(2)) == (first, cut)
+    run(3)
+    table = library.open_runs().table(metrics=["time"])
+    assert (table.frame["seeds"].to_list(), "code" in " ".join(table.notes)) == ([3], False)
+    assert model_of(longer := run(1, 6)) == model_of(run(1, 6, "fresh"))
+    assert run(1, 6) == longer
+    edit("models.py", "ReLU", "Tanh")
+    assert run(1) != first
+
+
+@pytest.mark.parametrize(
+    ("use", "is_harmless"),
+    [
+        ("torch.save(w, OUT / f'{n}.pt'); OUT.mkdir(parents=True); print('in', OUT)", True),
+        ("os.makedirs(config.OUT); np.save(file=os.path.join(OUT, 'a'), arr=w)", True),
+        ("with open(f'{OUT}/log', 'a') as file: ...\n(OUT / 'a').open(mode='w')", True),
+        ("path = OUT / 'a'; path.write_text('a'); board = SummaryWriter(str(OUT))", True),
+        ("torch.save(w, OUT / 'a'); torch.load(OUT / 'a')", False),
+        ("path = OUT / 'a'; path.exists()", False),
+        ("open(OUT / 'a')", False),
+        ("open(OUT / 'a', 'a+')", False),
+        ("'noisy' in str(OUT)", False),
+        ("seed = write_seed(OUT)", False),
+        ("save(OUT)\ndef save(path): torch.load(path)", False),
+        ("getattr(config, 'OUT')", False),
+        ("from config import OUT as IN", False),
+        ("def fit(folder=OUT): ...", False),
+    ],
+)
+def test_a_variable_counts_unless_all_its_uses_write(use, is_harmless):
+    clock = "STAMP = time.strftime('%H%M'); OUT = Path('out') / STAMP"
+    assert [name in _output_places((clock, use)) for name in ("STAMP", "OUT")] == [is_harmless] * 2
+    assert "OUT" not in _output_places((clock, "OUT = Path('out')", use))
+
+
+PLACE = """
+import time
+from pathlib import Path
+OUT = Path("out") / str(time.time_ns())
+OUT.mkdir(parents=True)
+"""
+SAVING = """
+import flame, method
+
+class Saving(method.Late):
+    def correct_gradient(self, gradient, x, given):
+        (OUT / f"{given.version}.txt").write_text("saved")
+        return gradient
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("start", [PLACE, "from config import OUT"], ids=["script", "module"])
+def test_a_folder_named_after_the_clock_costs_no_run(project, kernel, monkeypatch, flame, start):
+    def run(end="", **more):
+        forget_modules(project)
+        Path("script.py").write_text(text := start + SAVING + end)
+        main = kernel()(f"__file__ = 'script.py'\n{text}")
+        return library.run(library.Condition(method=main.Saving(), **SETTINGS, **more), resume=True)
+
+    monkeypatch.setenv("FLAME_CORES", "1")
+    Path("config.py").write_text(PLACE)
+    if start != PLACE:
+        Path("method.py").write_text("import config\n" + Path("method.py").read_text())
+    first = run().path
+    assert run().path == first
+    monkeypatch.setenv("INTERRUPT", "1")
+    cut = run(seed=7).path
+    forget_modules(project)
+    assert flame("resume", str(cut)).exit_code == 0
+    assert run(seed=7).path == cut
+    assert len([*Path("out").glob("*/4.txt")]) == 2
+    assert library.open_runs().table(metrics=["time"]).frame["seeds"].to_list() == [2]
+    reading = "def afterwards(): return (OUT / '4.txt').read_text()"
+    assert len({first, run(reading).path, run(reading).path}) == 3
