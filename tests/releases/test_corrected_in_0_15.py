@@ -7,6 +7,7 @@ from torch import nn
 import flame
 from flame.store.rundir import RunDir
 from tests.counting.small import condition as counted
+from tests.parity.edits import Edit
 from tests.releases.rewritten import Line, condition, of_release
 
 pytestmark = pytest.mark.slow
@@ -115,3 +116,40 @@ def test_fedrep_with_clipping(tmp_path, method, most, rules):
         task="toy", method=given, clients=2, stop={"rounds": 1}, eval={"held_out": 0.25}
     )
     assert corrections(made, tmp_path) == rules
+
+
+@pytest.mark.parametrize(
+    ("files", "partition", "rules"),
+    [
+        ({"a.csv": "1", "a - Copy.csv": "1", "b.csv": "2"}, "uniform", {"copied_files"}),
+        ({"train/a.csv": "1", "train/b.csv": "1", "test/c.csv": "2"}, "uniform", {"copied_files"}),
+        ({"a.csv": "1", "b.csv": "2"}, "uniform", set()),
+        ({"a.csv": "1", "b.csv": "1"}, {"type": "column", "by": "file"}, set()),
+        ({}, "uniform", set()),
+    ],
+)
+def test_a_copy_among_the_tables_of_a_folder(tmp_path, files, partition, rules):
+    for name, answer in files.items():
+        (file := tmp_path / "rows" / name).parent.mkdir(parents=True, exist_ok=True)
+        file.write_text(f"q,a\nwhat,{answer}\n")
+    task = {"type": "generative", "model": "gpt2", "data": str(tmp_path / "rows")}
+    task |= {"prompt": "q", "answer": "a"}
+    run = flame.run(condition(), runs=tmp_path / "runs")
+    path = of_release(run, "0.14.0", ["checked_by"], task=task, partition=partition)
+    assert RunDir(path).corrections == rules
+
+
+@pytest.mark.parametrize(
+    ("switch", "device", "rules"),
+    [
+        ("cudnn.conv.fp32_precision", "cuda:0", {"tf32_switches"}),
+        ("cudnn.conv.fp32_precision", "cpu", set()),
+        ("cuda.matmul.fp32_precision", "cuda:0", set()),
+    ],
+)
+def test_a_script_that_chose_the_precision_of_convolutions(tmp_path, switch, device, rules):
+    path = of_release(flame.run(condition(), runs=tmp_path), "0.14.0", ["checked_by"])
+    (path / "code").mkdir(exist_ok=True)
+    (path / "code" / "cells.txt").write_text(f"torch.backends.{switch} = 'ieee'\n")
+    Edit(RunDir(path)).set("run_meta", device=device)
+    assert RunDir(path).corrections == rules
