@@ -27,15 +27,20 @@ def printed(command, folder):
     )
 
 
-def test_the_program_prints_its_table(tmp_path):
+def test_the_program_prints_its_table_and_no_warning(tmp_path):
     (tmp_path / "program.py").write_text(BLOCKS["python"])
-    tables = printed("python program.py", tmp_path), BLOCKS["text"]
+    tables = printed("python program.py 2>&1", tmp_path), BLOCKS["text"]
     assert wording(tables[0]) == wording(tables[1])
-    found, shown = ([*map(float, re.findall(f"({NUMBER}) ±", table))] for table in tables)
+    found, shown = (
+        [*map(float, re.findall(r"(-?\d+\.\d+)(?: ±|×? \(-?\d)", table))] for table in tables
+    )
+    assert len(shown) == 4
     for now, written in zip(found, shown, strict=True):
         # On another processor, a seed may reach the target a round later.
         is_accuracy = written < 1
         assert now == pytest.approx(written, abs=0.005 if is_accuracy else 0.1 * written)
+    [lowest_speedup] = re.findall(f"× \\(({NUMBER}),", tables[0])
+    assert float(lowest_speedup) > 2
 
 
 @pytest.mark.slow
