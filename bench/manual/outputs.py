@@ -7,7 +7,7 @@ same words. A shown line is one in a block of `text`, or an indented one that a 
 prints. If the words have changed, it stops: edit the page by hand. Then read the sentences around
 each changed output. With `--check` nothing is written, and the exit code is 1 if a page is stale.
 
-The report on a planted bug in parity.md is left alone, since it needs more than a command.
+The reports on planted bugs in parity.md are left alone, since they need more than a command.
 """
 
 import argparse
@@ -23,7 +23,11 @@ PAGES = WALKTHROUGHS | {
     "fluxtune": Walkthrough(["docs/fluxtune.md"], [], only="no block"),
 }
 QUOTED = {
-    "parity": ["flame run toy --only fwdllm --mode both --no-wait", "flame check kept/*_sim"],
+    "parity": [
+        "flame run toy --only fwdllm --mode both --no-wait",
+        "flame parity runs --rung cohort_sequence --rung residence --rung clock-rate",
+        "flame check kept/*_sim",
+    ],
     "fluxtune": [
         f"FLAME_DATA='{ROOT}/data' '{ROOT}/expt_scripts/run_sequential.sh' --mode both"
         " --only fluxtune --no-wait"
