@@ -25,6 +25,7 @@ hooks: [docs/site/repository_pages.py]
 exclude_docs: |
   /site/
 not_in_nav: |
+  /LICENSE.md
   /examples/starter/
   /studies/*/
   /bench/*/
