@@ -30,6 +30,7 @@ import orjson
 import flame
 from bench.faults import injected_faults
 from flame.config import Condition, World
+from flame.launch.run import RunJob
 from flame.real.processes import fleet
 from flame.runtime.replay import recorded_steps
 from flame.store.rundir import RunDir
@@ -110,9 +111,11 @@ class Study:
                 injected_faults.server,
             )
         try:
-            real = flame.run(
-                condition, World(kind="real", broker=self._broker), runs=self.runs, ui=ui
-            ).path
+            real = (
+                RunJob(condition, World(kind="real", broker=self._broker), runs=self.runs)
+                .make(ui)
+                .path
+            )
         finally:
             os.environ.pop(injected_faults.FAULT, None)
             fleet.worker_main, fleet.server_main = PLAIN_MAINS

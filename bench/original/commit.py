@@ -8,6 +8,7 @@ updates. The server's time counts only for `original-cpu`. Evaluations are timed
 """
 
 import sys
+from pathlib import Path
 from statistics import fmean
 from tempfile import TemporaryDirectory
 from time import process_time
@@ -15,8 +16,9 @@ from time import process_time
 import flame
 from flame.config.experiments import load
 from flame.core.compute import Evaluate, Work
+from flame.launch.run import RunJob
 from flame.launch.ui import Ui
-from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 from flame.store.rundir import RunDir
 
 TIMED_ROWS, TEST_ROWS = 64, 7600
@@ -62,18 +64,18 @@ class InTurn(Ui):
 
 
 def main(commits=4):
-    literal = Learner(fluxtune("original", rows=TIMED_ROWS))
+    literal = open_learner(fluxtune("original", rows=TIMED_ROWS))
     short = fluxtune("original-cpu", every=0)
     short = short.model_copy(update={"stop": short.stop.model_copy(update={"rounds": commits})})
     timer = InTurn(literal)
     with TemporaryDirectory() as runs:
-        run = flame.run(short, flame.World(blobs="none"), runs=runs, ui=timer)
+        run = RunJob(short, flame.World(blobs="none"), runs=Path(runs)).make(timer)
         work = RunDir(run.path).telemetry.frame("trainer_round")
     updates, gradients = work.height / commits, work.n_unique(["trainer", "version"]) / commits
     fast_s, literal_s = fmean(timer.commits_s), updates * fmean(timer.updates_s)
     print(f"a commit has {updates:.0f} updates and {gradients:.0f} gradients")
     print(f"training: {fast_s:.1f} against {literal_s:.0f} s, {literal_s / fast_s:.0f} times less")
-    fast_s += evaluation_s(Learner(fluxtune("original-cpu", rows=TIMED_ROWS)), "original-cpu")
+    fast_s += evaluation_s(open_learner(fluxtune("original-cpu", rows=TIMED_ROWS)), "original-cpu")
     literal_s += evaluation_s(literal, "original")
     print(
         f"with evaluation: {fast_s:.1f} against {literal_s:.0f} s, {literal_s / fast_s:.0f} times"

@@ -15,6 +15,7 @@ from numpy.typing import NDArray
 
 from bench.original.slopes import condition_of
 from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 from flame.tasks.kernels import CANDIDATES
 from flame.vectors import Vector, norm, vector
 
@@ -32,8 +33,8 @@ def timed_gradient(learner: Learner, rows: NDArray[np.int64]) -> tuple[Vector, f
 
 def main(kernels: str) -> None:
     condition = condition_of("original-cpu", "fwdllm", "kernels=plain")
-    plain = Learner(condition)
-    fast = Learner(condition_of("original-cpu", "fwdllm", f"kernels={kernels}"))
+    plain = open_learner(condition)
+    fast = open_learner(condition_of("original-cpu", "fwdllm", f"kernels={kernels}"))
     first, *bins = (condition.method.bin(plain.task, node, 0) for node in condition.nodes)
     for learner in (plain, fast):
         timed_gradient(learner, first)  # the first gradient prepares the weights

@@ -21,7 +21,7 @@ from torch.nn.utils import parameters_to_vector
 
 import flame
 from flame.methods.forward_gradient.estimators import CentralDifference
-from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 
 MODEL = "HuggingFaceTB/SmolLM2-135M-Instruct"
 KERNELS = ("float32", "bfloat16", "int16")
@@ -33,7 +33,9 @@ CORPUS = Path(__file__).parents[2] / "data" / "r8" / "r8_corpus.parquet"
 def open_task(texts, kernels):
     task = flame.Generative(model=MODEL, data=str(texts), text="text", tokens=TOKENS)
     sizes = {"clients": 1, "buffer_size": 1, "concurrency": 1, "stop": {"rounds": 1}}
-    return Learner(flame.Condition(task=task, method="local_sgd", kernels=kernels, **sizes)).task
+    return open_learner(
+        flame.Condition(task=task, method="local_sgd", kernels=kernels, **sizes)
+    ).task
 
 
 def rounding_errors(tasks, rows):

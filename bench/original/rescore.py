@@ -13,7 +13,7 @@ import torch
 from flame.config.plug_in_code import with_its_code
 from flame.core.compute import Evaluated
 from flame.launch.results.exporting import open_trained
-from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 from flame.store.rundir import RunDir
 
 
@@ -23,7 +23,7 @@ def rescore(run: Path, rows: int | None, threads: int = 1) -> Evaluated:
     with with_its_code(RunDir(run).runnable) as condition:
         evaluation = condition.eval.model_copy(update={"rows": rows})
         changed = condition.model_copy(update={"eval": evaluation, "threads": threads})
-        learner = Learner(changed, hosted=())
+        learner = open_learner(changed, hosted=())
     with learner.threads():
         return learner.task.evaluate(weights)
 

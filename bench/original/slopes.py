@@ -19,7 +19,7 @@ from flame.config.layers import Patch
 from flame.launch.preflight.flags import FIELDS, patches
 from flame.methods.forward_gradient.estimators import ForwardAd, FromGradient
 from flame.methods.forward_gradient.perturb.noise import directions
-from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 from flame.vectors import norm, vector
 
 TOLERANCE = 1e-4
@@ -35,7 +35,7 @@ def condition_of(run_set: str, baseline: str, *settings: str) -> flame.Condition
 def exact(bins: int = 2, probes: int = 3) -> bool:
     """Compare slopes in float32, at weights as far from the start as a long run's."""
     condition = condition_of("original-cpu", "fluxtune", "kernels=plain")
-    learner, gaps = Learner(condition), []
+    learner, gaps = open_learner(condition), []
     start = vector(learner.facts.init["theta"])
     theta = start + np.float32(0.02) * directions(0, 1, start.size, "gaussian16")[0]
     for number in range(bins):

@@ -2,6 +2,7 @@
 
 import json
 import tempfile
+from pathlib import Path
 
 from safetensors.torch import load_file
 
@@ -9,6 +10,7 @@ import flame
 from bench.peers.job import Job
 from bench.peers.task import Benchmark
 from flame.core.progress import Progress
+from flame.launch.run import RunJob
 from flame.launch.ui import Ui
 
 WORLDS = {
@@ -56,7 +58,7 @@ def condition_of(job: Job) -> flame.Condition:
 def main(job: Job) -> None:
     """Train."""
     world = WORLDS[job.entry]
-    run = flame.run(condition_of(job), world, runs=tempfile.mkdtemp(), ui=Timer(job))
+    run = RunJob(condition_of(job), world, runs=Path(tempfile.mkdtemp())).make(Timer(job))
     assert run.verdict == "COMPLETED", run.reason
     if world.executor == "stacked":
         counts = json.loads(run.frame("step_timing")["counts"][-1])

@@ -16,7 +16,7 @@ from torch import nn
 
 import flame
 from flame.core.compute import Evaluate
-from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 
 TRAINED, TESTED, BATCH = 48, 16, 10
 MODELS = {
@@ -70,7 +70,7 @@ def plain_loop(task: Noise) -> Callable[[], object]:
 
 def with_flame(task: Noise, clients: int) -> Callable[[], object]:
     settings = {"clients": clients, "eval": {"held_out": 0.25}, "stop": {"rounds": 1}}
-    learner = Learner(flame.Condition(task=task, baseline="fedavg_ft", **settings))
+    learner = open_learner(flame.Condition(task=task, baseline="fedavg_ft", **settings))
     return lambda: learner.run(Evaluate(1, dict(learner.facts.init)))
 
 

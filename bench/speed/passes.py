@@ -13,7 +13,7 @@ from torch.utils._python_dispatch import TorchDispatchMode
 
 import flame
 from flame.core.compute import Work, Worked
-from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 from flame.vectors import distance, norm, vector
 
 ADAPTERS = {"type": "adapter", "width": 48, "activation": "relu", "reads": "layer_norm"}
@@ -42,7 +42,7 @@ def main() -> None:
         method = {"estimator": {"type": "central_difference", "chunk": chunk}}
         sizes = {"clients": 100, "stop": {"cycles": 1}, "kernels": "plain"}
         condition = flame.Condition(task=task, baseline="fluxtune", method=method, **sizes)
-        learner = Learner(condition, task=opened)
+        learner = open_learner(condition, task=opened)
         opened = learner.task
         with Count() as count:
             worked = learner.run(Work("t00", 0, 0, 1, dict(learner.facts.init)))

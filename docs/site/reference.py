@@ -129,7 +129,7 @@ INTERFACES = {
 NOT_SHOWN = ("TorchMethod", "Surrogate", "Executor")
 """`Algorithm` does all that the first does, the second is for benchmarks, and the functions of the
 third take flame's own classes."""
-PASSED_BY_FLAME = {"run": ("ui", "parent", "order", "for_sweep"), "twin": ("ui",)}
+PASSED_BY_FLAME = {"twin": ("ui",)}
 INTERNAL = "called by flame"
 """Marks what isn't for users: one function by its docstring, or all that follow by a comment."""
 ANNOTATED = re.compile(r"Annotated\[([^,\[\]]+),.*?\)\]")

@@ -19,7 +19,7 @@ from flame.launch.run import Run, run
 from flame.launch.twin import needs_twin, twin
 from flame.store.files.changed_globals import note_changed_globals
 from flame.store.rundir import RunDir
-from flame.system.short_errors import with_short_errors
+from flame.system.short_errors import ShortErrors
 from flame.user_code.code import script_globals
 from flame.user_code.modules import file_of, is_users
 
@@ -100,7 +100,7 @@ class Runner:
         return twin(real.path, world)
 
 
-@with_short_errors
+@ShortErrors()
 def pair(
     condition: Condition,
     *,

@@ -18,18 +18,20 @@ from flame.launch.policy_guards import draw_guard
 from flame.launch.preflight.preparing import PreparedRun
 from flame.launch.preflight.trial.counting import form_counter
 from flame.launch.ui import Ui, warn_of_run
+from flame.roles.server import ServerRole
 from flame.runtime.assembly import Roles
 from flame.runtime.compute.cluster import Ray, inputs_of
 from flame.runtime.compute.executors import Executor
 from flame.runtime.compute.external import executor_class
 from flame.runtime.compute.latency import latency_of
 from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 from flame.runtime.compute.meter import Meter
 from flame.runtime.compute.reusing import ReusingExecutor
 from flame.runtime.compute.sizing import combining_here, local_executor
 from flame.runtime.compute.stacked import why_alone
 from flame.runtime.late_digests import LateDigests, gains_by_late_digests
-from flame.runtime.simulation import SimulationState
+from flame.runtime.simulation import Simulation, SimulationState
 from flame.runtime.storage.checkpoint import Checkpoint, keeper
 from flame.runtime.storage.client_models import ClientModelFiles
 from flame.runtime.storage.run_files import (
@@ -47,7 +49,7 @@ from flame.store.rundir import RunDir, Verdict
 from flame.system.ceilings import Ceilings
 from flame.system.tracebacks import CRASHES, describe_error
 from flame.system.warning import inform
-from flame.telemetry.records import AggEval, AggRound, Record, StepTiming
+from flame.telemetry.records import AggEval, AggRound, StepTiming
 
 SAMPLE_S = 0.25
 """Seconds between two measurements of a simulation's CPU and memory."""
@@ -79,10 +81,21 @@ def simulate(
     watcher = _Watcher(
         ui, Ceilings(condition.stop.wall_s, condition.stop.cpu_s), asked, earlier_cycles
     )
+    kept = checkpoint.state if checkpoint else None
     try:
-        kept = checkpoint.state if checkpoint else None
         with closing(run_files):
-            verdict = _run_simulation(path, run_files, prepared, watcher, kept)
+            watcher.cpu = CpuLog(path, goes_on=kept is not None)
+            roles = _roles(path, prepared, kept)
+            with closing(_executor(path, prepared)) as executor:
+                simulation = _driver(path, prepared, roles, executor, run_files, watcher)
+                outcome = simulation.run(kept)
+                counts = executor.counts()
+                watcher.cpu.write()  # while the processes of its pool still exist
+            timing = StepTiming("loop", outcome.wall_s, counts, asleep_s=outcome.asleep_s)
+            for record in filter(None, [timing, watcher.meter.report()]):
+                run_files.sink.write(SERVER, outcome.now, None, record)
+            _write_results(path, learner, roles.server, simulation)
+            verdict = verdict_of(roles.server, outcome.verdict, outcome.reason, outcome.wall_s)
     except Exception as error:  # write the reason into the run's directory
         _keep_error(path, "".join(format_exception(error)), error)
         verdict = Verdict("CRASH", describe_error(error))
@@ -94,69 +107,69 @@ def simulate(
     return verdict
 
 
+def _roles(path: Path, prepared: PreparedRun, kept: SimulationState | None) -> Roles:
+    condition, learner, facts = prepared.condition, prepared.learner, prepared.learner.facts
+    roles = (
+        Roles(kept.server, kept.clients) if kept else Roles.new(condition, prepared.world, facts)
+    )
+    if counter := form_counter(condition, facts.work, lambda: learner, path):
+        roles.server.count_with(counter)
+    return roles
+
+
+def _executor(path: Path, prepared: PreparedRun) -> Executor:
+    world, notes = prepared.world, prepared.notes
+    executor = executor_of(path, prepared.condition, world, prepared.learner)
+    if notes and notes.jobs and world.executor is None:  # another may give other bits
+        return ReusingExecutor(executor, notes.results)
+    return executor
+
+
+def _driver(
+    path: Path,
+    prepared: PreparedRun,
+    roles: Roles,
+    executor: Executor,
+    run_files: RunFiles,
+    watcher: "_Watcher",
+) -> Simulation:
+    condition, world, learner = prepared.condition, prepared.world, prepared.learner
+    audit = None
+    if learner.facts.work is not None and learner.facts.work.is_audited:
+        from flame.counting.audit import Auditor  # imports torch
+
+        audit = Auditor(path, learner, roles.server).follow
+    return roles.simulation(
+        path,
+        executor,
+        run_files.journal,
+        run_files.sink,
+        watcher=watcher,
+        keep=keeper(path, run_files, world, condition.stop.rounds, lambda: watcher.is_stopping),
+        latency=latency_of(world),
+        wire_roundtrip=world.wire == "roundtrip",
+        spill=Spill(path),
+        models=ClientModelFiles(path, world) if condition.method.has_personal_models else None,
+        audit=audit,
+        guard=draw_guard(condition),
+        late=LateDigests() if gains_by_late_digests(roles.server) else None,
+    )
+
+
+def _write_results(path: Path, learner: Learner, server: ServerRole, ended: Simulation) -> None:
+    """Write the errors of failed computations, and the last models."""
+    if failures := [each for each in ended.failures if each.traceback]:
+        _keep_error(path, "".join(each.traceback for each in failures), failures[0].raised)
+    write_model(path, learner.facts, server.model.weights, server.accountant, server.model.state)
+    if ended.models is not None:
+        ended.models.finish(server.roster)
+
+
 def _keep_error(path: Path, traceback: str, error: Exception | None) -> None:
     if error is not None:
         CRASHES.get([]).append(error)
     (path / "logs").mkdir(exist_ok=True)
     (path / "logs" / "sim.log").write_text(traceback, encoding="utf-8")
-
-
-def _run_simulation(
-    path: Path,
-    run_files: RunFiles,
-    prepared: PreparedRun,
-    watcher: "_Watcher",
-    kept: SimulationState | None,
-) -> Verdict:
-    condition, world, learner = prepared.condition, prepared.world, prepared.learner
-    facts = learner.facts
-    watcher.cpu = CpuLog(path, goes_on=kept is not None)
-    roles = Roles(kept.server, kept.clients) if kept else Roles.new(condition, world, facts)
-    if counter := form_counter(condition, facts.work, lambda: learner, path):
-        roles.server.count_with(counter)
-    executor = executor_of(path, condition, world, learner)
-    notes = prepared.notes
-    if notes and notes.jobs and world.executor is None:  # another may give other bits
-        executor = ReusingExecutor(executor, notes.results)
-    models = ClientModelFiles(path, world) if condition.method.has_personal_models else None
-    audit = None
-    if facts.work is not None and facts.work.is_audited:
-        from flame.counting.audit import Auditor  # imports torch
-
-        audit = Auditor(path, learner, roles.server).follow
-    with closing(executor):
-        simulation = roles.simulation(
-            path,
-            executor,
-            run_files.journal,
-            run_files.sink,
-            watcher=watcher,
-            keep=keeper(path, run_files, world, condition.stop.rounds, lambda: watcher.is_stopping),
-            latency=latency_of(world),
-            wire_roundtrip=world.wire == "roundtrip",
-            spill=Spill(path),
-            models=models,
-            audit=audit,
-            guard=draw_guard(condition),
-            late=LateDigests() if gains_by_late_digests(roles.server) else None,
-        )
-        outcome = simulation.resume(kept) if kept else simulation.run()
-        counts = executor.counts()
-        watcher.cpu.write()  # while the processes of its pool still exist
-    if failures := [each for each in simulation.failures if each.traceback]:
-        _keep_error(path, "".join(each.traceback for each in failures), failures[0].raised)
-    records: list[Record | None] = [
-        StepTiming("loop", outcome.wall_s, counts, asleep_s=outcome.asleep_s),
-        watcher.meter.report(),
-    ]
-    for record in [each for each in records if each is not None]:
-        run_files.sink.write("aggregator", outcome.now, None, record)
-    server = roles.server
-    model = server.model
-    write_model(path, facts, model.weights, server.accountant, model.state)
-    if models is not None:
-        models.finish(server.roster)
-    return verdict_of(server, outcome.verdict, outcome.reason, outcome.wall_s)
 
 
 def _record_host(path: Path, here: Learner, name: str, host: Host, fallbacks: list[str]) -> None:
@@ -184,7 +197,7 @@ def _why_not_stacked(condition: Condition, world: World, learner: Learner) -> st
 def executor_of(path: Path, condition: Condition, world: World, learner: Learner) -> Executor:
     """Return what computes. An external executor gets a function that creates a learner."""
     make = partial(
-        Learner,
+        open_learner,
         condition,
         prefix_cache=world.prefix_cache,
         device=world.device,

@@ -167,7 +167,7 @@ class Simulation:
             )
         self._watcher = watcher
         self._keep, self._audit, self._guard = keep, audit, guard
-        self._spill, self._models = spill or Spill(), models
+        self._spill, self.models = spill or Spill(), models
         is_large = server.model.weights["theta"].nbytes >= SMALLEST
         self._held = HeldWeights(server.condition, clients) if is_large else None
         self._wire_roundtrip, self._ties, self._latency = (
@@ -194,19 +194,43 @@ class Simulation:
         """Simulated time in ns since ready."""
         return self._now
 
-    def run(self) -> Outcome:
-        """Simulate to the end.
+    def run(self, kept: SimulationState | None = None) -> Outcome:
+        """Simulate to the end, from the start or from a stored state.
 
         Raises IllegalEvent, with step and time, if a state machine got an event that it can't
         handle.
         """
-        self.start()
-        return self._loop()
+        if kept is None:
+            self.start()
+        else:
+            self.resume(kept)
+        clock, begun = ProcessorClock(), perf_counter()
+        try:
+            with _rare_gc():
+                while self.advance():
+                    pass
+        finally:
+            self._catch_up()
+        own_s, awake = perf_counter() - begun - self._awaited_s, clock.lap()
+        wall = perf_counter() - self._started
+        if self._ended is None:
+            raise RuntimeError(
+                f"no events are left, but the run hasn't ended: {self._server.describe()}"
+            )
+        asleep_s = None if awake is None else max(0.0, own_s - sum(awake))
+        verdict, reason = self._ended.verdict, self._ended.reason
+        return Outcome(verdict, reason, self._now, wall, self._journal.seq, asleep_s)
 
     def start(self) -> None:
         """Start the run."""
         self._started = perf_counter()
         self._step(SERVER, Started())
+
+    def resume(self, state: SimulationState) -> None:
+        """Take a stored state. The simulation must have been created with its machines."""
+        self._heap, self._soon, self._cancelled = state.heap, state.soon, state.cancelled
+        self._serial, self._now = state.serial, state.now
+        self._started = perf_counter() - state.elapsed_s
 
     def advance(self) -> bool:
         """Handle the next entry. Returns False if the run has ended."""
@@ -238,38 +262,6 @@ class Simulation:
             self._serial,
             self._now,
             elapsed,
-        )
-
-    def resume(self, state: SimulationState) -> Outcome:
-        """Continue from a stored state to the end. The simulation must have been created with its
-        machines.
-        """
-        self._heap, self._soon, self._cancelled = state.heap, state.soon, state.cancelled
-        self._serial, self._now = state.serial, state.now
-        self._started = perf_counter() - state.elapsed_s
-        return self._loop()
-
-    def _loop(self) -> Outcome:
-        clock, begun = ProcessorClock(), perf_counter()
-        try:
-            with _rare_gc():
-                while self.advance():
-                    pass
-        finally:
-            self._catch_up()
-        own_s, awake = perf_counter() - begun - self._awaited_s, clock.lap()
-        wall = perf_counter() - self._started
-        if self._ended is None:
-            raise RuntimeError(
-                f"no events are left, but the run hasn't ended: {self._server.describe()}"
-            )
-        return Outcome(
-            self._ended.verdict,
-            self._ended.reason,
-            self._now,
-            wall,
-            self._journal.seq,
-            None if awake is None else max(0.0, own_s - sum(awake)),
         )
 
     def _catch_up(self) -> None:
@@ -399,9 +391,9 @@ class Simulation:
         if self._audit is not None:
             self._audit(job.number, job.task, finished.result)
         done = ComputeDone(job.number, self._spill.result(node, finished.result))
-        if self._models is not None:
-            self._models.keep(node, done)
-            self._models.prune(self._server.roster)
+        if self.models is not None:
+            self.models.keep(node, done)
+            self.models.prune(self._server.roster)
         return done
 
     def schedule(self, at: int, node: str, entry: Event | Computation, tie: float = 0.0) -> None:

@@ -1,8 +1,8 @@
 """`flame.experiment`: several algorithms and seeds from Python, side by side and perhaps tuned."""
 
 import warnings
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from functools import partial
 from inspect import Signature, signature
 from itertools import islice
@@ -20,7 +20,7 @@ from flame.config.checks.namesakes import check_namesakes
 from flame.config.condition import Condition
 from flame.config.experiments import Resolved
 from flame.config.files.sweeps import Point, limit_runs
-from flame.config.files.tune import parse_tune
+from flame.config.files.tune import Search, parse_tune
 from flame.config.fingerprint import run_fp
 from flame.config.layers import NOTHING
 from flame.config.world import World
@@ -29,7 +29,7 @@ from flame.errors import ComparisonWarning, ConfigError, plain_values, without_f
 from flame.launch.bad_endings import log_endings
 from flame.launch.preflight.checks.audit import warn_of_classes
 from flame.launch.preflight.checks.before_run import check_possible
-from flame.launch.results.notebook import count_runs, default_ui
+from flame.launch.results.notebook import default_ui, run_counter
 from flame.launch.resumption.decision import UNCHANGED
 from flame.launch.ui import Ui
 from flame.study import study
@@ -38,7 +38,7 @@ from flame.study.planned_runs import PlannedRun, RunBatch, trial_arms, with_unco
 from flame.study.relay import Relay, Report
 from flame.system.one_call import one_call
 from flame.system.quoting import name_part
-from flame.system.short_errors import with_short_errors
+from flame.system.short_errors import ShortErrors
 from flame.system.warning import Notice, heard_by, inform, kind_of, tell, warn_user
 from flame.tasks.generators import keep_generators
 from flame.tasks.grad_mode import with_gradients
@@ -51,12 +51,6 @@ else:
     ConditionArguments = dict
 
 
-@with_short_errors
-@keep_generators()
-@with_gradients()
-@heard_by(tell, kind_of)  # the runs are alike
-@one_call()
-@without_flags()
 def experiment(
     algorithms: Sequence[Any],
     *,
@@ -89,51 +83,75 @@ def experiment(
     Raises ConfigError for an invalid setting, and if a run has crashed or was stopped; the others
     are finished first. Ctrl-C and TERM act as in `flame.run`.
     """
-    world = as_world(world)
+    with ShortErrors(), _called_by_script():
+        world, folder, ui = as_world(world), Path(runs), _ScriptUi()
+        algorithms, seeds = _listed(algorithms, seeds)
+        shared = ConditionArguments(**settings)  # Jedi completes what this call takes
+        every = [arguments_of(each, shared) for each in algorithms]
+        name = name_part(run_set).replace("_", "-")
+
+        def arms_at(points: Sequence[Point]) -> list[PlannedRun]:
+            return [
+                PlannedRun({}, _resolved(name, arguments, point, seed), is_reported=True)
+                for arguments, point in zip(every, points, strict=True)
+                for seed in seeds
+            ]
+
+        with among_seeds(len(seeds)):
+            arms = arms_at([{}] * len(every))
+            _check(arms, world)
+            _check_shared([arm.resolved for arm in arms[:: len(seeds)]], algorithms, shared)
+            if tune is not None:
+                searches = _searches(tune, arms[:: len(seeds)], every, seeds)
+                chosen = study.tune(
+                    searches, world, folder, ui, resume=resume, rerun_outdated=rerun_outdated
+                )
+                for doubt in joined_doubts(winner for _, winner in chosen):
+                    warn_user(doubt, ComparisonWarning)
+                arms = arms_at([point for point, _ in chosen])
+            batch = RunBatch(arms, world, folder, rerun_outdated, resume=resume)
+            study.finish([batch], ui)
+        if kept := sum(arm.decision.action == "keep" for arm in ui.arms):
+            line = f"flame kept {kept} of {len(ui.arms)} runs from `{folder}`, which {UNCHANGED}"
+            inform(with_uncompared_of(line, ui.arms))
+        batch.check_finished()
+        log_endings([arm.done for arm in arms if arm.done])
+        return in_given_order([arm.done.path for arm in arms if arm.done])
+
+
+@contextmanager
+def _called_by_script() -> Iterator[None]:
+    """Leave the script its generators and its mode of torch, and say each kind of warning once."""
+    with keep_generators(), with_gradients(), heard_by(tell, kind_of), one_call(), without_flags():
+        yield
+
+
+def _listed(algorithms: Any, seeds: Iterable[int]) -> tuple[list[Any], list[int]]:
     if isinstance(algorithms, str | Mapping | BaseModel) or not isinstance(algorithms, Iterable):
         algorithms = [algorithms]
     if not isinstance(seeds, Iterable):
         raise ConfigError(f"`seeds` is `{seeds}`", "give a list, such as `seeds=[1, 2, 3]`")
-    shared = ConditionArguments(**settings)  # Jedi completes what this call takes
     algorithms, seeds = [*algorithms], [*islice(seeds, MAX_RUNS + 1)]
     limit_runs("flame.experiment", len(algorithms) * len(seeds))
-    every = [arguments_of(each, shared) for each in algorithms]
-    name, folder = name_part(run_set).replace("_", "-"), Path(runs)
-    ui = _ScriptUi()
+    return algorithms, seeds
 
-    def arms_at(points: Sequence[Point]) -> list[PlannedRun]:
-        return [
-            PlannedRun({}, _resolved(name, arguments, point, seed), is_reported=True)
-            for arguments, point in zip(every, points, strict=True)
-            for seed in seeds
-        ]
 
-    with among_seeds(len(seeds)):
-        arms = arms_at([{}] * len(every))
-        _check(arms, world)
-        _check_shared([arm.resolved for arm in arms[:: len(seeds)]], algorithms, shared)
-        if tune is not None:
-            names = [arm.condition.name for arm in arms[:: len(seeds)]]
-            section = parse_tune(as_lists(plain_values(tune)), names, "tune")
-            section = section.reporting(seeds, is_one_job=len(seeds) == 1)
-            searches = [
-                section.search(name, baseline, partial(condition_at, arguments))
-                for baseline, arguments in zip(names, every, strict=True)
-            ]
-            _check([arm for search in searches for arm in trial_arms(search)], World())
-            chosen = study.tune(
-                searches, world, folder, ui, resume=resume, rerun_outdated=rerun_outdated
-            )
-            for doubt in joined_doubts(winner for _, winner in chosen):
-                warn_user(doubt, ComparisonWarning)
-            arms = arms_at([point for point, _ in chosen])
-        study.finish([batch := RunBatch(arms, world, folder, rerun_outdated, resume=resume)], ui)
-    if kept := sum(arm.decision.action == "keep" for arm in ui.arms):
-        line = f"flame kept {kept} of {len(ui.arms)} runs from `{folder}`, which {UNCHANGED}"
-        inform(with_uncompared_of(line, ui.arms))
-    batch.check_finished()
-    log_endings([arm.done for arm in arms if arm.done])
-    return in_given_order([arm.done.path for arm in arms if arm.done])
+def _searches(
+    tune: Mapping[str, Any],
+    arms: Sequence[PlannedRun],
+    every: Sequence[Mapping[str, Any]],
+    seeds: Sequence[int],
+) -> list[Search]:
+    """Return the grid of each algorithm. arms, every: one run and the arguments of each."""
+    names = [arm.condition.name for arm in arms]
+    section = parse_tune(as_lists(plain_values(tune)), names, "tune")
+    section = section.reporting(seeds, is_one_job=len(seeds) == 1)
+    searches = [
+        section.search(arm.resolved.run_set, arm.condition.name, partial(condition_at, arguments))
+        for arm, arguments in zip(arms, every, strict=True)
+    ]
+    _check([arm for search in searches for arm in trial_arms(search)], World())
+    return searches
 
 
 def _signature() -> Signature:
@@ -212,12 +230,15 @@ class _ScriptUi(study.StudyUi):
     def display(self, arm: PlannedRun, *, is_here: bool) -> Ui:
         return default_ui(arm.condition) if is_here else self._relayed
 
-    def follow(self, batch: RunBatch, ended: Iterable[PlannedRun]) -> bool:
-        total, relayed = len(batch.waiting), self._relayed.warnings
-        for _ in count_runs(ended, total) if total > 1 else ended:
-            while relayed:  # here, since only this thread has the user's line below it
-                tell(relayed.pop(0))
-        return True
+    @contextmanager
+    def following(self, batch: RunBatch) -> Iterator[None]:
+        self._count_run = run_counter(len(batch.waiting))
+        yield
+
+    def ended(self, batch: RunBatch, arm: PlannedRun) -> None:
+        self._count_run()
+        while self._relayed.warnings:  # here, since only this thread has the user's line below it
+            tell(self._relayed.warnings.pop(0))
 
 
 class _Warnings(Ui):

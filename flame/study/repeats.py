@@ -18,6 +18,7 @@ from flame.launch.lifecycle import run_set_of
 from flame.launch.preflight.estimates.measure import machine, measure
 from flame.launch.preflight.estimates.memory import bytes_held, room_for_runs
 from flame.launch.repeat import judge, simulate_again, world_for
+from flame.launch.results.live.following import Log
 from flame.launch.ui import Ui
 from flame.store.arms import arm_of, is_finished, is_whole
 from flame.store.files.repeats import RepeatedArm, repeated_arm
@@ -44,7 +45,7 @@ class RepeatJob(QueuedRun):
 
     outdated: Sequence[Path]
 
-    def run_here(self, ui: Ui | None = None) -> Run:
+    def make(self, ui: Ui | None = None, log: Log = None) -> Run:
         return simulate_again(RunDir(self.outdated[0]), self.world, self.runs, ui or Ui())
 
 

@@ -6,20 +6,15 @@ from contextlib import ExitStack, closing
 from contextvars import copy_context
 from dataclasses import dataclass, replace
 from itertools import islice
-from pathlib import Path
 from time import sleep
 from typing import Protocol
 
-from flame.config.condition import Condition
-from flame.config.world import World
 from flame.errors import ConfigError
 from flame.launch.folder.asking import LOOK_S, StopRequest, keeping_signals
 from flame.launch.folder.signals import on_signals
 from flame.launch.preflight.preparing import sharing_trials, with_scripts_precision
 from flame.launch.preflight.trial.notes import TrialNotes
-from flame.launch.resumption.decision import Decision
-from flame.launch.resumption.reuse import reuse
-from flame.launch.run import Run, launching, run, start
+from flame.launch.run import Run, RunJob
 from flame.launch.ui import Ui
 from flame.study.relay import Report
 
@@ -29,21 +24,12 @@ KILLED = "its process was killed"
 
 
 @dataclass(frozen=True, slots=True)
-class QueuedRun:
-    """The arguments of `flame.run`.
+class QueuedRun(RunJob):
+    """A run that another process may make.
 
-    decision: to go on with a run that the launcher has claimed.
     trials: those that the launcher has made of it, as in `SharedTrials`.
     """
 
-    condition: Condition
-    world: World
-    run_set: str
-    runs: Path
-    resume: bool = False
-    rerun_outdated: bool = False
-    for_sweep: bool = False
-    decision: Decision | None = None
     trials: Mapping[str, TrialNotes] | None = None
 
     def run(self, ui: Ui) -> Run:
@@ -51,24 +37,7 @@ class QueuedRun:
         with keeping_signals(), ExitStack() as sharing:
             if self.trials:
                 sharing.enter_context(sharing_trials()).notes.update(self.trials)
-            return self.run_here(ui)
-
-    def run_here(self, ui: Ui | None = None) -> Run:
-        """Make the run as a user's program would."""
-        if self.decision is not None:
-            with launching(self.condition, self.world, ui) as launch:
-                reused = reuse(launch, self.decision, for_sweep=self.for_sweep)
-                return reused or start(launch, self.run_set, self.runs, for_sweep=self.for_sweep)
-        return run(
-            self.condition,
-            self.world,
-            run_set=self.run_set,
-            runs=self.runs,
-            ui=ui,
-            resume=self.resume,
-            rerun_outdated=self.rerun_outdated,
-            for_sweep=self.for_sweep,
-        )
+            return self.make(ui)
 
 
 class NotBegun(Exception):

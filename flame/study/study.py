@@ -5,14 +5,14 @@
     3. Make the missing runs: in this process, in several, or on a cluster. Other jobs with the same
        command take their share (`turns`).
 
-`tune` does that for grids, and records their winners. Nothing here prints or asks: a `StudyUi`
-does. Only pairs are made elsewhere (`flame.launch.pair`).
+`tune` does that for grids, and records their winners. Nothing here prints or asks: the study calls
+a `StudyUi` for that. Only pairs are made elsewhere (`flame.launch.pair`).
 """
 
 import os
 from collections import Counter, defaultdict
-from collections.abc import Callable, Generator, Iterable, Sequence
-from contextlib import closing, nullcontext, suppress
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import AbstractContextManager, closing, contextmanager, nullcontext, suppress
 from dataclasses import replace
 from itertools import chain, product, takewhile
 from pathlib import Path
@@ -45,6 +45,7 @@ from flame.study.relay import Relay
 from flame.study.run_queue import End, RunHost, RunQueue, describe_failure
 from flame.study.turns import ArmTurns
 from flame.system.one_call import one_call
+from flame.system.short_errors import ShortErrors
 from flame.system.tracebacks import CRASHES
 from flame.system.warning import Notice, heard_by, tell, warn_user
 from flame.tasks.task import TaskWarning
@@ -90,20 +91,26 @@ class StudyUi:
         """Return what follows one run. is_here: it is made in this process."""
         return Ui()
 
-    def follow(self, batch: RunBatch, ended: Iterable[PlannedRun]) -> bool:
-        """Take each arm when its run has ended. Returns whether the next batch may start."""
-        return not [arm for arm in ended if not arm.well]
+    def following(self, batch: RunBatch) -> AbstractContextManager[None]:
+        """Return what is entered while the missing runs of a batch are made."""
+        return nullcontext()
+
+    def ended(self, batch: RunBatch, arm: PlannedRun) -> None:
+        """The attempt to make one of them has ended."""
+
+    def finished(self, batch: RunBatch) -> bool:
+        """No more runs of the batch will be made. Returns whether the next batch may start."""
+        return True
 
 
-@one_call()
 def finish(batches: Sequence[RunBatch], ui: StudyUi, searches: Sequence[Search] = ()) -> bool:
-    """Give each arm its run, or the `end` of the attempt. Returns False if `follow` has.
+    """Give each arm its run, or the `end` of the attempt. Returns False if `ui.finished` has.
 
     searches: those whose grids these are.
     """
     has_code = any(arm.condition.external for batch in batches for arm in batch.arms)
     held = monitoring() if has_code else nullcontext()  # once, and not for each run
-    with heard_by(ui.on_notice), sharing_trials() as shared, held:
+    with one_call(), heard_by(ui.on_notice), sharing_trials() as shared, held:
         for batch in batches:
             if batch.reuses:
                 _look_up(batch)
@@ -119,9 +126,15 @@ def finish(batches: Sequence[RunBatch], ui: StudyUi, searches: Sequence[Search] 
                 if arm.done is not None:
                     batch.request_for(arm).show_instead_of_others(arm.done.path)
         for batch, found in checked:
-            with closing(carry_out(batch, found, ui, shared.close)) as ended:
-                if not ui.follow(batch, ended):
-                    return False
+            for run_set in {arm.tunes for arm in batch.arms if arm.tunes}:
+                Winners.announce(batch.runs, run_set)
+            for arm in batch.kept:
+                _adopt(arm)
+            make_missing = _with_cluster if batch.cluster else _on_this_host
+            with ui.following(batch):
+                make_missing(batch, found, ui, shared.close)
+            if not ui.finished(batch):
+                return False
     return True
 
 
@@ -193,39 +206,22 @@ def _check_stop_rule(search: Search) -> None:
         raise ConfigError(*f"{search.baseline}: {first}".split("; ", 1))
 
 
-def carry_out(
-    batch: RunBatch, found: Findings, ui: StudyUi, close_task: Callable[[], None]
-) -> Generator[PlannedRun]:
-    """Make the missing runs, and yield each arm when its run has ended.
-
-    close_task: frees what the pre-flight has opened, since other processes open it themselves.
-    """
-    for run_set in {arm.tunes for arm in batch.arms if arm.tunes}:
-        Winners.announce(batch.runs, run_set)
-    for arm in batch.kept:
-        _adopt(arm)
-    make = _with_cluster if batch.cluster else _on_this_host
-    with closing(make(batch, found, ui, close_task)) as ended:
-        yield from map(_adopt, ended)
-
-
 def _on_this_host(
     batch: RunBatch, found: Findings, ui: StudyUi, close_task: Callable[[], None]
-) -> Generator[PlannedRun]:
+) -> None:
+    """close_task: frees what the pre-flight has opened, since other processes open it again."""
     waiting = batch.waiting
     at_once = min(batch.jobs or found.at_once, len(waiting))
     if at_once < 2 and not batch.is_sweep:
-        needs_processes = yield from _here(batch, waiting, ui, may_leave=not batch.jobs)
+        needs_processes = _here(batch, waiting, ui, may_leave=not batch.jobs)
         if not needs_processes:
             return
     elif found.is_short and not (batch.is_sweep or batch.jobs or _may_inherit(batch, close_task)):
-        yield from _here(batch, waiting, ui)
+        _here(batch, waiting, ui)
         return
     if rest := [arm for arm in waiting if not arm.end]:
         close_task()
-        yield from _elsewhere(
-            batch, rest, Processes(at_once, ui.relay(), found.gpus, len(rest)), ui
-        )
+        _elsewhere(batch, rest, Processes(at_once, ui.relay(), found.gpus, len(rest)), ui)
 
 
 def _modules(batch: RunBatch) -> set[str]:
@@ -247,7 +243,7 @@ def _may_inherit(batch: RunBatch, close_task: Callable[[], None]) -> bool:
 
 def _with_cluster(
     batch: RunBatch, found: Findings, ui: StudyUi, close_task: Callable[[], None]
-) -> Generator[PlannedRun]:
+) -> None:
     """Let Ray make whole runs. Of a single one, and of one that goes on, it gets the clients."""
     from flame.runtime.compute.cluster import check_device
     from flame.study.on_ray import Cluster
@@ -256,7 +252,7 @@ def _with_cluster(
     may_stay = not batch.is_only_on_cluster
     is_single = sum(arm.decision.action == "compute" for arm in waiting) < 2
     if may_stay and (is_single or os.environ.get(LOG_VARIABLE)):  # live logs are written here
-        yield from _here(batch, waiting, ui)
+        _here(batch, waiting, ui)
         return
     try:
         for device in {device_for(arm.condition, asked.device) for arm in waiting}:
@@ -266,10 +262,10 @@ def _with_cluster(
     except ConfigError:  # its hosts may still have room for a client
         if not may_stay:
             raise
-        yield from _here(batch, waiting, ui)
+        _here(batch, waiting, ui)
         return
     close_task()
-    yield from _elsewhere(batch, waiting, cluster, ui)
+    _elsewhere(batch, waiting, cluster, ui)
     for arm in waiting:  # each host reads its own copy of the data
         if (made := arm.done) and not (decision := decide(batch.request_for(arm))).kept:
             arm.follow(decision)
@@ -277,16 +273,15 @@ def _with_cluster(
             warn_user(f"`{made.label}` is left out: {OTHER_INPUTS}", ComparisonWarning)
 
 
-def _adopt(arm: PlannedRun) -> PlannedRun:
+def _adopt(arm: PlannedRun) -> None:
     """A run that a sweep has made becomes the experiment's own when that asks for it."""
     if arm.done is not None and arm.is_reported:
         mark(arm.done.path, is_of_sweep=False)
-    return arm
 
 
 def _here(
     batch: RunBatch, arms: Sequence[PlannedRun], ui: StudyUi, *, may_leave: bool = False
-) -> Generator[PlannedRun, None, bool]:
+) -> bool:
     """Make runs in this process: on one core, with memory for one, with `--pool 0`, or if short.
 
     If a run or a trial changes a user's variable, the next would begin with that. So `may_leave`
@@ -302,9 +297,12 @@ def _here(
                 sleep(LOOK_S)
                 continue
             if not arm.end:
-                _make_here(batch, arm, ui)
+                job = batch.job_for(arm)
+                with _keeping_error(batch, arm), closing(ui.display(arm, is_here=True)) as shown:
+                    arm.take(job.make(shown))
             turns.release(arm)
-            yield arm
+            _adopt(arm)
+            ui.ended(batch, arm)
             if arm.has_quit or (arm.is_interrupted and ui.keeps_signals):
                 return False
             if may_leave and changed_by_runs(modules):
@@ -318,11 +316,13 @@ def _here(
     return False
 
 
-def _make_here(batch: RunBatch, arm: PlannedRun, ui: StudyUi) -> None:
-    job, token = batch.job_for(arm), CRASHES.set(crashes := list[Exception]())
+@contextmanager
+def _keeping_error(batch: RunBatch, arm: PlannedRun) -> Iterator[None]:
+    """Give an arm the error that keeps its run from starting, or at which that crashes."""
+    token = CRASHES.set(crashes := list[Exception]())
     try:
-        with closing(ui.display(arm, is_here=True)) as shown:
-            arm.take(job.run(shown) if ui.keeps_signals else job.run_here(shown))
+        with ShortErrors():  # flame's frames would hold model and data
+            yield
     except Warning:  # the user's filters have made it an error
         raise
     except Exception as error:  # the other runs go on
@@ -334,9 +334,7 @@ def _make_here(batch: RunBatch, arm: PlannedRun, ui: StudyUi) -> None:
         arm.error = crashes[0]
 
 
-def _elsewhere(
-    batch: RunBatch, waiting: Sequence[PlannedRun], place: RunHost, ui: StudyUi
-) -> Generator[PlannedRun]:
+def _elsewhere(batch: RunBatch, waiting: Sequence[PlannedRun], place: RunHost, ui: StudyUi) -> None:
     may_stay = batch.cluster is not None and not batch.is_only_on_cluster
 
     def make(arm: PlannedRun) -> End:
@@ -367,11 +365,12 @@ def _elsewhere(
             arm.take(end)
             if arm.is_interrupted and ui.keeps_signals and not batch.is_sweep:
                 run_queue.may_start = False
-            yield arm
+            _adopt(arm)
+            ui.ended(batch, arm)
     if not ui.keeps_signals:
         run_queue.pass_signals_on()
     if refusals and run_queue.may_start:
         warn_user(f"the runs stay in one process: {refusals[0]}", TaskWarning)
         batch.world = batch.world.model_copy(update={"pool": 0})
     if (refusals or may_stay) and run_queue.may_start:
-        yield from _here(batch, [arm for arm in waiting if not arm.end], ui)
+        _here(batch, [arm for arm in waiting if not arm.end], ui)

@@ -1,7 +1,7 @@
 """Lets a user's error leave flame with the user's frames, so that a post mortem lands there."""
 
-from collections.abc import Callable, Iterator, Sequence
-from functools import wraps
+from collections.abc import Iterator, Sequence
+from contextlib import ContextDecorator
 from pathlib import Path
 from types import TracebackType
 from typing import Literal
@@ -10,18 +10,18 @@ from flame.errors import ConfigError
 from flame.system.tracebacks import is_users_file
 
 
-def with_short_errors[**Arguments, T](function: Callable[Arguments, T]) -> Callable[Arguments, T]:
-    """Decorate a public function that calls the user's code."""
+class ShortErrors(ContextDecorator):
+    """For the body of a public function that calls the user's code.
 
-    @wraps(function)
-    def call(*arguments: Arguments.args, **named: Arguments.kwargs) -> T:
-        try:
-            return function(*arguments, **named)
-        except Exception as error:
+    It is a class, since `contextmanager` would give the error its whole traceback back.
+    """
+
+    def __enter__(self) -> None:
+        pass
+
+    def __exit__(self, _: object, error: BaseException | None, __: object) -> None:
+        if isinstance(error, Exception):
             _shorten(error)
-            raise
-
-    return call
 
 
 def _shorten(error: BaseException) -> None:

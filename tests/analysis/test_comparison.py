@@ -15,6 +15,8 @@ from flame.config import Condition
 from flame.config.experiments import Experiments, load
 from flame.config.layers import Patch
 from flame.config.stops import StopRules
+from flame.config.world import World
+from flame.launch.run import launching, start
 from flame.launch.run import run as run_flame
 from flame.store.rundir import Parent, RunDir
 from tests.analysis.conftest import PLAIN
@@ -150,7 +152,8 @@ def mixed(tmp_path_factory: pytest.TempPathFactory) -> tuple[Experiments, Path]:
         made.path.name,
         RunDir(made.path).condition.model_copy(update={"stop": StopRules(cycles=5)}),
     )
-    run_flame(fork[1], runs=folder / "runs", run_set="tiny", parent=Parent(fork[0], 2))
+    with launching(fork[1], World(), None) as launch:
+        start(launch, "tiny", folder / "runs", Parent(fork[0], 2))
     return registry, folder / "runs"
 
 

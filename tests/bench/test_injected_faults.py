@@ -10,7 +10,7 @@ from bench.faults import injected_faults
 from flame.config import Condition
 from flame.core.compute import Work, Worked
 from flame.runtime.compute.executors import Computed, ComputeThread
-from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 from tests.waiting import EVENT_S
 
 HARMED, PLAIN = 7, 8
@@ -25,7 +25,7 @@ def reached_into(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def computed(what: dict[str, Any]) -> dict[int, Computed]:
     """Compute both assignments with the fault `what`. Returns id -> result."""
-    learner = Learner(Condition.model_validate({"stop": {"cycles": 1}}))
+    learner = open_learner(Condition.model_validate({"stop": {"cycles": 1}}))
     ended = SimpleQueue[Computed]()
     injected_faults.FAULTS[what["what"]]({"id": HARMED} | what)
     beside = ComputeThread(learner, ended.put)

@@ -14,8 +14,8 @@ from flame.cli.entry import GROUPS, app
 from flame.cli.screens import batch
 from flame.launch.folder.clean import Trace
 from flame.launch.preflight import findings
+from flame.launch.run import RunJob
 from flame.store.rundir import RunDir, RunName
-from flame.study import run_queue
 from tests.cli.fixtures import terminal
 
 HEAVY = ("torch", "transformers", "polars", "numpy", "scipy", "h5py", "matplotlib")
@@ -99,14 +99,14 @@ def test_flags_reach_the_stored_condition(flame: Any, tmp_path: Path) -> None:
 
 @pytest.mark.slow
 def test_a_failed_run_does_not_stop_the_others(flame: Any, monkeypatch: pytest.MonkeyPatch) -> None:
-    real_run = run_queue.run
+    make = RunJob.make
 
-    def breaks(condition: Any, world: Any, **rest: Any) -> Any:
-        if condition.baseline == "gated":
+    def breaks(job: RunJob, ui: Any) -> Any:
+        if job.condition.baseline == "gated":
             raise OSError("the disk is full")
-        return real_run(condition, world, **rest)
+        return make(job, ui)
 
-    monkeypatch.setattr(run_queue, "run", breaks)
+    monkeypatch.setattr(RunJob, "make", breaks)
     result = flame("run", "small")
     assert result.exit_code == 1
     assert "CRASH OSError: the disk is full" in result.stderr
@@ -117,7 +117,7 @@ def test_an_interrupted_run_stops_the_others(
     flame: Any, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     made = batch.Run(tmp_path, "INTERRUPTED", "SIGINT", 1, 1, 1, 1.0, 1.0, 1.0)
-    monkeypatch.setattr(run_queue, "run", lambda *args, **rest: made)
+    monkeypatch.setattr(RunJob, "make", lambda *args, **rest: made)
     result = flame("run", "small", "--seeds", "1,2,3")
     assert result.exit_code == 1
     assert "5 runs were not started" in result.stderr
@@ -198,8 +198,8 @@ def test_an_error_in_the_comparison_is_reported_and_the_runs_stay(
     def breaks(*paths: Any) -> None:
         raise KeyError("accepted")
 
-    run = run_queue.run
-    monkeypatch.setattr(run_queue, "run", lambda condition, *_, **__: run(condition, runs=tmp_path))
+    make = RunJob.make
+    monkeypatch.setattr(RunJob, "make", lambda job, ui: make(RunJob(job.condition, runs=tmp_path)))
     monkeypatch.setattr("flame.launch.pair.needs_twin", lambda real: False)
     monkeypatch.setattr(batch, "compare", breaks)
     result = flame("run", "small", "--mode", "both", "--no-wait")

@@ -6,7 +6,7 @@ import flame
 from flame.core.compute import Work
 from flame.errors import ConfigError
 from flame.fleet.workloads import profiles
-from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 
 PASS_S = 0.5
 
@@ -60,7 +60,7 @@ class Counted:
 )
 def test_a_device_is_charged_for_what_the_method_computes(method, monkeypatch):
     given = condition(method, {"backward": 1.25, "jvp": 2.5}, eval={"every": 0})
-    learner, done = Learner(given), []
+    learner, done = open_learner(given), []
     plain = learner.task.objective
     monkeypatch.setattr(
         learner.task, "objective", lambda rows, **how: Counted(plain(rows, **how), len(rows), done)

@@ -12,7 +12,7 @@ from flame.data.corpus import Corpus
 from flame.data.tables import read_columns
 from flame.data.texts import from_files
 from flame.errors import ConfigError
-from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 from flame.system.warning import Mistake, ScoreCaveat
 
 
@@ -76,5 +76,5 @@ def test_images_in_a_test_folder_are_trained_on_only_beside_another_test_set(
         Image.fromarray(draw.integers(0, 255, (16, 16, 3), "u1")).save(folder / "0.png")
     task = {"type": "images", "data": str(tmp_path / "set"), "label": "folder_3", "split": split}
     alone = {"clients": 1, "buffer_size": 1, "concurrency": 1, "stop": {"rounds": 1}}
-    said = Learner(flame.Condition(task=task, baseline="fedavg", **alone)).task.warnings()
+    said = open_learner(flame.Condition(task=task, baseline="fedavg", **alone)).task.warnings()
     assert [type(each) for each in said if "`task.split: folder_2`" in each] == kinds

@@ -25,6 +25,7 @@ from flame.roles.client import clients
 from flame.roles.server import ServerRole
 from flame.runtime.compute.executors import Executor, Inline
 from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 from flame.runtime.replay import recorded_steps
 from flame.runtime.simulation import Outcome, Simulation
 from flame.runtime.storage import run_files
@@ -140,7 +141,7 @@ def simulate(
     executor: closed by the caller.
     every_step: write all steps into the journal, as real processes do, and not only inputs.
     """
-    world, learner = world or World(), learner or Learner(of)
+    world, learner = world or World(), learner or open_learner(of)
     facts = learner.facts
     write_condition(run, of, world)
     with writing_every_step() if every_step else nullcontext():

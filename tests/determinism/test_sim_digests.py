@@ -16,7 +16,7 @@ from typing import Any
 import pytest
 
 from flame.config import World
-from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 from flame.runtime.compute.pool import Pool
 
 from .digests import CONDITIONS, condition, digest, sequence, simulate
@@ -82,7 +82,7 @@ class TestEqual:
 
     @pytest.mark.parametrize("size", [1, 2])
     def test_the_number_of_compute_processes(self, name: str, size: int, digest_of: Digest) -> None:
-        pool = Pool(partial(Learner, condition(name)), size)
+        pool = Pool(partial(open_learner, condition(name)), size)
         try:
             assert digest_of(name, executor=pool) == digest_of(name)
             assert pool.counts()["tasks"] > 20

@@ -8,7 +8,7 @@ import numpy as np
 import pytest
 
 from flame.config import Condition
-from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 
 from .digests import sequence, simulate
 
@@ -88,7 +88,7 @@ def test_scalars_and_logs_give_the_same_bits_as_full_vectors(
     found = {}
     for down, up in (("always_full", "dense"), ("once_per_version", "seeds"), ("replay", "seeds")):
         of = head(perturb, down, up, step)
-        simulate(tmp_path / down, of, learner=Learner(of))
+        simulate(tmp_path / down, of, learner=open_learner(of))
         found[down] = sequence(tmp_path / down)
     assert len(set(found["replay"][1])) == 8
     assert found["replay"] == found["once_per_version"] == found["always_full"]

@@ -3,6 +3,7 @@
 import pytest
 
 import flame
+from flame.launch.run import RunJob
 from flame.launch.ui import Ui
 
 TOY = {"task": "toy", "clients": 2, "delays": {"values": [1]}, "stop": {"rounds": 4}}
@@ -35,7 +36,7 @@ def test_a_run_that_starves_is_logged_also_when_it_is_kept(caplog):
 @pytest.mark.slow
 def test_neither_a_good_run_nor_one_with_a_display_is(caplog):
     flame.run(flame.Condition(baseline="fedavg", **TOY))
-    flame.run(flame.Condition(baseline="fedavg", **STARVING), ui=(display := Display()))
+    RunJob(flame.Condition(baseline="fedavg", **STARVING)).make(display := Display())
     assert (display.verdict, endings(caplog)) == ("STARVED", [])
 
 

@@ -27,13 +27,14 @@ from flame.errors import ConfigError
 from flame.launch.preflight import preparing
 from flame.launch.resumption.decision import decide
 from flame.launch.resumption.request import RunRequest
-from flame.launch.run import run
+from flame.launch.run import RunJob, run
 from flame.launch.ui import Ui
 from flame.runtime.compute import cluster
 from flame.runtime.compute.cluster import Ray, check_fit, connect
 from flame.runtime.compute.executors import Inline
 from flame.runtime.compute.external import executor_class
 from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 from flame.runtime.storage import signature
 from flame.runtime.storage.checkpoint import Checkpoint, NoCheckpoint
 from flame.runtime.storage.run_files import describe_host
@@ -59,8 +60,7 @@ class DiesOnce(Learner):
     """A learner whose process dies at its first task. mark: is written when that has happened."""
 
     def __init__(self, of: Condition, mark: Path) -> None:
-        super().__init__(of)
-        self._mark = mark
+        vars(self).update(vars(open_learner(of)), _mark=mark)
 
     def run(self, request: Request) -> Result:
         if not self._mark.exists():
@@ -90,7 +90,7 @@ def test_a_lost_process_changes_no_bit(ray: Any, tmp_path: Path) -> None:
     of, theta = condition(clients=2, buffer_size=1), {"theta": numbers(0.0, 0.0)}
     tasks: list[Request] = [Work(f"t{seed % 2}", 0, 0, seed, theta) for seed in range(9)]
     tasks.append(Evaluate(0, {"theta": numbers(0.0, 1.0)}))
-    inline, executor = Inline(Learner(of)), Ray(partial(DiesOnce, of, tmp_path / "mark"), ray)
+    inline, executor = Inline(open_learner(of)), Ray(partial(DiesOnce, of, tmp_path / "mark"), ray)
     tickets = [executor.submit(task) for task in tasks]
     for task, ticket in reversed([*zip(tasks, tickets, strict=True)]):
         assert ticket.wait().result == inline.submit(task).wait().result
@@ -99,7 +99,7 @@ def test_a_lost_process_changes_no_bit(ray: Any, tmp_path: Path) -> None:
 
 
 def test_work_that_may_be_cancelled_is_sent_only_when_a_core_is_free(ray: Any) -> None:
-    executor = Ray(partial(Learner, condition(clients=2, buffer_size=1)), ray)
+    executor = Ray(partial(open_learner, condition(clients=2, buffer_size=1)), ray)
     executor.may_cancel, executor._slots = True, 1
     tickets = [executor.submit(Work("t0", 0, 0, n, {"theta": numbers(0.0, 0.0)})) for n in range(9)]
     for due, ticket in enumerate(reversed(tickets)):
@@ -223,13 +223,13 @@ def test_a_host_of_another_kind_is_recorded_and_named(
     here = there | {"numpy": "0.1"} if differs else there
     monkeypatch.setattr("flame.launch.preflight.preparing.describe_host", lambda device: here)
     ui, of = Harm(tmp_path, 99, print), condition(clients=4, buffer_size=2, stop={"cycles": 2})
-    away = run(of, World(executor="ray"), runs=tmp_path, ui=ui)
+    away = RunJob(of, World(executor="ray"), runs=tmp_path).make(ui)
     assert origin_of(RunDir(away.path)).hosts == [there] * differs + [here]
     assert [f"numpy {there['numpy']} against 0.1" in note for note in ui.notes] == [True] * differs
 
 
 def test_a_host_with_other_data_is_refused(ray: Any) -> None:
-    executor = Ray(partial(Learner, condition(clients=2, buffer_size=1)), ray)
+    executor = Ray(partial(open_learner, condition(clients=2, buffer_size=1)), ray)
     executor.data = "other"
     error = executor.submit(Work("t0", 0, 0, 0, {})).wait().error
     assert error.startswith(f"on {gethostname()}: ")

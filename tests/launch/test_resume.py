@@ -115,7 +115,9 @@ def command(*args: str, runs: Path) -> "subprocess.CompletedProcess[str]":
 
 SIGNALLED_RUN = """
 import psutil, signal, sys
+from pathlib import Path
 import flame
+from flame.launch.run import RunJob
 from flame.launch.ui import Ui
 
 class Signalling(Ui):
@@ -124,7 +126,7 @@ class Signalling(Ui):
             exec(sys.argv[2])
 
 condition = flame.Condition.model_validate_json(sys.argv[1])
-flame.run(condition, flame.World(checkpoint=5), runs="cut", ui=Signalling())
+RunJob(condition, flame.World(checkpoint=5), runs=Path("cut")).make(Signalling())
 """
 
 

@@ -111,7 +111,7 @@ def test_an_error_within_flame_keeps_its_frames(monkeypatch):
     monkeypatch.setattr("flame.launch.lifecycle.write_launcher", None)
     error = failing_study("fedavg")
     assert functions_in(error)[-1] == "check_finished"
-    assert functions_in(error.__cause__)[-3:] == ["run", "start", "make_directory"]
+    assert functions_in(error.__cause__)[-3:] == ["make", "start", "make_directory"]
 
 
 @pytest.mark.parametrize("since", [0, 3])

@@ -11,7 +11,7 @@ from flame.core.tensor import Tensor
 from flame.roles.client import clients
 from flame.roles.server import ServerRole
 from flame.runtime.compute.executors import Inline
-from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 from flame.runtime.simulation import Simulation
 from flame.runtime.storage.journal import NoJournal
 from flame.tasks.own import Task
@@ -115,7 +115,7 @@ def federation(
 
     how: arguments of `Simulation`.
     """
-    learner = Learner(of)
+    learner = open_learner(of)
     facts = learner.facts
     server = ServerRole(of, facts)
     return server, Simulation(

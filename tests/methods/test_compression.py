@@ -11,7 +11,7 @@ from flame.errors import ConfigError
 from flame.methods import LocalSgd, Scaffold
 from flame.methods.compression import Int8, TopK
 from flame.methods.uploads import Uploads
-from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 from flame.vectors import Layout, ordered_sum, tensor, vector
 from tests.methods.conditions import UNRELIABLE
 from tests.methods.parabolas import condition, federation
@@ -127,7 +127,9 @@ def test_what_was_not_sent_is_sent_later(up: Any) -> None:
 
 def test_the_memory_of_a_method_does_not_contain_the_unsent_part() -> None:
     """DiLoCo takes everything in its memory for the state of its optimizer."""
-    learner = Learner(condition({"type": "diloco", "steps": 2}, task="toy", payload={"up": "int8"}))
+    learner = open_learner(
+        condition({"type": "diloco", "steps": 2}, task="toy", payload={"up": "int8"})
+    )
     kept: Any = {}
     for version in range(2):
         worked: Any = learner.run(Work("t0", version, 0, 1, dict(learner.facts.init), kept))

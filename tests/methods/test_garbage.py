@@ -9,6 +9,7 @@ from torch import nn
 
 import flame
 from flame.core.tensor import Tensor
+from flame.launch.run import RunJob
 from flame.launch.ui import Ui
 from flame.methods import BUILT_IN
 
@@ -71,6 +72,6 @@ def test_memory_is_freed_without_the_collector(method, collector, tmp_path):
     condition = flame.Condition(
         task=Normed(), method=method, **sizes, eval=scoring, stop={"cycles": 5}
     )
-    assert flame.run(condition, ui=collector, runs=tmp_path).verdict == "COMPLETED"
+    assert RunJob(condition, runs=tmp_path).make(collector).verdict == "COMPLETED"
     arrays = (torch.Tensor, np.ndarray, Tensor)
     assert [type(each) for each in collector.garbage if issubclass(type(each), arrays)] == []

@@ -19,7 +19,7 @@ from flame.methods import FedAsync, FedDyn, FedProx, LocalSgd, QFedAvg, Scaffold
 from flame.methods.method import Server
 from flame.policies.aggregate import Mean
 from flame.policies.policy import Policy
-from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 from flame.vectors import norm, tensor, vector
 from tests.methods.conditions import UNRELIABLE
 from tests.methods.parabolas import condition, federation, model
@@ -182,7 +182,7 @@ def test_local_sgd_equals_fedavg_in_plain_numpy() -> None:
         buffer_size=4,
         concurrency=4,
     )
-    task = Learner(of).task
+    task = open_learner(of).task
     data = {node: task.objective(task.rows(node)) for node in of.nodes}
     assert [len(each.y) for each in data.values()] == [25, 51, 77, 103]
     weight, bias = np.zeros((3, 20)), np.zeros(3)
@@ -281,7 +281,7 @@ def test_steps_are_counted_and_take_time(samples: int, steps: int) -> None:
     """The last batch of an epoch may be smaller. Its step takes as long as any other."""
     task = {"type": "tests.methods.parabolas:Parabolas", "samples": [samples]}
     of = condition({"type": "local_sgd", "batch_size": 64, "epochs": 3}, task=task)
-    learner = Learner(of)
+    learner = open_learner(of)
     worked = learner.run(Work("t0", 0, 0, 1, dict(learner.facts.init)))
     assert (worked.steps, worked.samples, of.method.units(samples, 0.01)) == (
         3 * steps,
@@ -310,7 +310,7 @@ def test_the_smallest_limit_counts_and_sets_the_modelled_delay(
     """There are two steps in an epoch, of 0.1 s each."""
     method = {"type": "local_sgd", "batch_size": 32} | method
     of = condition(method, task="toy", delays={"values": [0.1]})
-    learner = Learner(of)
+    learner = open_learner(of)
     worked = learner.run(Work("t0", 0, 0, 1, dict(learner.facts.init)))
     delay = profiles(of, learner.facts.samples)["t0"].delay_ns
     assert (worked.steps, delay) == (steps, steps * 100_000_000)
@@ -331,14 +331,14 @@ class Noisy(Scaffold):
 def test_an_answer_depends_only_on_its_arguments() -> None:
     """It doesn't depend on earlier clients, nor on the state of global generators."""
     of = condition({"type": f"{__name__}:Noisy", "epochs": 2}, task="toy", clients=3)
-    learner, c = Learner(of), tensor(np.linspace(-1, 1, 63))
+    learner, c = open_learner(of), tensor(np.linspace(-1, 1, 63))
     works = [
         Work(node, 0, 0, seed, learner.facts.init | {"c": c}, {"c": c})
         for seed, node in enumerate(of.nodes)
     ]
     answers = [learner.run(work) for work in works]
     assert [learner.run(work) for work in reversed(works)] == answers[::-1]
-    assert [Learner(of).run(work) for work in works] == answers
+    assert [open_learner(of).run(work) for work in works] == answers
 
 
 # ---- variants with a fault: each misses a number that is right above

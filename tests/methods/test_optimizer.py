@@ -12,6 +12,7 @@ import torch
 from flame.core.compute import Work, Worked
 from flame.methods import DiLoCo, LocalSgd, Optimizer
 from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 from flame.vectors import vector
 from tests.methods.parabolas import condition, federation, model
 from tests.refusals import assert_refused
@@ -52,7 +53,7 @@ def by_torch(learner: Learner, node: str, optimizer: Any, steps: int) -> Any:
 )
 def test_a_client_steps_as_torch_does(optimizer: Any, made: Any) -> None:
     method = {"type": "local_sgd", "steps": 5, "optimizer": optimizer} | ALL
-    learner = Learner(condition(method, task="toy"))
+    learner = open_learner(condition(method, task="toy"))
     delta = vector(work(learner, "t0").sent["delta"])
     np.testing.assert_allclose(-delta, by_torch(learner, "t0", made, 5), rtol=0, atol=1e-12)
 
@@ -69,7 +70,7 @@ def test_diloco_of_one_client_is_adamw() -> None:
     }  # fmt: skip
     of = condition({"type": "diloco"} | inner, 3, **alone)
     plain = by_torch(
-        Learner(of), "t0", lambda it: torch.optim.AdamW(it, 0.01, weight_decay=0.1), 12
+        open_learner(of), "t0", lambda it: torch.optim.AdamW(it, 0.01, weight_decay=0.1), 12
     )
     np.testing.assert_allclose(model(of), plain, rtol=0, atol=1e-12)
     afresh = model(condition({"type": "local_sgd"} | inner, 3, **alone))
@@ -83,10 +84,10 @@ def test_diloco_of_one_client_is_adamw() -> None:
 def test_no_state_passes_from_client_to_client(method: str) -> None:
     """The answers are the same in the order A B C, in the order C B A, and alone."""
     of = condition({"type": method, "steps": 3, "optimizer": MOMENTUM}, task="toy", clients=3)
-    learner = Learner(of)
+    learner = open_learner(of)
     answers = [work(learner, node) for node in of.nodes]
     assert [work(learner, node) for node in reversed(of.nodes)] == answers[::-1]
-    assert work(Learner(of), "t2") == answers[2]
+    assert work(open_learner(of), "t2") == answers[2]
 
 
 # ---- how far gradients carry a client
@@ -123,7 +124,7 @@ def test_the_reach_is_the_distance_for_a_gradient_of_one(nesterov: bool) -> None
 def test_scaffold_divides_by_the_reach() -> None:
     """Two steps on A: y = 0.1 + 0.18, so c = -0.28 / (2.9 x 0.1)."""
     of = condition({"type": "scaffold", "epochs": 2, "optimizer": MOMENTUM}, 1)
-    kept = vector(work(Learner(of), "t0").kept["c"])
+    kept = vector(work(open_learner(of), "t0").kept["c"])
     assert kept == pytest.approx([-0.28 / 0.29], rel=0, abs=1e-12)
 
 

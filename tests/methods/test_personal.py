@@ -9,7 +9,7 @@ import pytest
 from flame import methods
 from flame.config import Condition
 from flame.core.compute import Work, Worked
-from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 from flame.vectors import tensor, vector
 from tests.methods.parabolas import condition, federation
 from tests.refusals import assert_refused
@@ -26,7 +26,7 @@ PRODUCT, NORMED = ({"task": f"tests.methods.networks:{name}"} for name in ("Prod
 
 
 def first_answers(of: Condition) -> list[Worked]:
-    learner = Learner(of)
+    learner = open_learner(of)
     works = [Work(node, 0, 0, 1, dict(learner.facts.init)) for node in of.nodes]
     answers = [learner.run(work) for work in works]
     assert all(isinstance(answer, Worked) for answer in answers)
@@ -61,7 +61,7 @@ def test_ditto_keeps_a_second_model() -> None:
     answers = first_answers(condition({"type": "ditto", "mu": 1.0, "epochs": 2}))
     kept = [vector(each.kept["v"])[0] for each in answers]
     assert kept == pytest.approx([0.18, 1.36], rel=0, abs=1e-12)
-    learner = Learner(condition({"type": "ditto", "mu": 0.0, "epochs": 2}))  # alone
+    learner = open_learner(condition({"type": "ditto", "mu": 0.0, "epochs": 2}))  # alone
     moved = {"theta": tensor(np.full(1, 9.0))}
     worked: Any = learner.run(Work("t0", 4, 0, 1, moved))  # met late, and starts at 0
     worked = learner.run(Work("t0", 5, 0, 2, moved, worked.kept))
@@ -71,7 +71,7 @@ def test_ditto_keeps_a_second_model() -> None:
 def test_a_personal_head_continues_from_its_last_state() -> None:
     """At w = 1.5 and a = 1.225 there is one more step of 0.5 a (2 - a w), not one from w = 1."""
     method = {"type": "fedrep", "head_epochs": 1, "head_lr": 0.5}
-    learner = Learner(condition(method, **PRODUCT))
+    learner = open_learner(condition(method, **PRODUCT))
     kept, sent = {"personal": tensor(np.array([1.5]))}, {"theta": tensor(np.array([1.225, 1.0]))}
     worked: Any = learner.run(Work("t0", 1, 0, 2, sent, kept))
     assert vector(worked.kept["personal"]) == pytest.approx([1.59953125], rel=0, abs=1e-12)
@@ -80,7 +80,7 @@ def test_a_personal_head_continues_from_its_last_state() -> None:
 @pytest.mark.parametrize("method", ["fedbn", "ditto"])
 def test_personal_statistics_continue_from_their_last_state(method: str) -> None:
     """They move a tenth of the way to the same batch each time: to 0.1, then 0.19 of its means."""
-    learner = Learner(condition({"type": method, "batch_size": 32}, **NORMED))
+    learner = open_learner(condition({"type": method, "batch_size": 32}, **NORMED))
     first: Any = learner.run(Work("t1", 0, 0, 1, dict(learner.facts.init)))
     second: Any = learner.run(Work("t1", 1, 0, 2, dict(learner.facts.init), first.kept))
     one, two = (vector(each.kept["buffers"])[:4] for each in (first, second))
@@ -157,4 +157,4 @@ def test_a_model_in_single_precision_stays_one(method: methods.Method) -> None:
 def test_an_invalid_head_is_refused(head: Any, names: list[str]) -> None:
     """The toy model has one layer."""
     of = condition({"type": "fedrep", "head": head}, task="toy")
-    assert_refused(lambda: Learner(of), *names)
+    assert_refused(lambda: open_learner(of), *names)

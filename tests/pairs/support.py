@@ -14,7 +14,7 @@ import psutil
 import flame
 from flame.config import Condition, World
 from flame.core.progress import Progress
-from flame.launch.run import Run
+from flame.launch.run import Run, RunJob
 from flame.launch.ui import Ui
 from flame.runtime.replay import recorded_steps, replay
 from flame.store.rundir import RunDir
@@ -195,7 +195,7 @@ def run_for_real(condition: Condition, runs: Path, ui: Any = None, **world: Any)
     has_ceiling = {"wall_s", "cpu_s"} & condition.stop.model_fields_set
     wait = bool(is_disturbed or has_ceiling or condition.tier != "exact")
     how = World.model_validate({"kind": "real", "wait": wait} | world)
-    return flame.run(condition, how, runs=runs, ui=ui)
+    return RunJob(condition, how, runs=runs).make(ui)
 
 
 def cycles(run: Run) -> list[tuple[Any, ...]]:

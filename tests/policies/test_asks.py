@@ -17,7 +17,7 @@ from flame.core.events import ComputeDone
 from flame.core.progress import Progress
 from flame.core.time import SECOND
 from flame.policies.select import Oracle, PowerOfChoice, SelectView
-from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 from flame.vectors import tensor
 from tests.methods.parabolas import condition as parabolas
 from tests.stage import Stage
@@ -163,13 +163,13 @@ def test_if_all_asked_clients_leave_others_are_asked() -> None:
 
 def test_losses_and_utilities_are_computed_at_theta() -> None:
     """Curvatures 1 and 2, minima 1 and 4, samples 1 and 3: the losses at 0 are 0.5 and 16."""
-    learner = Learner(parabolas("local_sgd"))
+    learner = open_learner(parabolas("local_sgd"))
     answer = learner.run(Ask(["t0", "t1"], {"theta": tensor(np.zeros(1))}, 1))
     assert answer == Asked([ClientLoss("t0", 0.5, 0.5), ClientLoss("t1", 16.0, 48.0)])
 
 
 def test_the_seed_selects_the_samples() -> None:
-    learner = Learner(Condition.model_validate(POWER))
+    learner = open_learner(Condition.model_validate(POWER))
     given = dict(learner.facts.init) | {"theta": tensor(np.linspace(-1, 1, 63))}
 
     def loss(seed: int, rows: int | None) -> float:

@@ -14,6 +14,7 @@ from flame.errors import ConfigError
 from flame.policies.select import FedDance, SelectView
 from flame.policies.select.feddance import MIN_GAIN, State, accuracy_gain, utility
 from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 from flame.vectors import vector
 from tests.methods.parabolas import condition as parabolas
 
@@ -100,7 +101,7 @@ PLAIN = {"clients": 2, "buffer_size": 1, "concurrency": 1, "stop": {"cycles": 1}
 
 
 def answer(select: str, method: dict[str, object]) -> tuple[Learner, object]:
-    learner = Learner(Condition.model_validate(PLAIN | {"select": select, "method": method}))
+    learner = open_learner(Condition.model_validate(PLAIN | {"select": select, "method": method}))
     return learner, learner.run(Work("t0", 0, 0, 5, dict(learner.facts.init)))
 
 
@@ -126,4 +127,4 @@ def test_other_selectors_get_the_same_answer_without_it() -> None:
 @pytest.mark.parametrize("task", ["surrogate", "tests.methods.parabolas:Parabolas"])
 def test_a_task_without_classes_is_refused(task: str) -> None:
     with pytest.raises(ConfigError, match="training accuracy"):
-        Learner(parabolas("local_sgd", task=task, select="feddance"))
+        open_learner(parabolas("local_sgd", task=task, select="feddance"))

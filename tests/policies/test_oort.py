@@ -31,7 +31,7 @@ from flame.policies.select.pacer import Pacer, Pacing, advance_pacer
 from flame.roles.client import clients
 from flame.roles.server import ServerRole
 from flame.runtime.compute.executors import Inline
-from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 from flame.runtime.replay import replay
 from flame.runtime.simulation import Simulation
 from flame.runtime.storage.journal import Journal
@@ -682,7 +682,7 @@ class TestRun:
 
     @staticmethod
     def trace(of: Condition, ties: Ties | None = None) -> Trace:
-        learner, trace = Learner(of), Trace()
+        learner, trace = open_learner(of), Trace()
         Simulation(
             ServerRole(of, learner.facts),
             clients(of, learner.facts),

@@ -5,6 +5,7 @@ from typer.testing import CliRunner
 
 import flame
 from flame.cli import app
+from flame.launch.run import RunJob
 from tests.portal.browsing import needs_chromium
 from tests.results.forecasting import Declared
 from tests.results.scheduled import scheduled_study
@@ -80,7 +81,7 @@ def test_the_list_names_the_winners_and_leaves_a_sweeps_seed_out(reader, tmp_pat
         "fedavg", seeds=[1], tune=tune, task=Declared(), runs=folder, **SMALL
     )
     swept = flame.Condition(baseline="fedavg", method={"lr": 0.1}, seed=5, task=Declared(), **SMALL)
-    flame.run(swept, runs=folder, for_sweep=True)
+    RunJob(swept, runs=folder, for_sweep=True).make()
     file, error = saved(sorted(folder.glob("*_sim")), tmp_path), results.finals()["score"][0]
     reader.open(file, "#runs=all")
     assert f"fedavg: method.lr=0.1 with {error:.3f} (1 seed" in reader.text(".winners")

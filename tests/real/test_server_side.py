@@ -33,7 +33,7 @@ from flame.real.transport.invitation import Invitation
 from flame.real.transport.mqtt import Inbound
 from flame.real.transport.session import incarnation_of, life_of
 from flame.roles.server import ServerRole
-from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 from flame.system.warning import Notice
 from flame.telemetry.records import AggRound, Fault
 from tests.determinism.fake_process import WholeMessages
@@ -82,7 +82,7 @@ def test_an_incarnation_contains_its_number() -> None:
 @pytest.mark.parametrize("kind", ["message", "presence", "beat", "gone"])
 def test_messages_from_before_a_resume_are_refused(kind: Any) -> None:
     condition = Condition.model_validate({"task": "toy", "stop": {"cycles": 3}})
-    facts = Learner(condition).facts
+    facts = open_learner(condition).facts
     server = ServerRole(condition, facts)
     mine = Presence(SERVER, "1", Profile(SERVER, 0), "init", "data", "code")
     side, driver = ServerSide(server, mine, {}, lambda report: None, lives=2), Noting()
@@ -117,7 +117,7 @@ class Clock:
             }
             | changes
         )
-        facts = Learner(self.condition).facts
+        facts = open_learner(self.condition).facts
         profile = profiles(self.condition, facts.samples)
         mine = Presence(SERVER, "1", Profile(SERVER, 0), "init", "data", "code")
         self.driver, self.reports = (

@@ -13,7 +13,7 @@ from flame.real.transport.gauge import Arriving
 from flame.real.transport.session import Answers
 from flame.real.worker_side import WorkerSide
 from flame.roles.client import clients
-from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 from tests.determinism.fake_process import inbound
 
 
@@ -44,7 +44,7 @@ def test_even_the_first_heartbeat_may_be_of_a_new_server(heard: str, replaced: b
 @pytest.mark.parametrize("oldest", [1, 2, 4])
 def test_a_late_copy_does_not_cost_a_restarted_client_its_memory(late: int, oldest: int) -> None:
     condition = flame.Condition(method="scaffold", stop={"cycles": 9})
-    learner = Learner(condition)
+    learner = open_learner(condition)
 
     def answer(client, answers, job):
         full = Payload("full", dict(learner.facts.init))

@@ -3,13 +3,13 @@
 from dataclasses import replace
 
 from flame.launch.preflight.preparing import origin_here
-from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 from flame.store.identity import compare
 from tests.tasks.measured import Points, Validated, condition
 
 
 def origin(of):
-    return origin_here(Learner(of))
+    return origin_here(open_learner(of))
 
 
 def test_a_validation_set_that_it_did_not_read_is_no_other_data():

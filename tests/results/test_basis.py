@@ -7,6 +7,7 @@ import pytest
 import flame
 from flame.analysis.basis import Basis, basis_of
 from flame.launch.results.exporting import export_curves
+from flame.launch.run import RunJob
 from flame.launch.ui import Ui
 from flame.portal.table_notes import table_notes
 from flame.store.rundir import RunDir
@@ -36,7 +37,7 @@ def run_with(folder, sessions, goal, **more):
         stop={"rounds": 8},
         **more,
     )
-    run = flame.run(condition, runs=folder / "runs", ui=(ui := Ending()))
+    run = RunJob(condition, runs=folder / "runs").make(ui := Ending())
     return run, ui.reason
 
 
@@ -88,5 +89,5 @@ def test_a_usual_run_gets_no_note(tmp_path, level):
 
 def test_a_run_without_any_round_says_so(tmp_path):
     condition = flame.Condition(baseline="fedavg", delays={"values": [9]}, stop={"runtime_s": 1})
-    flame.run(condition, runs=tmp_path, ui=(ui := Ending()))
+    RunJob(condition, runs=tmp_path).make(ui := Ending())
     assert ui.reason.endswith("no round has ended, so nothing was trained")

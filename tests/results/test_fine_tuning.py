@@ -12,7 +12,7 @@ import flame
 from flame.cli.entry import app
 from flame.methods.method import Given
 from flame.policies.partition import largest_share
-from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 from flame.runtime.compute.unseen import owners_of
 from flame.vectors import vector
 from tests.methods.personal_loops import (
@@ -84,7 +84,9 @@ def test_clipping_counts_only_the_tensors_that_train():
 @pytest.mark.parametrize("task", ["toy", Sites()], ids=["vectors", "module"])
 def test_a_clipped_step_of_a_part_has_the_whole_length(task):
     method = flame.FedAvg(lr=1, steps=1, max_grad_norm=1e-3)
-    opened = Learner(flame.Condition(**TOY | {"task": task, "method": method, "eval": {}})).task
+    opened = open_learner(
+        flame.Condition(**TOY | {"task": task, "method": method, "eval": {}})
+    ).task
     layout, theta = opened.facts.layout, vector(opened.facts.init["theta"])
     given = Given("t0", 0, 0, 0, theta, {}, {})
     batches = method.batches(opened, given)
@@ -128,7 +130,7 @@ def test_unseen_clients_have_data_of_their_own_like_those_of_the_others(partitio
     for seed in range(12):
         settings = {"clients": 12, "partition": partition, "eval": {"held_out": 0.1, "unseen": 3}}
         condition = flame.Condition(baseline="fedavg", seed=seed, **TOY | settings)
-        task = Learner(condition).task
+        task = open_learner(condition).task
         assert [*task.facts.samples] == [*condition.nodes]
         rows = {name: task.rows(name) for name in owners_of(condition)}
         assert len(np.unique(every := np.concatenate([*rows.values()]))) == len(every)

@@ -57,9 +57,9 @@ def calls(condition, monkeypatch):
         nonlocal count
         count += event == "call"
 
-    def run(self, inner=Simulation.run):
+    def run(self, kept, inner=Simulation.run):
         try:
-            return inner(self)
+            return inner(self, kept)
         finally:
             sys.setprofile(before)
 

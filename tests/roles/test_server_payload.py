@@ -14,7 +14,7 @@ from flame.methods.forward_gradient.replay import KEPT
 from flame.methods.uploads import Uploads
 from flame.real.transport.session import Dispatches
 from flame.roles.client import ClientRole
-from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 from flame.telemetry.records import Dispatch
 from flame.vectors import vector
 from tests.stage import Stage, StepEffects, condition, numbers
@@ -209,7 +209,7 @@ class TestLegs:
     def test_the_modelled_bytes_are_those_of_the_upload(self, changes: dict[str, Any]) -> None:
         """The due is computed from the bytes that the client then sends."""
         of = condition(task="toy", network=self.WAN, **changes)
-        learner = Learner(of)
+        learner = open_learner(of)
         layout = learner.facts.layout
         client = ClientRole(of, Profile("t0", SECOND), layout=layout)
         assign = Assign(1, 0, 0, 0, 0, 0, 2 * SECOND, 0, Payload("full", dict(learner.facts.init)))

@@ -11,7 +11,7 @@ from flame.config.experiments import load
 from flame.launch.preflight.estimates import disk
 from flame.launch.preflight.findings import examine
 from flame.launch.preflight.plan import RunPlan
-from flame.launch.run import resume
+from flame.launch.run import RunJob, resume
 from flame.methods.steps import resident
 from flame.methods.steps.step_loop import Trained
 from flame.runtime.replay import recorded_steps, replay
@@ -33,7 +33,7 @@ def outcomes(run):
 
 def interrupted(condition, world, runs):
     ui = Harm(runs, 4, lambda path: os.kill(os.getpid(), signal.SIGINT))
-    run = flame.run(condition, world, runs=runs, ui=ui)
+    run = RunJob(condition, world, runs=runs).make(ui)
     assert run.verdict == "INTERRUPTED"
     return run.path
 

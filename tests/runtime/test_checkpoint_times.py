@@ -6,6 +6,7 @@ from unittest.mock import Mock
 import pytest
 
 import flame
+from flame.launch.run import RunJob
 from flame.launch.ui import Ui
 from flame.runtime.storage import checkpoint
 from flame.runtime.storage.checkpoint import Checkpoint, keeper
@@ -43,7 +44,7 @@ class Stopping(Ui):
 @pytest.mark.parametrize("baseline", ["fedavg", "fedbuff"])
 def test_a_stopped_run_keeps_all_its_rounds(baseline, tmp_path):
     condition = flame.Condition(baseline=baseline, stop={"rounds": 6})
-    stopped = flame.run(condition, runs=tmp_path, ui=Stopping())
+    stopped = RunJob(condition, runs=tmp_path).make(Stopping())
     assert Checkpoint.read(stopped.path).state.server.cycle.progress.model_version == 3
     resumed = flame.run(condition, runs=tmp_path, resume=True)
     whole = flame.run(condition, runs=tmp_path / "whole")

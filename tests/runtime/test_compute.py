@@ -17,7 +17,7 @@ import pytest
 from flame.config.condition import Condition
 from flame.core.compute import Evaluate, Evaluated, Request, Result, Work, Worked
 from flame.runtime.compute.executors import Computed, ComputeThread, Inline, attempt
-from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 from flame.runtime.compute.pool import Pool
 from tests.stage import condition, numbers
 from tests.waiting import EVENT_S
@@ -63,7 +63,7 @@ class AlwaysFails:
     """A learner whose tasks always fail. A pool creates it in its own process."""
 
     def __init__(self, of: Condition) -> None:
-        self.inner = Learner(of)
+        self.inner = open_learner(of)
 
     def run(self, task: Request) -> Result:
         raise MemoryError("full")
@@ -128,7 +128,7 @@ class TestPool:
 
     def test_short_tasks_are_sent_together(self) -> None:
         of = condition()
-        pool, inline = Pool(partial(Learner, of), 1), Inline(Learner(of))
+        pool, inline = Pool(partial(open_learner, of), 1), Inline(open_learner(of))
         try:
             [process], batches = pool.processes, []
             run = process.run

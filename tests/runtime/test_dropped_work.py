@@ -9,6 +9,7 @@ from flame.cli.entry import call
 from flame.core.compute import Work
 from flame.runtime.compute.executors import Deferred
 from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 from flame.runtime.compute.pool import Pool
 from flame.store.rundir import RunDir
 from parity.explainer.earliest import MEASURED
@@ -74,7 +75,7 @@ def test_a_pool_gives_the_same_records(pool, tmp_path):
 
 
 def test_a_pool_never_begins_withdrawn_work():
-    pool = Pool(Learner(staged(clients=2, buffer_size=1)), 1)
+    pool = Pool(open_learner(staged(clients=2, buffer_size=1)), 1)
     try:
         work = Work("t0", 0, 0, 0, {"theta": numbers(0.0, 0.0)})
         dropped, needed = pool.submit(work), pool.submit(work)

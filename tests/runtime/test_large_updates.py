@@ -11,7 +11,7 @@ import flame
 from flame import vectors
 from flame.core.compute import Work
 from flame.core.tensor import Tensor
-from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 from flame.runtime.replay import replay
 from flame.tensors.results import ResultTensor, as_results
 from tests.runtime.wide import models, wide
@@ -90,7 +90,7 @@ def test_each_tensor_is_hashed_once_and_models_as_in_the_releases(tmp_path, monk
 )
 def test_steps_of_optimizers_equal_those_of_plain_torch(name, options):
     method = {"type": "local_sgd", "steps": 3, "lr": 0.01, "optimizer": {"type": name, **options}}
-    learner = Learner(wide(method, kernels="plain"))  # fused steps have other last bits
+    learner = open_learner(wide(method, kernels="plain"))  # fused steps have other last bits
     init = dict(learner.facts.init)
     module = learner.task.module(init)
     optimizer = getattr(torch.optim, name)(module.parameters(), lr=0.01, **options)

@@ -7,7 +7,7 @@ from torch import nn
 
 import flame
 from flame.core.compute import Evaluate, Work
-from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 
 
 class Wide(flame.Task):
@@ -23,7 +23,7 @@ class Wide(flame.Task):
 
 
 def test_the_first_answer_of_a_thread_equals_later_ones() -> None:
-    learner = Learner(
+    learner = open_learner(
         flame.Condition(
             task=Wide,
             method=flame.LocalSgd(),

@@ -8,7 +8,7 @@ import pytest
 import flame
 from flame.core.compute import Work
 from flame.runtime.compute import pool, sizing
-from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 from flame.tasks import gradients
 from tests.runtime.wide import models, wide
 
@@ -21,7 +21,7 @@ METHOD = {"type": "forward_gradient", "estimator": "from_gradient", "batch_size"
 def test_each_gradient_is_computed_by_one_process(room, monkeypatch):
     monkeypatch.setattr(pool, "AHEAD_BYTES", room)
     monkeypatch.setattr(gradients, "VERIFY_FACTOR", 1000)
-    learner = Learner(wide(METHOD))
+    learner = open_learner(wide(METHOD))
     weights, nodes = dict(learner.facts.init), ["t0", "t1", "t2", "t3", "t4"]
     with closing(pool.Pool(learner, 2, reuses_gradients=True)) as two:
         for seed in range(6):

@@ -8,7 +8,7 @@ from flame.core.compute import Work
 from flame.methods.forward_gradient.perturb import noise
 from flame.runtime.compute import probes_ahead
 from flame.runtime.compute.executors import Inline
-from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 from flame.system import threads
 from flame.vectors import tensor
 
@@ -44,7 +44,9 @@ def test_threads_draw_the_same_quantiles(monkeypatch):
 @pytest.mark.parametrize("perturb", ["best_of", "guided", {"type": "split", "shares": 2}])
 def test_jobs_whose_probes_were_drawn_ahead_have_the_same_results(perturb, monkeypatch):
     method = {"type": "forward_gradient", "perturb": perturb}
-    learner = Learner(flame.Condition(task="toy", method=method, clients=10, stop={"cycles": 1}))
+    learner = open_learner(
+        flame.Condition(task="toy", method=method, clients=10, stop={"cycles": 1})
+    )
     towards = np.linspace(-1, 1, learner.facts.layout.size).astype(learner.facts.layout.dtype)
     given = {**learner.facts.init, "u": tensor(towards)}
     works = [Work("t1", 1, 1, seed, given) for seed in range(6)]

@@ -24,9 +24,10 @@ from flame.launch.folder.asking import request_stop
 from flame.launch.preflight.estimates.duration import runs_at_once
 from flame.launch.preflight.estimates.measure import LearnerFacts, Machine
 from flame.launch.preflight.plan import RunPlan
+from flame.launch.run import RunJob
 from flame.runtime.compute import pool, pool_process, sizing
 from flame.runtime.compute.executors import attempt
-from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 from flame.study.local_processes import Processes
 from flame.study.planned_runs import RunBatch
 from flame.study.study import _elsewhere
@@ -70,7 +71,7 @@ def test_auto_follows_work_and_machine(machine, processes, inline, tmp_path, mon
 
 def test_a_pool_runs_ahead_only_as_far_as_results_have_room(monkeypatch):
     monkeypatch.setattr(pool, "AHEAD_BYTES", 0)
-    learner = Learner(wide())
+    learner = open_learner(wide())
     with closing(pool.Pool(learner, 1)) as one:
         claims = [one.submit(Work("t0", 0, 0, n, dict(learner.facts.init))) for n in range(5)]
         claims[2].due = -1
@@ -88,12 +89,12 @@ def test_auto_goes_on_without_processes_that_fail(fault, said, inline, tmp_path,
     monkeypatch.setattr(pool_process, "attempt", lambda *_: fault())
     monkeypatch.setattr(pool_process, "IDLE_S", 0.1 if "hangs" in said else EVENT_S)
     ui = Harm(tmp_path, 99, print)
-    assert models(flame.run(UNEVEN, AUTO, runs=tmp_path, ui=ui)) == inline
+    assert models(RunJob(UNEVEN, AUTO, runs=tmp_path).make(ui)) == inline
     assert said in ui.notes[-1]
 
 
 def test_a_process_with_other_data_or_results_is_refused():
-    learner, other = Learner(wide()), Learner(wide(seed=2))
+    learner, other = open_learner(wide()), open_learner(wide(seed=2))
     work = Work("t0", 0, 0, 0, dict(learner.facts.init))
     with closing(pool.Pool(learner, 0)) as empty:
         with pytest.raises(BrokenExecutor, match="other data or results"):
@@ -121,7 +122,7 @@ def test_frozen_weights_are_mapped_only_where_they_are_equal(tmp_path, monkeypat
 def test_threads_are_part_of_the_condition(tmp_path):
     of = wide(threads=2, stop={"rounds": 2})
     assert run_fp(of) != run_fp(wide(stop={"rounds": 2}))
-    learner, seen = Learner(of), set()
+    learner, seen = open_learner(of), set()
     learner.task.model.module.register_forward_hook(lambda *_: seen.add(torch.get_num_threads()))
     learner.run(Work("t0", 0, 0, 0, dict(learner.facts.init)))
     assert (seen, torch.get_num_threads()) == ({2}, 1)
@@ -174,8 +175,9 @@ def test_runs_whose_pool_cannot_fork_go_side_by_side(tmp_path):
 
 def side_by_side(plan):
     runs, screen = RunBatch.of(plan), RunsScreen(MakingFlags(), Console())
-    [*_elsewhere(runs, runs.waiting, Processes(2, screen.relay()), screen)]
-    return [screen._outcome(arm, runs) for arm in runs.arms if arm.end]
+    with screen.following(runs):
+        _elsewhere(runs, runs.waiting, Processes(2, screen.relay()), screen)
+    return [screen._ends[id(arm)] for arm in runs.arms if arm.end]
 
 
 @pytest.mark.slow

@@ -16,7 +16,7 @@ from flame.core.compute import Request, Result, Work, Worked
 from flame.core.machine import IllegalEvent
 from flame.policies.select import SelectView
 from flame.runtime.compute.executors import Finished, Inline, Ticket
-from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 from flame.runtime.replay import recorded_steps, replay, steps
 from flame.store.replays import CorruptFile, CorruptJournal, NodeReplay
 from flame.store.rundir import RunDir
@@ -189,7 +189,7 @@ class NotFinite(Inline):
     """An executor whose third answer has a loss or an update that isn't finite."""
 
     def __init__(self, of: Condition, delta: float) -> None:
-        super().__init__(Learner(of))
+        super().__init__(open_learner(of))
         self.delta, self.left = delta, 3
 
     def submit(self, task: Request) -> Ticket:
@@ -211,7 +211,7 @@ class Wrong(Inline):
     """An executor that always returns the same result."""
 
     def __init__(self, of: Condition, result: Worked) -> None:
-        super().__init__(Learner(of))
+        super().__init__(open_learner(of))
         self.result = result
 
     def submit(self, task: Request) -> Ticket:

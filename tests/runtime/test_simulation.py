@@ -31,7 +31,7 @@ from flame.roles.client import ClientRole, clients
 from flame.roles.server import ServerRole
 from flame.runtime.codec import size
 from flame.runtime.compute.executors import Finished, Inline, Ticket
-from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 from flame.runtime.simulation import Outcome, Simulation
 from flame.runtime.storage.journal import NoJournal
 from flame.telemetry.records import AggEval, AggRound, Comm, Level, RunEnd, TrainerRound
@@ -84,7 +84,7 @@ class Answering(Inline):
     """
 
     def __init__(self, of: Condition, **answers: Finished) -> None:
-        super().__init__(Learner(of))
+        super().__init__(open_learner(of))
         self.answers = answers
 
     def submit(self, task: Request) -> Ticket:
@@ -105,11 +105,11 @@ def simulated(
     of: Condition, executor: Inline | None = None, **how: Any
 ) -> tuple[Outcome, Steps, Records]:
     """Simulate a condition. Returns the outcome, the journal and the telemetry."""
-    facts, steps, ledger = Learner(of).facts, Steps(), how.pop("sink", None) or Records()
+    facts, steps, ledger = open_learner(of).facts, Steps(), how.pop("sink", None) or Records()
     world = Simulation(
         ServerRole(of, facts),
         clients(of, facts),
-        executor or Inline(Learner(of)),
+        executor or Inline(open_learner(of)),
         steps,
         ledger,
         **how,
@@ -162,7 +162,7 @@ def test_in_arrival_order_the_stamp_is_the_time_of_arrival() -> None:
 
 def test_long_work_due_after_the_end_is_never_computed(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("flame.runtime.compute.executors.SHORT_S", 0.0)
-    executor = Inline(Learner(SMALL))
+    executor = Inline(open_learner(SMALL))
     waited: list[Request] = []
     run = executor._learner.run
     executor._learner.run = lambda task: (waited.append(task), run(task))[1]  # type: ignore[method-assign,func-returns-value]
@@ -321,7 +321,7 @@ class Puppet:
 def played(script: dict[Any, list[Effect]], **how: Any) -> list[tuple[int, Any]]:
     """Return the events that a puppet received, with their times."""
     puppet = Puppet(script)
-    Simulation(puppet, {}, Inline(Learner(SMALL)), NoJournal(), NoTelemetry(), **how).run()  # type: ignore[arg-type]
+    Simulation(puppet, {}, Inline(open_learner(SMALL)), NoJournal(), NoTelemetry(), **how).run()  # type: ignore[arg-type]
     return puppet.heard
 
 
@@ -393,7 +393,9 @@ class TestOrder:
 
     def test_the_first_stop_counts(self) -> None:
         puppet = Puppet({"Started": [Stop("COMPLETED", "one"), Stop("CRASH", "two")]})
-        outcome = Simulation(puppet, {}, Inline(Learner(SMALL)), NoJournal(), NoTelemetry()).run()  # type: ignore[arg-type]
+        outcome = Simulation(
+            puppet, {}, Inline(open_learner(SMALL)), NoJournal(), NoTelemetry()
+        ).run()  # type: ignore[arg-type]
         assert (outcome.verdict, outcome.reason) == ("COMPLETED", "one")
 
     def test_a_run_without_an_end_is_an_error(self) -> None:
@@ -405,12 +407,12 @@ class TestOrder:
 
 def test_a_client_that_stops_does_not_end_the_run() -> None:
     """Its Stop concerns only itself. A crash would end the run."""
-    client = ClientRole(SMALL, Profile("t0", SECOND), Learner(SMALL).facts.layout)
+    client = ClientRole(SMALL, Profile("t0", SECOND), open_learner(SMALL).facts.layout)
     puppet = Puppet(
         {"Started": [Send("t0", End("over")), timer(1, 10)], 1: [Stop("COMPLETED", "mine")]}
     )
     outcome = Simulation(
-        puppet, {"t0": client}, Inline(Learner(SMALL)), NoJournal(), Records()
+        puppet, {"t0": client}, Inline(open_learner(SMALL)), NoJournal(), Records()
     ).run()  # type: ignore[arg-type]
     assert outcome.reason == "mine"
     assert [what for _, what in puppet.heard] == ["Started", 1]

@@ -12,6 +12,7 @@ from flame.core.compute import Work, Worked
 from flame.launch.pair import compare
 from flame.runtime.compute import executors
 from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 from flame.runtime.compute.stacked import Stacked, run_together, why_alone
 from flame.runtime.replay.results import Results
 from flame.store.rundir import RunDir
@@ -30,7 +31,7 @@ class Picky(flame.LocalSgd):
 
 
 def learner(method: Any, **task: Any) -> Learner:
-    return Learner(condition(method, **task))
+    return open_learner(condition(method, **task))
 
 
 def condition(method: Any, **task: Any) -> flame.Condition:
@@ -85,7 +86,7 @@ def test_randomness_and_buffers_are_computed_alone(task: Any, together: bool, ti
     of = condition({"type": "local_sgd", "epochs": 2}, **task).model_copy(
         update=fidelity if tier == "fidelity" else {}
     )
-    reason = why_alone(of, Learner(of)) or ""
+    reason = why_alone(of, open_learner(of)) or ""
     assert ("without dropout" not in reason) == together
     assert tier == "exact" or "other bits" not in reason
 
@@ -157,7 +158,7 @@ def skew_stacks(monkeypatch: pytest.MonkeyPatch, share: float) -> None:
 def test_more_than_rounding_is_never_allowed(monkeypatch: pytest.MonkeyPatch) -> None:
     skew_stacks(monkeypatch, 0.01)
     of = condition("local_sgd")
-    assert "more than rounding" in why_alone(of, Learner(of), allow_rounding=True)
+    assert "more than rounding" in why_alone(of, open_learner(of), allow_rounding=True)
 
 
 @pytest.mark.slow
@@ -165,7 +166,7 @@ def test_more_than_rounding_is_never_allowed(monkeypatch: pytest.MonkeyPatch) ->
 def test_rounding_is_chosen_recorded_and_named(tmp_path: Path, monkeypatch: Any) -> None:
     skew_stacks(monkeypatch, 1e-5)
     of = condition("local_sgd")
-    assert "--allow-rounding" in why_alone(of, Learner(of))
+    assert "--allow-rounding" in why_alone(of, open_learner(of))
     worlds = (
         flame.World(kind="real", wait=False, workers=1),
         flame.World(executor="stacked", allow_rounding=True),
@@ -179,7 +180,7 @@ def test_rounding_is_chosen_recorded_and_named(tmp_path: Path, monkeypatch: Any)
 def test_stacked_results_are_computed_again_in_a_stack(tmp_path: Path, monkeypatch: Any) -> None:
     skew_stacks(monkeypatch, 1e-5)
     of, world = condition("local_sgd"), flame.World(executor="stacked", allow_rounding=True)
-    work = works(own := Learner(of))[0]
+    work = works(own := open_learner(of))[0]
     again = Results(RunDir(flame.run(of, world, runs=tmp_path).path), of).compute(work)
     assert again == run_together(own, [work])[0] != own.run(work)
 
@@ -191,7 +192,7 @@ JVP = {"type": "forward_gradient", "perturb": {"type": "mean_of", "probes": 3}}
 @pytest.mark.parametrize("task", ["toy", "tests.runtime.stackable:Mlp"])
 @pytest.mark.parametrize("method", [JVP, "scaffold"], ids=["slopes", "gradients"])
 def test_nothing_is_computed_alone(task: str, method: Any, monkeypatch: pytest.MonkeyPatch) -> None:
-    of = Learner(flame.Condition(task=task, method=method, stop={"rounds": 1}))
+    of = open_learner(flame.Condition(task=task, method=method, stop={"rounds": 1}))
     thetas = np.random.default_rng(0).normal(0, 0.1, (10, of.facts.layout.size))
     each = works(of)
     for work, theta in zip(each, thetas.astype(of.facts.layout.dtype), strict=True):

@@ -9,7 +9,7 @@ import pytest
 
 import flame
 from flame.config.experiments import load
-from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 from tests.schedules import models
 
 UPDATES, CLIENTS, GOAL, STEPS, BATCH = 200, 60, 4, 3, 20
@@ -73,7 +73,7 @@ class Trial:
         return str(self.folder / "traces.json")
 
     def clients(self):
-        samples = Learner(self.condition).facts.samples
+        samples = open_learner(self.condition).facts.samples
         return [
             models.Client(
                 name,

@@ -15,7 +15,7 @@ from bench.references.links.comparisons import (
     times_of,
 )
 from flame.config.fingerprint import condition_fp, run_fp
-from flame.launch.run import resume
+from flame.launch.run import RunJob, resume
 from flame.launch.ui import Ui
 from flame.roles.timing.bookings import Bookings, FairRates
 from flame.store.rundir import RunDir
@@ -153,7 +153,7 @@ def test_a_mixture_keeps_to_the_laws_and_the_limit_and_resumes(seed, tmp_path):
     assert [found for each in rulings if (found := each.broke or each.result.faults)] == []
     if not condition.population.leaves and condition.dropouts == "wait":  # else some send nothing
         assert highest_rate(run, 8000, 0.01) < 100_000 * (1 + 1e-5)
-    cut = flame.run(condition, world, runs=tmp_path, ui=Crashes())
+    cut = RunJob(condition, world, runs=tmp_path).make(Crashes())
     assert cut.verdict == "CRASH"
     assert history(resume(cut.path, condition, world)) == history(run)
 

@@ -183,8 +183,8 @@ def said(monkeypatch: pytest.MonkeyPatch) -> list[str]:
 
 def make_arms(arms, runs, place):
     batch, shown = RunBatch(arms, World(), runs), screen.GridScreen(MakingFlags(), "runs")
-    with heard_by(lambda notice: screen.say(str(notice))):
-        shown.follow(batch, _elsewhere(batch, arms, place, shown))
+    with heard_by(lambda notice: screen.say(str(notice))), shown.following(batch):
+        _elsewhere(batch, arms, place, shown)
 
 
 def test_a_second_signal_stops_at_once(

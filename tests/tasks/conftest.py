@@ -10,6 +10,7 @@ import pytest
 from flame.config import Condition
 from flame.data.fednlp import Corpus, write_corpus
 from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 from flame.tasks.text.data import ensure_partition
 from flame.tasks.text.pretrained import locate
 
@@ -108,7 +109,7 @@ def tiny_learner(text_condition, tiny) -> Callable[..., Learner]:
     """
 
     def make(kind: str = "bert", *, prefix_cache: bool = True, **changes) -> Learner:
-        return Learner(
+        return open_learner(
             text_condition(model=str(tiny(kind)), **{"method": "backprop"} | changes),
             prefix_cache=prefix_cache,
         )

@@ -12,7 +12,7 @@ from pydantic import ValidationError
 
 import flame
 from flame.config import Condition, ConfigError, World
-from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 from flame.tasks.device import Device, choose_device, free
 
 
@@ -79,9 +79,9 @@ def test_a_gpu_that_shares_memory_has_what_the_host_has_left(monkeypatch, is_int
 
 def test_a_task_without_torch_says_so() -> None:
     with pytest.raises(ConfigError, match="`device: cuda:0` has no effect with `task: toy`"):
-        Learner(Condition.model_validate({"stop": {"cycles": 1}}), device="cuda:0")
+        open_learner(Condition.model_validate({"stop": {"cycles": 1}}), device="cuda:0")
     assert (
-        Learner(Condition.model_validate({"stop": {"cycles": 1}}), device="auto").facts.device
+        open_learner(Condition.model_validate({"stop": {"cycles": 1}}), device="auto").facts.device
         == "cpu"
     )
 

@@ -13,7 +13,7 @@ from flame.config import Condition
 from flame.core.compute import Evaluate, Work, Worked
 from flame.errors import ConfigError
 from flame.launch.results.exporting import open_trained
-from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 from flame.tasks.task import NONE, TaskWarning
 from flame.vectors import vector
 from tests.methods.parabolas import condition
@@ -27,21 +27,21 @@ def toy(method: Any = "local_sgd", **changes: Any) -> Condition:
 
 def test_held_out_samples_are_not_used_for_training() -> None:
     """The weight of a client counts only the samples that are left."""
-    whole, split = (Learner(toy(eval={"held_out": share})) for share in (0, 0.25))
+    whole, split = (open_learner(toy(eval={"held_out": share})) for share in (0, 0.25))
     for client in split.facts.samples:
         rows, aside = split.task.rows(client), split.task.held_out(client)
         assert len(aside) == round(len(whole.task.rows(client)) / 4) > 0
         assert sorted([*rows, *aside]) == sorted(whole.task.rows(client))
         assert split.facts.samples[client] == len(rows)
         assert not len(whole.task.held_out(client))
-    again = Learner(toy()).task
-    other = Learner(toy(seed=2)).task
+    again = open_learner(toy()).task
+    other = open_learner(toy(seed=2)).task
     assert again.held_out("t0").tolist() == split.task.held_out("t0").tolist()
     assert other.held_out("t0").tolist() != split.task.held_out("t0").tolist()
 
 
 def test_a_client_with_one_sample_trains_on_it() -> None:
-    learner = Learner(toy(task={"type": "toy", "samples": 1}, eval={"held_out": 0.9}))
+    learner = open_learner(toy(task={"type": "toy", "samples": 1}, eval={"held_out": 0.9}))
     assert learner.facts.samples == {"t0": 1, "t1": 1}
     answer: Any = learner.run(Work("t1", 0, 0, 1, dict(learner.facts.init)))
     assert (answer.held_out, answer.scored) == (None, None)
@@ -54,7 +54,7 @@ def test_the_clients_own_model_is_scored(method: str) -> None:
     The layers that it has trained don't count.
     """
     of = toy({"type": method} | ({"head": "bias"} if method == "fedrep" else {}))
-    learner = Learner(of)
+    learner = open_learner(of)
     theta = vector(learner.facts.init["theta"])
     answer = learner.run(Work("t0", 0, 0, 1, dict(learner.facts.init)))
     assert isinstance(answer, Worked)
@@ -73,7 +73,7 @@ def test_the_clients_own_model_is_scored(method: str) -> None:
 def test_a_model_is_scored_with_its_own_buffers(method: str) -> None:
     """Clients of FedBN and Ditto have their own statistics. What is sent doesn't change."""
     task = {"task": "tests.methods.networks:Normed"}
-    learner = Learner(condition({"type": method, "epochs": 9}, eval={"held_out": 0.5}, **task))
+    learner = open_learner(condition({"type": method, "epochs": 9}, eval={"held_out": 0.5}, **task))
     first = dict(learner.facts.init)
     answer: Any = learner.run(Work("t1", 0, 0, 1, first))
     own = {name: vector(each) for name, each in (first | answer.kept).items()}
@@ -91,7 +91,7 @@ def test_a_model_is_scored_with_its_own_buffers(method: str) -> None:
 def test_tasks_without_a_score_are_refused() -> None:
     for task in ("surrogate", "tests.methods.parabolas:Parabolas"):
         of = condition("fedsgd", task=task, eval={"held_out": 0.5})
-        assert_refused(lambda of=of: Learner(of), "eval.held_out", task)
+        assert_refused(lambda of=of: open_learner(of), "eval.held_out", task)
 
 
 def test_each_client_counts_once_with_its_last_score() -> None:
@@ -132,7 +132,7 @@ def test_test_sets_on_another_host_are_left_to_their_clients() -> None:
     def elsewhere(client: str) -> None:
         raise ConfigError("no such file", "") from FileNotFoundError()
 
-    learner = Learner(toy())
+    learner = open_learner(toy())
     vars(learner.task)["held_out"] = elsewhere
     with pytest.warns(TaskWarning, match="held_out_after: assignment"):
         evaluated: Any = learner.run(Evaluate(0, dict(learner.facts.init)))

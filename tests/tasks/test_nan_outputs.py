@@ -13,7 +13,7 @@ import flame
 from flame.core.compute import Evaluate
 from flame.launch import last_model, lifecycle
 from flame.migrations.reasons import comparable_reason
-from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 from flame.store.rundir import RunDir
 from flame.tasks.pytorch.evaluation.in_batches import _are_nan
 from flame.vectors import tensor, vector
@@ -190,7 +190,7 @@ def test_only_nan_that_counts_spoils_a_score(outputs, loss, is_lost):
 
 
 def test_nan_weights_of_a_task_without_a_module_have_no_score():
-    learner = Learner(flame.Condition(task="toy", stop={"rounds": 1}))
+    learner = open_learner(flame.Condition(task="toy", stop={"rounds": 1}))
     theta = np.full_like(vector(learner.facts.init["theta"]), nan)
     assert isnan(learner.run(Evaluate(1, {"theta": tensor(theta)})).score)
     assert isnan(learner.task.score_rows(np.arange(4), {"theta": theta}))

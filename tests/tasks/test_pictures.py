@@ -13,6 +13,7 @@ import flame
 from flame.config import Condition
 from flame.core.compute import Work, Worked
 from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 from flame.vectors import array, vector
 from tests.methods.parabolas import federation
 
@@ -74,19 +75,21 @@ def test_statistics_are_averaged_by_samples_and_the_counter_stays_an_integer(
     seen = [np.r_[0.1 * each.mean(1), 0.9 + 0.1 * each.var(1, ddof=1)] for each in (nine, three)]
     weights = server.model.weights
     assert vector(weights["buffers"]) == pytest.approx(0.75 * seen[0] + 0.25 * seen[1], abs=1e-6)
-    counter = Learner(condition()).task.module(weights)[0].num_batches_tracked
+    counter = open_learner(condition()).task.module(weights)[0].num_batches_tracked
     assert counter.dtype == torch.int64
 
 
 def test_bytes_reach_the_model_as_floats_from_0_to_1() -> None:
-    floats = Learner(condition(task={"type": f"{__name__}:Normed", "as_floats": True}))
-    assert np.array_equal(delta(Learner(condition())), delta(floats))
+    floats = open_learner(condition(task={"type": f"{__name__}:Normed", "as_floats": True}))
+    assert np.array_equal(delta(open_learner(condition())), delta(floats))
 
 
 def test_augmentation_depends_on_the_seed_and_changes_with_each_pass() -> None:
     def learner(epochs: int, lr: float) -> Learner:
         method = {"type": "local_sgd", "batch_size": 12, "epochs": epochs, "lr": lr}
-        return Learner(condition(task={"type": f"{__name__}:Normed", "noisy": True}, method=method))
+        return open_learner(
+            condition(task={"type": f"{__name__}:Normed", "noisy": True}, method=method)
+        )
 
     once, twice = learner(1, 1e-3), learner(2, 1e-3)
     assert np.array_equal(delta(once, 5), delta(once, 5))
@@ -101,7 +104,7 @@ def test_augmentation_depends_on_the_seed_and_changes_with_each_pass() -> None:
 
 def test_a_single_gradient_uses_augmented_images() -> None:
     task = {"type": f"{__name__}:Normed", "noisy": True}
-    learner = Learner(condition(task=task, method="fedsgd"))
+    learner = open_learner(condition(task=task, method="fedsgd"))
     assert np.array_equal(delta(learner, 5), delta(learner, 5))
     assert not np.allclose(delta(learner, 5), delta(learner, 6), rtol=1e-3)
 
@@ -144,7 +147,7 @@ def test_each_network_trains(example: Any, task: str, parameters: int) -> None:
         clients=100,
         eval={"rows": 10},
     )
-    learner = Learner(of)
+    learner = open_learner(of)
     moved = delta(learner, node="t00")
     assert moved.shape == (parameters,)
     assert np.isfinite(moved).all()

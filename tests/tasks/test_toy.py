@@ -9,7 +9,7 @@ import pytest
 
 from flame.config import Condition, ConfigError
 from flame.core.compute import Evaluate, Work
-from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 from flame.tasks.toy import SoftmaxRegression
 
 
@@ -38,7 +38,7 @@ def test_gradient_and_slopes_agree_with_finite_differences():
 
 def test_facts_and_bins():
     method = {"type": "forward_gradient", "batch_size": 8}
-    learner = Learner(
+    learner = open_learner(
         condition(
             task={"type": "toy", "features": 5, "classes": 4, "samples": 30},
             method=method,
@@ -47,7 +47,9 @@ def test_facts_and_bins():
     )
     assert learner.facts.bins == 3
     assert learner.facts.layout.shapes == ((4, 5), (4,))
-    assert Learner(condition(method={"type": "forward_gradient", "max_bins": 2})).facts.bins == 2
+    assert (
+        open_learner(condition(method={"type": "forward_gradient", "max_bins": 2})).facts.bins == 2
+    )
     got = learner.run(Work("t0", 0, 2, 1, learner.facts.init))
     assert (got.samples, got.sent["delta"].dtype, got.sent["delta"].shape) == (8, "float64", (24,))
     assert (got.loss, got.utility) == pytest.approx((np.log(4), 8 * np.log(4)))
@@ -57,28 +59,28 @@ def test_facts_and_bins():
 
 
 def test_the_seed_reaches_the_data_and_the_partition_shapes_it():
-    one, two = Learner(condition(seed=1)), Learner(condition(seed=2))
+    one, two = open_learner(condition(seed=1)), open_learner(condition(seed=2))
     assert one.facts.data != two.facts.data
-    assert Learner(condition(seed=1)).facts == one.facts
+    assert open_learner(condition(seed=1)).facts == one.facts
     assert (
-        Learner(condition(partition={"type": "niid_label", "alpha": 0.1})).facts.data
+        open_learner(condition(partition={"type": "niid_label", "alpha": 0.1})).facts.data
         != one.facts.data
     )
 
 
 def test_too_few_samples_is_a_clear_error():
     with pytest.raises(ConfigError, match=r"3 samples[^$]*`method.batch_size` 8\nhint: "):
-        Learner(condition(task={"type": "toy", "samples": 3}))
+        open_learner(condition(task={"type": "toy", "samples": 3}))
 
 
 PRINT_BITS = """
 import sys
 from flame.config import Condition
 from flame.core.compute import Evaluate, Work
-from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 for task in ("toy", "surrogate"):
     skewed = {"partition": {"type": "niid_label"}} if task == "toy" else {}
-    learner = Learner(Condition(task=task, stop={"cycles": 1}, **skewed))
+    learner = open_learner(Condition(task=task, stop={"cycles": 1}, **skewed))
     facts = learner.facts
     worked = learner.run(Work("t3", 1, 2, 99, facts.init))
     print(facts.data, facts.init, worked, learner.run(Evaluate(1, facts.init)))

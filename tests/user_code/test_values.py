@@ -14,6 +14,7 @@ import flame as library
 from flame.analysis.finished import own
 from flame.errors import ConfigError
 from flame.launch.preflight import findings
+from flame.launch.run import RunJob
 from flame.launch.ui import Ui
 from flame.store.origin import origin_of
 from flame.store.rundir import RunDir
@@ -341,7 +342,7 @@ def test_a_pool_that_lacks_a_value_is_not_used(options):
     options.ORDER = lambda items: sorted(items)[::-1]
     notes, ui = [], Ui()
     ui.noted = notes.append
-    pooled = library.run(condition, library.World(pool=1), ui=ui)
+    pooled = RunJob(condition, library.World(pool=1)).make(ui)
     assert "stays in one process: `options.ORDER` can't" in " ".join(notes)
     assert model_of(pooled.path) == model_of(library.run(condition).path)
 

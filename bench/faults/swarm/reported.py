@@ -16,6 +16,7 @@ from bench.faults.swarm.drawing import Plain
 from bench.faults.swarm.invariants import Fault
 from flame.errors import ConfigError
 from flame.launch import lifecycle
+from flame.launch.run import RunJob
 from flame.launch.ui import Ui
 from parity.reports.diff import main as diff
 
@@ -50,7 +51,7 @@ def wrong_reports(
 
 
 def _run(plain: Plain, runs: Path) -> flame.Run:
-    return flame.run(flame.Condition(**plain), runs=runs, ui=Ui(), resume=True)
+    return RunJob(flame.Condition(**plain), runs=runs, resume=True).make(Ui())
 
 
 def _table(run: flame.Run) -> pl.DataFrame:

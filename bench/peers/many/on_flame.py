@@ -2,6 +2,7 @@
 
 import json
 import tempfile
+from pathlib import Path
 
 from safetensors.torch import load_file
 
@@ -10,6 +11,7 @@ from bench.peers.job import Job
 from bench.peers.many.task import condition_of
 from bench.peers.many.work import POPULATIONS
 from bench.peers.on_flame import WORLDS
+from flame.launch.run import RunJob
 from flame.launch.ui import Ui
 
 
@@ -23,7 +25,7 @@ class Turns(Ui):
 
 def main(job: Job) -> None:
     condition, world = condition_of(job.name, job.rounds), WORLDS[job.entry]
-    run = flame.run(condition, world, runs=tempfile.mkdtemp(), ui=Turns(job))
+    run = RunJob(condition, world, runs=Path(tempfile.mkdtemp())).make(Turns(job))
     assert run.verdict == "COMPLETED", run.reason
     if world.executor == "stacked":
         counts = json.loads(run.frame("step_timing")["counts"][-1])

@@ -22,6 +22,7 @@ from typing import NamedTuple
 
 import flame
 from bench.real.testbed.hardware import STEP_S
+from flame.launch.run import RunJob
 from flame.launch.ui import Ui
 from flame.real.brokers.broker import find_mosquitto
 from flame.real.processes import joining
@@ -195,7 +196,7 @@ def run_on(site: Site, condition: flame.Condition, folder: Path) -> Path:
     with TemporaryDirectory() as scratch, _built(site, Path(scratch)) as hosts:
         operator = _Operator(site, hosts, Path(scratch))
         try:
-            done = flame.run(condition, world, runs=folder, ui=operator)
+            done = RunJob(condition, world, runs=folder).make(operator)
         finally:
             for worker in operator.workers:
                 worker.join(10)

@@ -1,7 +1,7 @@
 """Progress bars with the time left, for loops that take over two seconds (`long_loops`)."""
 
 import sys
-from collections.abc import Iterable, Iterator
+from collections.abc import Generator, Iterable
 from functools import cache
 from threading import Timer
 from time import monotonic
@@ -17,7 +17,7 @@ PATIENCE_S = 2.0
 PAUSE_S = 0.1
 
 
-def show_bar(items: Iterable[Any], what: str, total: float) -> Iterator[Any]:
+def show_bar(items: Iterable[Any], what: str, total: float) -> Generator[Any]:
     """Yield the items. On a terminal, a bar appears below other output after two seconds."""
     if not err().is_interactive:
         yield from in_lines(items, what, total)

@@ -32,10 +32,9 @@ from flame.costs import JOULES, SECONDS, Scale
 from flame.launch.pair import Runner, compare, run_both
 from flame.launch.preflight.plan import RunPlan
 from flame.launch.results.progress import Applies
-from flame.launch.run import Run
+from flame.launch.run import Run, RunJob
 from flame.launch.twin import twin
 from flame.store.rundir import GOOD, RunDir
-from flame.study.run_queue import QueuedRun
 from flame.system.tracebacks import debugger_has_quit
 from flame.tasks import Task
 
@@ -210,8 +209,8 @@ class _ShownRunner(Runner):
 
     def run(self, condition: Condition, world: World) -> Run:
         plan = self._plan
-        job = QueuedRun(condition, world, plan.run_set, plan.runs, plan.resume, plan.rerun_outdated)
-        return self._show(Outcome(condition, world), job.run)
+        job = RunJob(condition, world, plan.run_set, plan.runs, plan.resume, plan.rerun_outdated)
+        return self._show(Outcome(condition, world), job.make)
 
     def twin(self, real: Run, world: World) -> Run:
         end = Outcome(self.ends[-1].condition, world, is_twin=True)

@@ -1,9 +1,10 @@
 """Shows the progress and the results of runs in Jupyter, as plain HTML that needs no widgets."""
 
 import sys
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from html import escape
+from itertools import count
 from logging import ERROR
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar
@@ -108,22 +109,20 @@ class NotebookProgress(Stateful):
             self._output.handle.update(shown, raw=True)
 
 
-def count_runs[T](ends: Iterable[T], total: int) -> Iterator[T]:
-    """Yield the ends of runs that go side by side. A notebook shows how many there have been."""
-    if _kernel_shell() is None:
-        yield from ends
-        return
+def run_counter(total: int) -> Callable[[], None]:
+    """Return what to call when one of so many runs has ended. A notebook shows their number."""
+    if total < 2 or _kernel_shell() is None:
+        return lambda: None
     from IPython.display import display
 
-    def bar(count: int) -> dict[str, str]:
-        line = f"{count} of {total} runs have ended"
-        html = f'<progress value="{count}" max="{total}"></progress> {line}'
+    def bar(ended: int) -> dict[str, str]:
+        line = f"{ended} of {total} runs have ended"
+        html = f'<progress value="{ended}" max="{total}"></progress> {line}'
         return {"text/html": html, "text/plain": line}
 
     handle = display(bar(0), raw=True, display_id=True)  # type: ignore[no-untyped-call]
-    for count, end in enumerate(ends, 1):
-        handle.update(bar(count), raw=True)
-        yield end
+    bars = map(bar, count(1))
+    return lambda: handle.update(next(bars), raw=True)
 
 
 def run_as_html(path: Path) -> str:

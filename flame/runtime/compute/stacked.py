@@ -11,7 +11,7 @@ user allows rounding.
 """
 
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from copy import copy
 from functools import cached_property, partial
 from itertools import islice
@@ -49,12 +49,16 @@ class Stacked(Inline):
     def _idle(self) -> list[greenlet]:
         return []
 
-    def _work(self, waiting: Iterator[Deferred]) -> None:
+    def finish(self, needed: Deferred) -> None:
+        if not isinstance(needed.task, Work):
+            super().finish(needed)
+            return
         self._stacks += 1
         nbytes = self._learner.facts.init["theta"].nbytes
-        parts = [*islice(waiting, min(MOST, 1 + STACKED_BYTES // nbytes))]
+        parts = [*islice(self._in_order(needed), min(MOST, 1 + STACKED_BYTES // nbytes))]
         for each, finished in zip(parts, self._run([each.task for each in parts]), strict=True):
             each.finished = finished
+        self._forget_finished()
 
     def _run(self, works: Sequence[Request]) -> list[Finished]:
         started = perf_counter()

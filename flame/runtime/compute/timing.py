@@ -15,7 +15,7 @@ from flame.methods import ForwardGradient
 from flame.methods.bins import OnBins
 from flame.methods.forward_gradient.estimators import ForwardAd
 from flame.methods.forward_gradient.perturb import MeanOf
-from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 from flame.system.clocks import process_time
 
 Row = tuple[int, str, float, float]
@@ -40,7 +40,7 @@ def _step_s(condition: Condition, probes: int, chunk: int | None, bins: int) -> 
     method = ForwardGradient(
         estimator=ForwardAd(chunk=chunk), perturb=MeanOf(probes=probes), **bins_of
     )
-    learner = Learner(condition.model_copy(update={"method": method, "payload": Payloads()}))
+    learner = open_learner(condition.model_copy(update={"method": method, "payload": Payloads()}))
     node = condition.nodes[0]
     held = min(bins, learner.facts.bins)
 

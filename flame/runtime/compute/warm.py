@@ -9,13 +9,17 @@ import sys
 from typing import Any, cast
 
 from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
+from flame.runtime.compute.prefix_cache import reachable_bins
 
 
 def fill_share(learner: Learner, share: int, shares: int) -> None:
     """Fill every `shares`-th batch, starting with number `share`."""
     with learner.threads():
-        cast(Any, learner.task).fill(learner.reachable_bins(), share, shares)
+        cast(Any, learner.task).fill(reachable_bins(learner), share, shares)
 
 
 if __name__ == "__main__":
-    fill_share(Learner(pickle.loads(sys.stdin.buffer.read())), int(sys.argv[1]), int(sys.argv[2]))
+    fill_share(
+        open_learner(pickle.loads(sys.stdin.buffer.read())), int(sys.argv[1]), int(sys.argv[2])
+    )

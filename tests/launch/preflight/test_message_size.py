@@ -6,7 +6,7 @@ import flame
 from flame.errors import ConfigError
 from flame.launch.preflight.checks.message_size import oversized_message
 from flame.real.transport import chunks
-from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 
 TASK = {"type": "toy", "features": 999, "classes": 10, "samples": 8}
 """10 000 values of 8 bytes."""
@@ -33,7 +33,7 @@ def small_messages(monkeypatch):
 def test_weights_and_updates_count_as_they_travel(fields, says):
     usual = {"task": TASK, "method": "local_sgd", "stop": {"cycles": 1}}
     condition = flame.Condition(**usual | fields)
-    fault = oversized_message(condition, Learner(condition).facts)
+    fault = oversized_message(condition, open_learner(condition).facts)
     assert fault is None if says is None else says in fault.what
 
 

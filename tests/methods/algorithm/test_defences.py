@@ -11,7 +11,7 @@ from torch.nn.utils import parameters_to_vector, vector_to_parameters
 import flame
 from flame.examples.algorithms.handwriting import Digits
 from flame.examples.recipes.defences import compare
-from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 from flame.vectors import vector
 
 pytestmark = pytest.mark.slow
@@ -53,7 +53,7 @@ def test_weights_are_those_of_a_plain_loop_and_the_lowest_success_is_bold(tmp_pa
     table = compare(seeds=[1], rounds=ROUNDS)
     # The loop gets only the first weights and the clients' rows from flame.
     condition = flame.Condition(task=Digits(), baseline="fedavg", seed=1, stop={"rounds": 1})
-    task = Learner(condition).task
+    task = open_learner(condition).task
     parts = [*map(task.rows, condition.nodes)]
     for name, rule in RULES.items():
         weights = torch.tensor(vector(task.facts.init["theta"]))

@@ -7,7 +7,7 @@ import torch
 from torch import nn
 
 import flame
-from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 from tests.counting.small import FORWARD, GRADIENT, TwoLayers
 from tests.refusals import assert_refused
 
@@ -130,7 +130,7 @@ def jobs_of(method, folder, **more):
 
 def test_no_public_sample_is_trained_on_or_scored_and_validation_does_not_move_them():
     shares = {"held_out": 0.2, "validation": 0.1}
-    task, plain = (Learner(condition("fedavg", eval=each)).task for each in (shares, {}))
+    task, plain = (open_learner(condition("fedavg", eval=each)).task for each in (shares, {}))
     uses = (task.rows, task.held_out, task.validation_rows)
     private = [row for use in uses for node in task.facts.samples for row in use(node)]
     assert sorted([*private, *task.public.rows]) == [*range(sum(SIZES))]

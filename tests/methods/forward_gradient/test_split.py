@@ -15,6 +15,7 @@ from flame.config import Condition, ConfigError
 from flame.core.rng import derive
 from flame.methods.forward_gradient.perturb import Guided, MeanOf, Single, Split
 from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 from flame.vectors import Layout
 
 LAYOUT = Layout(("a", "b", "c", "d", "e"), ((2, 3), (2,), (1,), (4,), (3,)))
@@ -142,7 +143,7 @@ def test_more_shares_than_tensors_are_refused_before_a_run() -> None:
 
     def learner(**split: Any) -> Learner:
         method = {"type": "forward_gradient", "perturb": {"type": "split", **split}}
-        return Learner(Condition.model_validate({"stop": {"cycles": 1}, "method": method}))
+        return open_learner(Condition.model_validate({"stop": {"cycles": 1}, "method": method}))
 
     learner(shares=2, of="best_of")
     with pytest.raises(

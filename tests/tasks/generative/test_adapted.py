@@ -12,7 +12,7 @@ from torch.nn.utils.rnn import pad_sequence
 
 import flame
 from flame.launch.results.exporting import export_model
-from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 from flame.tasks.pytorch.adapter_losses import dropped_parts
 from tests.refusals import assert_refused
 from tests.tasks.generative.conftest import ROWS
@@ -156,9 +156,11 @@ def test_an_export_that_would_lose_trained_weights_is_refused(condition, tmp_pat
 
 def test_a_prefix_is_refused_with_checkpoints_and_beyond_the_positions(condition):
     task, method = {"type": HERE + "Prompted"}, {"type": "backprop", "checkpointed": True}
-    assert_refused(lambda: Learner(condition(task=task, method=method)), "prefix tuning")
+    assert_refused(lambda: open_learner(condition(task=task, method=method)), "prefix tuning")
     long = [{"q": "x" * 91, "a": "yes"}] * 10
-    assert_refused(lambda: Learner(condition("gpt2", long, task=task)), "93 positions", "prompt")
+    assert_refused(
+        lambda: open_learner(condition("gpt2", long, task=task)), "93 positions", "prompt"
+    )
 
 
 class Matching(flame.Algorithm):
@@ -232,7 +234,7 @@ class Adaptive(flame.Generative):
     [({"orth_reg_weight": 0.5}, "`orth_reg_weight`"), ({"target_r": 1}, "never pruned"), ({}, "")],
 )
 def test_an_adapter_whose_loss_or_pruning_would_be_dropped_is_refused(condition, changes, said):
-    found = refused(Learner(condition(task={"type": HERE + "Adaptive", "changes": changes})))
+    found = refused(open_learner(condition(task={"type": HERE + "Adaptive", "changes": changes})))
     assert said in found if said else not found
 
 

@@ -6,7 +6,7 @@ import polars as pl
 import pytest
 
 from flame.errors import ConfigError
-from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 from flame.tasks.generative.conversations import Conversation
 from flame.tasks.generative.encoding import Causal, Seq2Seq
 from tests.tasks.generative.chats import THINKS, decoded
@@ -65,7 +65,7 @@ def test_an_encoder_reads_the_earlier_turns():
 @pytest.mark.slow
 def test_every_form_of_the_same_rows_gives_the_same_data(condition, tmp_path, monkeypatch):
     def digest(rows=ROWS, **task):
-        return Learner(condition(rows=rows, task=task)).facts.data
+        return open_learner(condition(rows=rows, task=task)).facts.data
 
     def talks(role, content, user, assistant):
         return [[{role: user, content: r["q"]}, {role: assistant, content: r["a"]}] for r in ROWS]
@@ -87,7 +87,7 @@ def test_every_form_of_the_same_rows_gives_the_same_data(condition, tmp_path, mo
 def test_clients_by_a_column_and_a_tenth_for_the_test(condition):
     rows = [row | {"a": row["who"]} for row in [ROWS[0] | {"q": ""}, *ROWS[1:]]]
     by_owner = {"partition": {"type": "column", "by": "who"}, "clients": 3}
-    task = Learner(condition(rows=rows, task={"test_data": None}, **by_owner)).task
+    task = open_learner(condition(rows=rows, task={"test_data": None}, **by_owner)).task
     texts = decoded(task.tuned.tokenizer, task.data.all)
     owned = [{texts[row][1] for row in task.rows(client)} for client in task.facts.samples]
     assert owned == [{"a</s>"}, {"b</s>"}, {"c</s>"}]
@@ -97,14 +97,14 @@ def test_clients_by_a_column_and_a_tenth_for_the_test(condition):
 @pytest.mark.slow
 def test_categories_are_skewed_as_labels_are(condition):
     one_each = {"type": "labels", "per_client": 1}
-    task = Learner(condition(task={"category": "a"}, partition=one_each)).task
+    task = open_learner(condition(task={"category": "a"}, partition=one_each)).task
     assert sorted([*{*task.rows(client) % 2}] for client in task.facts.samples) == [[0], [1]]
 
 
 @pytest.mark.slow
 def test_rows_that_are_cut_or_left_out_are_reported(condition):
     odd = [{"q": "x", "a": None}, {"q": "x" * 50, "a": "y"}, {"q": "x", "a": "y" * 50}]
-    task = Learner(condition(rows=[*odd, *ROWS], task={"tokens": 40})).task
+    task = open_learner(condition(rows=[*odd, *ROWS], task={"tokens": 40})).task
     assert sum(task.facts.samples.values()) == 21
     for line, why in enumerate(["is empty", "prompt alone", "are cut"], 1):
         assert all(each in task.warnings()[line - 1] for each in ("1 of 23", why, f"line {line} "))
@@ -132,4 +132,4 @@ def test_rows_that_are_cut_or_left_out_are_reported(condition):
 )
 def test_mistakes_are_refused_with_their_cause(condition, changes, message):
     with pytest.raises((ConfigError, ValueError), match=message):
-        Learner(condition(**changes))
+        open_learner(condition(**changes))

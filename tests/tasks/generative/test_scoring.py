@@ -6,7 +6,7 @@ import torch
 import flame
 from flame.errors import ConfigError, TelemetryError
 from flame.launch.results.exporting import export_curves
-from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 from flame.store.files.answer_scores import NAME, read_answer_scores
 from flame.store.rundir import RunDir
 from flame.tasks.generative.scoring import AnswerTokens, doubts_on_references, score_written
@@ -71,10 +71,10 @@ def test_three_of_four_words_score_the_same_in_any_script(written, reference):
 )
 def test_the_first_answer_is_learned_and_the_best_counts(condition, monkeypatch, name, cell):
     rows = [row | {"a": cell} for row in ROWS]
-    task = Learner(condition("gpt2", rows, {"answer": name})).task
+    task = open_learner(condition("gpt2", rows, {"answer": name})).task
     assert (
         task.contents()
-        == Learner(condition("gpt2", [row | {"a": "yes"} for row in ROWS])).task.contents()
+        == open_learner(condition("gpt2", [row | {"a": "yes"} for row in ROWS])).task.contents()
     )
     monkeypatch.setattr(task, "_generate", lambda ids: "sure")
     assert {*task.score_answers(task.facts.init, pytest.fail).values()} == {1}
@@ -82,7 +82,7 @@ def test_the_first_answer_is_learned_and_the_best_counts(condition, monkeypatch,
 
 @pytest.mark.parametrize("kind", ["gpt2", "t5"])
 def test_the_checkpoints_settings_change_no_answer(condition, kind):
-    task = Learner(condition(kind, task={"new_tokens": 6})).task
+    task = open_learner(condition(kind, task={"new_tokens": 6})).task
     greedy, shipped = task.answers(2, model=task.facts.init), task.tuned.module.generation_config
     shipped.no_repeat_ngram_size, shipped.forced_eos_token_id = 1, 70
     assert task.answers(2, model=task.facts.init) == greedy

@@ -11,7 +11,7 @@ from safetensors import safe_open
 import flame
 from flame.launch.results.exporting import export_model
 from flame.methods.forward_gradient.estimators import CentralDifference, ForwardAd, self_check
-from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 from flame.runtime.storage.spent import KEY
 from tests.tasks.generative.conftest import ROWS
 from tests.tasks.text.learners import first_bin, off_start
@@ -80,7 +80,9 @@ def test_the_export_keeps_the_privacy_spent(condition, tmp_path, capsys):
 @pytest.mark.slow_except("llama-trainable5")
 @pytest.mark.parametrize(("kind", "trainable"), [*MODELS, ("llama", HALF)])
 def test_slopes_are_those_of_backpropagation(condition, kind, trainable):
-    learner = Learner(condition(kind, task={"trainable": trainable}, method="forward_gradient"))
+    learner = open_learner(
+        condition(kind, task={"trainable": trainable}, method="forward_gradient")
+    )
     batch, theta = first_bin(learner), off_start(learner)
     probes = np.random.default_rng(1).standard_normal((3, theta.size))
     gradient = batch.gradient(theta)[1]
@@ -91,7 +93,7 @@ def test_slopes_are_those_of_backpropagation(condition, kind, trainable):
 
 @pytest.mark.slow
 def test_a_step_that_bfloat16_rounds_away_is_refused(condition):
-    learner = Learner(condition(task={"trainable": HALF}))
+    learner = open_learner(condition(task={"trainable": HALF}))
     with pytest.raises(ArithmeticError, match="16 bits"):
         self_check(first_bin(learner), off_start(learner), CentralDifference(h=1e-7))
 

@@ -16,7 +16,7 @@ from torch import nn
 from flame import networks
 from flame.data import crop_and_flip
 from flame.methods.method import Key
-from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 from flame.vectors import vector
 
 LORA = {"type": "lora", "r": 16, "target_modules": ["q_proj", "v_proj"]}
@@ -75,7 +75,7 @@ def standardizer(train):
 
 def jobs_of(run, condition):
     """Return the first weights, and for each round the seed, size and batches of each job."""
-    learner, method = Learner(condition), condition.method
+    learner, method = open_learner(condition), condition.method
     draws = dict(run.frame("dispatch").select("id", "draw").rows())
     rounds = {}
     accepted = run.frame("accepted").select("id", "trainer", "version", "own_bin")

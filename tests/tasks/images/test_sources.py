@@ -13,7 +13,7 @@ from flame.data.images.columns import splits_in
 from flame.data.images.decoded import ImageRequest
 from flame.data.images.sources import find_source
 from flame.errors import ConfigError
-from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 from flame.system.warning import Mistake
 from tests.refusals import assert_refused
 from tests.store.other_code import edited_flame
@@ -28,7 +28,7 @@ def opened(data, clients=2, partition="uniform", **task):
     sizes = dict.fromkeys(("clients", "buffer_size", "concurrency"), clients)
     task = {"type": "images", "data": data, **task}
     fields = {"partition": partition, "method": "local_sgd", "stop": {"rounds": 1}}
-    return Learner(flame.Condition(task=task, **sizes, **fields)).task
+    return open_learner(flame.Condition(task=task, **sizes, **fields)).task
 
 
 def assert_split(images, split, x, y):

@@ -13,7 +13,7 @@ import flame
 from flame import networks
 from flame.data.corpus import nine_to_one
 from flame.launch.results.exporting import export_model
-from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 from tests.tasks.images import plain
 from tests.tasks.images.files import png, write_folders
 
@@ -80,7 +80,7 @@ def test_each_domain_is_a_client_as_in_a_plain_loop(digits):
     x, y = map(torch.cat, zip(*domains, strict=True))
     train, test = nine_to_one(len(y))
     of = condition({"label": "folder_2"}, partition={"type": "column", "by": "folder_1"})
-    task = Learner(of).task
+    task = open_learner(of).task
     owned = [sorted(train[task.rows(client)]) for client in of.nodes]
     assert owned == [[*train[train < 25]], [*train[train >= 25]]]
     assert "in 10 classes (0, 1, 2, 3, ...)" in task.facts.summary
@@ -168,7 +168,7 @@ def test_images_of_mixed_sizes_get_the_models_own_preprocessing(digits):
     files = sorted(Path("set/train/0").iterdir())[:2]
     wanted = publish("vit")([Image.open(file) for file in files], return_tensors="pt")
     for _ in range(2):
-        data = Learner(condition({"model": "vit"})).task.data
+        data = open_learner(condition({"model": "vit"})).task.data
         assert torch.equal(data.read(np.arange(2)).x, wanted["pixel_values"])
 
 

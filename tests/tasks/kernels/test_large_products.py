@@ -12,7 +12,7 @@ from torch.func import grad, jvp, vmap
 from torch.nn.functional import linear
 
 import flame
-from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 from flame.runtime.replay.results import Results
 from flame.store.rundir import RunDir
 from flame.tasks.kernels import large_products as products
@@ -237,7 +237,7 @@ def models(run):
 
 @pytest.mark.slow
 def test_plain_keeps_torchs_products(tmp_path, taken):
-    assert Learner(condition(kernels="plain")).facts.kernels == PLAIN
+    assert open_learner(condition(kernels="plain")).facts.kernels == PLAIN
     flame.run(condition(kernels="plain"), runs=tmp_path)
     assert not taken
 

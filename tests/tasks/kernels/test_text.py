@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 
-from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 from flame.vectors import tensor
 from tests.tasks.text.learners import first_bin, off_start
 
@@ -34,7 +34,9 @@ def test_results_differ_only_by_rounding(
 ):
     task = {"type": "text", "data": "small", "model": str(tiny(kind)), "trainable": trainable}
     fields = {"task": task | {"padding": "minimal"}, "eval": {"batch_size": 8}}
-    plain, fast = (Learner(text_condition(**fields, kernels=name)) for name in ("plain", kernels))
+    plain, fast = (
+        open_learner(text_condition(**fields, kernels=name)) for name in ("plain", kernels)
+    )
     compared = [*zip(results(plain), results(fast), strict=True)]
     for expected, got in compared:
         assert np.linalg.norm(got - expected) <= tolerance * np.linalg.norm(expected)

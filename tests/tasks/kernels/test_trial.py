@@ -12,7 +12,7 @@ from torch import nn
 
 import flame
 from flame.examples.algorithms.decomfl import DeComFl
-from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 from flame.store.rundir import RunDir
 from flame.tasks.kernels import choose_kernels, integers, trial
 from flame.tasks.kernels.products import RoundedProduct
@@ -89,7 +89,7 @@ def test_a_run_records_its_fallback_and_learns_as_without(verdicts, tmp_path):
     fast, plain = (
         flame.run(condition(Probe(), kernels), runs=tmp_path) for kernels in ("bfloat16", "plain")
     )
-    (note,) = Learner(condition(Probe(), "bfloat16")).notes
+    (note,) = open_learner(condition(Probe(), "bfloat16")).notes
     assert "uses unpacked bfloat16 here (not packed bfloat16: it is too slow)" in note
     recorded = [
         RunDir(run.path).telemetry.frame("run_meta").row(0, named=True) for run in (fast, plain)
@@ -114,20 +114,20 @@ def test_a_step_that_is_lost_in_integers_is_named(verdicts, monkeypatch, steps, 
 
     def warnings_at(h):
         method = {"type": "forward_gradient", "estimator": {"type": "central_difference", "h": h}}
-        said = Learner(condition(BelowFrozen(), "int16", method)).trial_warnings
+        said = open_learner(condition(BelowFrozen(), "int16", method)).trial_warnings
         return sum("of a central difference is rounding" in text for text in said)
 
     assert max(map(warnings_at, steps)) == warnings
 
 
 def test_a_setting_without_effect_is_noted(verdicts):
-    assert "no effect with `task: toy`" in Learner(condition("toy", "float32")).notes[0]
+    assert "no effect with `task: toy`" in open_learner(condition("toy", "float32")).notes[0]
     on_gpu = choose_kernels(Setting(1, (), None, device="cuda:0", kernels="bfloat16"))
     assert (on_gpu.name, "is for the CPU" in on_gpu.notes[0]) == ("plain", True)
     all_train = choose_kernels(Setting(1, (), None, kernels="bfloat16")).applied_to(nn.Linear(4, 4))
     assert (all_train.name, "no large frozen" in all_train.notes[0]) == ("plain", True)
     verdicts["packed float32"] = "it is too slow"
-    assert "uses torch's own" in Learner(condition(Probe(), "float32")).notes[0]
+    assert "uses torch's own" in open_learner(condition(Probe(), "float32")).notes[0]
 
 
 class WithoutGradients(flame.Algorithm):

@@ -18,7 +18,7 @@ import flame
 from flame.core.compute import Evaluate, EvaluateServer, Work
 from flame.launch.preflight.trial.running import make_trial
 from flame.methods import MethodChoice
-from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 from flame.tasks.pytorch.nested import size_of
 from flame.vectors import tensor, vector
 from tests.gpus.tasks import Doubles
@@ -65,8 +65,8 @@ def with_steps(of, steps):
 def learner_for(of, device):
     """The methods share their task, since its trial takes longer than their work."""
     if not isinstance(of.task, Mlp) or of.eval.held_out:
-        return Learner(of, device=device)
-    learner = Learner(of, device=device, task=MLP_ON.get(device))
+        return open_learner(of, device=device)
+    learner = open_learner(of, device=device, task=MLP_ON.get(device))
     MLP_ON[device] = learner.task
     return learner
 
@@ -99,7 +99,7 @@ def examine(of, device):
 def fluxtune_updates(device):
     """Return for two clients of a new model version the copies besides the batch, and the waits."""
     method = flame.Condition(baseline="fluxtune", stop={"cycles": 1}).method
-    learner = Learner(condition(Mlp()).model_copy(update={"method": method}), device=device)
+    learner = open_learner(condition(Mlp()).model_copy(update={"method": method}), device=device)
     theta, found = vector(learner.facts.init["theta"]) + 0.5, []
     for client in ("t0", "t1"):
         with stand_in.Transfers() as transfers:
@@ -113,7 +113,7 @@ def fluxtune_updates(device):
 def first_round(device):
     """Return the scores after a round that uses every function of an algorithm."""
     of = small.condition(Everything(), task=small.Small(norm=True))
-    learner = Learner(of, device=device)
+    learner = open_learner(of, device=device)
     model = make_trial(of, learner)[1].model
     evaluated = learner.run(EvaluateServer(2, model.weights, state=model.state, stamp=0))
     return [evaluated.loss, evaluated.metrics["again"], evaluated.metrics["updates"]]

@@ -7,7 +7,7 @@ from torch import nn
 
 import flame
 from flame.core.compute import Evaluate, Work
-from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 
 X = torch.randn(80, 4, generator=torch.Generator().manual_seed(0))
 Y = (X[:, 0] > 0).long()
@@ -39,7 +39,7 @@ def condition(task, **changes):
 
 
 def learner(task, hosted=None, **changes):
-    return Learner(condition(task, **changes), hosted=hosted)
+    return open_learner(condition(task, **changes), hosted=hosted)
 
 
 def work(learner, seed=1, kept=None):

@@ -11,7 +11,7 @@ from torch import nn
 import flame
 from flame.core.compute import Work
 from flame.examples.recipes.graphs import Communities, GraphSage, communities
-from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 from flame.system.warning import Mistake
 from flame.tasks.pytorch.data.dealing import by_owner
 from flame.tasks.pytorch.data.masks import masked_labels
@@ -39,7 +39,7 @@ def weights(model):
 
 
 def first_model(model, of):
-    theta = torch.tensor(vector(Learner(of).facts.init["theta"]))
+    theta = torch.tensor(vector(open_learner(of).facts.init["theta"]))
     nn.utils.vector_to_parameters(theta, model.parameters())
     return model
 
@@ -132,7 +132,7 @@ class MaskedInItsLoss(Communities):
     [(OwnLoss, [Mistake] * 2), (ManySplits, [str]), (MaskedByHand, []), (MaskedInItsLoss, [])],
 )
 def test_a_task_that_uses_the_labels_of_another_mask_is_refused(task, kinds):
-    said = Learner(condition(task())).task.warnings()
+    said = open_learner(condition(task())).task.warnings()
     assert [type(each) for each in said if "mask" in each] == kinds
 
 
@@ -144,7 +144,7 @@ class SplitByHand(Communities):
 
 
 def test_a_mask_over_a_split_by_hand_gets_a_warning():
-    [said] = Learner(condition(SplitByHand())).task.warnings()
+    [said] = open_learner(condition(SplitByHand())).task.warnings()
     assert "its graph's mask leaves out more" in said
 
 
@@ -187,7 +187,7 @@ class Calling(flame.Algorithm):
 @pytest.mark.parametrize("way", ["model", "forward", "parts"])
 def test_autocast_covers_the_model_however_it_is_called(way):
     def trained(way, autocast):
-        learner = Learner(condition(Small(autocast=autocast), Calling(way=way)))
+        learner = open_learner(condition(Small(autocast=autocast), Calling(way=way)))
         return learner.run(Work("t0", 0, 0, 1, dict(learner.facts.init))).sent["delta"]
 
     assert trained(way, "bfloat16") == trained("outputs", "bfloat16") != trained(way, None)
@@ -262,9 +262,9 @@ class Scored(Signals):
 
 def test_larger_batches_are_refused_and_padding_is_pointed_out():
     assert_refused(
-        lambda: Learner(condition(Signals(), eval={"batch_size": 1})), "`batch_size` of 1"
+        lambda: open_learner(condition(Signals(), eval={"batch_size": 1})), "`batch_size` of 1"
     )
-    (said,) = Learner(condition(Scored(), flame.FedAvg(batch_size=1))).task.warnings()
+    (said,) = open_learner(condition(Scored(), flame.FedAvg(batch_size=1))).task.warnings()
     assert "`metrics` gets them padded" in said
 
 
@@ -281,4 +281,4 @@ class Unnamed(Small):
 @pytest.mark.parametrize("partition", ["uniform", "dirichlet"])
 def test_a_refusal_for_missing_labels_lists_the_columns(partition):
     of = condition(Unnamed(), partition=partition)
-    assert_refused(lambda: Learner(of), "img, fine_label, coarse_label")
+    assert_refused(lambda: open_learner(of), "img, fine_label, coarse_label")

@@ -13,6 +13,7 @@ from flame.cli.screens.progress import Plain
 from flame.config.layers import Layer, Patch, stack
 from flame.config.stops import StopRules
 from flame.costs import PLAIN_NAMES
+from flame.launch.run import RunJob
 from flame.tasks.pytorch.evaluation import in_batches as evaluation
 from flame.tasks.task import TaskWarning
 from tests.refusals import assert_refused
@@ -160,7 +161,7 @@ def test_metrics_keep_their_names_and_leave_those_of_flame(tmp_path):
     own = {"dice": torch.tensor(0.5)} | dict.fromkeys(taken, np.float32(0.125))
     of = condition(task(metrics=lambda *_: own), **aside)
     with (tmp_path / "said").open("w") as said:
-        curve = flame.run(of, runs=tmp_path, ui=Plain(of.stop, said, 0)).curve()
+        curve = RunJob(of, runs=tmp_path).make(Plain(of.stop, said, 0)).curve()
     assert "dice 0.500" in (tmp_path / "said").read_text()
     assert curve["dice"][-1] == curve["held_out"][-1] == 0.5
     for name in taken:

@@ -11,7 +11,7 @@ from torch.nn import functional
 
 import flame
 from flame.core.compute import Work
-from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 from flame.runtime.replay import replay
 from flame.tasks.pytorch.replay import replayed
 from flame.tasks.pytorch.replay.recording import Recording
@@ -232,7 +232,7 @@ def trained(monkeypatch, task, method, uses, **settings):
     monkeypatch.setattr(sys, "gettrace", lambda: None)  # a coverage tool may be at work
     replays, run = [], replayed.RecordedPass.run
     condition = condition_of(task, method, **settings)
-    learner, results = Learner(condition), []
+    learner, results = open_learner(condition), []
     with monkeypatch.context() as patch:
         patch.setattr(replayed.RecordedPass, "run", lambda *given: replays.append(1) or run(*given))
         for seed, node in enumerate(condition.nodes):

@@ -20,7 +20,7 @@ from tokenizers.pre_tokenizers import Whitespace
 from flame.config import Condition
 from flame.core.compute import Evaluate, Evaluated, Work, Worked
 from flame.errors import ConfigError
-from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 from flame.tasks.text.pretrained import Pretrained
 from tests.tasks.conftest import WORDS
 
@@ -71,7 +71,7 @@ def model(tmp_path_factory: pytest.TempPathFactory) -> Make:
 
 def run_cycle(condition: Condition) -> tuple[Worked, Evaluated]:
     """Return the answer of one client, and the evaluation."""
-    learner = Learner(condition, prefix_cache=False)
+    learner = open_learner(condition, prefix_cache=False)
     weights = learner.facts.init
     return learner.run(Work("t1", 0, 0, 7, weights)), learner.run(Evaluate(0, weights))
 
@@ -194,7 +194,7 @@ class TestCheckpoints:
         for seed, drawn in ((1, 3), (1, 4), (2, 4)):
             torch.manual_seed(drawn)
             condition = text_condition(model=str(path), trainable="all", seed=seed)
-            found.append(Learner(condition).facts.init["theta"])
+            found.append(open_learner(condition).facts.init["theta"])
         assert found[0] == found[1] != found[2]
 
 
@@ -220,7 +220,7 @@ def test_a_damaged_directory_is_refused(text_condition, model, name, content, me
     if content is not None:
         (path / name).write_text(content)
     with pytest.raises(ConfigError, match=message):
-        Learner(text_condition(model=str(path), trainable="all"))
+        open_learner(text_condition(model=str(path), trainable="all"))
 
 
 def test_a_tokenizer_of_another_language_is_refused(model):

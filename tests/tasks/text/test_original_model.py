@@ -12,7 +12,8 @@ from torch.utils.flop_counter import FlopCounterMode
 from transformers import AutoModel
 
 from flame.errors import ConfigError
-from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
+from flame.runtime.compute.prefix_cache import fill_cache
 from flame.tasks.task import Setting
 from flame.tasks.text import Text
 from flame.tasks.text.data import load
@@ -79,7 +80,7 @@ def reference_losses(given, learner, theta):
 )
 def test_losses_and_gradient_are_those_of_the_whole_model(condition, kind, changes):
     given = condition(kind, **changes)
-    learner = Learner(given)
+    learner = open_learner(given)
     theta = torch.tensor(off_start(learner), requires_grad=True)
     expected = reference_losses(given, learner, theta)
     expected.mean().backward()
@@ -89,7 +90,7 @@ def test_losses_and_gradient_are_those_of_the_whole_model(condition, kind, chang
 
 
 def test_matrices_start_normal_and_biases_at_zero(condition):
-    facts = Learner(condition("distilbert")).facts
+    facts = open_learner(condition("distilbert")).facts
     theta = vector(facts.init["theta"])
     for name, part, _ in facts.layout.slices():
         expected = 0.02 if name.endswith("weight") else 0
@@ -99,7 +100,7 @@ def test_matrices_start_normal_and_biases_at_zero(condition):
 @pytest.mark.slow
 def test_the_first_token_saves_most_of_the_last_layer(condition):
     def operations(pooling):
-        learner = Learner(condition("distilbert", padding="minimal", pooling=pooling))
+        learner = open_learner(condition("distilbert", padding="minimal", pooling=pooling))
         batch = first_bin(learner)  # the first of three layers is computed here
         with FlopCounterMode(display=False) as counter:
             batch.losses(off_start(learner))
@@ -111,7 +112,7 @@ def test_the_first_token_saves_most_of_the_last_layer(condition):
 @pytest.mark.slow
 def test_a_first_token_that_sees_nothing_is_refused(condition):
     with pytest.raises(ConfigError, match="doesn't see the rest"):
-        Learner(condition("gpt2", trainable="head")).warm()
+        fill_cache(open_learner(condition("gpt2", trainable="head")))
 
 
 def test_peft_refuses_settings_that_it_would_ignore():

@@ -6,7 +6,7 @@ import torch
 from torch.utils.flop_counter import FlopCounterMode
 
 from flame.methods.forward_gradient.estimators import CentralDifference
-from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 from flame.vectors import tensor
 from tests.tasks.text.learners import first_bin, off_start
 
@@ -18,7 +18,7 @@ def both(text_condition, tiny):
     def make(kind, trainable, method="backprop"):
         task = {"type": "text", "data": "small", "model": str(tiny(kind)), "trainable": trainable}
         return [
-            Learner(text_condition(task=task | {"padding": padding}, method=method))
+            open_learner(text_condition(task=task | {"padding": padding}, method=method))
             for padding in ("fixed", "minimal")
         ]
 

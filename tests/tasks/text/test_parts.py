@@ -7,7 +7,7 @@ from pydantic import ValidationError
 from flame.core.compute import Evaluate, Work
 from flame.core.rng import derive
 from flame.methods.forward_gradient.estimators import CentralDifference, ForwardAd
-from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
 from flame.tasks.text import Trainable
 from flame.tasks.text.pretrained import Pretrained, locate
 from flame.vectors import tensor
@@ -139,7 +139,7 @@ def test_cached_and_uncached_give_the_same_bits_and_slopes_agree(tiny_learner, k
 
 @pytest.mark.slow
 def test_the_adapter_of_minilm_is_cut_in_the_middle_of_a_layer(text_condition):
-    learner = Learner(
+    learner = open_learner(
         text_condition(trainable={"type": "adapter", "last_layers": 1}, method="backprop")
     )
     assert learner.facts.layout.size == 8_076

@@ -10,6 +10,8 @@ import pytest
 from flame.core.compute import Evaluate, Work
 from flame.core.rng import derive
 from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_setup import open_learner
+from flame.runtime.compute.prefix_cache import fill_cache, reachable_bins
 from flame.runtime.compute.warm import fill_share
 from flame.vectors import tensor, vector, weighted_mean
 
@@ -89,7 +91,7 @@ def test_results_have_all_fields(tiny_learner):
     ("method", "lr", "accuracy"), [("backprop", 0.5, 0.5), ("forward_gradient", 0.02, 0.35)]
 )
 def test_a_head_on_minilm_learns(text_condition, method, lr, accuracy):
-    learner = Learner(text_condition(trainable="head", method=method))
+    learner = open_learner(text_condition(trainable="head", method=method))
     weights, start = dict(learner.facts.init), learner.run(Evaluate(0, learner.facts.init))
     for step in range(60):
         works = [Work(f"t{n}", step, step % 5, derive(step, n), weights) for n in range(4)]
@@ -102,7 +104,7 @@ def test_a_head_on_minilm_learns(text_condition, method, lr, accuracy):
 
 def touched(learner: Learner) -> list:
     """Return every batch that a run can use."""
-    return [*learner.reachable_bins(), *learner.task._eval_batches()]
+    return [*reachable_bins(learner), *learner.task._eval_batches()]
 
 
 @pytest.mark.slow
@@ -112,7 +114,7 @@ def test_warming_the_cache_computes_every_batch_of_the_run(tiny_learner, monkeyp
     how = {"trainable": BITFIT, "tokens": 12, "stop": {"cycles": 1}}
     learner = tiny_learner(**how)
     assert len(touched(learner)) == 4 * 2 + 2
-    learner.warm()
+    fill_cache(learner)
     fresh, alone = tiny_learner(**how), tiny_learner(**how, prefix_cache=False)
     assert fresh.task._prefix.missing(touched(fresh)) == []
     for rows in touched(fresh):
@@ -136,7 +138,7 @@ def test_the_shares_of_several_processes_cover_every_batch(tiny_learner, shares,
 def test_a_cache_without_a_prefix_is_reported(tiny_learner):
     learner = tiny_learner("albert", trainable="bitfit")
     assert "nothing lies below the first trainable parameter" in learner.notes[0]
-    learner.warm()
+    fill_cache(learner)
     learner.run(Work("t1", 0, 0, 7, learner.facts.init))
     assert learner.counts()["prefix_hits"] == 0
 
@@ -169,8 +171,8 @@ PRINT_BITS = """
 import sys
 from flame.config import Condition
 from flame.core.compute import Evaluate, Work
-from flame.runtime.compute.learner import Learner
-learner = Learner(Condition.model_validate_json(sys.stdin.read()), prefix_cache=False)
+from flame.runtime.compute.learner_setup import open_learner
+learner = open_learner(Condition.model_validate_json(sys.stdin.read()), prefix_cache=False)
 worked = learner.run(Work("t3", 1, 2, 99, learner.facts.init))
 print(learner.facts, worked, learner.run(Evaluate(1, learner.facts.init)))
 """
@@ -190,7 +192,7 @@ def test_minilm_gives_the_same_bits_in_another_process(text_condition):
         env={**os.environ, "PYTHONHASHSEED": "42", "OMP_NUM_THREADS": "2"},
     )
     said, _ = other.communicate(condition.model_dump_json())
-    learner = Learner(condition)
+    learner = open_learner(condition)
     here = (
         learner.facts,
         learner.run(Work("t3", 1, 2, 99, learner.facts.init)),

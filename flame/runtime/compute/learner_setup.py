@@ -1,0 +1,105 @@
+"""Creates the `Learner` of a condition: opens its task, and checks that the two fit."""
+
+from collections.abc import Sequence
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from time import perf_counter
+
+import numpy as np
+
+from flame.config.condition import Condition
+from flame.errors import ConfigError
+from flame.hardware.work import CountedWork
+from flame.runtime.compute.answers import check_specs
+from flame.runtime.compute.evaluating import keep_aside
+from flame.runtime.compute.learner import Learner
+from flame.runtime.compute.learner_checks import (
+    LearnerCheck,
+    check_private_buffers,
+    check_scored_rows,
+)
+from flame.runtime.compute.task_setting import setting_of
+from flame.runtime.storage.spent import spent_before
+from flame.runtime.storage.trained import read_start
+from flame.tasks.generators import seeded
+from flame.tasks.grad_mode import with_gradients
+from flame.tasks.label_counts import MAX_CLASSES, label_counts
+from flame.tasks.task import OpenTask
+from flame.tasks.torch_mode import TorchMode
+
+
+@with_gradients()
+def open_learner(
+    condition: Condition,
+    *,
+    prefix_cache: bool = True,
+    device: str = "cpu",
+    task: OpenTask | None = None,
+    hosted: Sequence[str] | None = None,
+    shared: Path | None = None,
+    work: CountedWork | None = None,
+    matmul_precision: str | None = None,
+) -> Learner:
+    """Return a learner whose task is open and has passed the checks.
+
+    task: an opened task to reuse, for a condition that differs only in its policies.
+    hosted: as in `Setting`.
+    shared: a folder through which the processes of a run share frozen weights.
+    work: as the run has counted it.
+    matmul_precision: as in `World`.
+
+    Raises ConfigError if data, model or device is missing or doesn't match, ArithmeticError if the
+    method can't work on the task.
+    """
+    setting = setting_of(condition, device, prefix_cache=prefix_cache, hosted=hosted)
+    where, tf32 = task.facts.device if task else setting.device, condition.tf32 != "off"
+    mode = TorchMode(where, condition.threads, tf32, matmul_precision=matmul_precision)
+    started = perf_counter()
+    opened = task or mode.compute(partial(condition.task.open, setting), opening=True)
+    opening_s, mode.products = perf_counter() - started, opened.products
+    if shared is not None:
+        opened.share_frozen(shared)
+
+    at_hand = hosted if hosted is not None and opened.has_client_data else condition.nodes
+    if task is None and at_hand:
+        check_scored_rows(condition, opened, at_hand[0])
+    task = task or keep_aside(opened, condition)
+    facts = task.facts
+    if condition.start_from is not None:
+        init = read_start(condition.start_from, facts, opened, mode.warnings.append)
+        facts = replace(facts, init=init, spent=spent_before(condition))
+    facts = replace(facts, bins=condition.method.bins(min(facts.samples.values())), work=work)
+
+    learner = Learner(condition, task, facts, mode, at_hand, opening_s)
+    _check(learner)
+    return learner
+
+
+def _check(learner: Learner) -> None:
+    condition, facts, mode = learner.condition, learner.facts, learner.mode
+    if condition.has_users_method:
+        condition.check_compression(facts.layout)
+        check_specs(learner.uploads)
+    check_private_buffers(condition, facts)
+    if learner.at_hand:
+        trial = LearnerCheck(condition, learner.task, facts, learner.work_on)
+        mode.compute(partial(trial.run, learner.at_hand[0], mode.warnings))
+
+
+def count_labels(learner: Learner) -> None:
+    """Add the counts to the facts if the system model wants them. Raises ConfigError."""
+    if not getattr(learner.condition.system_model, "wants_labels", False):
+        return
+    with seeded(0):  # a dataset may draw while it reads
+        found = label_counts(learner.task, learner.condition.nodes)
+    if found is None or found[0][0] < 0 or found[0][-1] >= MAX_CLASSES:
+        raise ConfigError(
+            "the `system_model` has `wants_labels`, but the task's samples have no classes that"
+            " are numbered from 0",
+            "remove it",
+        )
+    classes, counts = found
+    labels = np.zeros((len(counts), classes[-1] + 1), np.int64)
+    labels[:, classes] = counts
+    learner.facts = replace(learner.facts, labels=labels)
