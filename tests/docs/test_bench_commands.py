@@ -21,7 +21,6 @@ SMALLEST = {
     "faults.mutants": ("--count 0", r"0 of \d{3,} mutants"),
     "faults.planted_bugs": ("weights-with-every-job", "failed on 1 of 1 bugs.* cause of 1"),
     "faults.swarm": ("0 1", "1"),
-    "manual.sizes": ("", "flame/core"),
     "manual.walkthroughs": ("algorithms", "algorithms"),
     "original.learning": ("", "commit of FwdLLM"),
     "peers": ("rounds --entries torch flame:bare --turns 2", "Each had 2 turns"),

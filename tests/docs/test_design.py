@@ -4,7 +4,6 @@ import re
 
 import pytest
 
-from bench.manual import sizes
 from tests.docs.pages import ROOT
 
 PATH = re.compile(r"`((?:flame|parity|tests|bench|docs)/[\w./]+)`")
@@ -18,11 +17,8 @@ def test_each_path_exists(page):
 
 
 def test_each_package_is_in_the_table_of_parts():
-    missing = sizes.in_no_row(sizes.PAGE.read_text())
-    assert not missing, (
-        "Add them to docs/architecture.md, and run `python -m bench.manual.sizes --write`."
-    )
-
-
-def test_a_package_that_is_left_out_is_named():
-    assert "flame/roles" in sizes.in_no_row("| `flame/core` | 0 | events |")
+    page = (ROOT / "docs/architecture.md").read_text()
+    named = PATH.findall(" ".join(re.findall(r"^\| (`[^|]+`) \|", page, re.MULTILINE)))
+    packages = {f"flame/{file.parent.name}" for file in ROOT.glob("flame/*/__init__.py")}
+    assert "flame/roles" in packages
+    assert packages - {*named} == set()
