@@ -126,9 +126,8 @@ INTERFACES = {
         "policies.payload.DownRule",
     ],
 }
-NOT_SHOWN = ("TorchMethod", "Surrogate", "Executor")
-"""`Algorithm` does all that the first does, the second is for benchmarks, and the functions of the
-third take flame's own classes."""
+NOT_SHOWN = ("Executor",)
+"""Its functions take flame's own classes."""
 PASSED_BY_FLAME = {"twin": ("ui",)}
 INTERNAL = "called by flame"
 """Marks what isn't for users: one function by its docstring, or all that follow by a comment."""

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from flame.config.condition import Condition
 from flame.hardware.counts import Counts
-from flame.methods import Algorithm, LocalSgd, TorchMethod
+from flame.methods import Algorithm, LocalSgd
 from flame.methods.cost import Cost
 from flame.store.files.caveats import mistimed_by
 
@@ -57,11 +57,9 @@ def wrong_passes(
 
 
 def _remedy(condition: Condition, counted: Cost) -> str:
-    forward = f"`forward_passes = {counted.forward:.2g}`"
     if isinstance(condition.method, Algorithm):
+        forward = f"`forward_passes = {counted.forward:.2g}`"
         return f"declare {forward} and `backward_passes = {counted.backward:.2g}` in its class"
-    if isinstance(condition.method, TorchMethod) and not _differ(counted.backward, 1):
-        return f"declare {forward} in its class"
     return "return these passes from its `unit_cost`"
 
 

@@ -12,7 +12,7 @@ from flame.core.compute import Work
 from flame.counting.jobs import DeviceCopy, MeteredJob, batches_of
 from flame.hardware.counts import Counts
 from flame.hardware.work import LoopCounts
-from flame.methods import ForwardGradient, Method, TorchMethod
+from flame.methods import ForwardGradient, Method
 from flame.policies.lineage import as_parent, own_members, parent_of
 from flame.runtime.compute.learner import Learner
 from flame.tasks.task import OpenTask, Rows
@@ -22,7 +22,7 @@ from flame.tasks.views import with_rows
 def has_priced_parent(method: Method) -> bool:
     """Whether it derives from a method whose settings say what it costs."""
     parent = parent_of(type(method))
-    if parent in (None, type(method)) or isinstance(method, TorchMethod):
+    if parent in (None, type(method)) or method._calls_fit:
         return False
     return as_parent(method).unit_cost(1) is not None
 

@@ -115,7 +115,8 @@ def read_fedscale(
     root: the folder in which its paths begin; None for the one above the mapping's folder.
     size: as for `read_table`.
     """
-    table = read_as_written(mapping, ["client_id", "sample_path", "label_id"])
+    wanted = dict.fromkeys(["client_id", "sample_path", "label_id"], "columns=")
+    table = read_as_written(mapping, wanted)
     folder = Path(root or Path(mapping).absolute().parent.parent)
     files = [folder / name.strip() for name in table.require("sample_path")]
     y = _class_numbers(table, "label_id")

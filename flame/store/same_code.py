@@ -16,6 +16,7 @@ import orjson
 from flame.config.condition import Condition
 from flame.config.plug_in_code import with_digests
 from flame.errors import TelemetryError
+from flame.migrations.plug_ins import equal_digests
 from flame.policies.plugins import outside
 from flame.store.curve_file import SUFFIX
 from flame.store.origin import NAME
@@ -48,13 +49,12 @@ class SameCode:
     @cached_property
     def _groups(self) -> dict[str, list[str]]:
         """The digests that equal each one."""
-        groups = dict[str, set[str]]()
+        pairs: list[tuple[str, str]] = []
         paths = map(Path.resolve, self._paths)
         for folder in {path.parent if is_run(path) or path.is_file() else path for path in paths}:
             for file in (*folder.glob(f"*/{NAME}"), *folder.glob(f"*{SUFFIX}")):
                 with suppress(OSError, ValueError, LookupError, AttributeError, TypeError):
                     stored = orjson.loads(file.read_bytes())
-                    for one, other in stored.get("origin", stored)["same_sources"].items():
-                        group = groups.get(one, {one}) | groups.get(other, {str(other)})
-                        groups |= dict.fromkeys(group, group)
-        return {one: sorted(its) for one, its in groups.items()}
+                    same = stored.get("origin", stored)["same_sources"]
+                    pairs += ((one, str(other)) for one, other in same.items())
+        return equal_digests(pairs)

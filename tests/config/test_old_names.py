@@ -6,7 +6,6 @@ import re
 from pathlib import Path
 
 import pytest
-import yaml
 from pydantic import create_model
 
 import flame
@@ -55,21 +54,15 @@ def test_a_copy_takes_them():
     assert copied.stop.model_copy(update={"commits": 9}) == StopRules(rounds=9)
 
 
-@pytest.mark.parametrize("saved", [dict, lambda dump: yaml.safe_load(yaml.safe_dump(dump))])
-def test_over_a_dump_the_old_name_wins(saved):
+def test_over_a_dump_they_are_refused_with_todays_name():
     dump = fedavg(**NEW).model_dump(mode="json")
-    dump |= {"trainers": 8, "goal": 1, "wan": {"seconds": 3}}
-    dump["stop"]["commits"] = 9
-    for made in (Condition(**saved(dump)), Condition.model_validate_json(json.dumps(saved(dump)))):
-        assert (made.clients, made.buffer_size, made.stop.rounds) == (8, 1, 9)
-        assert (made.network.seconds, made.network.up_mbit) == (3, None)
-
-
-def test_it_also_wins_over_a_dump_without_none():
-    dump = fedavg(**NEW).model_dump(exclude_none=True)
-    dump["stop"]["commits"] = 9
-    made = Condition(**dump, trainers=8)
-    assert (made.clients, made.stop.rounds) == (8, 9)
+    for old, new in zip(OLD, NEW, strict=True):
+        changed = dump | {old: dump["stop"] | OLD[old] if old == "stop" else OLD[old]}
+        today = f"only `{'rounds' if old == 'stop' else new}`"
+        with pytest.raises(ConfigError, match=today):
+            Condition(**changed)
+        with pytest.raises((ConfigError, ValueError), match=today):
+            Condition.model_validate_json(json.dumps(changed))
 
 
 @pytest.mark.parametrize(
@@ -174,7 +167,12 @@ def test_results_and_figures_take_them(tmp_path):
     assert len(results.where({"stop.commits": 3, "wan.up_mbit": 5}, goal=2, trainers=6)) == 1
     assert str(results.table(columns="goal")) == str(results.table(columns="buffer_size"))
 
-    row = "fedbuff goal=2 commits=3"
+    row = "fedbuff buffer_size=2 rounds=3"
+    for show in (results.table, results.plot):
+        with pytest.raises(ConfigError, match=f"did you mean `{row}`"):
+            show(labels={"fedbuff goal=2 commits=3": "Mine"})
+    usual = {"fedbuff clients_per_round=2 rounds=3": "Mine"}
+    assert results.table(labels=usual).cells()[-1][0] == "Mine"
     labels = {row: "Mine", "goal": "K", "stop.commits": "T"}
     assert _labels(f"{row}=Mine,goal=K,stop.commits=T", results) == labels
     titles, *_, last = results.table(labels=labels).cells()

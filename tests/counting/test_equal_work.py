@@ -186,7 +186,7 @@ def test_an_idle_deadline_leaves_the_costs_of_a_filter(is_half, tolerance, tmp_p
     assert late == pytest.approx(plain, rel=tolerance)
 
 
-class Passes(flame.TorchMethod):
+class Passes(flame.Algorithm):
     at_once: int = 8
 
     def fit(self, client):

@@ -57,7 +57,7 @@ class Putting(Pictures):
         return model
 
 
-class PuttingLoop(flame.TorchMethod):
+class PuttingLoop(flame.Algorithm):
     def fit(self, client):
         for x, y in client.batches():
             client.step(client.loss(client.model(put(x)), y))

@@ -3,16 +3,19 @@
 A rule maps the server's weights, a client's memory and its samples to its reply and its own model.
 """
 
+from contextlib import nullcontext
 from copy import deepcopy
 from functools import partial
 
 import numpy as np
+import pytest
 import torch
 from torch import nn
 from torch.func import functional_call, grad
 from torch.nn.functional import cross_entropy
 
 import flame
+from flame.store.rundir import RunDir
 
 CLIENTS, STEPS, LR = 4, 3, 0.05
 CLASSES = [[0, 1, 2], [0, 1], [2, 3, 4, 5], [1, 4, 5], [0, 3, 5], [2, 4]]
@@ -159,3 +162,10 @@ RULES = {
     "pfedme": proximal,
     "apfl": mixture,
 }
+
+
+def servers_model(run):
+    """Return the shared model, which comes with a warning if clients have their own."""
+    is_personal = RunDir(run.path).own_condition.method.has_personal_models
+    with pytest.warns(match="this is the server's model") if is_personal else nullcontext():
+        return run.model()

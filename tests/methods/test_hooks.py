@@ -37,10 +37,10 @@ def said_of(bases, *names):
     [
         ((flame.FedProx,), "send", "from `flame.Algorithm`"),
         ((flame.FedAvg,), "fit", "from `flame.Algorithm`"),
-        ((flame.TorchMethod,), "combine", "from `flame.Algorithm`"),
+        ((flame.FedAvg,), "combine", "from `flame.Algorithm`"),
         ((flame.FedAvg,), "schedule", "from `flame.Scheduler`"),
         ((flame.FedSgd,), "correct_gradient", "from `flame.FedAvg`"),
-        ((flame.TorchMethod,), "correct_gradient", "in `fit`"),
+        ((flame.Algorithm,), "correct_gradient", "in `fit`"),
         ((flame.Algorithm,), "merge", "in `combine`"),
         ((flame.Algorithm,), "train", "in `fit`"),
     ],
@@ -62,7 +62,6 @@ def test_a_baseline_mixed_into_an_algorithm_loses_its_own_functions():
     [
         (flame.Algorithm, ["fit", "train"]),
         (flame.Scheduler, ["schedule", "send"]),
-        (flame.TorchMethod, ["fit", "merge"]),
         (flame.Scaffold, ["correct_gradient", "merge"]),
         (flame.Method, ["work", "fit", "correct_gradient"]),
         *((each, []) for each in get_args(get_args(MethodChoice)[0])),
@@ -119,7 +118,7 @@ def with_hyperparameter(base, name):
 With_delta = with_hyperparameter(flame.Algorithm, "delta")
 With_start = with_hyperparameter(flame.Algorithm, "start")
 With_seed = with_hyperparameter(flame.FedAvg, "seed")
-With_optimize = with_hyperparameter(flame.TorchMethod, "optimize")
+With_optimize = with_hyperparameter(flame.Algorithm, "optimize")
 
 
 @pytest.mark.parametrize(

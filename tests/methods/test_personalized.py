@@ -10,13 +10,20 @@ import flame
 from flame.data import load_digits
 from flame.examples.algorithms.fedper import body_of
 from tests.methods import personal_loops as plain
-from tests.methods.personal_loops import LOCAL, RULES, SIZES, distance, simulate, weights
+from tests.methods.personal_loops import (
+    LOCAL,
+    RULES,
+    SIZES,
+    distance,
+    servers_model,
+    simulate,
+    weights,
+)
 from tests.refusals import assert_refused
 from tests.tasks.images.files import write_folders
 from tests.tasks.images.plain import of_each_class
 
 FINE_TUNING_STEPS = {"fedavg_ft": 1, "fedbabu": 5, "per_fedavg": 1}
-pytestmark = pytest.mark.filterwarnings("ignore:this is the server's model")
 
 
 @pytest.fixture(autouse=True)
@@ -39,7 +46,7 @@ def test_a_baseline_gives_the_models_and_scores_of_a_plain_loop(baseline):
     if steps := FINE_TUNING_STEPS.get(baseline):
         owns = {c: plain.sgd(w, plain.data(c), steps) for c in range(plain.CLIENTS)}
     score = np.mean([-plain.loss(own, *plain.data(c, True)) for c, own in owns.items()])
-    gaps = [distance(w, weights(run.model())), abs(run.curve()["held_out"][-1] - score)]
+    gaps = [distance(w, weights(servers_model(run))), abs(run.curve()["held_out"][-1] - score)]
     gaps += [distance(own, weights(run.model(client=c))) for c, own in owns.items() if not steps]
     print(f"{baseline}: {max(gaps):.0e}")
     assert max(gaps) < 1e-12
@@ -92,7 +99,7 @@ def test_flops_and_bytes_are_those_of_a_count_by_hand(baseline):
 @pytest.mark.slow
 def test_the_head_may_be_named_and_the_servers_model_gets_no_score():
     run = simulate("fedper", method=LOCAL | {"head": ["body.0"]})
-    assert distance(weights(run.model()), weights(simulate("lg_fedavg").model())) == 0
+    assert distance(weights(servers_model(run)), weights(servers_model(simulate("lg_fedavg")))) == 0
     table = flame.open_runs(run.path).table().frame
     assert (table["held_out_mean"].count(), table["score_mean"].count()) == (1, 0)
     for head in ("nose", "*"):
@@ -106,7 +113,7 @@ def test_a_built_in_task_has_a_head_too(baseline, tmp_path):
     write_folders(tmp_path / "set", splits)
     task = {"type": "images", "data": str(tmp_path / "set")}
     run = simulate(baseline, task=task, clients=2, eval={"held_out": 0.25}, stop={"rounds": 1})
-    *body, weight, bias = (each.numel() for each in run.model().parameters())
+    *body, weight, bias = (each.numel() for each in servers_model(run).parameters())
     sent = weight + bias if baseline == "lg_fedavg" else sum(body)
     assert run.curve()["uplink"][-1] == pytest.approx(2 * 4 * sent, rel=0.01, abs=1000)
 

@@ -22,6 +22,7 @@ from tests.methods.personal_loops import (
     data,
     distance,
     fit,
+    servers_model,
     simulate,
     trained,
 )
@@ -30,7 +31,6 @@ from tests.refusals import assert_refused
 UNSEEN = {"unseen": 2, "per_client": True}
 TUNING = {"epochs": 3, "lr": 0.2}
 TOY = {"task": "toy", "clients": 4, "stop": {"rounds": 3}, "eval": {"held_out": 0.25}}
-pytestmark = pytest.mark.filterwarnings("ignore:this is the server's model")
 
 
 @pytest.fixture(autouse=True)
@@ -46,7 +46,7 @@ def test_the_scores_are_those_of_a_plain_loop(baseline, prefix):
     method = LOCAL | {"optimizer": {"type": "SGD", "momentum": 0.5}}
     settings = {"task": Sites(has_norm=True), "method": method}
     run = simulate(baseline, **settings, fine_tune=TUNING | {"only": f"{prefix}*"}, eval=UNSEEN)
-    shared = run.model()
+    shared = servers_model(run)
     starts = [shared if baseline == "fedavg" else run.model(client=c) for c in range(CLIENTS)]
     scores = [
         fit(trained(start, *data(c), 3, prefix, lr=0.2, momentum=0.5), c)
@@ -112,7 +112,7 @@ def test_training_and_the_servers_scores_stay_as_they_are_even_if_a_copy_diverge
     run = simulate(baseline, **settings, fine_tune={"batch_size": size}, eval={"unseen": 1})
     kept = ["score", "loss", "time", "uplink"]
     assert run.curve()[kept].equals(without.curve()[kept])
-    assert distance(run.model().state_dict(), without.model().state_dict()) == 0
+    assert distance(servers_model(run).state_dict(), servers_model(without).state_dict()) == 0
     assert run.curve()["unseen"].count() == (3 if size == 8 else 0)
     assert run.curve()["held_out"].count() == (3 if size == 8 else 0)
 

@@ -211,7 +211,7 @@ class PicksOutputs(flame.Algorithm):
             client.step(client.loss(client.model(x)[:kept], y[:kept]))
 
 
-class SomeEpochs(flame.TorchMethod):
+class SomeEpochs(flame.Algorithm):
     def fit(self, client):
         for _ in range(steps_of(int(client.given.client[1:]), client.given.version)):
             super().fit(client)

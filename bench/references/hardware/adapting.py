@@ -139,7 +139,7 @@ class AdaptiveTopK(flame.Algorithm):
 
     def fit(self, client):
         before = torch.cat([value.detach().flatten() for value in client.parameters.values()])
-        flame.TorchMethod.fit(self, client)
+        client._descend()  # `Algorithm.fit` would also copy the weights
         change = torch.cat([value.detach().flatten() for value in client.parameters.values()])
         change.sub_(before).add_(client.state.get("error", 0))
         index = (change.abs() > 1e-3).nonzero()[:, 0]
@@ -165,7 +165,7 @@ class PyramidFl(InParts):
         return flame.Message(server.weights | {"dropped": 2 * rank}, steps=12 - 2 * rank)
 
     def fit(self, client):
-        flame.TorchMethod.fit(self, client)
+        client._descend()  # `Algorithm.fit` would also copy the weights
         return dict([*client.parameters.items()][int(client.received["dropped"]) :])
 
 

@@ -33,7 +33,7 @@ class Sized(flame.Algorithm):
         server.weights["3.bias"] += 1 + replies[0]["answer"].sum()
 
 
-class Repeats(flame.TorchMethod):
+class Repeats(flame.Algorithm):
     from_version: int = 0
 
     def fit(self, client):

@@ -33,7 +33,7 @@ class OnVectors(flame.FedAvg):
         return gradient.copy()  # tensors have no `copy`
 
 
-class OwnLoop(flame.TorchMethod):
+class OwnLoop(flame.Algorithm):
     pass
 
 

@@ -1,0 +1,45 @@
+"""The base class of own loops before `Algorithm`, from which the code of stored runs derives.
+
+Such a run has the messages and the server of FedAvg, so an `Algorithm` couldn't continue it.
+"""
+
+from dataclasses import replace
+from typing import TYPE_CHECKING, ClassVar
+
+from flame.methods.cost import Cost
+from flame.methods.local_sgd import LocalSgd
+from flame.methods.method import Answer, Given
+from flame.methods.steps.step_loop import Trained
+from flame.tasks.task import OpenTask
+
+if TYPE_CHECKING:
+    from flame.methods.algorithm.client import Client
+
+
+class TorchMethod(LocalSgd):
+    """FedAvg with a `fit`, after which the model's weights and buffers are sent."""
+
+    remembers: ClassVar[bool] = True
+    forward_passes: ClassVar[float] = 1
+    _calls_fit: ClassVar[bool] = True
+
+    def fit(self, client: "Client") -> None:
+        client._descend()
+
+    def unit_cost(self, samples: int) -> Cost | None:
+        cost = super().unit_cost(samples)
+        return cost and replace(cost, forward=self.forward_passes)
+
+    def work(self, task: OpenTask, given: Given) -> Answer:
+        from flame.methods.algorithm.client import Client
+
+        # What its server sends along is no message of weights, and so mustn't be loaded.
+        with Client(self, task, replace(given, server={})) as client:
+            # Each call of `batches` had the same order.
+            vars(client).update(given=given, batches=lambda: client._batches_of(given))
+            with client._counting_passes():
+                self.fit(client)
+            x, losses, steps, memory, metrics = client._results(copy=True)
+        answer = self.answer(task, given, Trained(given.theta - x, losses, steps, x), memory)
+        passes = client._count_passes(self.forward_passes + 1, steps)
+        return replace(answer, metrics=metrics, passes=passes, effort=client.effort())
