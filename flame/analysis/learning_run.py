@@ -128,9 +128,9 @@ def whose_scores(runs: Sequence[RunWithCurve]) -> str:
             "all scores are the clients' held-out ones, since some models are personal;"
             " of those, only clients that have trained count"
         )
-    return "scores are of the server's model; personal ones need `eval.held_out` in all runs" * any(
-        run.is_personal and run.curve.height for run in runs
-    )
+    if not any(run.is_personal and run.curve.height for run in runs):
+        return ""
+    return "scores are of the server's model; personal ones need `eval.held_out` in all runs"
 
 
 def not_recorded(run: str, column: str) -> ConfigError:

@@ -22,7 +22,7 @@ def notes_for_caption(
         return [*note_on_last_model(runs), *note_on_stops(runs)]
     short = sum(run.is_stopped and not its.row for run, its in zip(runs, reaching, strict=True))
     stopped = f"{short} of {len(runs)} runs were stopped before they reached the target"
-    return [*[stopped] * bool(short), *note_on_gaps(gaps_to_target(reaching))]
+    return [*([stopped] if short else []), *note_on_gaps(gaps_to_target(reaching))]
 
 
 def gaps_to_target(runs: Sequence[ObservedTarget]) -> Iterator[str]:
@@ -60,7 +60,7 @@ def note_on_stops(runs: Sequence[ObservedRun]) -> Iterator[str]:
         after = " to ".join(map(str, dict.fromkeys([rounds[0], rounds[-1]])))
         yield (
             f"{len(stopped)} of {len(runs)} runs were stopped before their limit, after {after}"
-            f" {_step(stopped[0])}{'s' * (rounds[-1] > 1)},"
+            f" {_step(stopped[0])}{'s' if rounds[-1] > 1 else ''},"
             " so their final values are of less training"
         )
 

@@ -20,7 +20,7 @@ from pydantic import (
 
 from flame.config.kinship import importing_nothing
 from flame.config.layers import Layer, Patch, stack
-from flame.errors import plain_values
+from flame.errors import Misfit, plain_values
 from flame.policies.policy import Frozen
 from flame.policies.validation import explain
 
@@ -57,9 +57,9 @@ class Change(Frozen):
         odd = sorted(self.fields.difference(CHANGEABLE))
         if odd or not self.set:
             what = f"`{odd[0]}` can't change during a run" if odd else "`set` is empty"
-            raise ValueError(
-                f"{what}; give one of {', '.join(CHANGEABLE)}, or a key of it, such as"
-                " `server_opt.lr`"
+            raise Misfit(
+                what,
+                f"give one of {', '.join(CHANGEABLE)}, or a key of it, such as `server_opt.lr`",
             )
         return self
 
@@ -75,7 +75,7 @@ def conditions_by_cycle[C: BaseModel](
     """
     cycles = [change.cycle for change in changes]
     if cycles != sorted(set(cycles)):
-        raise ValueError("`changes` aren't in order; write each cycle once, in ascending order")
+        raise Misfit("`changes` aren't in order", "write each cycle once, in ascending order")
     plain = condition.model_dump(mode="json", exclude={"changes"})
     made: dict[int, C] = {}
     for change in changes:
@@ -85,8 +85,8 @@ def conditions_by_cycle[C: BaseModel](
             made[change.cycle] = make(plain)
         except ValidationError as error:
             fault = explain(error, type(condition), plain)
-            raise ValueError(
-                f"the change at {change.cycle} is invalid: {fault.what}; {fault.hint}"
+            raise Misfit(
+                f"the change at {change.cycle} is invalid: {fault.what}", fault.hint
             ) from None
     return made
 

@@ -4,6 +4,7 @@ from typing import Any, Literal
 
 from pydantic import PositiveFloat, PositiveInt
 
+from flame.errors import Misfit
 from flame.methods import Flower
 from flame.methods.baselines.fedrep import Patterns
 from flame.methods.local_sgd import LocalSgd
@@ -43,24 +44,28 @@ class FineTune(Frozen):
         return LocalSgd(**inherited | self.model_dump(exclude={"only", "who"}, exclude_none=True))
 
 
-def misfit(condition: Any) -> str | None:
-    """Return what `fine_tune` or `eval.unseen` can't run with, as `reason; remedy`, or None."""
+def misfit(condition: Any) -> Misfit | None:
+    """Return what `fine_tune` or `eval.unseen` can't run with, or None."""
     tuning, method = condition.fine_tune, condition.method
     asked = "`fine_tune`" if tuning else "`eval.unseen`" if condition.eval.unseen else None
     if asked and isinstance(method, Flower):
-        return f"{asked} can't read the data of Flower's clients; remove it"
+        return Misfit(f"{asked} can't read the data of Flower's clients", "remove it")
     if asked and isinstance(condition.task, Surrogate):
-        return f"{asked} needs samples, but `task: surrogate` has none; use `task: toy`"
+        return Misfit(f"{asked} needs samples, but `task: surrogate` has none", "use `task: toy`")
     if tuning is None:
         return None
     if tuning.lr is None and not isinstance(method, LocalSgd):
-        return (
-            f"`method: {method.type}` has no local steps to take a rate from; give `fine_tune.lr`"
+        return Misfit(
+            f"`method: {method.type}` has no local steps to take a rate from", "give `fine_tune.lr`"
         )
     if tuning.who == "unseen" and not condition.eval.unseen:
-        return "`fine_tune.who: unseen` has no such clients; set `eval.unseen`"
+        return Misfit("`fine_tune.who: unseen` has no such clients", "set `eval.unseen`")
     if tuning.who == "all" and condition.eval.held_out_after == "assignment":
-        return "`fine_tune` doesn't work with `eval.held_out_after: assignment`; remove that"
+        return Misfit(
+            "`fine_tune` doesn't work with `eval.held_out_after: assignment`", "remove that"
+        )
     if tuning.who == "all" and condition.streaming is not None:
-        return "`fine_tune` would train on samples that `streaming` hasn't brought; remove one"
+        return Misfit(
+            "`fine_tune` would train on samples that `streaming` hasn't brought", "remove one"
+        )
     return None

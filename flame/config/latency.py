@@ -21,7 +21,7 @@ from flame.config.fleet.draws import uniform
 from flame.config.registry import read
 from flame.config.testbed import Testbed
 from flame.core.time import seconds
-from flame.errors import ConfigError
+from flame.errors import ConfigError, Misfit
 from flame.policies.policy import Frozen
 
 FIELD = "latency"
@@ -42,7 +42,7 @@ class Law(Frozen):
     @classmethod
     def _rises(cls, law: tuple[float, ...]) -> tuple[float, ...]:
         if any(after < before for before, after in pairwise(law)):
-            raise ValueError("quantiles must not decrease; list them in ascending order")
+            raise Misfit("quantiles must not decrease", "list them in ascending order")
         return law
 
 

@@ -7,7 +7,7 @@ from pydantic import Field, field_validator, model_validator
 
 from flame.config.condition import Condition
 from flame.config.fleet.delays import PerPass, tokens_of
-from flame.errors import ConfigError
+from flame.errors import ConfigError, Misfit
 from flame.methods.cost import Cost
 from flame.policies.policy import Frozen
 
@@ -104,8 +104,8 @@ class Work(Frozen):
     @model_validator(mode="after")
     def _check_per_step(self) -> Self:
         if self.per_step and self.unit == "step":
-            raise ValueError(
-                '`per_step` has no effect unless `"unit": "pass"`; set that, or raise `unit_s`'
+            raise Misfit(
+                '`per_step` has no effect unless `"unit": "pass"`', "set that, or raise `unit_s`"
             )
         return self
 

@@ -21,7 +21,7 @@ from pydantic import (
 
 from flame.config.fleet.faults import Faults
 from flame.core.events import PeerChange
-from flame.errors import nearest
+from flame.errors import Misfit, nearest
 from flame.policies.policy import Frozen
 
 OWN_BROKERS = ("embedded", "mosquitto")
@@ -34,27 +34,28 @@ HOST_PORT = re.compile(r"[^\s:/]+:\d{1,5}|\[[0-9a-fA-F:]+\]:\d{1,5}")
 def _check_broker(broker: str) -> str:
     port = int(broker.rpartition(":")[2]) if HOST_PORT.fullmatch(broker) else 0
     if broker not in OWN_BROKERS and not 0 < port < 65536:
-        raise ValueError(
-            f"unknown broker `{broker}`; {nearest(broker, OWN_BROKERS)}use `embedded`,"
-            " `mosquitto`, or the HOST:PORT of a running one"
+        raise Misfit(
+            f"unknown broker `{broker}`",
+            f"{nearest(broker, OWN_BROKERS)}use `embedded`, `mosquitto`, or the HOST:PORT of a"
+            " running one",
         )
     return broker
 
 
 def _check_user(user: str) -> str:
     if not user or any(sign in user for sign in "/+#"):
-        raise ValueError(
-            f"`{user}` can't be part of an MQTT topic, as user names must be; use a name"
-            " without / + #"
+        raise Misfit(
+            f"`{user}` can't be part of an MQTT topic, as user names must be",
+            "use a name without / + #",
         )
     return user
 
 
 def _check_device(device: str) -> str:
     if not DEVICE.fullmatch(device):
-        raise ValueError(
-            f"unknown device `{device}`; use `cpu`, `auto`, `mps`, `cuda:N`, `cuda:0,1` or"
-            " `cuda:all`"
+        raise Misfit(
+            f"unknown device `{device}`",
+            "use `cpu`, `auto`, `mps`, `cuda:N`, `cuda:0,1` or `cuda:all`",
         )
     return device
 
@@ -66,16 +67,16 @@ def _size(text: str) -> int:
 def _check_blobs(blobs: object) -> str:
     text = str(blobs)
     if not re.fullmatch(r"auto|all|none|0|(?i:\d{1,12}(\.\d+)? ?([kmgt]i?)?b)", text):
-        raise ValueError(
-            f"`{text}` isn't a budget for tensors; use a size such as `500MB` or `4GiB`, `all` or"
-            " `none`"
+        raise Misfit(
+            f"`{text}` isn't a budget for tensors",
+            "use a size such as `500MB` or `4GiB`, `all` or `none`",
         )
     return text
 
 
 def _check_pool(pool: object) -> int | str:
     if not re.fullmatch(r"auto|\d{1,6}", str(pool)):
-        raise ValueError(f"`{pool}` isn't a number of processes; use `auto`, or 0 or more")
+        raise Misfit(f"`{pool}` isn't a number of processes", "use `auto`, or 0 or more")
     return "auto" if pool == "auto" else int(str(pool))
 
 
@@ -184,32 +185,32 @@ class World(Frozen):
     @model_validator(mode="after")
     def _check(self) -> Self:
         if self.workers + self.remote == 0:
-            raise ValueError(
-                "there is no worker to host the clients; set `workers` or `remote` to 1"
-                " (`--workers 1`)"
+            raise Misfit(
+                "there is no worker to host the clients",
+                "set `workers` or `remote` to 1 (`--workers 1`)",
             )
         if (self.broker_user or self.broker_ca or self.remote) and self.broker in OWN_BROKERS:
-            raise ValueError(
-                "users, certificates and remote workers need a broker that other hosts can reach;"
-                " set `broker` to its address (`--broker HOST:PORT`)"
+            raise Misfit(
+                "users, certificates and remote workers need a broker that other hosts can reach",
+                "set `broker` to its address (`--broker HOST:PORT`)",
             )
         if self.pool not in (0, "auto") and self.executor is not None:
-            raise ValueError(
-                f"`pool` has no effect with `executor: {self.executor}`; remove one of them"
+            raise Misfit(
+                f"`pool` has no effect with `executor: {self.executor}`", "remove one of them"
             )
         if self.allow_rounding and self.executor != "stacked":
-            raise ValueError(
-                "`allow_rounding` has no effect without `executor: stacked`; set it (`--executor"
-                " stacked`), or remove `allow_rounding`"
+            raise Misfit(
+                "`allow_rounding` has no effect without `executor: stacked`",
+                "set it (`--executor stacked`), or remove `allow_rounding`",
             )
         if self.gpus and not re.fullmatch(RAY, self.executor or ""):
-            raise ValueError(
-                "`gpus` has no effect without `executor: ray`; set it (`--executor ray`), or"
-                " remove `gpus`"
+            raise Misfit(
+                "`gpus` has no effect without `executor: ray`",
+                "set it (`--executor ray`), or remove `gpus`",
             )
         if self.draw and self.latency is None:
-            raise ValueError(
-                "`draw` has no effect without `latency`; set the file of latencies to draw"
-                " from (`--latency FILE`)"
+            raise Misfit(
+                "`draw` has no effect without `latency`",
+                "set the file of latencies to draw from (`--latency FILE`)",
             )
         return self

@@ -7,6 +7,7 @@ from flame.hardware.counts import Counts
 from flame.methods import Algorithm, LocalSgd
 from flame.methods.cost import Cost
 from flame.store.files.caveats import mistimed_by
+from flame.system.warning import Doubt
 
 TOLERATED = 1.25
 """The factor by which charged and counted FLOPs may differ."""
@@ -29,7 +30,7 @@ def wrong_price_of_backward(condition: Condition, gradient: Counts) -> Iterator[
 
 def wrong_passes(
     condition: Condition, gradient: Counts, step: Counts, size: int, declared_work: float
-) -> Iterator[str]:
+) -> Iterator[str | Doubt]:
     """step: of a user's method, for a message with `declared_work`.
 
     size: of the batch that `gradient` and `step` were counted on.

@@ -12,11 +12,11 @@ import numpy as np
 from numpy.typing import NDArray
 
 from flame.core.rng import derive
-from flame.data.leaks import SPLIT_ONCE, as_caveat, is_leak
+from flame.data.leaks import as_caveat, is_leak, leak_caveat
 from flame.data.owners import number_owners
 from flame.errors import ConfigError
 from flame.system.durable import replacing
-from flame.system.warning import ScoreCaveat
+from flame.system.warning import Doubt, ScoreCaveat
 
 Positions = NDArray[np.int64]
 
@@ -62,7 +62,7 @@ class Corpus:
             hasher.update(json.dumps(self.fields).encode())
         return hasher.hexdigest()
 
-    def doubts(self, tested: Positions | None = None) -> Iterator[str]:
+    def doubts(self, tested: Positions | None = None) -> Iterator[str | Doubt]:
         """Yield a line about doubtful splits, labels and owners.
 
         tested: the test rows that are evaluated; None for all.
@@ -83,9 +83,10 @@ class Corpus:
             rows = [*zip(self.texts, self.labels.tolist(), strict=True)]
             splits = ([rows[row] for row in split] for split in (self.train, tested))
             is_wrong = is_leak(*splits, are_as_many=len(self.train) == len(self.test))
-            yield as_caveat(
+            yield leak_caveat(
                 f"{both} of {len(tested)} test texts are also in the training rows, so scores may"
-                f" be too high{f'; {SPLIT_ONCE}' * is_wrong}"
+                " be too high",
+                is_wrong=is_wrong,
             )
         for column, owners in self.owners.items():
             yield from number_owners(np.array(owners, object)[self.train]).doubts(column)

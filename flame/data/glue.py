@@ -52,4 +52,4 @@ def read_glue(name: str, folder: Path | None, say: Say) -> Corpus:
             f"`{name}` has 0 and 1, or {' and '.join(classes)}; use `--file` for another set",
         )
     caveat = scored_on_validation(f"`{name}`", "GLUE's test set")
-    return replace(corpus, vocab=classes, caveats=[caveat])
+    return replace(corpus, vocab=classes, caveats=[str(caveat)])

@@ -3,7 +3,8 @@
 from collections import Counter
 from collections.abc import Hashable, Iterable
 
-from flame.system.warning import Mistake, ScoreCaveat
+from flame.errors import Misfit
+from flame.system.warning import Refusal, ScoreCaveat
 
 SPLIT_ONCE = "split the data once, and use `eval.train_set` to score training rows"
 NAME_THE_DATA = "give the file or the subfolder that you mean"
@@ -23,7 +24,12 @@ def is_leak(trained: Iterable[Hashable], scored: Iterable[Hashable], *, are_as_m
     return found.count(1) > len(found) / 5 and not (are_as_many and all(found))
 
 
-def as_caveat(text: str) -> ScoreCaveat:
-    """Return a doubt about scores with its class, which a cache doesn't keep."""
-    is_wrong = text.endswith((SPLIT_ONCE, NAME_THE_DATA, KEEPS_SPLITS))
-    return (Mistake if is_wrong else ScoreCaveat)(text)
+def leak_caveat(what: str, *, is_wrong: bool) -> ScoreCaveat:
+    return Refusal(what, SPLIT_ONCE) if is_wrong else ScoreCaveat(what)
+
+
+def as_caveat(stored: str) -> ScoreCaveat:
+    """Return a doubt about scores with its class, which prepared data don't keep."""
+    if stored.endswith((SPLIT_ONCE, NAME_THE_DATA, KEEPS_SPLITS)):
+        return Refusal(*Misfit.of(stored).args)
+    return ScoreCaveat(stored)

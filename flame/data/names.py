@@ -29,6 +29,5 @@ def by_numbers(names: Sequence[str]) -> list[str]:
 
 def spelling(name: str) -> str:
     """Return what the spellings of one name have in common. The sign counts: -1 isn't 1."""
-    return "-" * name.startswith("-") + plain_name(normalize("NFKC", name)).strip("\"'.").lstrip(
-        "+0"
-    )
+    sign = "-" if name.startswith("-") else ""
+    return sign + plain_name(normalize("NFKC", name)).strip("\"'.").lstrip("+0")

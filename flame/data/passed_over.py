@@ -19,11 +19,11 @@ from flame.data.splits import (
     split_named,
 )
 from flame.folders import in_order
-from flame.system.warning import Mistake, Notice, tell
+from flame.system.warning import Doubt, Notice, Refusal, tell
 
 
-def log(text: str) -> None:
-    tell(Notice(text, topic="settings"))  # a run or a study gives such a notice once
+def log(text: str | Doubt) -> None:
+    tell(Notice(str(text), topic="settings"))  # a run or a study gives such a notice once
 
 
 def point_out_folders(
@@ -43,11 +43,11 @@ def point_out_folders(
         if not (files := _tables_near(folder)):
             continue
         if is_held_out and (folder.name == "train" or has_data(files)):
-            doubt = (
+            what = (
                 f"`{folder}` is passed over, and the rows are those of {listed(read)}, which is"
-                f" named as held out; {NAME_THE_DATA}"
+                " named as held out"
             )
-            warn(Mistake(doubt))
+            warn(Refusal(what, NAME_THE_DATA))
             return
         if not is_held_out and has_data(files):
             log(f"`{folder}` is passed over, since `{path}` has tables itself; give it by name")

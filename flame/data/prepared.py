@@ -153,7 +153,7 @@ def prepare(
     )
     for line in describe_classes(corpus):
         say(line)
-    for line in corpus.doubts():
+    for line in map(str, corpus.doubts()):
         if line not in corpus.caveats:  # the reader has spoken of its splits
             say(f"warning: {line}")
     try:

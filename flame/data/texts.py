@@ -31,7 +31,7 @@ from flame.data.tables import (
     train_and_test_files,
 )
 from flame.errors import ConfigError
-from flame.system.warning import ScoreCaveat
+from flame.system.warning import Doubt, ScoreCaveat
 
 Samples = list[tuple[str, str]]
 """(label, text) of each row."""
@@ -105,13 +105,13 @@ def from_files(
 
     text, label, client: names of columns. Test rows need no client.
     """
-    said: list[str] = []
+    said: list[str | Doubt] = []
     train_files, test_files = train_and_test_files(
         path, test, said.append, _wanted(text, label), label, encoding
     )
-    caveats = [line for line in said if isinstance(line, ScoreCaveat)]
+    caveats = [str(line) for line in said if isinstance(line, ScoreCaveat)]
     for line in said:
-        say(f"warning: {line}" if line in caveats else line)
+        say(f"warning: {line}" if isinstance(line, ScoreCaveat) else line)
     tables = [read_files(train_files, path, _wanted(text, label, client), say, encoding)]
     if test_files:
         tables.append(read_files(test_files, test or path, _wanted(text, label), say, encoding))
@@ -153,7 +153,7 @@ def from_splits(
             )
         if len(kept):
             if split == "validation" and "test" in splits and len(used) == 1:
-                caveats.append(scored_on_validation(f"`{name}`", "its split `test`"))
+                caveats.append(str(scored_on_validation(f"`{name}`", "its split `test`")))
             used.append(Table(kept, where))
         elif not used:
             raise ConfigError(f"{where} has no labels", "choose a data set that has them")
@@ -206,7 +206,8 @@ def _rows(table: Table, text: TextColumns, label: str, say: Say) -> pl.DataFrame
     rows = pl.DataFrame({"text": texts, "label": labels, "fields": fields.to_struct()})
     found = rows.with_row_index("row").filter(pl.col("text").str.len_bytes() > 0)
     empty = len(rows) - len(found)
-    say(f"{where.replace('`', '')}: {len(found)} rows" + f", {empty} without a text" * (empty > 0))
+    without = f", {empty} without a text" if empty else ""
+    say(f"{where.replace('`', '')}: {len(found)} rows{without}")
     if found.is_empty():
         raise ConfigError(f"{where} has no row with a text", "give a table with rows")
     for field in found["fields"].struct.unnest():
@@ -291,7 +292,7 @@ def _check_test(train: set[str], test: set[str]) -> None:
 
 def _some(labels: set[str]) -> str:
     first = sorted(labels, key=_order)[:3]
-    return ", ".join(f"`{each}`" for each in first) + ", ..." * (len(labels) > 3)
+    return ", ".join(f"`{each}`" for each in first) + (", ..." if len(labels) > 3 else "")
 
 
 def _order(label: str) -> tuple[bool, float, str]:

@@ -7,6 +7,7 @@ from matplotlib.axes import Axes
 from matplotlib.ticker import FixedLocator
 from pydantic import model_validator
 
+from flame.errors import Misfit
 from flame.figures.canvas import begin_title
 from flame.policies.policy import Frozen
 
@@ -42,7 +43,7 @@ class AxesSettings(Frozen):
     def _two_ends(self) -> Self:
         for limits in filter(None, (self.xlim, self.ylim)):
             if limits[0] is not None and limits[0] == limits[1]:
-                raise ValueError("the two ends of an axis are equal; give two different ones")
+                raise Misfit("the two ends of an axis are equal", "give two different ones")
         return self
 
     def apply(self, stack: Sequence[Axes]) -> None:

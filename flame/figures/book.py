@@ -161,7 +161,8 @@ def _as_sentence(text: str) -> str:
     """A first word such as `eGFR` or `n` keeps its letters."""
     first, text = text.split(maxsplit=1)[0], text.strip()
     is_word = first.islower() and first != "n"
-    return (text[0].upper() + text[1:] if is_word else text) + "." * (text[-1] not in ".?!")
+    text = text[0].upper() + text[1:] if is_word else text
+    return text if text[-1] in ".?!" else f"{text}."
 
 
 def _unfinished(arms: Sequence[StyledArm]) -> str:

@@ -6,6 +6,7 @@ from typing import Literal, Self
 
 from pydantic import NonNegativeFloat, PositiveFloat, model_validator
 
+from flame.errors import Misfit
 from flame.hardware.counts import (
     AMOUNTS,
     BYTES,
@@ -107,15 +108,16 @@ class DeviceModel(Frozen):
     def _check_prices(self) -> Self:
         for kind, price in self.prices.items():
             if price.gflop_s is not None and kind not in (*WITH_FLOPS, "all"):
-                raise ValueError(
-                    f"`prices.{kind}.gflop_s` has no effect, as no FLOPs are counted for that kind;"
-                    " give its `gb_s`"
+                raise Misfit(
+                    f"`prices.{kind}.gflop_s` has no effect, as no FLOPs are counted for that kind",
+                    "give its `gb_s`",
                 )
         for amount in AMOUNTS:
             if self.rate(amount) is None and not amount.endswith(CALLS):
                 key = price_key(amount)
-                raise ValueError(
-                    f"`prices.{key}` is missing; give it, or `prices.all.{key.partition('.')[2]}`"
+                raise Misfit(
+                    f"`prices.{key}` is missing",
+                    f"give it, or `prices.all.{key.partition('.')[2]}`",
                 )
         return self
 

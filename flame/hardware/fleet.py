@@ -11,6 +11,7 @@ from typing import Annotated, Any
 
 from pydantic import AfterValidator, BeforeValidator, PositiveFloat
 
+from flame.errors import Misfit
 from flame.hardware.device import DeviceGroup, DeviceModel
 from flame.policies.policy import Frozen
 
@@ -44,9 +45,9 @@ def _as_text(device: Any) -> Any:
 
 def _checked(entries: tuple[HardwareEntry, ...]) -> tuple[HardwareEntry, ...]:
     if not entries:
-        raise ValueError("`hardware` is an empty list; name a device, such as `raspberry_pi_5`")
+        raise Misfit("`hardware` is an empty list", "name a device, such as `raspberry_pi_5`")
     if len({entry.share is None for entry in entries}) > 1:
-        raise ValueError("only some entries of `hardware` have a `share`; give all one, or none")
+        raise Misfit("only some entries of `hardware` have a `share`", "give all one, or none")
     return entries
 
 

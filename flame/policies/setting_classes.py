@@ -6,6 +6,7 @@ from typing import Any
 
 from pydantic import BaseModel, ValidationError
 
+from flame.errors import Misfit
 from flame.policies.policy import Frozen
 
 
@@ -23,15 +24,17 @@ def check_classes(policy: BaseModel) -> None:
         first = given.get(place, read)
         if isinstance(first, type) and first.__name__ != getattr(read, "__name__", None):
             name = first.__name__
-            raise ValueError(
+            raise Misfit(
                 f"`{place}` is a `{name}`, but a run stores only its values, and would restore"
-                " another class from them; annotate the setting with the union of its classes,"
-                f' and give each a field such as `kind: Literal["{name}"] = "{name}"`'
+                " another class from them",
+                "annotate the setting with the union of its classes, and give each a field such as"
+                f' `kind: Literal["{name}"] = "{name}"`',
             )
         if first != read and repr(first) != repr(read):  # NaN doesn't equal itself
-            raise ValueError(
-                f"`{place}` would have another value when a run is resumed or repeated; don't"
-                " exclude this field, and let its validators accept their own results unchanged"
+            raise Misfit(
+                f"`{place}` would have another value when a run is resumed or repeated",
+                "don't exclude this field, and let its validators accept their own results"
+                " unchanged",
             )
 
 

@@ -44,6 +44,7 @@ from flame.core.events import (
 from flame.core.machine import IllegalEvent
 from flame.core.messages import Update
 from flame.core.time import seconds
+from flame.errors import Misfit
 from flame.fleet.message_prices import FormCounter
 from flame.methods.method import Bag
 from flame.policies.rate import RateView
@@ -92,6 +93,7 @@ class ServerRole(ServerParts):
 
     level: telemetry level; records above it aren't created.
     unplanned: what happened to the clients of another run, to repeat it at the same points.
+    misfit: why an update has ended the run, if one has.
     """
 
     def __init__(
@@ -108,6 +110,7 @@ class ServerRole(ServerParts):
         self._now = self._releases = 0
         self.accepts = self.rejects = 0
         self._ending: Ending = ("COMPLETED", "")
+        self.misfit: Misfit | None = None
 
     def step(self, now: int, event: Event) -> list[Effect]:
         """Handle one event and return its effects.
@@ -167,7 +170,8 @@ class ServerRole(ServerParts):
         at, row = self.cycle.progress, self.roster.open[update.id]
         self.watchdog.since_close += 1
         if misfit := self.orders.misfit(row, update.payload):
-            self._stop("CRASH", misfit)
+            self.misfit = misfit
+            self._stop("CRASH", str(misfit))
             return
         if self.settlement.note_release(row, update, key[0]):
             self.recorder.settled(row)

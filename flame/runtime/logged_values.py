@@ -79,7 +79,8 @@ class LoggedValues:
             if not is_suspect and len(literal[0]) <= SHORTEST_KEY:
                 return literal[0]
             is_formatted = line[: literal.start()].endswith("f")
-            return f'"{"...".join(["", *_FIELD.findall(literal[0]) * is_formatted, ""])}"'
+            fields = _FIELD.findall(literal[0]) if is_formatted else []
+            return f'"{"...".join(["", *fields, ""])}"'
 
         return _LITERAL.sub(shown, line).partition(" #")[0].strip()
 

@@ -108,7 +108,7 @@ def compare(
             found.remarks.append("other first weights, as when hosts round their draws otherwise")
         else:
             found.inputs.append("other first weights")
-    found.remarks += [UNCHECKED] * is_unchecked
+    found.remarks += [UNCHECKED] if is_unchecked else []
     return found
 
 

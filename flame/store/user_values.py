@@ -140,5 +140,5 @@ def _described(texts: TextsByName) -> str | None:
         else:
             others.append(f"`{name}`")
     names = readable + others
-    more = f" and {len(names) - MOST_NAMED} more" * (len(names) > MOST_NAMED)
+    more = f" and {len(names) - MOST_NAMED} more" if len(names) > MOST_NAMED else ""
     return f"other values of {', '.join(names[:MOST_NAMED])}{more}" if names else None

@@ -51,12 +51,6 @@ class _Notice(Enum):
     STAYS = auto()
 
 
-class ValuesRefused(str):
-    """The end of a run that hasn't begun, since its process lacks a value of the script."""
-
-    __slots__ = ()
-
-
 def shares_of_cores(cores: int, at_once: int, runs: int) -> Iterator[int]:
     """Yield the cores of each run. The last runs share all of them, so that none stays idle."""
     for begun in count(0, at_once):
@@ -139,8 +133,9 @@ class _Process:
 
     def receive(self, seconds: float) -> Report | End | None:
         pipe = self._child.pipe
+        message: Report | End | LostValues | _Notice | None
         try:
-            message: Report | End | _Notice | None = pipe.recv() if pipe.poll(seconds) else None
+            message = pipe.recv() if pipe.poll(seconds) else None
         except EOFError, OSError:
             if self._is_stopped:  # a run that has begun ends in order
                 raise NotBegun from None
@@ -148,13 +143,16 @@ class _Process:
         if isinstance(message, _Notice):
             self._may_retry, self._stays = False, message is _Notice.STAYS
             return None
-        if isinstance(message, End) and self._may_retry and not self._is_stopped:
+        is_last = isinstance(message, End | LostValues)
+        if is_last and self._may_retry and not self._is_stopped:
             self._child, self._may_retry = _Child(self._relay), False
             self.send_order()
             return None
-        self._has_ended = isinstance(message, End)
+        self._has_ended = is_last
         if self._has_ended and not self._stays:
             self._child.process.join(END_S)
+        if isinstance(message, LostValues):
+            raise message
         return message
 
     def stop(self) -> None:
@@ -210,7 +208,7 @@ def _carry_out(
         send(end)
         return stays
     except LostValues as lost:
-        send(ValuesRefused(lost))
+        send(lost)
     except Exception as error:  # the other runs go on
         send(describe_failure(error))
     return False

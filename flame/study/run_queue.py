@@ -17,6 +17,7 @@ from flame.launch.preflight.trial.notes import TrialNotes
 from flame.launch.run import Run, RunJob
 from flame.launch.ui import Ui
 from flame.study.relay import Report
+from flame.user_code.values import LostValues
 
 End = Run | str
 """A run that has ended, or why there is none."""
@@ -48,7 +49,10 @@ class Started(Protocol):
     """A job in another process."""
 
     def receive(self, seconds: float) -> Report | End | None:
-        """Wait for what it shows next, or its end; None if there is neither. Raises NotBegun."""
+        """Wait for what it shows next, or its end; None if there is neither.
+
+        Raises NotBegun, or LostValues if its process lacks a value of the script.
+        """
         ...
 
     def stop(self) -> None:
@@ -133,6 +137,8 @@ class RunQueue:
 
 
 def describe_failure(error: BaseException) -> str:
+    if isinstance(error, LostValues):
+        return str(error)
     if isinstance(error, ConfigError):
         return f"{error.what}; {error.hint}"
     return f"{type(error).__name__}: {error}"

@@ -39,7 +39,7 @@ from flame.store.differences import Shown, notes_on_code
 from flame.store.files.caveats import add_caveat
 from flame.store.files.sweep_mark import mark
 from flame.store.winners import Winner, Winners
-from flame.study.local_processes import MakeUi, Processes, ValuesRefused
+from flame.study.local_processes import MakeUi, Processes
 from flame.study.planned_runs import IN_ONE_PROCESS, PlannedRun, RunBatch, trial_arms
 from flame.study.relay import Relay
 from flame.study.run_queue import End, RunHost, RunQueue, describe_failure
@@ -50,7 +50,7 @@ from flame.system.tracebacks import CRASHES
 from flame.system.warning import Notice, heard_by, tell, warn_user
 from flame.tasks.task import TaskWarning
 from flame.tasks.torch_mode import OUT_OF_MEMORY
-from flame.user_code.values import changed_by_runs, named
+from flame.user_code.values import LostValues, changed_by_runs, named
 from flame.user_code.watching import monitoring
 
 OTHER_INPUTS = (
@@ -203,7 +203,7 @@ def _check_stop_rule(search: Search) -> None:
     conditions = [condition for _, condition in search.written] or [search.untuned]
     first, *others = map(unseen_personal_models, conditions)
     if first and all(others):
-        raise ConfigError(*f"{search.baseline}: {first}".split("; ", 1))
+        raise ConfigError(f"{search.baseline}: {first.what}", first.remedy)
 
 
 def _on_this_host(
@@ -348,14 +348,17 @@ def _elsewhere(batch: RunBatch, waiting: Sequence[PlannedRun], place: RunHost, u
         elif "pool" not in job.world.model_fields_set:  # flame's own processes may fork
             job = replace(job, world=job.world.model_copy(update={"pool": "auto"}))
         job = replace(job, trials=counted_trials(job.condition))
-        return run_queue.run(job, ui.display(arm, is_here=False))
+        try:
+            return run_queue.run(job, ui.display(arm, is_here=False))
+        except LostValues as lost:
+            refusals.append(str(lost))
+            raise
 
     run_queue, refusals = RunQueue(place, ui.signalled), list[str]()
     with closing(ArmTurns(batch, waiting)) as turns:
         for arm, end in run_queue.carry_out(takewhile(lambda _: not refusals, turns), make):
             turns.release(arm)
-            if isinstance(end, ValuesRefused):
-                refusals.append(end)
+            if end in refusals:
                 continue
             if may_stay and isinstance(end, str) and not arm.end:
                 if end:  # the hosts may lack a file that only the server reads

@@ -20,7 +20,9 @@ class ListsMembers:
     def _members_for(self, name: str) -> str:
         names = sorted({each for each in dir(self) if each[0] != "_"} - {*self._unlisted.split()})
         near = nearest(name, names, ALIKE)
-        listed = (each + "()" * isfunction(getattr(type(self), each, None)) for each in names)
+        listed = (
+            each + ("()" if isfunction(getattr(type(self), each, None)) else "") for each in names
+        )
         return f"{f'{near}It' if near else 'it'} has {', '.join(listed)}"
 
     if not TYPE_CHECKING:  # or type checkers would accept any name

@@ -23,6 +23,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from flame.errors import ConfigError
+from flame.system.warning import Doubt
 
 NO_KERNEL = " does not have a deterministic implementation"
 """What torch says after the name of such an operation."""
@@ -46,7 +47,7 @@ class TorchMode:
     device: str = "cpu"
     threads: int = 1
     tf32: bool = False
-    warnings: list[str] = field(default_factory=list)
+    warnings: list[str | Doubt] = field(default_factory=list)
     matmul_precision: str | None = None
     products: Callable[[], AbstractContextManager[None]] = nullcontext
     _is_strict: bool = True

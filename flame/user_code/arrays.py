@@ -17,7 +17,7 @@ from typing import Any, NoReturn
 import numpy as np
 from blake3 import blake3
 
-from flame.errors import ConfigError
+from flame.errors import ConfigError, Misfit
 from flame.folders import data_folder, state_folder
 from flame.system.durable import write_durably
 
@@ -26,16 +26,13 @@ LARGE = 4 << 20
 """Bytes from which an array has a file of its own."""
 
 
-class MissingFile(ValueError):
-    """A file that a run names is missing or changed. str() says so, with a remedy."""
+class MissingFile(Misfit):
+    """A file that a run names is missing or changed."""
 
     def __init__(self, file: Path) -> None:
         self.what = f"`{file}` has data of the run's code, and is missing or changed"
         self.hint = "copy it there, name its folder's parent in FLAME_DATA, or run the script again"
-        super().__init__(file)
-
-    def __str__(self) -> str:
-        return f"{self.what}; {self.hint}"
+        self.args = (file,)
 
 
 def store(content: memoryview) -> Path:
@@ -49,9 +46,9 @@ def store(content: memoryview) -> Path:
             except MissingFile:
                 write_durably(file, content)
             return file
-    raise ValueError(
-        f"`{data_folder() / FOLDER}` can't be written, and keeps the data of your code; set"
-        " FLAME_DATA to a folder that can"
+    raise Misfit(
+        f"`{data_folder() / FOLDER}` can't be written, and keeps the data of your code",
+        "set FLAME_DATA to a folder that can",
     )
 
 

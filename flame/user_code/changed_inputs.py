@@ -46,7 +46,8 @@ class Changes(NamedTuple):
 
     @property
     def findings(self) -> list[str]:
-        return [f"other data in {named(self.data)}"] * bool(self.data) + described(self.changed)
+        of_data = [f"other data in {named(self.data)}"] if self.data else []
+        return of_data + described(self.changed)
 
 
 Writers = dict[str, list[tuple[str, Record]]]
@@ -171,7 +172,8 @@ def _compared(record: Record) -> list[Input]:
     for each in record.inputs:
         if each.how not in ("read", "probed", "pattern") or each.name in variables:
             continue
-        variables.update([each.name] * each.is_variable)  # a later process has what the code set
+        if each.is_variable:
+            variables.add(each.name)  # a later process has what the code set
         is_open = each.digest == FOLDER and each.how == "read"
         found += [] if is_open or outputs.explain(each) else [each]
     return found
@@ -197,7 +199,7 @@ def digests_by_name(record: Record) -> dict[str, str]:
     start = record.homes.get("", "") + os.sep
     outputs = [each for each in record.inputs if each.how in ("written", "updated")]
     return {
-        each.name.removeprefix(start): each.digest * (each.how != "written")
+        each.name.removeprefix(start): each.digest if each.how != "written" else ""
         for each in (*_compared(record), *outputs)
         if each.digest != KEY and not OF_THE_JOB.fullmatch(each.name)
         if each.is_variable or not each.is_data

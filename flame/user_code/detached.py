@@ -20,7 +20,7 @@ _DETACHED: dict[str, tuple[Any, Texts]] = {}
 def warn_of_lost_values(modules: Modules, before: Mapping[str, Texts]) -> None:
     for name, texts in before.items():
         if lost := [f"{name}.{each}" for each in changed_names(texts, texts_of(modules[name]))]:
-            order = f"; import flame before `{name}`" * (name in first_import.MODULES)
+            order = f"; import flame before `{name}`" if name in first_import.MODULES else ""
             warn_user(
                 f"`{modules[name].file}` was imported again, since your code may have been edited,"
                 f" and that has changed {named(lost)}; if you had set any, {REMEDY}{order}",

@@ -253,7 +253,7 @@ def _inside(folder: Input, kinds: set[tuple[str, str]]) -> Iterator[Input]:
     if folder.how == "listed":  # a new file counts if the run has read others like it
         endings = {ending for home, ending in kinds if home == path and ending}
         is_seen = any(Path(home).is_relative_to(path) for home, _ in kinds)
-        for ending in endings or [""] * (not (is_project or is_seen)):
+        for ending in endings or ([] if is_project or is_seen else [""]):
             yield look_at("pattern", os.path.join(start, f"*{ending}"))
     elif folder.how == "read" and not (folder.is_data or is_project):
         is_seen = any(Path(home).is_relative_to(path) for home, _ in kinds)

@@ -27,6 +27,7 @@ from typing import Any
 import orjson
 from pydantic import TypeAdapter
 
+from flame.errors import Misfit
 from flame.folders import state_folder
 from flame.system.durable import write_durably
 from flame.user_code.arrays import locate, mapped, store_if_large
@@ -109,7 +110,7 @@ def read_code(run: Path) -> Code | None:
         what = f"`{error.filename}` can't be read: {error.strerror}"
     except orjson.JSONDecodeError, LookupError, TypeError, AttributeError:
         what = f"`{folder / INDEX}` was changed"
-    raise ValueError(f"{what}; use a good copy of the run")
+    raise Misfit(what, "use a good copy of the run")
 
 
 def seen_from_runs(file: str, run: Path) -> str:
@@ -147,7 +148,7 @@ def _read_module(run: Path, name: str, index: dict[str, Any]) -> Module:
     copy = run / FOLDER / Module(name, path, b"").file
     module = Module(name, path, copy.read_bytes())
     if module.digest != entry.get("copy", entry["digest"]):
-        raise ValueError(f"`{copy}` was edited; use a good copy of the run")
+        raise Misfit(f"`{copy}` was edited", "use a good copy of the run")
     return _with_keys(module, entry["digest"]) if "copy" in entry else module
 
 
@@ -178,7 +179,7 @@ def _read_cells(folder: Path, entry: dict[str, Any], project: str) -> Cells:
         data=(*entry.get("data", ()),),
     )
     if cells.digest != entry["digest"]:
-        raise ValueError(f"`{folder / CELLS}` was changed; use a good copy of the run")
+        raise Misfit(f"`{folder / CELLS}` was changed", "use a good copy of the run")
     return cells
 
 
@@ -192,7 +193,7 @@ def _read_values(file: Path) -> ModuleValues | None:
     try:
         return _VALUES.validate_json(file.read_bytes()) if file.exists() else None
     except ValueError:
-        raise ValueError(f"`{file}` was changed; use a good copy of the run") from None
+        raise Misfit(f"`{file}` was changed", "use a good copy of the run") from None
 
 
 def _identity(code: Code) -> str:

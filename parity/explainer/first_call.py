@@ -36,7 +36,7 @@ class ArisingDifference:
     matters: bool = False
 
     def __str__(self) -> str:
-        variable = f" (`{self.name}`)" * bool(self.name)
+        variable = f" (`{self.name}`)" if self.name else ""
         return f"{_place(self.step)} {self.verb} {_in_both(self.values, self.sides)}{variable}"
 
 
@@ -58,7 +58,7 @@ def first_call(real: Path, sim: Path, sides: Both = WORLDS) -> list[str]:
             head += f" Its `{name}` is {_in_both(values, sides)}."
             return [head, *_explained(arising or earlier, theirs[: theirs.index(two)])]
         earlier = [each for each in arising if each.matters][:LINES] or earlier
-    reach = ", up to where the log is full" * (is_cut or is_also_cut)
+    reach = ", up to where the log is full" if is_cut or is_also_cut else ""
     return [f"{NO_CALL}{reach}.", *map(str, earlier)]
 
 
@@ -78,7 +78,7 @@ def _title(call: Entry) -> str:
     if (kind := reads.get("request.kind")) in JOBS:
         whose = f" of {reads['request.node']}" if "request.node" in reads else ""
         version = reads.get("request.version", reads.get("request.progress.model_version"))
-        return JOBS[kind] + whose + f" on model version {version}" * (version is not None)
+        return JOBS[kind] + whose + (f" on model version {version}" if version is not None else "")
     return (
         f"the delivery of update {reads['assign.id']}" if "assign.id" in reads else call["function"]
     )
@@ -147,9 +147,9 @@ def _explained(arising: Sequence[ArisingDifference], before: Sequence[Entry]) ->
     later = (each for each in lines[at:] if each.matters and "tensor" not in each.values[1])
     is_unexplained = first.values[1].startswith("tensor") or not first.matters
     for each in (
-        *reversed(lines[:at] * is_unexplained),
+        *reversed(lines[:at] if is_unexplained else []),
         *later,
-        *lines[at:] * (first.verb == "makes"),
+        *(lines[at:] if first.verb == "makes" else []),
     ):
         found.setdefault(each.step["place"], str(each))
     return [*found.values()][:LINES]

@@ -63,7 +63,7 @@ def coverage(report: Report) -> Sentence:
     """Say how often each mechanism acted, and name those that are on but never did."""
     counts = _worth_naming(report)
     acted = {
-        name: f"{count} {mechanism.words.format(s='s' * (count > 1))}"
+        name: f"{count} {mechanism.words.format(s='s' if count > 1 else '')}"
         for name, mechanism in MECHANISMS.items()
         if (count := counts.get(name))
     }
@@ -76,7 +76,7 @@ def coverage(report: Report) -> Sentence:
     parts = {
         "Exercised": [*acted.values()],
         "Logged other than zero": logged,
-        "Not seen to act" + ", apart from logged numbers" * bool(logged): unseen,
+        "Not seen to act" + (", apart from logged numbers" if logged else ""): unseen,
         "Untested": [name for name, count in counts.items() if count == 0 and name not in idle],
         **{f"Without effect, since {why}": [name] for name, why in idle.items()},
         "Only `--level full` records": [name for name, count in counts.items() if count is None],

@@ -98,7 +98,7 @@ def opened(condition):
 def warnings_of(condition):
     with prepare(condition, flame.World()) as prepared:
         prepared.try_out()
-        return prepared.warnings
+        return [*map(str, prepared.warnings)]
 
 
 def counts_of(condition, client=0):

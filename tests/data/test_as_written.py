@@ -16,7 +16,7 @@ from flame.data.owners import count_owners, number_owners
 from flame.data.texts import from_files, read_rows
 from flame.errors import ConfigError
 from flame.policies.partition import Column, deal
-from flame.system.warning import Mistake
+from flame.system.warning import Refusal
 from tests.data.files import leaf, write
 
 
@@ -83,7 +83,7 @@ def test_a_folder_is_read_as_its_splits(tmp_path, train, test):
     write(tmp_path / test, "t,l\nc,x\nd,y\n")
     corpus = from_files(tmp_path, "t", "l")
     assert [corpus.texts[row] for row in corpus.test] == ["c", "d"]
-    assert next(corpus.doubts()).startswith("1 of 2 test texts are also in the training rows")
+    assert next(corpus.doubts()).what.startswith("1 of 2 test texts are also in the training rows")
     assert read_columns(tmp_path, split="train").values("t") == ["a", "b", "c"]
     assert read_columns(tmp_path, split="all").size == 5
 
@@ -226,13 +226,13 @@ def test_test_texts_that_are_trained_on_are_refused(trained, tested, is_refused,
     labelled_texts(tmp_path / "train.csv", trained)
     labelled_texts(tmp_path / "test.csv", tested)
     (doubt,) = from_files(tmp_path, "t", "l").doubts()
-    assert isinstance(doubt, Mistake) == is_refused
+    assert isinstance(doubt, Refusal) == is_refused
 
 
 def test_a_pooled_file_beside_its_parts_is_refused(tmp_path):
     for name, numbers in {"north": range(50), "south": range(50, 100), "all": range(100)}.items():
         labelled_texts(tmp_path / f"{name}.csv", numbers)
-    assert isinstance(next(from_files(tmp_path, "t", "l").doubts()), Mistake)
+    assert isinstance(next(from_files(tmp_path, "t", "l").doubts()), Refusal)
 
 
 def test_a_prepared_test_file_that_stands_in_for_a_subfolder_is_refused(tmp_path):
@@ -240,4 +240,4 @@ def test_a_prepared_test_file_that_stands_in_for_a_subfolder_is_refused(tmp_path
     labelled_texts(tmp_path / "set" / "rows" / "part.csv", range(50))
     labelled_texts(tmp_path / "set" / "test.csv", range(50, 70))
     from_files(tmp_path / "set", "t", "l").write(tmp_path / "prepared")
-    assert isinstance(next(Corpus.read(tmp_path / "prepared").doubts()), Mistake)
+    assert isinstance(next(Corpus.read(tmp_path / "prepared").doubts()), Refusal)

@@ -10,7 +10,7 @@ from flame.data import read_columns, read_leaf
 from flame.data.texts import from_files
 from flame.errors import ConfigError
 from flame.policies.partition import Column
-from flame.system.warning import Mistake
+from flame.system.warning import Refusal, heard_by
 
 
 @pytest.fixture(autouse=True)
@@ -67,8 +67,11 @@ def test_a_pooled_copy_is_pointed_out(columns, pooled):
     write("all.json", pooled, more=1)
     with pytest.warns(UserWarning, match=rf"all\.json` repeats {min(len(pooled), 20)} of the 20"):
         read_columns("rows", columns)
+    with heard_by((notices := []).append):
+        read_columns("rows", columns)
+    assert isinstance(notices[0].doubt, Refusal) == (0 in pooled)
     read_columns("rows", columns, (said := []).append)
-    assert isinstance(said[0], Mistake) == (0 in pooled)
+    assert said[0] == notices[0].text
 
 
 def test_rows_of_frames_are_compared_by_value_without_python_objects(monkeypatch):

@@ -13,7 +13,7 @@ from flame.data.tables import read_columns
 from flame.data.texts import from_files
 from flame.errors import ConfigError
 from flame.runtime.compute.learner_setup import open_learner
-from flame.system.warning import Mistake, ScoreCaveat
+from flame.system.warning import Refusal, ScoreCaveat
 
 
 def write(folder, **labels_of):
@@ -31,12 +31,12 @@ def test_without_test_labels_the_validation_file_is_scored(tmp_path, hidden):
     assert [corpus.texts[row] for row in corpus.test] == ["dev 0", "dev 1"]
     [doubt] = corpus.doubts()
     assert isinstance(doubt, ScoreCaveat)
-    assert doubt.startswith("scores are of the validation rows")
+    assert doubt.what.startswith("scores are of the validation rows")
 
 
 def test_joined_test_sets_and_a_class_of_missing_labels_are_named(tmp_path):
     write(tmp_path, train=[0, 1] * 4 + [-1], dev_matched=[0, 1], dev_mismatched=[0, 1])
-    joined, missing = from_files(tmp_path, "text", "label").doubts()
+    joined, missing = map(str, from_files(tmp_path, "text", "label").doubts())
     assert "dev_mismatched.tsv` are scored as one test set" in joined
     assert missing.startswith("`-1` is a class, with 1 of 13 rows")
 
@@ -61,7 +61,7 @@ def test_dotted_names_reach_into_records(tmp_path, kind):
     ("tops", "tested", "split", "kinds"),
     [
         ("ab", "testing", None, []),
-        ("ab", "test_images", None, [Mistake]),
+        ("ab", "test_images", None, [Refusal]),
         ("ab", "test_images", "folder_2", []),
         (["train", "test"], "testing", None, [ScoreCaveat]),
     ],
@@ -77,4 +77,4 @@ def test_images_in_a_test_folder_are_trained_on_only_beside_another_test_set(
     task = {"type": "images", "data": str(tmp_path / "set"), "label": "folder_3", "split": split}
     alone = {"clients": 1, "buffer_size": 1, "concurrency": 1, "stop": {"rounds": 1}}
     said = open_learner(flame.Condition(task=task, baseline="fedavg", **alone)).task.warnings()
-    assert [type(each) for each in said if "`task.split: folder_2`" in each] == kinds
+    assert [type(each) for each in said if "`task.split: folder_2`" in str(each)] == kinds

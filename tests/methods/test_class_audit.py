@@ -7,7 +7,7 @@ import pytest
 
 import flame
 from flame.launch.preflight.checks.audit import Guess, warn_of_classes
-from flame.system.warning import Mistake
+from flame.system.warning import Refusal
 
 SCRIPT = """
 from typing import Literal
@@ -45,7 +45,7 @@ def said_of(folder, base, body):
 )
 def test_a_mistake_gets_one_warning(base, body, said, tmp_path):
     (warning,) = said_of(tmp_path, base, body)
-    assert said in warning
+    assert said in str(warning)
 
 
 @pytest.mark.parametrize(
@@ -87,7 +87,7 @@ def test_no_other_code_lifts_a_refusal(base, body, tmp_path, monkeypatch):
     source = reads + SCRIPT.format(base=base, body=indent(body, "    "))
     (file := tmp_path / "mine.py").write_text(source)
     (said,) = runpy.run_path(str(file))["said"]
-    assert isinstance(said, Mistake)
+    assert isinstance(said, Refusal)
 
 
 USES = """
@@ -126,7 +126,7 @@ def test_a_parent_without_source_may_use_a_member(use):
 def test_a_misnamed_function_is_found_whatever_other_classes_read(head, tmp_path):
     other = "class Net:\n  def f(self, n): self.blend, self.fits, self.schedule, getattr(self, n)"
     (warning,) = said_of(tmp_path, "Algorithm", f"def {head}: ...\n{other}")
-    assert "never called" in warning
+    assert "never called" in str(warning)
 
 
 @pytest.mark.parametrize(
@@ -144,7 +144,7 @@ def test_a_misnamed_function_is_found_whatever_other_classes_read(head, tmp_path
 def test_only_what_seems_meant_for_flame_is_more_than_a_guess(base, body, is_guess, tmp_path):
     (text,) = said_of(tmp_path, base, body)
     assert isinstance(text, Guess) == is_guess
-    assert "remove it" not in text
+    assert "remove it" not in str(text)
 
 
 SUBCLASS = "\nclass Full(flame.Algorithm):\n  def fit(self, client): self.personalise(client)"
@@ -168,7 +168,7 @@ SUBCLASS = "\nclass Full(flame.Algorithm):\n  def fit(self, client): self.person
 def test_only_a_function_that_is_surely_meant_for_flame_is_refused(
     base, body, is_refused, tmp_path
 ):
-    assert any(isinstance(each, Mistake) for each in said_of(tmp_path, base, body)) == is_refused
+    assert any(isinstance(each, Refusal) for each in said_of(tmp_path, base, body)) == is_refused
 
 
 def test_a_guess_is_logged_and_fails_no_strict_gate(caplog, tmp_path, monkeypatch):

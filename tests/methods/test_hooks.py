@@ -12,7 +12,7 @@ from flame.examples.algorithms.handwriting import Digits
 from flame.launch.preflight.checks.hooks import uncalled_functions
 from flame.methods import MethodChoice, Spec
 from flame.methods.compression import UpRule
-from flame.system.warning import Mistake
+from flame.system.warning import Refusal
 from tests.refusals import assert_refused
 
 FUNCTIONS = {
@@ -47,14 +47,14 @@ def said_of(bases, *names):
 )
 def test_a_function_of_another_family_is_named_with_the_right_base(bases, name, remedy):
     (said,) = said_of(bases, name)
-    assert said.startswith(f"`{name}` of `Mine` is never called")
-    assert remedy in said
-    assert isinstance(said, Mistake)
+    assert said.what.startswith(f"`{name}` of `Mine` is never called")
+    assert remedy in said.remedy
+    assert isinstance(said, Refusal)
 
 
 def test_a_baseline_mixed_into_an_algorithm_loses_its_own_functions():
     (said,) = said_of((flame.FedProx, flame.Algorithm), "send")
-    assert said.startswith("`correct_gradient` of `FedProx` is never called")
+    assert said.what.startswith("`correct_gradient` of `FedProx` is never called")
 
 
 @pytest.mark.parametrize(

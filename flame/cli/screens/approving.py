@@ -130,7 +130,7 @@ def _show_problems(found: Findings, err: Console, flags: MakingFlags) -> None:
 
 
 def _is_wanted(count: int, flags: MakingFlags) -> bool:
-    runs = f"{count} run{'s' * (count > 1)}"
+    runs = f"{count} run{'s' if count > 1 else ''}"
     if flags.is_offer:
         return consoles.confirm(f"make {runs}?", unasked=False)
     return consoles.confirm(f"start {runs}?")

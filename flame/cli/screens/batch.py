@@ -157,7 +157,7 @@ def display_among(
     shown = display(condition, consoles.err())
     shown.subject, shown.printed = _label(condition), printed
     number = 1 + [*map(id, planned)].index(id(condition))
-    shown.title = shown.subject + f" ({number} of {len(planned)})" * (len(planned) > 1)
+    shown.title = shown.subject + (f" ({number} of {len(planned)})" if len(planned) > 1 else "")
     return shown
 
 
@@ -284,7 +284,7 @@ def closing_table(pairs: list[Pair], console: Console) -> Table:
         shown |= {"commits": "rounds"}
         titles.remove("cycles")
     titles = [title for title in titles if any(title in row for row in rows)]
-    cells = [[row.get(title, "-" * (title in NUMBERS)) for title in titles] for row in rows]
+    cells = [[row.get(title, "-" if title in NUMBERS else "") for title in titles] for row in rows]
     folded = "parity" if "parity" in titles else "reason"
     spare = SPARE if "cycles" in titles else SPARE_IN_ROUNDS
     return table(console, titles, cells, spare, NUMBERS, folded=folded, shown=shown)
@@ -307,7 +307,7 @@ def _cells(end: Outcome) -> dict[str, Text | str]:
     return cells | {
         "cycles": str(run.cycles),
         "commits": str(run.commits),
-        "score": _score(end.score) + f" ({word} {end.scored_round})" * bool(end.scored_round),
+        "score": _score(end.score) + (f" ({word} {end.scored_round})" if end.scored_round else ""),
     }
 
 

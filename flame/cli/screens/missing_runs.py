@@ -24,6 +24,7 @@ from flame.config.files.sweeps import Point
 from flame.config.files.tune import SUFFIX
 from flame.config.plug_in_code import code_with_values
 from flame.config.world import World
+from flame.data.files import saying_text
 from flame.data.prepared import prepare, present
 from flame.data.sources import IN_WHEEL
 from flame.errors import ConfigError
@@ -66,7 +67,7 @@ class Missing:
     is_needed: bool
 
     def __str__(self) -> str:
-        seeds = f"seed{'s' * (len(self.seeds) > 1)} {', '.join(map(str, self.seeds))}"
+        seeds = f"seed{'s' if len(self.seeds) > 1 else ''} {', '.join(map(str, self.seeds))}"
         return f"{self.baseline} of `{self.run_set}`, {seeds}, {self.world}"
 
 
@@ -89,9 +90,9 @@ def make_missing_runs(
     missing = look()
     plans = _plans(missing, registry, runs, {})
     if missing:
-        or_outdated = (
-            ", or were made with other code" if rerun_outdated else ", or are outdated" * yes
-        )
+        or_outdated = ", or are outdated" if yes else ""
+        if rerun_outdated:
+            or_outdated = ", or were made with other code"
         say(f"These runs of {figs.path.name} aren't in `{runs}`{or_outdated}:")
         for entry in missing:
             say(f"  {entry}")
@@ -255,4 +256,4 @@ def _prepare_demo_data(plan: RunPlan) -> None:
     tasks = [condition.task for condition in plan.conditions]
     for name in sorted({task.data for task in tasks if isinstance(task, Text)}):
         if name in IN_WHEEL and name not in present(data_folder()):
-            prepare(name, say=say)
+            prepare(name, say=saying_text(say))

@@ -38,7 +38,7 @@ def prune(runs: Path, what: PruneRules, out: Console, *, yes: bool, dry_run: boo
     """
     paths = choose_runs(runs, what, datetime.now(UTC))
     if not paths:
-        out.print(f"no runs to remove in {runs}" + NO_REPEATS * bool(what.keep))
+        out.print(f"no runs to remove in {runs}" + (NO_REPEATS if what.keep else ""))
         return WELL
     for path in paths[:SHOWN]:
         out.print(
@@ -94,7 +94,7 @@ def show_runs(
     # A path stays whole, so that it can be copied: beside its row if all fit, and else below it.
     names = [f"{path}  {settings.get(path, '')}".rstrip() for path in paths]
     is_beside = len(lines[0]) + 1 + max(map(len, names)) <= console.width
-    console.print(lines[0] + Text(" folder" * is_beside, "bold"))
+    console.print(lines[0] + Text(" folder" if is_beside else "", "bold"))
     for line, name, path in zip(lines[1:], names, paths, strict=True):
         text = f" {name}" if is_beside else "\n" + wrapped(f"   {name}", console.width)
         console.print(line + Text(text, "dim"), soft_wrap=True)

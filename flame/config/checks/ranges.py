@@ -11,6 +11,7 @@ from typing import Any, NamedTuple
 
 from pydantic import BaseModel
 
+from flame.errors import Misfit
 from flame.policies.plugins import is_built_in
 
 SMALLEST_FACTOR = 1e-6
@@ -41,8 +42,8 @@ REAL = (
 )
 
 
-def range_misfit(condition: BaseModel) -> str | None:
-    """Name a number that is out of its range, as `reason; remedy`; None if there is none."""
+def range_misfit(condition: BaseModel) -> Misfit | None:
+    """Name a number that is out of its range; None if there is none."""
     numbers = [*_numbers(condition, "")]
     has_other_limit = any(setting in ("method.steps", "method.seconds") for setting, _ in numbers)
     for setting, number in numbers:
@@ -51,7 +52,9 @@ def range_misfit(condition: BaseModel) -> str | None:
         _, least, most = range_of(setting, is_whole=isinstance(number, int))
         if number and not least <= abs(number) <= most:
             beyond = "too small" if abs(number) < least else "too large"
-            return f"`{setting}` is {beyond}; give a number between {least:g} and {most:g}"
+            return Misfit(
+                f"`{setting}` is {beyond}", f"give a number between {least:g} and {most:g}"
+            )
     return None
 
 

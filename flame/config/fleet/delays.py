@@ -5,6 +5,7 @@ from typing import Self
 
 from pydantic import NonNegativeFloat, PositiveFloat, PositiveInt, model_validator
 
+from flame.errors import Misfit
 from flame.methods.cost import Cost
 from flame.methods.method import Method
 from flame.policies.policy import Frozen
@@ -101,28 +102,30 @@ class Delays(Frozen):
     def _one_source(self) -> Self:
         if sum(getattr(self, source) is not None for source in SOURCES) != 1:
             named = f"{', '.join(f'`{source}`' for source in SOURCES[:-1])} and `{SOURCES[-1]}`"
-            raise ValueError(
-                f"exactly one of {named} must be set; set one, and remove the others with `null`"
+            raise Misfit(
+                f"exactly one of {named} must be set", "set one, and remove the others with `null`"
             )
         if self.values == ():
-            raise ValueError("`values` is empty; give one delay in seconds per client")
+            raise Misfit("`values` is empty", "give one delay in seconds per client")
         if self.reuse and self.registry is None:
-            raise ValueError("`reuse: true` has no effect without `registry`; use `reuse: false`")
+            raise Misfit("`reuse: true` has no effect without `registry`", "use `reuse: false`")
         return self
 
-    def misfit(self, method: Method, task: object) -> str | None:
+    def misfit(self, method: Method, task: object) -> Misfit | None:
         """Say why the work of this method on this task can't be counted; None if it can."""
         if self.per_pass is None and self.computing_s is None:
             return None
         if method.unit_cost((self.per_pass or PerPass()).batch_size) is None:
             name = "per_pass" if self.per_pass else "computing_s"
-            return (
-                f"`delays.{name}` needs the number of passes that `method` takes, which is"
-                " unknown; define `unit_cost` of the method, `measured_probes` of the perturbation"
-                f" or `cost` of the estimator (docs/own-algorithm.md), or set `{name}: null`"
+            return Misfit(
+                f"`delays.{name}` needs the number of passes that `method` takes, which is unknown",
+                "define `unit_cost` of the method, `measured_probes` of the perturbation or `cost`"
+                f" of the estimator (docs/own-algorithm.md), or set `{name}: null`",
             )
         if self.per_pass and self.per_pass.tokens is not None and tokens_of(task) is None:
-            return "`delays.per_pass.tokens` has no effect on a task without `tokens`; remove it"
+            return Misfit(
+                "`delays.per_pass.tokens` has no effect on a task without `tokens`", "remove it"
+            )
         return None
 
     def shortest_s(self, method: Method) -> float:

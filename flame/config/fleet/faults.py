@@ -17,6 +17,7 @@ from pydantic import Field, NonNegativeInt, PositiveInt
 from flame.config.fleet.draws import uniform
 from flame.core.messages import SERVER
 from flame.core.time import seconds
+from flame.errors import Misfit
 from flame.policies.policy import Frozen
 
 BROKER = "broker"
@@ -77,30 +78,31 @@ class Faults(Frozen):
     def outages(self) -> tuple[Outage, ...]:
         return self.partitions + self.crashes
 
-    def misfit(self, nodes: Sequence[str]) -> str | None:
+    def misfit(self, nodes: Sequence[str]) -> Misfit | None:
         """Say why the plan doesn't fit these clients, and the remedy; None if it does."""
         workers = [worker_of(node, nodes, self.workers) for node in nodes[: self.workers]]
         for who in (each.who for each in self.outages):
             if who not in nodes and who not in (*workers, BROKER, SERVER):
-                return (
-                    f"`faults` names `{who}`, which isn't part of the run; use {nodes[0]} to"
-                    f" {nodes[-1]}, w0 to {workers[-1]}, `broker`, or `aggregator` for the server"
+                return Misfit(
+                    f"`faults` names `{who}`, which isn't part of the run",
+                    f"use {nodes[0]} to {nodes[-1]}, w0 to {workers[-1]}, `broker`, or"
+                    " `aggregator` for the server",
                 )
         return None
 
-    def real_misfit(self, nodes: Sequence[str], workers: int, respawns: int) -> str | None:
+    def real_misfit(self, nodes: Sequence[str], workers: int, respawns: int) -> Misfit | None:
         """Say why a real run couldn't recover from the plan, and the remedy; None if it can."""
         if workers != self.workers and any(each.who.startswith("w") for each in self.outages):
-            return (
-                f"`faults` is a plan for {self.workers} workers, but the run has {workers}; write"
-                f" `workers: {workers}` into the plan"
+            return Misfit(
+                f"`faults` is a plan for {self.workers} workers, but the run has {workers}",
+                f"write `workers: {workers}` into the plan",
             )
         kills = Counter(worker_of(each.who, nodes, workers) for each in self.crashes)
         for process, times in kills.most_common(1):
             if times > respawns:
-                return (
-                    f"`faults` kills `{process}` more often than it is restarted ({respawns}); set"
-                    f" `limits.respawns: {times}`"
+                return Misfit(
+                    f"`faults` kills `{process}` more often than it is restarted ({respawns})",
+                    f"set `limits.respawns: {times}`",
                 )
         return self.misfit(nodes)
 

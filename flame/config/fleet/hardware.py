@@ -29,6 +29,7 @@ from flame.data.files import read_once
 from flame.errors import ConfigError, check_mapping, nearest
 from flame.hardware.device import DeviceGroup, DeviceModel, Link, OperationPrice, PriceFit, Watts
 from flame.hardware.fleet import HardwareEntry
+from flame.policies.validation import cause_and_remedy
 
 SHIPPED = Path(hardware.__file__).with_name("devices")
 KEYS = [
@@ -99,7 +100,7 @@ def _device(fields: dict[str, Any], path: Path) -> DeviceModel:
     except ValidationError as error:
         fault = min(error.errors(), key=lambda each: each["type"] != "extra_forbidden")
         place = ".".join(str(part) for part in fault["loc"] if not str(part).startswith("["))
-        what, _, remedy = fault["msg"].removeprefix("Value error, ").partition("; ")
+        what, remedy = cause_and_remedy(fault)
         if fault["type"] == "extra_forbidden":
             what, remedy = "unknown key", f"{nearest(str(fault['loc'][-1]), KEYS)}Remove it if not"
         raise ConfigError(

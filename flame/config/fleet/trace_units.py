@@ -74,10 +74,10 @@ def columns_of(
     prose = table.prose if is_named else f"{table.prose} {of_time} {of_rate}"
     hint = f"give the units, as in `{setting}: {{time_unit: ms, rate_unit: kbit/s}}`"
     seconds = _given_unit(SECONDS, given.time_unit, hint) or _unit(
-        SECONDS, of_time * is_named, f"{of_time} {NO_UNIT.sub(' ', prose)}", hint
+        SECONDS, of_time if is_named else "", f"{of_time} {NO_UNIT.sub(' ', prose)}", hint
     )
     mbit = _given_unit(MBIT, given.rate_unit, hint) or _unit(
-        {**MBIT, AMOUNT: 0.0}, of_rate * is_named, f"{of_rate} {prose}", hint
+        {**MBIT, AMOUNT: 0.0}, of_rate if is_named else "", f"{of_rate} {prose}", hint
     )
     return (time, rate), seconds, mbit
 

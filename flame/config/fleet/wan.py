@@ -7,6 +7,7 @@ from pydantic import Field, NonNegativeFloat, PositiveFloat, model_validator
 from flame.config.fleet.faults import LONGEST_S, Direction
 from flame.config.fleet.trace_format import TraceFormat
 from flame.core.time import seconds
+from flame.errors import Misfit
 from flame.policies.policy import Frozen
 
 Mbit = Annotated[float, Field(ge=1e-6, le=1e9)]
@@ -50,26 +51,26 @@ class Wan(Frozen):
     def _check_links(self) -> Self:
         for name in ("down_mbit", "up_mbit"):
             if getattr(self, name) == ():
-                raise ValueError(f"`{name}` is empty; give a bandwidth in Mbit/s, or several")
+                raise Misfit(f"`{name}` is empty", "give a bandwidth in Mbit/s, or several")
         for way, trace in self.traces.items():
             if not trace or "" in tuple(trace):
-                raise ValueError(f"`{way}_trace` is empty; name a file or a folder, or give `null`")
+                raise Misfit(f"`{way}_trace` is empty", "name a file or a folder, or give `null`")
             if getattr(self, f"{way}_mbit") is not None:
-                raise ValueError(
-                    f"`{way}_trace` and `{way}_mbit` both give the bandwidth of a client's link;"
-                    " remove one of them with `null`"
+                raise Misfit(
+                    f"`{way}_trace` and `{way}_mbit` both give the bandwidth of a client's link",
+                    "remove one of them with `null`",
                 )
             if self.of_devices:
-                raise ValueError(
-                    f"`{way}_trace` and `of_devices` both give the bandwidth of a client's link;"
-                    " remove one of them"
+                raise Misfit(
+                    f"`{way}_trace` and `of_devices` both give the bandwidth of a client's link",
+                    "remove one of them",
                 )
         for name, given in (("down", self.down_format), ("up", self.up_format)):
             if given is not None and name not in self.traces:
-                raise ValueError(f"`{name}_format` has no effect without `{name}_trace`; remove it")
+                raise Misfit(f"`{name}_format` has no effect without `{name}_trace`", "remove it")
         if self.trace_offset_s and not self.traces:
-            raise ValueError(
-                "`trace_offset_s` has no effect without `down_trace` or `up_trace`; remove it"
+            raise Misfit(
+                "`trace_offset_s` has no effect without `down_trace` or `up_trace`", "remove it"
             )
         return self
 

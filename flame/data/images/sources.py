@@ -10,7 +10,7 @@ from typing import Any
 import polars as pl
 
 from flame.data.downloads import NAME
-from flame.data.files import Say, silent
+from flame.data.files import Say, saying_text, silent
 from flame.data.hub import load_splits
 from flame.data.images import file_table
 from flame.data.images.benchmarks import BENCHMARKS, benchmark_of
@@ -124,7 +124,7 @@ def _of_folder(
     if has_card or any(each.endswith(OF_DATASETS) for each in names):
         return _of_library(str(folder), image, label, split)
     found = ImageSource(f"`{folder}`", {})
-    say = found.doubts.append
+    say = saying_text(found.doubts.append)
     if has_metadata:
         table = file_table.of_metadata(folder, names, image, say)
     else:
@@ -245,7 +245,7 @@ def _of_library(
     if owners:
         splits = {part: rows.add_column(BY_FILE, owners[part]) for part, rows in splits.items()}
     if split or len(splits) == 1:
-        whole, say = concatenate_datasets([*splits.values()]), found.doubts.append
+        whole, say = concatenate_datasets([*splits.values()]), saying_text(found.doubts.append)
         others = whole.select_columns(scalars).to_polars().drop(label)
         if (column := splits_in(name, others, split, say)) is not None:
             parts = rows_by_split(name, column, say)

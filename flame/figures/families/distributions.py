@@ -96,7 +96,7 @@ class Engagements(Family):
         axes = scene.sheet.panel(2.3)
         for arm, its in zip(scene.arms, seeds, strict=True):
             is_bound = any(2 * seed.unfinished > seed.count for seed in its)
-            median = _median(arm, "engagement_median", _duration, "at least " * is_bound)
+            median = _median(arm, "engagement_median", _duration, "at least " if is_bound else "")
             _draw_cumulative(axes, arm, its, size, scene.label(arm, median))
         if is_wide:
             axes.set_xscale("log")

@@ -8,6 +8,7 @@ from typing import ClassVar, Literal, Self
 from matplotlib.lines import Line2D
 from pydantic import Field, model_validator
 
+from flame.errors import Misfit
 from flame.figures.canvas import begin_title
 from flame.figures.families.family import Family
 from flame.figures.legends import Entry
@@ -35,10 +36,10 @@ class Row(Family):
     @model_validator(mode="after")
     def _without_arms(self) -> Self:
         for key in sorted(self.model_fields_set.intersection(self._refused)):
-            raise ValueError(f"`{key}` has no effect on a row; set it in the figures of its panels")
+            raise Misfit(f"`{key}` has no effect on a row", "set it in the figures of its panels")
         styles = self.style if isinstance(self.style, tuple) else [self.style]
         if any(isinstance(style, dict) and "legend.loc" in style for style in styles):
-            raise ValueError("`legend.loc` has no effect on a row; remove it: the legend is above")
+            raise Misfit("`legend.loc` has no effect on a row", "remove it: the legend is above")
         return self
 
     def sketch(self, scene: Scene) -> Picture:

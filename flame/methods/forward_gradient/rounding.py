@@ -14,7 +14,7 @@ from flame.methods.forward_gradient import ForwardGradient
 from flame.methods.forward_gradient.estimators import CentralDifference
 from flame.methods.forward_gradient.perturb.noise import direction
 from flame.methods.method import Method
-from flame.system.warning import ScoreCaveat
+from flame.system.warning import Doubt, ScoreCaveat
 from flame.tasks.task import OpenTask
 from flame.vectors import norm, vector
 
@@ -37,7 +37,7 @@ def unmeasured_rounding(task: OpenTask) -> ScoreCaveat:
     )
 
 
-def rounding_warnings(method: Method, task: OpenTask, client: str) -> Iterator[str]:
+def rounding_warnings(method: Method, task: OpenTask, client: str) -> Iterator[str | Doubt]:
     """Yield a warning if the kernels may have too few digits for the method's step."""
     if not has_few_digits(task):
         return

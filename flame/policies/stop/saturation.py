@@ -17,6 +17,7 @@ from numpy.typing import NDArray
 from pydantic import NonNegativeFloat, NonNegativeInt, PositiveInt, model_validator
 
 from flame.core.direction import sign_of
+from flame.errors import Misfit
 from flame.policies.policy import Policy
 from flame.policies.stop.view import StopView
 from flame.policies.traits import DpSafe, Trait, declares
@@ -45,7 +46,7 @@ class Saturation(Policy):
     @model_validator(mode="after")
     def _can_end(self) -> Self:
         if self.decay is None and self.stall is None:
-            raise ValueError("without `decay` and `stall` it never ends a run; give one of them")
+            raise Misfit("without `decay` and `stall` it never ends a run", "give one of them")
         return self
 
     @np.errstate(invalid="ignore")  # the differences of infinite scores

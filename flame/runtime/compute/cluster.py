@@ -380,9 +380,8 @@ def load_sent(origin: Caller, sent: bytes) -> Any:
     try:
         return load_with_code(sent)
     except LostValues as lost:
-        what, _, hint = str(lost).rpartition("; ")
         raise ConfigError(
-            what, f"{hint}; if it changes no result, list it in `{IGNORES}`"
+            lost.what, f"{lost.hint}; if it changes no result, list it in `{IGNORES}`"
         ) from None
     except ModuleNotFoundError as error:
         raise ConfigError(

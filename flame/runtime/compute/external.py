@@ -5,7 +5,7 @@ from functools import partial
 from typing import Any
 
 from flame.config.world import RAY
-from flame.errors import ConfigError
+from flame.errors import Misfit
 from flame.policies.plugins import find
 from flame.runtime.compute.cluster import Ray, check_device, check_fit, connect
 from flame.runtime.compute.executors import Executor
@@ -30,6 +30,5 @@ def executor_class(where: str, gpus: float = 0.0, cpus: int = 1, device: str = "
         return partial(Ray, ray=ray, gpus=gpus, cpus=cpus)
     try:
         return find("executor", Executor, where)
-    except ValueError as error:
-        what, _, hint = str(error).partition("; ")
-        raise ConfigError(what, hint) from None
+    except Misfit as misfit:
+        raise misfit.as_error() from None

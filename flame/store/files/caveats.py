@@ -5,7 +5,7 @@ from pathlib import Path
 from flame.errors import TelemetryError
 from flame.store.rundir import RunDir
 from flame.system.durable import write_durably
-from flame.system.warning import ScoreCaveat
+from flame.system.warning import Doubt, ScoreCaveat
 
 NAME = "caveats.txt"
 WRONG = 1.5
@@ -19,7 +19,7 @@ def add_caveat(run: Path, text: str) -> None:
     write_durably(run / NAME, "\n".join(lines).encode(errors="replace"))
 
 
-def mistimed_by(done: float, charged: float, what: str, remedy: str) -> str:
+def mistimed_by(done: float, charged: float, what: str, remedy: str) -> str | Doubt:
     """Return the warning on work that was charged wrongly. A large error withholds the time."""
     if max(done, charged) > WRONG * min(done, charged):
         return ScoreCaveat(f"{what}, {MISTIMED}; {remedy}")

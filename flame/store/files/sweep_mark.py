@@ -36,7 +36,7 @@ def swept_seeds_note(seeds: Iterable[int], option: str = "`--seeds`") -> str | N
     names = [*map(str, sorted({*seeds}))]
     if not names:
         return None
-    seeds_named = f"seed{'s' * (len(names) > 1)} {', '.join(names)}"
+    seeds_named = f"seed{'s' if len(names) > 1 else ''} {', '.join(names)}"
     return (
         f"the experiment's own settings are shown without {seeds_named}, which only a sweep has"
         f" run, or an earlier version of it; {option} chooses any"

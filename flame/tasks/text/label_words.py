@@ -119,7 +119,7 @@ def _with_output_layer(model: Any, layer: nn.Module) -> nn.Module:
 
 def _token_of(word: str, before: str, tokenizer: Any) -> int:
     """Return the token of a word after the text `before`: a space there is often part of it."""
-    texts = [before.removesuffix(" "), before + word, " " * before.endswith(" ") + word]
+    texts = [before.removesuffix(" "), before + word, (" " if before.endswith(" ") else "") + word]
     start, whole, alone = tokenizer(texts, add_special_tokens=False).input_ids
     ids = whole[len(start) :] if whole[: len(start)] == start else alone
     if len(ids) != 1 or ids[0] == tokenizer.unk_token_id:

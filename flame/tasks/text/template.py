@@ -7,6 +7,8 @@ from collections.abc import Mapping
 from string import Formatter
 from typing import NamedTuple
 
+from flame.errors import Misfit
+
 LABEL = "label"
 
 
@@ -26,25 +28,25 @@ class PromptTemplate:
     """
 
     def __init__(self, template: str) -> None:
-        """Raises ValueError, as `reason; remedy`."""
+        """Raises ValueError."""
         remedy = "write a column as `{text}`, and a brace itself as `{{` or `}}`"
         try:
             pieces = list(Formatter().parse(template))
         except ValueError:
-            raise ValueError(f"`template` has a brace without its partner; {remedy}") from None
+            raise Misfit("`template` has a brace without its partner", remedy) from None
         self.fields: list[str] = []
         self.literals = [""]
         for literal, name, form, conversion in pieces:
             self.literals[-1] += literal
             if name == "" or form or conversion:
-                raise ValueError(f"`template` has braces that hold no plain name; {remedy}")
+                raise Misfit("`template` has braces that hold no plain name", remedy)
             if name:
                 self.fields.append(name)
                 self.literals.append("")
         if not self.columns:
-            raise ValueError(f"`template` names no column of texts; {remedy}")
+            raise Misfit("`template` names no column of texts", remedy)
         if self.fields.count(LABEL) > 1:
-            raise ValueError("`template` has `{label}` more than once; keep one")
+            raise Misfit("`template` has `{label}` more than once", "keep one")
 
     @property
     def columns(self) -> list[str]:

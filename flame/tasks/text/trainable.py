@@ -5,6 +5,7 @@ from typing import Annotated, Any, ClassVar, Literal
 
 from pydantic import BeforeValidator, Field, NonNegativeInt, PositiveFloat, PositiveInt
 
+from flame.errors import Misfit
 from flame.policies.policy import Frozen, Listed
 
 
@@ -97,7 +98,7 @@ def parse_lora_or(names: Sequence[str], value: Any, model: str) -> Any:
     if any(value == {"type": name} for name in names):
         return value["type"]
     if value.get("type", "lora") not in ("lora", "peft_lora"):
-        raise ValueError(f"{model} trains `peft_lora` or `{'` or `'.join(names)}`; use one of them")
+        raise Misfit(f"{model} trains `peft_lora` or `{'` or `'.join(names)}`", "use one of them")
     return PeftLora.model_validate(value | {"type": "peft_lora"})
 
 

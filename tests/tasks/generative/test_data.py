@@ -107,7 +107,8 @@ def test_rows_that_are_cut_or_left_out_are_reported(condition):
     task = open_learner(condition(rows=[*odd, *ROWS], task={"tokens": 40})).task
     assert sum(task.facts.samples.values()) == 21
     for line, why in enumerate(["is empty", "prompt alone", "are cut"], 1):
-        assert all(each in task.warnings()[line - 1] for each in ("1 of 23", why, f"line {line} "))
+        said = str(task.warnings()[line - 1])
+        assert all(each in said for each in ("1 of 23", why, f"line {line} "))
 
 
 @pytest.mark.parametrize(

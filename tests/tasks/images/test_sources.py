@@ -14,7 +14,7 @@ from flame.data.images.decoded import ImageRequest
 from flame.data.images.sources import find_source
 from flame.errors import ConfigError
 from flame.runtime.compute.learner_setup import open_learner
-from flame.system.warning import Mistake
+from flame.system.warning import Refusal
 from tests.refusals import assert_refused
 from tests.store.other_code import edited_flame
 from tests.tasks.hub import serving
@@ -85,11 +85,11 @@ def test_what_is_left_out_or_in_both_splits_is_pointed_out(digits):
     Path("set/licence.txt").touch()
     loose, leak = opened("set").warnings()
     assert loose.startswith("`set/train/loose.png` is left out")
-    assert leak.startswith("40 of the 40 test images of `set` are also training images")
-    assert not isinstance(leak, Mistake)  # it scores the whole training set
+    assert leak.what.startswith("40 of the 40 test images of `set` are also training images")
+    assert not isinstance(leak, Refusal)  # it scores the whole training set
     shutil.rmtree("set/test/0")
     for _ in ("decoded", "cached"):
-        assert isinstance(opened("set").warnings()[1], Mistake)
+        assert isinstance(opened("set").warnings()[1], Refusal)
 
 
 @pytest.mark.parametrize(
@@ -247,7 +247,7 @@ def test_each_writer_of_femnist_is_a_client(hub, digits):
         assert np.array_equal(task.labels(rows), y[trained[rows]])
     assert "no augmentation" in task.facts.summary
     hub.requests.clear()
-    assert "`clients: 3`" in opened("femnist", 2, by_writer).warnings()[0]
+    assert "`clients: 3`" in opened("femnist", 2, by_writer).warnings()[0].remedy
     assert_refused(lambda: opened("femnist", 2, by_writer | {"by": "user"}), "writer_id, hsf_id")
     assert hub.requests == []
 

@@ -4,7 +4,7 @@ import torch
 from torch import nn
 from torch.nn.utils.rnn import pad_sequence
 
-from flame.system.warning import Mistake
+from flame.system.warning import Refusal
 from tests.tasks.pytorch import workloads
 from tests.tasks.pytorch.tasks import task
 
@@ -33,9 +33,9 @@ def sentences(**parts):
 
 
 def warned(made):
-    return " ".join(text for text in made.task.warnings() if "compared rows" not in text)
+    return " ".join(text for text in map(str, made.task.warnings()) if "compared rows" not in text)
 
 
 def refused(made):
     """Return what would keep a new run from starting."""
-    return " ".join(text for text in made.task.warnings() if isinstance(text, Mistake))
+    return " ".join(str(text) for text in made.task.warnings() if isinstance(text, Refusal))

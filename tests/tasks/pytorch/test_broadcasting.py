@@ -7,7 +7,7 @@ from torch import nn
 from torch.nn import functional
 
 import flame
-from flame.system.warning import Mistake
+from flame.system.warning import Refusal
 from tests.refusals import assert_refused
 from tests.tasks.pytorch.tasks import X, Y, condition, learner, task
 
@@ -20,7 +20,7 @@ def regression(y=VALUES, **parts):
 
 
 def mistakes(made):
-    return [each for each in learner(made).task.warnings() if isinstance(each, Mistake)]
+    return [str(each) for each in learner(made).task.warnings() if isinstance(each, Refusal)]
 
 
 def flat_model():

@@ -10,7 +10,7 @@ from torch import nn
 from torch.utils import data
 
 import flame
-from flame.system.warning import Mistake
+from flame.system.warning import Refusal
 from tests.refusals import assert_refused
 from tests.tasks.pytorch.tasks import Lazy, X, Y, condition, evaluate, learner, task, work
 
@@ -177,7 +177,7 @@ def warnings_of(train, test, **changes):
         return x, torch.arange(len(x)) % 2
 
     parts = {"train": lambda: labelled(train), "test": lambda: labelled(test)}
-    return " ".join(learner(task(**parts), **changes).task.warnings())
+    return " ".join(map(str, learner(task(**parts), **changes).task.warnings()))
 
 
 @pytest.mark.slow
@@ -196,7 +196,7 @@ def test_a_sample_of_lazy_rows_refuses_no_test_set_that_is_all_of_them(tested, i
     rows = Lazy(800, lambda row: (x[row], y[row]))
     made = learner(task(train=lambda: rows, test=lambda: (x[:tested], y[:tested])))
     [said] = made.task.warnings()
-    assert ("also in" in said, isinstance(said, Mistake)) == (True, is_refused)
+    assert ("also in" in said.what, isinstance(said, Refusal)) == (True, is_refused)
 
 
 def test_copies_of_rows_do_not_hide_a_leak():
@@ -209,12 +209,13 @@ def test_classes_that_no_client_gets_are_refused():
     assert "leaves 20 of 40 samples unused" in warnings_of(X[:40], X[40:], partition=rule, **alone)
     assert "unused" not in warnings_of(X[:40], X[40:], partition=rule)
     [said] = learner("toy", partition=rule).task.warnings()
-    assert "samples unused" in said
-    assert isinstance(said, Mistake)
+    assert "samples unused" in said.what
+    assert isinstance(said, Refusal)
 
 
 @pytest.mark.parametrize("owners", [2, 5])
 def test_owners_that_share_a_client_are_warned_of(owners):
     of = task(train=lambda: (X[:40], Y[:40], {"writer": np.arange(40) % owners}))
-    said = " ".join(learner(of, partition={"type": "column", "by": "writer"}).task.warnings())
+    made = learner(of, partition={"type": "column", "by": "writer"})
+    said = " ".join(map(str, made.task.warnings()))
     assert ("of up to 3; for the natural split, give `clients: 5`" in said) is (owners == 5)

@@ -12,7 +12,7 @@ import flame
 from flame.core.compute import Work
 from flame.examples.recipes.graphs import Communities, GraphSage, communities
 from flame.runtime.compute.learner_setup import open_learner
-from flame.system.warning import Mistake
+from flame.system.warning import Refusal
 from flame.tasks.pytorch.data.dealing import by_owner
 from flame.tasks.pytorch.data.masks import masked_labels
 from flame.tasks.pytorch.data.samples import Samples
@@ -129,11 +129,11 @@ class MaskedInItsLoss(Communities):
 @pytest.mark.slow_except("OwnLoss-kinds0")
 @pytest.mark.parametrize(
     ("task", "kinds"),
-    [(OwnLoss, [Mistake] * 2), (ManySplits, [str]), (MaskedByHand, []), (MaskedInItsLoss, [])],
+    [(OwnLoss, [Refusal] * 2), (ManySplits, [str]), (MaskedByHand, []), (MaskedInItsLoss, [])],
 )
 def test_a_task_that_uses_the_labels_of_another_mask_is_refused(task, kinds):
     said = open_learner(condition(task())).task.warnings()
-    assert [type(each) for each in said if "mask" in each] == kinds
+    assert [type(each) for each in said if "mask" in str(each)] == kinds
 
 
 class SplitByHand(Communities):
@@ -145,7 +145,7 @@ class SplitByHand(Communities):
 
 def test_a_mask_over_a_split_by_hand_gets_a_warning():
     [said] = open_learner(condition(SplitByHand())).task.warnings()
-    assert "its graph's mask leaves out more" in said
+    assert "its graph's mask leaves out more" in str(said)
 
 
 @pytest.mark.parametrize("holder", [dict, lambda masks: SimpleNamespace(ndata=masks)])
@@ -265,7 +265,7 @@ def test_larger_batches_are_refused_and_padding_is_pointed_out():
         lambda: open_learner(condition(Signals(), eval={"batch_size": 1})), "`batch_size` of 1"
     )
     (said,) = open_learner(condition(Scored(), flame.FedAvg(batch_size=1))).task.warnings()
-    assert "`metrics` gets them padded" in said
+    assert "`metrics` gets them padded" in str(said)
 
 
 # ---- labels

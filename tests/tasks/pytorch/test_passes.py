@@ -74,4 +74,4 @@ def test_numbered_owners_get_no_names(monkeypatch):
     own = task(train=lambda: (X[:40], Y[:40], {"owner": np.arange(40) % 7}))
     monkeypatch.setattr(owners, "owner_name", None)
     made = learner(own, clients=5, partition={"type": "column", "by": "owner"})
-    assert any("7" in text for text in made.task.warnings())
+    assert any("7" in str(text) for text in made.task.warnings())

@@ -13,6 +13,7 @@ from flame.data.owners import count_owners, owner_name
 from flame.policies import partition as rules
 from flame.policies.partition.doubts import merged_owners, unused_samples
 from flame.system.long_loops import track
+from flame.system.warning import Doubt
 from flame.tasks.pytorch.data.samples import SCAN, Source, Unreadable
 from flame.tasks.pytorch.nested import widened
 from flame.tasks.task import Rows, Setting
@@ -49,7 +50,9 @@ def by_partition(source: Source, setting: Setting) -> list[Rows]:
         ) from None
 
 
-def doubts_on_split(source: Source, setting: Setting, samples: Mapping[str, int]) -> Iterator[str]:
+def doubts_on_split(
+    source: Source, setting: Setting, samples: Mapping[str, int]
+) -> Iterator[str | Doubt]:
     """Yield what the user may not expect of `by_partition`. samples: of each client."""
     rule = setting.partition
     yield from unused_samples(rule, samples, source.size)

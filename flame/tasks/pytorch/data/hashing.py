@@ -27,7 +27,7 @@ def hash_data(blocks: Iterable[Tensor], *, is_former: bool = False) -> tuple[str
         is_large = nbytes > SMALL_BYTES and not is_former
         hasher.update(block_head(str(block.dtype).removeprefix("torch."), tuple(block.shape)))
         hasher.update(xxh3_128_digest(values) if is_large else values)
-    return RESULT_MARK * is_large, hasher
+    return RESULT_MARK if is_large else "", hasher
 
 
 def digest_of_data(blocks: Iterable[Tensor], *, is_former: bool = False) -> str:

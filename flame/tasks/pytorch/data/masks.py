@@ -10,7 +10,7 @@ from typing import Any
 import torch
 from torch import Tensor
 
-from flame.system.warning import Mistake
+from flame.system.warning import Doubt, Refusal
 from flame.tasks.pytorch.data.samples import Samples
 from flame.tasks.pytorch.evaluation.criteria import IGNORED
 
@@ -32,7 +32,9 @@ def masks_of(samples: Samples) -> list[str]:
     return [each for each in MASKS.values() if _mask(samples.x, each) is not None]
 
 
-def unused_mask(samples: Samples, name: str, measure: Callable[[Tensor], Any]) -> str | None:
+def unused_mask(
+    samples: Samples, name: str, measure: Callable[[Tensor], Any]
+) -> str | Doubt | None:
     """Say if the labels of another split count, or if flame can't tell.
 
     samples: with the labels that the task gets. name: of the function that has returned them.
@@ -56,9 +58,10 @@ def unused_mask(samples: Samples, name: str, measure: Callable[[Tensor], Any]) -
             return None
     except Exception:  # user code may raise anything for so few samples, or for these labels
         return None
-    return Mistake(
+    return Refusal(
         f"the labels of `{other}` would count for `{name}`, since flame applies masks only to"
-        f" classes, with the default loss and metrics; {remedy}"
+        " classes, with the default loss and metrics",
+        remedy,
     )
 
 

@@ -16,6 +16,7 @@ from torch.utils import data as loading
 from flame.data.delimited import some_of
 from flame.errors import ConfigError
 from flame.system.processes import start_context
+from flame.system.warning import Doubt
 from flame.tasks.pytorch.data.tables import (
     ColumnWithoutNumbers,
     Conversion,
@@ -98,7 +99,7 @@ class Source:
     columns: dict[str, NDArray[Any]] = field(default_factory=dict)
     workers: int = 0
     worker_init: Callable[[int], None] | None = None
-    notes: tuple[str, ...] = ()
+    notes: tuple[str | Doubt, ...] = ()
     gaps: Sequence[int] = ()
     inner_columns: dict[str, NDArray[Any]] = field(default_factory=dict)
     is_read_singly: bool = False
@@ -352,7 +353,7 @@ def _tensors_of(data: Any) -> tuple[Tensor, ...] | None:
 
 
 def _of_arrays(data: Any, name: str) -> Source:
-    notes: list[str] = []
+    notes: list[str | Doubt] = []
 
     def convert(values: Any, key: Any = None) -> Any:
         if is_data_frame(values):
@@ -378,10 +379,10 @@ def _of_arrays(data: Any, name: str) -> Source:
         x, y = _inputs_and_labels(batch)
         lengths = [*map(len, tensors((x, y)))] or [0]
     except ColumnWithoutNumbers as error:
+        sign = "give `read_columns` the sign as `decimal=`, or "
         raise Unreadable(
             f"returns {error} from `{name}`, which is no number",
-            "give `read_columns` the sign as `decimal=`, or "
-            * ("decimal comma" in str(error))
+            (sign if "decimal comma" in str(error) else "")
             + "drop the column, fill in missing values, or encode it: inputs with"
             " `pandas.get_dummies`, and labels as 0, 1, 2. For whole texts, define `collate`",
         ) from None

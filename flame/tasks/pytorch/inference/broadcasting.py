@@ -14,12 +14,12 @@ from typing import Any
 import torch
 from torch import Tensor
 
-from flame.system.warning import Mistake
+from flame.system.warning import Refusal
 
 Function = Callable[[Tensor, Tensor], Any]
 
 
-def broadcast(name: str, function: Function, outputs: Any, y: Tensor) -> Mistake | None:
+def broadcast(name: str, function: Function, outputs: Any, y: Tensor) -> Refusal | None:
     """Say so if the task's function of this name does. y: with one label for each sample."""
     if not isinstance(outputs, Tensor) or {outputs.shape, y.shape} != {(len(y),), (len(y), 1)}:
         return None
@@ -30,10 +30,10 @@ def broadcast(name: str, function: Function, outputs: Any, y: Tensor) -> Mistake
         if any(blind.values()):
             matched = _ignores_order(function, perfect, y)
             if any(blind[key] and not matched.get(key, True) for key in blind):
-                return Mistake(
+                return Refusal(
                     f"`{name}` compares each output with every label, since torch broadcasts"
-                    f" outputs {list(outputs.shape)} against labels {list(y.shape)}; begin it with"
-                    " `outputs = outputs.reshape(y.shape)`"
+                    f" outputs {list(outputs.shape)} against labels {list(y.shape)}",
+                    "begin it with `outputs = outputs.reshape(y.shape)`",
                 )
     return None
 

@@ -10,7 +10,7 @@ import torch
 from torch import Tensor, nn
 from torch.nn.modules.module import register_module_forward_pre_hook
 
-from flame.system.warning import Mistake
+from flame.system.warning import Doubt, Refusal
 from flame.tasks.pytorch.model import Model
 from flame.tasks.pytorch.nested import tensors
 
@@ -21,7 +21,7 @@ REMEDIES = (
 
 
 @torch.enable_grad()
-def untrained_weights(model: Model, task: Any, outputs: Any, y: Any) -> str | None:
+def untrained_weights(model: Model, task: Any, outputs: Any, y: Any) -> str | Doubt | None:
     """Say so if the loss of these outputs gives a gradient to weights that nothing will train."""
     outside = _parameters_behind(model.losses(outputs, y)) - {*model.module.parameters()}
     if not outside or not (outside := outside - _parameters_behind(outputs)):
@@ -34,9 +34,10 @@ def untrained_weights(model: Model, task: Any, outputs: Any, y: Any) -> str | No
     for module in (each for each in (*called, *_in_reach(task)) if isinstance(each, nn.Module)):
         for part in module.modules():
             if part.training and not outside.isdisjoint(part.parameters(recurse=False)):
-                return Mistake(
-                    f"`loss` uses the weights of a `{type(part).__name__}` outside the model, which"
-                    f" would never be trained; {REMEDIES}"
+                return Refusal(
+                    f"`loss` uses the weights of a `{type(part).__name__}` outside the model,"
+                    " which would never be trained",
+                    REMEDIES,
                 )
             outside -= {*part.parameters(recurse=False)}
     if not outside:

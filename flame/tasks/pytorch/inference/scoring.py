@@ -13,7 +13,7 @@ from dataclasses import dataclass, field, replace
 
 from torch import Tensor
 
-from flame.system.warning import Mistake
+from flame.system.warning import Doubt, Refusal
 from flame.tasks.pytorch.evaluation.criteria import (
     IGNORED,
     NAMES,
@@ -53,8 +53,8 @@ class Scoring:
 
     reading: Reading | None = None
     class_weights: Tensor | None = None
-    doubts: list[str] = field(default_factory=list)
-    warnings: list[str] = field(default_factory=list)
+    doubts: list[str | Doubt] = field(default_factory=list)
+    warnings: list[str | Doubt] = field(default_factory=list)
 
 
 class Scorer:
@@ -178,10 +178,10 @@ class Scorer:
         ]
         if is_verified and others and declared != IGNORED:  # which asks to score every label
             self._found.doubts.append(
-                Mistake(
+                Refusal(
                     f"the loss ignores the label {others[0]}, but it would count for the score,"
-                    f" because of {line('ignored_label', declared)}; write"
-                    f" {line('ignored_label', others[0])}, or define `metrics`"
+                    f" because of {line('ignored_label', declared)}",
+                    f"write {line('ignored_label', others[0])}, or define `metrics`",
                 )
             )
         return replace(criterion, ignored=() if declared == IGNORED else (declared,))
@@ -279,9 +279,10 @@ class Scorer:
             return Regression(ignored=criterion.ignored)
         if not holds_probabilities(self._probe, path, criterion):
             warnings.append(
-                Mistake(
+                Refusal(
                     "the outputs lie between 0 and 1, as after a sigmoid, but the cross-entropy"
-                    f" takes them for logits; return logits, or add {line('output_kind', 'logits')}"
+                    " takes them for logits",
+                    f"return logits, or add {line('output_kind', 'logits')}",
                 )
             )
             return criterion

@@ -19,6 +19,7 @@ from flame.errors import ConfigError, unknown
 from flame.folders import data_folder
 from flame.policies.partition import Column, NiidLabel, PartitionRule, Stored, Uniform, deal
 from flame.policies.partition.doubts import merged_owners, unused_samples
+from flame.system.warning import Doubt
 from flame.tasks.task import Setting
 
 SEED_NAME = "{}_data.h5"
@@ -36,7 +37,7 @@ class Dataset:
     parts: dict[str, Positions]
     test: Positions
     digest: str
-    doubts: tuple[str, ...] = ()
+    doubts: tuple[str | Doubt, ...] = ()
 
 
 def load(name: str, setting: Setting, folder: Path | None = None) -> Dataset:
