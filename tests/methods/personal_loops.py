@@ -15,7 +15,6 @@ from torch.func import functional_call, grad
 from torch.nn.functional import cross_entropy
 
 import flame
-from flame.store.rundir import RunDir
 
 CLIENTS, STEPS, LR = 4, 3, 0.05
 CLASSES = [[0, 1, 2], [0, 1], [2, 3, 4, 5], [1, 4, 5], [0, 3, 5], [2, 4]]
@@ -164,8 +163,8 @@ RULES = {
 }
 
 
-def servers_model(run):
+def servers_model(run, baseline):
     """Return the shared model, which comes with a warning if clients have their own."""
-    is_personal = RunDir(run.path).own_condition.method.has_personal_models
+    is_personal = baseline in ("apfl", "ditto", "fedbn", "fedper", "lg_fedavg", "pfedme")
     with pytest.warns(match="this is the server's model") if is_personal else nullcontext():
         return run.model()

@@ -132,6 +132,7 @@ def test_a_hyperparameter_that_hides_a_needed_function_is_named(kind, name, tmp_
 @pytest.mark.slow
 @pytest.mark.warns("hides the function `optimize`")
 @pytest.mark.warns("is never read")
+@pytest.mark.warns("exactly FedAvg's results")
 def test_one_that_hides_another_function_still_runs(tmp_path):
     assert run(With_optimize(steps=1), tmp_path).verdict == "COMPLETED"
 

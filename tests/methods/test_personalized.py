@@ -46,7 +46,10 @@ def test_a_baseline_gives_the_models_and_scores_of_a_plain_loop(baseline):
     if steps := FINE_TUNING_STEPS.get(baseline):
         owns = {c: plain.sgd(w, plain.data(c), steps) for c in range(plain.CLIENTS)}
     score = np.mean([-plain.loss(own, *plain.data(c, True)) for c, own in owns.items()])
-    gaps = [distance(w, weights(servers_model(run))), abs(run.curve()["held_out"][-1] - score)]
+    gaps = [
+        distance(w, weights(servers_model(run, baseline))),
+        abs(run.curve()["held_out"][-1] - score),
+    ]
     gaps += [distance(own, weights(run.model(client=c))) for c, own in owns.items() if not steps]
     print(f"{baseline}: {max(gaps):.0e}")
     assert max(gaps) < 1e-12
@@ -99,7 +102,8 @@ def test_flops_and_bytes_are_those_of_a_count_by_hand(baseline):
 @pytest.mark.slow
 def test_the_head_may_be_named_and_the_servers_model_gets_no_score():
     run = simulate("fedper", method=LOCAL | {"head": ["body.0"]})
-    assert distance(weights(servers_model(run)), weights(servers_model(simulate("lg_fedavg")))) == 0
+    named, usual = servers_model(run, "fedper"), servers_model(simulate("lg_fedavg"), "lg_fedavg")
+    assert distance(weights(named), weights(usual)) == 0
     table = flame.open_runs(run.path).table().frame
     assert (table["held_out_mean"].count(), table["score_mean"].count()) == (1, 0)
     for head in ("nose", "*"):
@@ -113,7 +117,7 @@ def test_a_built_in_task_has_a_head_too(baseline, tmp_path):
     write_folders(tmp_path / "set", splits)
     task = {"type": "images", "data": str(tmp_path / "set")}
     run = simulate(baseline, task=task, clients=2, eval={"held_out": 0.25}, stop={"rounds": 1})
-    *body, weight, bias = (each.numel() for each in servers_model(run).parameters())
+    *body, weight, bias = (each.numel() for each in servers_model(run, baseline).parameters())
     sent = weight + bias if baseline == "lg_fedavg" else sum(body)
     assert run.curve()["uplink"][-1] == pytest.approx(2 * 4 * sent, rel=0.01, abs=1000)
 

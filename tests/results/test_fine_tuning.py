@@ -46,7 +46,7 @@ def test_the_scores_are_those_of_a_plain_loop(baseline, prefix):
     method = LOCAL | {"optimizer": {"type": "SGD", "momentum": 0.5}}
     settings = {"task": Sites(has_norm=True), "method": method}
     run = simulate(baseline, **settings, fine_tune=TUNING | {"only": f"{prefix}*"}, eval=UNSEEN)
-    shared = servers_model(run)
+    shared = servers_model(run, baseline)
     starts = [shared if baseline == "fedavg" else run.model(client=c) for c in range(CLIENTS)]
     scores = [
         fit(trained(start, *data(c), 3, prefix, lr=0.2, momentum=0.5), c)
@@ -112,7 +112,7 @@ def test_training_and_the_servers_scores_stay_as_they_are_even_if_a_copy_diverge
     run = simulate(baseline, **settings, fine_tune={"batch_size": size}, eval={"unseen": 1})
     kept = ["score", "loss", "time", "uplink"]
     assert run.curve()[kept].equals(without.curve()[kept])
-    assert distance(servers_model(run).state_dict(), servers_model(without).state_dict()) == 0
+    assert distance(*(servers_model(each, baseline).state_dict() for each in (run, without))) == 0
     assert run.curve()["unseen"].count() == (3 if size == 8 else 0)
     assert run.curve()["held_out"].count() == (3 if size == 8 else 0)
 

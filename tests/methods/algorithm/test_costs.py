@@ -92,5 +92,6 @@ def test_undeclared_steps_are_reported_before_the_run():
 
 @pytest.mark.slow
 def test_undeclared_steps_of_later_rounds_are_reported_after_it():
-    with pytest.warns(TaskWarning, match="4 of 12 assignments took other steps"):
+    as_fedavg = pytest.warns(TaskWarning, match="exactly FedAvg's results")
+    with as_fedavg, pytest.warns(TaskWarning, match="4 of 12 assignments took other steps"):
         flame.run(condition(Repeats(from_version=2)))
