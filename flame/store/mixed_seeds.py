@@ -74,7 +74,8 @@ def other_inputs_of_seed(run: Path, newest: Path) -> str:
     names = {_key(each): each for each in ignored} | {**one.names, **other.names}
     shown = {names.get(it, it if it[0] == "$" else "") for it in changed - of_seed}
     found = described(sorted(it for it in shown if it and not inputs.is_ignored(it, ignored)))
-    found += [f"{OTHER_CONTENTS} a file"] * ("" in shown)
+    if "" in shown:
+        found.append(f"{OTHER_CONTENTS} a file")
     two = one.origin, other.origin
     follows = bool(of_seed) or other_values(*two) != other_values(*two, seeds)
     two = _counted(one.origin, ignored, follows), _counted(other.origin, ignored, follows)

@@ -9,7 +9,7 @@ from .laws import Fault
 from .test_laws import faults
 
 EXEMPT = {
-    ("flame/errors.py", "split"): "reads `reason; remedy` of users' rules and of prepared data",
+    ("flame/errors.py", "split"): "reads the documented `reason; remedy`, and prepared data",
     ("flame/config/files/yaml_files.py", "subclass"): "a scalar of YAML, and no message",
     ("flame/store/rundir.py", "split"): "reads the field `kernels` of stored records",
     ("flame/cli/screens/progress.py", "split"): "lays out the clauses of a run's ending",

@@ -71,7 +71,7 @@ def same_sources(run: RunDir, code: Code, *, may_move: bool = True) -> dict[str,
 def _sources_of_class(run: RunDir, where: str, code: Code, *, may_move: bool) -> Iterator[object]:
     stored, today = run.code, Origin(script_values=code.script_values)
     if stored and stored.cells and not other_readable_values(origin_of(run), today):
-        folders = [stored.cells.folder or script_folder(), *[script_folder()] * may_move]
+        folders = [stored.cells.folder or script_folder(), *([script_folder()] if may_move else [])]
         for folder in folders if is_trusted(stored) else ():
             yield _source(stored, where, run.condition.seed, folder)
 

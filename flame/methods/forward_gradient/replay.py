@@ -28,7 +28,6 @@ from numpy.typing import NDArray
 from flame.core.messages import Payload
 from flame.core.progress import Progress
 from flame.core.tensor import Tensor
-from flame.errors import Misfit
 from flame.methods.forward_gradient.perturb import PerturbRule, rebuilt
 from flame.methods.forward_gradient.perturb.combined import Choice, choice_of
 from flame.policies.payload import DownRule, MergedUpload, Shelf, Terms
@@ -119,28 +118,26 @@ class Replay(DownRule):
             {"u": direction} if terms.method.perturb.wants_direction(*at) else {}
         )
 
-    def misfit(self, terms: Terms, wire_dtype: str) -> Misfit | None:
+    def misfit(self, terms: Terms, wire_dtype: str) -> str | None:
         """Check the requirements: scalars as uploads, exact weights, and a stateless server
         optimizer.
         """
         if getattr(terms.method, "up", None) != "seeds":
-            return Misfit(
-                "`payload.down: replay` needs uploads that only `method: {type: forward_gradient,"
-                " up: seeds}` sends",
-                "use it, or `payload.down: once_per_version`",
+            return (
+                "`payload.down: replay` needs uploads that only `method: {type:"
+                " forward_gradient, up: seeds}` sends; use it, or `payload.down: once_per_version`"
             )
         if wire_dtype != "f32":
-            return Misfit(
+            return (
                 "`payload.down: replay` needs exact weights, but `payload.wire_dtype:"
-                f" {wire_dtype}` rounds them",
-                "use `f32`",
+                f" {wire_dtype}` rounds them; use `f32`"
             )
         if not stateless(terms.server_opt):
-            return Misfit(
+            return (
                 "`payload.down: replay` repeats the server's steps, but `server_opt:"
-                f" {terms.server_opt.type}` has a state that clients don't have",
-                "use `sgd`, `trust_ratio` without `momentum` or a `clip` before one of them, or"
-                " `payload.down: once_per_version`",
+                f" {terms.server_opt.type}` has a state that clients don't have; use `sgd`,"
+                " `trust_ratio` without `momentum` or a `clip` before one of them, or"
+                " `payload.down: once_per_version`"
             )
         return None
 

@@ -5,7 +5,6 @@ from typing import Annotated, Literal
 
 from pydantic import PositiveFloat
 
-from flame.errors import Misfit
 from flame.policies.aggregate.mean import Mean
 from flame.policies.aggregate.plain import PlainAggregation
 from flame.policies.aggregate.view import AggregateRule, AggregateView
@@ -34,5 +33,5 @@ class ClipEach(AggregateRule):
         vectors = [clip_norm(each, self.norm) for each in view.vectors]
         return self.before.combine(replace(view, vectors=vectors))
 
-    def misfit(self, uploads: int) -> Misfit | str | None:
+    def misfit(self, uploads: int) -> str | None:
         return self.before.misfit(uploads)

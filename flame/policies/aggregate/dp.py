@@ -34,7 +34,6 @@ from numpy.typing import NDArray
 from pydantic import Field, NonNegativeFloat, PositiveFloat
 
 from flame.core.rng import derive
-from flame.errors import Misfit
 from flame.policies.aggregate.view import AggregateRule, AggregateView
 from flame.policies.traits import DpSafe, Trait, declares
 from flame.vectors import Vector, clip_norm
@@ -74,13 +73,11 @@ class DpMean(AggregateRule):
         total += self.noise_multiplier * self.norm * noise
         return (total / view.expected).astype(view.vectors[0].dtype)
 
-    def misfit(self, uploads: int) -> Misfit | None:
+    def misfit(self, uploads: int) -> str | None:
         """Check that `opacus`, an optional dependency, is installed."""
         if find_spec("opacus") is not None:
             return None
-        return Misfit(
-            "`aggregate: dp` needs `opacus`, which isn't installed", "run `pip install opacus`"
-        )
+        return "`aggregate: dp` needs `opacus`, which isn't installed; run `pip install opacus`"
 
     def epsilon(self, rate: float, commits: int) -> float | None:
         """Return the privacy spent after so many commits, by Renyi differential privacy; None if

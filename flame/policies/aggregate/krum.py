@@ -12,7 +12,6 @@ from typing import Literal
 import numpy as np
 from pydantic import NonNegativeInt, PositiveInt
 
-from flame.errors import Misfit
 from flame.policies.aggregate.view import AggregateRule, AggregateView
 from flame.policies.traits import Trait, declares
 from flame.vectors import Vector, ordered_sum
@@ -31,15 +30,15 @@ class Krum(AggregateRule):
     def combine(self, view: AggregateView) -> Vector:
         return rank(view, self.attackers)[0]
 
-    def misfit(self, uploads: int) -> Misfit | str | None:
+    def misfit(self, uploads: int) -> str | None:
         """The paper's proof needs n >= 2 f + 3."""
         least = 2 * self.attackers + 3
         if uploads >= least:
             return None
-        return Misfit(
+        return (
             f"`aggregate: {self.type}` with `attackers: {self.attackers}` needs at least {least}"
-            f" uploads, but a round may have only {uploads}",
-            f"raise `buffer_size` to {least}, or lower `attackers`",
+            f" uploads, but a round may have only {uploads}; raise `buffer_size` to {least}, or"
+            " lower `attackers`"
         )
 
 
@@ -58,12 +57,11 @@ class MultiKrum(Krum):
         kept = rank(view, self.attackers)[:count]
         return (ordered_sum(kept) / len(kept)).astype(kept[0].dtype)
 
-    def misfit(self, uploads: int) -> Misfit | str | None:
+    def misfit(self, uploads: int) -> str | None:
         if self.keep is not None and self.keep > uploads:
-            return Misfit(
+            return (
                 f"`aggregate: multi_krum` keeps {self.keep} uploads, but a round may have only"
-                f" {uploads}",
-                "lower `keep`, or raise `buffer_size`",
+                f" {uploads}; lower `keep`, or raise `buffer_size`"
             )
         return super().misfit(uploads)
 

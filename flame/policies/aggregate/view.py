@@ -5,7 +5,6 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from flame.core.progress import Progress
-from flame.errors import Misfit
 from flame.policies.policy import Policy
 from flame.vectors import Vector
 
@@ -37,6 +36,6 @@ class AggregateRule(Policy):
     def combine(self, view: AggregateView) -> Vector:
         """Return G (p,), in the dtype of the vectors."""
 
-    def misfit(self, uploads: int) -> Misfit | str | None:
+    def misfit(self, uploads: int) -> str | None:
         """Return why it can't combine so few uploads, as `reason; remedy`; None if it can."""
         return None

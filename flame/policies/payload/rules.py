@@ -15,7 +15,6 @@ from numpy.typing import NDArray
 from flame.core.messages import Payload
 from flame.core.progress import Progress
 from flame.core.tensor import Tensor
-from flame.errors import Misfit
 from flame.policies.policy import Policy
 from flame.vectors import Layout
 
@@ -95,6 +94,6 @@ class DownRule(Policy):
         """
         raise ValueError(f"unknown kind of payload: `{payload.kind}`")
 
-    def misfit(self, terms: Terms, wire_dtype: str) -> Misfit | str | None:
+    def misfit(self, terms: Terms, wire_dtype: str) -> str | None:
         """Return why it can't be used with these, as `reason; remedy`; None if it can."""
         return None

@@ -3,7 +3,6 @@
 from collections.abc import Sequence
 from typing import Literal
 
-from flame.errors import Misfit
 from flame.policies.policy import Policy
 from flame.policies.sizes.view import Sizes, SizesView
 from flame.policies.traits import Trait, declares
@@ -21,4 +20,4 @@ class Static(Policy):
     def possible(self, start: Sizes, clients: int) -> Sequence[Sizes]:
         return (start,)
 
-    def misfit(self, start: Sizes, clients: int) -> Misfit | str | None: ...
+    def misfit(self, start: Sizes, clients: int) -> str | None: ...

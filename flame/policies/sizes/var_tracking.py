@@ -40,7 +40,6 @@ from typing import Literal, NamedTuple
 
 from pydantic import PositiveInt
 
-from flame.errors import Misfit
 from flame.policies.policy import Policy
 from flame.policies.sizes.view import Sizes, SizesView
 
@@ -100,37 +99,37 @@ class VarTracking(Policy):
             self._sizes(goal, start, clients) for goal in range(self.goal_min, self.goal_max + 1)
         ]
 
-    def misfit(self, start: Sizes, clients: int) -> Misfit | None:
+    def misfit(self, start: Sizes, clients: int) -> str | None:
         k, c = start
         low, high = self._bounds(start, clients)
         if not self.goal_min <= k <= self.goal_max:
             given = f"`sizes.goal_min` = {self.goal_min} .. `sizes.goal_max` = {self.goal_max}"
-            return Misfit(
-                f"`buffer_size` K = {k} is outside {given}",
-                "choose a `buffer_size` within these bounds, or other bounds",
+            return (
+                f"`buffer_size` K = {k} is outside {given}; choose a `buffer_size` within these"
+                " bounds, or other bounds"
             )
         if self.goal_max > clients:
-            return Misfit(
-                f"`sizes.goal_max` = {self.goal_max} is over `clients` N = {clients}: such a cycle"
-                " could never close",
-                f"lower it (`goal_max: {clients}`) or raise N (`clients: {self.goal_max}`)",
+            return (
+                f"`sizes.goal_max` = {self.goal_max} is over `clients` N = {clients}: such a"
+                f" cycle could never close; lower it (`goal_max: {clients}`) or raise N"
+                f" (`clients: {self.goal_max}`)"
             )
         if self.concurrency_max and high > clients:
-            return Misfit(
+            return (
                 f"`sizes.concurrency_max` = {high} is over `clients` N = {clients}: slots would"
-                " stay empty",
-                f"lower it (`concurrency_max: {clients}`) or raise N (`clients: {high}`)",
+                f" stay empty; lower it (`concurrency_max: {clients}`) or raise N (`clients:"
+                f" {high}`)"
             )
         if high < self.goal_max:
-            return Misfit(
+            return (
                 f"`sizes.concurrency_max` = {high} is under `sizes.goal_max` = {self.goal_max}: K"
-                " could never get there",
-                f"lower `goal_max` to {high}, or raise `concurrency_max` to {self.goal_max}",
+                f" could never get there; lower `goal_max` to {high}, or raise `concurrency_max` to"
+                f" {self.goal_max}"
             )
         if not low <= c <= high:
-            return Misfit(
-                f"`concurrency` C = {c} is outside {low} .. {high}, the bounds of C in `sizes`",
-                "choose a `concurrency` within, or other bounds (`sizes.concurrency_min`,"
-                " `sizes.concurrency_max`)",
+            return (
+                f"`concurrency` C = {c} is outside {low} .. {high}, the bounds of C in `sizes`;"
+                " choose a `concurrency` within, or other bounds (`sizes.concurrency_min`,"
+                " `sizes.concurrency_max`)"
             )
         return None

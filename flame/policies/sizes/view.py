@@ -4,8 +4,6 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple, Protocol
 
-from flame.errors import Misfit
-
 
 class Sizes(NamedTuple):
     """goal: K. concurrency: C."""
@@ -53,7 +51,7 @@ class SizesRule(Protocol):
         """Return all values of K and C that can occur."""
         ...
 
-    def misfit(self, start: Sizes, clients: int) -> Misfit | str | None:
+    def misfit(self, start: Sizes, clients: int) -> str | None:
         """Return why it doesn't fit the condition's K and C, as `reason; remedy`; None if it
         does.
         """
