@@ -32,8 +32,8 @@ from torch import Tensor, nn
 
 import flame
 from flame import networks
+from flame.methods.method import Answer
 from flame.methods.steps.resident import ResidentSteps
-from flame.methods.steps.step_loop import Trained
 from flame.runtime.simulation import Simulation
 from flame.tasks.pytorch.objective import Batch
 
@@ -85,11 +85,11 @@ def noise(size: int) -> Any:
     return 1e-4 * np.random.default_rng(0).standard_normal(size, np.float32)
 
 
-def descend(self: Any, correction: Any, batches: Any, given: Any, x: Any) -> Trained:
+def descend(self: Any, correction: Any, batches: Any, given: Any, x: Any) -> Answer:
     sizes = [each.samples.size for each in batches]
     delta = noise(len(x)).copy()
     delta[:100] *= 1 + given.seed % 100
-    return Trained(delta, np.ones(sum(sizes), np.float32), len(sizes), x)
+    return Answer({"delta": delta}, np.ones(sum(sizes), np.float32), steps=len(sizes), weights=x)
 
 
 def losses_around(self: Batch, theta: Any, probes: Any, h: float) -> Any:

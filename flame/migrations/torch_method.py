@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING, ClassVar
 from flame.methods.cost import Cost
 from flame.methods.local_sgd import LocalSgd
 from flame.methods.method import Answer, Given
-from flame.methods.steps.step_loop import Trained
 from flame.tasks.task import OpenTask
 
 if TYPE_CHECKING:
@@ -40,6 +39,7 @@ class TorchMethod(LocalSgd):
             with client._counting_passes():
                 self.fit(client)
             x, losses, steps, memory, metrics = client._results(copy=True)
-        answer = self.answer(task, given, Trained(given.theta - x, losses, steps, x), memory)
+        trained = Answer({"delta": given.theta - x}, losses, steps=steps)
+        answer = self.answer(task, given, trained, memory)
         passes = client._count_passes(self.forward_passes + 1, steps)
         return replace(answer, metrics=metrics, passes=passes, effort=client.effort())

@@ -28,7 +28,9 @@ class Attacked(LocalSgd):
         trained = self.train(task, given)
         forged = int(given.client[1:]) < self.attackers
         return self.answer(
-            task, given, trained._replace(delta=trained.delta * (-20 if forged else 1))
+            task,
+            given,
+            replace(trained, sent={"delta": trained.sent["delta"] * (-20 if forged else 1)}),
         )
 
 

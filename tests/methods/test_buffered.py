@@ -1,5 +1,6 @@
 """Buffered asynchronous aggregation: every upload has the same weight, whatever its version."""
 
+from dataclasses import replace
 from typing import ClassVar
 
 import numpy as np
@@ -16,7 +17,8 @@ class Numbered(LocalSgd):
 
     def work(self, task, given):
         trained = self.train(task, given)
-        return self.answer(task, given, trained._replace(delta=np.array([float(given.client[1:])])))
+        sent = {"delta": np.array([float(given.client[1:])])}
+        return self.answer(task, given, replace(trained, sent=sent))
 
 
 def test_uploads_of_two_versions_weigh_the_same() -> None:

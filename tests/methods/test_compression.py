@@ -1,5 +1,6 @@
 """Compressed uploads: what is sent, what a client keeps for later, and where it can't be used."""
 
+from dataclasses import replace
 from typing import Any, ClassVar
 
 import numpy as np
@@ -81,7 +82,7 @@ class Steady(LocalSgd):
     def work(self, task, given):
         trained = self.train(task, given)
         return self.answer(
-            task, given, trained._replace(delta=steady(given.client, len(given.theta)))
+            task, given, replace(trained, sent={"delta": steady(given.client, len(given.theta))})
         )
 
     def merge(self, uploads, memory, server):

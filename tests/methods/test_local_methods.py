@@ -396,7 +396,7 @@ class StepsOfSamples(Scaffold):
 
     def train(self, task, given):
         trained = super().train(task, given)
-        return trained._replace(steps=len(trained.losses))
+        return replace(trained, steps=len(trained.losses))
 
 
 class OverTheSampled(Scaffold):

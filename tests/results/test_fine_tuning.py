@@ -91,7 +91,7 @@ def test_a_clipped_step_of_a_part_has_the_whole_length(task):
     given = Given("t0", 0, 0, 0, theta, {}, {})
     batches = method.batches(opened, given)
     step, _ = method.optimize(batches, layout, given, theta, moving=layout.names[-1:])
-    assert np.linalg.norm(step.delta) == pytest.approx(1e-3, rel=1e-3)
+    assert np.linalg.norm(step.sent["delta"]) == pytest.approx(1e-3, rel=1e-3)
 
 
 class Diverging(Sites):

@@ -12,8 +12,8 @@ from flame.launch.preflight.estimates import disk
 from flame.launch.preflight.findings import examine
 from flame.launch.preflight.plan import RunPlan
 from flame.launch.run import RunJob, resume
+from flame.methods.method import Answer
 from flame.methods.steps import resident
-from flame.methods.steps.step_loop import Trained
 from flame.runtime.replay import recorded_steps, replay
 from flame.runtime.storage import blobs, spill
 from flame.runtime.storage.checkpoint import Checkpoint
@@ -61,7 +61,11 @@ def test_a_real_run_is_replayed_without_its_tensors(of, tmp_path):
 @pytest.mark.slow
 def test_other_bits_are_named_and_never_identical(tmp_path, monkeypatch):
     run = flame.run(wide(), flame.World(blobs="0"), runs=tmp_path)
-    monkeypatch.setattr(resident, "Trained", lambda delta, *rest: Trained(delta * 1.0001, *rest))
+
+    def other(sent, *rest, **named):
+        return Answer({"delta": sent["delta"] * 1.0001}, *rest, **named)
+
+    monkeypatch.setattr(resident, "Answer", other)
     [said] = outcomes(run)
     assert "now has other bits" in said
 

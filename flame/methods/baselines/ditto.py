@@ -6,6 +6,7 @@
 The client keeps v, which starts at the first model of the run, and never sends it.
 """
 
+from dataclasses import replace
 from typing import ClassVar, Literal
 
 from pydantic import NonNegativeFloat
@@ -51,9 +52,9 @@ class Ditto(LocalSgd):
         )
         v = given.memory.get("v", given.first["theta"])
         own, _ = pulled.optimize(self.batches(task, given), task.facts.layout, given, v)
-        memory, buffers = {"v": own.x}, task.buffers()
+        memory, buffers = {"v": own.weights}, task.buffers()
         if moved is not None and buffers is not None:
             memory["buffers"] = buffers
             task.set_buffers(moved)
-        trained = shared._replace(steps=shared.steps + own.steps)
+        trained = replace(shared, steps=shared.steps + own.steps)
         return self.answer(task, given, trained, memory)

@@ -49,7 +49,7 @@ class FedDyn(LocalSgd):
     def work(self, task: OpenTask, given: Given) -> Answer:
         """Train, and update g_i."""
         trained = self.train(task, given)
-        g = given.memory.get("g", 0.0) + self.alpha * trained.delta
+        g = given.memory.get("g", 0.0) + self.alpha * trained.sent["delta"]
         return self.answer(task, given, trained, {"g": g})
 
     @per_tensor

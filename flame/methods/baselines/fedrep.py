@@ -5,6 +5,7 @@ The head is trained first, with the rest frozen; then the rest, with the head fr
 
 import fnmatch
 from collections.abc import Collection
+from dataclasses import replace
 from typing import Annotated, Any, ClassVar, Literal
 
 import numpy as np
@@ -13,8 +14,7 @@ from pydantic import BeforeValidator, PositiveFloat, PositiveInt
 from flame.errors import ConfigError
 from flame.methods.baselines.personal import Personal
 from flame.methods.cost import DeviceLoop
-from flame.methods.method import Given
-from flame.methods.steps.step_loop import Trained
+from flame.methods.method import Answer, Given
 from flame.policies.policy import Listed
 from flame.tasks.task import OpenTask
 from flame.vectors import Layout
@@ -65,16 +65,18 @@ class FedRep(Personal):
         rest = [name for name in layout.names if name not in head]
         return DeviceLoop(trained=(*[head] * self.head_epochs, rest))
 
-    def train(self, task: OpenTask, given: Given) -> Trained:
+    def train(self, task: OpenTask, given: Given) -> Answer:
         """Train the head, then the rest."""
         layout = task.facts.layout
         own, fast = self.personal(layout), self.model_copy(update={"lr": self.head_lr or self.lr})
         batches = self.batches(task, given, self.head_epochs)
         head, _ = fast.optimize(batches, layout, given, given.theta, moving=own)
         shared = [name for name in layout.names if name not in own]
-        rest, _ = self.optimize(self.batches(task, given), layout, given, head.x, moving=shared)
+        rest, _ = self.optimize(
+            self.batches(task, given), layout, given, head.weights, moving=shared
+        )
         losses = np.concatenate([head.losses, rest.losses])
-        return Trained(rest.delta, losses, head.steps + rest.steps, rest.x)
+        return replace(rest, losses=losses, steps=head.steps + rest.steps)
 
     def check(self, task: OpenTask, client: str) -> None:
         """Raise ConfigError if the head is empty or the whole model."""

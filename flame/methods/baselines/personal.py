@@ -56,5 +56,5 @@ class Personal(LocalSgd):
         if "personal" in given.memory:
             theta[~shared] = given.memory["personal"]
         trained = self.train(task, replace(given, theta=theta))
-        sent = trained._replace(delta=trained.delta[shared])
-        return self.answer(task, given, sent, {"personal": trained.x[~shared]})
+        sent = replace(trained, sent={"delta": trained.sent["delta"][shared]})
+        return self.answer(task, given, sent, {"personal": trained.weights[~shared]})

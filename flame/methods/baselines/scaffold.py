@@ -59,9 +59,9 @@ class Scaffold(LocalSgd):
         if self.control == "gradient":
             new = task.objective(task.rows(given.client)).gradient(given.theta)[1]
         else:
-            reach = self.optimizer.reach(trained.steps, self.lr)
+            reach, delta = self.optimizer.reach(trained.steps, self.lr), trained.sent["delta"]
             new = elementwise(
-                lambda delta, c_i, c: c_i - c + delta / (reach * self.lr), trained.delta, own, all_
+                lambda delta, c_i, c: c_i - c + delta / (reach * self.lr), delta, own, all_
             )
         change = new if own is zero else new - own
         return self.answer(task, given, trained, {"c": new}, change=change)

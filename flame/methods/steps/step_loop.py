@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterable
 from typing import Any, NamedTuple, cast
 
-from flame.methods.method import Bag, Given
+from flame.methods.method import Answer, Bag, Given
 from flame.vectors import Vector
 
 Correction = Callable[[Any, Any, Given], Any]
@@ -19,21 +19,6 @@ def per_tensor[Hook: Callable[..., Any]](correct_gradient: Hook) -> Hook:
     return correct_gradient
 
 
-class Trained(NamedTuple):
-    """The result of local training.
-
-    delta: theta - x (p,).
-    losses: of every sample, in the order of training.
-    steps: K.
-    x: trained weights (p,).
-    """
-
-    delta: Vector
-    losses: Vector
-    steps: int
-    x: Vector
-
-
 class StepLoop(NamedTuple):
     """A loop with its optimizer, for one assignment.
 
@@ -41,5 +26,5 @@ class StepLoop(NamedTuple):
     state: returns that of the optimizer.
     """
 
-    descend: Callable[[Iterable[Any], Given, Vector], Trained]
+    descend: Callable[[Iterable[Any], Given, Vector], Answer]
     state: Callable[[], Bag]

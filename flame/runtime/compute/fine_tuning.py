@@ -66,7 +66,7 @@ class FineTuning:
     def _trained(self, given: Given) -> Vector:
         method, layout, moving = self._method, self._task.facts.layout, self._moving or None
         batches = method.batches(self._task, given)
-        return method.optimize(batches, layout, given, given.theta, moving=moving)[0].x
+        return method.optimize(batches, layout, given, given.theta, moving=moving)[0].weights
 
     def check(self, tuned: Sequence[str], at_hand: str) -> None:
         """Raise ConfigError if one of these clients can't train. at_hand: one to try it on."""
