@@ -11,7 +11,7 @@ from numpy.typing import NDArray
 
 
 @dataclass(frozen=True, slots=True, eq=False)
-class Samples:
+class SampleExhibit:
     """Both samples of one statistic. One is empty if only one run was checked.
 
     aligned: value i of one run belongs to value i of the other.
@@ -23,7 +23,7 @@ class Samples:
 
 
 @dataclass(frozen=True, slots=True, eq=False)
-class Sequences:
+class SequenceExhibit:
     """Where two sequences differ.
 
     what: what an element is, in the plural.
@@ -34,4 +34,4 @@ class Sequences:
     parted: Sequence[bool]
 
 
-Exhibit = Samples | Sequences
+Exhibit = SampleExhibit | SequenceExhibit

@@ -43,7 +43,7 @@ SMALLEST_NORM = 0.1
 
 
 @dataclass(frozen=True, slots=True)
-class Gap:
+class RoundingGap:
     """How far apart the results of two different hosts are.
 
     hosts: how the hosts differ, in words.
@@ -105,7 +105,7 @@ def _rounds_in_stacks(run: Run) -> bool:
     return run.frame("step_timing")["counts"].str.json_path_match("$.stacks").count() > 0
 
 
-def gap_of(pair: Pair, failed: Collection[str], cycle: int, tolerance: float) -> Gap | None:
+def gap_of(pair: Pair, failed: Collection[str], cycle: int, tolerance: float) -> RoundingGap | None:
     """Measure the gap; None if the hosts are alike.
 
     failed: codes of the rungs that found a difference.
@@ -116,7 +116,7 @@ def gap_of(pair: Pair, failed: Collection[str], cycle: int, tolerance: float) ->
     weights = _weights_gap(pair)
     if weights is None:
         why = "their last models can't be compared"
-        return Gap(hosts, cycle, None, None, "", tolerance, why, pair.word)
+        return RoundingGap(hosts, cycle, None, None, "", tolerance, why, pair.word)
     largest, moved = weights
     shares, why_not = {"what training changed": moved}, _other_difference(pair, failed)
     if why_not is None:
@@ -126,7 +126,7 @@ def gap_of(pair: Pair, failed: Collection[str], cycle: int, tolerance: float) ->
         why_not = "that is over the tolerance, which `--rounding` sets"
     if why_not is None and not largest:
         why_not = "the models are equal, and only their records differ"
-    return Gap(hosts, cycle, largest, shares[of], of, tolerance, why_not, pair.word)
+    return RoundingGap(hosts, cycle, largest, shares[of], of, tolerance, why_not, pair.word)
 
 
 def _other_difference(pair: Pair, failed: Collection[str]) -> str | None:

@@ -24,7 +24,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Literal
 
-from parity.exhibits import Exhibit, Samples
+from parity.exhibits import Exhibit, SampleExhibit
 
 if TYPE_CHECKING:
     from parity.evidence import Pair, Window
@@ -70,7 +70,7 @@ class Measure:
     p: float
     attainable: float
     needs: int
-    samples: Samples | None = field(default=None, compare=False, repr=False)
+    samples: SampleExhibit | None = field(default=None, compare=False, repr=False)
 
 
 @dataclass(frozen=True, slots=True)

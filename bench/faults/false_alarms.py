@@ -89,7 +89,7 @@ class RecordedStatistic(NamedTuple):
     """A statistic that a rung computed, and the data that it compared."""
 
     name: str
-    statistic: statistics.Statistic
+    statistic: statistics.EffectSize
     real: statistics.Array
     sim: statistics.Array
     tol: float
@@ -135,7 +135,7 @@ def record_statistics() -> Iterator[list[tuple[RecordedStatistic, Measure]]]:
 
     def remember(
         name: str,
-        statistic: statistics.Statistic,
+        statistic: statistics.EffectSize,
         real: Any,
         sim: Any,
         *,
@@ -176,7 +176,7 @@ def with_shift(recorded: RecordedStatistic, factor: float, n: int) -> Measure:
     factor: size of the difference, in multiples of the tolerance.
     """
     real, sim = recorded.real[:n], recorded.sim[:n]
-    if isinstance(recorded.statistic, statistics.Mean):
+    if isinstance(recorded.statistic, statistics.MeanDifference):
         sim = sim + factor * recorded.tol * recorded.statistic.scale
     else:
         moved = np.random.Generator(np.random.Philox(key=n)).permutation(n)[

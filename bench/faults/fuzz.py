@@ -26,7 +26,7 @@ from flame.core.messages import Assign, End, Heartbeat, Payload, Presence, Query
 from flame.core.profile import Profile
 from flame.core.tensor import Tensor
 from flame.errors import ConfigError, TelemetryError
-from flame.real.processes.probing import Answer, Question, read
+from flame.real.processes.probing import HostQuery, HostReport, read
 from flame.real.transport import chunks, envelope
 from flame.real.transport.chunks import ChunkError
 from flame.real.transport.envelope import Envelope, EnvelopeError
@@ -103,7 +103,7 @@ def readers(folder: Path) -> dict[str, Reader]:
     outside = Envelope("run", "t0", "aggregator", "w0.0", ["t0"])
     packed = [b"".join(envelope.pack(outside, [[body]])) for body in bodies]
     invitation = Invitation("run", {"task": "toy"}, {"kind": "real"}, "init", "data", "code")
-    answer = Answer(1, "host", "code", {"torch": "2"}, ["cpu"], 5)
+    answer = HostReport(1, "host", "code", {"torch": "2"}, ["cpu"], 5)
     found = {
         "messages": Reader(codec.decode, bodies, (CodecError,)),
         "envelopes": Reader(envelope.unpack, packed, (EnvelopeError,)),
@@ -111,8 +111,8 @@ def readers(folder: Path) -> dict[str, Reader]:
             chunks.parse, list(chunks.split([packed[0]], b"8 bytes.", 1, 99)), (ChunkError,)
         ),
         "invitations": Reader(Invitation.from_bytes, [invitation.to_bytes()], (BadInvitation,)),
-        "answers": Reader(lambda data: read(Answer, data), [orjson.dumps(asdict(answer))], ()),
-        "questions": Reader(lambda data: read(Question, data), [b'{"number":1,"back":"h"}'], ()),
+        "answers": Reader(lambda data: read(HostReport, data), [orjson.dumps(asdict(answer))], ()),
+        "questions": Reader(lambda data: read(HostQuery, data), [b'{"number":1,"back":"h"}'], ()),
         "keys": Reader(
             lambda data: read_key(data.decode("latin-1")),
             [b"w1:" + b"0" * 32],

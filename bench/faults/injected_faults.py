@@ -23,19 +23,19 @@ from flame.runtime.compute.executors import ComputeThread
 FAULT = "FLAME_FAULT"
 
 
-def worker(spec: processes.Spec, *rest: Any) -> None:
+def worker(spec: processes.ProcessSpec, *rest: Any) -> None:
     """Run a worker with the fault of the environment."""
     _install(spec)
     processes.worker_main(spec, *rest)
 
 
-def server(spec: processes.Spec, pipe: Connection) -> None:
+def server(spec: processes.ProcessSpec, pipe: Connection) -> None:
     """Run a server with the fault of the environment."""
     _install(spec)
     processes.server_main(spec, pipe)
 
 
-def _install(spec: processes.Spec) -> None:
+def _install(spec: processes.ProcessSpec) -> None:
     fault = json.loads(spec.environment.get(FAULT, "{}"))
     if fault:
         FAULTS[fault["what"]](fault)

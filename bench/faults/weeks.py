@@ -37,7 +37,7 @@ import flame
 from flame.analysis.learning_run import LearningRun
 from flame.cli import app
 from flame.cli.screens.missing_runs import make_missing_runs
-from flame.cli.screens.results import Selection, _to_plot
+from flame.cli.screens.results import RunFilter, _to_plot
 from flame.errors import ConfigError
 from flame.figures.arms import ArmSet
 from flame.figures.page import runs_by_name
@@ -184,7 +184,7 @@ def shown() -> dict[str, Numbers]:
     [drawn] = ArmSet(Figs(Path("figs.yaml")), RUNS, {}, blind=False).all
     return {
         "table": _of_table(flame.open_runs(RUNS)),
-        "plot": _of_table(_to_plot(Selection([], RUNS, None, [], False), None)),
+        "plot": _of_table(_to_plot(RunFilter([], RUNS, None, [], False), None)),
         "figure": _of_curve(drawn.runs),
         "scripts": _of_curve(runs_by_name([str(RUNS)])["fedavg"]),
         "portal": _of_curve(

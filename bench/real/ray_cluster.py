@@ -93,7 +93,7 @@ run_sets:
 sweeps:
   mine: {run_set: mine, grid: {method.lr: [0.01]}}
 """
-EAGER = "from flame.study import on_ray as r; r.BACKUP_S = 1; import flame.cli as c; c.main()"
+EAGER = "from flame.study import ray_sweep as r; r.BACKUP_S = 1; import flame.cli as c; c.main()"
 """The command `flame`, with copies of running simulations every second."""
 
 

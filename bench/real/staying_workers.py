@@ -29,7 +29,7 @@ from time import monotonic, sleep
 
 import flame
 from flame.launch.pair import compare
-from flame.real.processes.reaching import BrokerAddress, Line
+from flame.real.processes.reaching import BrokerAddress, BrokerConnection
 from flame.real.transport.access import PASSWORD
 from flame.real.transport.link import Raw
 from flame.real.transport.seal import KEY
@@ -97,9 +97,9 @@ class Lab:
         return sorted(self.folder.glob("hub/runs/*_real"))
 
     @contextmanager
-    def listening(self) -> Iterator[Line]:
+    def listening(self) -> Iterator[BrokerConnection]:
         address = BrokerAddress("localhost", self._broker.port, self._broker.access(USER))
-        with Line(address, Topics("bench", USER), [f"flame/{USER}/#"], 10) as line:
+        with BrokerConnection(address, Topics("bench", USER), [f"flame/{USER}/#"], 10) as line:
             yield line
 
 

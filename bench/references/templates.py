@@ -24,7 +24,7 @@ from tokenizers import Tokenizer, decoders, models, pre_tokenizers
 from flame.data.sources import download
 from flame.tasks.generative.conversations import Conversation
 from flame.tasks.generative.encoding import Causal
-from flame.tasks.generative.faults import Fault
+from flame.tasks.generative.faults import RowFault
 
 PACKAGE = "trl==1.20.0"
 ENDS = {
@@ -67,12 +67,16 @@ TALKS = {
     "plain": Conversation(MESSAGES[:2] + MESSAGES[4:]),
 }
 """The second is for templates that refuse tools."""
-TRAINED = {Fault.CALLS: "Zagreb", Fault.REASONING: "puddles", Fault.ANSWER: "raincoat boots"}
+TRAINED = {
+    RowFault.CALLS: "Zagreb",
+    RowFault.REASONING: "puddles",
+    RowFault.ANSWER: "raincoat boots",
+}
 READ = {
-    Fault.SYSTEM: "polite",
-    Fault.TOOLS: "forecasts",
-    Fault.RESULT: "drizzle",
-    Fault.PROMPT: "umbrella sandals",
+    RowFault.SYSTEM: "polite",
+    RowFault.TOOLS: "forecasts",
+    RowFault.RESULT: "drizzle",
+    RowFault.PROMPT: "umbrella sandals",
 }
 
 
@@ -104,7 +108,7 @@ def judge(template, ends, talk):
         if any(word in str(talk) and word not in text for word in words.split())
     }
     leaked = [word for word in " ".join(READ.values()).split() if word in trained]
-    said = ", ".join(fault.name.lower() for fault in Fault if fault in faults)
+    said = ", ".join(fault.name.lower() for fault in RowFault if fault in faults)
     if leaked or lost != faults & {*TRAINED, *READ}:
         return "WRONG", f"{said}; lost {[fault.name for fault in lost]}, trains {leaked}", trained
     return "reported" if faults else "whole", said, trained

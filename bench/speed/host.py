@@ -33,7 +33,7 @@ from torch import Tensor, nn
 import flame
 from flame import networks
 from flame.methods.method import Answer
-from flame.methods.steps.resident import ResidentSteps
+from flame.methods.steps.resident import TorchLoop
 from flame.runtime.simulation import Simulation
 from flame.tasks.pytorch.objective import Batch
 
@@ -143,7 +143,7 @@ def measure(name: str) -> tuple[float, str]:
 def serve(names: list[str]) -> None:
     warnings.simplefilter("ignore")
     with (
-        patch.object(ResidentSteps, "descend", descend),
+        patch.object(TorchLoop, "descend", descend),
         patch.multiple(Batch, losses_around=losses_around, is_on_gpu=True),
     ):
         if starts := {name: LENET._replace(rows=8) for name in names if name.startswith("start")}:

@@ -4,10 +4,10 @@ from collections.abc import Sequence
 
 from flame.analysis.learning_run import LearningRun
 from flame.analysis.opened import open_run
-from flame.analysis.paired import Difference, SpeedUp, has_estimate
+from flame.analysis.paired import PairedDifference, SpeedUp, has_estimate
 from flame.analysis.table_making import make_table
 
-Comparison = SpeedUp | Difference | None
+Comparison = SpeedUp | PairedDifference | None
 
 
 def against(

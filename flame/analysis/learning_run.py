@@ -16,7 +16,7 @@ from flame.analysis import curve as curves
 from flame.analysis.activity import Activity, activity
 from flame.analysis.basis import Basis, basis_of
 from flame.analysis.held_out import SCORED_SHARE, last_scores, over_clients
-from flame.analysis.ledger import KINDS, Ledger
+from flame.analysis.ledger import KINDS, CostLedger
 from flame.analysis.meaning import ScoreMeaning, meaning_of
 from flame.analysis.observed import LIMITED, ObservedRun, ObservedTarget
 from flame.analysis.server_columns import built_in_columns, logged_columns
@@ -39,7 +39,7 @@ from flame.store.rundir import RunDir
 
 
 @dataclass(frozen=True, slots=True)
-class Cost:
+class CostSoFar:
     """The cost up to a certain time; None if unknown. compute_s: measured."""
 
     passes: int | None
@@ -49,7 +49,7 @@ class Cost:
     between_servers: int = 0
 
     @classmethod
-    def of(cls, row: Mapping[str, Any]) -> "Cost":
+    def of(cls, row: Mapping[str, Any]) -> "CostSoFar":
         """Take the costs from a row of a curve."""
         amounts = row["passes"], row["down_bytes"], row["up_bytes"], row["compute_s"]
         return cls(*amounts, row.get("server_bytes", 0))
@@ -83,7 +83,7 @@ IN_EVERY_CURVE = (
     *("version", "stamp_ns", "commits", "uploads", "time_s", "wall_s"),
     *(cost.column for cost in COSTS if not cost.is_optional),
 )
-NOTHING = Cost(None, None, None)
+NOTHING = CostSoFar(None, None, None)
 COUNTED_EPSILON = pl.when(pl.col("sampling_rate").is_not_null()).then("epsilon")
 """The releases that recorded no sampling rate counted too little."""
 
@@ -467,17 +467,19 @@ class LearningRun:
     @cached_property
     def _totals(self) -> pl.DataFrame:
         """The costs so far, for each row of `rounds`."""
-        return Ledger(self.run, self.rounds).totals()
+        return CostLedger(self.run, self.rounds).totals()
 
     @property
-    def last_cost(self) -> Cost:
+    def last_cost(self) -> CostSoFar:
         """The cost of the last model that was evaluated; of the whole run if none was."""
         if not self._full:
             return NOTHING
-        return Cost.of(self.curve.row(-1, named=True)) if self.curve.height else self.whole_cost
+        return (
+            CostSoFar.of(self.curve.row(-1, named=True)) if self.curve.height else self.whole_cost
+        )
 
     @cached_property
-    def whole_cost(self) -> Cost:
+    def whole_cost(self) -> CostSoFar:
         """The cost of all closed cycles."""
         return self.spent()
 
@@ -492,7 +494,7 @@ class LearningRun:
             if version is None
             else self.rounds.filter(pl.col("model_version") < version)
         )
-        return Ledger(self.run, self.rounds).traffic(before.height)
+        return CostLedger(self.run, self.rounds).traffic(before.height)
 
     @cached_property
     def activity(self) -> Activity | None:
@@ -519,14 +521,16 @@ class LearningRun:
         """Whether a lap has several commits."""
         return bool((self.rounds["bin"] > 0).any())
 
-    def spent(self, until: int | None = None) -> Cost:
+    def spent(self, until: int | None = None) -> CostSoFar:
         """Return the cost of the cycles that had closed by the stamp `until` in ns, or of all."""
         if not self._full:
             return NOTHING
         closed = self._totals.filter(
             self.rounds["stamp_ns"] <= (self.end if until is None else until)
         )
-        return Cost.of(closed.row(-1, named=True)) if closed.height else Cost(0, 0, 0, 0.0)
+        return (
+            CostSoFar.of(closed.row(-1, named=True)) if closed.height else CostSoFar(0, 0, 0, 0.0)
+        )
 
     @property
     def observed(self) -> ObservedRun:
@@ -548,10 +552,10 @@ class LearningRun:
         row = curves.first_at_score(self.evaluations, score, self.window, self.sign)
         return row.get("stamp_ns")
 
-    def cost_to(self, score: float) -> Cost:
+    def cost_to(self, score: float) -> CostSoFar:
         """Return the cost until `score` was first reached. All values are None if it never was."""
         row = self.reaching(score).row
-        return Cost.of(row) if row and self._full else NOTHING
+        return CostSoFar.of(row) if row and self._full else NOTHING
 
     def to_reach(self, score: float, cost: str, metric: str = "score") -> float | None:
         """Return one cost until `score` was first reached: `time` in seconds, or an axis of

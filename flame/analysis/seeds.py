@@ -39,7 +39,7 @@ class OverSeeds:
 
 
 @dataclass(frozen=True, slots=True)
-class Median:
+class MedianCost:
     """The median cost to a target, in which a seed that missed it counts as infinite.
 
     missed: how many seeds did.
@@ -53,7 +53,7 @@ class Median:
 
 def medians(
     costs: Sequence[Sequence[float | None]], spent: Sequence[Sequence[float]]
-) -> list[Median | None]:
+) -> list[MedianCost | None]:
     """Return the median of each arm if one has that but no mean, and else nothing.
 
     Means beside medians would be unfair, since costs are skewed. An arm has a median only if most
@@ -67,11 +67,11 @@ def medians(
     return found if any(each and each.missed for each in found) else []
 
 
-def _median(costs: OverSeeds, spent: Sequence[float]) -> Median | None:
+def _median(costs: OverSeeds, spent: Sequence[float]) -> MedianCost | None:
     if len(costs.known) + len(spent) != costs.seeds or len(spent) >= len(costs.known):
         return None
     most = median([*costs.known, *[inf] * len(spent)])
-    return Median(most, len(spent), median([*costs.known, *spent]) < most)
+    return MedianCost(most, len(spent), median([*costs.known, *spent]) < most)
 
 
 def last_cost(curve: pl.DataFrame, column: str) -> float:

@@ -11,7 +11,7 @@ from flame.core.effects import Effect
 from flame.core.events import Event, TimerKey
 
 
-class Machine(Protocol):
+class StateMachine(Protocol):
     """A state machine."""
 
     @property
@@ -36,5 +36,5 @@ class IllegalEvent(Exception):
     the run.
     """
 
-    def __init__(self, machine: Machine, event: Event | object) -> None:
+    def __init__(self, machine: StateMachine, event: Event | object) -> None:
         super().__init__(f"{machine.describe()} got {event}")

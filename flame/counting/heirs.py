@@ -27,7 +27,7 @@ def has_priced_parent(method: Method) -> bool:
     return as_parent(method).unit_cost(1) is not None
 
 
-class HeirCopy(DeviceCopy):
+class SubclassCopy(DeviceCopy):
     """For a method that `has_priced_parent`. usual: the parent's counts.
 
     has_differed: whether a job wasn't just like the parent's.

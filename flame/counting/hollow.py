@@ -30,7 +30,7 @@ SMALL_BYTES = 64 << 10
 """Smaller tensors are always real, so a loss is a zero that code can look at."""
 
 
-class Hollow(EagerMode):
+class MetaDeviceMode(EagerMode):
     """real_bytes: of the parameters that stay real."""
 
     def __init__(self, real_bytes: int = REAL_BYTES) -> None:

@@ -11,7 +11,7 @@ from pydantic import Field, JsonValue, PositiveFloat, PositiveInt, ValidationErr
 
 from flame.config.files.yaml_files import read_file
 from flame.counting.benchmark import counts_of, plain_update
-from flame.counting.hollow import Hollow
+from flame.counting.hollow import MetaDeviceMode
 from flame.errors import ConfigError, check_mapping
 from flame.hardware.counts import Counts
 from flame.hardware.fitting import TimedStep
@@ -64,7 +64,7 @@ def read_published(path: Path) -> tuple[str, list[TimedStep]]:
 
 
 def count_step(step: PublishedStep, name: str) -> Counts:
-    hollow = Hollow(real_bytes=0)
+    hollow = MetaDeviceMode(real_bytes=0)
     try:
         with seeded(0), hollow.entered():
             module = resolve_name(step.model)(**step.arguments)

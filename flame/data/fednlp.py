@@ -38,7 +38,7 @@ TEXT = h5py.string_dtype("utf-8")
 
 
 @dataclass(frozen=True, slots=True)
-class Method:
+class StoredPartition:
     """A partition in a file.
 
     name: its group.
@@ -106,7 +106,7 @@ def write_corpus(path: Path, corpus: Corpus) -> None:
             y.create_dataset(str(i), data=corpus.vocab[label], dtype=TEXT)
 
 
-def methods(path: Path) -> list[Method]:
+def methods(path: Path) -> list[StoredPartition]:
     """The partitions in a file, by name; none if the file is missing."""
     if not path.exists():
         return []
@@ -137,7 +137,7 @@ def read_partition(
 
 def write_partition(
     path: Path,
-    method: Method,
+    method: StoredPartition,
     parts: Sequence[tuple[Positions, Positions]],
     index: NDArray[np.int64],
 ) -> None:
@@ -289,11 +289,11 @@ def positions(numbers: NDArray[np.int64], index: NDArray[np.int64], where: str) 
     return order[found]
 
 
-def _method(name: str, group: h5py.Group) -> Method:
+def _method(name: str, group: h5py.Group) -> StoredPartition:
     kind = re.split(r"_(?=clients=|alpha=)", name)[0]
     alpha = _number(name, "alpha") if "alpha" not in group else float(group["alpha"][()])
     clients = len(group["partition_data"])
-    return Method(name, kind, clients, alpha)
+    return StoredPartition(name, kind, clients, alpha)
 
 
 def _number(name: str, key: str) -> float | None:

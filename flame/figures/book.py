@@ -75,7 +75,7 @@ def make(
     audits = [f"{run.run.label}: {run.audit}" for arm in cast.all for run in arm.runs if run.audit]
     for remark in (*remarks, *old_tunings(list_runs(stored)), *audits):
         warn_user(remark, ComparisonWarning)
-    book = Book(figs, cast, wanted.style, runs)
+    book = FigureSet(figs, cast, wanted.style, runs)
     pictures = {
         name: book.draw(name) for name in names if all(map(cast.can_show, figs.panels(name)))
     }
@@ -108,7 +108,7 @@ def _choose_figures(figs: Figs, only: Sequence[str]) -> list[str]:
     return [name for name in figs.figures if not only or name in only]
 
 
-class Book:
+class FigureSet:
     """Draws the figures of a file. warnings: what limits those drawn so far, each once."""
 
     def __init__(self, figs: Figs, cast: ArmSet, style: Style, runs: Path) -> None:

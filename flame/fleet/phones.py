@@ -37,12 +37,18 @@ from functools import partial
 from math import log
 from typing import NamedTuple
 
-from flame.config.fleet.draws import Mixture, Piece, lognormal, uniform, uniforms
+from flame.config.fleet.draws import Mixture, MixtureComponent, lognormal, uniform, uniforms
 from flame.core.trace import State
 from flame.tensors.draws import Texts
 
-SESSIONS = Mixture((Piece(0.44, 23.0, 1.5), Piece(0.56, 2_820.0, 1.27)))
-GAPS = Mixture((Piece(0.489, 4.1, 1.6), Piece(0.367, 7_370.0, 1.2), Piece(0.144, 61_800.0, 0.9)))
+SESSIONS = Mixture((MixtureComponent(0.44, 23.0, 1.5), MixtureComponent(0.56, 2_820.0, 1.27)))
+GAPS = Mixture(
+    (
+        MixtureComponent(0.489, 4.1, 1.6),
+        MixtureComponent(0.367, 7_370.0, 1.2),
+        MixtureComponent(0.144, 61_800.0, 0.9),
+    )
+)
 SHARE = SESSIONS.mean / (SESSIONS.mean + GAPS.mean)
 """Fraction of the time in sessions."""
 COVERING = {True: SESSIONS.covering(), False: GAPS.covering()}

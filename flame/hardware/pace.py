@@ -13,14 +13,14 @@ LEAST = 0.01
 """Of a step or a sample, for a job that has done less than the fixed part of the counted ones."""
 
 
-class Line(NamedTuple):
+class LinearFit(NamedTuple):
     """A reported number, as a function of what the client was allowed."""
 
     offset: float = 0.0
     slope: float = 1.0
 
     @classmethod
-    def through(cls, short: tuple[int, int], whole: tuple[int, int]) -> "Line":
+    def through(cls, short: tuple[int, int], whole: tuple[int, int]) -> "LinearFit":
         """Each point is what a job was allowed, and what it reported."""
         (x0, y0), (x1, y1) = short, whole
         if x1 <= x0 or y1 <= y0:
@@ -32,7 +32,7 @@ class Line(NamedTuple):
         return max(LEAST, (reported - self.offset) / self.slope)
 
 
-ONE_FOR_ONE = Line()
+ONE_FOR_ONE = LinearFit()
 
 
 @dataclass(frozen=True)
@@ -42,9 +42,9 @@ class LoopPace:
     training_share: of a step's FLOPs. The rest only looks at the batch, as for choosing samples.
     """
 
-    passes: Line = ONE_FOR_ONE
-    trained: Line = ONE_FOR_ONE
-    drawn: Line = ONE_FOR_ONE
+    passes: LinearFit = ONE_FOR_ONE
+    trained: LinearFit = ONE_FOR_ONE
+    drawn: LinearFit = ONE_FOR_ONE
     training_share: float = 1.0
 
     def samples(self, effort: Effort, in_passes: float) -> float:

@@ -31,7 +31,7 @@ class Request:
 
 
 @dataclass(frozen=True)
-class Part:
+class PartHeader:
     """Precedes the bytes from `start` on. size: of the whole."""
 
     name: str
@@ -39,7 +39,7 @@ class Part:
     size: int
 
 
-Head = Request | Part | int
+Head = Request | PartHeader | int
 """A number says that this request is served."""
 _HEADS: TypeAdapter[Head] = TypeAdapter(Head)
 
@@ -56,12 +56,12 @@ def _decode(packet: bytes) -> tuple[Head, bytes]:
         raise ValueError("a packet of a transfer is invalid") from None
 
 
-class Source:
+class CopySender:
     """The sending end. find: returns the bytes of a name; none for what it may not send."""
 
     def __init__(self, find: Callable[[str], bytes | memoryview], chunk_bytes: int) -> None:
         self._find, self._part_bytes = find, min(chunk_bytes, PART_BYTES)
-        self.last = Part("", 0, 0)
+        self.last = PartHeader("", 0, 0)
         self.is_done = False
 
     def answer(self, packet: bytes) -> list[bytes]:
@@ -69,18 +69,18 @@ class Source:
         request, _ = _decode(packet)
         if not isinstance(request, Request):
             return []
-        self.last, self.is_done = Part("", 0, 0), not request.wanted
+        self.last, self.is_done = PartHeader("", 0, 0), not request.wanted
         return [*islice(self._parts(request), min(request.parts, PARTS)), _encode(request.number)]
 
     def _parts(self, request: Request) -> Iterator[bytes]:
         for name, first in request.wanted.items():
             data = self._find(name)
             for start in range(first, max(len(data), 1), self._part_bytes):
-                self.last = Part(name, start, len(data))
+                self.last = PartHeader(name, start, len(data))
                 yield _encode(self.last, data[start : start + self._part_bytes])
 
 
-class Copy:
+class CopyReceiver:
     """The receiving end. It asks for one batch of names after the other, and writes each to that
     name in the folder `aside`. `batches` goes on when the last batch is there.
     """
@@ -96,7 +96,7 @@ class Copy:
         """Handle a packet, and return the next request. Raises ValueError if it is invalid."""
         head, data = _decode(packet)
         self._heard, self.received = now, self.received + len(packet)
-        if isinstance(head, Part) and self._wanted.get(head.name) == head.start:
+        if isinstance(head, PartHeader) and self._wanted.get(head.name) == head.start:
             (path := self._aside / head.name).parent.mkdir(parents=True, exist_ok=True)
             with path.open("ab") as file:
                 self._wanted[head.name] += file.write(data)

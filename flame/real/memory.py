@@ -17,7 +17,7 @@ from pathlib import Path
 from flame.core.compute import Worked
 from flame.core.effects import Effect
 from flame.core.events import ComputeDone, Event, Remembered, TimerKey
-from flame.core.machine import Machine
+from flame.core.machine import StateMachine
 from flame.runtime.storage.client_models import ClientModelFiles
 from flame.runtime.storage.spill import Spill
 from flame.system.durable import move_durably
@@ -84,7 +84,7 @@ class PersistentClient:
     """A client whose memory and personal model are stored before its answer is sent."""
 
     def __init__(
-        self, client: str, role: Machine, memories: Memories, models: ClientModelFiles | None
+        self, client: str, role: StateMachine, memories: Memories, models: ClientModelFiles | None
     ) -> None:
         self._models = models
         self._client, self._role, self._memories = client, role, memories

@@ -12,7 +12,7 @@ from typing import Any
 
 from flame.core.effects import Stop
 from flame.core.events import PeerDown, PeerUp, Received, Started, StopAsked
-from flame.core.machine import Machine
+from flame.core.machine import StateMachine
 from flame.core.messages import (
     SERVER,
     Assign,
@@ -30,13 +30,13 @@ from flame.real.control import (
     AskStop,
     Closed,
     Ended,
+    EvaluationReleased,
     Fetching,
     Finish,
     Order,
     Orphaned,
     Ready,
     Report,
-    Scored,
     ShutOut,
     Silent,
     Stalled,
@@ -449,7 +449,7 @@ class ServerSide:
             self._arrived.pop(msg.id, None)
         return self._dispatches.send(to, msg, driver.now) if isinstance(msg, Assign) else [msg]
 
-    def stepped(self, driver: Driver, node: str, machine: Machine) -> None:
+    def stepped(self, driver: Driver, node: str, machine: StateMachine) -> None:
         """Record how late each released update was, and how long it waited for its turn."""
         now = driver.now
         for _, rank, client, assign in machine.released:
@@ -499,7 +499,7 @@ class ServerSide:
             )
             self._report(Closed(now, record.at.after(committed=record.committed), record.in_flight))
         elif isinstance(record, AggEval):
-            self._report(Scored(record))
+            self._report(EvaluationReleased(record))
         return record
 
     def _phases(self, driver: Driver) -> dict[str, float]:

@@ -9,7 +9,7 @@ from flame.core.progress import Progress
 from flame.policies import staleness
 from flame.policies.rate import Weight
 from flame.policies.staleness import Unit
-from flame.roles.cycle import Upload
+from flame.roles.cycle import AcceptedUpload
 from flame.roles.roster import Assignment, Roster
 from flame.telemetry.records import Accepted, AggEval, Contributor, Settled
 from flame.vectors import Vector, finite
@@ -68,7 +68,7 @@ def eval_record(at: Progress, key: TimerKey, result: Evaluated) -> AggEval:
     return AggEval(at, key[3], key[0], *found, client_scores=result.client_scores)
 
 
-def contributors(cohort: Sequence[Upload]) -> list[Contributor]:
+def contributors(cohort: Sequence[AcceptedUpload]) -> list[Contributor]:
     """Return the updates that closed a cycle, in commit order."""
     return [
         Contributor(
@@ -84,7 +84,7 @@ def contributors(cohort: Sequence[Upload]) -> list[Contributor]:
 
 
 def non_finite(
-    moved: Vector, aggregate: Vector, cohort: Sequence[Upload], at: Progress
+    moved: Vector, aggregate: Vector, cohort: Sequence[AcceptedUpload], at: Progress
 ) -> str | None:
     """Say whether G or theta isn't finite, and after whose updates; None if both are."""
     who = ", ".join(upload.row.node for upload in cohort)

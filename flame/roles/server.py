@@ -27,7 +27,7 @@ from typing import Any
 
 from flame.config.condition import Condition
 from flame.config.rounds import frees_client_at_arrival, frees_slot_at_arrival
-from flame.core.compute import Asked, Combined, Evaluated
+from flame.core.compute import Asked, CombineResult, Evaluated
 from flame.core.effects import Effect, SetTimer, Stop
 from flame.core.events import (
     ComputeDone,
@@ -51,7 +51,7 @@ from flame.policies.rate import RateView
 from flame.policies.server_log import LoggingTo, add_log
 from flame.roles import records
 from flame.roles.commits import Close
-from flame.roles.cycle import Upload
+from flame.roles.cycle import AcceptedUpload
 from flame.roles.evaluations import FIRST_EVALUATION
 from flame.roles.inbox import (
     ANSWER,
@@ -213,7 +213,7 @@ class ServerRole(ServerParts):
         view = RateView(staleness, utility, delta, running, row.node, further_arrays(sent))
         weight = rate.weigh(view)
         self.recorder.update(row, key[0], update, delta, "accepted", weight)
-        upload = Upload(
+        upload = AcceptedUpload(
             row, key[0], delta, weight.value, staleness, update.samples, sent, weight.gated
         )
         upload.digest = upload_digest(update.payload.tensors) if self.recorder.detailed else ""
@@ -371,13 +371,13 @@ class ServerRole(ServerParts):
             self._deliver((UPDATE, event.src, update.id), update)
 
     def _on_compute_done(self, event: ComputeDone) -> None:
-        if isinstance(event.result, Combined):
+        if isinstance(event.result, CombineResult):
             self._on_combined(event.result)
             return
         rank = ANSWER if isinstance(event.result, Asked) else EVAL
         self._deliver((rank, OWN, event.job), event.result)
 
-    def _on_combined(self, combined: Combined) -> None:
+    def _on_combined(self, combined: CombineResult) -> None:
         self.time.charge(combined.charged_ns)
         add_log(self.recorder.log, combined.server_log or {})
         self.model.rate_watch.add(combined.ignores_rates)

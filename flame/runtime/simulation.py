@@ -43,7 +43,7 @@ from flame.core.messages import SERVER, Assign, Cancel, Message, Update
 from flame.roles.client import ClientRole
 from flame.roles.server import ServerRole
 from flame.runtime import codec
-from flame.runtime.compute.executors import Executor, Finished, Scheduled, Ticket
+from flame.runtime.compute.executors import Executor, Finished, Ticket, TimedTicket
 from flame.runtime.compute.latency import Latency, NoLatency
 from flame.runtime.held_weights import HeldWeights
 from flame.runtime.late_digests import LateDigests
@@ -284,7 +284,7 @@ class Simulation:
         """Returns whether the job is left out. A replay follows its journal instead."""
         if job is None or node == SERVER or not self._clients[node].has_dropped(job.number):
             return False
-        return isinstance(job.ticket, Scheduled) and job.ticket.withdraw()
+        return isinstance(job.ticket, TimedTicket) and job.ticket.withdraw()
 
     def _step(self, node: str, event: Event) -> None:
         machine = self._server if node == SERVER else self._clients[node]
@@ -353,7 +353,7 @@ class Simulation:
         begun = perf_counter()  # an executor may wait for its processes to start
         job = Computation(effect.job, effect.request, self._executor.submit(effect.request))
         self._awaited_s += perf_counter() - begun
-        if isinstance(job.ticket, Scheduled):
+        if isinstance(job.ticket, TimedTicket):
             job.ticket.due = at
         if self._audit is not None:
             self._audit(job.number, job.task, None)

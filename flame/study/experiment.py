@@ -35,7 +35,7 @@ from flame.launch.ui import Ui
 from flame.study import study
 from flame.study.local_processes import MakeUi
 from flame.study.planned_runs import PlannedRun, RunBatch, trial_arms, with_uncompared_of
-from flame.study.relay import Relay, Report
+from flame.study.relay import Relay, UiCall
 from flame.system.one_call import one_call
 from flame.system.quoting import name_part
 from flame.system.short_errors import ShortErrors
@@ -252,7 +252,7 @@ class _Warnings(Ui):
         take(notice)
 
 
-def _relay_warnings(send: Callable[[Report], None]) -> Ui:
+def _relay_warnings(send: Callable[[UiCall], None]) -> Ui:
     """Let a run warn as it would in the user's program, but through that, which repeats nothing."""
 
     def show(message: Warning | str, category: type[Warning], *_: Any, **__: Any) -> None:

@@ -30,13 +30,13 @@ from flame.runtime.compute.executors import (
 from flame.runtime.compute.pool_process import END_S
 from flame.runtime.compute.task_setting import device_for
 from flame.study.process_reset import Leftovers
-from flame.study.relay import Relay, Report
+from flame.study.relay import Relay, UiCall
 from flame.study.run_queue import KILLED, End, NotBegun, QueuedRun, describe_failure
 from flame.system.allocation import CORES, usable_cores
 from flame.system.processes import PipeEnd, block_ctrl_c, signal_self
 from flame.user_code.values import LostValues
 
-MakeUi = Callable[[Callable[[Report], None]], Ui]
+MakeUi = Callable[[Callable[[UiCall], None]], Ui]
 """Makes the `Ui` of a run, given what sends a report to the launcher."""
 IDLE_S = 30.0
 """How long a process waits for another job."""
@@ -131,9 +131,9 @@ class _Process:
     def send_order(self) -> None:
         _send(self._child.pipe, self._order)
 
-    def receive(self, seconds: float) -> Report | End | None:
+    def receive(self, seconds: float) -> UiCall | End | None:
         pipe = self._child.pipe
-        message: Report | End | LostValues | _Notice | None
+        message: UiCall | End | LostValues | _Notice | None
         try:
             message = pipe.recv() if pipe.poll(seconds) else None
         except EOFError, OSError:

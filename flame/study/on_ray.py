@@ -25,9 +25,9 @@ from flame.launch.lifecycle import run_at
 from flame.runtime.compute.cluster import RECHECK_S, SPREAD, caller, check_fit, connect
 from flame.store.rundir import RunDir
 from flame.study.ray_task import ANSWER_S, STOP, HostFailure, Mailbox, simulate_away
-from flame.study.relay import Report
+from flame.study.relay import UiCall
 from flame.study.run_queue import End, NotBegun, QueuedRun, describe_failure
-from flame.study.transfer import Copy, parts_of
+from flame.study.transfer import ReceivedRun, parts_of
 from flame.system.warning import Notice
 from flame.tasks.task import TaskWarning
 from flame.user_code.stored import adopt
@@ -76,7 +76,7 @@ class _Task:
         adopt(code)
         # The host decides for itself, among the copies that it gets.
         self._job = replace(job, resume=True, decision=None)
-        self._home = Copy(job.runs, job.decision.run if job.decision else None)
+        self._home = ReceivedRun(job.runs, job.decision.run if job.decision else None)
         self._retries, self._is_stopped, self._checked = 0, False, -inf
         self._unfit: list[str] = []
         try:
@@ -99,7 +99,7 @@ class _Task:
         self._ended = self._task.future()
         self._next = self._mailbox.take.remote(self._number).future()
 
-    def receive(self, seconds: float) -> Report | End | None:
+    def receive(self, seconds: float) -> UiCall | End | None:
         if monotonic() > self._checked + RECHECK_S:
             self._checked = monotonic()
             self._cluster.check_fit(cpus=self._job.condition.threads, without=self._unfit)
@@ -110,13 +110,13 @@ class _Task:
         if (message := self._next.result(ANSWER_S)) is None:
             return self._end()
         self._next = self._mailbox.take.remote(self._number).future()
-        if isinstance(message, Report):
+        if isinstance(message, UiCall):
             self._has_begun |= message.method == "started"
             return message
         self._home.add(message)
         return None
 
-    def _end(self) -> Report | End:
+    def _end(self) -> UiCall | End:
         """Start a task again that has ended without a verdict, unless its own code has failed."""
         error, path = self._ended.exception(), self._home.path
         failure = self._ended.result() if error is None else None
@@ -133,9 +133,9 @@ class _Task:
         self._retries += 1
         self._home.drop_unfinished()
         self._submit()
-        return Report("", "on_notice", (Notice("moved from a lost process"),))
+        return UiCall("", "on_notice", (Notice("moved from a lost process"),))
 
-    def _try_another_host(self, failure: HostFailure) -> Report | End:
+    def _try_another_host(self, failure: HostFailure) -> UiCall | End:
         if self._has_begun or self._is_stopped:
             return failure.text
         self._unfit.append(failure.node)
@@ -145,7 +145,7 @@ class _Task:
             return failure.text
         self._submit()
         moved = Notice(f"moved to another host, as it failed {failure.text}", TaskWarning)
-        return Report("", "on_notice", (moved,))
+        return UiCall("", "on_notice", (moved,))
 
     def stop(self) -> None:
         self._is_stopped = True

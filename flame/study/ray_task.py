@@ -13,12 +13,12 @@ from typing import Any, NamedTuple
 
 from flame.core.progress import Progress
 from flame.launch.folder.asking import request_stop
-from flame.runtime.compute.cluster import Caller, load_sent
+from flame.runtime.compute.cluster import RayDriver, load_sent
 from flame.runtime.storage.checkpoint import NAME as CHECKPOINT
 from flame.store.rundir import RunDir
-from flame.study.relay import ProgressRelay, Report
+from flame.study.relay import ProgressRelay, UiCall
 from flame.study.run_queue import QueuedRun, describe_failure
-from flame.study.transfer import Copy, Part, parts_of
+from flame.study.transfer import Part, ReceivedRun, parts_of
 from flame.system.warning import Notice
 
 STOP = "stop"
@@ -70,7 +70,7 @@ def simulate_away(*arguments: Any) -> HostFailure | None:
 
 
 def _simulate(
-    origin: Caller, sent: bytes, begun: list[Any], mailbox: Any, number: int, backup_s: float
+    origin: RayDriver, sent: bytes, begun: list[Any], mailbox: Any, number: int, backup_s: float
 ) -> None:
     """Run a job in a temporary folder, and send the run home.
 
@@ -79,7 +79,7 @@ def _simulate(
     """
     job: QueuedRun = load_sent(origin, sent)
     with TemporaryDirectory(prefix="flame-") as folder:
-        with closing(Copy(runs := Path(folder))) as copy:
+        with closing(ReceivedRun(runs := Path(folder))) as copy:
             for part in begun:
                 copy.add(part.future().result(ANSWER_S))
         if copy.path is not None:
@@ -93,7 +93,7 @@ class _Courier(ProgressRelay):
 
     def __init__(self, mailbox: Any, number: int, runs: Path, home: Path, least_s: float) -> None:
         super().__init__(self._put_newest)
-        self._newest, self._shown = dict[str, Report](), 0.0
+        self._newest, self._shown = dict[str, UiCall](), 0.0
         self._mailbox, self._number, self._runs, self._least_s = mailbox, number, runs, least_s
         self._due, self._sent = monotonic() + least_s, 0
         self._home = home
@@ -121,7 +121,7 @@ class _Courier(ProgressRelay):
         text = notice.text.replace(str(self._runs), str(self._home))
         self.report("on_notice", notice._replace(text=text))
 
-    def _put_newest(self, report: Report) -> None:
+    def _put_newest(self, report: UiCall) -> None:
         """Each message waits for the launcher, so most rounds and scores are skipped."""
         self._newest[report.method] = report
         if report.method not in ("closed", "evaluated") or monotonic() > self._shown + PROGRESS_S:
@@ -129,7 +129,7 @@ class _Courier(ProgressRelay):
                 self._put(each)
             self._newest, self._shown = {}, monotonic()
 
-    def _put(self, message: Report | Part) -> None:
+    def _put(self, message: UiCall | Part) -> None:
         self._mailbox.put.remote(self._number, message, wait=True).future().result(ANSWER_S)
 
     def _stop(self, _: object) -> None:

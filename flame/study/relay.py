@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 from flame.launch.ui import Ui
 
 
-class Report(NamedTuple):
+class UiCall(NamedTuple):
     """A call of a method of `Ui`."""
 
     score_name: str
@@ -22,11 +22,11 @@ class Report(NamedTuple):
 class Relay(Ui):
     """Sends the start of a run and its notes."""
 
-    def __init__(self, send: Callable[[Report], None]) -> None:
+    def __init__(self, send: Callable[[UiCall], None]) -> None:
         self._send = send
 
     def report(self, method: str, *arguments: Any) -> None:
-        self._send(Report(self.score_name, method, arguments))
+        self._send(UiCall(self.score_name, method, arguments))
 
     started = partialmethod(report, "started")
     on_notice = partialmethod(report, "on_notice")

@@ -16,7 +16,7 @@ from flame.launch.preflight.preparing import sharing_trials, with_scripts_precis
 from flame.launch.preflight.trial.notes import TrialNotes
 from flame.launch.run import Run, RunJob
 from flame.launch.ui import Ui
-from flame.study.relay import Report
+from flame.study.relay import UiCall
 from flame.user_code.values import LostValues
 
 End = Run | str
@@ -45,10 +45,10 @@ class NotBegun(Exception):
     """A run was stopped before it began."""
 
 
-class Started(Protocol):
+class StartedJob(Protocol):
     """A job in another process."""
 
-    def receive(self, seconds: float) -> Report | End | None:
+    def receive(self, seconds: float) -> UiCall | End | None:
         """Wait for what it shows next, or its end; None if there is neither.
 
         Raises NotBegun, or LostValues if its process lacks a value of the script.
@@ -69,7 +69,7 @@ class RunHost(Protocol):
 
     at_once: int
 
-    def start(self, job: QueuedRun) -> Started: ...
+    def start(self, job: QueuedRun) -> StartedJob: ...
 
 
 class RunQueue:
@@ -119,7 +119,7 @@ class RunQueue:
                     is_told = True
                     started.stop()
                 message = started.receive(LOOK_S)
-                if isinstance(message, Report):
+                if isinstance(message, UiCall):
                     message.show(ui)
                 elif message is not None:
                     return message

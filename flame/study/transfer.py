@@ -18,7 +18,7 @@ from flame.runtime.storage.spill import SPILLED
 PART_BYTES = 4 << 20
 
 
-class Piece(NamedTuple):
+class FilePiece(NamedTuple):
     """The next bytes of a file; None for a folder. signed: its signature was right."""
 
     path: str
@@ -26,7 +26,7 @@ class Piece(NamedTuple):
     signed: bool = False
 
 
-Part = list[Piece]
+Part = list[FilePiece]
 """An empty one follows the last."""
 
 
@@ -44,23 +44,23 @@ def parts_of(run: Path) -> Iterator[Part]:
     yield []
 
 
-def _pieces(run: Path) -> Iterator[Piece]:
+def _pieces(run: Path) -> Iterator[FilePiece]:
     for path in (run, *sorted(run.rglob("*"))):
         if path.is_relative_to(run / SPILLED):
             continue
         name = path.relative_to(run.parent).as_posix()
         if path.is_dir():
-            yield Piece(name, None)
+            yield FilePiece(name, None)
         elif path.is_file() and path != run / LOCK:
             with path.open("rb") as file:
                 signed = path == run / CHECKPOINT and is_signed(file)
                 file.seek(0)
                 while data := file.read(PART_BYTES):
-                    yield Piece(name, data)
-            yield Piece(name, b"", signed)
+                    yield FilePiece(name, data)
+            yield FilePiece(name, b"", signed)
 
 
-class Copy:
+class ReceivedRun:
     """A run that is received into `runs`, again and again. It is locked until `close`.
 
     path: its last whole state, which stays until a newer one is whole.

@@ -7,7 +7,7 @@ from hashlib import file_digest
 from pathlib import Path
 
 from flame.system.machine import changed_ns
-from flame.system.one_call import taken_once
+from flame.system.one_call import memoized
 
 FileDigests = dict[tuple[Path, int, int, int], str]
 """By a file's path, inode, size and time of change."""
@@ -30,7 +30,7 @@ def sha256_of(path: Path) -> str:
 
 def known_digests() -> FileDigests:
     """Return those that this call has taken so far."""
-    return taken_once(known_digests, _of_launcher.copy)
+    return memoized(known_digests, _of_launcher.copy)
 
 
 def inherit_digests(digests: FileDigests) -> None:

@@ -10,7 +10,7 @@ _taken = ContextVar[dict[Hashable, Any] | None]("taken_in_this_call", default=No
 
 @contextmanager
 def one_call() -> Iterator[None]:
-    """Let `taken_once` keep its results until the outermost such block ends."""
+    """Let `memoized` keep its results until the outermost such block ends."""
     outer = _taken.get()
     token = _taken.set({} if outer is None else outer)
     try:
@@ -19,7 +19,7 @@ def one_call() -> Iterator[None]:
         _taken.reset(token)
 
 
-def taken_once[T](key: object, take: Callable[[], T]) -> T:
+def memoized[T](key: object, take: Callable[[], T]) -> T:
     """Return what `take` first gave for this key. Outside of `one_call`, it is always called."""
     if (taken := _taken.get()) is None:
         return take()

@@ -49,7 +49,7 @@ _AT = pl.Struct({name: pl.Int64() for name in (*ORDINALS, FORMER["bin"])})
 
 
 @dataclass(frozen=True, slots=True)
-class Column:
+class RecordColumn:
     """One column.
 
     path: where a line has its value, such as `record`, `at`, `cycle`.
@@ -86,14 +86,14 @@ def level(kind: str) -> Level:
 
 
 @cache
-def columns(kind: str) -> tuple[Column, ...]:
+def columns(kind: str) -> tuple[RecordColumn, ...]:
     """Return the columns of a kind: progress, its own fields, envelope.
 
     Raises KeyError for an unknown kind.
     """
     return (
         *_own(KINDS[kind]),
-        *(Column(f"_{name}", dtype, (name,)) for name, dtype in ENVELOPE.items()),
+        *(RecordColumn(f"_{name}", dtype, (name,)) for name, dtype in ENVELOPE.items()),
     )
 
 
@@ -130,17 +130,17 @@ def nested(kind: str) -> dict[str, pl.DataType]:
     return {"v": pl.Int64(), **ENVELOPE, "record": pl.Struct(record)}
 
 
-def _own(record: type) -> Iterator[Column]:
+def _own(record: type) -> Iterator[RecordColumn]:
     hints = get_type_hints(record)
     ordinals = ORDINALS if "at" in hints else ()
     for name in ordinals:
-        yield Column(name, pl.Int64(), ("record", "at", name), FORMER.get(name))
+        yield RecordColumn(name, pl.Int64(), ("record", "at", name), FORMER.get(name))
     for field in fields(record):
         if field.name not in ("at", "kind"):
             name = f"own_{field.name}" if field.name in ordinals else field.name
             hint, path = hints[field.name], ("record", field.name)
             is_json = get_origin(_arms(hint)[0]) is dict
-            yield Column(name, _dtype(hint), path, FORMER.get(field.name), is_json)
+            yield RecordColumn(name, _dtype(hint), path, FORMER.get(field.name), is_json)
 
 
 def _arms(annotation: Any) -> list[Any]:

@@ -26,7 +26,7 @@ from flame.config.testbed import SlowStart
 from flame.errors import ConfigError
 from flame.testbed.network import BYTES_PER_MBIT
 from flame.testbed.timeline import Timeline
-from flame.testbed.window import LEAST_TIMEOUT_S, Window
+from flame.testbed.window import LEAST_TIMEOUT_S, TcpWindow
 
 Array = NDArray[np.float64]
 MOST = 2000
@@ -212,11 +212,11 @@ def _flights(rows: pl.DataFrame, slow_start: SlowStart | None) -> pl.DataFrame:
     schema = {"transfer": pl.Int64, "opens": pl.Float64, "closes": pl.Float64, "rate": pl.Float64}
     if slow_start is None:
         return pl.DataFrame(schema=schema)
-    windows: dict[tuple[int, str], Window] = {}
+    windows: dict[tuple[int, str], TcpWindow] = {}
     flights = []
     columns = rows.select("run", "worker", "start", "end", "nbytes", 2 * pl.col("delay_s"))
     for transfer, (run, worker, start, end, nbytes, trip_s) in enumerate(columns.iter_rows()):
-        window = windows.setdefault((run, worker), Window(slow_start, "down", trip_s))
+        window = windows.setdefault((run, worker), TcpWindow(slow_start, "down", trip_s))
         for trip, flight in enumerate(window.flights(start, nbytes)):
             opens = start + trip * trip_s
             flights.append((transfer, opens, opens + trip_s, flight / trip_s))

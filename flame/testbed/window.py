@@ -18,7 +18,7 @@ LEAST_TIMEOUT_S = 0.2
 
 
 @dataclass(slots=True)
-class Window:
+class TcpWindow:
     """Of one direction of a worker's connection. Times are in seconds.
 
     nbytes: its size at `idle_since`.

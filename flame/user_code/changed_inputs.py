@@ -12,11 +12,11 @@ from pathlib import Path
 from typing import NamedTuple
 
 from flame.system.libraries import is_library
-from flame.system.one_call import taken_once
+from flame.system.one_call import memoized
 from flame.user_code import inputs
 from flame.user_code.code import Code
 from flame.user_code.inputs import FOLDER, KEY, MISSING, Input, Record, digest_now, read_record
-from flame.user_code.recording import Recorder, ignored_names, outputs_among, settled
+from flame.user_code.recording import InputRecorder, ignored_names, outputs_among, settled
 from flame.user_code.values import named
 
 OF_THE_JOB = re.compile(
@@ -34,7 +34,7 @@ def described(names: list[str]) -> list[str]:
     return [f"{OTHER_CONTENTS} {named(names)}"] if names else []
 
 
-class Changes(NamedTuple):
+class InputChanges(NamedTuple):
     """changed: the inputs that differ now. unsure: those that may, but cost no run.
 
     data: the changed files that only the task's data have needed.
@@ -72,8 +72,8 @@ class InputsNow:
     def __init__(self, runs: Path, code: Code) -> None:
         self._runs, self._homes = runs, homes_of(code, runs)
 
-    def changes(self, record: Record) -> Changes:
-        found = Changes([], [], [])
+    def changes(self, record: Record) -> InputChanges:
+        found = InputChanges([], [], [])
         for each, now in self._differing(record):
             if each.is_variable:
                 is_of_job = KEY in (now, each.digest) or OF_THE_JOB.fullmatch(each.name)
@@ -82,7 +82,7 @@ class InputsNow:
                 found.unsure.append(each.name)
             elif not self._is_cache(each, now):
                 (found.data if each.is_data else found.changed).append(each.name)
-        return Changes(*([*dict.fromkeys(map(_shown, names))] for names in found))
+        return InputChanges(*([*dict.fromkeys(map(_shown, names))] for names in found))
 
     def moved(self, record: Record) -> list[Input]:
         """Return the inputs of a run that goes on, with the paths that they have now."""
@@ -110,7 +110,7 @@ class InputsNow:
         yield from ((each, "") for each in record.inputs if each.how == "updated")
 
     def _is_ignored(self, name: str, record: Record) -> bool:
-        return inputs.is_ignored(name, [*record.ignored, *taken_once(ignored_names, ignored_names)])
+        return inputs.is_ignored(name, [*record.ignored, *memoized(ignored_names, ignored_names)])
 
     def _places(self, name: str, record: Record) -> list[str]:
         """Return what a path may stand for. Which folder the code has begun with isn't known."""
@@ -149,7 +149,7 @@ class InputsNow:
     @cached_property
     def _writers(self) -> Writers:
         """A study asks for each of its runs, and a new run changes the folder's time."""
-        last = taken_once((InputsNow, self._runs), dict[str, Writers])
+        last = memoized((InputsNow, self._runs), dict[str, Writers])
         if (state := repr((self._runs.stat().st_mtime_ns, self._homes))) not in last:
             last.clear()
             last[state] = self._read_writers()
@@ -183,7 +183,7 @@ def _shown(name: str) -> str:
     return name.removeprefix(os.getcwd() + os.sep)
 
 
-def count_inputs(recorder: Recorder, *, with_data: bool) -> int | None:
+def count_inputs(recorder: InputRecorder, *, with_data: bool) -> int | None:
     """Count what a process has read that would cost a run; None if it couldn't be watched."""
     seen = [*recorder.seen.values()]
     found = [it._replace(is_data=it.is_data and not with_data) for it in settled(seen)]

@@ -1,4 +1,4 @@
-"""Takes the data (`data_values`) out of the pickles of a user's variables, and puts them back.
+"""Takes the data out of the pickles of a user's variables, and puts them back.
 
 Each value is pickled into a file of its own (`arrays`). The run's pickle has only the name of that
 file, and the value's shape and dtype. So a run's folder holds no samples, and a `model` that reads
@@ -31,7 +31,7 @@ from flame.user_code.data_values import MOST_NUMBERS, data_in, is_of_model, shap
 from flame.user_code.modules import is_own
 from flame.user_code.project_paths import moved_path
 from flame.user_code.secrets import Secrets
-from flame.user_code.withheld import SecretsUnpickler, Withheld
+from flame.user_code.withheld import RedactedSecret, SecretsUnpickler
 
 _MAY_MISS = ContextVar("may_miss_data", default=False)
 
@@ -98,7 +98,7 @@ class DataFiles:
 
     def refer(self, value: Any) -> DataReference | None:
         value = self.secrets.stand_in(value)
-        if id(value) not in self._found or type(value) is Withheld or is_plain_tensor(value):
+        if id(value) not in self._found or type(value) is RedactedSecret or is_plain_tensor(value):
             return None
         if id(value) not in self._references:
             part = PicklePart(self, is_value=True)

@@ -1,4 +1,4 @@
-"""Finds the data among a user's variables, which stay out of a run's folder (`data_pickles`).
+"""Finds the data among a user's variables, which stay out of a run's folder.
 
 Data are all tables, and any array, list, dict or text that is larger than a list of class weights
 or of class names. A library's object that holds some counts as a whole if it has its own way to be

@@ -27,7 +27,7 @@ from weakref import WeakKeyDictionary
 import psutil
 
 from flame.system import first_import
-from flame.system.one_call import taken_once
+from flame.system.one_call import memoized
 from flame.user_code.detached import (
     held_by_notebook,
     warn_of_detached,
@@ -155,7 +155,7 @@ def import_current(names: Iterable[str], plug_in: str = "") -> dict[str, Module]
 
     Raises what the import raises.
     """
-    taken_once(warn_of_detached, warn_of_detached)
+    memoized(warn_of_detached, warn_of_detached)
     names = [*names]
     if not all(name in sys.modules for name in names):
         invalidate_caches()

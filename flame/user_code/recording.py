@@ -32,7 +32,7 @@ class Handover(NamedTuple):
     ignored: Sequence[str] = ()
 
 
-class Recorder:
+class InputRecorder:
     """seen: by how, name, and whether it is for data. inherited: see `cached_inputs`."""
 
     def __init__(self, run: Path | None = None) -> None:
@@ -103,12 +103,12 @@ class Recorder:
             _replace(run, record._replace(inputs=[it for it in found if it not in self._unseen]))
 
 
-_recorders: list[Recorder] = []
+_recorders: list[InputRecorder] = []
 _sent_names: list[str] = []
 
 
 @contextmanager
-def recording(recorder: Recorder) -> Iterator[None]:
+def recording(recorder: InputRecorder) -> Iterator[None]:
     """Let only this recorder listen, since the launcher's run may make way for a stored one."""
 
     def listen(use: Use) -> None:
@@ -124,7 +124,7 @@ def recording(recorder: Recorder) -> Iterator[None]:
         _recorders.remove(recorder)
 
 
-def current_recorder() -> Recorder | None:
+def current_recorder() -> InputRecorder | None:
     return _recorders[-1] if _recorders else None
 
 
@@ -133,10 +133,10 @@ def handover() -> Handover:
     return Handover(recorder.run, recorder.ignored) if recorder else Handover(None, ignored_names())
 
 
-def take_over(sent: Handover) -> Recorder:
+def take_over(sent: Handover) -> InputRecorder:
     """Return the recorder of a process that another one has sent code to."""
     _sent_names[:] = sent.ignored
-    return Recorder(sent.run if sent.run and (sent.run / inputs.NAME).exists() else None)
+    return InputRecorder(sent.run if sent.run and (sent.run / inputs.NAME).exists() else None)
 
 
 def ignored_names() -> list[str]:

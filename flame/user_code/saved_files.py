@@ -27,7 +27,7 @@ from flame.folders import state_folder
 from flame.system.warning import inform
 from flame.user_code import inputs
 from flame.user_code.recording import outputs_among
-from flame.user_code.undoing import After, Before, History, held_by, note, restore, stamp_of
+from flame.user_code.undoing import After, Before, FileHistory, held_by, note, restore, stamp_of
 from flame.user_code.watching import WRITING, Use, at_next_lines, watched_by
 
 LAST_WRITE_NS = 2 * 10**9
@@ -51,7 +51,7 @@ class SavedFiles:
     def __init__(self, *, only_replaced: bool, may_refuse: bool) -> None:
         self._only_replaced, self._may_refuse = only_replaced, may_refuse
         self._folder: Path | None = None
-        self._files = defaultdict[str, History](History)
+        self._files = defaultdict[str, FileHistory](FileHistory)
         self._writes: dict[str, _Write] = {}
         self._staying: set[str] = set()
         self._busy_before = {*threading.enumerate()} - {threading.current_thread()}

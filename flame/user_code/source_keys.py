@@ -13,7 +13,7 @@ from contextlib import suppress
 from functools import lru_cache
 from pathlib import Path
 
-from flame.system.one_call import taken_once
+from flame.system.one_call import memoized
 from flame.user_code.modules import Module, Modules, read_modules, short_digest
 
 CLEAR = "(?i:password|(api|access|auth|secret|wandb|hf)[-_]?(key|token))"
@@ -43,7 +43,7 @@ _SOURCES: dict[str, str] = {}
 
 def note_sources(modules: Modules) -> None:
     """Read these modules, the script or the notebook's cells, and the modules that these import."""
-    for name, module in {**taken_once(note_sources, _script_and_imports), **modules}.items():
+    for name, module in {**memoized(note_sources, _script_and_imports), **modules}.items():
         _SOURCES[name] = module.source.decode("latin-1")
 
 

@@ -31,7 +31,7 @@ from flame.errors import Misfit
 from flame.folders import state_folder
 from flame.system.durable import write_durably
 from flame.user_code.arrays import locate, mapped, store_if_large
-from flame.user_code.cells import Cells
+from flame.user_code.cells import PickledClasses
 from flame.user_code.code import Code
 from flame.user_code.modules import Module
 from flame.user_code.source_keys import with_keys, without_keys
@@ -162,7 +162,7 @@ def _with_keys(copy: Module, digest: str) -> Module:
     return replace(copy, whole_digest=digest)
 
 
-def _read_cells(folder: Path, entry: dict[str, Any], project: str) -> Cells:
+def _read_cells(folder: Path, entry: dict[str, Any], project: str) -> PickledClasses:
     pickled = (
         mapped(locate(entry["pickle"])) if "pickle" in entry else (folder / CELLS).read_bytes()
     )
@@ -170,7 +170,7 @@ def _read_cells(folder: Path, entry: dict[str, Any], project: str) -> Cells:
     home = Path(entry["folder"]) if "folder" in entry else None
     if home and not os.path.exists(home) and home.is_relative_to(project):
         home = Path.cwd() / home.relative_to(project)  # the project was renamed
-    cells = Cells(
+    cells = PickledClasses(
         bytes(pickled),
         dict(entry["texts"]),
         entry["python"],

@@ -49,7 +49,7 @@ class After(NamedTuple):
 
 
 @dataclass
-class History:
+class FileHistory:
     """Of one file. befores: since another program last wrote it. stuck: those from before that."""
 
     befores: list[Before] = field(default_factory=list)
@@ -104,7 +104,7 @@ def note(folder: Path, row: Before | After) -> None:
 
 def restore(folder: Path, until: int | None = None) -> list[str]:
     """Return the files that were restored. until: the last time at which the code may have run."""
-    files = defaultdict[str, History](History)
+    files = defaultdict[str, FileHistory](FileHistory)
     with suppress(OSError, EOFError, pickle.UnpicklingError), open(folder / NOTES, "rb") as notes:
         while row := pickle.load(notes):
             files[row.path].add(row)

@@ -34,7 +34,7 @@ NEVER = 1 << 62
 
 
 @dataclass(frozen=True, slots=True)
-class Ledger:
+class AssignmentLedger:
     """All assignments of a run, and records that match none.
 
     rows: one row for each assignment, with these columns beside those of `ROW`:
@@ -75,7 +75,7 @@ class Ledger:
         return rows.with_columns(overlaps=busy)
 
 
-def ledger_of(run: Run) -> Ledger:
+def ledger_of(run: Run) -> AssignmentLedger:
     """Return the ledger of `run`. Cached."""
     assigns = run.frame("dispatch", *ROW).sort("_seq").rename(ROW)
     dispatched = assigns.unique("id", keep="first", maintain_order=True)
@@ -94,7 +94,7 @@ def ledger_of(run: Run) -> Ledger:
     rows = _with_endings(rows, known)
     rows = rows.with_columns(free_seq=_free(run, rows))
     twice = assigns.filter(~pl.col("id").is_first_distinct())["id"].to_list()
-    return Ledger(rows, known, twice, _strays(dispatched, releases, ends))
+    return AssignmentLedger(rows, known, twice, _strays(dispatched, releases, ends))
 
 
 def _ends(run: Run, releases: pl.DataFrame) -> pl.DataFrame:

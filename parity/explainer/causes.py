@@ -23,7 +23,7 @@ from flame.telemetry.mismatch import first_mismatch, in_words
 from parity.derived.code import edits_since
 from parity.derived.lateness import disturbances, end_ns, is_on_time, jitter_s, span_of
 from parity.derived.phases import with_phases
-from parity.derived.released import INTRUSION, UPDATE, ReleasedUpdates, Row, View
+from parity.derived.released import INTRUSION, UPDATE, ReleasedRow, ReleasedUpdates, View
 from parity.derived.replayed import replayed_if_readable
 from parity.evidence import Pair, Run
 from parity.explainer.first_difference import Parting
@@ -70,8 +70,8 @@ class RunAtParting:
     run: Run
     name: str
     sequence: ReleasedUpdates
-    has: Row | None
-    lacks: Row | None
+    has: ReleasedRow | None
+    lacks: ReleasedRow | None
 
     @property
     def update(self) -> int | None:
@@ -110,7 +110,7 @@ def first_replay_difference(case: Case) -> tuple[Run, str, NodeReplay] | None:
     return min(found, key=lambda each: each[2].now or 0, default=None)
 
 
-def _rows(case: Case) -> tuple[Row | None, Row | None]:
+def _rows(case: Case) -> tuple[ReleasedRow | None, ReleasedRow | None]:
     return (None, None) if case.parting is None else (case.parting.real, case.parting.sim)
 
 
@@ -270,7 +270,7 @@ def _seconds(measured: float | None) -> str:
     return "- s" if measured is None else f"{measured:.3f} s"
 
 
-def _recent(case: Case, side: RunAtParting) -> list[Row]:
+def _recent(case: Case, side: RunAtParting) -> list[ReleasedRow]:
     end = _index(case)
     return side.sequence.rows[max(0, end - RECENT * case.pair.condition.concurrency) : end]
 

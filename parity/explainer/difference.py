@@ -9,7 +9,7 @@ from parity.derived.changes import condition_in
 from parity.evidence import Pair, Run
 from parity.explainer.computations import why_results_differ
 from parity.explainer.deciders import DECIDERS, UNKNOWN, Decider, settings_and_code
-from parity.explainer.earliest import Plain, Split
+from parity.explainer.earliest import DifferingRecords, Plain
 from parity.explainer.values import both_in_words, last_digits
 
 TRANSPORTS = {
@@ -70,7 +70,7 @@ def _quoted(settings: tuple[str, ...]) -> str:
 
 
 def describe_split(
-    pair: Pair, names: tuple[str, str], split: Split, *, same_inputs: bool
+    pair: Pair, names: tuple[str, str], split: DifferingRecords, *, same_inputs: bool
 ) -> Difference:
     """Put the first difference into words.
 

@@ -45,7 +45,7 @@ CANDIDATES = 10_000
 """The first update that differs is among so many of the lowest ids that do."""
 
 
-class Split(NamedTuple):
+class DifferingRecords(NamedTuple):
     """The first two things that differ: records, or effects and messages in the form of records.
 
     one, two: None if that run has no more.
@@ -60,7 +60,7 @@ class Split(NamedTuple):
     in_transit: Run | None = None
 
 
-def first_split(pair: Pair, view: View, parted: Parting | None) -> Split | None:
+def first_split(pair: Pair, view: View, parted: Parting | None) -> DifferingRecords | None:
     """Return where the runs first differ; None if their records and journals don't."""
     recorded = _in_records(pair, view)
     row = parted.real if parted else None
@@ -81,10 +81,10 @@ def first_split(pair: Pair, view: View, parted: Parting | None) -> Split | None:
     return (one and two and split_of(row.cycle, one | about, two | about)) or recorded
 
 
-def split_of(cycle: int, one: Plain | None, two: Plain | None) -> Split | None:
+def split_of(cycle: int, one: Plain | None, two: Plain | None) -> DifferingRecords | None:
     """Return the first field in which two records differ; None if they are equal."""
     if one is None or two is None or one["kind"] != two["kind"]:
-        return Split(cycle, one, two, None)
+        return DifferingRecords(cycle, one, two, None)
     if one["kind"] == "run_end":
         one, two = (end | comparable_texts(end) for end in (one, two))
     # A run of an earlier release lacks the newer fields.
@@ -92,16 +92,16 @@ def split_of(cycle: int, one: Plain | None, two: Plain | None) -> Split | None:
     if all(one[name] == two[name] for name in names):
         return None
     mismatch = first_mismatch(*({name: side[name] for name in names} for side in (one, two)))
-    return Split(cycle, one, two, mismatch)
+    return DifferingRecords(cycle, one, two, mismatch)
 
 
 # ---- records
 
 
-def _in_records(pair: Pair, view: View) -> Split | None:
+def _in_records(pair: Pair, view: View) -> DifferingRecords | None:
     of_clients = differing_jobs(pair, view)
 
-    def difference(one: Plain | None, two: Plain | None) -> Split | None:
+    def difference(one: Plain | None, two: Plain | None) -> DifferingRecords | None:
         cycle = min(each["at"]["cycle"] for each in (one, two) if each)
         results = None
         if one and two and one["kind"] == two["kind"] == "accepted" and one["id"] == two["id"]:
@@ -158,7 +158,7 @@ def differing_jobs(pair: Pair, view: View) -> dict[int, tuple[Plain, Plain]]:
 # ---- journals
 
 
-def _in_effects(parted: Parting, recorded: Split | None) -> Split | None:
+def _in_effects(parted: Parting, recorded: DifferingRecords | None) -> DifferingRecords | None:
     """Return the first effects that differ, unless the records say the same in better words."""
     effects = [each.plain if each else None for each in parted.effects]
     if all(effect is None or effect["kind"] in ("emit", "stop") for effect in effects):
@@ -170,7 +170,7 @@ def _in_effects(parted: Parting, recorded: Split | None) -> Split | None:
     return split_of(min(each.cycle for each in parted.effects if each), one, two)
 
 
-def _is_about_dispatch(recorded: Split, assign: Plain) -> bool:
+def _is_about_dispatch(recorded: DifferingRecords, assign: Plain) -> bool:
     return any(
         each and each["kind"] == "dispatch" and each["id"] == assign.get("id")
         for each in (recorded.one, recorded.two)
@@ -192,7 +192,7 @@ def _as_record(effect: Plain) -> Plain:
     return effect
 
 
-def _in_transit(run: Run, client: str, job: int, cycle: int) -> Split | None:
+def _in_transit(run: Run, client: str, job: int, cycle: int) -> DifferingRecords | None:
     """Return the assignment or the update of a job if it arrived otherwise than it was sent."""
     for sender, receiver in ((SERVER, client), (client, SERVER)):
         sent, arrived = _sent(run, sender, job), _arrived(run, receiver, job)

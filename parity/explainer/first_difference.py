@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from itertools import zip_longest
 from typing import Any, Literal
 
-from parity.derived.released import ReleasedUpdates, Row, StepEffect, View
+from parity.derived.released import ReleasedRow, ReleasedUpdates, StepEffect, View
 
 What = Literal["row", "content", "effects"]
 
@@ -23,13 +23,13 @@ class Parting:
 
     index: int | None
     what: What
-    real: Row | None
-    sim: Row | None
+    real: ReleasedRow | None
+    sim: ReleasedRow | None
     step: tuple[int | None, int | None]
     effects: tuple[StepEffect | None, ...] = ()
 
 
-def first_unequal[Item: (Row, StepEffect, dict[str, Any])](
+def first_unequal[Item: (ReleasedRow, StepEffect, dict[str, Any])](
     real: Iterable[Item], sim: Iterable[Item], is_same: Callable[[Item, Item], bool]
 ) -> tuple[int | None, Item | None, Item | None]:
     """Return the first place at which two sequences differ, and what each has there.
@@ -59,5 +59,5 @@ def parting(real: ReleasedUpdates, sim: ReleasedUpdates, view: View) -> Parting 
     return Parting(index, what, one, two, (_step(real, one), _step(sim, two)))
 
 
-def _step(sequence: ReleasedUpdates, at: Row | StepEffect | None) -> int | None:
+def _step(sequence: ReleasedUpdates, at: ReleasedRow | StepEffect | None) -> int | None:
     return sequence.last if at is None else at.step

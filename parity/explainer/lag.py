@@ -27,7 +27,7 @@ from parity.derived.lateness import disturbances
 from parity.derived.phases import with_phases
 from parity.evidence import Pair, Run
 from parity.measures.statistics import ALPHA, quantile_share
-from parity.rungs.lateness import SHARE, TOL_S
+from parity.rungs.lateness import LATENESS_TOL_S, SHARE
 
 Cost = Literal["server", "clients", "transport"]
 COSTS: tuple[Cost, ...] = ("server", "clients", "transport")
@@ -118,7 +118,7 @@ def _capped(values: Seconds, most: int) -> Seconds:
     return values.clip(max=float(np.sort(values)[-1 - min(most, values.size // 2)]))
 
 
-class Timeline:
+class ServerTimeline:
     """The moments of a real run's server, and the jobs that it has released."""
 
     def __init__(self, run: Run) -> None:
@@ -217,13 +217,13 @@ def lag_of(pair: Pair) -> Lag | None:
     """Account for the lag of the real run. None if it kept up, had faults, or recorded little."""
     if pair.why_untimed or pair.is_forecast or pair.is_held_up or pair.lacking(NEEDS):
         return None
-    run, timeline = pair.real, Timeline(pair.real)
+    run, timeline = pair.real, ServerTimeline(pair.real)
     if not timeline.wall.size or run.derived(disturbances).height:
         return None
     measured = timeline.measured()
     on_time = timeline.releases(measured.only(()))
     worst = float((timeline.wall - on_time).max())
-    if worst <= TOL_S:
+    if worst <= LATENESS_TOL_S:
         return None
 
     def largest(took: Durations) -> float:
@@ -238,7 +238,7 @@ def lag_of(pair: Pair) -> Lag | None:
         cost: steady_s * each / (sum(alone.values()) or 1.0) for cost, each in alone.items()
     }
     parts |= {"once": own_s - steady_s, "processor": worst - own_s}
-    is_late = quantile_share(timeline.releases(steady) - on_time, TOL_S, SHARE)[1] <= ALPHA
+    is_late = quantile_share(timeline.releases(steady) - on_time, LATENESS_TOL_S, SHARE)[1] <= ALPHA
     cost = max(COSTS, key=alone.__getitem__)
     return Lag(
         worst,

@@ -11,7 +11,7 @@ from math import cbrt, ceil, factorial
 import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
-from parity.exhibits import Samples
+from parity.exhibits import SampleExhibit
 from parity.measures.statistics import ALPHA, CELLS, DRAWS, block_length
 from parity.rung import Measure
 
@@ -54,7 +54,7 @@ def drift(real: ArrayLike, sim: ArrayLike, tol: float, *, name: str = "drift") -
     needs = max(
         n + 1, LEAST, 6 * block if attainable > ALPHA else 0, ceil(n * cbrt(critical / tol) ** 2)
     )
-    samples = Samples(np.asarray(real, np.float64), np.asarray(sim, np.float64), aligned=True)
+    samples = SampleExhibit(np.asarray(real, np.float64), np.asarray(sim, np.float64), aligned=True)
     return Measure(name, effect, tol, n, critical, max(p, attainable), attainable, needs, samples)
 
 

@@ -28,7 +28,7 @@ from typing import Protocol
 import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
-from parity.exhibits import Samples
+from parity.exhibits import SampleExhibit
 from parity.rung import Measure
 
 ALPHA = 0.01
@@ -53,7 +53,7 @@ Shuffle = Callable[[np.random.Generator, int], NDArray[np.bool_]]
 """(generator, draws) -> which blocks belong to the real run in each draw, shape (draws, blocks)."""
 
 
-class Statistic(Protocol):
+class EffectSize(Protocol):
     """An effect that is a function of the means of some features of the values.
 
     That makes permutations cheap: they only need the sums of the features in each block.
@@ -131,7 +131,7 @@ def mean(
     """
     one, two = _array(real), _array(sim)
     scale = abs(float(one.mean())) if relative else 1.0
-    return _measure(name, Mean(scale or 1.0), one, two, tol=tol, aligned=aligned)
+    return _measure(name, MeanDifference(scale or 1.0), one, two, tol=tol, aligned=aligned)
 
 
 def gap(real: ArrayLike, sim: ArrayLike, tol: float, *, name: str = "mean gap") -> Measure:
@@ -140,7 +140,7 @@ def gap(real: ArrayLike, sim: ArrayLike, tol: float, *, name: str = "mean gap") 
     Its p and critical value are those of the difference of the means.
     """
     difference = _array(real) - _array(sim)
-    bias = _measure(name, Mean(1.0), _array(real), _array(sim), tol=tol, aligned=True)
+    bias = _measure(name, MeanDifference(1.0), _array(real), _array(sim), tol=tol, aligned=True)
     return replace(bias, effect=float(np.abs(difference).mean()))
 
 
@@ -160,7 +160,7 @@ def ratio(
     (up, down), (other_up, other_down) = (tuple(map(_array, side)) for side in (real, sim))
     both = float((up.mean() + other_up.mean()) / (down.mean() + other_down.mean()))
     parts = [(one - both * two) / two.mean() for one, two in ((up, down), (other_up, other_down))]
-    chance = _measure(name, Mean(1.0), *parts, tol=tol, aligned=True)
+    chance = _measure(name, MeanDifference(1.0), *parts, tol=tol, aligned=True)
     effect = abs(float(up.mean() / down.mean() - other_up.mean() / other_down.mean()))
     return replace(chance, effect=effect)
 
@@ -234,7 +234,7 @@ def _array(values: ArrayLike) -> Array:
 
 
 def _measure(
-    name: str, statistic: Statistic, real: Array, sim: Array, *, tol: float, aligned: bool
+    name: str, statistic: EffectSize, real: Array, sim: Array, *, tol: float, aligned: bool
 ) -> Measure:
     block = max(block_length(real, sim, aligned), ceil(max(real.size, sim.size) / BLOCKS))
     one, two = (np.arange(side.size) // block for side in (real, sim))
@@ -258,7 +258,7 @@ def _measure(
         max(p, attainable),
         attainable,
         needs,
-        Samples(real, sim, aligned),
+        SampleExhibit(real, sim, aligned),
     )
 
 
@@ -267,7 +267,7 @@ def _chance(null: Array, effect: float) -> float:
     return float((1 + (null >= effect - 1e-12).sum()) / (1 + null.size))
 
 
-def _effect(statistic: Statistic, real: Array, sim: Array) -> float:
+def _effect(statistic: EffectSize, real: Array, sim: Array) -> float:
     sides = np.repeat([0, 1], [real.size, sim.size])
     means = statistic.sums(np.concatenate([real, sim]), sides, None) / np.array(
         [[real.size], [sim.size]]
@@ -285,7 +285,7 @@ def _needs(n: int, block: int, critical: float, tol: float, attainable: float) -
 
 
 def _null(
-    statistic: Statistic, values: Array, places: Places, shuffle: Shuffle, many: int
+    statistic: EffectSize, values: Array, places: Places, shuffle: Shuffle, many: int
 ) -> Array:
     """Return the effects of `many` permutations of the blocks."""
     generator = np.random.Generator(np.random.Philox(key=values.size))
@@ -297,7 +297,9 @@ def _null(
     )
 
 
-def _resample(statistic: Statistic, sums: Array, counts: Array, labels: NDArray[np.bool_]) -> Array:
+def _resample(
+    statistic: EffectSize, sums: Array, counts: Array, labels: NDArray[np.bool_]
+) -> Array:
     weights = labels.astype(np.float64)
     real, size = weights @ sums, weights @ counts
     return statistic.effect(
@@ -371,7 +373,7 @@ class Variation:
 
 
 @dataclass(frozen=True, slots=True)
-class Mean:
+class MeanDifference:
     """The difference of the means, in units of `scale`. Feature: the value."""
 
     scale: float

@@ -14,7 +14,7 @@ from typing import Any
 
 import polars as pl
 
-from parity.exhibits import Sequences
+from parity.exhibits import SequenceExhibit
 from parity.measures.compare import SHOWN, describe_difference, mismatch
 from parity.rung import Finding, failed, passed, skipped
 
@@ -36,7 +36,7 @@ def equal_rows(what: str, place: str, real: pl.DataFrame, sim: pl.DataFrame) -> 
     if not both.height:
         return skipped(f"no {what} to compare", n=0)
     parted = both.select(_apart(values))["apart"]
-    exhibit = Sequences(what, parted.to_list())
+    exhibit = SequenceExhibit(what, parted.to_list())
     wrong, n = int(parted.sum()), both.height
     if not wrong:
         return replace(passed(f"{n} {what} equal", effect=0.0, tol=0.0, n=n), exhibit=exhibit)

@@ -9,7 +9,7 @@ from typing import Any
 import numpy as np
 
 from parity.engine import Report, Result
-from parity.exhibits import Samples, Sequences
+from parity.exhibits import SampleExhibit, SequenceExhibit
 from parity.reports.layout import COUNTED, LETTERS, VERDICTS
 from parity.reports.summary import mark_of, outcome_of, summarize
 from parity.rung import STAGES, VerdictName, headline
@@ -88,10 +88,10 @@ def _marked(verdict: VerdictName, words: str) -> Plain:
 def _evidence(exhibit: object) -> Plain | None:
     """Return what a rung compared, shortened; None where there is nothing to draw."""
     match exhibit:
-        case Samples(real=real, sim=sim, aligned=aligned):
+        case SampleExhibit(real=real, sim=sim, aligned=aligned):
             curves = [_curve(np.asarray(side), aligned) for side in (real, sim)]
             return {"title": "values" if aligned else "share of values up to x", "curves": curves}
-        case Sequences(what=what, parted=parted) if len(parted):
+        case SequenceExhibit(what=what, parted=parted) if len(parted):
             cells = np.array_split(np.array(parted, bool), min(DRAWN, len(parted)))
             return {"title": what, "parted": [bool(cell.any()) for cell in cells]}
     return None

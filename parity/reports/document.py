@@ -127,7 +127,7 @@ class PairEntry(TypedDict):
     exit: the exit code of this pair alone.
     story: null unless the released sequences part; its fields are those of
         `parity.explainer.story.Story`.
-    gap: null unless different hosts have different results; see `parity.rounding.Gap`.
+    gap: null unless different hosts have different results; see `parity.rounding.RoundingGap`.
     changed_code: null unless flame's or the user's code has changed since a run.
     lag: null unless the real run was too late; see `parity.explainer.lag.Lag`.
     """

@@ -9,7 +9,7 @@ import polars as pl
 from flame.system.quoting import shell_word
 from flame.tensors.results import mark_of
 from parity.evidence import BY_RULES, Pair, Run, Window
-from parity.exhibits import Sequences
+from parity.exhibits import SequenceExhibit
 from parity.measures.compare import describe_difference, mismatch, same
 from parity.rung import DIAG, EXACT, Finding, failed, passed, rung
 
@@ -97,7 +97,7 @@ def cohort_sequence(pair: Pair, window: Window) -> Finding:
     """
     parted = dict(parted_cycles(pair, timed=pair.exact, cycles=window.cycles))
     finding = _differing_cycles(pair, window, parted) if parted else _complete(pair, window)
-    exhibit = Sequences("cycles", [cycle in parted for cycle in range(window.cycles)])
+    exhibit = SequenceExhibit("cycles", [cycle in parted for cycle in range(window.cycles)])
     return replace(finding, exhibit=exhibit, facts=_equal_cycles(pair, window, parted))
 
 

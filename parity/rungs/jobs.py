@@ -5,7 +5,7 @@ from numpy.typing import NDArray
 
 from parity.derived.phases import MEASURED, phases_of, with_phases
 from parity.evidence import Pair, Run, Window
-from parity.exhibits import Samples
+from parity.exhibits import SampleExhibit
 from parity.measures.statistics import ALPHA, quantile_share
 from parity.rung import (
     DIAG,
@@ -128,7 +128,7 @@ def phases(pair: Pair, window: Window) -> Finding:
         text,
         effect=apart,
         n=min(real.size, sim.size),
-        exhibit=Samples(real, sim, aligned=False),
+        exhibit=SampleExhibit(real, sim, aligned=False),
     )
 
 

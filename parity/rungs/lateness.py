@@ -8,7 +8,7 @@ from parity.evidence import Pair, Run, Window
 from parity.measures.statistics import ALPHA, quantile_share
 from parity.rung import DIST, PHYSICAL, Finding, failed, in_a_forecast, passed, rung, skipped
 
-TOL_S = 0.25
+LATENESS_TOL_S = 0.25
 SHARE = 0.01
 
 
@@ -49,18 +49,23 @@ def lateness(pair: Pair, window: Window) -> Finding:
         return failed(
             f"{beyond} of {n} updates are later than the grace of {grace:g} s; {text}",
             effect=p99,
-            tol=TOL_S,
+            tol=LATENESS_TOL_S,
             n=n,
         )
-    over, chance = quantile_share(late, TOL_S, SHARE)
-    if p99 <= TOL_S:
-        return passed(text, effect=p99, tol=TOL_S, n=n)
+    over, chance = quantile_share(late, LATENESS_TOL_S, SHARE)
+    if p99 <= LATENESS_TOL_S:
+        return passed(text, effect=p99, tol=LATENESS_TOL_S, n=n)
     if chance > ALPHA:
         return skipped(
-            f"{over} of {n} updates over {TOL_S} s can be chance (p {chance:.2f}); {text}",
+            f"{over} of {n} updates over {LATENESS_TOL_S} s can be chance (p {chance:.2f}); {text}",
             n=n,
         )
-    return failed(f"{over} of {n} updates over {TOL_S} s; {text}", effect=p99, tol=TOL_S, n=n)
+    return failed(
+        f"{over} of {n} updates over {LATENESS_TOL_S} s; {text}",
+        effect=p99,
+        tol=LATENESS_TOL_S,
+        n=n,
+    )
 
 
 def _late(run: Run, grace: float) -> tuple[NDArray[np.float64], int]:
@@ -81,7 +86,7 @@ def _late(run: Run, grace: float) -> tuple[NDArray[np.float64], int]:
         / 1e9
     )
     between = (faults[None, :] >= due[:, None] - grace) & (faults[None, :] <= released[:, None])
-    waited = between.any(axis=1) & (late > TOL_S)
+    waited = between.any(axis=1) & (late > LATENESS_TOL_S)
     return late[~waited], int(waited.sum())
 
 

@@ -16,7 +16,7 @@ from parity.measures.tables import in_order
 from parity.rung import DIAG, PHYSICAL
 from parity.rungs import quantities
 from parity.rungs.comparison import Comparison, Rows, Statistic
-from parity.rungs.lateness import TOL_S
+from parity.rungs.lateness import LATENESS_TOL_S
 
 BIN = "bin {bin} of lap {round}"
 
@@ -55,7 +55,7 @@ COMPARISONS = (
             "because the real clock has jitter.",
         needs="agg_round.clock agg_round.cohort dispatch.delay_ns", rows=advances,
         by=(
-            Statistic(partial(ks, slack=TOL_S), "advance_s", 0.2, aligned=True),
+            Statistic(partial(ks, slack=LATENESS_TOL_S), "advance_s", 0.2, aligned=True),
             Statistic(mean, "advance_s", 0.15, "mean advance", relative=True, aligned=True),
         ),
     ),

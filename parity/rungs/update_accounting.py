@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 import polars as pl
 
-from parity.derived.ledger import Ledger, ledger_of
+from parity.derived.ledger import AssignmentLedger, ledger_of
 from parity.derived.rounds import wrong_cohorts, wrong_stragglers
 from parity.derived.schedule import is_scheduled
 from parity.evidence import Pair, Run, Window
@@ -48,7 +48,7 @@ def check_accounting(run: Run) -> CheckResult:
     return CheckResult(run.rounds.height + ledger.rows.height, faults, note)
 
 
-def _ends(ledger: Ledger) -> Iterator[str]:
+def _ends(ledger: AssignmentLedger) -> Iterator[str]:
     endings = pl.format("{} in cycle {}", "ending", "cycle")
     wrong = ledger.rows.filter((pl.col("ends") > 1) | (pl.col("accepts") > 1)).select(
         "id", "trainer", "ends", "accepts"
@@ -68,7 +68,7 @@ def _ends(ledger: Ledger) -> Iterator[str]:
             yield f"id {key} of `{client}` was accepted {accepts} times"
 
 
-def _uncounted_updates(ledger: Ledger, *, in_order: bool) -> Iterator[str]:
+def _uncounted_updates(ledger: AssignmentLedger, *, in_order: bool) -> Iterator[str]:
     """Yield updates that were counted but not accepted, or accepted but not counted.
 
     in_order: whether updates count in the order of their arrival. A scheduler counts its own.
@@ -89,7 +89,7 @@ def _uncounted_updates(ledger: Ledger, *, in_order: bool) -> Iterator[str]:
             yield f"id {key} of `{client}` was accepted and is in no cycle"
 
 
-def _overdue(run: Run, ledger: Ledger) -> Iterator[str]:
+def _overdue(run: Run, ledger: AssignmentLedger) -> Iterator[str]:
     """Yield open assignments that a later update overtook (exact tier)."""
     frontier = run.rounds["stamp_ns"].max()
     if run.condition.tier != "exact" or not isinstance(frontier, int):

@@ -7,7 +7,7 @@ from parity.derived.endings import ending_of, why_incomplete
 from parity.evidence import Pair, Window
 from parity.rung import INV, PHYSICAL, Finding, failed, not_applicable, passed, rung, skipped
 
-TOL = 0.2
+RUN_TIME_TOL = 0.2
 SLACK_S = 1.0
 """In the exact tier time decides nothing, so the jitter of a short run isn't held against it."""
 
@@ -57,6 +57,8 @@ def run_time(pair: Pair, window: Window) -> Finding:
     text = f"{window.cycles} {pair.word}s take {real:.2f} s for real and {sim:.2f} s simulated"
     if pair.is_forecast:
         text += f", an error of {100 * (sim / real - 1):+.1f} %"
-    if effect < TOL or (pair.exact and abs(real - sim) <= SLACK_S):
-        return passed(text, effect=effect, tol=TOL, n=window.cycles)
-    return replace(failed(text, effect=effect, tol=TOL, n=window.cycles), may_be_slow=real > sim)
+    if effect < RUN_TIME_TOL or (pair.exact and abs(real - sim) <= SLACK_S):
+        return passed(text, effect=effect, tol=RUN_TIME_TOL, n=window.cycles)
+    return replace(
+        failed(text, effect=effect, tol=RUN_TIME_TOL, n=window.cycles), may_be_slow=real > sim
+    )

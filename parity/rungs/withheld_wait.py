@@ -6,7 +6,7 @@ from parity.derived.presence import without_traces
 from parity.evidence import Pair, Run, Window
 from parity.measures.statistics import mean
 from parity.rung import DIST, PHYSICAL, Finding, measured, not_applicable, rung
-from parity.rungs.lateness import TOL_S
+from parity.rungs.lateness import LATENESS_TOL_S
 
 MOST_S = 10.0
 
@@ -30,7 +30,7 @@ def withheld_wait(pair: Pair, window: Window) -> Finding:
 
     Tolerance: a mean difference of 10 s of trace time, and at least 0.25 s.
     """
-    tolerance = max(TOL_S, MOST_S / pair.condition.availability.time_scale)
+    tolerance = max(LATENESS_TOL_S, MOST_S / pair.condition.availability.time_scale)
     waits = {run.side: _waits(run) for run in pair.runs}
     empty = [side for side, frame in waits.items() if not frame.height]
     if empty:

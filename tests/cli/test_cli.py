@@ -12,7 +12,7 @@ from typer.main import get_command
 
 from flame.cli.entry import GROUPS, app
 from flame.cli.screens import batch
-from flame.launch.folder.clean import Trace
+from flame.launch.folder.clean import RunProcesses
 from flame.launch.preflight import findings
 from flame.launch.run import RunJob
 from flame.store.rundir import RunDir, RunName
@@ -183,7 +183,7 @@ def test_a_pair_is_run_compared_and_scored(flame: Any, tmp_path: Path) -> None:
 def test_clean_ends_leftover_processes_and_the_run_starts(
     flame: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    stray, ended = Trace(Path("runs/old"), None, (123456,)), list[Any]()
+    stray, ended = RunProcesses(Path("runs/old"), None, (123456,)), list[Any]()
     monkeypatch.setattr(findings, "traces", lambda runs: [] if ended else [stray])
     monkeypatch.setattr(findings, "clean", ended.append)
     assert flame("run", "small", "--dry-run").exit_code == 2

@@ -10,7 +10,7 @@ from flame.config.condition import Condition
 from flame.config.stops import StopRules
 from flame.core.progress import Progress
 from flame.launch.results import progress as module
-from flame.launch.results.progress import State, columns, span
+from flame.launch.results.progress import ProgressState, columns, span
 from flame.system.warning import Notice
 from flame.telemetry.records import AggEval
 
@@ -219,7 +219,7 @@ class Ascii(StringIO):
 
 def test_a_terminal_without_unicode_gets_ascii_symbols() -> None:
     ui = Live(CYCLES, Console(file=Ascii(), force_terminal=True, width=100))
-    ui.state = State("run", "sim", at=Progress(cycle=5))
+    ui.state = ProgressState("run", "sim", at=Progress(cycle=5))
     assert ui._text().plain.startswith("  ######------ cycle 5/10")
 
 
@@ -232,16 +232,16 @@ def test_a_pipe_gets_plain_lines() -> None:
 
 
 def test_the_remaining_time_follows_the_nearest_stop_rule() -> None:
-    state = State(now_ns=30 * SECOND, wall_s=6.0, at=Progress(cycle=2, model_version=1))
+    state = ProgressState(now_ns=30 * SECOND, wall_s=6.0, at=Progress(cycle=2, model_version=1))
     assert state.left_s(StopRules(cycles=4)) == 6.0
     assert state.left_s(StopRules(cycles=4, rounds=10)) == 6.0
     assert state.left_s(StopRules(runtime_s=40)) == pytest.approx(2.0)
     assert state.left_s(StopRules(accepts=5)) is None
-    assert State().left_s(CYCLES) is None
+    assert ProgressState().left_s(CYCLES) is None
 
 
 def test_absent_is_a_dash() -> None:
-    said = columns(State(world="sim"), StopRules(rounds=3))
+    said = columns(ProgressState(world="sim"), StopRules(rounds=3))
     assert said[:4] == ["cycle 0", "commit 0/3", "accuracy -", "loss -"]
 
 

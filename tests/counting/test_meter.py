@@ -6,7 +6,7 @@ from torch import nn
 from torch.nn.attention import SDPBackend, sdpa_kernel
 from torch.nn.functional import scaled_dot_product_attention
 
-from flame.counting.hollow import Hollow
+from flame.counting.hollow import MetaDeviceMode
 from flame.counting.meter import WorkMeter, unfused
 from flame.tasks.pytorch.weights import is_hollow
 
@@ -127,7 +127,7 @@ def test_a_hollow_model_counts_as_a_real_one():
         return meter.take(), is_hollow(layer.linear1.weight.grad)
 
     real, _ = count()
-    with Hollow(real_bytes=0).entered():
+    with MetaDeviceMode(real_bytes=0).entered():
         hollow, was_skipped = count()
     assert was_skipped
     assert hollow.flops == real.flops

@@ -5,7 +5,7 @@ from pathlib import Path
 from matplotlib.figure import Figure
 
 from flame.figures.arms import ArmSet
-from flame.figures.book import Book
+from flame.figures.book import FigureSet
 from flame.figures.scene import Picture, Style
 from flame.figures.spec import Figs
 
@@ -15,7 +15,7 @@ def drawn(file: Path, name: str, style: Style | None = None) -> Picture:
     figs = Figs(file)
     style = style or Style()
     cast = ArmSet(figs, figs.folder / figs.head.runs, {}, blind=style.blind)
-    return Book(figs, cast, style, figs.folder / figs.head.runs).draw(name)
+    return FigureSet(figs, cast, style, figs.folder / figs.head.runs).draw(name)
 
 
 def words(figure: Figure) -> set[str]:

@@ -7,8 +7,8 @@ import pytest
 
 import flame
 from flame.analysis.paired import SpeedUp
-from flame.analysis.paper_table import Measure, Table
-from flame.analysis.seeds import Median, medians
+from flame.analysis.paper_table import NumberColumn, Table
+from flame.analysis.seeds import MedianCost, medians
 from flame.config.experiments import load
 from flame.errors import ConfigError
 from flame.figures.canvas import Sheet
@@ -54,22 +54,22 @@ def missed_by_one(results):
     ("costs", "spent", "expected"),
     [
         ([1, 2, 4], [], None),
-        ([1, 2, None], [9], Median(2, 1, False)),
-        ([1, 2, None], [2], Median(2, 1, False)),
-        ([1, 2, None], [1.5], Median(2, 1, True)),
-        ([1, 2, 4, None], [3.5], Median(3, 1, True)),
+        ([1, 2, None], [9], MedianCost(2, 1, False)),
+        ([1, 2, None], [2], MedianCost(2, 1, False)),
+        ([1, 2, None], [1.5], MedianCost(2, 1, True)),
+        ([1, 2, 4, None], [3.5], MedianCost(3, 1, True)),
         ([1, None], [9], None),
         ([1, 2, None], [], None),  # it has reached the target, but not recorded the cost
     ],
 )
 def test_a_minority_of_misses_leaves_a_median(costs, spent, expected):
     found = medians([costs, [5, 6, 10]], [spent, []])
-    assert found == ([expected, Median(6, 0, False)] if expected else [])
+    assert found == ([expected, MedianCost(6, 0, False)] if expected else [])
 
 
 def test_a_bar_says_how_many_missed_and_if_it_is_a_bound():
     axes = Sheet().panel()
-    draw_bars(axes, [Bar("one", [1.0, 2.0, None], SPARE[0], median=Median(2, 1, True))], 1.0)
+    draw_bars(axes, [Bar("one", [1.0, 2.0, None], SPARE[0], median=MedianCost(2, 1, True))], 1.0)
     assert [text.get_text() for text in axes.texts] == ["≤ 2\n1 missed"]
     assert dots(axes) == [[1, 2]]
 
@@ -140,7 +140,7 @@ def test_one_missed_seed_gives_medians_in_the_figure_and_the_table(figs, results
 
 def test_a_column_of_medians_marks_bounds_and_keeps_the_comparisons_of_whole_rows():
     values = [[1.0, 2.0, 9.0], [3.0, 4.0, None], [3.0, 4.0, None], [1.0, None, None], [1.0] * 3]
-    measure = Measure(
+    measure = NumberColumn(
         "t",
         "time",
         values,

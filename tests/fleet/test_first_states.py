@@ -12,7 +12,7 @@ from flame.core.time import seconds
 from flame.fleet import availability
 from flame.fleet.availability import HORIZON, first_states, unfolding_traces
 from flame.fleet.phones import phone
-from flame.roles.candidates.belief import Belief
+from flame.roles.candidates.belief import KnownAvailability
 from flame.tensors.draws import MANY
 
 GENERATED = ["syn_10", "syn_50", "phone_2st", "phone_3st_50", "phone_3st_75"]
@@ -39,7 +39,9 @@ def test_a_belief_is_the_same_with_and_without_them(given, clients, notice_s):
     assert first is not None
 
     def believed(first):
-        belief = Belief("notified", unfolding_traces(condition), seconds(notice_s), first)
+        belief = KnownAvailability(
+            "notified", unfolding_traces(condition), seconds(notice_s), first
+        )
         seen = [belief.begin(condition.nodes, later=[condition.nodes[3]])]
         for time_s in (0, 1, 30, 599, 600, 601, 4000):
             stamp = seconds(notice_s + time_s / given["time_scale"])

@@ -13,7 +13,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from flame.config import Condition
-from flame.config.fleet.draws import Mixture, Piece, uniform
+from flame.config.fleet.draws import Mixture, MixtureComponent, uniform
 from flame.config.layers import merge
 from flame.core.time import in_seconds, seconds
 from flame.fleet.workloads import profiles
@@ -91,7 +91,7 @@ def test_devices_belong_to_the_condition_and_not_to_the_seed() -> None:
 
 @pytest.mark.slow
 def test_a_mixture_has_its_mean_and_a_length_biased_draw_is_longer() -> None:
-    law = Mixture((Piece(0.3, 5.0, 0.5), Piece(0.7, 50.0, 0.8)))
+    law = Mixture((MixtureComponent(0.3, 5.0, 0.5), MixtureComponent(0.7, 50.0, 0.8)))
     values = [law.at(uniform("test", number)) for number in range(20_000)]
     assert mean(values) == pytest.approx(law.mean, rel=0.03)
     assert law.covering().mean == pytest.approx(

@@ -11,7 +11,7 @@ import transformers
 import flame
 from flame.config.fleet.hardware import read_group, read_hardware, shipped_names, write_device
 from flame.counting.benchmark import counts_of, forward_pass, training_step
-from flame.counting.hollow import Hollow
+from flame.counting.hollow import MetaDeviceMode
 from flame.hardware.counts import AMOUNTS, Counts
 from flame.hardware.device import DeviceModel
 from flame.hardware.fitting import USUAL, TimedStep, fit_device, off_when_left_out
@@ -115,7 +115,7 @@ def test_each_number_of_a_shipped_device_has_a_source(name):
 @cache
 def resnet_18(batch, step=training_step):
     sizes = {"depths": [2] * 4, "hidden_sizes": [64, 128, 256, 512], "layer_type": "basic"}
-    hollow = Hollow(real_bytes=0)
+    hollow = MetaDeviceMode(real_bytes=0)
     with hollow.entered():
         model = transformers.ResNetModel(transformers.ResNetConfig(**sizes))
         x, y = torch.zeros(batch, 3, 224, 224), torch.zeros(batch, dtype=torch.int64)

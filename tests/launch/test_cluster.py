@@ -291,7 +291,7 @@ def test_a_run_moves_in_parts_and_only_a_trusted_checkpoint_is_signed(
     monkeypatch.setattr(transfer, "PART_BYTES", 1000)
     parts = [*transfer.parts_of(here)]
     monkeypatch.setattr(signature, "_key", lambda: bytes(32))
-    arrival = transfer.Copy(tmp_path / "there")
+    arrival = transfer.ReceivedRun(tmp_path / "there")
     for part in parts:
         assert sum(len(each.data or b"") for each in part) < 2000
         arrival.add(part)

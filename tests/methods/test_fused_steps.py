@@ -7,7 +7,7 @@ from torch.testing import assert_close
 
 import flame
 from flame.methods.steps.optimizer import Optimizer
-from flame.methods.steps.resident import ResidentSteps
+from flame.methods.steps.resident import TorchLoop
 from flame.methods.steps.torch_steps import BareSgd
 from flame.tasks.device import Device
 from flame.tasks.pytorch.replay.replayed import RecordedPass
@@ -59,7 +59,7 @@ def by_torch(options, layout=LAYOUTS["usual"], dtype=torch.float32):
 def test_gradients_of_any_layout_give_torchs_steps(options, dtype, layout):
     parameters = Parameters(weights(dtype), Device())
     assert parameters.fuse_steps() == (dtype == torch.float32)
-    steps = ResidentSteps(parameters, Optimizer(**options), 0.1, None, {})
+    steps = TorchLoop(parameters, Optimizer(**options), 0.1, None, {})
     found = descend(parameters.tensors, steps.step, LAYOUTS[layout])
     assert_close(found, by_torch(options, LAYOUTS[layout], dtype))
 

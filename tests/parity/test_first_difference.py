@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from flame.roles import inbox
 from parity.derived import released as rows
-from parity.derived.released import ReleasedUpdates, Row, StepEffect, View
+from parity.derived.released import ReleasedRow, ReleasedUpdates, StepEffect, View
 from parity.explainer.first_difference import parting
 
 EXACT = View(False, True, frozenset({"accepted"}))
@@ -28,7 +28,7 @@ def sequence(steps: list[tuple[Any, str, list[str]]]) -> ReleasedUpdates:
     done: list[StepEffect] = []
     found = ReleasedUpdates(effects=lambda: done)
     for number, (key, content, effects) in enumerate(steps):
-        found.rows.append(Row(key, content, 0, number, number))
+        found.rows.append(ReleasedRow(key, content, 0, number, number))
         done += [StepEffect(number, 0, {"kind": effect, "id": number}) for effect in effects]
         found.last = number
     return found

@@ -53,7 +53,7 @@ def test_a_crash_before_the_first_round_is_the_only_reason(tmp_path, monkeypatch
     def refuse(watch):
         watch._ask("CRASH", "the worker has refused")
 
-    monkeypatch.setattr("flame.real.processes.watch.Watch._check_callees", refuse)
+    monkeypatch.setattr("flame.real.processes.watch.RunMonitor._check_callees", refuse)
     condition = flame.Condition(baseline="fedavg", stop={"rounds": 1})
     pair = flame.pair(condition, runs=tmp_path, workers=1, wait=False)
     _, reason = pair.explain().splitlines()

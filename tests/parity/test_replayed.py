@@ -3,7 +3,7 @@
 import pytest
 
 import flame
-from flame.runtime.replay.results import Results
+from flame.runtime.replay.results import RecordedResults
 from flame.store.rundir import RunDir, RunPair
 from parity.reports.diff import main as diff
 from tests.parity.edits import Edit, cycle_is
@@ -23,13 +23,13 @@ def unstored(tmp_path):
 
 @pytest.fixture
 def computed(monkeypatch):
-    requests, compute = [], Results.instead_of_stored
+    requests, compute = [], RecordedResults.instead_of_stored
 
     def noting(self, request, *more):
         requests.append(request)
         return compute(self, request, *more)
 
-    monkeypatch.setattr(Results, "instead_of_stored", noting)
+    monkeypatch.setattr(RecordedResults, "instead_of_stored", noting)
     return requests
 
 

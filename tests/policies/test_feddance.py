@@ -12,7 +12,7 @@ from flame.core.compute import Work
 from flame.core.progress import Progress
 from flame.errors import ConfigError
 from flame.policies.select import FedDance, SelectView
-from flame.policies.select.feddance import MIN_GAIN, State, accuracy_gain, utility
+from flame.policies.select.feddance import MIN_GAIN, FedDanceState, accuracy_gain, utility
 from flame.runtime.compute.learner import Learner
 from flame.runtime.compute.learner_setup import open_learner
 from flame.vectors import vector
@@ -63,7 +63,7 @@ def choose(
         stamp=30,
         stays=lambda node, start, end: start == 30 or node not in away,
     )
-    return FedDance().choose(view, want, State(2, (0, 10, 20)))[0]
+    return FedDance().choose(view, want, FedDanceState(2, (0, 10, 20)))[0]
 
 
 def test_loss_progress_and_availability_count() -> None:

@@ -21,9 +21,9 @@ from flame.policies.select import AsyncOort, FedBuff, Oort, Random
 from flame.policies.select.draw import draw_places
 from flame.policies.select.oort import (
     How,
+    OortState,
     PreferredDuration,
     Rated,
-    State,
     bounds_of,
     preferred_duration,
 )
@@ -638,7 +638,7 @@ def test_the_state_is_plain_values() -> None:
     )
     (score,) = state.scores
     expected = Score(score.trainer, "exploit", score.score, 1.0, sqrt(0.1 * log(5)), 1.0)
-    assert state == State(
+    assert state == OortState(
         Pacer(30.0, 5, ((score.trainer, 1),), ()), PreferredDuration(2, 30.0, 3.0), (expected,)
     )
 

@@ -16,7 +16,7 @@ from flame.errors import ConfigError
 from flame.policies.rate import RateView
 from flame.policies.rate import Refl as ReflRate
 from flame.policies.select import Refl, SelectView
-from flame.policies.select.refl import State, next_round
+from flame.policies.select.refl import ReflState, next_round
 
 UNTIL = {"A": 150, "B": 400, "C": 120, "D": 60}
 """When each client leaves for good."""
@@ -34,17 +34,17 @@ def view(
 
 def test_clients_that_leave_after_this_round_are_selected_first() -> None:
     """A and C, then B or D at random."""
-    state = State(1, 0, expected=100.0)
+    state = ReflState(1, 0, expected=100.0)
     seen = Counter(tuple(SURE.choose(view(seed=seed), 3, state)[0]) for seed in range(200))
     assert seen.keys() == {("A", "B", "C"), ("A", "C", "D")}
     assert 70 < seen["A", "B", "C"] < 130
 
 
 def test_the_expected_duration_follows_the_last_rounds() -> None:
-    first = next_round(State(0, 50), 1, 150)
-    assert first == State(1, 150, 100.0)
+    first = next_round(ReflState(0, 50), 1, 150)
+    assert first == ReflState(1, 150, 100.0)
     assert next_round(first, 1, 170) == first
-    assert next_round(first, 2, 350) == State(2, 350, 0.25 * 100 + 0.75 * 200)
+    assert next_round(first, 2, 350) == ReflState(2, 350, 0.25 * 100 + 0.75 * 200)
     assert next_round(first, 3, 550).expected == 0.25 * 100 + 0.75 * 200
 
 
@@ -61,7 +61,7 @@ def test_a_client_rests_for_five_rounds() -> None:
 
 def test_if_too_few_are_left_the_longest_rested_are_selected() -> None:
     """A strict rule would starve a small population."""
-    state = State(4, 0, chosen={"A": 2, "B": 0, "C": 3, "D": 1})
+    state = ReflState(4, 0, chosen={"A": 2, "B": 0, "C": 3, "D": 1})
     assert SURE.choose(view(cycle=4), 2, state)[0] == ["B", "D"]
 
 
@@ -71,14 +71,14 @@ def test_forecasts_have_the_given_accuracy(accuracy: float) -> None:
     """Only A leaves after this round. If it is overlooked, it has the same chance as B."""
     policy, nodes = Refl(accuracy=accuracy), ["A", "B"]
     first = sum(
-        policy.choose(view(seed=seed, nodes=nodes), 1, State(1, 0, 100.0))[0] == ["A"]
+        policy.choose(view(seed=seed, nodes=nodes), 1, ReflState(1, 0, 100.0))[0] == ["A"]
         for seed in range(3000)
     )
     assert first / 3000 == pytest.approx(accuracy + (1 - accuracy) / 2, abs=0.015)
 
 
 def test_those_who_stay_never_crowd_out_one_who_leaves() -> None:
-    nodes, state = ["A", *(f"t{number}" for number in range(100))], State(1, 0, 100.0)
+    nodes, state = ["A", *(f"t{number}" for number in range(100))], ReflState(1, 0, 100.0)
     chosen = [Refl().choose(view(seed=seed, nodes=nodes), 1, state)[0] for seed in range(100)]
     assert 80 < chosen.count(["A"]) < 100
 

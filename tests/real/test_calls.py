@@ -9,9 +9,9 @@ import pytest
 from flame.config import World
 from flame.errors import ConfigError
 from flame.real.processes import calling, persistent
-from flame.real.processes.persistent import STARTS, ServedRun, Worker
+from flame.real.processes.persistent import STARTS, PersistentWorker, ServedRun
 from flame.real.processes.worker_list import WorkerList, read_member
-from flame.real.transport.calls import Answer, Call, Dismissal, Member
+from flame.real.transport.calls import CallAnswer, Dismissal, ListedWorker, WorkerCall
 from flame.real.transport.link import Raw
 from flame.real.transport.seal import KEY, KEY_BYTES, write_key
 
@@ -29,8 +29,8 @@ class Desk:
     """A worker whose runs are only noted, and a launcher's side of the calls."""
 
     def __init__(self, member=None):
-        self.member, self.jobs, self.said = member or Member.new("a", None), [], []
-        self.worker, self.packets = Worker(self.member, self.start, self.said.append), []
+        self.member, self.jobs, self.said = member or ListedWorker.new("a", None), [], []
+        self.worker, self.packets = PersistentWorker(self.member, self.start, self.said.append), []
 
     def start(self, call, key, starts):
         job = SimpleNamespace(call=call, key=key, starts=starts, called=inf, outcome=None)
@@ -40,7 +40,7 @@ class Desk:
         return job
 
     def call(self, session, run, member=None, **more):
-        call = Call(session, len(self.packets) + 1, run, "w0", **more)
+        call = WorkerCall(session, len(self.packets) + 1, run, "w0", **more)
         self.packets.append(Raw(*(member or self.member).pack(call), 0))
         return self.worker.take(self.packets[-1])
 
@@ -80,7 +80,7 @@ def test_each_run_and_each_resume_has_a_key_that_is_in_no_packet():
 
 
 def test_a_call_with_another_key_is_refused_and_named_once():
-    desk, other = Desk(), Member.new("a", None)
+    desk, other = Desk(), ListedWorker.new("a", None)
     challenge = desk.call("one", FIRST).challenge
     assert [desk.call("one", FIRST, other, challenge=challenge) for _ in range(2)] == [None, None]
     assert (desk.jobs, len(desk.said)) == ([], 1)
@@ -128,16 +128,16 @@ def test_a_process_that_keeps_dying_is_given_up():
 def test_a_launcher_heeds_only_new_answers_of_its_session(tmp_path, monkeypatch):
     member = read_member(WorkerList(BROKER).add("a"), None)
     monkeypatch.setattr(calling, "_earlier_slots", lambda run: {})
-    caller = calling.Caller(tmp_path, World(broker=BROKER, workers=0, remote=1), ["w0"])
+    caller = calling.Inviter(tmp_path, World(broker=BROKER, workers=0, remote=1), ["w0"])
     called = caller._called["w0"]
-    answer = Answer(called.call.session, 5, "process", "", "serving", "", "host", "code")
+    answer = CallAnswer(called.call.session, 5, "process", "", "serving", "", "host", "code")
     refusal = replace(answer, state="refused")
     for sent in (
         member.pack(answer),
         member.pack(replace(refusal, number=4)),
         member.pack(replace(refusal, number=6, session="of an earlier run")),
         member.pack(replace(refusal, number=6, process="started twice")),
-        Member.new("a", None).pack(replace(refusal, number=6)),
+        ListedWorker.new("a", None).pack(replace(refusal, number=6)),
     ):
         if found := calling._answer_in(Raw(*sent, 0), member, called.call.session):
             caller._take(called, found)
@@ -156,7 +156,7 @@ def test_a_new_worker_takes_the_place_of_a_removed_one(state):
 
 
 def test_a_resumed_run_calls_the_workers_that_it_had():
-    members = [Member.new(name, None) for name in "abc"]
+    members = [ListedWorker.new(name, None) for name in "abc"]
     dealt = calling._deal(["w0", "w1", "w2", "w3"], members, {"w0": "gone", "w1": "a"})
     assert {slot: member.name for slot, member in dealt.items()} == {
         "w0": "b",

@@ -12,7 +12,7 @@ from flame.data.texts import corpus
 from flame.errors import ConfigError
 from flame.folders import data_folder
 from flame.real.processes import probing
-from flame.real.processes.probing import Answer, Question, compare_hosts, data_digests, read
+from flame.real.processes.probing import HostQuery, HostReport, compare_hosts, data_digests, read
 from flame.real.transport.link import Raw
 from flame.real.transport.seal import KEY, KEY_BYTES, write_key
 from flame.tasks.text.data import prepare
@@ -53,7 +53,7 @@ def test_the_answer_of_another_version_can_be_read(monkeypatch: pytest.MonkeyPat
         "devices": ["cpu"],
         "clock": 5,
     }
-    assert read(Answer, orjson.dumps(old | {"weather": "fair"})) == Answer(**old)
+    assert read(HostReport, orjson.dumps(old | {"weather": "fair"})) == HostReport(**old)
 
 
 @pytest.mark.parametrize(
@@ -69,7 +69,7 @@ def test_the_answer_of_another_version_can_be_read(monkeypatch: pytest.MonkeyPat
     ],
 )
 def test_garbage_is_neither_a_question_nor_an_answer(message: bytes) -> None:
-    assert read(Question, message) is read(Answer, message) is None
+    assert read(HostQuery, message) is read(HostReport, message) is None
 
 
 def test_the_text_of_another_host_cannot_change_the_terminal() -> None:

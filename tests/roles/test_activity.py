@@ -17,7 +17,7 @@ from flame.core.time import SECOND
 from flame.core.trace import Trace
 from flame.roles.cycle import Cycle
 from flame.roles.roster import Roster
-from flame.roles.timing.legs import Legs, Trip
+from flame.roles.timing.legs import JobPhases, Trip
 from flame.roles.timing.timetable import Timetable
 
 AWAY = Trace.of([(20, "UN_AVL"), (50, "AVL_TRAIN")])
@@ -65,7 +65,7 @@ def roster_of(rule="continue", traces=None, work=30):
 )
 def test_activity_counts_what_was_done(rule, due, whole, until_55):
     roster = roster_of(rule, {"t0": AWAY})
-    row = roster.dispatch("t0", 0, Progress(), "full", Legs(5, 7))
+    row = roster.dispatch("t0", 0, Progress(), "full", JobPhases(5, 7))
     assert (row.due, roster.times.activity(row), roster.times.activity(row, 55)) == (
         due,
         (*whole, 0),

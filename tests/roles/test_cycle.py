@@ -6,17 +6,17 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from flame.core.progress import Progress
-from flame.roles.cycle import Cycle, Upload
+from flame.roles.cycle import AcceptedUpload, Cycle
 from flame.roles.roster import Assignment
 
 
-def upload(number: int, *delta: float, rate: float = 1.0) -> Upload:
+def upload(number: int, *delta: float, rate: float = 1.0) -> AcceptedUpload:
     row = Assignment(number, f"t{number}", 0, number, 0, 0, 0, 0, 0, "full")
     moved = np.array(delta or (float(number), 0.0))
-    return Upload(row, number, moved, rate, 0, 8, {"delta": moved})
+    return AcceptedUpload(row, number, moved, rate, 0, 8, {"delta": moved})
 
 
-def cycle_of(goal: int, *uploads: Upload, bins: int = 3) -> Cycle:
+def cycle_of(goal: int, *uploads: AcceptedUpload, bins: int = 3) -> Cycle:
     cycle = Cycle(bins)
     cycle.open(goal, 10, None)
     cycle.accepted += uploads

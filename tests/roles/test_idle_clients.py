@@ -21,9 +21,9 @@ from flame.fleet.workloads import Workloads
 from flame.policies.select.best import best
 from flame.policies.select.feddance import FedDance, utility
 from flame.policies.select.view import SelectView, Table
-from flame.roles.candidates.belief import Belief
+from flame.roles.candidates.belief import KnownAvailability
 from flame.roles.candidates.free_nodes import FreeNodes
-from flame.roles.roster import Member, Profile, Roster
+from flame.roles.roster import Profile, Roster, RosterEntry
 from flame.runtime.simulation import Simulation
 from flame.runtime.storage import checkpoint
 from flame.store.rundir import RunDir
@@ -211,7 +211,10 @@ def test_shared_traces_change_the_free_clients_as_separate_ones_do(phones, seed)
     given, random = crowd(80, availability=phones), Random(seed)
     shared, later = traces(given), dict.fromkeys(["t03", "t40"])
     devices = {node: Profile(node, seconds(5)) for node in given.nodes}
-    rosters = [Roster(devices, each, Belief("oracular", each)) for each in (shared, dict(shared))]
+    rosters = [
+        Roster(devices, each, KnownAvailability("oracular", each))
+        for each in (shared, dict(shared))
+    ]
     stamp, rows = 0, dict[str, int]()
     for roster in rosters:
         roster.begin(given.nodes, later)
@@ -253,7 +256,7 @@ def test_free_clients_survive_a_pickle_and_give_their_columns():
 @pytest.mark.parametrize("seed", range(8))
 def test_feddance_skips_only_clients_that_cant_win(seed):
     random, nodes = Random(seed), Names(60)
-    members = {node: Member(Profile(node, 1)) for node in nodes}
+    members = {node: RosterEntry(Profile(node, 1)) for node in nodes}
     members["t07"].count, members["t07"].loss = 1, (loss := random.choice([-1.0, 0.0, 2.0]))
     here = {node: random.random() < seed / 7 for node in nodes}
     view = SelectView(nodes, Progress(), seed, 0, members, stays=lambda node, *_: here[node])

@@ -12,7 +12,7 @@ from flame.core.population import Names
 from flame.core.profile import Profile
 from flame.core.progress import Progress
 from flame.core.trace import Trace
-from flame.roles.roster import FreeNodes, Legs, Roster
+from flame.roles.roster import FreeNodes, JobPhases, Roster
 from tests.stage import fingerprint
 
 NODES = Names(6)
@@ -44,15 +44,15 @@ def test_an_assignment_has_its_due_and_progress() -> None:
 @pytest.mark.parametrize(
     ("stamp", "legs", "due"),
     [
-        (50, Legs(0, 0), 60),
-        (50, Legs(5, 80), 145),  # it leaves at 65, and is away when it arrives
-        (50, Legs(45, 7), 207),  # it is done at 105, leaves at 200
-        (89, Legs(0, 500), 599),  # it leaves in its last instant
-        (90, Legs(0, 500), 700),
+        (50, JobPhases(0, 0), 60),
+        (50, JobPhases(5, 80), 145),  # it leaves at 65, and is away when it arrives
+        (50, JobPhases(45, 7), 207),  # it is done at 105, leaves at 200
+        (89, JobPhases(0, 500), 599),  # it leaves in its last instant
+        (90, JobPhases(0, 500), 700),
     ],
 )
 def test_a_client_must_be_available_when_it_sends_its_update(
-    stamp: int, legs: Legs, due: int
+    stamp: int, legs: JobPhases, due: int
 ) -> None:
     """It is away from 100 to 200, and works for 10."""
     roster = roster_of("t0", traces={"t0": Trace.of([(100, "UN_AVL"), (200, "AVL_TRAIN")])})
@@ -65,8 +65,8 @@ def test_a_client_must_be_available_when_it_sends_its_update(
 
 def test_an_update_sent_before_its_client_leaves_for_good_arrives() -> None:
     roster = roster_of("t0", traces={"t0": Trace.of([(100, "UN_AVL")])})
-    assert roster.times.due("t0", 80, Legs(5, 50)) == 145
-    assert roster.times.due("t0", 95, Legs(0, 0)) is None
+    assert roster.times.due("t0", 80, JobPhases(5, 50)) == 145
+    assert roster.times.due("t0", 95, JobPhases(0, 0)) is None
 
 
 def test_held_is_the_last_version_that_was_sent() -> None:

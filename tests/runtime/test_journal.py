@@ -14,7 +14,7 @@ from flame.core.effects import Emit, Send
 from flame.core.events import Received, Started, StopAsked
 from flame.core.messages import Assign, Payload
 from flame.core.tensor import Tensor
-from flame.runtime.storage.blobs import Blobs, Pack
+from flame.runtime.storage.blobs import Blobs, PackWriter
 from flame.runtime.storage.journal import SCHEMA, Header, Journal, dump, read
 from flame.store.replays import CorruptFile, CorruptJournal
 from flame.vectors import Layout, tensor
@@ -37,7 +37,7 @@ HEADER = Header(
 )
 
 
-def write_journal(folder: Path, pack: Pack | None = None, *, buffered: bool = True) -> Path:
+def write_journal(folder: Path, pack: PackWriter | None = None, *, buffered: bool = True) -> Path:
     """Write a journal with three steps, and return its path."""
     path = folder / "journal" / "sim-1.jsonl"
     journal = Journal(path, HEADER, pack, buffered=buffered)
@@ -174,16 +174,16 @@ class TestBlobs:
             Tensor("bfloat16", (1,), b"\n\n"),
         )
         for name, some in (("a", values[:3]), ("b", values[2:])):
-            pack = Pack(tmp_path / f"{name}.pack")
+            pack = PackWriter(tmp_path / f"{name}.pack")
             for value in some:
                 assert pack.put(value) == value.digest
         assert [Blobs(tmp_path).get(value.digest) for value in values] == list(values)
 
     def test_it_is_written_once(self, tmp_path: Path) -> None:
         path = tmp_path / "a.pack"
-        Pack(path).put(THETA)
+        PackWriter(path).put(THETA)
         before = path.read_bytes()
-        pack = Pack(path)
+        pack = PackWriter(path)
         assert pack.put(THETA) == pack.put(THETA) == THETA.digest
         assert path.read_bytes() == before
 
@@ -192,19 +192,19 @@ class TestBlobs:
         self, tmp_path: Path, cut: int
     ) -> None:
         path, other = tmp_path / "a.pack", tensor(np.arange(9.0))
-        pack = Pack(path)
+        pack = PackWriter(path)
         pack.put(other)
         pack.put(THETA)
         os.truncate(path, path.stat().st_size - cut)
         assert Blobs(tmp_path).get(other.digest) == other
         with pytest.raises(CorruptFile, match=f"{THETA.digest} is missing"):
             Blobs(tmp_path).get(THETA.digest)
-        Pack(path).put(THETA)
+        PackWriter(path).put(THETA)
         assert Blobs(tmp_path).get(THETA.digest) == THETA
 
     def test_any_changed_byte_is_found(self, tmp_path: Path) -> None:
         path = tmp_path / "a.pack"
-        Pack(path).put(THETA)
+        PackWriter(path).put(THETA)
         content = path.read_bytes()
         for place in range(len(content)):
             changed = bytes([content[place] ^ 1])

@@ -22,7 +22,7 @@ from flame.config.fingerprint import run_fp
 from flame.core.compute import Work
 from flame.launch.folder.asking import request_stop
 from flame.launch.preflight.estimates.duration import runs_at_once
-from flame.launch.preflight.estimates.measure import LearnerFacts, Machine
+from flame.launch.preflight.estimates.measure import LearnerFacts, MachineResources
 from flame.launch.preflight.plan import RunPlan
 from flame.launch.run import RunJob
 from flame.runtime.compute import pool, pool_process, sizing
@@ -149,7 +149,7 @@ def test_runs_go_side_by_side_where_that_is_faster(
     plan = plan_of([wide(seed=n, stop={"rounds": commits}) for n in range(seeds)], tmp_path, world)
     measured = LearnerFacts(unit_s=unit_s, samples=dict.fromkeys(plan.conditions[0].nodes, 8))
     assert (
-        runs_at_once(plan, dict.fromkeys(plan.baselines, measured), Machine(2, 1 << 40, 1))
+        runs_at_once(plan, dict.fromkeys(plan.baselines, measured), MachineResources(2, 1 << 40, 1))
         == expected
     )
 
@@ -158,7 +158,7 @@ def test_runs_that_a_gate_can_make_long_go_side_by_side(tmp_path):
     for cap, expected in ((1, 1), (200, 2)):
         rules = [{"type": "variance", "threshold": 0.3}, {"type": "cap", "max": cap}]
         seeds = [flame.Condition(seed=n, commit=rules, stop={"rounds": 20}) for n in range(6)]
-        plan, machine = plan_of(seeds, tmp_path, AUTO), Machine(2, 1 << 40, 1)
+        plan, machine = plan_of(seeds, tmp_path, AUTO), MachineResources(2, 1 << 40, 1)
         measured = LearnerFacts(unit_s=1e-4, samples=dict.fromkeys(seeds[0].nodes, 8))
         assert runs_at_once(plan, dict.fromkeys(plan.baselines, measured), machine) == expected
 
@@ -167,7 +167,7 @@ def test_runs_whose_pool_cannot_fork_go_side_by_side(tmp_path):
     plan = plan_of(
         [wide(seed=n, stop={"rounds": 100}) for n in range(6)], tmp_path, flame.World(pool="auto")
     )
-    samples, machine = dict.fromkeys(plan.conditions[0].nodes, 8), Machine(2, 1 << 40, 1)
+    samples, machine = dict.fromkeys(plan.conditions[0].nodes, 8), MachineResources(2, 1 << 40, 1)
     for forks, expected in ((True, 1), (False, 2)):
         measured = LearnerFacts(unit_s=0.1, samples=samples, forks=forks, opening_s=10)
         assert runs_at_once(plan, dict.fromkeys(plan.baselines, measured), machine) == expected

@@ -14,9 +14,9 @@ from flame.runtime.compute import executors
 from flame.runtime.compute.learner import Learner
 from flame.runtime.compute.learner_setup import open_learner
 from flame.runtime.compute.stacked import Stacked, run_together, why_alone
-from flame.runtime.replay.results import Results
+from flame.runtime.replay.results import RecordedResults
 from flame.store.rundir import RunDir
-from flame.tasks.pytorch.descents import Descents
+from flame.tasks.pytorch.descents import StackedSgd
 from flame.tasks.pytorch.objective import Batches
 from flame.vectors import tensor, vector
 
@@ -107,8 +107,10 @@ def test_a_stack_takes_one_call(monkeypatch: pytest.MonkeyPatch) -> None:
 def test_plain_steps_on_unequal_batches_share_their_passes(method, monkeypatch) -> None:
     """The clients have 3 to 10 samples. Six take two steps or three, and two only one."""
     of, passes = learner({"type": method, "batch_size": 4}, uneven=True), []
-    inner = Descents._pass
-    monkeypatch.setattr(Descents, "_pass", lambda *given: passes.append(given[2]) or inner(*given))
+    inner = StackedSgd._pass
+    monkeypatch.setattr(
+        StackedSgd, "_pass", lambda *given: passes.append(given[2]) or inner(*given)
+    )
     run_together(of, works(of))
     assert [rows.shape for rows in passes] == [(6, 4), (6, 4), (2, 4), (2, 8)]
 
@@ -147,12 +149,12 @@ def skew_stacks(monkeypatch: pytest.MonkeyPatch, share: float) -> None:
         losses, found = inner(self, theta)
         return losses, found * (1 + share)
 
-    def of_descents(*given: Any, inner: Any = Descents._pass) -> Any:
+    def of_descents(*given: Any, inner: Any = StackedSgd._pass) -> Any:
         losses, found = inner(*given)
         return losses, [each * (1 + share) for each in found]
 
     monkeypatch.setattr(Batches, "gradient", gradient)
-    monkeypatch.setattr(Descents, "_pass", of_descents)
+    monkeypatch.setattr(StackedSgd, "_pass", of_descents)
 
 
 def test_more_than_rounding_is_never_allowed(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -181,7 +183,7 @@ def test_stacked_results_are_computed_again_in_a_stack(tmp_path: Path, monkeypat
     skew_stacks(monkeypatch, 1e-5)
     of, world = condition("local_sgd"), flame.World(executor="stacked", allow_rounding=True)
     work = works(own := open_learner(of))[0]
-    again = Results(RunDir(flame.run(of, world, runs=tmp_path).path), of).compute(work)
+    again = RecordedResults(RunDir(flame.run(of, world, runs=tmp_path).path), of).compute(work)
     assert again == run_together(own, [work])[0] != own.run(work)
 
 

@@ -16,7 +16,7 @@ from flame.config.experiments import Resolved, load
 from flame.config.world import World
 from flame.launch.preflight import findings
 from flame.launch.preflight.estimates import measure, memory
-from flame.launch.preflight.estimates.measure import LearnerFacts, Machine
+from flame.launch.preflight.estimates.measure import LearnerFacts, MachineResources
 from flame.launch.preflight.estimates.memory import BOOKS_BYTES, room_for_runs
 from flame.launch.preflight.plan import RunPlan
 from flame.launch.resumption.decision import decide
@@ -171,7 +171,7 @@ def test_the_size_of_a_sweep_is_that_of_its_largest_run(
 
 def test_the_number_of_parallel_runs_follows_from_free_memory(monkeypatch) -> None:
     def room(cores: int, available: int, needed: int) -> int:
-        machine = Machine(cores, available, needed // 2, needed - needed // 2)
+        machine = MachineResources(cores, available, needed // 2, needed - needed // 2)
         return room_for_runs([Condition.model_validate(SMALL)] * 99, machine)
 
     monkeypatch.setattr(memory, "peak_memory", lambda: 0)

@@ -10,7 +10,7 @@ from flame.config.free import freed
 from flame.config.world import World
 from flame.launch.preflight import gpu_lanes
 from flame.launch.preflight.estimates.duration import runs_at_once
-from flame.launch.preflight.estimates.measure import LearnerFacts, Machine
+from flame.launch.preflight.estimates.measure import LearnerFacts, MachineResources
 from flame.launch.preflight.plan import RunPlan
 from flame.launch.resumption.decision import decide
 from flame.launch.run import make_directory
@@ -46,7 +46,7 @@ def test_runs_get_the_gpus_of_one_kind_that_have_room(needed, lanes, monkeypatch
     assert gpu_lanes.gpu_lanes(world, [LearnerFacts(), facts]) == lanes
     assert gpu_lanes.gpu_lanes(world, [LearnerFacts()]) == []
     seeds = [Resolved("it", long.model_copy(update={"seed": n}), {}) for n in range(6)]
-    plan, machine = RunPlan("it", seeds, [world], Path()), Machine(8, 1 << 50, 1)
+    plan, machine = RunPlan("it", seeds, [world], Path()), MachineResources(8, 1 << 50, 1)
     assert runs_at_once(plan, {long.baseline: facts}, machine) == len(lanes)
 
 

@@ -11,7 +11,7 @@ import flame
 from flame.launch.run import resume
 from flame.launch.ui import Ui
 from flame.store.rundir import RunDir
-from flame.user_code.cells import Cells
+from flame.user_code.cells import PickledClasses
 from tests.refusals import assert_refused
 from tests.user_code.conftest import SETTINGS, edit, model_of, result_of
 from tests.waiting import COMMAND_S
@@ -161,7 +161,7 @@ def test_the_locals_around_a_class_are_copied_only_if_it_uses_them():
         def read(self):
             return rate
 
-    cells = Cells.of([Local])
+    cells = PickledClasses.of([Local])
     assert unused.encode() not in cells.pickled
     with cells.unpacked() as copies:
         copy = copies[Local.__qualname__](part={"size": 2})

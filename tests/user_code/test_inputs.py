@@ -261,7 +261,7 @@ def test_a_killed_run_goes_on_only_with_its_inputs(write, monkeypatch, flame):
     whole = go_on(rounds=6, runs="whole")
     monkeypatch.setenv("INTERRUPT", "1")
     with monkeypatch.context() as killed:
-        killed.setattr("flame.user_code.recording.Recorder.end", lambda *_, **__: None)
+        killed.setattr("flame.user_code.recording.InputRecorder.end", lambda *_, **__: None)
         cut = go_on(rounds=6)
     write(0.5)
     refused = flame("resume", str(cut))
@@ -284,7 +284,7 @@ def test_a_run_may_read_its_own_folder_and_an_open_log(write, monkeypatch, is_ki
     with open("out.log", "a") as log, redirect_stdout(log):
         with monkeypatch.context() as killed:
             if is_killed:
-                killed.setattr("flame.user_code.recording.Recorder.end", lambda _: None)
+                killed.setattr("flame.user_code.recording.InputRecorder.end", lambda _: None)
             cut = go_on(rounds=6)
         assert go_on(rounds=6) == cut
         go_on(seed=2)

@@ -13,8 +13,8 @@ from safetensors.torch import load_file
 
 import flame as library
 from flame.store.rundir import RunDir
-from flame.user_code.cell_digests import CellDigest
-from flame.user_code.cells import Cells
+from flame.user_code.cell_digests import ValueDigest
+from flame.user_code.cells import PickledClasses
 from tests.archives import unpack
 from tests.user_code.conftest import model_of
 from tests.waiting import EVENT_S
@@ -61,12 +61,12 @@ from pathlib import Path
 for name in ("flame", "flame.system", "flame.user_code"):
     sys.modules[name] = types.ModuleType(name)
     sys.modules[name].__path__ = [str(Path(sys.argv[1], *name.split(".")))]
-from flame.user_code.recompiled import Missing, Recompiler
+from flame.user_code.recompiled import MissingDefault, Recompiler
 
 class Unpickler(pickle.Unpickler):
     def find_class(self, module, name):
         if name == "_MISSING_TYPE":
-            return Missing
+            return MissingDefault
         return recompiler.replacement(module, name, partial(super().find_class, module, name))
 
     def persistent_load(self, path):
@@ -91,7 +91,7 @@ def script(kernel, text):
 def test_the_loader_compiles_the_stored_source(kernel, project, python):
     if shutil.which(python) is None:
         pytest.skip(f"`{python}` isn't installed")
-    cells = Cells.of([script(kernel, PLAIN).Own])
+    cells = PickledClasses.of([script(kernel, PLAIN).Own])
     Path("pickled").write_bytes(cells.pickled)
     Path("texts").write_bytes(cloudpickle.dumps(cells.texts))
     shutil.copytree(Path(cloudpickle.__file__).parent, "libraries/cloudpickle")
@@ -123,20 +123,20 @@ def test_the_loader_compiles_the_stored_source(kernel, project, python):
 )
 def test_a_class_is_known_by_its_syntax_tree(kernel, monkeypatch, old, new, is_same):
     monkeypatch.delattr("flame.user_code.cell_digests.parts_of_code")  # no bytecode may count
-    before = CellDigest(script(kernel, PLAIN).Own).digest
-    assert (CellDigest(script(kernel, PLAIN.replace(old, new)).Own).digest == before) == is_same
+    before = ValueDigest(script(kernel, PLAIN).Own).digest
+    assert (ValueDigest(script(kernel, PLAIN.replace(old, new)).Own).digest == before) == is_same
 
 
 def test_a_script_that_is_edited_meanwhile_keeps_the_text_that_it_runs(kernel, monkeypatch):
     own = script(kernel, PLAIN).Own
     monkeypatch.setattr("flame.system.first_import.SCRIPT", PLAIN.encode())
     Path("script.py").write_text(PLAIN.replace("x * 10", "x * 12").replace("(3)", "(7)"))
-    assert [*Cells.of([own]).texts.values()] == [PLAIN]
+    assert [*PickledClasses.of([own]).texts.values()] == [PLAIN]
 
 
 def test_a_wrapper_of_torch_is_compiled_from_todays_torch(kernel, monkeypatch):
     text = "from torch import *\nclass Own:\n @no_grad()\n def f(_): return is_grad_enabled()"
-    cells = Cells.of([script(kernel, text).Own])
+    cells = PickledClasses.of([script(kernel, text).Own])
     monkeypatch.setattr("flame.user_code.cells.PYTHON", "3.99")
     assert cells.load()[0][0]().f() is False
 

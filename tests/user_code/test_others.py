@@ -12,7 +12,7 @@ import flame as library
 from flame.launch.run import resume
 from flame.store.rundir import RunDir, RunDirError
 from flame.user_code import stored
-from flame.user_code.cell_digests import CellDigest
+from flame.user_code.cell_digests import ValueDigest
 from tests.launch.interrupted import cut_short
 from tests.user_code.conftest import SETTINGS, forget_modules, model_of
 
@@ -146,7 +146,7 @@ def test_classes_in_a_function_of_a_module_run_for_real(made_in_a_function):
 def test_an_attribute_of_a_function_in_a_cell_counts(kernel):
     execute = kernel()
     main = execute("def rate(): return rate.value\nclass Mine:\n    def lr(self): return rate()")
-    digests = {CellDigest(execute(f"rate.value = {value}").Mine).digest for value in (1, 2)}
+    digests = {ValueDigest(execute(f"rate.value = {value}").Mine).digest for value in (1, 2)}
     assert (len(digests), main.rate()) == (2, 2)
 
 

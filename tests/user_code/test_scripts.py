@@ -75,7 +75,7 @@ def make(answer):
 """
     )
     with pytest.raises(ValueError, match=r"both called `make\.<locals>\.Always`"):
-        code.Cells.of([main.make(1), main.make(2)])
+        code.PickledClasses.of([main.make(1), main.make(2)])
 
 
 def test_an_error_shows_the_line_of_the_script(project):

@@ -23,7 +23,7 @@ from flame.store.for_others import LEFT_OUT
 from flame.store.rundir import RunDir
 from flame.store.winners import Winner, Winners
 from flame.user_code import stored
-from flame.user_code.cells import Cells
+from flame.user_code.cells import PickledClasses
 from flame.user_code.data_values import data_in
 from flame.user_code.secrets import Secrets, is_named_as_secret
 from flame.user_code.source_keys import without_keys
@@ -274,7 +274,7 @@ def make(rows, view, whole):
 WHOLE = torch.arange(400.0)
 Held = make([f"Zqx{at:04}" for at in range(30)], WHOLE[7:9], WHOLE)
 """)
-    cells = Cells.of([main.Held])
+    cells = PickledClasses.of([main.Held])
     assert b"Zqx0007" not in cells.pickled
     assert np.float32(399).tobytes() not in cells.pickled
     rows, also, view, whole = cells.load()[0][0].weigh(None)
@@ -298,7 +298,7 @@ class Held(flame.Policy):
     def weigh(self):
         return PARTS
 """)
-    first, *_, last = (cells := Cells.of([main.Held])).load()[0][0].weigh(None)
+    first, *_, last = (cells := PickledClasses.of([main.Held])).load()[0][0].weigh(None)
     assert len(cells.pickled) < 20_000
     assert first.dataset is last.dataset
     assert sum(file.stat().st_size for file in Path("data/arrays").iterdir()) < 100_000

@@ -27,7 +27,7 @@ from flame.cli.screens.forecast import calibrate_testbed, show
 from flame.launch.pair import compare
 from flame.store.rundir import RunDir
 from flame.testbed.forecast import DRAWS, forecast, timing_of
-from flame.testbed.report import Row, plot
+from flame.testbed.report import ForecastRow, plot
 
 MISS = 0.08
 """A forecast that is further off should have had a note."""
@@ -42,7 +42,7 @@ def check_twin(run: RunDir) -> str:
     return file.read_text()
 
 
-def summary(rows: Sequence[Row], runs: Sequence[RunDir], *, twins: bool) -> str:
+def summary(rows: Sequence[ForecastRow], runs: Sequence[RunDir], *, twins: bool) -> str:
     tau = kendalltau(
         *zip(*((r.real_s.median, r.forecast.time_s.median) for r in rows), strict=True)
     )
@@ -108,7 +108,7 @@ def errors_of_checkout(
     }
 
 
-def measure(name: str, asked: argparse.Namespace, out: Console) -> list[Row]:
+def measure(name: str, asked: argparse.Namespace, out: Console) -> list[ForecastRow]:
     folder, (calibration, others) = asked.folder.resolve() / name, runs_of(name)
     wanted = {
         folder / title / str(repeat): run
@@ -120,7 +120,7 @@ def measure(name: str, asked: argparse.Namespace, out: Console) -> list[Row]:
     measured = [runs[folder / title / "0"] for title in calibration]
     calibrate_testbed(measured, file, out, [*calibration])
     rows = [
-        Row(
+        ForecastRow(
             title,
             forecast(condition, file_for(title, file), draws=asked.draws),
             [

@@ -144,9 +144,9 @@ def plot(
     seeds: Seeds = None,
 ) -> None:
     """Draw score and loss of finished runs, seeds as mean and band."""
-    from flame.cli.screens.results import Selection, show_plot
+    from flame.cli.screens.results import RunFilter, show_plot
 
-    selection = Selection(labelled or [], runs, run_set, where or [], best, seeds).with_experiment()
+    selection = RunFilter(labelled or [], runs, run_set, where or [], best, seeds).with_experiment()
     show_plot(selection, experiments, x, target, out, published or [], _names(metrics))
 
 
@@ -209,9 +209,9 @@ def table(
     ] = None,
 ) -> None:
     """Print mean and standard deviation over seeds, and the costs of reaching a target."""
-    from flame.cli.screens.results import Selection, show_table
+    from flame.cli.screens.results import RunFilter, show_table
 
-    selection = Selection(paths or [], runs, run_set, where or [], best, seeds).with_experiment()
+    selection = RunFilter(paths or [], runs, run_set, where or [], best, seeds).with_experiment()
     show_table(
         selection,
         _names(metrics),

@@ -48,7 +48,7 @@ SPARE_IN_ROUNDS = ("wall", "commits", "seed", "score")
 
 
 @dataclass(slots=True)
-class Outcome:
+class BatchOutcome:
     """How one run ended.
 
     run: None if it failed before it could write a verdict; `broke` then has the error.
@@ -97,13 +97,13 @@ class Outcome:
 
 
 @dataclass(slots=True)
-class Pair:
+class BatchPair:
     """The runs of one condition, and their comparison.
 
     why: why they weren't compared.
     """
 
-    ends: list[Outcome]
+    ends: list[BatchOutcome]
     report: "Report | None" = None
     why: str = ""
 
@@ -115,7 +115,7 @@ class Pair:
         )
 
 
-def show_ending(pairs: list[Pair], planned: int, flags: MakingFlags, out: Console) -> bool:
+def show_ending(pairs: list[BatchPair], planned: int, flags: MakingFlags, out: Console) -> bool:
     """Print the table, and run the hooks. Returns whether all of so many runs went well."""
     err, after, going_on = consoles.err(), flags.after, flags.going_on
     if pairs:
@@ -165,11 +165,11 @@ def make_pairs(plan: RunPlan, flags: MakingFlags, out: Console) -> bool:
     """Run each condition in both worlds, and compare the runs. Returns whether all went well."""
     assert plan.sim is not None
     assert plan.real is not None
-    pairs, are_many = list[Pair](), len(plan.conditions) > 1
+    pairs, are_many = list[BatchPair](), len(plan.conditions) > 1
     options = {"lenient": flags.lenient, "require": flags.require}
     for condition in plan.conditions:
         runner = _ShownRunner(plan, consoles.err(), flags.printed)
-        pairs.append(pair := Pair(runner.ends))
+        pairs.append(pair := BatchPair(runner.ends))
         try:
             sim, real = run_both(condition, plan.sim, plan.real, runner)
             if "parity" in flags.after:
@@ -198,7 +198,7 @@ class _ShownRunner(Runner):
     def __init__(self, plan: RunPlan, err: Console, printed: Printed) -> None:
         super().__init__(plan.runs, plan.run_set)
         self._err, self._plan, self._printed = err, plan, printed
-        self.ends: list[Outcome] = []
+        self.ends: list[BatchOutcome] = []
 
     @property
     def is_interrupted(self) -> bool:
@@ -210,13 +210,13 @@ class _ShownRunner(Runner):
     def run(self, condition: Condition, world: World) -> Run:
         plan = self._plan
         job = RunJob(condition, world, plan.run_set, plan.runs, plan.resume, plan.rerun_outdated)
-        return self._show(Outcome(condition, world), job.make)
+        return self._show(BatchOutcome(condition, world), job.make)
 
     def twin(self, real: Run, world: World) -> Run:
-        end = Outcome(self.ends[-1].condition, world, is_twin=True)
+        end = BatchOutcome(self.ends[-1].condition, world, is_twin=True)
         return self._show(end, partial(twin, real.path, world))
 
-    def _show(self, end: Outcome, start: Callable[..., Run]) -> Run:
+    def _show(self, end: BatchOutcome, start: Callable[..., Run]) -> Run:
         if self.is_interrupted:
             raise _Interrupted
         self.ends.append(end)
@@ -259,7 +259,7 @@ def _show_extents(reports: Sequence["Report"], out: Console) -> None:
             print_lines(out, Text(f"{_label(report.pair.condition)}: ") + line)
 
 
-def closing_table(pairs: list[Pair], console: Console) -> Table:
+def closing_table(pairs: list[BatchPair], console: Console) -> Table:
     """Return a table with one row per run."""
     ends = [end for pair in pairs for end in pair.ends]
     rows = []
@@ -290,7 +290,7 @@ def closing_table(pairs: list[Pair], console: Console) -> Table:
     return table(console, titles, cells, spare, NUMBERS, folded=folded, shown=shown)
 
 
-def _cells(end: Outcome) -> dict[str, Text | str]:
+def _cells(end: BatchOutcome) -> dict[str, Text | str]:
     cells: dict[str, Text | str] = {
         "baseline": end.condition.name,
         "seed": str(end.condition.seed),
@@ -311,7 +311,7 @@ def _cells(end: Outcome) -> dict[str, Text | str]:
     }
 
 
-def _joules(end: Outcome) -> float | None:
+def _joules(end: BatchOutcome) -> float | None:
     is_modelled = end.condition.hardware or end.condition.system_model
     if end.run is None or not (is_modelled and end.well):
         return None
@@ -331,7 +331,7 @@ def _score(value: float | None) -> str:
     return "-" if value is None else f"{value:.3f}"
 
 
-def _scoreboard(pair: Pair) -> Text:
+def _scoreboard(pair: BatchPair) -> Text:
     """The result in words, such as `equal, bit for bit`."""
     if pair.report is None:
         return Text(pair.why.partition("\n")[0], "bold red")

@@ -54,7 +54,7 @@ WrittenArm = tuple[Arm, RunSet, str]
 
 
 @dataclass(frozen=True, slots=True)
-class Missing:
+class MissingSeeds:
     """The seeds of a baseline that have no finished run.
 
     is_needed: whether the figures can't be drawn without them.
@@ -141,7 +141,7 @@ def _find_missing(
     registry: Experiments,
     runs: Path,
     flags: MakingFlags,
-) -> list[Missing]:
+) -> list[MissingSeeds]:
     found, stored = [], [_stored(*each, registry, runs) for each in arms]
     if flags.yes or flags.rerun_outdated:  # else figures need no data
         _judge_all([*chain(*stored)], runs, flags)
@@ -156,7 +156,7 @@ def _find_missing(
             is_needed = arm.seeds is not None or not by_seed or bool(outdated)
             # Beside its own runs, those of a sweep count only once the run-set has asked for them.
             seeds = tuple(seed for seed in wanted if seed in seeds or seed in swept)
-            found.append(Missing(run_set.name, baseline, arm.world, seeds, is_needed))
+            found.append(MissingSeeds(run_set.name, baseline, arm.world, seeds, is_needed))
     return found
 
 
@@ -201,7 +201,7 @@ def _stored(
 
 def _winners(
     arms: Sequence[WrittenArm],
-    missing: Sequence[Missing],
+    missing: Sequence[MissingSeeds],
     registry: Experiments,
     runs: Path,
     flags: MakingFlags,
@@ -226,7 +226,7 @@ def _winners(
 
 
 def _plans(
-    missing: Sequence[Missing], registry: Experiments, runs: Path, tuned: Tuned
+    missing: Sequence[MissingSeeds], registry: Experiments, runs: Path, tuned: Tuned
 ) -> list[RunPlan]:
     """Return a plan for each group of baselines that lack the same seeds."""
     # Several arms may name one baseline.

@@ -14,7 +14,7 @@ from flame.analysis.settings import describe, differing, settings_of
 from flame.cli.consoles import BAD, REFUSED, WELL, confirm, table, wrapped
 from flame.config.stops import STOPPED_EARLY
 from flame.config.wording.words import is_in_rounds
-from flame.launch.folder.clean import Trace, trace
+from flame.launch.folder.clean import RunProcesses, trace
 from flame.launch.folder.listing import (
     format_bytes,
     last_score,
@@ -175,7 +175,7 @@ def _style(verdict: str) -> Text:
     )
 
 
-def _alive(alive: Trace) -> str:
+def _alive(alive: RunProcesses) -> str:
     if alive.going and alive.launcher is None:
         return f"  {alive.where}"
     if alive.going:

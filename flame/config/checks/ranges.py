@@ -19,7 +19,7 @@ ANY_NUMBERS = {"ranges": "unchecked"}
 """Validation context for the condition of a stored run."""
 
 
-class Range(NamedTuple):
+class AllowedRange(NamedTuple):
     """settings: patterns, each of which also stands for a setting that ends with it."""
 
     settings: str
@@ -28,17 +28,19 @@ class Range(NamedTuple):
 
 
 WHOLE = (
-    Range("seed stop.* batch_size eval.rows every max max_bins max_rejects", 1, 2**63),
-    Range("*epochs probes candidates passes per_client r width tokens", 1, 10**6),
-    Range("*", 1, 10**9),
+    AllowedRange("seed stop.* batch_size eval.rows every max max_bins max_rejects", 1, 2**63),
+    AllowedRange("*epochs probes candidates passes per_client r width tokens", 1, 10**6),
+    AllowedRange("*", 1, 10**9),
 )
 REAL = (
-    Range("runtime_s wall_s cpu_s window_s", 1e-9, 1e15),  # they are only compared with the clock
-    Range("*_s seconds delays.values low high joins.* leaves.*", 1e-9, 1e9),
-    Range("*_mbit time_scale factor", SMALLEST_FACTOR, 1e15),
-    Range("backward jvp", 1e-38, 1e6),
-    Range("lognormal.* spread q", 1e-38, 100),
-    Range("*", 1e-38, 1e38),  # float32 has these
+    AllowedRange(
+        "runtime_s wall_s cpu_s window_s", 1e-9, 1e15
+    ),  # they are only compared with the clock
+    AllowedRange("*_s seconds delays.values low high joins.* leaves.*", 1e-9, 1e9),
+    AllowedRange("*_mbit time_scale factor", SMALLEST_FACTOR, 1e15),
+    AllowedRange("backward jvp", 1e-38, 1e6),
+    AllowedRange("lognormal.* spread q", 1e-38, 100),
+    AllowedRange("*", 1e-38, 1e38),  # float32 has these
 )
 
 
@@ -59,7 +61,7 @@ def range_misfit(condition: BaseModel) -> Misfit | None:
 
 
 @lru_cache(maxsize=4096)
-def range_of(setting: str, *, is_whole: bool) -> Range:
+def range_of(setting: str, *, is_whole: bool) -> AllowedRange:
     """Return the range of a setting such as `method.lr`."""
     return next(
         row

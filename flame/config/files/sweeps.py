@@ -30,7 +30,7 @@ Point = Mapping[str, Any]
 
 
 @dataclass(frozen=True, slots=True)
-class Sweep:
+class SweepSpec:
     """One sweep.
 
     only, seeds: None for all of the experiment.
@@ -79,7 +79,7 @@ def limit_runs(where: str, runs: int) -> None:
         raise ConfigError(what, "split it, or use fewer seeds")
 
 
-def sweep(name: str, block: Mapping[str, Any]) -> Sweep:
+def sweep(name: str, block: Mapping[str, Any]) -> SweepSpec:
     """Parse a block of the section. Raises ConfigError."""
     where = f"sweeps.{name}"
     run_set = block.get("run_set")
@@ -95,7 +95,7 @@ def sweep(name: str, block: Mapping[str, Any]) -> Sweep:
         if "grid" in block
         else [_list(block["list"], f"{where}.list")]
     )
-    return Sweep(
+    return SweepSpec(
         name,
         str(block.get("about", "")),
         run_set,

@@ -43,7 +43,7 @@ def lognormal(mean: float, sd: float, quantile: float) -> float:
     return exp(mean + sd * NORMAL.inv_cdf(quantile))
 
 
-class Piece(NamedTuple):
+class MixtureComponent(NamedTuple):
     """One lognormal of a mixture. median: in seconds; sd: of the logarithm."""
 
     share: float
@@ -60,7 +60,7 @@ class Piece(NamedTuple):
 class Mixture:
     """A mixture of lognormals. Their shares add up to 1."""
 
-    pieces: tuple[Piece, ...]
+    pieces: tuple[MixtureComponent, ...]
 
     @property
     def mean(self) -> float:
@@ -80,7 +80,7 @@ class Mixture:
         """Return the distribution of an interval that covers a fixed instant."""
         return Mixture(
             tuple(
-                Piece(
+                MixtureComponent(
                     piece.share * piece.mean / self.mean, piece.median * exp(piece.sd**2), piece.sd
                 )
                 for piece in self.pieces
@@ -88,5 +88,5 @@ class Mixture:
         )
 
 
-def _within(piece: Piece, left: float) -> float:
+def _within(piece: MixtureComponent, left: float) -> float:
     return lognormal(log(piece.median), piece.sd, min(max(left / piece.share, EDGE), 1 - EDGE))

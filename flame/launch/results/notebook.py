@@ -13,7 +13,7 @@ from flame.analysis.learning_run import LearningRun
 from flame.config.condition import Condition
 from flame.config.stops import STOPPED_EARLY
 from flame.errors import TelemetryError
-from flame.launch.results.progress import Applies, State, Stateful, columns, span
+from flame.launch.results.progress import Applies, ProgressState, Stateful, columns, span
 from flame.launch.ui import Ui
 from flame.store.files.final_scores import last_evaluation
 from flame.store.rundir import GOOD, RunDir
@@ -63,7 +63,7 @@ class NotebookProgress(Stateful):
         self._verdict = self._summary = ""
 
     def started(self, name: str, world: str) -> None:
-        self.state = State(name, world, score_name=self.score_name)
+        self.state = ProgressState(name, world, score_name=self.score_name)
         self._output.runs += 1
         self._show()
 

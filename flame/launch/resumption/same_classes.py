@@ -19,10 +19,10 @@ from flame.errors import TelemetryError
 from flame.store.origin import Origin, origin_of
 from flame.store.rundir import RunDir, named_like_runs
 from flame.store.user_values import other_readable_values
-from flame.system.one_call import one_call, taken_once
+from flame.system.one_call import memoized, one_call
 from flame.user_code.annotated_modules import reannotated
 from flame.user_code.cell_digests import names_a_copy
-from flame.user_code.cells import PYTHON, Cells
+from flame.user_code.cells import PYTHON, PickledClasses
 from flame.user_code.code import EARLIER_SOURCES, Code, copied_source, module_of, module_source
 from flame.user_code.project_paths import script_folder
 from flame.user_code.stored import digests_in, is_trusted, made_with
@@ -39,12 +39,12 @@ def note_earlier_sources(condition: Condition, runs: Path) -> None:
     def note() -> None:
         others = [*_with_edited_modules(runs, code)]
         if code.cells is not None:
-            others += taken_once((_made_otherwise, runs), lambda: [*_made_otherwise(runs)])
+            others += memoized((_made_otherwise, runs), lambda: [*_made_otherwise(runs)])
         for run in others:
             for its, todays in same_sources(run, code).items():
                 EARLIER_SOURCES[todays].add(its)
 
-    taken_once((note_earlier_sources, runs, *code.sources.values()), note)
+    memoized((note_earlier_sources, runs, *code.sources.values()), note)
 
 
 def same_sources(run: RunDir, code: Code, *, may_move: bool = True) -> dict[str, str]:
@@ -101,7 +101,7 @@ def _is_made_otherwise(run: RunDir) -> bool:
 
 
 def _source(stored: Code, where: str, seed: int, folder: Path) -> str | None:
-    def load(cells: Cells) -> dict[str, type]:
+    def load(cells: PickledClasses) -> dict[str, type]:
         with suppress(Exception):  # then they count as other classes
             return {f"{each.__module__}:{each.__qualname__}": each for each in cells.load()[0]}
         return {}
@@ -109,6 +109,6 @@ def _source(stored: Code, where: str, seed: int, folder: Path) -> str | None:
     cells = stored.cells
     assert cells is not None
     with CODE_LOCK, suppress(Exception):
-        kind = taken_once((_source, cells.digest), lambda: load(cells))[where]
+        kind = memoized((_source, cells.digest), lambda: load(cells))[where]
         return copied_source(kind, stored.modules, seed, folder)
     return None

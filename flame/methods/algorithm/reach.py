@@ -28,7 +28,7 @@ identity is compared; the most values of an array that are read.
 """
 
 
-class Reach:
+class HiddenState:
     """What a user's class adds to `Algorithm`.
 
     methods: its functions, by name. names: the attributes and globals that these mention.
@@ -71,7 +71,7 @@ class Reach:
             yield f"the global `{name}`", space.get(name)
 
 
-reach_of = lru_cache(maxsize=4)(Reach)
+reach_of = lru_cache(maxsize=4)(HiddenState)
 
 
 def _names_in(code: CodeType) -> Iterator[str]:

@@ -35,7 +35,7 @@ MIN_GAIN = 1e-6
 """Minimum of A, so that a client that doesn't improve can still be selected."""
 
 
-class State(NamedTuple):
+class FedDanceState(NamedTuple):
     """cycle: of the last selection. rounds: stamps of the first selection in each of the last 50
     rounds.
     scores: of the last selection.
@@ -52,8 +52,10 @@ class FedDance(Policy):
     wants_accuracy: ClassVar[bool] = True
     type: Literal["feddance"] = "feddance"
 
-    def choose(self, view: SelectView, want: int, state: State | None) -> tuple[list[str], State]:
-        cycle, rounds, _ = state or State()
+    def choose(
+        self, view: SelectView, want: int, state: FedDanceState | None
+    ) -> tuple[list[str], FedDanceState]:
+        cycle, rounds, _ = state or FedDanceState()
         if view.progress.cycle > cycle:
             rounds = (*rounds, view.stamp)[-ROUNDS:]
         table = view.table()
@@ -94,9 +96,11 @@ class FedDance(Policy):
                 scores[node] = score(node)
                 unbeaten += scores[node] >= highest
         chosen = best(scores, want, view)
-        return [score.trainer for score in chosen], State(view.progress.cycle, rounds, chosen)
+        return [score.trainer for score in chosen], FedDanceState(
+            view.progress.cycle, rounds, chosen
+        )
 
-    def scores(self, state: State) -> list[Score]:
+    def scores(self, state: FedDanceState) -> list[Score]:
         return list(state.scores)
 
 

@@ -13,7 +13,7 @@ from typing import Any
 
 from flame.core.messages import SERVER
 from flame.real.control import Founded
-from flame.real.processes.hosting import Spec
+from flame.real.processes.hosting import ProcessSpec
 from flame.real.processes.mains import server_main, worker_main
 from flame.real.transport.seal import write_key
 from flame.real.transport.session import incarnation_of
@@ -68,10 +68,10 @@ def _has_group(pipe: PipeEnd, wait_s: float) -> bool:
         return False
 
 
-class Fleet:
+class ProcessGroup:
     """The server and the workers of one run."""
 
-    def __init__(self, spec: Spec) -> None:
+    def __init__(self, spec: ProcessSpec) -> None:
         self._context = fork_server()
         self._spec = spec
         # Without fork, the process does all its imports before it can report.
@@ -137,7 +137,7 @@ class Fleet:
         return write_key(worker, self._spec.keys[worker])
 
     @property
-    def spec(self) -> Spec:
+    def spec(self) -> ProcessSpec:
         return self._spec
 
     @property

@@ -23,9 +23,16 @@ from time import monotonic
 from flame.errors import ConfigError
 from flame.launch.folder.signals import on_signals
 from flame.real.processes.joining import Host, NotInvited, hand_in, join
-from flame.real.processes.reaching import Line, parse_broker
+from flame.real.processes.reaching import BrokerConnection, parse_broker
 from flame.real.processes.worker_list import read_member
-from flame.real.transport.calls import Answer, Call, Dismissal, Member, State, topics_of
+from flame.real.transport.calls import (
+    CallAnswer,
+    Dismissal,
+    ListedWorker,
+    State,
+    WorkerCall,
+    topics_of,
+)
 from flame.real.transport.link import Raw
 from flame.real.transport.seal import KEY, Unsealed
 from flame.runtime.compute.executors import without_main
@@ -54,7 +61,7 @@ class ServedRun:
 class OfferedRun:
     """The process of one run. starts: counts it and those before it in the same session."""
 
-    def __init__(self, host: Host, call: Call, key: bytes, starts: int) -> None:
+    def __init__(self, host: Host, call: WorkerCall, key: bytes, starts: int) -> None:
         self.call, self.called, self.starts = call, monotonic(), starts
         self.sends_records = call.wants_records
         self.outcome: ServedRun | None = None
@@ -95,7 +102,7 @@ class OfferedRun:
         self._pipe.close()
 
 
-def _main(host: Host, call: Call, key: bytes, pipe: PipeEnd) -> None:
+def _main(host: Host, call: WorkerCall, key: bytes, pipe: PipeEnd) -> None:
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # until it has joined; the worker ends it
     fork_by_default()
     Thread(target=_end_with_worker, daemon=True).start()
@@ -121,13 +128,13 @@ def _end_with_worker() -> None:
         os._exit(1)
 
 
-class Worker:
+class PersistentWorker:
     """Decides what to do about each packet. start: creates a `OfferedRun`."""
 
     def __init__(
         self,
-        member: Member,
-        start: Callable[[Call, bytes, int], OfferedRun],
+        member: ListedWorker,
+        start: Callable[[WorkerCall, bytes, int], OfferedRun],
         say: Callable[[str], None],
     ) -> None:
         self._member, self._start, self._say = member, start, say
@@ -138,12 +145,12 @@ class Worker:
     def _draw_challenge(self) -> None:
         self._challenge, self._drawn = token_hex(16), monotonic()
 
-    def take(self, mail: Raw) -> Answer | None:
+    def take(self, mail: Raw) -> CallAnswer | None:
         """Return the answer to a call. Raises ConfigError if the worker is dismissed."""
         member = self._member
         try:
-            if mail.topic == member.topic(Call):
-                return self._answer(member.unpack(Call, mail.payload))
+            if mail.topic == member.topic(WorkerCall):
+                return self._answer(member.unpack(WorkerCall, mail.payload))
             member.unpack(Dismissal, mail.payload)
         except ValueError as error:
             if isinstance(error, Unsealed) and mail.payload and not self._has_warned:
@@ -158,7 +165,7 @@ class Worker:
             f"`flame workers add {member.name}` on the launcher's host makes a new one",
         )
 
-    def _answer(self, call: Call) -> Answer:
+    def _answer(self, call: WorkerCall) -> CallAnswer:
         if monotonic() - self._drawn > CHALLENGE_S:
             self._draw_challenge()
         found = self._state_for(call)
@@ -168,9 +175,9 @@ class Worker:
             self._join(call)
             found = ServedRun("serving")
         own = (self._process, self._challenge, found.state, found.about)
-        return Answer(call.session, call.number, *own, socket.gethostname(), code_digest())
+        return CallAnswer(call.session, call.number, *own, socket.gethostname(), code_digest())
 
-    def _state_for(self, call: Call) -> ServedRun:
+    def _state_for(self, call: WorkerCall) -> ServedRun:
         job = self.job
         if job is None:
             return ServedRun("idle")
@@ -190,7 +197,7 @@ class Worker:
             )
         return job.outcome
 
-    def _join(self, call: Call) -> None:
+    def _join(self, call: WorkerCall) -> None:
         self._draw_challenge()
         before, starts = self.job, 1
         if before is not None:
@@ -214,10 +221,12 @@ def stay(host: Host, say: Callable[[str], None]) -> None:
             "use the whole command that `flame workers add` prints, or add `--run` for a key that"
             " `flame run` has printed",
         ) from None
-    worker = Worker(member, lambda call, key, starts: OfferedRun(host, call, key, starts), say)
-    filters, signals = [member.topic(Call), member.topic(Dismissal)], list[str]()
+    worker = PersistentWorker(
+        member, lambda call, key, starts: OfferedRun(host, call, key, starts), say
+    )
+    filters, signals = [member.topic(WorkerCall), member.topic(Dismissal)], list[str]()
     with (
-        Line(broker, topics_of(host.user), filters, host.wait_s) as line,
+        BrokerConnection(broker, topics_of(host.user), filters, host.wait_s) as line,
         on_signals(signals.append),
     ):
         say(f"`{member.name}` waits for runs at {host.broker}; press Ctrl-C to stop")

@@ -14,7 +14,7 @@ from pydantic import TypeAdapter
 
 from flame.errors import ConfigError, unknown
 from flame.folders import state_folder
-from flame.real.transport.calls import LASTING_KEY_BYTES, NAME, Member
+from flame.real.transport.calls import LASTING_KEY_BYTES, NAME, ListedWorker
 from flame.real.transport.seal import read_key, write_key
 from flame.system.durable import write_durably
 
@@ -27,7 +27,7 @@ class WorkerList:
     def __init__(self, broker: str, user: str | None = None) -> None:
         self.user, self.title = user, f"{user}@{broker}" if user else broker
 
-    def members(self) -> list[Member]:
+    def members(self) -> list[ListedWorker]:
         return [member for member in self._read() if member is not None]
 
     def add(self, name: str) -> str:
@@ -36,7 +36,7 @@ class WorkerList:
         places = self._read()
         member = next((known for known in places if known and known.name == name), None)
         if member is None:
-            member = Member.new(name, self.user)
+            member = ListedWorker.new(name, self.user)
             if None in places:
                 places[places.index(None)] = member
             else:
@@ -44,7 +44,7 @@ class WorkerList:
             self._write(places)
         return write_key(member.name, member.key)
 
-    def remove(self, names: Sequence[str]) -> list[Member]:
+    def remove(self, names: Sequence[str]) -> list[ListedWorker]:
         """Withdraw the keys of these workers, and return them."""
         known = {member.name: member for member in self.members()}
         for name in names:
@@ -66,7 +66,7 @@ class WorkerList:
         except RuntimeError:  # the user has no home
             return None
 
-    def _read(self) -> list[Member | None]:
+    def _read(self) -> list[ListedWorker | None]:
         path = self._path()
         if path is None or not os.path.exists(path):
             return []
@@ -80,7 +80,7 @@ class WorkerList:
                 "restore the file, or delete it and add the workers again",
             ) from None
 
-    def _write(self, places: Sequence[Member | None]) -> None:
+    def _write(self, places: Sequence[ListedWorker | None]) -> None:
         texts = [write_key(member.name, member.key) if member else None for member in places]
         try:
             if (path := self._path()) is None:
@@ -107,9 +107,9 @@ def check_name(name: str) -> None:
         )
 
 
-def read_member(text: str, user: str | None) -> Member:
+def read_member(text: str, user: str | None) -> ListedWorker:
     """Return the worker with this name and key. Raises ValueError."""
     name, key = read_key(text, LASTING_KEY_BYTES)
     if not NAME.fullmatch(name):
         raise ValueError("the name before the colon isn't one of a worker")
-    return Member(name, key, user)
+    return ListedWorker(name, key, user)

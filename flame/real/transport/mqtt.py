@@ -47,7 +47,7 @@ from flame.real.transport.chunks import ChunkError, MessageId, Reassembly
 from flame.real.transport.envelope import Envelope, EnvelopeError
 from flame.real.transport.gauge import Arriving
 from flame.real.transport.link import (
-    Link,
+    BrokerLink,
     Mail,
     MqttLink,
     Raw,
@@ -186,11 +186,11 @@ class MqttTransport:
     keys: Mapping[str, bytes]
     mailbox_put: Callable[[Mail], None]
     limits: Limits
-    link_of: Callable[[Wiring], Link] = MqttLink
+    link_of: Callable[[Wiring], BrokerLink] = MqttLink
     hears: bool = False
     access: Access = ANONYMOUS
     _topics: Topics = field(init=False)
-    _link: Link = field(init=False)
+    _link: BrokerLink = field(init=False)
     _sender: bytes = field(init=False)
     _sequence: int = 0
     _hosts: dict[str, str] = field(init=False)

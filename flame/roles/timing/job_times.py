@@ -7,7 +7,7 @@ from flame.config.fleet.offline import OfflineWork, ready_to_send, upload_cut_at
 from flame.core.profile import Profile
 from flame.core.spans import Span, cut_at, ns_by_phase, while_online, with_pauses
 from flame.core.trace import ALWAYS, AnyTrace
-from flame.roles.timing.legs import NO_LEGS, Activity, Legs, elapsed
+from flame.roles.timing.legs import NO_LEGS, BusyTime, JobPhases, elapsed
 
 
 class SentJob(Protocol):
@@ -16,7 +16,7 @@ class SentJob(Protocol):
     node: str
     stamp: int
     due: int
-    legs: Legs
+    legs: JobPhases
     spans: list[Span] | None
 
     @property
@@ -45,7 +45,7 @@ class JobTimes:
         self._devices, self._traces, self._leaves = devices, traces, leaves
         self._offline, self._cuts_uploads = offline, cuts_uploads
 
-    def due(self, node: str, stamp: int, legs: Legs = NO_LEGS) -> int | None:
+    def due(self, node: str, stamp: int, legs: JobPhases = NO_LEGS) -> int | None:
         """Return when the update to an assignment sent at `stamp` arrives; None if it never does.
 
         That is the way down, the work, the wait until the client is available, and the way up.
@@ -56,7 +56,7 @@ class JobTimes:
         ready = self.ready(node, stamp + legs.down, self._devices[node].delay_ns + legs.extra)
         return None if ready is None else ready + legs.up
 
-    def _upload_cut_at(self, node: str, stamp: int, legs: Legs) -> int | None:
+    def _upload_cut_at(self, node: str, stamp: int, legs: JobPhases) -> int | None:
         """Return when a client leaves during an upload that has begun on time; else None."""
         if not self._cuts_uploads or node not in self._traces:
             return None
@@ -92,14 +92,14 @@ class JobTimes:
         """Return when a row would be due if its client were never away."""
         return row.stamp + row.legs.down + self.work_ns(row) + row.legs.up
 
-    def activity(self, row: SentJob, until: int | None = None) -> Activity:
+    def activity(self, row: SentJob, until: int | None = None) -> BusyTime:
         """Return how long a row's client receives, computes and sends.
 
         until: the stamp at which the row is cancelled; None if it isn't.
         """
         spans = self.spans(row)
         ns = ns_by_phase(spans if until is None else cut_at(spans, until))
-        return Activity(ns["receiving"], ns["computing"], ns["sending"], ns["waiting"])
+        return BusyTime(ns["receiving"], ns["computing"], ns["sending"], ns["waiting"])
 
     def share_done(self, row: SentJob, until: int | None = None) -> float:
         """Return how much of its work a row's client does; above 1 if it must repeat some."""

@@ -1,9 +1,9 @@
 """The server's link, which all transfers share (docs/devices.md#the-servers-link).
 
 True fair sharing would move the due of an update whenever another transfer starts, and a due is a
-promise. So an `Outlook` says which rates fair sharing will allow, and each transfer then books its
-rate, as far as earlier ones have left it (`Bookings`). A wrong outlook makes the shares unfair,
-but never exceeds the link.
+promise. So an `LinkLookahead` says which rates fair sharing will allow, and each transfer then
+books its rate, as far as earlier ones have left it (`Bookings`). A wrong outlook makes the shares
+unfair, but never exceeds the link.
 
 A client's trace limits a transfer to the mean rate that it would have alone. Where the rate changes
 tenfold, each part has its own mean. A cancelled assignment keeps its booking until the other
@@ -22,7 +22,7 @@ from flame.core.time import in_seconds, seconds
 from flame.roles.timing.bookings import Bookings, FairRates
 from flame.roles.timing.legs import Trip
 from flame.roles.timing.links import OwnLinks
-from flame.roles.timing.outlook import Outlook, Refill, Transfer, own_rate
+from flame.roles.timing.outlook import LinkLookahead, Refill, Transfer, own_rate
 
 GENERATIONS = 4
 """An outlook ends when it has expected so many assignments for each one that is in flight."""
@@ -77,7 +77,7 @@ class ServerLink:
         if has_others:
             refill = refill._replace(trips=cycle(self._recent))
         rates = {way: bookings.rate for way, bookings in self._bookings.items()}
-        outlook = Outlook(now, rates, self._own, refill)
+        outlook = LinkLookahead(now, rates, self._own, refill)
         for promise in self._promises.values():
             outlook.add_promise(promise.trip, promise.transfers, promise.due)
         for trip in trips:

@@ -30,7 +30,7 @@ from flame.config.plug_in_code import load_with_code, pickle_with_code
 from flame.core.compute import Request, weights_of, with_weights
 from flame.core.tensor import Tensor
 from flame.errors import ConfigError
-from flame.runtime.compute.executors import Finished, Scheduled, Ticket, attempt
+from flame.runtime.compute.executors import Finished, Ticket, TimedTicket, attempt
 from flame.runtime.compute.learner import Learner
 from flame.runtime.storage.run_files import data_digest, describe_host
 from flame.store.origin import Host
@@ -67,7 +67,7 @@ A host that can't load the task has no description.
 """
 
 
-class Caller(NamedTuple):
+class RayDriver(NamedTuple):
     """The program that sends the tasks: its version of flame, its folder and its command line.
 
     arrays: Ray's reference to the content of each file with data of the user's code.
@@ -119,13 +119,13 @@ def _connect(ray: Any, address: str | None, attempts: int) -> None:
         _connect(ray, address, attempts - 1)
 
 
-def caller(ray: Any, code: Code, arrays: dict[str, Any]) -> Caller:
+def caller(ray: Any, code: Code, arrays: dict[str, Any]) -> RayDriver:
     """Describe this process to the cluster. arrays: those that it has, which this code's join."""
     of_script = (*map(str, code.cells.arrays), *code.cells.data) if code.cells else ()
     for file in map(locate, (*of_script, *(code.values.data if code.values else ()))):
         if str(file) not in arrays:
             arrays[str(file)] = ray.put(np.asarray(mapped(file)))
-    return Caller(code_digest(), os.getcwd(), sys.argv, dict(arrays), named_variables())
+    return RayDriver(code_digest(), os.getcwd(), sys.argv, dict(arrays), named_variables())
 
 
 def inputs_of(learner: Learner) -> str:
@@ -302,7 +302,7 @@ class Ray:
             self._ray.cancel(batch)
 
 
-class _Claim(Scheduled):
+class _Claim(TimedTicket):
     def __init__(self, executor: Ray, task: Request) -> None:
         self._executor, self.task, self.future = executor, task, Future[Finished]()
 
@@ -357,7 +357,7 @@ def _take_variables(variables: dict[str, str]) -> None:
     os.environ.update({name: variables[name] for name in _TAKEN_VARIABLES})
 
 
-def load_sent(origin: Caller, sent: bytes) -> Any:
+def load_sent(origin: RayDriver, sent: bytes) -> Any:
     """Unpickle what `pickle_with_code` made, in the caller's folder if that exists.
 
     Raises ConfigError if flame has another source here, or a library or a value is missing.

@@ -16,7 +16,7 @@ from math import inf
 from threading import Condition, Thread
 
 from flame.core.compute import Evaluate, Request, Work
-from flame.runtime.compute.executors import Finished, Scheduled
+from flame.runtime.compute.executors import Finished, TimedTicket
 from flame.runtime.compute.learner import Learner
 from flame.runtime.compute.pool_process import END_S, Make, PoolProcess, identity
 from flame.runtime.compute.shares import EvaluateShare, Sharing, join_shares
@@ -52,7 +52,7 @@ def _check(new: list[PoolProcess], loaded: str | None, trial: Trial | None) -> N
         )
 
 
-class Claim(Scheduled):
+class Claim(TimedTicket):
     """A task of a pool. home: the process that must run it; None for any."""
 
     def __init__(self, pool: "Pool", task: Request, number: int) -> None:
@@ -81,7 +81,7 @@ class Claim(Scheduled):
         return True
 
 
-class SharedClaim(Scheduled):
+class SharedClaim(TimedTicket):
     """An evaluation that the processes of a pool share. learner: joins the shares."""
 
     def __init__(self, learner: Learner, task: Evaluate, shares: list[Claim]) -> None:

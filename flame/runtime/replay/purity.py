@@ -13,7 +13,7 @@ from flame.core.direction import MACRO
 from flame.core.effects import Compute
 from flame.core.events import ComputeDone
 from flame.runtime.compute.comparing import PURE, first_difference, function_of
-from flame.runtime.replay.results import NotReproduced, Results
+from flame.runtime.replay.results import NotReproduced, RecordedResults
 from flame.runtime.replay.stepping import Stepped
 from flame.runtime.run_device import kind_of_device
 from flame.tasks.device import MPS_VARIES
@@ -53,7 +53,7 @@ def _as_recorded(result: Result, recorded: Result) -> Result:
 class PurityCheck:
     """Follows the steps of a replay."""
 
-    def __init__(self, results: Results, found: Purity) -> None:
+    def __init__(self, results: RecordedResults, found: Purity) -> None:
         self._results = results
         self._open: dict[tuple[str, int], Request] = {}
         self._seen = Counter[str]()

@@ -23,9 +23,16 @@ from flame.roles.client import clients
 from flame.roles.server import ServerRole
 from flame.runtime.assembly import Roles
 from flame.runtime.held_weights import HeldWeights
-from flame.runtime.replay.results import Get, NotReproduced, Recorded, Results, checked, read_event
+from flame.runtime.replay.results import (
+    Get,
+    NotReproduced,
+    Recorded,
+    RecordedResults,
+    checked,
+    read_event,
+)
 from flame.runtime.replay.stepping import Stepped, feed, has_server, open_journal
-from flame.runtime.storage.blobs import Blobs, Pack
+from flame.runtime.storage.blobs import Blobs, PackWriter
 from flame.runtime.storage.spill import Spill
 from flame.store.replays import Divergence
 from flame.tasks.task import Facts
@@ -34,7 +41,7 @@ JOURNAL = f"journal/{SERVER}-1.jsonl"
 """The server's journal. It has only one, since a resume cuts it back and continues it."""
 
 
-def real_steps(results: Results, path: Path, sent_down: "SentDown") -> Iterator[Stepped]:
+def real_steps(results: RecordedResults, path: Path, sent_down: "SentDown") -> Iterator[Stepped]:
     """Replay a journal that has every step. Raises Divergence at the first difference."""
     header, facts, recorded = open_journal(results, path)
     condition, blobs = results.condition, results.blobs
@@ -57,7 +64,7 @@ class Workers:
 
     def __init__(
         self,
-        results: Results,
+        results: RecordedResults,
         facts: Facts,
         computes_all: bool = False,
         keep: Callable[[str, ComputeDone], None] = lambda node, done: None,
@@ -116,7 +123,7 @@ class Workers:
 class SentDown:
     """What workers were sent, which they need if they compute weights from differences."""
 
-    def __init__(self, results: Results) -> None:
+    def __init__(self, results: RecordedResults) -> None:
         self._results = results
 
     def get(self, digest: str) -> Tensor:
@@ -132,7 +139,7 @@ class SentDown:
         folder = Path(mkdtemp(prefix="flame-"))
         weakref.finalize(self, rmtree, folder, ignore_errors=True)
         room = disk_usage(folder).free // 2
-        with closing(Pack(folder / "sent.pack", budget=room)) as pack, suppress(Divergence):
+        with closing(PackWriter(folder / "sent.pack", budget=room)) as pack, suppress(Divergence):
             for step in real_steps(self._results, self._results.run.path / JOURNAL, self):
                 assert isinstance(step.machine, ServerRole)
                 for each in step.effects or ():

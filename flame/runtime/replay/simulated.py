@@ -16,7 +16,7 @@ from flame.config.latency import Law
 from flame.core.compute import Request, Work
 from flame.core.effects import Effect
 from flame.core.events import ComputeDone, Event, StopAsked, TimerKey
-from flame.core.machine import IllegalEvent, Machine
+from flame.core.machine import IllegalEvent, StateMachine
 from flame.core.messages import SERVER
 from flame.core.time import in_seconds
 from flame.errors import TelemetryError
@@ -24,7 +24,7 @@ from flame.migrations.added import without_added_fields
 from flame.runtime.assembly import Roles
 from flame.runtime.compute.executors import Finished, OnDemand, Ticket
 from flame.runtime.compute.latency import DrawnLatency, Latency, NoLatency
-from flame.runtime.replay.results import EVENTS, Recorded, Results
+from flame.runtime.replay.results import EVENTS, Recorded, RecordedResults
 from flame.runtime.replay.stepping import NOW_LEGAL, Stepped, difference, open_journal
 from flame.runtime.storage.journal import NoJournal, add_requests, is_input
 from flame.store.replays import CorruptFile, Divergence
@@ -40,7 +40,7 @@ DONE, FAILED, STOP = "compute_done", "compute_failed", "stop_asked"
 """Kinds of inputs."""
 
 
-def simulated_steps(results: Results, path: Path) -> Iterator[Stepped]:
+def simulated_steps(results: RecordedResults, path: Path) -> Iterator[Stepped]:
     """Simulate again, and yield every step. Raises Divergence at the first difference."""
     run = results.run
     header, facts, recorded = open_journal(results, path)
@@ -86,7 +86,7 @@ class FromJournal:
         compute one instead.
     """
 
-    results: Results
+    results: RecordedResults
     result_of: Callable[[str], Recorded | None]
 
     def submit(self, task: Request) -> Ticket:
@@ -122,7 +122,7 @@ class _Journal(NoJournal):
     unexpected: whether that step is illegal, but wasn't in the run.
     """
 
-    def __init__(self, recorded: Iterator[Recorded], machines: Mapping[str, Machine]) -> None:
+    def __init__(self, recorded: Iterator[Recorded], machines: Mapping[str, StateMachine]) -> None:
         super().__init__()
         self._recorded, self._machines = recorded, machines
         self._next = next(recorded, None)

@@ -47,7 +47,7 @@ class Entry(NamedTuple):
         return prod(self.shape) * ITEM_BYTES[self.dtype]
 
 
-class Pack:
+class PackWriter:
     """Writes each tensor that a process passes to it once."""
 
     def __init__(self, path: Path, *, buffered: bool = False, budget: float = inf) -> None:

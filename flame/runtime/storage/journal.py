@@ -26,7 +26,7 @@ from flame.core.effects import Compute, Effect
 from flame.core.events import ComputeDone, ComputeFailed, Event, StopAsked, TimerKey
 from flame.core.tensor import Tensor
 from flame.migrations.journals import FIRST_SCHEMA, modern_header, modern_steps
-from flame.runtime.storage.blobs import Pack
+from flame.runtime.storage.blobs import PackWriter
 from flame.store.replays import CorruptJournal, OtherSchema
 from flame.telemetry.records import Level
 from flame.vectors import Layout
@@ -112,7 +112,7 @@ class Journal:
         self,
         path: Path,
         header: Header,
-        pack: Pack | None,
+        pack: PackWriter | None,
         *,
         buffered: bool,
         place: JournalPlace | None = None,

@@ -30,7 +30,7 @@ from flame.policies.plugins import outside
 from flame.policies.server_log import logged_directions
 from flame.roles.server import ServerRole
 from flame.runtime.compute.host import kernels, processor
-from flame.runtime.storage.blobs import Pack
+from flame.runtime.storage.blobs import PackWriter
 from flame.runtime.storage.journal import Header, Inputs, Journal, JournalPlace, NoJournal
 from flame.store.origin import ROUNDING, Host
 from flame.store.parents import lineages_of
@@ -109,7 +109,7 @@ def open_books(
     if world.blobs != "none":
         earlier = (each for each in run.glob(f"blobs/{process}-*.pack") if each.stem != name)
         budget = _blob_share(world, process) - sum(each.stat().st_size for each in earlier)
-        pack = Pack(run / "blobs" / f"{name}.pack", buffered=simulated, budget=budget)
+        pack = PackWriter(run / "blobs" / f"{name}.pack", buffered=simulated, budget=budget)
         for values in facts.init.values():
             pack.put(values)
     header = Header(

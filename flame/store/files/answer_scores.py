@@ -8,7 +8,7 @@ from pydantic import TypeAdapter, ValidationError
 from flame.store.rundir import RunDir, RunDirError
 from flame.system.durable import replacing
 
-NAME = "answers.json"
+ANSWERS_FILE = "answers.json"
 ANSWER_SCORES = ("exact_match", "strict_match", "f1", "rouge_l")
 
 
@@ -26,13 +26,13 @@ def write_answer_scores(run: RunDir, scores: dict[str, float], doubts: Sequence[
     verdict = run.verdict_of_training
     assert verdict is not None
     stored = StoredAnswerScores(verdict.commits, scores, doubts)
-    with replacing(run.path / NAME) as temporary:
+    with replacing(run.path / ANSWERS_FILE) as temporary:
         temporary.write_bytes(TypeAdapter(StoredAnswerScores).dump_json(stored))
 
 
 def read_answer_scores(run: RunDir) -> StoredAnswerScores:
     """Return scores and warnings; none if the last model wasn't scored. Raises RunDirError."""
-    file, unscored = run.path / NAME, StoredAnswerScores(0, {})
+    file, unscored = run.path / ANSWERS_FILE, StoredAnswerScores(0, {})
     if not file.exists() or run.verdict is None:
         return unscored
     try:

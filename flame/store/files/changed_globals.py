@@ -9,7 +9,7 @@ from flame.user_code.code import script_globals
 from flame.user_code.importing import imported_as
 from flame.user_code.values import Texts, changed_names, texts_of
 
-NAME = "changed.txt"
+CHANGED_GLOBALS = "changed.txt"
 
 
 def note_changed_globals(run: RunDir, of_script: Texts) -> None:
@@ -20,9 +20,9 @@ def note_changed_globals(run: RunDir, of_script: Texts) -> None:
             before = run.code.values.texts.get(name, {})
             names += (f"{name}.{each}" for each in changed_names(before, texts_of(module)))
     if names:
-        write_durably(run.path / NAME, "\n".join(names).encode(errors="replace"))
+        write_durably(run.path / CHANGED_GLOBALS, "\n".join(names).encode(errors="replace"))
 
 
 def read_changed_globals(run: RunDir) -> list[str]:
-    path = run.path / NAME
+    path = run.path / CHANGED_GLOBALS
     return path.read_text("utf-8", "replace").splitlines() if path.is_file() else []

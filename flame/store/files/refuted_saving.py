@@ -8,13 +8,13 @@ from pathlib import Path
 
 from flame.system.durable import write_durably
 
-NAME = "refuted_saving.txt"
+REFUTED_SAVING = "refuted_saving.txt"
 
 
 def write_refuted_saving(run: Path, finding: str) -> None:
-    write_durably(run / NAME, finding.encode())
+    write_durably(run / REFUTED_SAVING, finding.encode())
 
 
 def read_refuted_saving(run: Path) -> str | None:
-    path = run / NAME
+    path = run / REFUTED_SAVING
     return path.read_text("utf-8", "replace") if path.is_file() else None

@@ -10,7 +10,7 @@ from pydantic import TypeAdapter
 from flame.store.flame_code import FlameCode, code_edits
 from flame.system.durable import write_durably
 
-NAME = "repeated.json"
+REPEATED = "repeated.json"
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,7 +26,7 @@ class RepeatedArm:
     flame: Sequence[FlameCode]
 
     def write(self, run: Path) -> None:
-        write_durably(run / NAME, orjson.dumps(self))
+        write_durably(run / REPEATED, orjson.dumps(self))
 
 
 _REPEATED = TypeAdapter(RepeatedArm)
@@ -35,7 +35,7 @@ _REPEATED = TypeAdapter(RepeatedArm)
 def repeated_arm(run: Path, today: FlameCode | None = None) -> RepeatedArm | None:
     """Return what was found with today's code; None if the arm is still to be repeated."""
     try:
-        found = _REPEATED.validate_json((run / NAME).read_bytes())
+        found = _REPEATED.validate_json((run / REPEATED).read_bytes())
     except OSError, ValueError:
         return None
     return found if found.flame and not code_edits(found.flame, today) else None

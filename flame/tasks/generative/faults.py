@@ -27,7 +27,7 @@ LONGEST_MARK = 64
 ANOTHER_MODEL = "Use a model whose template has them, or write them into the text"
 
 
-class Fault(Enum):
+class RowFault(Enum):
     """What can happen to a row on its way to the loss. The value goes after `3 of 9 rows`."""
 
     EMPTY = "are left out, as their prompt, answer or text is empty, or no answer has weight"
@@ -52,17 +52,17 @@ class Fault(Enum):
 
 
 REMEDIES = {
-    Fault.CALLS: ANOTHER_MODEL,
-    Fault.TOOLS: ANOTHER_MODEL,
-    Fault.RESULT: ANOTHER_MODEL,
-    Fault.REASONING: "Write it into the answer's text, and set `task.chat_template: false`",
-    Fault.ANSWER: "Use another model, or set `task.chat_template: false`",
-    Fault.PROMPT: "Use another model, or set `task.chat_template: false`",
-    Fault.SYSTEM: "Write it into the first prompt",
-    Fault.UNKNOWN: "Use a model for their language",
-    Fault.DOUBLED: "Take it out of the data",
-    Fault.NO_END: "With `task.chat_template: false` each answer gets one",
-    Fault.OTHER_END: "Add it to `eos_token_id` in the model's generation_config.json",
+    RowFault.CALLS: ANOTHER_MODEL,
+    RowFault.TOOLS: ANOTHER_MODEL,
+    RowFault.RESULT: ANOTHER_MODEL,
+    RowFault.REASONING: "Write it into the answer's text, and set `task.chat_template: false`",
+    RowFault.ANSWER: "Use another model, or set `task.chat_template: false`",
+    RowFault.PROMPT: "Use another model, or set `task.chat_template: false`",
+    RowFault.SYSTEM: "Write it into the first prompt",
+    RowFault.UNKNOWN: "Use a model for their language",
+    RowFault.DOUBLED: "Take it out of the data",
+    RowFault.NO_END: "With `task.chat_template: false` each answer gets one",
+    RowFault.OTHER_END: "Add it to `eos_token_id` in the model's generation_config.json",
 }
 
 
@@ -104,15 +104,15 @@ class Checker:
                     start = mark.start()
         return answered[start:]
 
-    def of_answer(self, answer: Message, text: str) -> Iterator[Fault]:
+    def of_answer(self, answer: Message, text: str) -> Iterator[RowFault]:
         """Yield the parts of an answer that aren't in the text that is trained on."""
         left, content = self.bare(text), answer["content"]
         thoughts = [answer[key] for key in REASONING if isinstance(answer.get(key), str)]
         if thought := THOUGHT.match(content):
             thoughts.append(thought[1])
             content = content[thought.end() :]
-        parts = [(Fault.REASONING, thought) for thought in dict.fromkeys(thoughts)]
-        parts.append((Fault.ANSWER, content))
+        parts = [(RowFault.REASONING, thought) for thought in dict.fromkeys(thoughts)]
+        parts.append((RowFault.ANSWER, content))
         # A short part may also occur within a long one, so what is found is taken out.
         for fault, part in sorted(parts, key=lambda pair: -len(pair[1])):
             before, found, after = left.partition(self.bare(part) or "\0")
@@ -120,42 +120,42 @@ class Checker:
                 yield fault
             left = before + after
         if not self._has_calls(left, calls_of(answer)):
-            yield Fault.CALLS
+            yield RowFault.CALLS
 
     def of_prompt(
         self, messages: Sequence[Message], tools: Sequence[dict[str, Any]], text: str
-    ) -> Iterator[Fault]:
+    ) -> Iterator[RowFault]:
         """Yield what the text that an answer follows lacks of these turns and tools."""
         bare = self.bare(text)
-        faults = {"system": Fault.SYSTEM, "developer": Fault.SYSTEM, "user": Fault.PROMPT}
+        faults = {"system": RowFault.SYSTEM, "developer": RowFault.SYSTEM, "user": RowFault.PROMPT}
         for message in messages:
             if message["role"] != "assistant" and self._find(message["content"], bare) < 0:
-                yield faults.get(message["role"], Fault.RESULT)
+                yield faults.get(message["role"], RowFault.RESULT)
         at = 0
         for tool in map(function_of, tools):
             # The name alone may be that of an earlier call.
             if (
                 at := self._find(str(tool.get("description") or tool.get("name", "")), bare, at)
             ) < 0:
-                yield Fault.TOOLS
+                yield RowFault.TOOLS
                 break
 
-    def of_tokens(self, text: str, ids: Sequence[int]) -> Iterator[Fault]:
+    def of_tokens(self, text: str, ids: Sequence[int]) -> Iterator[RowFault]:
         """Yield what the tokenizer has lost of a text that is trained on."""
         decoded = self.decoded(ids)
         if self.has_unknown(text, ids):
-            yield Fault.UNKNOWN
+            yield RowFault.UNKNOWN
         elif self.bare(text) not in self.bare(decoded) or (
             "\n" in text.strip() and "\n" not in decoded
         ):
-            yield Fault.CHANGED
+            yield RowFault.CHANGED
         if self.bare(text) and not self.bare(decoded):
-            yield Fault.NOTHING_LEFT
+            yield RowFault.NOTHING_LEFT
 
-    def of_end(self, ids: Sequence[int]) -> Iterator[Fault]:
+    def of_end(self, ids: Sequence[int]) -> Iterator[RowFault]:
         """Yield a fault if these trained tokens don't teach the model to stop."""
         if self._stops.isdisjoint(ids):
-            yield Fault.OTHER_END if ids and ids[-1] in self._special else Fault.NO_END
+            yield RowFault.OTHER_END if ids and ids[-1] in self._special else RowFault.NO_END
 
     def has_unknown(self, text: str, ids: Sequence[int]) -> bool:
         """Whether the tokens of a text have more unknown ones than it spells out."""

@@ -29,7 +29,7 @@ WIDTHS = 8
 """A client's only batch is padded to a multiple of this."""
 
 
-class Descents:
+class StackedSgd:
     """read: returns a batch on the host."""
 
     def __init__(

@@ -16,7 +16,7 @@ from flame.config import Condition
 from flame.launch.preflight.estimates.fits import (
     LOAD,
     Fit,
-    TimedJob,
+    JobDuration,
     first_late,
     fit,
     fitting_factor,
@@ -25,11 +25,11 @@ from flame.launch.preflight.estimates.measure import LearnerFacts
 
 DELAYS = st.lists(st.integers(1, 60), min_size=1, max_size=12)
 JOBS = st.lists(
-    st.builds(TimedJob, st.integers(1, 60), st.integers(1, 20)), min_size=1, max_size=12
+    st.builds(JobDuration, st.integers(1, 60), st.integers(1, 20)), min_size=1, max_size=12
 )
 
 
-def simulate(jobs: list[TimedJob], cores: int) -> list[int]:
+def simulate(jobs: list[JobDuration], cores: int) -> list[int]:
     """Return when each job ends. All are ready at time 0, and each free core takes the next one."""
     free, ends = [0] * cores, []
     for job in jobs:
@@ -41,12 +41,12 @@ def simulate(jobs: list[TimedJob], cores: int) -> list[int]:
 
 def late(delays: list[int], compute: int, cores: int, cohort: int) -> tuple[int, int] | None:
     """Return the result of `simulate` for jobs of equal length."""
-    return first_late([TimedJob(delay, compute) for delay in delays], cores, cohort)
+    return first_late([JobDuration(delay, compute) for delay in delays], cores, cohort)
 
 
 @pytest.mark.slow
 @given(JOBS, st.integers(1, 4))
-def test_the_check_agrees_with_the_simulation(jobs: list[TimedJob], cores: int) -> None:
+def test_the_check_agrees_with_the_simulation(jobs: list[JobDuration], cores: int) -> None:
     jobs = sorted(jobs)
     missed = [
         (job.delay, end)

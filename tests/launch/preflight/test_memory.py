@@ -8,7 +8,7 @@ import pytest
 from flame.config import Condition
 from flame.launch.preflight import gate
 from flame.launch.preflight.estimates import measure
-from flame.launch.preflight.estimates.measure import Machine
+from flame.launch.preflight.estimates.measure import MachineResources
 from flame.launch.preflight.estimates.memory import bytes_held, most_uploads
 
 BARE: dict[str, Any] = {
@@ -52,7 +52,7 @@ def test_the_pool_is_limited_by_the_first_rule_that_must_commit(
 
 def test_a_possible_shortage_is_a_warning_and_a_certain_one_an_error() -> None:
     weights = [
-        [issue.blocking for issue in gate._memory(Machine(1, 100, *needed))]
+        [issue.blocking for issue in gate._memory(MachineResources(1, 100, *needed))]
         for needed in ((90, 10), (90, 11), (101, 0))
     ]
     assert weights == [[], [False], [True]]

@@ -110,12 +110,12 @@ def test_the_report_lists_the_placement_and_idle_devices() -> None:
 def test_pinned_processes_stay_on_their_cores(
     flame: Callable[..., object], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    from flame.real.processes.watch import Watch
+    from flame.real.processes.watch import RunMonitor
 
     seen: dict[str, list[int]] = {}
-    until_end = Watch.until_end
+    until_end = RunMonitor.until_end
 
-    def looks(self: Watch) -> object:
+    def looks(self: RunMonitor) -> object:
         assert all(child.pipe.poll(COMMAND_S) for child in self._fleet.children.values()), (
             "up, and past sitting down"
         )
@@ -127,7 +127,7 @@ def test_pinned_processes_stay_on_their_cores(
         )
         return until_end(self)
 
-    monkeypatch.setattr(Watch, "until_end", looks)
+    monkeypatch.setattr(RunMonitor, "until_end", looks)
     flame("run", "small", "--mode", "real", "--only", "plain", "--pin", "--yes")
     cores = sorted(os.sched_getaffinity(0))
     assert seen["w0"] == [cores[0]]

@@ -9,7 +9,7 @@ import numpy as np
 import pytest
 
 from flame.data.fednlp import Corpus, write_corpus
-from flame.launch.folder.clean import Trace
+from flame.launch.folder.clean import RunProcesses
 from flame.launch.preflight import findings
 from tests.cli.fixtures import Flame, Refused
 
@@ -71,7 +71,9 @@ def test_valid_settings_are_accepted(flame: Flame, arguments: str) -> None:
 
 
 def test_another_running_run_is_allowed(flame: Flame, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(findings, "traces", lambda runs: [Trace(Path("runs/other"), 99, (123456,))])
+    monkeypatch.setattr(
+        findings, "traces", lambda runs: [RunProcesses(Path("runs/other"), 99, (123456,))]
+    )
     result = flame("run", "small", "--dry-run", "--mode", "real", "--yes")
     assert (result.exit_code, "pid 99" in result.stdout) == (0, True)
 
@@ -79,8 +81,10 @@ def test_another_running_run_is_allowed(flame: Flame, monkeypatch: pytest.Monkey
 def test_a_dry_run_lists_leftover_processes_and_ends_none(
     flame: Flame, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    ended: list[Trace] = []
-    monkeypatch.setattr(findings, "traces", lambda runs: [Trace(Path("runs/old"), None, (123456,))])
+    ended: list[RunProcesses] = []
+    monkeypatch.setattr(
+        findings, "traces", lambda runs: [RunProcesses(Path("runs/old"), None, (123456,))]
+    )
     monkeypatch.setattr(findings, "clean", ended.extend)
     result = flame("run", "small", "--clean", "--dry-run")
     assert (result.exit_code, "123456" in result.stdout, ended) == (0, True, [])

@@ -16,7 +16,7 @@ from flame.config.world import World
 from flame.core.progress import Progress
 from flame.launch.preflight.estimates.duration import extents
 from flame.launch.preflight.estimates.measure import measure
-from flame.launch.results.progress import Applies, State, columns
+from flame.launch.results.progress import Applies, ProgressState, columns
 from flame.policies.aggregate import DpMean
 from flame.policies.traits import Trait, declares
 from flame.portal.history import History
@@ -291,7 +291,7 @@ def test_screens_and_the_portal_count_rounds(tmp_path):
 
 def test_the_line_of_progress_counts_rounds():
     given = condition(RELAY)
-    state = State(at=Progress(2, 0, 3, 2, 15))
+    state = ProgressState(at=Progress(2, 0, 3, 2, 15))
     assert columns(state, given.stop, Applies.to(given))[0] == "round 2/3"
 
 

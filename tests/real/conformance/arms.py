@@ -22,7 +22,15 @@ from flame.config.condition import Limits
 from flame.core.messages import Presence
 from flame.core.profile import Profile
 from flame.real.brokers.broker import PrivateBroker, find_mosquitto, open_broker
-from flame.real.transport.link import Connected, Disconnected, Link, Mail, MqttLink, Raw, Wiring
+from flame.real.transport.link import (
+    BrokerLink,
+    Connected,
+    Disconnected,
+    Mail,
+    MqttLink,
+    Raw,
+    Wiring,
+)
 from flame.real.transport.mqtt import Inbound, MqttTransport, Refused
 from flame.real.transport.seal import KEY_BYTES, seal
 from tests.waiting import EVENT_S
@@ -85,7 +93,7 @@ class Arm(Protocol):
 
     host: str
     port: int
-    link_of: Callable[[Wiring], Link]
+    link_of: Callable[[Wiring], BrokerLink]
 
     def publish(self, topic: str, payload: bytes, retain: bool = False) -> None:
         """Publish with a client that doesn't use the code of flame."""
@@ -119,7 +127,7 @@ class Loopback:
     port: int = 1
 
     @property
-    def link_of(self) -> Callable[[Wiring], Link]:
+    def link_of(self) -> Callable[[Wiring], BrokerLink]:
         return lambda wiring: LoopbackLink(self.hub, wiring)
 
     def publish(self, topic: str, payload: bytes, retain: bool = False) -> None:
@@ -154,7 +162,7 @@ class Mqtt:
 
     broker: PrivateBroker
 
-    link_of: Callable[[Wiring], Link] = MqttLink
+    link_of: Callable[[Wiring], BrokerLink] = MqttLink
 
     @property
     def host(self) -> str:

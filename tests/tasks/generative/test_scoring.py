@@ -7,7 +7,7 @@ import flame
 from flame.errors import ConfigError, TelemetryError
 from flame.launch.results.exporting import export_curves
 from flame.runtime.compute.learner_setup import open_learner
-from flame.store.files.answer_scores import NAME, read_answer_scores
+from flame.store.files.answer_scores import ANSWERS_FILE, read_answer_scores
 from flame.store.rundir import RunDir
 from flame.tasks.generative.scoring import AnswerTokens, doubts_on_references, score_written
 from tests.tasks.generative.conftest import ROWS
@@ -113,7 +113,7 @@ def test_written_answers_are_columns_of_the_table(condition, tmp_path, is_set):
             [1 / 2, 1 / 4, 2 / 3, 2 / 3], abs=1e-3
         )
 
-    file = run.path / NAME
+    file = run.path / ANSWERS_FILE
     file.write_text(file.read_text().replace('"commits":1', '"commits":0'))
     assert read_answer_scores(RunDir(run.path)).scores == {}, "an earlier model's don't count"
     file.write_text("{")

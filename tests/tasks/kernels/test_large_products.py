@@ -13,7 +13,7 @@ from torch.nn.functional import linear
 
 import flame
 from flame.runtime.compute.learner_setup import open_learner
-from flame.runtime.replay.results import Results
+from flame.runtime.replay.results import RecordedResults
 from flame.store.rundir import RunDir
 from flame.tasks.kernels import large_products as products
 from flame.tasks.kernels.large_products import gaining_shapes, large_products
@@ -257,6 +257,6 @@ def test_a_run_repeats_resumes_and_leaves_nothing(tmp_path, taken):
 @pytest.mark.slow
 def test_a_replay_knows_a_processor_without_them_as_other_rounding(tmp_path, monkeypatch):
     run = RunDir(flame.run(condition(), runs=tmp_path).path)
-    assert Results(run, condition()).other_rounding is None
+    assert RecordedResults(run, condition()).other_rounding is None
     monkeypatch.setattr(products, "_suits_processor", lambda: False)
-    assert LARGE_PRODUCTS in Results(run, condition()).other_rounding
+    assert LARGE_PRODUCTS in RecordedResults(run, condition()).other_rounding

@@ -9,7 +9,7 @@ import pytest
 
 from flame.data.fednlp import (
     Corpus,
-    Method,
+    StoredPartition,
     methods,
     read_corpus,
     read_partition,
@@ -161,7 +161,7 @@ class TestInTheWild:
         got = read_partition(tmp_path / "p.h5", "uniform", np.arange(12))
         assert [train.tolist() for train, _ in got] == [[client] for client in range(12)]
         assert all(len(test) == 0 for _, test in got)
-        assert methods(tmp_path / "p.h5") == [Method("uniform", "uniform", 12, None)]
+        assert methods(tmp_path / "p.h5") == [StoredPartition("uniform", "uniform", 12, None)]
 
     @pytest.mark.slow
     def test_files_in_the_folders_of_fednlp_are_found(self, tmp_path):
@@ -211,7 +211,7 @@ class TestPartitions:
             ensure_partition(data, "uniform", clients)
         write_partition(
             partition_file(data),
-            Method("mine", "mine", 1, None),
+            StoredPartition("mine", "mine", 1, None),
             [(np.arange(3), np.arange(2))],
             np.arange(100),
         )

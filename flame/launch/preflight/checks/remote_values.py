@@ -13,7 +13,7 @@ from flame.config.plug_in_code import code_with_values, load_with_code, pickle_w
 from flame.config.world import World
 from flame.errors import ConfigError
 from flame.runtime.compute.executors import enter_process, fork_server, without_main
-from flame.system.one_call import taken_once
+from flame.system.one_call import memoized
 from flame.user_code.secrets import IGNORES
 from flame.user_code.values import LostValues, named, set_by_script
 
@@ -26,7 +26,7 @@ def check_remote_values(condition: Condition, world: World) -> None:
     if code.cells or not (code.values and code.values.texts):
         return
     key = check_remote_values, repr(code.values.texts)
-    if names := taken_once(key, lambda: _ask_new_process(condition)):
+    if names := memoized(key, lambda: _ask_new_process(condition)):
         raise ConfigError(
             f"workers on other hosts wouldn't get {named(names)} as your script has set it",
             "write the value into its module, or make it a field of your class; if it changes no"

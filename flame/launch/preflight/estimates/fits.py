@@ -64,7 +64,7 @@ def fit(
     """
     devices, units = profiles(condition, measured.samples, measured.work), condition.method.units
     jobs = [
-        TimedJob(
+        JobDuration(
             devices[node].delay_ns,
             seconds(measured.unit_s * units(measured.samples[node], delay)),
         )
@@ -99,14 +99,14 @@ def fitting_factor(
     return None
 
 
-class TimedJob(NamedTuple):
+class JobDuration(NamedTuple):
     """The work of one client, in ns. delay: modelled; compute: measured."""
 
     delay: int
     compute: int
 
 
-def first_late(jobs: Sequence[TimedJob], cores: int, cohort: int) -> tuple[int, int] | None:
+def first_late(jobs: Sequence[JobDuration], cores: int, cohort: int) -> tuple[int, int] | None:
     """Return the first job that ends after its delay, as (delay, end); None if there is none.
 
     The `cohort` fastest jobs start at once, in one queue over `cores`.

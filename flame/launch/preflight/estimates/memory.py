@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from math import ceil
 
 from flame.config.condition import Condition
-from flame.launch.preflight.estimates.measure import Machine
+from flame.launch.preflight.estimates.measure import MachineResources
 from flame.methods.forward_gradient import ForwardGradient
 from flame.methods.forward_gradient.perturb import Guided, Split
 from flame.policies.commit import Cap, PoolSize
@@ -73,12 +73,12 @@ def most_uploads(condition: Condition) -> int:
     return min(most, default=CYCLES * goal)
 
 
-def memory_of_run(machine: Machine) -> int:
+def memory_of_run(machine: MachineResources) -> int:
     """Return the bytes that the largest simulation needs."""
     return max(machine.needed, peak_memory()) + machine.held + BOOKS_BYTES
 
 
-def room_for_runs(conditions: Sequence[Condition], machine: Machine) -> int:
+def room_for_runs(conditions: Sequence[Condition], machine: MachineResources) -> int:
     """Return how many of these simulations this machine can run at once."""
     cores = machine.cores // max(condition.threads for condition in conditions)
     return max(1, min(len(conditions), cores, machine.available // memory_of_run(machine)))

@@ -34,7 +34,7 @@ class LoggerError(Exception):
     """The process of a logger has failed."""
 
 
-class Detached(Callback):
+class CallbackProcess(Callback):
     """Stands in for the callback with this name. Each call raises LoggerError if that failed."""
 
     def __init__(self, name: str) -> None:

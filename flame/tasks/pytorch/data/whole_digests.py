@@ -8,7 +8,7 @@ import numpy as np
 from torch import Tensor
 
 from flame.errors import ConfigError
-from flame.system.one_call import taken_once
+from flame.system.one_call import memoized
 from flame.tasks.generators import seeded
 from flame.tasks.pytorch.data.samples import Source
 from flame.tasks.pytorch.nested import digest, tensors
@@ -17,7 +17,7 @@ from flame.tasks.task import Rows, Setting
 from flame.user_code.modules import short_digest
 
 
-class Part(NamedTuple):
+class DatasetRows(NamedTuple):
     """The number of a dataset, and some of its rows; None for all."""
 
     dataset: int
@@ -35,9 +35,9 @@ class WholeDigests:
         self._task, self._source = task, source
         # These decide the size of the batches, and with it how samples are padded.
         self._singly = setting.train_batch == 1, (setting.eval_batch or setting.train_batch) == 1
-        self._known = taken_once((WholeDigests, repr(task.task), self._singly), dict[Hashable, str])
+        self._known = memoized((WholeDigests, repr(task.task), self._singly), dict[Hashable, str])
 
-    def of(self, parts: Sequence[Part]) -> str:
+    def of(self, parts: Sequence[DatasetRows]) -> str:
         """Return a digest, with a suffix for which rows it has. Empty if they never repeat."""
         if (version := getattr(self._task.task, "data_version", None)) is not None:
             return f"{short_digest(ascii(version).encode())}-version"
@@ -49,7 +49,7 @@ class WholeDigests:
         form = short_digest(ascii((keys, self._singly)).encode())
         return f"{short_digest(' '.join(digests).encode())}-{form}" if all(digests) else ""
 
-    def _read(self, part: Part) -> str:
+    def _read(self, part: DatasetRows) -> str:
         with suppress(ConfigError), self._task.blame("reading its data"):
             source = self._source(part.dataset)
             if source.arrays is not None:

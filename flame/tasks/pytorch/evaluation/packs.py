@@ -26,7 +26,7 @@ class Datasets(Protocol):
     def form(self, dataset: int) -> Hashable: ...
 
 
-class Pack:
+class ClientPack:
     """Sets of rows that fit into one batch; or a single set, which may need several.
 
     form: of their samples (`Data.form`).
@@ -64,16 +64,16 @@ class Pack:
 
 def packs_of(
     data: Datasets, sets: Iterable[Rows], batch_size: Callable[[Rows], int]
-) -> Iterator[Pack]:
+) -> Iterator[ClientPack]:
     """Yield the sets in order, each in one pack."""
-    pack = Pack(data, None, 0)
+    pack = ClientPack(data, None, 0)
     for rows in sets:
         dataset = data.dataset_of(rows)
         form = data.form(dataset)
         if form != pack.form or len(rows) > pack.room:
             if pack.sets:
                 yield pack
-            pack = Pack(data, form, 0 if form is None else batch_size(rows))
+            pack = ClientPack(data, form, 0 if form is None else batch_size(rows))
         pack.add(rows, dataset)
     if pack.sets:
         yield pack

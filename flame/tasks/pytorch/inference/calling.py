@@ -17,7 +17,7 @@ from flame.tasks.pytorch.nested import tensors
 from flame.tasks.pytorch.user_task import UserTask
 
 
-class Caller:
+class ModelCaller:
     """Calls a model and its loss, and blames the task for errors.
 
     owner: the column by which the data are partitioned.

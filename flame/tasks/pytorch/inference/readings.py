@@ -32,7 +32,7 @@ class Reading:
     criterion: Criterion
 
 
-class Labels:
+class LabelSummary:
     """What is known of all labels. blocks: all of those in memory, and some of a lazy dataset."""
 
     def __init__(
@@ -78,7 +78,7 @@ class Labels:
 
 
 def readings_of(
-    output: Tensor, y: Tensor, labels: Labels, declared: Declared, *, has_loss: bool
+    output: Tensor, y: Tensor, labels: LabelSummary, declared: Declared, *, has_loss: bool
 ) -> list[Criterion]:
     """Return the criteria that fit an output, the likeliest first.
 
@@ -114,7 +114,7 @@ def converted_readings(output: Tensor, y: Tensor) -> list[Criterion]:
 
 
 def _paired(
-    output: Tensor, y: Tensor, labels: Labels, kind: str | None, has_loss: bool
+    output: Tensor, y: Tensor, labels: LabelSummary, kind: str | None, has_loss: bool
 ) -> Iterator[Criterion]:
     """Yield the readings of labels that have a value for each output."""
     is_float = y.is_floating_point()

@@ -34,7 +34,7 @@ ROUGHLY = 0.15
 
 
 @dataclass(frozen=True)
-class Measured:
+class MeasuredBatch:
     """One batch. slope: the first entry of the gradient that isn't 0; NaN if there is none.
 
     y: None if the model fails on it.
@@ -112,14 +112,14 @@ def find_reduction(
 
 def _measure_part(
     model: Model, read: Callable[[Rows], Samples], rows: Rows, *, real: bool
-) -> Measured:
+) -> MeasuredBatch:
     try:
         return _measure(model, read(rows), real=real)
     except Exception:  # user code may raise anything for a size that it never meets
-        return Measured(None, len(rows), float("nan"), float("nan"))
+        return MeasuredBatch(None, len(rows), float("nan"), float("nan"))
 
 
-def _measure(model: Model, samples: Samples, *, real: bool) -> Measured:
+def _measure(model: Model, samples: Samples, *, real: bool) -> MeasuredBatch:
     """real: at the model's outputs, and not at neutral ones."""
     probe, slope = Probe(model, samples), float("nan")
     for path in sorted(probe.tensors, key=lambda path: path != model.prediction)[:4]:
@@ -130,7 +130,7 @@ def _measure(model: Model, samples: Samples, *, real: bool) -> Measured:
             flat = slopes.flatten()
             slope = float(flat[(flat != 0).byte().argmax()])
             break
-    return Measured(samples.y, samples.size, probe.loss(real=real), slope)
+    return MeasuredBatch(samples.y, samples.size, probe.loss(real=real), slope)
 
 
 def _is_noisy(model: Model, read: Callable[[Rows], Samples], rows: Rows) -> bool:
@@ -145,7 +145,7 @@ def _is_noisy(model: Model, read: Callable[[Rows], Samples], rows: Rows) -> bool
     return abs(loss() - loss()) > 0
 
 
-def _means(model: Model, whole: Measured, class_weights: Tensor | None) -> Iterator[Reduction]:
+def _means(model: Model, whole: MeasuredBatch, class_weights: Tensor | None) -> Iterator[Reduction]:
     """Yield what the loss may be a mean over. Where a batch can't tell, the first is likeliest."""
     criterion, y = model.criterion, whole.y
     if model.has_sample_losses:
@@ -185,7 +185,7 @@ def _weight_of_classes(criterion: Classes, weights: Tensor, y: Tensor) -> Tensor
 
 
 def _predicts_loss(
-    reduction: Reduction, whole: Measured, parts: Sequence[Measured], tolerance: float
+    reduction: Reduction, whole: MeasuredBatch, parts: Sequence[MeasuredBatch], tolerance: float
 ) -> bool:
     if any(part.y is None for part in parts):
         return False
@@ -200,11 +200,11 @@ def _predicts_loss(
 
 
 def _predicts_slopes(
-    reduction: Reduction, whole: Measured, starts: Sequence[Measured], tolerance: float
+    reduction: Reduction, whole: MeasuredBatch, starts: Sequence[MeasuredBatch], tolerance: float
 ) -> bool:
     """starts: batches with the first rows of the whole one."""
 
-    def unreduced(batch: Measured) -> float:
+    def unreduced(batch: MeasuredBatch) -> float:
         return batch.slope * (1 if reduction.is_sum else reduction.weight(batch.y, batch.size))
 
     return all(

@@ -26,7 +26,7 @@ from flame.tasks.pytorch.evaluation.criteria import (
 from flame.tasks.pytorch.inference.declarations import Declared, line
 from flame.tasks.pytorch.inference.probe import Probe, last_step
 from flame.tasks.pytorch.inference.readings import (
-    Labels,
+    LabelSummary,
     Reading,
     converted_readings,
     is_declared,
@@ -60,7 +60,7 @@ class Scoring:
 class Scorer:
     """Finds the `Scoring` of a task from a probe."""
 
-    def __init__(self, probe: Probe, labels: Labels, declared: Declared) -> None:
+    def __init__(self, probe: Probe, labels: LabelSummary, declared: Declared) -> None:
         """Raises ValueError if the declared output doesn't exist."""
         self._probe, self._labels, self._declared = probe, labels, declared
         self._found = Scoring()

@@ -25,7 +25,7 @@ from flame.tasks.pytorch.evaluation.criteria import (
     is_among,
 )
 from flame.tasks.pytorch.inference.probe import Probe, is_proportional
-from flame.tasks.pytorch.inference.readings import Labels, Reading
+from flame.tasks.pytorch.inference.readings import LabelSummary, Reading
 from flame.tasks.pytorch.nested import Path
 
 PLANTED_VALUES = 1 << 22
@@ -55,7 +55,7 @@ class Evidence(NamedTuple):
     agrees: Tensor
 
 
-def verify(probe: Probe, reading: Reading, labels: Labels) -> Verified | None:
+def verify(probe: Probe, reading: Reading, labels: LabelSummary) -> Verified | None:
     """Return what the loss shows about a reading; None if it contradicts it or shows nothing."""
     path, criterion = reading.path, reading.criterion
     if isinstance(criterion, Regression):
@@ -67,7 +67,7 @@ def verify(probe: Probe, reading: Reading, labels: Labels) -> Verified | None:
     return verified
 
 
-def _verify_at(at: Tensor, probe: Probe, reading: Reading, labels: Labels) -> Verified | None:
+def _verify_at(at: Tensor, probe: Probe, reading: Reading, labels: LabelSummary) -> Verified | None:
     path, criterion, y = reading.path, reading.criterion, probe.y.cpu()
     slopes = probe.slopes_at(path, at)
     is_direct = slopes is not None
@@ -193,7 +193,7 @@ def _leaves_out_classes(criterion: Classes, slopes: Tensor, y: Tensor) -> bool:
 
 
 def _plant(
-    probe: Probe, path: Path, criterion: Classes, labels: Labels
+    probe: Probe, path: Path, criterion: Classes, labels: LabelSummary
 ) -> tuple[Evidence, Tensor | None] | None:
     """Return the evidence of a batch that has each class, and the weights of the classes."""
     at, y = probe.neutral(path, spread=0), probe.y.cpu()

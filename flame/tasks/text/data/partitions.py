@@ -12,7 +12,7 @@ import numpy as np
 
 from flame.core.rng import derive
 from flame.data.corpus import Positions
-from flame.data.fednlp import Method, method_name, methods, read_partition, write_partition
+from flame.data.fednlp import StoredPartition, method_name, methods, read_partition, write_partition
 from flame.data.owners import number_owners
 from flame.data.prepared import Prepared, find, partition_file, read_prepared
 from flame.errors import ConfigError, unknown
@@ -122,7 +122,9 @@ def store_partition(held: Prepared, rule: PartitionRule, clients: int) -> str:
     is_dealt = isinstance(rule, Uniform | NiidLabel) and clients <= len(held.test)
     test = _deal(held, rule, clients, "test") if is_dealt else np.array_split(held.test, clients)
     name = name_of(rule, clients)
-    method = Method(name, name.partition("_clients")[0], clients, getattr(rule, "alpha", None))
+    method = StoredPartition(
+        name, name.partition("_clients")[0], clients, getattr(rule, "alpha", None)
+    )
     write_partition(partition_file(held.path), method, [*zip(train, test, strict=True)], held.index)
     return name
 
