@@ -7,8 +7,8 @@ on the custom rungs before it.
 from collections.abc import Sequence
 
 from flame.errors import ConfigError, nearest
-from flame.policies.original_words import original_hint
 from flame.policies.plugins import import_from
+from flame.policies.usual_names import original_hint
 from parity.ladder import Ladder
 from parity.rung import Rung
 

@@ -91,15 +91,15 @@ def only_values_of_projects():
 @pytest.fixture(scope="session")
 def class_digests():
     """flame's cache of them, as a dict whose entries can be renewed, and what computes one."""
-    from flame.runtime.storage import definitions
+    from flame.runtime.storage import checkpoint
 
-    known, compute = {}, definitions._digest.__wrapped__
+    known, compute = {}, checkpoint._digest.__wrapped__
 
     def digest(kind):
         return known.get(kind) or known.setdefault(kind, compute(kind))
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(definitions, "_digest", digest)
+        patch.setattr(checkpoint, "_digest", digest)
         yield known, compute
 
 

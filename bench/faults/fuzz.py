@@ -28,9 +28,9 @@ from flame.core.tensor import Tensor
 from flame.errors import ConfigError, TelemetryError
 from flame.real.processes.probing import HostQuery, HostReport, read
 from flame.real.transport import chunks, envelope
+from flame.real.transport.calls import BadInvitation, Invitation
 from flame.real.transport.chunks import ChunkError
 from flame.real.transport.envelope import Envelope, EnvelopeError
-from flame.real.transport.invitation import BadInvitation, Invitation
 from flame.real.transport.seal import read_key
 from flame.runtime import codec
 from flame.runtime.codec import CodecError

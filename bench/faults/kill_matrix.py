@@ -35,7 +35,7 @@ from flame.errors import TelemetryError
 from flame.launch.folder.listing import verdict_of
 from flame.store.rundir import RunDir
 from parity.evidence import Run
-from parity.invariants.repeats import check_repeats
+from parity.invariants.answers import check_repeats
 from tests.waiting import COMMAND_S
 
 MARK = "FLAME_KILL_MATRIX"

@@ -22,7 +22,7 @@ from flame.figures.arms import ArmSet
 from flame.figures.scene import Scene
 from flame.figures.spec import Figs
 from flame.store.rundir import RunDir
-from parity.explainer.earliest import MEASURED
+from parity.explainer.first_difference import MEASURED
 
 ROOT = Path(__file__).parents[2]
 SYSTEMS = ("fwdllm", "fwdllm_plus", "fluxtune")

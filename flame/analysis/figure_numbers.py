@@ -7,10 +7,9 @@ from collections.abc import Iterator, Sequence
 from math import isfinite
 from pathlib import Path
 
-from flame.analysis.distribution import pooled
 from flame.analysis.learning_run import LearningRun
 from flame.analysis.measures import MEASURES
-from flame.analysis.seeds import OverSeeds, band
+from flame.analysis.seeds import OverSeeds, band, pooled
 from flame.errors import ConfigError
 from flame.policies.server_log import BUILT_IN
 from flame.store.rundir import RunDir

@@ -15,11 +15,11 @@ import polars as pl
 from flame.analysis import curve as curves
 from flame.analysis.activity import Activity, activity
 from flame.analysis.basis import Basis, basis_of
+from flame.analysis.curve import built_in_columns, logged_columns
 from flame.analysis.held_out import SCORED_SHARE, last_scores, over_clients
 from flame.analysis.ledger import KINDS, CostLedger
 from flame.analysis.meaning import ScoreMeaning, meaning_of
 from flame.analysis.observed import LIMITED, ObservedRun, ObservedTarget
-from flame.analysis.server_columns import built_in_columns, logged_columns
 from flame.analysis.variance import drawn_decay
 from flame.config.wording.described import may_schedule
 from flame.config.wording.words import is_in_rounds
@@ -32,9 +32,8 @@ from flame.methods.baselines.local_only import LocalOnly
 from flame.policies.plugins import is_external
 from flame.policies.server_log import BUILT_IN
 from flame.store.curve_file import UNFINISHED, CurveFile
-from flame.store.files.answer_scores import read_answer_scores
 from flame.store.files.audit import doubts_on_costs
-from flame.store.files.final_scores import with_final
+from flame.store.files.final_scores import read_answer_scores, with_final
 from flame.store.rundir import RunDir
 
 

@@ -4,12 +4,12 @@ from dataclasses import asdict
 from typing import Any
 
 from flame.analysis import curve as curves
+from flame.analysis.job_table import wasted
 from flame.analysis.learning_run import LearningRun
 from flame.analysis.productivity import cost_to, productivity
 from flame.analysis.sessions import sessions
 from flame.analysis.traffic import by_kind, redundancy
 from flame.analysis.variance import reasons
-from flame.analysis.waste import wasted
 
 
 def summary(learned: LearningRun, targets: tuple[float, ...] = ()) -> dict[str, Any]:

@@ -1,4 +1,4 @@
-"""Formats tables as Markdown and CSV."""
+"""Tables of runs. This file formats any frame as Markdown or CSV."""
 
 from pathlib import Path
 

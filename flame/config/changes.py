@@ -18,8 +18,7 @@ from pydantic import (
     model_validator,
 )
 
-from flame.config.kinship import importing_nothing
-from flame.config.layers import Layer, Patch, stack
+from flame.config.layers import Layer, Patch, importing_nothing, stack
 from flame.errors import Misfit, plain_values
 from flame.policies.policy import Frozen
 from flame.policies.validation import explain

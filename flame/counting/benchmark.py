@@ -14,8 +14,8 @@ from flame.counting.benchmark_models import benchmark_models, inputs_of
 from flame.counting.meter import WorkMeter, unfused
 from flame.hardware.counts import Counts
 from flame.hardware.fitting import TimedStep
-from flame.system.clocks import process_time
 from flame.system.long_loops import track
+from flame.system.scheduler import process_time
 from flame.tasks.generators import seeded
 
 TURNS = 5

@@ -1,4 +1,4 @@
-"""How long the clients' batches are, and which samples stand for them.
+"""How long the clients' batches are, which samples stand for them, and the work on those.
 
 The length of a batch is the number of values in its tensors, divided by its size. For padded texts
 that follows the longest one; for samples that are joined end to end, their mean.
@@ -14,7 +14,8 @@ from statistics import fmean
 import numpy as np
 
 from flame.core.rng import derive
-from flame.hardware.work import BatchLengths
+from flame.hardware.counts import Counts
+from flame.hardware.work import BatchLengths, CountsByShape
 from flame.tasks.pytorch.nested import tensors
 from flame.tasks.pytorch.task import Data
 from flame.tasks.task import Rows
@@ -81,3 +82,57 @@ def _ends_and_middle(examples: Mapping[float, int]) -> dict[float, int]:
     is_inside = min(middle - low, high - middle) >= MARGIN * (high - low)
     chosen = (low, middle, high) if is_inside else (low, high)
     return {length: examples[length] for length in chosen}
+
+
+# ---- Counts some work on each of the batches that stand for all others.
+
+
+MOST_STEPS, EQUAL_STEPS = 16, 2
+"""So many steps of flame's own methods are metered, or fewer if the first ones are all equal."""
+
+
+@dataclass(frozen=True)
+class BatchGrid:
+    """Batches of these sizes, each of copies of one example of the survey."""
+
+    sizes: tuple[int, ...]
+    survey: LengthSurvey
+
+    @property
+    def largest(self) -> Rows:
+        return np.repeat(np.int64([*self.survey.examples.values()][-1]), self.sizes[-1])
+
+    @property
+    def smallest(self) -> Rows:
+        return np.repeat(np.int64(next(iter(self.survey.examples.values()))), self.sizes[0])
+
+    def count(self, work: Callable[[Rows], Counts]) -> CountsByShape:
+        """Return a table of the work on each batch."""
+        examples = self.survey.examples
+        table = tuple(
+            tuple(work(np.repeat(np.int64(row), size)) for row in examples.values())
+            for size in self.sizes
+        )
+        return CountsByShape(self.sizes, tuple(examples), table)
+
+
+@dataclass
+class RealBatches:
+    """Stands in for a `BatchGrid`: its only entry is the mean step on these batches.
+
+    metered: those of them that were needed.
+    """
+
+    batches: Sequence[Rows]
+    metered: Sequence[Rows] = ()
+
+    @property
+    def smallest(self) -> Rows:
+        return self.batches[0]
+
+    def count(self, work: Callable[[Rows], Counts]) -> CountsByShape:
+        steps = [*map(work, self.batches[:EQUAL_STEPS])]
+        if any(step != steps[0] for step in steps):
+            steps += map(work, self.batches[EQUAL_STEPS:MOST_STEPS])
+        self.metered = self.metered or self.batches[: len(steps)]
+        return CountsByShape.constant(Counts.in_sequence((1 / len(steps), each) for each in steps))

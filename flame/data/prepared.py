@@ -9,9 +9,10 @@ cache has a Parquet copy.
 """
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
+from difflib import get_close_matches
 from hashlib import file_digest
 from pathlib import Path
 
@@ -19,14 +20,14 @@ import numpy as np
 from numpy.typing import NDArray
 
 from flame.data import fednlp
-from flame.data.classes import describe_classes
 from flame.data.corpus import Corpus, save
 from flame.data.files import Say, silent
+from flame.data.names import MISSING, spelling
 from flame.data.sources import IN_WHEEL, KNOWN, Source, find_source
 from flame.errors import ConfigError
 from flame.folders import data_folder
-from flame.system.marks import cache_mark
 from flame.system.quoting import shell_word
+from flame.system.source import cache_mark
 
 NAME = re.compile(r"\w[\w.-]{0,150}")
 """Of a data set: it names a folder, and files."""
@@ -168,3 +169,34 @@ def prepare(
             "give another folder as `--into`, or free some disk space",
         ) from None
     return path
+
+
+# ---- Lists the classes of a corpus, and points out those that are probably mistakes.
+
+
+RARE = 10
+"""A class is suspect beside one that has so many times its rows."""
+
+
+def describe_classes(corpus: Corpus) -> Iterator[str]:
+    """Yield a line for each class with its counts, then a warning for each likely stray."""
+    train, test = (
+        np.bincount(corpus.labels[rows], minlength=len(corpus.vocab))
+        for rows in (corpus.train, corpus.test)
+    )
+    yield f"{'train':>8} {'test':>7}  class"
+    for name, trained, tested in zip(corpus.vocab, train, test, strict=True):
+        yield f"{trained:>8} {tested:>7}  {name if name.isprintable() else repr(name)}"
+    counts = dict(zip(corpus.vocab, train + test, strict=True))
+    usual = {spelling(name): name for name in sorted(counts, key=counts.__getitem__)}
+    for name, trained in zip(corpus.vocab, train, strict=True):
+        larger = [other for other, count in counts.items() if count >= RARE * (counts[name] or 1)]
+        same = {usual[spelling(name)]} - {name}
+        if name.lower() in MISSING:
+            yield f"warning: the class {name!r} looks like a missing value"
+        elif near := [*same] or get_close_matches(name, larger[:200], n=1, cutoff=0.75):
+            yield f"warning: the class {name!r} may be another spelling of {near[0]!r}"
+        elif not trained:
+            yield f"warning: the class {name!r} has no training rows"
+        elif counts[name] == 1 and larger:
+            yield f"warning: the class {name!r} has a single row"

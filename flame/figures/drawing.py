@@ -17,7 +17,7 @@ from flame.costs import FULL_AXES
 from flame.errors import ConfigError, unknown
 from flame.figures.canvas import Sheet, write
 from flame.figures.families.learning import USUAL, Learning
-from flame.figures.labels import label_line
+from flame.figures.layout import label_line
 from flame.figures.literal import keep_dollars
 from flame.figures.page import with_looks
 from flame.figures.scene import Picture, Scene, as_notes

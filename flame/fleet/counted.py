@@ -5,7 +5,7 @@ from dataclasses import replace
 from math import ceil
 
 from flame.config.condition import Condition
-from flame.core.effort import Effort
+from flame.core.plan import Effort
 from flame.hardware.counts import Counts
 from flame.hardware.device import DeviceModel
 from flame.hardware.fleet import DeviceFleet

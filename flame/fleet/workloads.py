@@ -29,10 +29,9 @@ from flame.config.fleet.faults import Direction
 from flame.config.fleet.link_traces import read_traces
 from flame.config.fleet.wan import Wan
 from flame.config.registry import bandwidths, delays, scores
-from flame.core.effort import Effort
 from flame.core.link_trace import LinkTrace
-from flame.core.order import LoopKey, Order
-from flame.core.plan import Plan
+from flame.core.messages import LoopKey, Order
+from flame.core.plan import Effort, Plan
 from flame.core.population import Derived, Same
 from flame.core.profile import Profile
 from flame.core.rng import derive

@@ -17,9 +17,9 @@ from flame.launch.preflight.preparing import sharing_trials
 from flame.launch.results.notebook import pair_as_html
 from flame.launch.run import Run, run
 from flame.launch.twin import needs_twin, twin
-from flame.store.files.changed_globals import note_changed_globals
+from flame.store.files.caveats import note_changed_globals
 from flame.store.rundir import RunDir
-from flame.system.short_errors import ShortErrors
+from flame.system.tracebacks import ShortErrors
 from flame.user_code.code import script_globals
 from flame.user_code.modules import file_of, is_users
 

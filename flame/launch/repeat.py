@@ -19,7 +19,7 @@ from flame.store.identity import compare_runs
 from flame.store.origin import flame_edits
 from flame.store.rundir import RunDir
 from flame.tasks.generators import keep_generators
-from flame.tasks.grad_mode import with_gradients
+from flame.tasks.torch_mode import with_gradients
 
 RESULTS = (
     "down_bytes",

@@ -12,8 +12,8 @@ import polars as pl
 from flame.config.files.original_devices import has_section
 from flame.config.fleet.faults import Direction
 from flame.config.fleet.link_traces import LATEST_START_S, points_of
-from flame.config.fleet.trace_format import TraceFormat
-from flame.config.fleet.trace_units import (
+from flame.config.fleet.trace_format import (
+    TraceFormat,
     bandwidth_places,
     columns_of,
     has_no_bandwidth,

@@ -14,11 +14,10 @@ from typing import Any
 import orjson
 
 from flame.portal.choices import arms_of, choices_of
-from flame.portal.code_notes import CodeNotes
+from flame.portal.code_notes import CodeNotes, notes_of_tables
 from flame.portal.history import MOST_POINTS, History, ranking
 from flame.portal.page import Theme, render
 from flame.portal.records import ROOT, SUMMED, Record
-from flame.portal.table_notes import notes_of_tables
 from flame.portal.targets import costs_to_targets
 from flame.portal.thinning import SERIES, thinned
 from flame.store.for_others import for_others

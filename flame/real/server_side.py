@@ -43,12 +43,10 @@ from flame.real.control import (
     WorkerLost,
     WorkerRestarted,
 )
-from flame.real.driver import Driver
-from flame.real.jobs import Pending
-from flame.real.link_watch import LinkWatch
+from flame.real.driver import Driver, Pending
+from flame.real.link_watch import LinkWatch, Liveness
+from flame.real.transport.calls import Invitation
 from flame.real.transport.gauge import Arriving
-from flame.real.transport.invitation import Invitation
-from flame.real.transport.liveness import Liveness
 from flame.real.transport.mqtt import Inbound
 from flame.real.transport.session import Dispatches, life_of
 from flame.roles.inbox import UPDATE

@@ -16,13 +16,19 @@ from flame.config.errors import POLICIES
 from flame.errors import TelemetryError
 from flame.policies.plugins import outside
 from flame.store.curve_file import CurveFile
-from flame.store.files.repeats import repeated_arm
+from flame.store.files.sweep_mark import repeated_arm
 from flame.store.flame_code import CodeEdits, FlameCode, code_edits
 from flame.store.identity import Differences, compare, draws_of, edited_modules
 from flame.store.origin import Origin, host_kind, not_recorded, origin_of
 from flame.store.rundir import RunDir, describe_corrections
-from flame.store.user_values import ValuesInRow, notes_on_values, other_values
-from flame.store.values_digest import Terms, stand_for_other_values, values_digest
+from flame.store.user_values import (
+    Terms,
+    ValuesInRow,
+    notes_on_values,
+    other_values,
+    stand_for_other_values,
+    values_digest,
+)
 from flame.system.quoting import shell_word
 from flame.user_code.modules import short_digest
 from flame.user_code.stored import seen_from_runs

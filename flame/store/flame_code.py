@@ -15,8 +15,14 @@ from operator import or_
 
 from flame.config.condition import Condition
 from flame.policies.plugins import outside
-from flame.system.marks import file_mark, marks_by_name, name_mark
-from flame.system.source import digest_of_source, later_sources, running_source
+from flame.system.source import (
+    digest_of_source,
+    file_mark,
+    later_sources,
+    marks_by_name,
+    name_mark,
+    running_source,
+)
 
 SHOWS_RUNS = (
     "flame/__init__.py",
@@ -42,7 +48,7 @@ UNUSED_BY = {
     "sim": (*SHOWS_RUNS, "flame/real/"),
 }
 """Files whose edits can't change a run of this world."""
-_OF_CLASSIFIERS = ("classifier", "peft_classifier", "network", "first_token", "packed", "prefix")
+_OF_CLASSIFIERS = ("classifier", "peft_classifier", "network", "packed", "prefix")
 USED_ONLY_BY = {
     **{f"flame/tasks/text/{name}.py": {"text"} for name in ("__init__", *_OF_CLASSIFIERS)},
     "flame/tasks/text/": {"text", "generative", "images"},  # all load pretrained models with it

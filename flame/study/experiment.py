@@ -16,7 +16,7 @@ from flame.analysis.results import Results, in_given_order
 from flame.config.arguments import arguments_of, as_lists, condition_at
 from flame.config.baselines import baseline_fields
 from flame.config.checks.call_arguments import as_world
-from flame.config.checks.namesakes import check_namesakes
+from flame.config.checks.collapse import check_namesakes
 from flame.config.condition import Condition
 from flame.config.experiments import Resolved
 from flame.config.files.sweeps import Point, limit_runs
@@ -26,7 +26,7 @@ from flame.config.layers import NOTHING
 from flame.config.world import World
 from flame.core.limits import MAX_RUNS
 from flame.errors import ComparisonWarning, ConfigError, plain_values, without_flags
-from flame.launch.bad_endings import log_endings
+from flame.launch.after_run import log_endings
 from flame.launch.preflight.checks.audit import warn_of_classes
 from flame.launch.preflight.checks.before_run import check_possible
 from flame.launch.results.notebook import default_ui, run_counter
@@ -35,14 +35,14 @@ from flame.launch.ui import Ui
 from flame.study import study
 from flame.study.local_processes import MakeUi
 from flame.study.planned_runs import PlannedRun, RunBatch, trial_arms, with_uncompared_of
-from flame.study.relay import Relay, UiCall
+from flame.study.run_queue import Relay, UiCall
 from flame.system.one_call import one_call
 from flame.system.quoting import name_part
-from flame.system.short_errors import ShortErrors
+from flame.system.tracebacks import ShortErrors
 from flame.system.warning import Notice, heard_by, inform, kind_of, tell, warn_user
 from flame.tasks.generators import keep_generators
-from flame.tasks.grad_mode import with_gradients
 from flame.tasks.task import TaskWarning
+from flame.tasks.torch_mode import with_gradients
 from flame.user_code.code import among_seeds
 
 if TYPE_CHECKING:

@@ -25,8 +25,7 @@ from flame.launch.lifecycle import run_at
 from flame.runtime.compute.cluster import RECHECK_S, SPREAD, caller, check_fit, connect
 from flame.store.rundir import RunDir
 from flame.study.ray_task import ANSWER_S, STOP, HostFailure, Mailbox, simulate_away
-from flame.study.relay import UiCall
-from flame.study.run_queue import End, NotBegun, QueuedRun, describe_failure
+from flame.study.run_queue import End, NotBegun, QueuedRun, UiCall, describe_failure
 from flame.study.transfer import ReceivedRun, parts_of
 from flame.system.warning import Notice
 from flame.tasks.task import TaskWarning

@@ -16,8 +16,7 @@ from flame.launch.folder.asking import request_stop
 from flame.runtime.compute.cluster import RayDriver, load_sent
 from flame.runtime.storage.checkpoint import NAME as CHECKPOINT
 from flame.store.rundir import RunDir
-from flame.study.relay import ProgressRelay, UiCall
-from flame.study.run_queue import QueuedRun, describe_failure
+from flame.study.run_queue import ProgressRelay, QueuedRun, UiCall, describe_failure
 from flame.study.transfer import Part, ReceivedRun, parts_of
 from flame.system.warning import Notice
 

@@ -21,7 +21,7 @@ from flame.launch.repeat import judge, simulate_again, world_for
 from flame.launch.results.live.following import Log
 from flame.launch.ui import Ui
 from flame.store.arms import arm_of, is_finished, is_whole
-from flame.store.files.repeats import RepeatedArm, repeated_arm
+from flame.store.files.sweep_mark import RepeatedArm, repeated_arm
 from flame.store.flame_code import task_kinds, todays_code
 from flame.store.origin import flame_edits, origin_of
 from flame.store.reported import list_run, report

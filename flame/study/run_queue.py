@@ -5,18 +5,17 @@ from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
 from contextlib import ExitStack, closing
 from contextvars import copy_context
 from dataclasses import dataclass, replace
+from functools import partialmethod
 from itertools import islice
 from time import sleep
-from typing import Protocol
+from typing import Any, NamedTuple, Protocol
 
 from flame.errors import ConfigError
-from flame.launch.folder.asking import LOOK_S, StopRequest, keeping_signals
-from flame.launch.folder.signals import on_signals
+from flame.launch.folder.asking import LOOK_S, StopRequest, keeping_signals, on_signals
 from flame.launch.preflight.preparing import sharing_trials, with_scripts_precision
 from flame.launch.preflight.trial.notes import TrialNotes
 from flame.launch.run import Run, RunJob
 from flame.launch.ui import Ui
-from flame.study.relay import UiCall
 from flame.user_code.values import LostValues
 
 End = Run | str
@@ -142,3 +141,41 @@ def describe_failure(error: BaseException) -> str:
     if isinstance(error, ConfigError):
         return f"{error.what}; {error.hint}"
     return f"{type(error).__name__}: {error}"
+
+
+# ---- Takes what a run shows in another process to the screen of the launcher.
+
+
+class UiCall(NamedTuple):
+    """A call of a method of `Ui`."""
+
+    score_name: str
+    method: str
+    arguments: tuple[Any, ...]
+
+    def show(self, ui: Ui) -> None:
+        ui.score_name = self.score_name
+        getattr(ui, self.method)(*self.arguments)
+
+
+class Relay(Ui):
+    """Sends the start of a run and its notes."""
+
+    def __init__(self, send: Callable[[UiCall], None]) -> None:
+        self._send = send
+
+    def report(self, method: str, *arguments: Any) -> None:
+        self._send(UiCall(self.score_name, method, arguments))
+
+    started = partialmethod(report, "started")
+    on_notice = partialmethod(report, "on_notice")
+
+
+class ProgressRelay(Relay):
+    """Also sends each cycle, which would be too much for the launcher of a large sweep."""
+
+    described = partialmethod(Relay.report, "described")
+    closed = partialmethod(Relay.report, "closed")
+    scored = partialmethod(Relay.report, "scored")
+    evaluated = partialmethod(Relay.report, "evaluated")
+    ended = partialmethod(Relay.report, "ended")

@@ -41,12 +41,10 @@ from flame.store.files.sweep_mark import mark
 from flame.store.winners import Winner, Winners
 from flame.study.local_processes import MakeUi, Processes
 from flame.study.planned_runs import IN_ONE_PROCESS, PlannedRun, RunBatch, trial_arms
-from flame.study.relay import Relay
-from flame.study.run_queue import End, RunHost, RunQueue, describe_failure
+from flame.study.run_queue import End, Relay, RunHost, RunQueue, describe_failure
 from flame.study.turns import ArmTurns
 from flame.system.one_call import one_call
-from flame.system.short_errors import ShortErrors
-from flame.system.tracebacks import CRASHES
+from flame.system.tracebacks import CRASHES, ShortErrors
 from flame.system.warning import Notice, heard_by, tell, warn_user
 from flame.tasks.task import TaskWarning
 from flame.tasks.torch_mode import OUT_OF_MEMORY

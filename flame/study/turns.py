@@ -7,8 +7,8 @@ from time import monotonic
 from flame.config.plug_in_code import CODE_LOCK
 from flame.errors import ConfigError
 from flame.launch.preflight.preparing import PreparedRun, prepare
-from flame.launch.resumption.claims import POLL_S, RunClaim
 from flame.launch.resumption.request import RunRequest
+from flame.launch.resumption.reuse import POLL_S, RunClaim
 from flame.study.planned_runs import PlannedRun, RunBatch
 from flame.study.run_queue import describe_failure
 from flame.system.warning import inform

@@ -1,6 +1,8 @@
-"""Asks the operating system how long this process has run, and waited for a processor."""
+"""CPU clocks: how long this process has run, and waited for a processor."""
 
+import sys
 import threading
+import time
 from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
@@ -40,3 +42,12 @@ def _by_thread() -> dict[int | None, tuple[int, int]]:
             if turns:  # a kernel that doesn't count writes zeros
                 found[thread.native_id] = ran, waited
     return found
+
+
+# ---- A CPU clock that can time a few milliseconds.
+#
+# On Windows, the CPU clock ticks every 15.6 ms. The performance counter stands in for it, so other
+# programs can lengthen a CPU time there.
+
+
+process_time = time.perf_counter if sys.platform == "win32" else time.process_time

@@ -178,3 +178,17 @@ def _set_tf32(undo: ExitStack, is_on: bool) -> None:
 def _set(undo: ExitStack, owner: Any, name: str, value: bool) -> None:
     undo.callback(setattr, owner, name, getattr(owner, name))
     setattr(owner, name, value)
+
+
+# ---- Lets flame train and build models whatever mode its caller has put torch in.
+
+
+@contextmanager
+def with_gradients() -> Iterator[None]:
+    """Leave `torch.no_grad` and `torch.inference_mode` for a while."""
+    torch = sys.modules.get("torch")
+    if torch is None or (torch.is_grad_enabled() and not torch.is_inference_mode_enabled()):
+        yield
+        return
+    with torch.inference_mode(False), torch.enable_grad():
+        yield

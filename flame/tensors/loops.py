@@ -9,17 +9,18 @@ What a thread is given holds its arrays, and not only their addresses: Ctrl-C ma
 """
 
 import ctypes
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from ctypes import POINTER, c_double, c_size_t, c_void_p
 from functools import cache, partial
+from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
 
+from flame.system.threads import parallel_map, thread_count
 from flame.tensors.compiling import compiled_library
-from flame.tensors.spans import map_spans, sum_of_spans
 
 LONG = 1 << 17
 """Number of values from which the library is used. Fewer never start a compiler."""
@@ -122,3 +123,35 @@ def library() -> Any:
     squared = compiled.squares_of_gap(gap, Sum(), 0, size)
     is_equal = np.array_equal(total, right) and squared == np.add.reduce(right * right)
     return compiled if is_equal else None
+
+
+# ---- Divides a long vector among threads, so that their number changes no bit.
+
+
+SHORTEST = 1 << 18
+"""A thread gets at least so many values, or waking it would take as long as its work."""
+MOST = 16
+"""More threads would only wait for the memory."""
+
+
+def halfway(start: int, stop: int) -> int:
+    """Return where NumPy's pairwise sum halves a span."""
+    return start + (stop - start) // 16 * 8
+
+
+def map_spans[T](function: Callable[[int, int], T], size: int, most: int = MOST) -> list[T]:
+    """Call `function(start, stop)` on the halves of a vector, or on their halves, and so on."""
+    cuts = [0, size]
+    while len(cuts) <= min(most, thread_count()) and cuts[1] >= 2 * SHORTEST:
+        cuts = [cut for span in pairwise(cuts) for cut in (span[0], halfway(*span))] + [size]
+    if len(cuts) == 2:
+        return [function(0, size)]
+    return parallel_map(lambda span: function(*span), pairwise(cuts))
+
+
+def sum_of_spans(function: Callable[[int, int], float], size: int, most: int = MOST) -> float:
+    """Return the pairwise sum of a vector, given a function for that of a span."""
+    sums = map_spans(function, size, most)
+    while len(sums) > 1:
+        sums = [first + second for first, second in zip(sums[::2], sums[1::2], strict=True)]
+    return sums[0]

@@ -24,9 +24,8 @@ from scipy.optimize import least_squares
 from flame.config.fleet.faults import Direction
 from flame.config.testbed import SlowStart
 from flame.errors import ConfigError
-from flame.testbed.network import BYTES_PER_MBIT
+from flame.testbed.network import BYTES_PER_MBIT, LEAST_TIMEOUT_S, TcpWindow
 from flame.testbed.timeline import Timeline
-from flame.testbed.window import LEAST_TIMEOUT_S, TcpWindow
 
 Array = NDArray[np.float64]
 MOST = 2000

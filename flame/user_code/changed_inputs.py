@@ -11,8 +11,8 @@ from functools import cached_property
 from pathlib import Path
 from typing import NamedTuple
 
-from flame.system.libraries import is_library
 from flame.system.one_call import memoized
+from flame.system.paths import is_library
 from flame.user_code import inputs
 from flame.user_code.code import Code
 from flame.user_code.inputs import FOLDER, KEY, MISSING, Input, Record, digest_now, read_record

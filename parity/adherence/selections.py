@@ -16,8 +16,7 @@ from flame.core.rng import derive
 from flame.policies.select import Random
 from parity.adherence.choices import RecordedChoice, choices_of
 from parity.adherence.findings import Unchecked, is_users
-from parity.adherence.pacing import RepeatedPacer
-from parity.adherence.scores import by_oort, by_reported_loss, by_scores
+from parity.adherence.scores import RepeatedPacer, by_oort, by_reported_loss, by_scores
 from parity.derived.changes import condition_in
 from parity.evidence import Run
 from parity.single import CheckResult

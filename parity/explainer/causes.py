@@ -20,9 +20,9 @@ import polars as pl
 
 from flame.store.replays import NodeReplay
 from flame.telemetry.mismatch import first_mismatch, in_words
+from parity.derived.advance import with_phases
 from parity.derived.code import edits_since
 from parity.derived.lateness import disturbances, end_ns, is_on_time, jitter_s, span_of
-from parity.derived.phases import with_phases
 from parity.derived.released import INTRUSION, UPDATE, ReleasedRow, ReleasedUpdates, View
 from parity.derived.replayed import replayed_if_readable
 from parity.evidence import Pair, Run

@@ -1,16 +1,19 @@
 """The first difference of two runs in words: where, which quantity, and what decided it."""
 
+import re
 from dataclasses import dataclass, field, replace
-from typing import Literal
+from math import isclose
+from typing import Any, Literal, NamedTuple
 
+from flame.core.messages import SERVER
 from flame.store.for_others import public_reason
-from flame.telemetry.mismatch import Mismatch
+from flame.store.replays import CorruptFile, Divergence
+from flame.telemetry.mismatch import Mismatch, first_mismatch, in_words
 from parity.derived.changes import condition_in
+from parity.derived.released import journal_steps
 from parity.evidence import Pair, Run
-from parity.explainer.computations import why_results_differ
 from parity.explainer.deciders import DECIDERS, UNKNOWN, Decider, settings_and_code
-from parity.explainer.earliest import DifferingRecords, Plain
-from parity.explainer.values import both_in_words, last_digits
+from parity.explainer.first_difference import DifferingRecords, Plain
 
 TRANSPORTS = {
     "real": ("flame/real/driver.py", "flame/runtime/codec.py", "flame/real/transport/"),
@@ -147,3 +150,128 @@ def _action(record: Plain | None) -> str:
 
 def _values(pair: Pair, found: Mismatch, one: Plain, two: Plain) -> tuple[str, str]:
     return (_about(one), _about(two)) if found.path == ("id",) else both_in_words(pair, found)
+
+
+# ---- Finds out why a computation has another result in each run.
+#
+# The journals have both requests and both results, so these are compared. That doesn't happen for a
+# run whose code may not be executed.
+
+
+class ComparedJob(NamedTuple):
+    """A computation. asks, answer: the kinds of its request and of its result."""
+
+    node: str
+    number: int
+    asks: str
+    answer: str
+
+
+def why_results_differ(pair: Pair, names: tuple[str, str], record: Plain) -> str:
+    """Return what is known of the computation behind a record or an update."""
+    if record["kind"] == "agg_eval":
+        job = ComparedJob(SERVER, record["version"], "evaluate", "evaluated")
+    else:
+        job = ComparedJob(record["trainer"], record["id"], "work", "worked")
+    try:
+        requests, results = zip(*(_recorded(run, job) for run in pair.runs), strict=True)
+    except (CorruptFile, Divergence) as error:
+        return f"The requests for this computation can't be compared: {error}."
+    if found := first_mismatch(*_common(*requests)):
+        one, two = both_in_words(pair, found)
+        return (
+            f"The runs asked for different computations: `request.{found.field}` is {one} in"
+            f" {names[0]} and {two} in {names[1]}."
+        )
+    what = "evaluation" if job.node == SERVER else "work"
+    asked = f"Both runs asked for the same {what}, on version {requests[0]['version']}"
+    if first_mismatch(*_common(*results)) is None:
+        return f"{asked}, and got the same result, so the difference arose outside of it."
+    return f"{asked}, but got other results. `flame replay RUN` computes some of them again."
+
+
+def _recorded(run: Run, job: ComparedJob) -> tuple[Plain, Plain]:
+    """Return the request and the result. Raises CorruptFile or Divergence."""
+    if run.why_not_runnable:
+        raise CorruptFile(run.why_not_runnable)
+    request = None
+    for step in journal_steps(run, job.node):
+        event = step["event"]
+        is_answer = event.get("result", {}).get("kind") == job.answer
+        if request and is_answer and event["job"] == job.number:
+            return request, event["result"]
+        for effect in step["effects"] or ():
+            if effect.get("request", {}).get("kind") == job.asks and effect["job"] == job.number:
+                request = effect["request"]
+    raise CorruptFile(f"no journal of {run.dir.label} has it")
+
+
+def _common(one: Plain, two: Plain) -> tuple[Plain, Plain]:
+    """A run of an earlier release lacks the newer fields."""
+    names = [name for name in one if name in two]
+    return {name: one[name] for name in names}, {name: two[name] for name in names}
+
+
+# ---- Two values that differ, in words that show how.
+
+
+DIGEST = re.compile(r"(?:r|xx)?[0-9a-f]{16,}")
+LAST_DIGITS = 1e-6
+"""A relative difference of about eight steps of a 32-bit float."""
+
+
+def both_in_words(pair: Pair, found: Mismatch) -> tuple[str, str]:
+    """Return both values, with as few digits as show the difference."""
+    first, second = found.one, found.two
+    if isinstance(first, list) and isinstance(second, list) and in_words(first) == in_words(second):
+        start = next((n for n, each in enumerate(first) if [each] != second[n : n + 1]), len(first))
+        return (
+            f"{in_words(first[start:])} from place {start}",
+            f"{in_words(second[start:])} from place {start}",
+        )
+    if all(isinstance(each, str) and DIGEST.fullmatch(each) for each in (first, second)):
+        return _digest(pair, first), _digest(pair, second)
+    is_time = str(found.path[-1]).endswith("_ns")
+    texts = ((_text(first, is_time, n), _text(second, is_time, n)) for n in (4, 8, 12, 17))
+    return next((both for both in texts if both[0] != both[1]), (in_words(first), in_words(second)))
+
+
+def name_digests(pair: Pair, text: str) -> str:
+    """Return a text in which each quoted digest is the name of a model, or short."""
+    return re.sub(f'"({DIGEST.pattern})"', lambda found: _digest(pair, found[1]), text)
+
+
+def last_digits(found: Mismatch) -> str | None:
+    """Return a sentence if two numbers differ no more than rounding makes them."""
+    one, two = found.one, found.two
+    are_floats = isinstance(one, float) and isinstance(two, float)
+    if not (are_floats and isclose(one, two, rel_tol=LAST_DIGITS)):
+        return None
+    share = abs(one - two) / max(abs(one), abs(two))
+    return (
+        f"The values differ only in their last digits (by {share:.0e} of their size), which"
+        " points at the order of a sum, or at rounding."
+    )
+
+
+def _text(value: Any, is_time: bool, digits: int) -> str:
+    if is_time and isinstance(value, list):
+        return " to ".join(_text(each, is_time, digits) for each in value)
+    if is_time and isinstance(value, int):
+        return f"{value / 1e9:.{digits}g} s"
+    return f"{value:.{digits}g}" if isinstance(value, float) else in_words(value)
+
+
+def _digest(pair: Pair, digest: str) -> str:
+    """A version names a model only if it is the same model in both runs."""
+    one, two = (run.derived(_versions).get(digest) for run in pair.runs)
+    is_shared = one is not None and one == two
+    return f"the model of version {one}" if is_shared else f"digest {digest[:8]}"
+
+
+def _versions(run: Run) -> dict[str, int]:
+    """Return the first version of each recorded model, by its digest."""
+    versions = dict.fromkeys(run.frame("run_meta")["init"], 0)
+    for digest, before in run.rounds.filter("committed").select("model", "model_version").rows():
+        versions.setdefault(digest, before + 1)
+    return versions

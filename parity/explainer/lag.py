@@ -23,11 +23,11 @@ import polars as pl
 from numpy.typing import NDArray
 
 from flame.core.messages import SERVER
+from parity.derived.advance import with_phases
 from parity.derived.lateness import disturbances
-from parity.derived.phases import with_phases
 from parity.evidence import Pair, Run
 from parity.measures.statistics import ALPHA, quantile_share
-from parity.rungs.lateness import LATENESS_TOL_S, SHARE
+from parity.rungs.lags import LATENESS_TOL_S, SHARE
 
 Cost = Literal["server", "clients", "transport"]
 COSTS: tuple[Cost, ...] = ("server", "clients", "transport")

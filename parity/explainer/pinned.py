@@ -17,8 +17,7 @@ from flame.policies.utility_readers import possible_readers
 from parity.derived.changes import conditions_of
 from parity.evidence import Pair, Run
 from parity.explainer.difference import Difference, describe_split
-from parity.explainer.earliest import Plain, split_of
-from parity.explainer.first_difference import first_unequal
+from parity.explainer.first_difference import Plain, first_unequal, split_of
 from parity.pin import COLUMNS, DIGITS, OF_CLIENTS, OF_JOBS, TIMES, PinLine, lines_of
 from parity.rounding import FLIPPED, SMALLEST_NORM
 

@@ -8,7 +8,7 @@ from typing import Any, Literal
 
 from flame.config.wording.words import cycle_name
 from parity.explainer.difference import Difference
-from parity.measures.compare import show_both
+from parity.measures.tables import show_both
 
 Cause = Literal["RACE", "OVERRUN", "LOST", "FAULT", "LOGIC", "INPUTS", "UNKNOWN"]
 

@@ -7,7 +7,7 @@ import polars as pl
 
 from parity.derived.presence import by_rule, known_traces
 from parity.evidence import Run
-from parity.rungs.trace_fidelity import check_traces
+from parity.rungs.known_availability import check_traces
 from parity.rungs.withheld_delivery import check_withheld
 from parity.single import CheckResult
 

@@ -12,18 +12,26 @@ from rich.console import Console
 from rich.text import Text
 
 from flame.config.wording.described import describe
-from flame.store.files.changed_globals import read_changed_globals
+from flame.store.files.caveats import read_changed_globals
 from flame.system.quoting import shell_word
 from flame.user_code import values
 from parity.derived.code import edits_since
 from parity.derived.replayed import replayed_if_readable
 from parity.engine import Report, Result
+from parity.explainer.difference import name_digests
 from parity.explainer.story import Story
-from parity.explainer.values import name_digests
 from parity.reports import verbose
-from parity.reports.lag import account, missing_cost
 from parity.reports.layout import LETTERS, STYLES, VERDICTS
-from parity.reports.summary import coverage, essentials, list_names, mark_of, outcome_of, summarize
+from parity.reports.summary import (
+    account,
+    coverage,
+    essentials,
+    list_names,
+    mark_of,
+    missing_cost,
+    outcome_of,
+    summarize,
+)
 from parity.rung import INV, LOGICAL, PHYSICAL, STAGES, VerdictName
 from parity.verdict import PairVerdict
 

@@ -10,7 +10,7 @@ from flame.system.quoting import shell_word
 from flame.tensors.results import mark_of
 from parity.evidence import BY_RULES, Pair, Run, Window
 from parity.exhibits import SequenceExhibit
-from parity.measures.compare import describe_difference, mismatch, same
+from parity.measures.tables import describe_difference, mismatch, same
 from parity.rung import DIAG, EXACT, Finding, failed, passed, rung
 
 Plain = dict[str, Any]

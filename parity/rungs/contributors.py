@@ -1,13 +1,16 @@
-"""The contributors of each cycle."""
+"""The contributors of each cycle, and their order."""
 
 from dataclasses import replace
+from statistics import fmean
 
+import numpy as np
 import polars as pl
 
 from parity.derived.pools import selections
 from parity.evidence import Pair, Run, Window
 from parity.measures.tables import equal_rows
-from parity.rung import DIST, Finding, rung
+from parity.rung import DIST, Finding, failed, passed, rung, skipped
+from parity.rungs.lags import JITTER_S
 
 
 @rung(
@@ -61,3 +64,84 @@ def _without_choice(run: Run) -> bool:
         and bool(chosen.all())
         and bool((run.rounds["goal"] == run.rounds["concurrency"]).all())
     )
+
+
+# ---- The order of the contributors.
+
+
+TOL = 0.7
+
+
+@rung(
+    "U5",
+    "arrival_order",
+    stage=5,
+    tier=DIST,
+    needs="agg_round.cohort dispatch.delay_ns",
+    upstream="K3 S34",
+    over="cycles",
+)
+def arrival_order(pair: Pair, window: Window) -> Finding:
+    """The contributors of a cycle arrive in the same order.
+
+    Staleness and the bits of a sum depend on the order. Clients that contribute in one run only
+    are left out.
+
+    Tolerance in the fidelity tier: a mean rank correlation of 0.7 or more. It is enforced only
+    where the modelled durations settle the order, and jitter can't swap two updates.
+    """
+    real, sim = _common(pair, window)
+    if not real.height:
+        return skipped("no common cycle has two clients in common")
+    if pair.exact:
+        return equal_rows("cycles", "cycle {cycle}", real, sim)
+    effect = fmean(
+        _spearman(*both)
+        for both in zip(real["order"].to_list(), sim["order"].to_list(), strict=True)
+    )
+    n = real.height
+    if not all(_is_settled(run, window) for run in pair.runs):
+        return Finding(
+            None,
+            f"mean rank correlation {effect:.2f} (not enforced: arrivals decide)",
+            effect=effect,
+            n=n,
+        )
+    judge = passed if effect >= TOL else failed
+    return judge(
+        f"mean rank correlation {effect:.2f} over {n} {pair.word}s", effect=effect, tol=TOL, n=n
+    )
+
+
+def _is_settled(run: Run, window: Window) -> bool:
+    """Return whether the modelled durations decide the order of each cycle."""
+    members = window.in_cycles(run.members)
+    delays = run.frame("dispatch", "id", "delay_ns").unique("id")
+    lasting = members.join(delays, on="id").sort("cycle", "delay_ns")
+    gaps = lasting.select("cycle", gap_s=pl.col("delay_ns").diff().over("cycle") / 1e9).drop_nulls()
+    together = members.group_by("cycle").agg(pl.col("dispatched_ns").n_unique())["dispatched_ns"]
+    return bool((together == 1).all()) and bool((gaps["gap_s"] > JITTER_S).all())
+
+
+def _common(pair: Pair, window: Window) -> tuple[pl.DataFrame, pl.DataFrame]:
+    """Return the contributors that both runs have in each cycle, in the order of each run.
+
+    Columns: cycle, order. Cycles with fewer than two common contributors are left out.
+    """
+    key = ["cycle", "trainer"]
+    real, sim = (window.in_cycles(run.members).select(key) for run in pair.runs)
+    one, two = (
+        side.join(other, on=key, how="semi", maintain_order="left")
+        .group_by("cycle", maintain_order=True)
+        .agg(order="trainer")
+        for side, other in ((real, sim), (sim, real))
+    )
+    several = one.filter(pl.col("order").list.len() > 1)
+    return several, several.select("cycle").join(two, on="cycle", maintain_order="left")
+
+
+def _spearman(real: list[str], sim: list[str]) -> float:
+    """Return the rank correlation of two orders of the same clients."""
+    places = {node: place for place, node in reversed(list(enumerate(sim)))}
+    theirs = pl.Series([places[node] for node in real]).rank()
+    return float(np.corrcoef(np.arange(len(real)), theirs.to_numpy())[0, 1])

@@ -5,7 +5,7 @@ from typing import Any
 import polars as pl
 
 from parity.evidence import Pair, Run, Window
-from parity.measures.compare import mismatch
+from parity.measures.tables import mismatch
 from parity.rung import DIAG, EXACT, Finding, failed, passed, rung, skipped
 
 RESEND = "resend"

@@ -1,4 +1,4 @@
-"""The fields that a run must have written."""
+"""What all other rungs rely on: the fields that a run must have written, and its initial state."""
 
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
@@ -7,11 +7,13 @@ import polars as pl
 
 from flame.config import Condition
 from flame.policies.select.oort import Scored
+from flame.store.identity import in_one_form
 from flame.telemetry.columns import level
 from flame.telemetry.records import LEVELS
 from parity.derived.changes import conditions_of, in_cycles_where
 from parity.evidence import Pair, Run, Window
-from parity.rung import INV, Finding, rung
+from parity.measures.tables import show
+from parity.rung import EXACT, INV, Finding, failed, passed, rung
 from parity.single import CheckResult, check_each_run
 
 
@@ -166,3 +168,36 @@ def _absence(run: Run, need: RequiredField) -> str | None:
         if absent
         else None
     )
+
+
+# ---- The initial state of each process.
+
+
+@rung("I0", "initial_state", stage=0, tier=EXACT, needs="run_meta.init run_meta.data")
+def initial_state(pair: Pair, window: Window) -> Finding:
+    """Every process of both runs starts from the same parameters and the same data, by their
+    digests.
+
+    Runs from different seeds or on different data can't be compared.
+    """
+    n = sum(run.frame("run_meta").height for run in pair.runs)
+    for what in ("init", "data"):
+        digests = {
+            digest: f"{run.side} {node}"
+            for run in reversed(pair.runs)
+            for node, digest in run.frame("run_meta").select("_node", what).iter_rows()
+        }
+        if what == "data" and len(digests) > 1:
+            alike = in_one_form([run.dir for run in pair.runs], digests)
+            digests = dict(zip(alike, digests.values(), strict=True))
+        if len(digests) > 1:
+            detail = [f"{what} {show(digest)} in {where}" for digest, where in digests.items()]
+            text = f"{len(digests)} different {what} digests in {n} processes"
+            return failed(
+                text,
+                effect=float(len(digests) - 1),
+                tol=0.0,
+                n=n,
+                detail=detail,
+            )
+    return passed(f"{n} processes start alike", effect=0.0, tol=0.0, n=n)

@@ -16,7 +16,7 @@ from parity.measures.tables import in_order
 from parity.rung import DIAG, PHYSICAL
 from parity.rungs import quantities
 from parity.rungs.comparison import Comparison, Rows, Statistic
-from parity.rungs.lateness import LATENESS_TOL_S
+from parity.rungs.lags import LATENESS_TOL_S
 
 BIN = "bin {bin} of lap {round}"
 

@@ -4,13 +4,13 @@ import polars as pl
 import pytest
 
 from flame.analysis import curve
+from flame.analysis.activity import engagements
 from flame.analysis.comparison import comparison
-from flame.analysis.distribution import Distribution, pooled
-from flame.analysis.engagements import engagements
 from flame.analysis.jobs import jobs_of
 from flame.analysis.learning_run import LearningRun, loss_drop_note
 from flame.analysis.measures import MEASURES
 from flame.analysis.results import read_results
+from flame.analysis.seeds import Distribution, pooled
 from flame.config.condition import Condition
 from flame.store.rundir import RunDir
 from tests.analysis.conftest import records

@@ -10,7 +10,7 @@ from flame.config import Condition
 from flame.config.experiments import Experiments
 from flame.config.layers import patched
 from flame.launch.preflight import flags
-from flame.launch.preflight.stopping import stopping
+from flame.launch.preflight.flags import stopping
 from flame.policies.commit import Cap, Variance
 from flame.store.rundir import RunName
 from tests.cli.fixtures import SECTIONS

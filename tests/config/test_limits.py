@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 
 import flame
+from flame.config.baselines import extended
 from flame.config.experiments import Experiments, shipped
-from flame.config.inheriting import extended
 from flame.data import delimited, files, points, read_columns
 from flame.figures.styles import read_styles
 from tests.refusals import assert_refused

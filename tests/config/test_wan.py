@@ -98,4 +98,6 @@ def test_a_field_acts_on_each_kind_of_link_or_is_refused(field, kind, tmp_path, 
     usual = end_of_first_round(KINDS_OF_LINK[kind])
     with suppress(ConfigError):
         changed = end_of_first_round(KINDS_OF_LINK[kind], **{field: SLOWER[field]})
-        assert changed != usual, f"`network.{field}` is ignored; see flame/roles/timing/links.py"
+        assert changed != usual, (
+            f"`network.{field}` is ignored; see flame/roles/timing/job_times.py"
+        )

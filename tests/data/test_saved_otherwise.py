@@ -12,7 +12,7 @@ import pytest
 from PIL import Image
 
 from flame.data import read_columns, read_fedscale, read_folder, read_leaf
-from flame.data.classes import describe_classes
+from flame.data.prepared import describe_classes
 from flame.data.texts import corpus, read_rows
 from flame.errors import ConfigError
 from tests.data.files import leaf, write

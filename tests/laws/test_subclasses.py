@@ -13,7 +13,7 @@ import yaml
 from torch import nn
 
 import flame
-from flame.config.checks.namesakes import check_namesakes
+from flame.config.checks.collapse import check_namesakes
 from flame.config.condition import Condition
 from flame.errors import ConfigError
 from flame.methods import Method

@@ -111,7 +111,7 @@ def _free_from(table: Table, assign: Assign) -> int | None:
 
 
 def overlaps(table: Table) -> list[str]:
-    """Do the same as `parity.rungs.single_assignment.check_overlaps`."""
+    """Do the same as `parity.rungs.update_accounting.check_overlaps`."""
     known, by_client = books(table), defaultdict[str, list[Assign]](list)
     for assign in sorted(known.rows.values(), key=lambda assign: assign._seq):
         by_client[assign.trainer].append(assign)
@@ -269,7 +269,7 @@ def _moves(table: Table, selections: list[Row]) -> Iterator[tuple[int, str, bool
 
 
 def against_trace(table: Table, traces: dict[str, Trace]) -> list[str]:
-    """Do the same as `parity.rungs.trace_fidelity.check_traces`."""
+    """Do the same as `parity.rungs.known_availability.check_traces`."""
     withheld, faults = {row["id"]: row["due_ns"] for row in table["withheld"]}, []
     for row in sorted(table["dispatch"], key=itemgetter("_seq")):
         key, done = row["id"], row["stamp_ns"] + row["delay_ns"] - row["up_ns"]

@@ -12,16 +12,15 @@ from scipy import stats
 
 from flame.core.trace import Trace
 from parity.derived import pools as columnar_pools
-from parity.derived.phases import MEASURED, phases_of
+from parity.derived.advance import MEASURED, phases_of
 from parity.derived.presence import NO_TIME, available_at, next_available_at, traces_of
 from parity.measures.statistics import quantile_share
 from parity.measures.tables import equal_rows
 from parity.rungs.choices import jaccard
 from parity.rungs.cohort_sequence import ASPECTS, parted_aspects, suspects
-from parity.rungs.single_assignment import check_overlaps
+from parity.rungs.known_availability import check_traces
 from parity.rungs.stamps import check_stamps
-from parity.rungs.trace_fidelity import check_traces
-from parity.rungs.update_accounting import check_accounting
+from parity.rungs.update_accounting import check_accounting, check_overlaps
 from tests.parity import naive
 from tests.parity.fixtures import condition, fidelity
 from tests.parity.naive import Row, Table

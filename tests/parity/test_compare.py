@@ -2,8 +2,7 @@
 
 from math import nan
 
-from parity.measures.compare import show, show_both
-from parity.measures.tables import equal
+from parity.measures.tables import equal, show, show_both
 
 
 def _series(*values: object) -> dict[str, object]:

@@ -7,12 +7,11 @@ import pytest
 
 import flame
 from flame.core.compute import Evaluate, Work
-from flame.roles.timing.links import OwnLinks
+from flame.roles.timing.job_times import OwnLinks
 from flame.runtime.compute.learner import Learner
 from flame.telemetry.mismatch import Mismatch
-from parity.explainer.computations import why_results_differ
+from parity.explainer.difference import both_in_words, last_digits, name_digests, why_results_differ
 from parity.explainer.explain import explain
-from parity.explainer.values import both_in_words, last_digits, name_digests
 from tests.determinism.digests import writing_every_step
 from tests.parity.made_up import SHAPE, sides
 

@@ -8,8 +8,7 @@ from flame.policies.aggregate import AggregateRule, ClipEach, Mean
 from flame.policies.rate import Constant
 from flame.policies.select import Random
 from flame.store.rundir import RunDir
-from parity.derived.other_policies import incomparable_fields
-from parity.derived.released import View
+from parity.derived.released import View, incomparable_fields
 from parity.evidence import Pair, Run
 from parity.reports.diff import main
 

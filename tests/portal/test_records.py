@@ -49,7 +49,7 @@ def test_a_growing_run_gives_the_same_records(
     run = write_run(tmp_path, asynchronous(), "real")
     whole = all_of(run)
     assert [record["seq"] for record in whole] == list(range(1, len(whole) + 1))
-    monkeypatch.setattr("flame.telemetry.lines.PART_BYTES", 700)
+    monkeypatch.setattr("flame.telemetry.reader.PART_BYTES", 700)
     assert all_of(RunDir(run.path)) == whole
 
     growing = write_run(tmp_path / "growing", asynchronous(), "real")

@@ -29,7 +29,7 @@ from flame.fleet.workloads import profiles
 from flame.real import server_side
 from flame.real.control import Silent, Stalled, WorkerLost
 from flame.real.server_side import REFUSALS, ServerSide
-from flame.real.transport.invitation import Invitation
+from flame.real.transport.calls import Invitation
 from flame.real.transport.mqtt import Inbound
 from flame.real.transport.session import incarnation_of, life_of
 from flame.roles.server import ServerRole

@@ -14,7 +14,7 @@ from flame.runtime.replay.purity import Purity
 from flame.store.identity import UNCHECKED, compare_runs, in_one_form
 from flame.store.origin import Origin, is_of_large_data, origin_of
 from flame.store.rundir import RunDir
-from flame.tasks.pytorch.data import hashing
+from flame.tasks.pytorch.data import whole_digests
 
 pytestmark = pytest.mark.slow
 
@@ -51,7 +51,7 @@ class PerClient(flame.Task):
 @pytest.fixture(autouse=True)
 def in_a_folder(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr(hashing, "SMALL_BYTES", 100)
+    monkeypatch.setattr(whole_digests, "SMALL_BYTES", 100)
 
 
 @pytest.fixture(params=[Common, Validated, PerClient])
@@ -68,7 +68,7 @@ def run(request):
 def old(run, monkeypatch):
     """A run with the digests of 0.14."""
     with monkeypatch.context() as then:
-        then.setattr(hashing, "SMALL_BYTES", 1 << 60)
+        then.setattr(whole_digests, "SMALL_BYTES", 1 << 60)
         write = Origin.write
         then.setattr(Origin, "write", lambda it, at: write(replace(it, former=None), at))
         return run()
@@ -77,9 +77,9 @@ def old(run, monkeypatch):
 def test_small_data_keep_their_digest_and_large_ones_differ_in_any_value():
     x = torch.arange(5, dtype=torch.uint8)
     right = blake2b(b"uint8(5,)" + bytes(range(5)), digest_size=16).hexdigest()
-    assert hashing.digest_of_data([x]) == right
+    assert whole_digests.digest_of_data([x]) == right
     large = [torch.zeros(200), torch.eye(200)[0], torch.eye(200)[-1], torch.zeros(2, 100)]
-    digests = {hashing.digest_of_data([x, each]) for each in large}
+    digests = {whole_digests.digest_of_data([x, each]) for each in large}
     assert len(digests) == 4
     assert all(map(is_of_large_data, digests))
 

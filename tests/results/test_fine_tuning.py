@@ -13,7 +13,7 @@ from flame.cli.entry import app
 from flame.methods.method import Given
 from flame.policies.partition import largest_share
 from flame.runtime.compute.learner_setup import open_learner
-from flame.runtime.compute.unseen import owners_of
+from flame.runtime.compute.task_setting import owners_of
 from flame.vectors import vector
 from tests.methods.personal_loops import (
     CLIENTS,

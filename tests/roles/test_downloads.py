@@ -30,7 +30,7 @@ from flame.methods.method import Key
 from flame.policies.payload import MergedUpload
 from flame.policies.server_opt import StepView
 from flame.roles.cycle import Cycle
-from flame.roles.downloads import Downloads
+from flame.roles.model import Downloads
 from flame.vectors import Layout, ordered_sum, tensor, to_bfloat16, vector, weighted_mean
 
 LAYOUT = Layout(("a", "b", "c"), ((300,), (15,), (5,)))

@@ -18,7 +18,7 @@ from flame.core.time import seconds
 from flame.fleet import availability
 from flame.fleet.availability import HORIZON, traces, unfolding_traces
 from flame.fleet.workloads import Workloads
-from flame.policies.select.best import best
+from flame.policies.select.draw import best
 from flame.policies.select.feddance import FedDance, utility
 from flame.policies.select.view import SelectView, Table
 from flame.roles.candidates.belief import KnownAvailability

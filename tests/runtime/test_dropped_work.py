@@ -12,7 +12,7 @@ from flame.runtime.compute.learner import Learner
 from flame.runtime.compute.learner_setup import open_learner
 from flame.runtime.compute.pool import Pool
 from flame.store.rundir import RunDir
-from parity.explainer.earliest import MEASURED
+from parity.explainer.first_difference import MEASURED
 from tests.stage import condition as staged
 from tests.stage import numbers
 

@@ -36,7 +36,7 @@ def test_threads_draw_the_values_of_numpy():
 
 def test_threads_draw_the_same_quantiles(monkeypatch):
     right = noise.directions(7, 5, 1001, "gaussian16")
-    monkeypatch.setattr("flame.tensors.spans.SHORTEST", 100)
+    monkeypatch.setattr("flame.tensors.loops.SHORTEST", 100)
     assert np.array_equal(noise.directions(7, 5, 1001, "gaussian16"), right)
     assert np.array_equal(noise.direction(7, 3, 1001, "gaussian16"), right[3])
 

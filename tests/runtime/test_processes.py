@@ -31,7 +31,7 @@ from flame.runtime.compute.learner_setup import open_learner
 from flame.study.local_processes import Processes
 from flame.study.planned_runs import RunBatch
 from flame.study.study import _elsewhere
-from flame.tasks.pytorch import sharing
+from flame.tasks.pytorch import frozen
 from tests.pairs.support import Harm
 from tests.runtime.wide import models, wide
 from tests.waiting import EVENT_S
@@ -105,15 +105,15 @@ def test_a_process_with_other_data_or_results_is_refused():
 
 
 def test_frozen_weights_are_mapped_only_where_they_are_equal(tmp_path, monkeypatch):
-    monkeypatch.setattr(sharing, "SMALLEST_BASE", 1)
+    monkeypatch.setattr(frozen, "SMALLEST_BASE", 1)
     is_mapped = []
     for seed in (1, 1, 2):
         torch.manual_seed(seed)
         module = torch.nn.Linear(300, 300).bfloat16().requires_grad_(False)
         before = module.weight.clone()
-        sharing.share_frozen(module, tmp_path)
+        frozen.share_frozen(module, tmp_path)
         assert torch.equal(module.weight, before)
-        is_mapped.append(any(module.weight.data_ptr() in at for at in sharing.mapped_files()))
+        is_mapped.append(any(module.weight.data_ptr() in at for at in frozen.mapped_files()))
         module.weight.zero_()  # reaches no other process
     assert is_mapped == [True, True, False]
 

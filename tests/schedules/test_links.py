@@ -17,7 +17,7 @@ from bench.references.links.comparisons import (
 from flame.config.fingerprint import condition_fp, run_fp
 from flame.launch.run import RunJob, resume
 from flame.launch.ui import Ui
-from flame.roles.timing.bookings import Bookings, FairRates
+from flame.roles.timing.outlook import Bookings, FairRates
 from flame.store.rundir import RunDir
 from parity.invariants.check import check_run
 from tests.recorded import shared

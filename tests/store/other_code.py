@@ -5,7 +5,7 @@ from contextlib import contextmanager
 from unittest.mock import patch
 
 from flame.store import flame_code
-from flame.system import marks
+from flame.system import source as marks
 from flame.system.source import ROOT, running_source
 
 POLICY = "flame/policies/rate/felix.py"

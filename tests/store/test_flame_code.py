@@ -19,8 +19,7 @@ from flame.store.flame_code import (
     is_used_by,
     todays_code,
 )
-from flame.system.marks import _COMMENT_OR_STRING, without_comments
-from flame.system.source import running_source
+from flame.system.source import _COMMENT_OR_STRING, running_source, without_comments
 from flame.tasks import Toy
 from tests.store.other_code import POLICY
 

@@ -12,7 +12,7 @@ from flame.launch.preflight import findings
 from flame.runtime.replay import replay
 from flame.store.rundir import RunDir
 from flame.study import study
-from flame.study.process_reset import Leftovers
+from flame.study.local_processes import Leftovers
 
 pytestmark = pytest.mark.slow
 SETTINGS = {"clients": 2, "stop": {"rounds": 2}}

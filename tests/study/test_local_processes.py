@@ -8,8 +8,7 @@ import torch
 
 import flame
 from flame.launch.ui import Ui
-from flame.study.local_processes import Processes, shares_of_cores
-from flame.study.process_reset import Leftovers
+from flame.study.local_processes import Leftovers, Processes, shares_of_cores
 from flame.study.run_queue import QueuedRun, RunQueue
 
 SELECTOR = """

@@ -6,8 +6,7 @@ import pytest
 from flame.data.corpus import Corpus
 from flame.data.fednlp import write_corpus
 from flame.data.prepared import read_prepared
-from flame.system.marks import FILLED_BY, cache_mark
-from flame.system.source import running_source
+from flame.system.source import FILLED_BY, cache_mark, running_source
 from flame.tasks.text.prefix import PrefixCache
 from tests.store.other_code import POLICY, edited_flame, source_on_disk
 

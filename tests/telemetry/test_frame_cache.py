@@ -7,10 +7,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from flame.telemetry import frame_cache
+from flame.telemetry import reader
 from flame.telemetry.columns import KINDS, schema
-from flame.telemetry.frame_cache import FrameCache
-from flame.telemetry.reader import Telemetry
+from flame.telemetry.reader import FrameCache, Telemetry
 from tests.parity.fixtures import condition, write_run
 
 SCHEMA = {
@@ -44,7 +43,7 @@ def test_rows_come_out_in_order(
     puts: list[list[dict[str, object]]], piece: int, names: list[str]
 ) -> None:
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(frame_cache, "PIECE_BYTES", piece)
+        patch.setattr(reader, "PIECE_BYTES", piece)
         kept = FrameCache(SCHEMA)
         for put in puts:
             kept.put(pl.DataFrame(put, schema=SCHEMA))
@@ -54,11 +53,11 @@ def test_rows_come_out_in_order(
 
 
 def test_many_tiny_blocks_do_not_pile_up_as_chunks():
-    kept, count = FrameCache({"id": pl.Int64()}), 5 * frame_cache.MOST_CHUNKS
+    kept, count = FrameCache({"id": pl.Int64()}), 5 * reader.MOST_CHUNKS
     for number in range(count):
         kept.put(pl.DataFrame({"id": [number]}))
     assert kept.take()["id"].to_list() == [*range(count)]
-    assert kept.take().n_chunks() <= frame_cache.MOST_CHUNKS
+    assert kept.take().n_chunks() <= reader.MOST_CHUNKS
 
 
 def test_an_unknown_column_is_an_error() -> None:
@@ -70,7 +69,7 @@ def test_an_unknown_column_is_an_error() -> None:
 def test_a_packed_run_equals_the_run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     path = write_run(tmp_path, condition(), "real").path / "telemetry"
     plain = {kind: Telemetry(path).frame(kind) for kind in KINDS}
-    monkeypatch.setattr(frame_cache, "PIECE_BYTES", 1)
+    monkeypatch.setattr(reader, "PIECE_BYTES", 1)
     packed = Telemetry(path)
     for kind, frame in plain.items():
         assert packed.frame(kind).equals(frame)

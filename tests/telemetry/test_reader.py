@@ -80,7 +80,7 @@ def test_a_kind_that_was_never_written_is_an_empty_frame(tmp_path: Path) -> None
 
 
 def test_rows_are_packed_in_chunks(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("flame.telemetry.lines.PART_BYTES", 500)
+    monkeypatch.setattr("flame.telemetry.reader.PART_BYTES", 500)
     frame = Telemetry(write(tmp_path, *[TaskSend(number, "t", 0) for number in range(10)])).frame(
         "task_send"
     )

@@ -13,7 +13,7 @@ import flame
 from flame import vectors
 from flame.roles.updates.sums import Sums
 from flame.system import threads
-from flame.tensors import loops, spans
+from flame.tensors import loops
 from flame.vectors import BLOCK, same_bytes
 
 SIZE = 8 * BLOCK + 1003
@@ -25,7 +25,7 @@ def host(request, monkeypatch):
     if has_compiler and loops.library() is None:
         pytest.skip("there is no C compiler")
     monkeypatch.setattr(threads, "_count", lambda process: count)
-    monkeypatch.setattr(spans, "SHORTEST", BLOCK)
+    monkeypatch.setattr(loops, "SHORTEST", BLOCK)
     if not has_compiler:
         monkeypatch.setattr(loops, "library", lambda: None)
 

@@ -15,7 +15,7 @@ from flame.config.fingerprint import run_fp
 from flame.config.plug_in_code import with_its_code
 from flame.errors import TelemetryError
 from flame.store.rundir import RunDir
-from flame.system.libraries import is_library
+from flame.system.paths import is_library
 from flame.tasks.pytorch.data import samples
 from flame.user_code import arrays, code
 from tests.platforms import needs_links

@@ -24,7 +24,7 @@ from flame.store.rundir import RunDir
 from flame.store.winners import Winner, Winners
 from flame.user_code import stored
 from flame.user_code.cells import PickledClasses
-from flame.user_code.data_values import data_in
+from flame.user_code.data_pickles import data_in
 from flame.user_code.secrets import Secrets, is_named_as_secret
 from flame.user_code.source_keys import without_keys
 from flame.user_code.value_texts import ValueTexts

@@ -11,8 +11,8 @@ import polars as pl
 
 import flame
 from flame.analysis.curve import with_plain_names
+from flame.analysis.job_table import wasted
 from flame.analysis.learning_run import LearningRun
-from flame.analysis.waste import wasted
 from flame.costs import TRAFFIC
 from flame.portal.history import History
 from flame.store.rundir import RunDir

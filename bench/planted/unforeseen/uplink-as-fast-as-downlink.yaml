@@ -1,7 +1,7 @@
 about: Simulated uploads travel at the bandwidth of downloads.
 world: sim
 edits:
-  - file: flame/roles/timing/links.py
+  - file: flame/roles/timing/job_times.py
     old: "else network.up(size))"
     new: "else network.down(size))"
 cause: ["up_mbit|upload|uplink", "link|bandwidth|\\bnetwork\\b|transfer"]

@@ -9,7 +9,7 @@ from bench.real.testbed.network import SIZED_STEPS, Host, Site
 from bench.real.testbed.plan import Runs
 from flame.config.free import freed
 from flame.config.layers import Layer, Patch, stack
-from flame.testbed.needed_runs import needed_runs
+from flame.testbed.calibration import needed_runs
 
 FASTER = 4
 FASTER_DOWNLINKS = "4 times the downlinks"

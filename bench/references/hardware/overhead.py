@@ -14,7 +14,7 @@ from statistics import median
 
 import flame
 from flame.counting.audit import Auditor
-from flame.counting.forms import FormMeter
+from flame.counting.count import FormMeter
 from flame.examples.algorithms.handwriting import Digits
 from flame.fleet.workloads import Workloads
 from flame.launch.preflight.trial.counting import TrialCounter

@@ -184,9 +184,9 @@ def calibrate(
 ) -> int:
     """Measure a testbed's devices, links and server, or the lateness of other real runs."""
     flags = dict(locals())
-    from flame.cli.screens import calibration, calibration_runs
+    from flame.cli.screens import calibration
 
     typed = given_parameters(context) - {"given", "out", "force"}
-    if calibration_runs.is_run_set(given, experiments, typed):
-        return calibration_runs.make_and_fit(str(given[0]), flags, typed)
+    if calibration.is_run_set(given, experiments, typed):
+        return calibration.make_and_fit(str(given[0]), flags, typed)
     return calibration.calibrate(given, out, consoles.out(), force=force)

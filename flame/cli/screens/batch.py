@@ -4,11 +4,14 @@ A run that ends badly doesn't stop the others; an interrupted one does. A table 
 each ended.
 """
 
-from collections.abc import Callable, Sequence
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import closing
 from dataclasses import dataclass
 from functools import partial
+from math import exp, sqrt
 from pathlib import Path
+from statistics import fmean
 from typing import TYPE_CHECKING, Any, TextIO, cast
 
 from rich.console import Console
@@ -16,14 +19,13 @@ from rich.table import Table
 from rich.text import Text
 
 from flame.analysis.opened import open_run
+from flame.analysis.slopes import replaces_central_differences, slope_differences
 from flame.cli import consoles
 from flame.cli.consoles import table
 from flame.cli.screens import follow
-from flame.cli.screens.answers import show_answers
 from flame.cli.screens.approving import MakingFlags
 from flame.cli.screens.debugging import display
 from flame.cli.screens.progress import Live, Plain, Printed, progress
-from flame.cli.screens.slopes import show_slope_differences
 from flame.config.condition import Condition
 from flame.config.stops import STOPPED_EARLY
 from flame.config.wording.words import is_in_rounds
@@ -31,12 +33,14 @@ from flame.config.world import World
 from flame.costs import JOULES, SECONDS, Scale
 from flame.launch.pair import Runner, compare, run_both
 from flame.launch.preflight.plan import RunPlan
+from flame.launch.results.exporting import server_model_caveat
+from flame.launch.results.generated import open_models
 from flame.launch.results.progress import Applies
 from flame.launch.run import Run, RunJob
 from flame.launch.twin import twin
 from flame.store.rundir import GOOD, RunDir
 from flame.system.tracebacks import debugger_has_quit
-from flame.tasks import Task
+from flame.tasks import Generative, Task
 
 if TYPE_CHECKING:
     from parity.engine import Report
@@ -338,3 +342,70 @@ def _scoreboard(pair: BatchPair) -> Text:
     from parity.reports.summary import outcome_of
 
     return Text(outcome_of(pair.report), "green" if pair.report.exit_code == 0 else "bold red")
+
+
+# ---- Says after a run how far its slopes were from central differences.
+
+
+def show_slope_differences(paths: Iterable[Path], out: Console) -> None:
+    """Print a line for each baseline and world whose runs took slopes from the gradient."""
+    groups = defaultdict[str, list[RunDir]](list)
+    for run in map(RunDir, paths):
+        if replaces_central_differences(run.inherited):
+            groups[f"{run.condition.baseline}, {run.world.kind}"].append(run)
+    for name, runs in groups.items():
+        out.print(f"{name}: {_describe(runs)}")
+
+
+def _describe(runs: Sequence[RunDir]) -> str:
+    if any(run.world.level != "full" for run in runs):
+        return "only `--level full` records how far slopes are from central differences"
+    differences = [difference for run in runs for difference in slope_differences(run)]
+    if not differences:
+        return "no slope was compared with a central difference; see `estimator.compare_every`"
+    typical = sqrt(fmean(difference * difference for difference in differences))
+    return (
+        f"slopes differ from central differences by {typical:.2%} of the gradient's norm"
+        f" (rms of {len(differences)}; at most {max(differences):.2%})"
+    )
+
+
+# ---- Shows what a generative model answers before and after a run.
+
+
+LONGEST = 400
+"""Characters of a text on the screen."""
+
+
+def show_answers(path: Path, condition: Condition, out: Console) -> None:
+    """Print loss and answers before and after a run, if its task is generative."""
+    if not isinstance(condition.task, Generative) or not condition.task.shown:
+        return
+    out.print(Text(f"\n{condition.name}, seed {condition.seed}", "bold"))
+    if caveat := server_model_caveat(path):
+        out.print(Text(caveat, "yellow"))
+    try:
+        out.print(_table(path, condition.task.shown, bool(condition.eval.every)), Text())
+    except Exception as error:  # the run is complete, and others may follow
+        out.print(Text(f"no answers: {type(error).__name__}: {error}", "bold red"))
+
+
+def _table(path: Path, count: int, evaluates: bool) -> Table:
+    task, models = open_models(path, RunDir(path).world.device)
+    grid = Table.grid(padding=(0, 2))
+    grid.add_column(style="dim", no_wrap=True)
+    grid.add_column(overflow="fold")
+    for name, weights in models.items() if evaluates else ():
+        loss = task.evaluate(weights).loss
+        grid.add_row(name, f"test loss {loss:.3f} by token, perplexity {exp(min(loss, 700)):.4g}")
+    for row in task.answers(count, **models):
+        grid.add_row()
+        for name, text in row.items():
+            grid.add_row(name, Text(_one_line(text)))
+    return grid
+
+
+def _one_line(text: str) -> str:
+    """Neither data nor a model may send control codes to the terminal."""
+    line = "".join(each if each.isprintable() else "?" for each in " ".join(text.split()))
+    return line if len(line) <= LONGEST else f"{line[:LONGEST]}..."

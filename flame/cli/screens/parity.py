@@ -13,9 +13,8 @@ from parity.engine import Report, pair_of
 from parity.invariants.check import check_run, used_names
 from parity.reports import document, junit
 from parity.reports.card import card_of
-from parity.reports.invariants import show_invariants
 from parity.reports.layout import console
-from parity.reports.terminal import show
+from parity.reports.terminal import show, show_invariants
 
 SHOWN = 10
 """How many of the ignored runs are named, the newest ones."""

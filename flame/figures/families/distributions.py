@@ -9,9 +9,8 @@ from typing import ClassVar, Literal
 
 from matplotlib.axes import Axes
 
-from flame.analysis.distribution import Distribution, pooled
 from flame.analysis.measures import MEASURES
-from flame.analysis.seeds import OverSeeds
+from flame.analysis.seeds import Distribution, OverSeeds, pooled
 from flame.costs import JOULES, SECONDS
 from flame.errors import ConfigError
 from flame.figures.canvas import BACKING, annotate, draw_line

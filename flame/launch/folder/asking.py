@@ -6,14 +6,15 @@ the program that has started the run, or its loop over seeds would begin the nex
 """
 
 import signal
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
 from inspect import currentframe
 from pathlib import Path
+from threading import current_thread, main_thread
 from time import monotonic, sleep
+from typing import Any
 
-from flame.launch.folder.signals import on_signals
 from flame.system.durable import replacing
 
 FILE = "stop"
@@ -117,3 +118,30 @@ def read_request(run: Path) -> str | None:
         return (run / FILE).read_text("utf-8", "replace") or "asked to stop"
     except OSError:
         return None
+
+
+# ---- Handles Ctrl-C and TERM during a run, so that the run can end in order.
+
+
+ENDING = (signal.SIGINT, signal.SIGTERM)
+
+
+@contextmanager
+def on_signals(listener: Callable[[str], None], signals: Sequence[int] = ENDING) -> Iterator[None]:
+    """Call `listener` with the name of each of these signals.
+
+    This works only in the main thread; in others, signals are handled as usual.
+    """
+    if current_thread() is not main_thread():
+        yield
+        return
+
+    def asked(signum: int, frame: Any) -> None:
+        listener(signal.Signals(signum).name)
+
+    before = {signum: signal.signal(signum, asked) for signum in signals}
+    try:
+        yield
+    finally:
+        for signum, handler in before.items():
+            signal.signal(signum, handler)

@@ -5,7 +5,7 @@ from pathlib import Path
 from flame.config.condition import Condition
 from flame.config.world import World
 from flame.errors import ConfigError
-from flame.launch.bad_endings import log_ending
+from flame.launch.after_run import log_ending
 from flame.launch.lifecycle import run_set_of
 from flame.launch.run import Run, launching, start
 from flame.launch.ui import Ui

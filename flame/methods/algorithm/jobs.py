@@ -97,7 +97,7 @@ class Job:
 
 
 class ClientModels(Protocol):
-    """The modelled clients of a condition (`flame.fleet.estimates`)."""
+    """The modelled clients of a condition (`flame.fleet.message_prices`)."""
 
     def profile(self, client: int, stamp: int) -> ClientProfile: ...
 

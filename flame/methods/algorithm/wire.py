@@ -23,7 +23,7 @@ from flame.hardware.forms import MessageForm
 from flame.methods.compression import WHOLE
 from flame.methods.method import Bag, Spec
 from flame.methods.uploads import Uploads
-from flame.policies.payload.wire import travelling
+from flame.policies.payload.rules import travelling
 from flame.policies.policy import name_of
 from flame.tensors.results import as_results
 from flame.vectors import Layout, dtype_name, from_bfloat16, tensor, vector

@@ -3,12 +3,11 @@
 from typing import Annotated
 
 from flame.policies.aggregate.by_coordinate import Median, TrimmedMean
-from flame.policies.aggregate.clip import ClipEach
+from flame.policies.aggregate.clip import ClipEach, PlainAggregation
 from flame.policies.aggregate.dp import DpMean
 from flame.policies.aggregate.geometric_median import GeometricMedian
 from flame.policies.aggregate.krum import Krum, MultiKrum
 from flame.policies.aggregate.mean import Mean
-from flame.policies.aggregate.plain import PlainAggregation
 from flame.policies.aggregate.view import AggregateRule, AggregateView
 from flame.policies.plugins import slot
 

@@ -5,11 +5,19 @@ from typing import Annotated, Literal
 
 from pydantic import PositiveFloat
 
+from flame.policies.aggregate.by_coordinate import Median, TrimmedMean
+from flame.policies.aggregate.geometric_median import GeometricMedian
+from flame.policies.aggregate.krum import Krum, MultiKrum
 from flame.policies.aggregate.mean import Mean
-from flame.policies.aggregate.plain import PlainAggregation
 from flame.policies.aggregate.view import AggregateRule, AggregateView
 from flame.policies.plugins import slot
 from flame.vectors import Vector, clip_norm
+
+# ---- The list of flame's aggregation rules that can stand alone, or inside `clip`.
+
+
+PlainAggregation = GeometricMedian | Krum | Mean | Median | MultiKrum | TrimmedMean
+
 
 Plain = Annotated[
     PlainAggregation,

@@ -3,8 +3,7 @@
 from flame.policies.payload.always_full import AlwaysFull
 from flame.policies.payload.delta import Delta
 from flame.policies.payload.once_per_version import OncePerVersion
-from flame.policies.payload.rules import DownRule, MergedUpload, Shelf, Terms
-from flame.policies.payload.wire import WireDtype, travelling
+from flame.policies.payload.rules import DownRule, MergedUpload, Shelf, Terms, WireDtype, travelling
 
 __all__ = [
     "AlwaysFull",

@@ -1,4 +1,4 @@
-"""The interface of a payload rule.
+"""The interface of a payload rule, and the precision of vectors on the wire.
 
 The rule decides what a client is sent, given the version it has. If that is less than the weights,
 the rule has two parts: `payload` at the server, and `follow` at the client, which recovers the
@@ -8,7 +8,7 @@ weights.
 from abc import abstractmethod
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, ClassVar, Protocol
+from typing import Any, ClassVar, Literal, Protocol
 
 from numpy.typing import NDArray
 
@@ -16,7 +16,7 @@ from flame.core.messages import Payload
 from flame.core.progress import Progress
 from flame.core.tensor import Tensor
 from flame.policies.policy import Policy
-from flame.vectors import Layout
+from flame.vectors import Layout, to_bfloat16
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,3 +97,17 @@ class DownRule(Policy):
     def misfit(self, terms: Terms, wire_dtype: str) -> str | None:
         """Return why it can't be used with these, as `reason; remedy`; None if it can."""
         return None
+
+
+# ---- The precision of vectors on the wire. Computation always uses the original dtype.
+
+
+WireDtype = Literal["f32", "bf16"]
+
+
+def travelling(values: Tensor, wire: WireDtype) -> Tensor:
+    """Return a vector as it is sent: unchanged, or rounded to bfloat16.
+
+    Simulated runs round in the same way.
+    """
+    return to_bfloat16(values) if wire == "bf16" and values.dtype.startswith("float") else values

@@ -1,13 +1,20 @@
-"""Weighted sampling without replacement, by exponential races (Efraimidis and Spirakis, IPL 2006).
+"""Takes some of the clients: those with the highest scores, or a weighted sample.
+
+That is drawn without replacement, by exponential races (Efraimidis and Spirakis, IPL 2006).
 
 Each name gets u, uniform in (0, 1) and derived from its name. The `size` names with the largest
 ln(u) / weight win. This has the distribution of `numpy.random.choice(..., replace=False, p=...)`,
 but the result doesn't depend on the order of the names.
 """
 
+from collections.abc import Iterator, Mapping
+from heapq import nlargest
+
 import numpy as np
 
+from flame.core.rng import derive
 from flame.policies.select.view import SelectView
+from flame.telemetry.records import Score
 from flame.tensors.draws import Texts, derive_by_name
 from flame.vectors import Vector
 
@@ -35,3 +42,24 @@ def nth_largest(values: Vector, n: int) -> float:
     """Return the n-th largest value, counted from 1; the smallest if there are fewer."""
     place = max(0, len(values) - n)
     return float(np.partition(values, place)[place])
+
+
+# ---- Selects the clients with the highest scores.
+
+
+def best(scores: Mapping[str, float], want: int, view: SelectView) -> tuple[Score, ...]:
+    """Return up to `want` clients, sorted by name. Ties are broken at random."""
+
+    def key(node: str) -> tuple[float, int]:
+        return scores[node], derive(view.seed, "select", view.ordinal, "tie", node)
+
+    return tuple(
+        Score(node, "exploit", scores[node], scores[node], 0.0, 1.0)
+        for node in sorted(nlargest(want, scores, key=key))
+    )
+
+
+def winners_of_ties(view: SelectView) -> Iterator[str]:
+    """Yield the free clients in the order in which `best` takes those with equal scores."""
+    ties = derive_by_name(view.free_texts(), view.seed, "select", view.ordinal, "tie")
+    return (view.free[place] for place in np.argsort(ties)[::-1])

@@ -9,7 +9,7 @@ from typing import Literal
 
 from flame.policies.policy import Policy
 from flame.policies.select.asks import Asks, Question
-from flame.policies.select.best import best
+from flame.policies.select.draw import best
 from flame.policies.select.view import SelectView
 from flame.telemetry.records import Score
 

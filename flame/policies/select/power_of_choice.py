@@ -23,8 +23,7 @@ from pydantic import PositiveInt
 
 from flame.policies.policy import Policy
 from flame.policies.select.asks import Asks, Question
-from flame.policies.select.best import best
-from flame.policies.select.draw import draw_by_samples
+from flame.policies.select.draw import best, draw_by_samples
 from flame.policies.select.view import SelectView
 from flame.telemetry.records import Score
 

@@ -11,9 +11,18 @@ from pydantic import PositiveFloat
 
 from flame.policies.plugins import slot
 from flame.policies.policy import Policy
-from flame.policies.server_opt.plain import PlainOptimizer
+from flame.policies.server_opt.adaptive import Adagrad, Adam, Yogi
+from flame.policies.server_opt.momentum import DelayedNesterov, Momentum, Nesterov
+from flame.policies.server_opt.sgd import Sgd
 from flame.policies.server_opt.step import ServerStep, StepView
+from flame.policies.server_opt.trust_ratio import TrustRatio
 from flame.vectors import Vector, clip_norm
+
+# ---- The list of flame's server optimizers. Each can stand alone, or inside `clip`.
+
+
+PlainOptimizer = Adagrad | Adam | DelayedNesterov | Momentum | Nesterov | Sgd | TrustRatio | Yogi
+
 
 Plain = Annotated[PlainOptimizer, *slot("server step", ServerStep)]
 

@@ -21,7 +21,7 @@ from threading import Thread
 from time import monotonic
 
 from flame.errors import ConfigError
-from flame.launch.folder.signals import on_signals
+from flame.launch.folder.asking import on_signals
 from flame.real.processes.joining import Host, NotInvited, hand_in, join
 from flame.real.processes.reaching import BrokerConnection, parse_broker
 from flame.real.processes.worker_list import read_member

@@ -19,10 +19,16 @@ from itertools import cycle
 from flame.config.fleet.faults import Direction
 from flame.config.fleet.wan import Wan
 from flame.core.time import in_seconds, seconds
-from flame.roles.timing.bookings import Bookings, FairRates
+from flame.roles.timing.job_times import OwnLinks
 from flame.roles.timing.legs import Trip
-from flame.roles.timing.links import OwnLinks
-from flame.roles.timing.outlook import LinkLookahead, Refill, Transfer, own_rate
+from flame.roles.timing.outlook import (
+    Bookings,
+    FairRates,
+    LinkLookahead,
+    Refill,
+    Transfer,
+    own_rate,
+)
 
 GENERATIONS = 4
 """An outlook ends when it has expected so many assignments for each one that is in flight."""

@@ -20,13 +20,11 @@ from flame.runtime.compute.learner_checks import (
     check_scored_rows,
 )
 from flame.runtime.compute.task_setting import setting_of
-from flame.runtime.storage.spent import spent_before
-from flame.runtime.storage.trained import read_start
+from flame.runtime.storage.trained import read_start, spent_before
 from flame.tasks.generators import seeded
-from flame.tasks.grad_mode import with_gradients
 from flame.tasks.label_counts import MAX_CLASSES, label_counts
 from flame.tasks.task import OpenTask
-from flame.tasks.torch_mode import TorchMode
+from flame.tasks.torch_mode import TorchMode, with_gradients
 
 
 @with_gradients()

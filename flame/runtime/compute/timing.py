@@ -16,7 +16,7 @@ from flame.methods.bins import OnBins
 from flame.methods.forward_gradient.estimators import ForwardAd
 from flame.methods.forward_gradient.perturb import MeanOf
 from flame.runtime.compute.learner_setup import open_learner
-from flame.system.clocks import process_time
+from flame.system.scheduler import process_time
 
 Row = tuple[int, str, float, float]
 """Number of probes, how they are computed, ms per step, ms per probe."""

@@ -1,5 +1,6 @@
 """The trained model of a run, `model.safetensors`, with the tensor names of the module."""
 
+import json
 from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
@@ -7,16 +8,19 @@ from typing import TYPE_CHECKING, Any
 
 import numpy as np
 import orjson
+from safetensors import SafetensorError, safe_open
 
+from flame.config.checks.privacy import summary
+from flame.config.condition import Condition
 from flame.core.tensor import Tensor
 from flame.errors import ConfigError
 from flame.folders import weights_file
 from flame.methods.algorithm.state import whole
 from flame.methods.algorithm.wire import frozen_among
+from flame.policies.aggregate.dp import ORDERS, DpMean, renyi_divergence
 from flame.roles.accountant import Accountant
 from flame.runtime.storage.client_models import CLIENTS
-from flame.runtime.storage.spent import spent_metadata
-from flame.store.rundir import MOVED
+from flame.store.rundir import MOVED, RunDir, is_run
 from flame.system.durable import replacing_durably
 from flame.tasks.task import FROZEN, Facts, OpenTask
 from flame.tensors import bags
@@ -186,7 +190,7 @@ def _read_tensors(path: Path, wanted: set[str], also: Collection[str] = ()) -> d
         named = bags.unpack(path.read_bytes())
         if named.keys() >= wanted:
             return {name: from_bfloat16(each, "float32") for name, each in named.items()}
-    from flame.tasks.pytorch.saved import read_state
+    from flame.tasks.pytorch.adapters import read_state
 
     return read_state(path, wanted, also)
 
@@ -209,3 +213,52 @@ def tensors_by_name(
     rest = facts.rest.items()
     others = {name: sent[each] if isinstance(each, str) else each for name, each in rest}
     return sent | others | dict(frozen)
+
+
+# ---- The privacy that a trained model has spent. Its file records it, so a copy keeps it.
+
+
+KEY = "flame.renyi_divergence"
+
+
+def spent_metadata(facts: Facts, accountant: Accountant | None) -> dict[str, str] | None:
+    """Return the metadata of a model file. A run that isn't private passes on what it got."""
+    spent = accountant.spent.tolist() if accountant else facts.spent
+    return {KEY: json.dumps(spent)} if spent else None
+
+
+def spent_before(condition: Condition) -> tuple[float, ...]:
+    """Return what the model of `start_from` has spent, for `Facts.spent`.
+
+    A model that says nothing counts as public. A private run then gets zeros rather than nothing,
+    so that it still draws other noise than a run from the task's own weights.
+    """
+    if condition.start_from is None:
+        return ()
+    path = weights_file(condition.start_from)
+    recorded = None
+    with suppress(SafetensorError), safe_open(path, "numpy") as file:  # it may be of `torch.save`
+        recorded = (file.metadata() or {}).get(KEY)
+    if recorded is not None:
+        return tuple(json.loads(recorded))
+    if not isinstance(condition.aggregate, DpMean):
+        return ()
+    return _spent_by_run(path.parent) or (0.0,) * len(ORDERS)
+
+
+def _spent_by_run(folder: Path) -> tuple[float, ...]:
+    """Return a bound from the condition of a private run whose model file doesn't record one."""
+    run = RunDir(folder) if is_run(folder) else None
+    if run is None or run.verdict is None or not isinstance(run.condition.aggregate, DpMean):
+        return ()
+    each = renyi_divergence(1.0, run.condition.aggregate.noise_multiplier)
+    return tuple((run.verdict.commits * each).tolist())
+
+
+def spent_in_words(path: Path, condition: Condition, commits: int) -> str:
+    """Return the privacy spent, for the last line of a run; empty if it made no private model."""
+    if not isinstance(condition.aggregate, DpMean) or not commits:
+        return ""
+    rounds = RunDir(path).telemetry.frame("agg_round", "epsilon", "sampling_rate", "only_noise")
+    spent, rate, _ = rounds.max().row(0)
+    return summary(condition, spent, rate or 1.0, int(rounds["only_noise"].sum()))

@@ -1,4 +1,4 @@
-"""The warnings of a run that its tables repeat, `caveats.txt`. Most runs have none."""
+"""The warnings of a run that its reports repeat, in three files of text. Most runs have none."""
 
 from pathlib import Path
 
@@ -6,6 +6,9 @@ from flame.errors import TelemetryError
 from flame.store.rundir import RunDir
 from flame.system.durable import write_durably
 from flame.system.warning import Doubt, ScoreCaveat
+from flame.user_code.code import script_globals
+from flame.user_code.importing import imported_as
+from flame.user_code.values import Texts, changed_names, texts_of
 
 NAME = "caveats.txt"
 WRONG = 1.5
@@ -60,3 +63,45 @@ def _without_lost(run: RunDir) -> str | None:
         return None
     more = f" and {len(missed) - 1} more" if len(missed) > 1 else ""
     return f"lost `{min(missed)}`{more} by accident and went on, so it never counts as the best"
+
+
+# ---- The user's global variables that the simulation of a pair has changed, `changed.txt`.
+#
+# A right cache changes too, so only a failing report names them.
+
+
+CHANGED_GLOBALS = "changed.txt"
+
+
+def note_changed_globals(run: RunDir, of_script: Texts) -> None:
+    """of_script: what `script_globals` has returned before the run."""
+    names = changed_names(of_script, script_globals())
+    if run.code and run.code.values:
+        for name, module in imported_as(run.code.modules).items():
+            before = run.code.values.texts.get(name, {})
+            names += (f"{name}.{each}" for each in changed_names(before, texts_of(module)))
+    if names:
+        write_durably(run.path / CHANGED_GLOBALS, "\n".join(names).encode(errors="replace"))
+
+
+def read_changed_globals(run: RunDir) -> list[str]:
+    path = run.path / CHANGED_GLOBALS
+    return path.read_text("utf-8", "replace").splitlines() if path.is_file() else []
+
+
+# ---- Why a run under `delays` gives no time for doing less, `refuted_saving.txt`.
+#
+# Most runs don't have this file. Like the counted work, it is decided once, where the run starts.
+# The server's process, resumes and replays read it.
+
+
+REFUTED_SAVING = "refuted_saving.txt"
+
+
+def write_refuted_saving(run: Path, finding: str) -> None:
+    write_durably(run / REFUTED_SAVING, finding.encode())
+
+
+def read_refuted_saving(run: Path) -> str | None:
+    path = run / REFUTED_SAVING
+    return path.read_text("utf-8", "replace") if path.is_file() else None

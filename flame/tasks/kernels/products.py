@@ -2,7 +2,7 @@
 
 torch's own `linear` rearranges W for the processor in every call. oneDNN, which comes with torch,
 can do that once ("packing"), but torch offers it only through the operators of its compiler. They
-are private, so `flame.tasks.kernels.trial` tries them before they are used.
+are private, so `flame.tasks.kernels.integers` tries them before they are used.
 """
 
 from abc import ABC, abstractmethod

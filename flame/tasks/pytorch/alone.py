@@ -9,11 +9,11 @@ from torch import nn
 from flame.core.rng import derive
 from flame.core.tensor import Tensor
 from flame.tasks.generators import seeded
-from flame.tasks.grad_mode import with_gradients
 from flame.tasks.own import Task
 from flame.tasks.pytorch.inference.trial import frozen_digest
 from flame.tasks.pytorch.nested import attribute
 from flame.tasks.pytorch.user_task import UserTask
+from flame.tasks.torch_mode import with_gradients
 from flame.tensors import bags
 
 

@@ -1,4 +1,6 @@
-"""The running statistics of a built-in task's normalisation layers."""
+"""Finds the parameters and the running statistics of normalisation layers."""
+
+from collections.abc import Iterable
 
 from torch import nn
 from torch.nn.modules.batchnorm import _NormBase
@@ -29,3 +31,12 @@ def _keep_statistics(norm: nn.Module, inputs: object) -> None:
 def is_frozen(module: nn.Module) -> bool:
     """Whether it has parameters, and none of them trains."""
     return {each.requires_grad for each in module.parameters()} == {False}
+
+
+# ---- Finds the parameters of normalisation layers.
+
+
+def norms_among(names: Iterable[str], module: nn.Module) -> tuple[str, ...]:
+    """Return the names whose layer has a class name with `Norm`."""
+    layers = [name for name, each in module.named_modules() if "Norm" in type(each).__name__]
+    return tuple(name for name in names if name.rpartition(".")[0] in layers)

@@ -33,10 +33,9 @@ from torch import Tensor, nn
 from flame.errors import ConfigError
 from flame.tasks.device import Device
 from flame.tasks.kernels import Kernels
-from flame.tasks.norms import norms_among
-from flame.tasks.text.first_token import FirstTokenLayer
+from flame.tasks.pytorch.norms import norms_among
 from flame.tasks.text.label_words import LabelWords
-from flame.tasks.text.packed import Packed, longest
+from flame.tasks.text.packed import FirstTokenLayer, Packed, longest
 from flame.tasks.text.parts import (
     STACKS,
     Adapted,

@@ -27,7 +27,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from flame.data.corpus import save
-from flame.system.marks import cache_mark
+from flame.system.source import cache_mark
 
 Rows = NDArray[np.int64]
 Compute = Callable[[Rows], NDArray[Any]]

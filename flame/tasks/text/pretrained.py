@@ -26,7 +26,7 @@ from flame.folders import in_order
 from flame.system.annotated import signature
 from flame.system.file_digests import sha256_of
 from flame.tasks.text.blocks import TokenizedTexts, tokenize_in_blocks
-from flame.tasks.text.data.token_ids import stored_ids
+from flame.tasks.text.data.shards import stored_ids
 
 if TYPE_CHECKING:
     from torch import nn

@@ -7,7 +7,7 @@ import flame
 from flame.errors import ConfigError, TelemetryError
 from flame.launch.results.exporting import export_curves
 from flame.runtime.compute.learner_setup import open_learner
-from flame.store.files.answer_scores import ANSWERS_FILE, read_answer_scores
+from flame.store.files.final_scores import ANSWERS_FILE, read_answer_scores
 from flame.store.rundir import RunDir
 from flame.tasks.generative.scoring import AnswerTokens, doubts_on_references, score_written
 from tests.tasks.generative.conftest import ROWS

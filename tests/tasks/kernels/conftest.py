@@ -3,21 +3,21 @@
 import pytest
 
 from flame.tasks import kernels
-from flame.tasks.kernels import frozen, trial
+from flame.tasks.kernels import frozen, integers
 
 
 @pytest.fixture
 def verdicts(monkeypatch):
     """Verdicts by the name of a product; any other passes if torch has it. Tiny maps count too."""
     given = {}
-    monkeypatch.setattr(trial, "LEAST_GAIN", 0.0)
-    monkeypatch.setattr(trial, "REPEATS", 1)
+    monkeypatch.setattr(integers, "LEAST_GAIN", 0.0)
+    monkeypatch.setattr(integers, "REPEATS", 1)
     monkeypatch.setattr(frozen, "SMALLEST", 1)
     monkeypatch.setattr(
         kernels,
         "verdict",
         lambda product: (
-            given.get(product.name) or product.why_missing() or trial.try_product(product)
+            given.get(product.name) or product.why_missing() or integers.try_product(product)
         ),
     )
     return given

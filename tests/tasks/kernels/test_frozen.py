@@ -14,7 +14,7 @@ from flame.tasks.kernels import choose_kernels
 from flame.tasks.kernels.frozen import accelerate, is_accelerated
 from flame.tasks.kernels.products import UNPACKED_BFLOAT16, padded_rows
 from flame.tasks.task import Setting
-from flame.tasks.text.checkpointed import _with_checkpoints
+from flame.tasks.text.variants import _with_checkpoints
 
 PUBLIC = UNPACKED_BFLOAT16
 

@@ -11,7 +11,7 @@ from flame.launch.preflight.preparing import origin_here
 from flame.store.identity import compare
 from flame.store.origin import Origin
 from flame.tasks.pytorch import nested
-from flame.tasks.pytorch.data import hashing, overlap
+from flame.tasks.pytorch.data import overlap, whole_digests
 from flame.tasks.pytorch.data.samples import source_of
 from tests.tasks.pytorch.tasks import X, Y, learner, task
 
@@ -35,7 +35,7 @@ def test_each_byte_is_hashed_once(monkeypatch):
             hashed.append(len(data))
             self.hasher.update(data)
 
-    for module in (nested, hashing):
+    for module in (nested, whole_digests):
         monkeypatch.setattr(module, "blake2b", Counting)
     monkeypatch.setattr(overlap, "hash", lambda row: hashed.append(len(row)), raising=False)
     made = learner(task(train=lambda: (x, y)))

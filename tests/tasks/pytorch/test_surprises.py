@@ -6,7 +6,7 @@ import torch
 from torch import nn
 
 import flame
-from flame.counting.on_cpu import StayingOnCpu
+from flame.counting.jobs import StayingOnCpu
 from tests.methods.algorithm.small import Small, X, Y, condition, said
 from tests.refusals import assert_refused
 

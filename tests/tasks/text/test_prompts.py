@@ -12,7 +12,7 @@ from tokenizers import AddedToken, ByteLevelBPETokenizer, processors
 from torch.nn.functional import cross_entropy
 
 import flame
-from flame.cli.screens.classified import show_inputs
+from flame.cli.screens.samples import show_inputs
 from flame.data.prepared import find, prepare, read_prepared
 from flame.data.texts import from_files
 from flame.errors import ConfigError

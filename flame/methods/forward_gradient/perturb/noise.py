@@ -13,7 +13,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from flame.system.threads import parallel_map
-from flame.tensors.spans import map_spans
+from flame.tensors.loops import map_spans
 from flame.vectors import NUMPY_THREADS, Vector, blocks
 
 Distribution = Literal["gaussian", "gaussian16", "rademacher", "sphere"]

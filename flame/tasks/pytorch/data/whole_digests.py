@@ -1,19 +1,22 @@
 """Hashes every row of datasets that are read a batch at a time, once for a command."""
 
-from collections.abc import Callable, Hashable, Iterator, Sequence
+from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from contextlib import suppress
+from hashlib import blake2b
 from typing import NamedTuple
 
 import numpy as np
 from torch import Tensor
+from xxhash import xxh3_128_digest
 
 from flame.errors import ConfigError
 from flame.system.one_call import memoized
 from flame.tasks.generators import seeded
 from flame.tasks.pytorch.data.samples import Source
-from flame.tasks.pytorch.nested import digest, tensors
+from flame.tasks.pytorch.nested import block_head, bytes_of, digest, tensors
 from flame.tasks.pytorch.user_task import UserTask
 from flame.tasks.task import Rows, Setting
+from flame.tensors.results import RESULT_MARK
 from flame.user_code.modules import short_digest
 
 
@@ -69,3 +72,31 @@ class WholeDigests:
 def _blocks(source: Source, rows: Rows) -> Iterator[Tensor]:
     for start in range(0, len(rows), source.scanned):
         yield from tensors(source[rows[start : start + source.scanned]][:2])
+
+
+# ---- Digests of data. BLAKE2b would take seconds for a large dataset, and XXH3 reads it at the
+# speed of the memory.
+#
+# Releases up to 0.14 gave all data to BLAKE2b. That *former* digest is still that of small data. Of
+# large data it is computed only to compare them with a run of those releases.
+
+
+SMALL_BYTES = 16 << 20
+"""A block that ends beyond so many bytes enters a digest by its XXH3."""
+
+
+def hash_data(blocks: Iterable[Tensor], *, is_former: bool = False) -> tuple[str, blake2b]:
+    """Return the mark that begins the digest, empty for a former one, and the hash so far."""
+    hasher, nbytes, is_large = blake2b(digest_size=16), 0, False
+    for block in blocks:
+        values = bytes_of(block)
+        nbytes += values.nbytes
+        is_large = nbytes > SMALL_BYTES and not is_former
+        hasher.update(block_head(str(block.dtype).removeprefix("torch."), tuple(block.shape)))
+        hasher.update(xxh3_128_digest(values) if is_large else values)
+    return RESULT_MARK if is_large else "", hasher
+
+
+def digest_of_data(blocks: Iterable[Tensor], *, is_former: bool = False) -> str:
+    mark, hasher = hash_data(blocks, is_former=is_former)
+    return mark + hasher.hexdigest()
