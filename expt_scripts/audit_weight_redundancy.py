@@ -9,9 +9,9 @@ from start import RUNS, start
 def main() -> None:
     import polars as pl
 
+    from flame.analysis.costs.traffic import redundancy
     from flame.analysis.tables import markdown
-    from flame.analysis.traffic import redundancy
-    from flame.figures.page import runs_by_name
+    from flame.figures.script_plots import runs_by_name
 
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("runs", nargs="+", metavar="RUN", help=RUNS)

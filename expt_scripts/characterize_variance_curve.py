@@ -15,10 +15,10 @@ def main() -> None:
     The decay curves of all runs are drawn in one figure.
     """
     from flame.analysis.tables import markdown
-    from flame.analysis.variance import compare_rules, decay, mean_decay, parse, reasons
-    from flame.figures.families.variance import VarianceDecay
-    from flame.figures.page import draw, runs_by_name, with_looks
-    from flame.figures.scene import Scene
+    from flame.analysis.variance_decay import compare_rules, decay, mean_decay, parse, reasons
+    from flame.figures.families.variance_decay import VarianceDecay
+    from flame.figures.figure_input import Scene
+    from flame.figures.script_plots import draw, runs_by_name, with_looks
 
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("runs", nargs="+", metavar="RUN", help=RUNS)

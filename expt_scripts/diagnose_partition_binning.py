@@ -13,9 +13,9 @@ def main() -> None:
     One shows the class shares of each client, for each partition. The other shows drops of accuracy
     against the skew of the cohorts.
     """
-    from flame.analysis import skew
+    from flame.analysis import label_skew
     from flame.analysis.tables import into, markdown
-    from flame.figures.page import one, plot_shares, plot_skew
+    from flame.figures.script_plots import one, plot_shares, plot_skew
 
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("run", metavar="RUN", help="a run directory")
@@ -37,17 +37,22 @@ def main() -> None:
     asked = parser.parse_args()
     into(asked.out)
     run = one(asked.run)
-    deals = {"as run": skew.make_deal(run.run.inherited)} | {
-        f"alpha {a:g}": skew.make_deal(run.run.inherited, a) for a in asked.alpha
+    deals = {"as run": label_skew.make_deal(run.run.inherited)} | {
+        f"alpha {a:g}": label_skew.make_deal(run.run.inherited, a) for a in asked.alpha
     }
-    cohorts = {name: skew.cohorts(deal, run.rounds) for name, deal in deals.items()}
+    cohorts = {name: label_skew.cohorts(deal, run.rounds) for name, deal in deals.items()}
     for name, deal in deals.items():
-        print(name, markdown(skew.overview(deal, cohorts[name], run.evaluations)), "", sep="\n")
         print(
-            *plot_shares(skew.clients(deal), asked.out, f"shares-{name.replace(' ', '-')}"),
+            name, markdown(label_skew.overview(deal, cohorts[name], run.evaluations)), "", sep="\n"
+        )
+        print(
+            *plot_shares(label_skew.clients(deal), asked.out, f"shares-{name.replace(' ', '-')}"),
             sep="\n",
         )
-    print(*plot_skew(cohorts, skew.drops(cohorts["as run"], run.evaluations), asked.out), sep="\n")
+    print(
+        *plot_skew(cohorts, label_skew.drops(cohorts["as run"], run.evaluations), asked.out),
+        sep="\n",
+    )
 
 
 if __name__ == "__main__":

@@ -7,7 +7,7 @@ from start import start
 
 
 def main() -> None:
-    from parity.reports.diff import main as walk
+    from parity.reports.diff_command import main as walk
 
     raise SystemExit(walk(["--logical", *sys.argv[1:]]))
 

@@ -8,7 +8,7 @@ from start import accuracy, start
 
 
 def main() -> None:
-    from flame.figures.page import one, plot_run
+    from flame.figures.script_plots import one, plot_run
 
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("run", metavar="RUN", type=Path, help="a run directory")

@@ -9,9 +9,9 @@ from start import RUNS, start
 
 def main() -> None:
     """Print a table for each run, and draw the shares of all phases."""
-    from flame.analysis.phases import phases
+    from flame.analysis.costs.measured_phases import phases
     from flame.analysis.tables import markdown
-    from flame.figures.page import plot_phases, runs_by_name
+    from flame.figures.script_plots import plot_phases, runs_by_name
 
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("runs", nargs="+", metavar="RUN", help=RUNS)

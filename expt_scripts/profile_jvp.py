@@ -11,8 +11,8 @@ def main() -> None:
     import polars as pl
 
     from flame.analysis.tables import markdown
-    from flame.figures.page import one
-    from flame.runtime.compute.timing import steps
+    from flame.figures.script_plots import one
+    from flame.runtime.compute.forward_mode_benchmark import steps
 
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("run", metavar="RUN", help="a run directory, whose condition is taken")

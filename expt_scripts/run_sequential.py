@@ -11,7 +11,7 @@ def names_no_run_set(arguments: list[str]) -> bool:
     from typer.main import get_command
 
     from flame.cli import app
-    from flame.cli.original import translate
+    from flame.cli.fluxtune_flags import translate
 
     if not arguments or {"--help", "-h"} & {*arguments}:
         return False
@@ -26,7 +26,7 @@ def names_no_run_set(arguments: list[str]) -> bool:
 def main() -> None:
     from flame.cli import main as flame
     from flame.cli.consoles import say
-    from flame.data.prepared import prepare, present
+    from flame.data.corpora.storage import prepare, present
     from flame.folders import data_folder
 
     if names_no_run_set(sys.argv[1:]):

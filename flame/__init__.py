@@ -3,6 +3,8 @@
 It tells you the time, traffic and energy that an algorithm needs to reach an accuracy.
 """
 
+import sys as _sys
+
 import lazy_loader
 
 from flame.migrations import modules as _former
@@ -12,6 +14,7 @@ from flame.system.setting_roots import ROOTS as _ROOTS
 __version__ = "0.15.0.dev0"
 
 # `__init__.pyi` lists the public names. Each is imported when it is first used.
+_sys.meta_path.insert(0, _former.MovedModules())
 _find_public, __dir__, __all__ = lazy_loader.attach_stub(__name__, __file__)
 # `from flame import *` would hide the `log` of `math`, or a user's own `Client` or `tasks`.
 _ONLY_BY_NAME = {

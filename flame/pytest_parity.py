@@ -16,7 +16,7 @@ import pytest
 
 if TYPE_CHECKING:
     from flame.config import Condition
-    from flame.launch.ended_run import Run
+    from flame.launch.run_result import Run
     from parity.engine import Report
 
 
@@ -67,7 +67,7 @@ def parity_ladder(request: pytest.FixtureRequest, tmp_path: Path) -> Ladder:
         **options: Any,
     ) -> "Report | Run":
         from flame.launch.pins import renew_pin, why_pin_fails
-        from parity.explainer.pinned import PIN_ROUNDING
+        from parity.explainer.pin_difference import PIN_ROUNDING
 
         simulation, result, failure = _judge(condition, real, sim, runs, options)
         changed = None
@@ -102,7 +102,7 @@ def parity_measures(request: pytest.FixtureRequest) -> Callable[..., None]:
         window: int = 1,
         rounding: float = 1e-4,
     ) -> None:
-        from flame.analysis.figure_numbers import figure_numbers
+        from flame.analysis.pinned_numbers import figure_numbers
         from flame.launch.pins import renew_numbers, why_numbers_differ
 
         pin, clash = _take_pin(request, pinned)
@@ -136,7 +136,7 @@ def _judge(
     from flame.launch.pair import Runner, compare, run_both
     from flame.launch.pins import why_simulation_fails
     from parity.engine import Options
-    from parity.reports.brief import as_text
+    from parity.reports.short_report import as_text
 
     chosen = condition if isinstance(condition, Condition) else Condition(**condition)
     simulated = World.model_validate({"kind": "sim", **(sim or {})})

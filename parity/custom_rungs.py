@@ -8,7 +8,7 @@ from collections.abc import Sequence
 
 from flame.errors import ConfigError, nearest
 from flame.policies.plugins import import_from
-from flame.policies.usual_names import original_hint
+from flame.policies.setting_aliases import original_hint
 from parity.ladder import Ladder
 from parity.rung import Rung
 

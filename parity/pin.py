@@ -2,7 +2,7 @@
 
 The file is YAML, with one line for each cycle and one for the end, so that a changed result is a
 readable diff. It has no digest, because another processor changes the last bits. A value that the
-run hasn't recorded is left out. `parity.explainer.pinned` holds a run against these lines.
+run hasn't recorded is left out. `parity.explainer.pin_difference` holds a run against these lines.
 """
 
 import sys
@@ -19,9 +19,9 @@ from flame.config.files.yaml_files import read_file
 from flame.core.time import SECOND
 from flame.errors import ConfigError
 from flame.store.rundir import MOVED
-from flame.system.durable import write_durably
+from flame.system.durable_files import write_durably
 from flame.telemetry.checksums import intact
-from parity.evidence import Run
+from parity.run_pair import Run
 
 PinLine = dict[str, Any]
 

@@ -1,4 +1,4 @@
-"""Computes the replicate floor (`parity.floor`) by comparing replicates with each other."""
+"""Computes the replicate floor (`parity.replicate_floor`) by comparing the replicates."""
 
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
@@ -8,9 +8,9 @@ from flame.errors import ConfigError
 from flame.store.rundir import RunDir
 from flame.system.quoting import shell_word
 from parity.engine import attempt, gather, statistical
-from parity.evidence import Pair, Run, window_of
-from parity.floor import OWN, Floor
 from parity.ladder import Ladder
+from parity.replicate_floor import OWN, Floor
+from parity.run_pair import Pair, Run, window_of
 from parity.rung import Finding
 
 

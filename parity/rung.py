@@ -24,10 +24,10 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Literal
 
-from parity.exhibits import Exhibit, SampleExhibit
+from parity.plot_data import Exhibit, SampleExhibit
 
 if TYPE_CHECKING:
-    from parity.evidence import Pair, Window
+    from parity.run_pair import Pair, Window
 
 Tier = Literal["INV", "EXACT", "DIST", "DIAG"]
 Domain = Literal["LOGICAL", "PHYSICAL"]

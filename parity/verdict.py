@@ -22,10 +22,10 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import TYPE_CHECKING, Protocol
 
-from parity.derived.code import edits_since
+from parity.derived.code_changes import edits_since
 from parity.derived.endings import why_incomplete
-from parity.derived.replayed import replayed_if_readable
-from parity.evidence import Pair, Window
+from parity.derived.journal_replay import replayed_if_readable
+from parity.run_pair import Pair, Window
 from parity.rung import PHYSICAL, Finding, Role, Rung, Tier, VerdictName
 
 if TYPE_CHECKING:

@@ -46,7 +46,7 @@ def limits_for_a_busy_machine():
 @pytest.fixture(autouse=True)
 def key_of_this_test():
     """A process remembers its key for checkpoints, but some tests have their own state folder."""
-    from flame.runtime.storage.signature import _key
+    from flame.runtime.storage.file_signatures import _key
 
     _key.cache_clear()
     yield
@@ -77,14 +77,14 @@ def classes_of_this_test():
 @pytest.fixture(autouse=True, scope="session")
 def only_values_of_projects():
     """flame takes the suite for a user's code, and would digest all its tables around each run."""
-    from flame.user_code import values
+    from flame.user_code import module_values
 
     def variables(owner, module, prefix=""):
         return () if module.startswith(("tests.", "bench.")) else of_any(owner, module, prefix)
 
     with pytest.MonkeyPatch.context() as patch:
-        of_any = values._variables
-        patch.setattr(values, "_variables", variables)
+        of_any = module_values._variables
+        patch.setattr(module_values, "_variables", variables)
         yield
 
 
@@ -122,7 +122,7 @@ def warnings_of_this_test():
 @pytest.fixture(autouse=True)
 def signals_end_only_runs():
     """Tests interrupt runs by signals to their own process."""
-    from flame.launch.folder.asking import keeping_signals
+    from flame.launch.folder.stop_requests import keeping_signals
 
     with keeping_signals():
         yield

@@ -14,7 +14,7 @@ from typing import Any
 import numpy as np
 
 from flame.config.condition import Condition
-from flame.core.compute import Evaluated
+from flame.core.computations import Evaluated
 from flame.core.effects import Compute, Effect, Emit, Send, Stop
 from flame.core.events import ComputeDone, Event, Received, Started, TimerFired
 from flame.core.messages import Assign, Payload, Update

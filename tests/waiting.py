@@ -10,16 +10,16 @@ COMMAND_S = 1800.0
 """For another process, which imports flame and may compute for a minute."""
 
 LIMITS_OF_FLAME = (
-    "flame.launch.results.live.detached.END_S",
+    "flame.launch.results.live.callback_process.END_S",
     "flame.real.preflight.CARRY_S",
     "flame.real.preflight.PROBE_S",
-    "flame.real.processes.calling.MISSED_S",
-    "flame.real.processes.calling.ROLL_CALL_S",
-    "flame.real.processes.collecting.CLOSING_S",
-    "flame.real.processes.fleet.FOUND_WAIT_S",
-    "flame.real.processes.probing.PACKET_S",
-    "flame.real.processes.probing.WAIT_S",
-    "flame.real.processes.watch.END_WAIT_S",
+    "flame.real.processes.worker_invites.MISSED_S",
+    "flame.real.processes.worker_invites.ROLL_CALL_S",
+    "flame.real.processes.record_collection.CLOSING_S",
+    "flame.real.processes.process_group.FOUND_WAIT_S",
+    "flame.real.processes.probe_command.PACKET_S",
+    "flame.real.processes.probe_command.WAIT_S",
+    "flame.real.processes.run_monitor.END_WAIT_S",
 )
 """flame's own limits for a hang, which `conftest.py` raises. A test that wants one to expire lowers
 it again.

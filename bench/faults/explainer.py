@@ -31,17 +31,17 @@ import flame
 from bench.faults import injected_faults
 from flame.config import Condition, World
 from flame.launch.run import RunJob
-from flame.real.processes import fleet
+from flame.real.processes import process_group
 from flame.runtime.replay import recorded_steps
 from flame.store.rundir import RunDir
 from flame.telemetry.checksums import write_checksums
 from flame.telemetry.reader import Telemetry
-from parity.evidence import Pair, Run
-from parity.explainer.explain import explain
+from parity.explainer.difference_search import explain
+from parity.run_pair import Pair, Run
 from tests.determinism.digests import write_steps
 from tests.pairs.support import ASYNC, Harm, freeze_worker, kill_worker
 
-PLAIN_MAINS = fleet.worker_main, fleet.server_main
+PLAIN_MAINS = process_group.worker_main, process_group.server_main
 
 APART: dict[str, Any] = {
     "baseline": "apart",
@@ -106,7 +106,7 @@ class Study:
         done = what(sim) if what else {}
         if done:
             os.environ[injected_faults.FAULT] = orjson.dumps(done).decode()
-            fleet.worker_main, fleet.server_main = (
+            process_group.worker_main, process_group.server_main = (
                 injected_faults.worker,
                 injected_faults.server,
             )
@@ -118,7 +118,7 @@ class Study:
             )
         finally:
             os.environ.pop(injected_faults.FAULT, None)
-            fleet.worker_main, fleet.server_main = PLAIN_MAINS
+            process_group.worker_main, process_group.server_main = PLAIN_MAINS
         step = (
             first_step(real, sim, stamps=condition.tier == "exact", of=done.get("id"))
             if (real / "journal").is_dir()

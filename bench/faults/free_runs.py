@@ -14,8 +14,8 @@ from tempfile import TemporaryDirectory
 from typing import Any
 
 import flame
-from flame.config.free import freed
-from flame.launch.folder.asking import keeping_signals
+from flame.config.free_runs import freed
+from flame.launch.folder.stop_requests import keeping_signals
 from flame.launch.pair import compare
 from flame.launch.run import Run, resume
 from flame.store.rundir import RunDir

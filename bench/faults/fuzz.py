@@ -22,25 +22,25 @@ import orjson
 
 import flame
 from flame.config.experiments import load
+from flame.core.device_profile import Profile
 from flame.core.messages import Assign, End, Heartbeat, Payload, Presence, Query, Update, Weights
-from flame.core.profile import Profile
 from flame.core.tensor import Tensor
 from flame.errors import ConfigError, TelemetryError
-from flame.real.processes.probing import HostQuery, HostReport, read
+from flame.real.processes.probe_command import HostQuery, HostReport, read
 from flame.real.transport import chunks, envelope
-from flame.real.transport.calls import BadInvitation, Invitation
 from flame.real.transport.chunks import ChunkError
 from flame.real.transport.envelope import Envelope, EnvelopeError
-from flame.real.transport.seal import read_key
+from flame.real.transport.invitations import BadInvitation, Invitation
+from flame.real.transport.packet_seals import read_key
 from flame.runtime import codec
 from flame.runtime.codec import CodecError
 from flame.runtime.storage import journal
-from flame.runtime.storage.blobs import Blobs
-from flame.store.replays import CorruptFile
+from flame.runtime.storage.tensor_store import Blobs
+from flame.store.replay_results import CorruptFile
 from flame.store.rundir import RunDir
 from flame.telemetry.checksums import forget_checksums
 from flame.telemetry.reader import parts_of
-from flame.tensors import bags
+from flame.tensors import safetensors_codec
 
 THETA = Tensor("float64", (3,), bytes(24))
 MESSAGES = [
@@ -118,7 +118,9 @@ def readers(folder: Path) -> dict[str, Reader]:
             [b"w1:" + b"0" * 32],
             (ValueError,),
         ),
-        "bags": Reader(bags.unpack, [bags.pack({"theta": THETA})], (ValueError,)),
+        "bags": Reader(
+            safetensors_codec.unpack, [safetensors_codec.pack({"theta": THETA})], (ValueError,)
+        ),
     }
     return found | _readers_of_files(folder)
 

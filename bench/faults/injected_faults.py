@@ -16,26 +16,26 @@ from typing import Any
 from flame.core.messages import Message, Update
 from flame.core.tensor import Tensor
 from flame.policies.select import Random
-from flame.real.processes import mains as processes
+from flame.real.processes import entry_points
 from flame.real.transport.mqtt import MqttTransport
 from flame.runtime.compute.executors import ComputeThread
 
 FAULT = "FLAME_FAULT"
 
 
-def worker(spec: processes.ProcessSpec, *rest: Any) -> None:
+def worker(spec: entry_points.ProcessSpec, *rest: Any) -> None:
     """Run a worker with the fault of the environment."""
     _install(spec)
-    processes.worker_main(spec, *rest)
+    entry_points.worker_main(spec, *rest)
 
 
-def server(spec: processes.ProcessSpec, pipe: Connection) -> None:
+def server(spec: entry_points.ProcessSpec, pipe: Connection) -> None:
     """Run a server with the fault of the environment."""
     _install(spec)
-    processes.server_main(spec, pipe)
+    entry_points.server_main(spec, pipe)
 
 
-def _install(spec: processes.ProcessSpec) -> None:
+def _install(spec: entry_points.ProcessSpec) -> None:
     fault = json.loads(spec.environment.get(FAULT, "{}"))
     if fault:
         FAULTS[fault["what"]](fault)

@@ -32,10 +32,10 @@ import orjson
 import psutil
 
 from flame.errors import TelemetryError
-from flame.launch.folder.listing import verdict_of
+from flame.launch.folder.run_list import verdict_of
 from flame.store.rundir import RunDir
-from parity.evidence import Run
-from parity.invariants.answers import check_repeats
+from parity.invariants.client_records import check_repeats
+from parity.run_pair import Run
 from tests.waiting import COMMAND_S
 
 MARK = "FLAME_KILL_MATRIX"

@@ -43,8 +43,8 @@ AREAS = {
     "measures": ("analysis/", "costs.py"),
 }
 SLOW_IMPORTS = (
-    "flame.counting.count",
-    "flame.figures.book",
+    "flame.counting.client_work",
+    "flame.figures.figure_set",
     "flame.launch.pins",
     "flame.launch.run",
     "flame.tasks.text.classifier",

@@ -35,7 +35,7 @@ from typing import Any, Literal
 from pydantic import BaseModel, ConfigDict
 
 from flame.config.files.yaml_files import read_file
-from flame.system import source
+from flame.system import flame_source
 from parity.explainer.first_call import first_call
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -60,7 +60,7 @@ print(flame.run(flame.Condition(**condition), flame.World(**world), runs=sys.arg
 """
 LOGGED_RUN = """
 import json, pathlib, sys, uuid, flame
-from flame.launch.trace import run_logged
+from flame.launch.call_trace import run_logged
 condition, world = map(json.loads, sys.argv[1:3])
 folder = pathlib.Path(sys.argv[3], uuid.uuid4().hex)
 print(run_logged(flame.Condition(**condition), flame.World(**world), folder).path)
@@ -98,7 +98,9 @@ def plant(bug: Bug, copy: Path) -> None:
     for package in ("flame", "parity"):
         shutil.copytree(ROOT / package, copy / package)
     shutil.copy(ROOT / "experiments.yaml", copy)
-    clean = SourceEdit(file="flame/system/source.py", new=f"ROOT = Path({str(source.ROOT)!r})")
+    clean = SourceEdit(
+        file="flame/system/flame_source.py", new=f"ROOT = Path({str(flame_source.ROOT)!r})"
+    )
     for edit in (*bug.edits, clean):
         file = (copy / edit.file).resolve()
         if not (file.is_relative_to(copy) and file.is_file()):

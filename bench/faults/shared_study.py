@@ -17,7 +17,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import NamedTuple
 
-from flame.analysis.finished import finished_runs
+from flame.analysis.finished_runs import finished_runs
 
 LIMIT_S = 1800
 MODULE = """

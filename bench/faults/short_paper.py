@@ -19,8 +19,8 @@ from flame.cli import app
 from flame.config.experiments import shipped
 from flame.config.files.sweeps import patches
 from flame.figures.arms import ArmSet
-from flame.figures.scene import Scene
-from flame.figures.spec import Figs
+from flame.figures.figs_file import Figs
+from flame.figures.figure_input import Scene
 from flame.store.rundir import RunDir
 from parity.explainer.first_difference import MEASURED
 

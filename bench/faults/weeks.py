@@ -34,16 +34,16 @@ import yaml
 from typer.main import get_command
 
 import flame
-from flame.analysis.learning_run import LearningRun
+from flame.analysis.run_metrics import LearningRun
 from flame.cli import app
 from flame.cli.screens.missing_runs import make_missing_runs
-from flame.cli.screens.results import RunFilter, _to_plot
+from flame.cli.screens.table_and_plot import RunFilter, _to_plot
 from flame.errors import ConfigError
 from flame.figures.arms import ArmSet
-from flame.figures.page import runs_by_name
-from flame.figures.spec import Figs
-from flame.portal.choices import choices_of
-from flame.portal.history import summarize
+from flame.figures.figs_file import Figs
+from flame.figures.script_plots import runs_by_name
+from flame.portal.run_history import summarize
+from flame.portal.run_ranking import choices_of
 from flame.store.rundir import RunDir
 
 DAYS, RUNS = 5, Path("runs")

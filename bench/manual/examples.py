@@ -24,7 +24,7 @@ import paho.mqtt.client as mqtt
 import flame
 from bench.real.language_pairs import e2e_condition
 from flame.config.experiments import load
-from flame.launch.results.exporting import export_model, open_trained
+from flame.launch.results.export_command import export_model, open_trained
 from flame.real.brokers.broker import open_broker
 
 EXAMPLES = "flame.examples.algorithms"

@@ -15,9 +15,9 @@ from time import process_time
 
 import flame
 from flame.config.experiments import load
-from flame.core.compute import Evaluate, Work
+from flame.core.computations import Evaluate, Work
+from flame.launch.progress_ui import Ui
 from flame.launch.run import RunJob
-from flame.launch.ui import Ui
 from flame.runtime.compute.learner_setup import open_learner
 from flame.store.rundir import RunDir
 

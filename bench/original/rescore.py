@@ -11,8 +11,8 @@ from pathlib import Path
 import torch
 
 from flame.config.plug_in_code import with_its_code
-from flame.core.compute import Evaluated
-from flame.launch.results.exporting import open_trained
+from flame.core.computations import Evaluated
+from flame.launch.results.export_command import open_trained
 from flame.runtime.compute.learner_setup import open_learner
 from flame.store.rundir import RunDir
 

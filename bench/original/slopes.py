@@ -16,9 +16,9 @@ import numpy as np
 import flame
 from flame.config.experiments import load
 from flame.config.layers import Patch
-from flame.launch.preflight.flags import FIELDS, patches
+from flame.launch.preflight.run_flags import FIELDS, patches
 from flame.methods.forward_gradient.estimators import ForwardAd, FromGradient
-from flame.methods.forward_gradient.perturb.noise import directions
+from flame.methods.forward_gradient.perturb.random_directions import directions
 from flame.runtime.compute.learner_setup import open_learner
 from flame.vectors import norm, vector
 

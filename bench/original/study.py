@@ -10,10 +10,10 @@ from math import inf
 from pathlib import Path
 from statistics import median
 
-from flame.analysis.learning_run import LearningRun
+from flame.analysis.run_metrics import LearningRun
 from flame.core.time import SECOND
 from flame.figures.arms import ArmSet
-from flame.figures.spec import Figs
+from flame.figures.figs_file import Figs
 
 Measure = Callable[[LearningRun], float | None]
 

@@ -10,8 +10,8 @@ import flame
 from bench.peers.job import Job
 from bench.peers.task import Benchmark
 from flame.core.progress import Progress
+from flame.launch.progress_ui import Ui
 from flame.launch.run import RunJob
-from flame.launch.ui import Ui
 
 WORLDS = {
     "flame": flame.World(pool=0),

@@ -3,7 +3,7 @@ world: sim
 edits:
   - file: flame/roles/server.py
     new: "frees_slot_at_arrival = lambda condition: True"
-  - file: flame/roles/parts.py
+  - file: flame/roles/server_parts.py
     new: "frees_slot_at_arrival = lambda condition: True"
   - file: flame/roles/recorder.py
     new: "frees_slot_at_arrival = lambda condition: True"

@@ -2,7 +2,7 @@ about: The real server takes 2 s more for each commit.
 world: real
 wait: true
 edits:
-  - file: flame/roles/model.py
+  - file: flame/roles/global_model.py
     new: |
       import time
 

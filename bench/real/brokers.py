@@ -19,7 +19,7 @@ from time import monotonic, sleep
 
 import psutil
 
-from flame.real.transport.probe import probe
+from flame.real.transport.broker_probe import probe
 
 PATIENCE_S = 60.0
 RABBIT = Path("/usr/lib/rabbitmq/bin/rabbitmq-server")

@@ -32,10 +32,10 @@ import psutil
 
 from bench.peers.launch import private_home
 from bench.real.two_hosts import ROOT, A, B, command_on, two_hosts
-from flame.core.compute import Request, Result, Work, Worked
+from flame.core.computations import Request, Result, Work, Worked
 from flame.core.tensor import Tensor
-from flame.runtime.compute.cluster import Ray, connect
 from flame.runtime.compute.pool import Pool
+from flame.runtime.compute.ray_executor import Ray, connect
 from flame.store.rundir import RunDir
 
 TOKEN = token_hex(32)

@@ -29,10 +29,10 @@ from time import monotonic, sleep
 
 import flame
 from flame.launch.pair import compare
-from flame.real.processes.reaching import BrokerAddress, BrokerConnection
-from flame.real.transport.access import PASSWORD
-from flame.real.transport.link import Raw
-from flame.real.transport.seal import KEY
+from flame.real.processes.broker_connection import BrokerAddress, BrokerConnection
+from flame.real.transport.credentials import PASSWORD
+from flame.real.transport.mqtt_link import Raw
+from flame.real.transport.packet_seals import KEY
 from flame.real.transport.topics import Topics
 from tests.pairs.hosts import USERS, Shared, shared_broker
 

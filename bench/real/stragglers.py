@@ -9,7 +9,7 @@ from typing import Any
 
 import flame
 from flame.store.rundir import RunDir
-from parity.invariants.check import check_run
+from parity.invariants.laws import check_run
 
 COMMON: dict[str, Any] = {
     "clients": 10,

@@ -25,9 +25,9 @@ from pathlib import Path
 from random import Random
 from time import monotonic, sleep
 
-from flame.core.population import Names
-from flame.real.transport.access import PASSWORD
-from flame.real.transport.seal import KEY
+from flame.core.client_names import Names
+from flame.real.transport.credentials import PASSWORD
+from flame.real.transport.packet_seals import KEY
 from tests.determinism.plans import random_plan
 from tests.pairs.hosts import USERS, configured
 

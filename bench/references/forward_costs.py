@@ -20,7 +20,7 @@ from transformers import BertConfig, BertForSequenceClassification
 import flame
 from bench.references.hardware.architectures import CASES, Architecture
 from bench.references.hardware.plain import needed_bytes
-from flame.analysis.opened import read_runs
+from flame.analysis.run_reader import read_runs
 
 CURVES = Path(__file__).parents[2] / "studies" / "comparison" / "curves"
 HEAD_BYTES = 4 * (384 + 1) * 8

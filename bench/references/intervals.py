@@ -17,8 +17,8 @@ from tempfile import TemporaryDirectory
 import polars as pl
 
 import flame
-from flame.analysis.opened import OpenedRun
 from flame.analysis.results import Results
+from flame.analysis.run_reader import OpenedRun
 
 SEEDS, STUDIES = range(1, 41), 400
 GOALS = ((0.75, 1), (0.8, 1), (0.78, 2))

@@ -23,12 +23,12 @@ from torchmetrics.text import ROUGEScore, SQuAD
 from transformers import AutoModelForCausalLM, AutoModelForMaskedLM, AutoTokenizer
 
 import flame
-from flame.data.prepared import find, prepare, read_prepared
-from flame.data.texts import from_files
+from flame.data.corpora.storage import find, prepare, read_prepared
+from flame.data.corpora.text_tables import from_files
 from flame.folders import data_folder
 from flame.policies.partition import Uniform
-from flame.system.allocation import peak_memory
-from flame.tasks.generative.scoring import score_written
+from flame.system.cores_and_memory import peak_memory
+from flame.tasks.generative.answer_scores import score_written
 from flame.tasks.task import Setting
 from flame.tasks.text.pretrained import locate
 

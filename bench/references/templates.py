@@ -21,10 +21,10 @@ from zipfile import ZipFile
 import transformers
 from tokenizers import Tokenizer, decoders, models, pre_tokenizers
 
-from flame.data.sources import download
+from flame.data.corpora.sources import download
 from flame.tasks.generative.conversations import Conversation
-from flame.tasks.generative.encoding import Causal
-from flame.tasks.generative.faults import RowFault
+from flame.tasks.generative.tokenization import Causal
+from flame.tasks.generative.tokenization_checks import RowFault
 
 PACKAGE = "trl==1.20.0"
 ENDS = {

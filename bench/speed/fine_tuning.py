@@ -15,7 +15,7 @@ import torch
 from torch import nn
 
 import flame
-from flame.core.compute import Evaluate
+from flame.core.computations import Evaluate
 from flame.runtime.compute.learner_setup import open_learner
 
 TRAINED, TESTED, BATCH = 48, 16, 10

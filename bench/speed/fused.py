@@ -14,8 +14,8 @@ import torch
 from torch import nn
 
 from flame import networks
-from flame.system.heap import keep_freed_memory
-from flame.tasks.kernels.fusing import fuse
+from flame.system.malloc_settings import keep_freed_memory
+from flame.tasks.kernels.conv_pool_fusion import fuse
 from flame.tasks.pytorch.model import as_pictures
 
 BATCH, TURNS = 32, 9

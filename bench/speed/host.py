@@ -33,7 +33,7 @@ from torch import Tensor, nn
 import flame
 from flame import networks
 from flame.methods.method import Answer
-from flame.methods.steps.resident import TorchLoop
+from flame.methods.steps.torch_loop import TorchLoop
 from flame.runtime.simulation import Simulation
 from flame.tasks.pytorch.objective import Batch
 

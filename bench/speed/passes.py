@@ -12,7 +12,7 @@ from typing import Any
 from torch.utils._python_dispatch import TorchDispatchMode
 
 import flame
-from flame.core.compute import Work, Worked
+from flame.core.computations import Work, Worked
 from flame.runtime.compute.learner_setup import open_learner
 from flame.vectors import distance, norm, vector
 

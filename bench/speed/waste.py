@@ -24,7 +24,7 @@ import flame
 from bench.peers import models
 from bench.peers.launch import private_home
 from bench.peers.work import CNN
-from flame.runtime.compute.cluster import connect
+from flame.runtime.compute.ray_executor import connect
 
 TURNS = 5
 

@@ -5,7 +5,7 @@ python -m docs.site.rungs [--schema]
 
 import sys
 
-from parity.reports.document import schema
+from parity.reports.json_report import schema
 from parity.rung import DIAG, DIST, PHYSICAL, STAGES, Rung
 from parity.rungs import LADDER
 

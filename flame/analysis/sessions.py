@@ -5,8 +5,8 @@ The length of a session that began before the run or ended after it is unknown; 
 
 import polars as pl
 
-from flame.analysis.learning_run import LearningRun
-from flame.analysis.presence import available, each
+from flame.analysis.availability import available, each
+from flame.analysis.run_metrics import LearningRun
 from flame.core.time import SECOND
 
 SCHEMA = {"trainer": pl.String(), "begin_ns": pl.Int64(), "end_ns": pl.Int64()}

@@ -3,13 +3,13 @@
 from dataclasses import asdict
 from typing import Any
 
-from flame.analysis import curve as curves
-from flame.analysis.job_table import wasted
-from flame.analysis.learning_run import LearningRun
-from flame.analysis.productivity import cost_to, productivity
+from flame.analysis import learning_curve
+from flame.analysis.costs.job_table import wasted
+from flame.analysis.costs.productivity import cost_to, productivity
+from flame.analysis.costs.traffic import by_kind, redundancy
+from flame.analysis.run_metrics import LearningRun
 from flame.analysis.sessions import sessions
-from flame.analysis.traffic import by_kind, redundancy
-from flame.analysis.variance import reasons
+from flame.analysis.variance_decay import reasons
 
 
 def summary(learned: LearningRun, targets: tuple[float, ...] = ()) -> dict[str, Any]:
@@ -29,8 +29,8 @@ def summary(learned: LearningRun, targets: tuple[float, ...] = ()) -> dict[str, 
         "score": {
             "peak": learned.peak(),
             "sustained": learned.sustained(),
-            "last": learned.final_row.get("score", curves.last(learned.evaluations)),
-            "sustained_over_commits": curves.window(learned.evaluations),
+            "last": learned.final_row.get("score", learning_curve.last(learned.evaluations)),
+            "sustained_over_commits": learning_curve.window(learned.evaluations),
             "evaluations": learned.evaluations.height,
         },
         "basis": learned.basis and asdict(learned.basis),

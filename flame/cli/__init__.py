@@ -1,7 +1,7 @@
 """The command line. It starts in `flame.cli.entry`."""
 
 from flame.cli.entry import app, main
-from flame.cli.old_typer import accept_literals
+from flame.cli.typer_compatibility import accept_literals
 
 accept_literals()
 

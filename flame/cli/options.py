@@ -50,7 +50,7 @@ BrokerCa = Annotated[
 @contextmanager
 def logging_to(names: str | None) -> Iterator[None]:
     """Act on `--log`: set $FLAME_LOG in this block, so that all processes that it starts see it."""
-    from flame.launch.results.live.following import VARIABLE, callbacks_of
+    from flame.launch.results.live.callback_runner import VARIABLE, callbacks_of
 
     before = os.environ.get(VARIABLE)
     if names is not None:

@@ -8,8 +8,8 @@ from typing import Any
 from pydantic import BaseModel, ValidationError
 
 from flame.errors import ConfigError
-from flame.policies.usual_names import shown_path
-from flame.policies.validation import Place, explain
+from flame.policies.setting_aliases import shown_path
+from flame.policies.validation_errors import Place, explain
 
 POLICIES = (
     "method",

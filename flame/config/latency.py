@@ -17,7 +17,7 @@ from typing import Annotated, Any
 
 from pydantic import Field, NonNegativeFloat, ValidationError, field_validator
 
-from flame.config.fleet.draws import uniform
+from flame.config.fleet.random_durations import uniform
 from flame.config.registry import read
 from flame.config.testbed import Testbed
 from flame.core.time import seconds

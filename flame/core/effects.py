@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from typing import Any, Literal
 
-from flame.core.compute import Request
+from flame.core.computations import Request
 from flame.core.events import TimerKey
 from flame.core.messages import Message
 

@@ -5,7 +5,7 @@ creation.
 from dataclasses import dataclass
 from typing import Literal
 
-from flame.core.compute import Result
+from flame.core.computations import Result
 from flame.core.messages import Message
 from flame.core.tensor import Tensor
 

@@ -11,11 +11,11 @@ from torch import Tensor, nn
 from torch.nn.functional import cross_entropy
 
 from flame.counting.benchmark_models import benchmark_models, inputs_of
-from flame.counting.meter import WorkMeter, unfused
+from flame.counting.operation_meter import WorkMeter, unfused
 from flame.hardware.counts import Counts
-from flame.hardware.fitting import TimedStep
+from flame.hardware.price_fit import TimedStep
+from flame.system.cpu_clocks import process_time
 from flame.system.long_loops import track
-from flame.system.scheduler import process_time
 from flame.tasks.generators import seeded
 
 TURNS = 5

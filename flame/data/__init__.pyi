@@ -1,7 +1,4 @@
-from .arrays import read_fedscale as read_fedscale
-from .arrays import read_leaf as read_leaf
-from .arrays import read_table as read_table
-from .augment import crop_and_flip as crop_and_flip
+from .augmentation import crop_and_flip as crop_and_flip
 from .cifar import load_cifar10 as load_cifar10
 from .cifar import load_cifar10_excerpt as load_cifar10_excerpt
 from .cifar import read_jpegs as read_jpegs
@@ -9,4 +6,7 @@ from .digits import load_digits as load_digits
 from .idx import load_fashion_mnist as load_fashion_mnist
 from .idx import read_idx as read_idx
 from .pictures import read_folder as read_folder
+from .table_arrays import read_fedscale as read_fedscale
+from .table_arrays import read_leaf as read_leaf
+from .table_arrays import read_table as read_table
 from .tables import read_columns as read_columns

@@ -8,8 +8,8 @@ from typing import Any, Literal
 import numpy as np
 from numpy.typing import NDArray
 
+from flame.data.folder_search import check_split, find_folder
 from flame.data.pictures import decode
-from flame.data.places import check_split, find_folder
 from flame.folders import data_folder
 
 FILES = {

@@ -5,7 +5,7 @@ from typing import Any, Literal
 import numpy as np
 from numpy.typing import NDArray
 
-from flame.data.places import check_split
+from flame.data.folder_search import check_split
 
 TRAINED = 1500
 

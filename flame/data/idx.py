@@ -11,7 +11,7 @@ from typing import Any, Literal
 import numpy as np
 from numpy.typing import NDArray
 
-from flame.data.places import check_split, find_folder
+from flame.data.folder_search import check_split, find_folder
 from flame.errors import ConfigError
 from flame.folders import check_access, data_folder
 

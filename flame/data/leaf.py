@@ -18,8 +18,8 @@ import ijson
 import numpy as np
 from numpy.typing import NDArray
 
-from flame.data.files import PACKED
-from flame.data.records import leaf_input
+from flame.data.json_records import leaf_input
+from flame.data.text_files import PACKED
 
 Events = Iterator[tuple[str, Any]]
 BUFFER = 1 << 13

@@ -16,7 +16,7 @@ from unicodedata import normalize
 import numpy as np
 from numpy.typing import NDArray
 
-from flame.data.names import MISSING, by_numbers, natural, spelling
+from flame.data.name_order import MISSING, by_numbers, natural, spelling
 
 NUMBER = re.compile(r"-?(0|[1-9][0-9]*)(\.[0-9]+)?")
 WHOLE = re.compile(r"(-?(?:0|[1-9][0-9]*))\.0")

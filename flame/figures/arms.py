@@ -9,19 +9,19 @@ from itertools import combinations
 from pathlib import Path
 
 from flame.analysis.comparison import apart, one_arm, same_condition
-from flame.analysis.finished import Own, own
-from flame.analysis.learning_run import LearningRun
-from flame.analysis.saved import read_learning
+from flame.analysis.finished_runs import Own, own
+from flame.analysis.run_metrics import LearningRun
+from flame.analysis.saved_curves import read_learning
 from flame.config.experiments import Experiments
 from flame.errors import ComparisonWarning, ConfigError, reading_runs, unknown
-from flame.figures.blinding import hide, names_in
+from flame.figures.anonymization import hide, names_in
+from flame.figures.arm_styles import Look, assign_looks
 from flame.figures.families import Family
-from flame.figures.looks import Look, assign_looks
-from flame.figures.scene import StyledArm
-from flame.figures.spec import Arm, Figs
+from flame.figures.figs_file import Arm, Figs
+from flame.figures.figure_input import StyledArm
 from flame.folders import in_order
 from flame.store.curve_file import run_at
-from flame.store.files.sweep_mark import swept_seeds_note
+from flame.store.files.run_marks import swept_seeds_note
 from flame.store.rundir import RunDir
 from flame.store.same_code import SameCode
 from flame.system.quoting import shell_word

@@ -19,8 +19,8 @@ from matplotlib.lines import Line2D
 from matplotlib.text import Annotation, Text
 
 from flame.figures.canvas import Sheet, annotate
+from flame.figures.figure_input import Picture
 from flame.figures.legends import legend_above, legend_at, legend_inside
-from flame.figures.literal import keep_dollars, wrap
 from flame.figures.overlaps import (
     colliding,
     count_covered,
@@ -31,7 +31,7 @@ from flame.figures.overlaps import (
     tick_texts,
     titles_of,
 )
-from flame.figures.scene import Picture
+from flame.figures.text_escapes import keep_dollars, wrap
 
 LEGEND_INCHES = 0.6
 """A higher legend above the panels makes the figure higher, and not them smaller."""

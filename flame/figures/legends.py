@@ -13,8 +13,8 @@ from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 from matplotlib.legend import Legend
 
-from flame.figures.literal import keep_dollars, keep_underscores, wrap
 from flame.figures.overlaps import count_covered, is_within, notes_of, pixels
+from flame.figures.text_escapes import keep_dollars, keep_underscores, wrap
 
 Entry = tuple[Any, str]
 """What a legend shows of a curve or a part, and its name."""

@@ -7,21 +7,21 @@ from typing import TYPE_CHECKING, Any
 
 from flame.config.checks.call_arguments import check_is_condition
 from flame.config.condition import Condition
-from flame.config.free import freed, is_free
+from flame.config.free_runs import freed, is_free
 from flame.config.plug_in_code import with_its_code
 from flame.config.world import World
 from flame.errors import ConfigError, TelemetryError
 from flame.launch.policy_guards import PolicySnapshot
-from flame.launch.preflight.checks.before_run import check_possible
-from flame.launch.preflight.preparing import sharing_trials
+from flame.launch.preflight.checks.condition_and_world import check_possible
+from flame.launch.preflight.preparation import sharing_trials
 from flame.launch.results.notebook import pair_as_html
 from flame.launch.run import Run, run
 from flame.launch.twin import needs_twin, twin
 from flame.store.files.caveats import note_changed_globals
 from flame.store.rundir import RunDir
 from flame.system.tracebacks import ShortErrors
-from flame.user_code.code import script_globals
-from flame.user_code.modules import file_of, is_users
+from flame.user_code.code_copy import script_globals
+from flame.user_code.module_search import file_of, is_users
 
 if TYPE_CHECKING:
     from parity.engine import Options, Report
@@ -75,13 +75,13 @@ class Pair:
 
         verbose: list every check.
         """
-        from parity.reports.brief import as_text
+        from parity.reports.short_report import as_text
 
         return as_text(self.report, every_rung=verbose)
 
     def trace(self) -> str:
         """Run the pair again up to its first difference, and name the argument or your line."""
-        from flame.launch.trace import trace
+        from flame.launch.call_trace import trace
 
         return trace(self.report, self._given)
 
@@ -131,7 +131,7 @@ def pair(
         what = f"`{file_of('parity')}` hides flame's package `parity`, which compares the runs"
         raise ConfigError(what, "rename your module")
     from parity.engine import Options
-    from parity.rounding import TOLERANCE
+    from parity.rounding_gaps import TOLERANCE
 
     tolerance = TOLERANCE if rounding is None else rounding
     options = Options(rounding=tolerance, require=require, rungs=rungs)
@@ -174,7 +174,7 @@ def _round_differently(*runs: Run) -> bool:
 def compare(real: Path, sim: Path, options: "Options | None" = None) -> "Report":
     """Compare two runs, and write the report into both as parity.json."""
     from parity.engine import check, pair_of
-    from parity.reports.document import text
+    from parity.reports.json_report import text
     from parity.rungs import LADDER
 
     report = check(pair_of(RunDir(real), RunDir(sim)), LADDER, options)

@@ -6,18 +6,18 @@ from pathlib import Path
 import yaml
 from pydantic import TypeAdapter, ValidationError
 
-from flame.analysis.figure_numbers import Numbers
+from flame.analysis.pinned_numbers import Numbers
 from flame.config.files.yaml_files import read_file
 from flame.errors import ConfigError
 from flame.policies.server_log import is_logged
 from flame.store.rundir import RunDir
-from flame.system.durable import write_durably
+from flame.system.durable_files import write_durably
 from parity.engine import Options, failing_own_rungs
-from parity.evidence import BY_RULES, Pair, Run, window_of
-from parity.exercised import exercised_by, unmet, without_effect
-from parity.explainer.pinned import pin_difference
-from parity.invariants.check import LAWS, check_laws
+from parity.explainer.pin_difference import pin_difference
+from parity.invariants.laws import LAWS, check_laws
+from parity.mechanism_coverage import exercised_by, unmet, without_effect
 from parity.pin import RENEW, lines_of, read_pin, shortened, write_pin
+from parity.run_pair import BY_RULES, Pair, Run, window_of
 
 MISSING = "`{}` doesn't exist. " + f"{RENEW} writes it; commit it with your test."
 AFTER_UPGRADE = "If you have upgraded flame, see the new defaults and corrections in CHANGELOG.md."

@@ -3,20 +3,20 @@
 from pathlib import Path
 
 from flame.config.fingerprint import run_fp
-from flame.config.wording.words import cycle_name, cycle_word
+from flame.config.wording.terms import cycle_name, cycle_word
 from flame.config.world import World
 from flame.errors import ConfigError
-from flame.launch.ended_run import Run
 from flame.launch.lifecycle import Launch, run_set_of
-from flame.launch.preflight.preparing import prepare
+from flame.launch.preflight.preparation import prepare
+from flame.launch.progress_ui import Ui, shown_by
 from flame.launch.resumption.resume_command import with_resources
 from flame.launch.run import start
+from flame.launch.run_result import Run
 from flame.launch.twin import unplanned
-from flame.launch.ui import Ui, shown_by
-from flame.runtime.run_device import device_of
-from flame.store.files.sweep_mark import is_of_sweep
+from flame.runtime.replay_device import device_of
+from flame.store.files.run_marks import is_of_sweep
 from flame.store.identity import compare_runs
-from flame.store.origin import flame_edits
+from flame.store.provenance import flame_edits
 from flame.store.rundir import RunDir
 from flame.tasks.generators import keep_generators
 from flame.tasks.torch_mode import with_gradients
@@ -106,13 +106,13 @@ def _last_losses(run: RunDir, again: RunDir) -> str:
 
 def _other_result(run: RunDir, again: RunDir) -> str | None:
     """Other code may train the same models at other costs, or score them otherwise."""
-    from parity import evidence, pin
-    from parity.explainer.pinned import pin_difference
+    from parity import pin, run_pair
+    from parity.explainer.pin_difference import pin_difference
 
-    before = pin.lines_of(evidence.Run(run.world.kind, run))
+    before = pin.lines_of(run_pair.Run(run.world.kind, run))
     recorded = [name for name in RESULTS if any(name in line for line in before)]
     names = ("the old run", "the new one")
-    found = pin_difference(before, evidence.Run("sim", again), 0.0, names, recorded)
+    found = pin_difference(before, run_pair.Run("sim", again), 0.0, names, recorded)
     is_about_result = found is not None and found.quantity not in (None, "pin.end")
     return found.text if found and is_about_result else None
 

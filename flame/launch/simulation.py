@@ -13,27 +13,28 @@ from flame.config.world import World
 from flame.core.events import StopAsked
 from flame.core.messages import SERVER
 from flame.core.progress import Progress
-from flame.launch.folder.asking import StopRequest
+from flame.launch.folder.stop_requests import StopRequest
 from flame.launch.policy_guards import draw_guard
-from flame.launch.preflight.preparing import PreparedRun
-from flame.launch.preflight.trial.counting import form_counter
-from flame.launch.ui import Ui, warn_of_run
+from flame.launch.preflight.preparation import PreparedRun
+from flame.launch.preflight.trial.work_counts import form_counter
+from flame.launch.progress_ui import Ui, warn_of_run
 from flame.roles.server import ServerRole
-from flame.runtime.assembly import Roles
-from flame.runtime.compute.cluster import Ray, inputs_of
+from flame.runtime.background_digests import LateDigests, gains_by_late_digests
+from flame.runtime.compute.executor_lookup import executor_class
 from flame.runtime.compute.executors import Executor
-from flame.runtime.compute.external import executor_class
-from flame.runtime.compute.latency import latency_of
 from flame.runtime.compute.learner import Learner
 from flame.runtime.compute.learner_setup import open_learner
-from flame.runtime.compute.meter import Meter
-from flame.runtime.compute.reusing import ReusingExecutor
-from flame.runtime.compute.sizing import combining_here, local_executor
-from flame.runtime.compute.stacked import why_alone
-from flame.runtime.late_digests import LateDigests, gains_by_late_digests
+from flame.runtime.compute.pool_size import combining_here, local_executor
+from flame.runtime.compute.ray_executor import Ray, inputs_of
+from flame.runtime.compute.stacked_clients import why_alone
+from flame.runtime.compute.trial_results import ReusingExecutor
+from flame.runtime.latency import latency_of
+from flame.runtime.resource_meter import Meter
+from flame.runtime.run_assembly import Roles
 from flame.runtime.simulation import Simulation, SimulationState
 from flame.runtime.storage.checkpoint import Checkpoint, keeper
 from flame.runtime.storage.client_models import ClientModelFiles
+from flame.runtime.storage.memory_spill import SPILLED, Spill
 from flame.runtime.storage.run_files import (
     RunFiles,
     open_books,
@@ -41,12 +42,11 @@ from flame.runtime.storage.run_files import (
     verdict_of,
     write_verdict,
 )
-from flame.runtime.storage.spill import SPILLED, Spill
-from flame.runtime.storage.trained import write_model
-from flame.store.files.cpu import CpuLog
-from flame.store.origin import Host, host_differences, origin_of
+from flame.runtime.storage.trained_model import write_model
+from flame.store.files.cpu_time import CpuLog
+from flame.store.provenance import Host, host_differences, origin_of
 from flame.store.rundir import RunDir, Verdict
-from flame.system.ceilings import Ceilings
+from flame.system.time_limits import Ceilings
 from flame.system.tracebacks import CRASHES, describe_error
 from flame.system.warning import inform
 from flame.telemetry.records import AggEval, AggRound, StepTiming
@@ -136,7 +136,7 @@ def _driver(
     condition, world, learner = prepared.condition, prepared.world, prepared.learner
     audit = None
     if learner.facts.work is not None and learner.facts.work.is_audited:
-        from flame.counting.audit import Auditor  # imports torch
+        from flame.counting.job_audit import Auditor  # imports torch
 
         audit = Auditor(path, learner, roles.server).follow
     return roles.simulation(

@@ -11,8 +11,8 @@ from math import isfinite
 from numbers import Real
 from typing import Any
 
-from flame.core.compute import ServerLog
-from flame.core.direction import declared_directions
+from flame.core.computations import ServerLog
+from flame.core.metric_direction import declared_directions
 from flame.errors import ConfigError
 
 PREFIX = "server_"

@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from math import isfinite
 from typing import Any, NamedTuple
 
-from flame.store.for_others import shown_reason
+from flame.store.redaction import shown_reason
 
 WINDOW_NS = 10_000_000_000
 GROWN = 3.0

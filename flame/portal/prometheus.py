@@ -7,9 +7,9 @@ labels is small.
 from collections import defaultdict
 from collections.abc import Iterable
 
-from flame.portal.history import History
-from flame.portal.records import ROOT
-from flame.telemetry.metrics import PER_CLASS
+from flame.portal.derived_records import ROOT
+from flame.portal.run_history import History
+from flame.telemetry.metric_rollup import PER_CLASS
 
 
 def exposition(histories: Iterable[History]) -> str:

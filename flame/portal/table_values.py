@@ -3,15 +3,15 @@
 The page knows no score by its name. It shows the columns that are given here.
 """
 
-from flame.analysis.learning_run import main_metric
 from flame.analysis.measures import COLUMN_TITLES
-from flame.analysis.opened import OpenedRun
-from flame.analysis.table_metrics import heading, usual_metrics
+from flame.analysis.run_metrics import main_metric
+from flame.analysis.run_reader import OpenedRun
+from flame.analysis.tables.metric_columns import heading, usual_metrics
 from flame.policies.plugins import is_external
-from flame.portal.records import Record
+from flame.portal.derived_records import Record
 from flame.store.files.audit import wrong_costs
 from flame.store.rundir import RunDir
-from flame.telemetry.metrics import COST_KEYS, PER_CLASS
+from flame.telemetry.metric_rollup import COST_KEYS, PER_CLASS
 
 OF_TUNINGS = {"validation_score", "validation_loss"}
 COLUMNS = {"eval_loss": "loss", "vt": "time_s", "work_s": "time_s", "job_s": "time_s"}

@@ -12,7 +12,6 @@ from typing import Any
 
 from flame.core.effects import Stop
 from flame.core.events import PeerDown, PeerUp, Received, Started, StopAsked
-from flame.core.machine import StateMachine
 from flame.core.messages import (
     SERVER,
     Assign,
@@ -24,8 +23,9 @@ from flame.core.messages import (
     Query,
     Update,
 )
+from flame.core.state_machine import StateMachine
 from flame.core.time import in_seconds, seconds
-from flame.real.control import (
+from flame.real.control_messages import (
     Alive,
     AskStop,
     Closed,
@@ -44,14 +44,14 @@ from flame.real.control import (
     WorkerRestarted,
 )
 from flame.real.driver import Driver, Pending
-from flame.real.link_watch import LinkWatch, Liveness
-from flame.real.transport.calls import Invitation
-from flame.real.transport.gauge import Arriving
+from flame.real.link_monitor import LinkWatch, Liveness
+from flame.real.transport.connection_gauge import Arriving
+from flame.real.transport.invitations import Invitation
 from flame.real.transport.mqtt import Inbound
 from flame.real.transport.session import Dispatches, life_of
 from flame.roles.inbox import UPDATE
 from flame.roles.server import ServerRole
-from flame.roles.stuck import stuck_table
+from flame.roles.stall_report import stuck_table
 from flame.runtime.storage.client_models import ClientModelFiles
 from flame.system.warning import Notice
 from flame.telemetry.records import AggEval, AggRound, Fault, Lateness, Peer

@@ -19,8 +19,10 @@ from functools import partial
 
 from flame.config.condition import Condition
 from flame.config.rounds import cancels_work
-from flame.config.uploads import padded
-from flame.core.compute import PlannedWork, Work, Worked
+from flame.config.upload_format import padded
+from flame.core.client_names import Lazy
+from flame.core.computations import PlannedWork, Work, Worked
+from flame.core.device_profile import Profile
 from flame.core.effects import Compute, Effect, Emit, Send, Stop
 from flame.core.events import (
     ComputeDone,
@@ -31,12 +33,10 @@ from flame.core.events import (
     Remembered,
     TimerKey,
 )
-from flame.core.machine import IllegalEvent
 from flame.core.messages import SERVER, Assign, Cancel, End, Payload, Update, Weights
-from flame.core.population import Lazy
-from flame.core.profile import Profile
+from flame.core.state_machine import IllegalEvent
 from flame.core.tensor import Tensor
-from flame.fleet.workloads import profiles
+from flame.fleet.work_durations import profiles
 from flame.methods.method import Key
 from flame.policies.server_log import IN_CODING, LoggingTo
 from flame.tasks.task import Facts

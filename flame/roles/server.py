@@ -27,7 +27,7 @@ from typing import Any
 
 from flame.config.condition import Condition
 from flame.config.rounds import frees_client_at_arrival, frees_slot_at_arrival
-from flame.core.compute import Asked, CombineResult, Evaluated
+from flame.core.computations import Asked, CombineResult, Evaluated
 from flame.core.effects import Effect, SetTimer, Stop
 from flame.core.events import (
     ComputeDone,
@@ -41,15 +41,15 @@ from flame.core.events import (
     StopAsked,
     TimerFired,
 )
-from flame.core.machine import IllegalEvent
 from flame.core.messages import Update
+from flame.core.state_machine import IllegalEvent
 from flame.core.time import seconds
 from flame.errors import Misfit
-from flame.fleet.message_prices import FormCounter
+from flame.fleet.message_costs import FormCounter
 from flame.methods.method import Bag
 from flame.policies.rate import RateView
 from flame.policies.server_log import LoggingTo, add_log
-from flame.roles import records
+from flame.roles import decision_records
 from flame.roles.commits import Close
 from flame.roles.cycle import AcceptedUpload
 from flame.roles.evaluations import FIRST_EVALUATION
@@ -66,8 +66,8 @@ from flame.roles.inbox import (
     Handle,
     Key,
 )
-from flame.roles.parts import ServerParts
-from flame.roles.scheduling import Scheduling
+from flame.roles.scheduler_calls import Scheduling
+from flame.roles.server_parts import ServerParts
 from flame.roles.sizes_view import sizes_view
 from flame.roles.stop_rules import (
     Ending,
@@ -77,7 +77,7 @@ from flame.roles.stop_rules import (
     norm_outgrown,
 )
 from flame.roles.updates.digests import upload_digest
-from flame.roles.updates.intake import further_arrays
+from flame.roles.updates.validation import further_arrays
 from flame.tasks.task import Facts
 from flame.telemetry.records import Level
 from flame.vectors import Vector, vector
@@ -206,7 +206,9 @@ class ServerRole(ServerParts):
         if self.scheduling is not None or not frees_client_at_arrival(self.condition):
             self.spending.wait(row, key[0])
         self.accepts += 1
-        staleness = records.age(self.condition.staleness_unit, self.cycle.progress, row, key[0])
+        staleness = decision_records.age(
+            self.condition.staleness_unit, self.cycle.progress, row, key[0]
+        )
         rate = self.policies.rate
         running = self.cycle.running() if rate.wants_running else None
         utility = self.roster.members[row.node].utility

@@ -5,7 +5,7 @@ from statistics import fmean
 from flame.policies.sizes import SizesView
 from flame.roles.active_policies import ActivePolicies
 from flame.roles.commits import Close
-from flame.roles.round_state import RoundState
+from flame.roles.shared_state import RoundState
 
 
 def sizes_view(

@@ -33,13 +33,13 @@ import orjson
 from pydantic import BaseModel
 from xxhash import xxh3_64_hexdigest
 
-from flame.core.compute import Worked
+from flame.core.computations import Worked
 from flame.core.tensor import Tensor
 from flame.policies.plugins import is_external
 from flame.tasks.generators import generator_states
-from flame.user_code.code import running_code
+from flame.user_code.code_copy import running_code
 from flame.user_code.module_digests import is_array, sampled_rows
-from flame.user_code.modules import SCRIPTS, is_own
+from flame.user_code.module_search import SCRIPTS, is_own
 from flame.user_code.secrets import SHORTEST_KEY, Secrets, is_named_as_secret
 
 MOST_BYTES, MOST_VISITS = 64 << 20, 200

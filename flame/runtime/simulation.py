@@ -25,7 +25,7 @@ from random import Random
 from time import perf_counter
 from typing import Any, Protocol
 
-from flame.core.compute import Combine, Request, Result
+from flame.core.computations import Combine, Request, Result
 from flame.core.effects import CancelTimer, Compute, Effect, Emit, Send, SetTimer, Stop
 from flame.core.events import (
     ComputeDone,
@@ -38,20 +38,20 @@ from flame.core.events import (
     TimerFired,
     TimerKey,
 )
-from flame.core.machine import IllegalEvent
 from flame.core.messages import SERVER, Assign, Cancel, Message, Update
+from flame.core.state_machine import IllegalEvent
 from flame.roles.client import ClientRole
 from flame.roles.server import ServerRole
 from flame.runtime import codec
+from flame.runtime.background_digests import LateDigests
 from flame.runtime.compute.executors import Executor, Finished, Ticket, TimedTicket
-from flame.runtime.compute.latency import Latency, NoLatency
-from flame.runtime.held_weights import HeldWeights
-from flame.runtime.late_digests import LateDigests
-from flame.runtime.observe import add_location, comm_record
+from flame.runtime.driver_records import add_location, comm_record
+from flame.runtime.idle_client_weights import HeldWeights
+from flame.runtime.latency import Latency, NoLatency
 from flame.runtime.storage.client_models import ClientModelFiles
 from flame.runtime.storage.journal import Journal, NoJournal
-from flame.runtime.storage.spill import SMALLEST, Spill
-from flame.system.scheduler import ProcessorClock
+from flame.runtime.storage.memory_spill import SMALLEST, Spill
+from flame.system.cpu_clocks import ProcessorClock
 from flame.telemetry.records import LEVELS, AggEval, AggRound, Intrusion, TrainerRound
 from flame.telemetry.writer import Sink
 

@@ -12,7 +12,7 @@ from typing import Any
 
 from pydantic import TypeAdapter
 
-from flame.core.compute import Combine
+from flame.core.computations import Combine
 from flame.core.events import Event, Received, StopAsked, TimerFired, TimerKey
 from flame.core.messages import SERVER, Update
 from flame.roles.inbox import ANSWER, EVAL, OWN, UPDATE, Handle

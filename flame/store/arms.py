@@ -6,7 +6,7 @@
     repeat_of     a newer run makes an older one needless only if it can replace it in all of these
 
 Whether the data and the code of a run are still today's is the matter of `identity`,
-and which runs are shown that of `flame.store.reported`.
+and which runs are shown that of `flame.store.reported_runs`.
 
 `--latency`, `--faults` and `--no-wait` make another arm, and in arrival order so do `--workers`,
 `--remote` and `--broker`. To serve, a run also needs the same `draw` and `--allow-rounding`.

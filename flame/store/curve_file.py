@@ -1,7 +1,7 @@
 """A curve file: a small JSON file that stands for a run's folder in tables and figures.
 
 `flame export curve` writes it. This module reads what was run and how it ended, and
-`flame.analysis.saved` the numbers.
+`flame.analysis.saved_curves` the numbers.
 """
 
 from functools import cached_property
@@ -12,7 +12,7 @@ from typing import Any
 import orjson
 from pydantic import TypeAdapter, ValidationError
 
-from flame.data.files import MEASURED_BYTES, read_bytes
+from flame.data.text_files import MEASURED_BYTES, read_bytes
 from flame.errors import ConfigError
 from flame.folders import in_order
 from flame.store.rundir import RunDir, RunDirError, Verdict

@@ -15,7 +15,7 @@ from operator import or_
 
 from flame.config.condition import Condition
 from flame.policies.plugins import outside
-from flame.system.source import (
+from flame.system.flame_source import (
     digest_of_source,
     file_mark,
     later_sources,
@@ -35,8 +35,8 @@ SHOWS_RUNS = (
     "flame/launch/results/",
     "flame/portal/",
     "flame/pytest_parity.py",
-    "flame/store/presence.py",
-    "flame/store/differences.py",
+    "flame/store/availability.py",
+    "flame/store/run_differences.py",
 )
 UNUSED_BY = {
     "real": (
@@ -48,14 +48,14 @@ UNUSED_BY = {
     "sim": (*SHOWS_RUNS, "flame/real/"),
 }
 """Files whose edits can't change a run of this world."""
-_OF_CLASSIFIERS = ("classifier", "peft_classifier", "network", "packed", "prefix")
+_OF_CLASSIFIERS = ("classifier", "peft_classifier", "network", "packed_encoder", "prefix_cache")
 USED_ONLY_BY = {
     **{f"flame/tasks/text/{name}.py": {"text"} for name in ("__init__", *_OF_CLASSIFIERS)},
     "flame/tasks/text/": {"text", "generative", "images"},  # all load pretrained models with it
     "flame/tasks/generative/": {"generative"},
     "flame/tasks/images/": {"images"},
     "flame/data/images/": {"images"},
-    "flame/networks.py": {"images", "own"},
+    "flame/networks.py": {"images", "user_task"},
     "flame/tasks/surrogate.py": {"surrogate"},
     "flame/tasks/toy.py": {"toy"},
 }
@@ -138,7 +138,7 @@ def _edits(code: FlameCode, other: FlameCode) -> CodeEdits:
 
 
 def task_kinds(condition: Condition) -> frozenset[str]:
-    """Return the kind of flame's tasks from which this one derives, and `own` for users' code.
+    """Return the kinds of flame's tasks that this one derives from, and `user_task` for plug-ins.
 
     It is empty for a task that derives from none, and so may use any of them.
     """
@@ -146,7 +146,7 @@ def task_kinds(condition: Condition) -> frozenset[str]:
     kinds = {home[2] for home in homes if home[:2] == ["flame", "tasks"]} - {"task"}
     # `external` dumps the settings, into which an algorithm may have put anything by now.
     has_plug_ins = any(outside(condition)) or condition.external
-    return frozenset(kinds | {"own"} if kinds and has_plug_ins else kinds)
+    return frozenset(kinds | {"user_task"} if kinds and has_plug_ins else kinds)
 
 
 def codes_in_use(world: str, condition: Condition) -> list[FlameCode]:

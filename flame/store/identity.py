@@ -21,10 +21,10 @@ from flame.config.checks.differences import as_counted
 from flame.config.condition import Condition
 from flame.policies.plugins import outside
 from flame.store.arms import is_finished
-from flame.store.origin import Origin, host_differences, is_of_large_data, origin_of, record_of
+from flame.store.provenance import Origin, host_differences, is_of_large_data, origin_of, record_of
 from flame.store.rundir import RunDir
 from flame.store.user_values import other_values, uncompared_values
-from flame.user_code.changed_inputs import digests_by_name
+from flame.user_code.inputs.changed_inputs import digests_by_name
 from flame.user_code.value_texts import ValueText
 
 UNCHECKED = "other kinds of digests, so it isn't checked that their data are equal"

@@ -6,7 +6,7 @@
         checksums.json   sizes and checksums of the other files, once the run has ended
         checkpoint       the state to resume from (`flame resume`)
         clients/         personal models, which clients.json lists
-        code/            the user's code that it ran (`flame.user_code.stored`)
+        code/            the user's code that it ran (`flame.user_code.stored_code`)
         cpu.json         the CPU time that a simulation has used so far
         final.json       the scores of the last model, with `eval.final`
         model.json       how far training has moved the weights in model.safetensors
@@ -40,10 +40,10 @@ from flame.config.fingerprint import condition_fp, named_files, run_fp, seedless
 from flame.config.plug_in_code import keep_values
 from flame.core.messages import SERVER
 from flame.errors import ConfigError, TelemetryError
-from flame.fleet.workloads import profiles
+from flame.fleet.work_durations import profiles
 from flame.folders import in_order
 from flame.migrations import fingerprints
-from flame.migrations.added import has_former_default, with_first_defaults
+from flame.migrations.added_settings import has_former_default, with_first_defaults
 from flame.migrations.conditions import (
     CHECKED_BY,
     CORRECTIONS,
@@ -54,18 +54,16 @@ from flame.migrations.conditions import (
 )
 from flame.migrations.corrections import corrections_of
 from flame.migrations.first_release import is_of_first_release
-from flame.migrations.misread import may_be_cut, with_former_skip
-from flame.store.parents import Lineage, with_parents
-from flame.system.durable import write_durably
+from flame.migrations.former_readers import may_be_cut, with_former_skip
+from flame.store.parent_classes import Lineage, with_parents
+from flame.system.durable_files import write_durably
 from flame.system.machine import is_anothers
 from flame.system.paths import is_file
 from flame.system.quoting import name_part, shell_word
 from flame.tasks.task import PLAIN
 from flame.telemetry.checksums import intact
 from flame.telemetry.reader import Telemetry
-from flame.user_code.arrays import MissingFile
-from flame.user_code.cells import OtherPython
-from flame.user_code.code import (
+from flame.user_code.code_copy import (
     Code,
     is_in_project,
     lies_in_a_run,
@@ -74,10 +72,12 @@ from flame.user_code.code import (
     running,
     running_code,
 )
-from flame.user_code.importing import only_loading
-from flame.user_code.stored import FOLDER as CODE
-from flame.user_code.stored import is_trusted, read_code, trust
-from flame.user_code.values import LostValues, named, needing_all_values
+from flame.user_code.data_store import MissingFile
+from flame.user_code.importer import only_loading
+from flame.user_code.module_values import LostValues, named, needing_all_values
+from flame.user_code.script_classes import OtherPython
+from flame.user_code.stored_code import FOLDER as CODE
+from flame.user_code.stored_code import is_trusted, read_code, trust
 
 STORED_FORMAT = {"format": FORMAT}
 ORDER, MOVED, WANTED, UNSCORED = "order.json", "model.json", "wanted", "unscored"

@@ -19,7 +19,7 @@ from flame.errors import TelemetryError
 from flame.migrations.plug_ins import equal_digests
 from flame.policies.plugins import outside
 from flame.store.curve_file import SUFFIX
-from flame.store.origin import NAME
+from flame.store.provenance import NAME
 from flame.store.rundir import RunDir, is_run
 
 

@@ -11,10 +11,10 @@ from typing import NamedTuple, Protocol
 from pydantic import TypeAdapter
 
 from flame.store.curve_file import CurveFile
-from flame.store.for_others import IS_FOR_OTHERS
-from flame.store.origin import origin_of
+from flame.store.provenance import origin_of
+from flame.store.redaction import IS_FOR_OTHERS
 from flame.store.rundir import RunDir
-from flame.user_code.modules import short_digest
+from flame.user_code.module_search import short_digest
 from flame.user_code.secrets import is_named_as_secret
 from flame.user_code.value_texts import DECLARED, IGNORED, SECRET, ValueText, shared_names
 

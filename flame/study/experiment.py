@@ -11,39 +11,39 @@ from typing import TYPE_CHECKING, Any, Unpack
 
 from pydantic import BaseModel
 
-from flame.analysis.choosing import joined_doubts
 from flame.analysis.results import Results, in_given_order
-from flame.config.arguments import arguments_of, as_lists, condition_at
+from flame.analysis.tuning.winner_choice import joined_doubts
 from flame.config.baselines import baseline_fields
 from flame.config.checks.call_arguments import as_world
-from flame.config.checks.collapse import check_namesakes
+from flame.config.checks.degenerate_settings import check_namesakes
 from flame.config.condition import Condition
+from flame.config.experiment_arguments import arguments_of, as_lists, condition_at
 from flame.config.experiments import Resolved
 from flame.config.files.sweeps import Point, limit_runs
-from flame.config.files.tune import Search, parse_tune
+from flame.config.files.tuning_grids import Search, parse_tune
 from flame.config.fingerprint import run_fp
 from flame.config.layers import NOTHING
 from flame.config.world import World
-from flame.core.limits import MAX_RUNS
+from flame.core.input_limits import MAX_RUNS
 from flame.errors import ComparisonWarning, ConfigError, plain_values, without_flags
-from flame.launch.after_run import log_endings
-from flame.launch.preflight.checks.audit import warn_of_classes
-from flame.launch.preflight.checks.before_run import check_possible
+from flame.launch.final_warnings import log_endings
+from flame.launch.preflight.checks.class_audit import warn_of_classes
+from flame.launch.preflight.checks.condition_and_world import check_possible
+from flame.launch.progress_ui import Ui
 from flame.launch.results.notebook import default_ui, run_counter
-from flame.launch.resumption.decision import UNCHANGED
-from flame.launch.ui import Ui
+from flame.launch.resumption.reuse_decision import UNCHANGED
 from flame.study import study
 from flame.study.local_processes import MakeUi
 from flame.study.planned_runs import PlannedRun, RunBatch, trial_arms, with_uncompared_of
 from flame.study.run_queue import Relay, UiCall
-from flame.system.one_call import one_call
+from flame.system.call_cache import one_call
 from flame.system.quoting import name_part
 from flame.system.tracebacks import ShortErrors
 from flame.system.warning import Notice, heard_by, inform, kind_of, tell, warn_user
 from flame.tasks.generators import keep_generators
 from flame.tasks.task import TaskWarning
 from flame.tasks.torch_mode import with_gradients
-from flame.user_code.code import among_seeds
+from flame.user_code.code_copy import among_seeds
 
 if TYPE_CHECKING:
     from flame.config.condition_arguments import ConditionArguments

@@ -23,7 +23,7 @@ from types import ModuleType
 from typing import Any, NamedTuple
 
 from flame.config.plug_in_code import load_with_code, pickle_with_code
-from flame.launch.ui import Ui
+from flame.launch.progress_ui import Ui
 from flame.runtime.compute.executors import (
     enter_process,
     fork_server,
@@ -33,13 +33,13 @@ from flame.runtime.compute.executors import (
 from flame.runtime.compute.pool_process import END_S
 from flame.runtime.compute.task_setting import device_for
 from flame.study.run_queue import KILLED, End, NotBegun, QueuedRun, Relay, UiCall, describe_failure
-from flame.system.allocation import CORES, usable_cores
+from flame.system.cores_and_memory import CORES, usable_cores
 from flame.system.processes import PipeEnd, block_ctrl_c, signal_self
-from flame.tasks.inherited import SEEN
+from flame.tasks.shared_tensors import SEEN
 from flame.tasks.torch_mode import chosen_precision
-from flame.user_code.code import Code, keep_running
-from flame.user_code.modules import is_users
-from flame.user_code.values import LostValues
+from flame.user_code.code_copy import Code, keep_running
+from flame.user_code.module_search import is_users
+from flame.user_code.module_values import LostValues
 
 MakeUi = Callable[[Callable[[UiCall], None]], Ui]
 """Makes the `Ui` of a run, given what sends a report to the launcher."""

@@ -1,4 +1,4 @@
-"""The parts of a sweep that run in the processes of a Ray cluster (`on_ray`)."""
+"""The parts of a sweep that run in the processes of a Ray cluster (`ray_sweep`)."""
 
 from asyncio import Queue
 from collections import defaultdict
@@ -12,12 +12,12 @@ from time import monotonic
 from typing import Any, NamedTuple
 
 from flame.core.progress import Progress
-from flame.launch.folder.asking import request_stop
-from flame.runtime.compute.cluster import RayDriver, load_sent
+from flame.launch.folder.stop_requests import request_stop
+from flame.runtime.compute.ray_executor import RayDriver, load_sent
 from flame.runtime.storage.checkpoint import NAME as CHECKPOINT
 from flame.store.rundir import RunDir
 from flame.study.run_queue import ProgressRelay, QueuedRun, UiCall, describe_failure
-from flame.study.transfer import Part, ReceivedRun, parts_of
+from flame.study.run_transfer import Part, ReceivedRun, parts_of
 from flame.system.warning import Notice
 
 STOP = "stop"

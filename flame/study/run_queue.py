@@ -11,12 +11,12 @@ from time import sleep
 from typing import Any, NamedTuple, Protocol
 
 from flame.errors import ConfigError
-from flame.launch.folder.asking import LOOK_S, StopRequest, keeping_signals, on_signals
-from flame.launch.preflight.preparing import sharing_trials, with_scripts_precision
+from flame.launch.folder.stop_requests import LOOK_S, StopRequest, keeping_signals, on_signals
+from flame.launch.preflight.preparation import sharing_trials, with_scripts_precision
 from flame.launch.preflight.trial.notes import TrialNotes
+from flame.launch.progress_ui import Ui
 from flame.launch.run import Run, RunJob
-from flame.launch.ui import Ui
-from flame.user_code.values import LostValues
+from flame.user_code.module_values import LostValues
 
 End = Run | str
 """A run that has ended, or why there is none."""

@@ -3,7 +3,7 @@
     1. Decide on each run, by those that are stored (`flame.launch.resumption`).
     2. Make the pre-flight check, which also says how many runs fit on this machine.
     3. Make the missing runs: in this process, in several, or on a cluster. Other jobs with the same
-       command take their share (`turns`).
+       command take their share (`run_order`).
 
 `tune` does that for grids, and records their winners. Nothing here prints or asks: the study calls
 a `StudyUi` for that. Only pairs are made elsewhere (`flame.launch.pair`).
@@ -18,38 +18,38 @@ from itertools import chain, product, takewhile
 from pathlib import Path
 from time import sleep
 
-from flame.analysis.choosing import check_direction, choose
+from flame.analysis.tuning.winner_choice import check_direction, choose
 from flame.config.files.sweeps import Point
-from flame.config.files.tune import Search, overwritten_differences
+from flame.config.files.tuning_grids import Search, overwritten_differences
 from flame.config.world import World
 from flame.errors import ComparisonWarning, ConfigError
-from flame.launch.folder.asking import LOOK_S
+from flame.launch.folder.stop_requests import LOOK_S
 from flame.launch.policy_guards import own_policies
-from flame.launch.preflight.checks.doubts import unseen_personal_models
+from flame.launch.preflight.checks.trial_findings import unseen_personal_models
 from flame.launch.preflight.estimates.memory import memory_of_run
 from flame.launch.preflight.findings import Findings, examine
-from flame.launch.preflight.preparing import counted_trials, sharing_trials
-from flame.launch.results.live.following import VARIABLE as LOG_VARIABLE
-from flame.launch.resumption.decision import decide, with_uncompared
+from flame.launch.preflight.preparation import counted_trials, sharing_trials
+from flame.launch.progress_ui import Ui
+from flame.launch.results.live.callback_runner import VARIABLE as LOG_VARIABLE
+from flame.launch.resumption.reuse_decision import decide, with_uncompared
 from flame.launch.run import launching
-from flame.launch.ui import Ui
 from flame.policies.plugins import is_external
 from flame.runtime.compute.task_setting import device_for
-from flame.store.differences import Shown, notes_on_code
 from flame.store.files.caveats import add_caveat
-from flame.store.files.sweep_mark import mark
-from flame.store.winners import Winner, Winners
+from flame.store.files.run_marks import mark
+from flame.store.run_differences import Shown, notes_on_code
+from flame.store.tuning_winners import Winner, Winners
 from flame.study.local_processes import MakeUi, Processes
 from flame.study.planned_runs import IN_ONE_PROCESS, PlannedRun, RunBatch, trial_arms
+from flame.study.run_order import ArmTurns
 from flame.study.run_queue import End, Relay, RunHost, RunQueue, describe_failure
-from flame.study.turns import ArmTurns
-from flame.system.one_call import one_call
+from flame.system.call_cache import one_call
 from flame.system.tracebacks import CRASHES, ShortErrors
 from flame.system.warning import Notice, heard_by, tell, warn_user
 from flame.tasks.task import TaskWarning
 from flame.tasks.torch_mode import OUT_OF_MEMORY
-from flame.user_code.values import LostValues, changed_by_runs, named
-from flame.user_code.watching import monitoring
+from flame.user_code.inputs.access_hooks import monitoring
+from flame.user_code.module_values import LostValues, changed_by_runs, named
 
 OTHER_INPUTS = (
     "a host of Ray had other data or weights than the launcher; copy them there, and repeat the"
@@ -243,8 +243,8 @@ def _with_cluster(
     batch: RunBatch, found: Findings, ui: StudyUi, close_task: Callable[[], None]
 ) -> None:
     """Let Ray make whole runs. Of a single one, and of one that goes on, it gets the clients."""
-    from flame.runtime.compute.cluster import check_device
-    from flame.study.on_ray import Cluster
+    from flame.runtime.compute.ray_executor import check_device
+    from flame.study.ray_sweep import Cluster
 
     waiting, asked, where = batch.waiting, batch.asked, str(batch.cluster)
     may_stay = not batch.is_only_on_cluster

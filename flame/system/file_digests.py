@@ -6,8 +6,8 @@ No digest is kept beyond that call: a file's times aren't proof enough that it h
 from hashlib import file_digest
 from pathlib import Path
 
+from flame.system.call_cache import memoized
 from flame.system.machine import changed_ns
-from flame.system.one_call import memoized
 
 FileDigests = dict[tuple[Path, int, int, int], str]
 """By a file's path, inode, size and time of change."""

@@ -12,7 +12,7 @@ from contextlib import suppress
 from contextvars import copy_context
 from functools import cache, partial
 
-from flame.system.allocation import CORES, usable_cores
+from flame.system.cores_and_memory import CORES, usable_cores
 
 
 def thread_count() -> int:

@@ -13,7 +13,7 @@ from types import TracebackType
 from typing import Literal
 
 from flame.errors import ConfigError
-from flame.system.debugging import ONE_PROCESS
+from flame.system.child_debugging import ONE_PROCESS
 from flame.system.paths import is_library
 
 USE_GPU = 'compute on the GPU with `world=flame.World(device="auto")` (`--device auto`)'

@@ -25,7 +25,7 @@ import numpy as np
 from numpy.typing import NDArray
 
 from flame.errors import ConfigError
-from flame.system.allocation import available_memory
+from flame.system.cores_and_memory import available_memory
 
 if TYPE_CHECKING:
     import torch

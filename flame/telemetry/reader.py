@@ -26,8 +26,8 @@ from flame.errors import TelemetryError
 from flame.migrations.telemetry import MARK as OLD_MARK
 from flame.migrations.telemetry import modern_record
 from flame.system.paths import is_file
-from flame.telemetry.blocks import Block, read_blocks
 from flame.telemetry.checksums import intact
+from flame.telemetry.column_blocks import Block, read_blocks
 from flame.telemetry.columns import KINDS, columns, complete, json_texts, nested, schema
 from flame.telemetry.records import VERSION
 from flame.telemetry.writer import Line

@@ -2,7 +2,7 @@
 
 A real process writes each record at once, as a line of JSON: others may act on its messages after
 it was killed. Only its last line can be incomplete, and readers drop it. A simulation writes blocks
-instead (`flame.telemetry.blocks`).
+instead (`flame.telemetry.column_blocks`).
 """
 
 import os

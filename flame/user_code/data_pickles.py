@@ -1,8 +1,8 @@
 """Takes the data out of the pickles of a user's variables, and puts them back.
 
-Each value is pickled into a file of its own (`arrays`). The run's pickle has only the name of that
-file, and the value's shape and dtype. So a run's folder holds no samples, and a `model` that reads
-only shapes needs no file.
+Each value is pickled into a file of its own (`data_store`). The run's pickle has only the name of
+that file, and the value's shape and dtype. So a run's folder holds no samples, and a `model` that
+reads only shapes needs no file.
 """
 
 import os
@@ -22,7 +22,7 @@ from typing import Any, NamedTuple
 import numpy as np
 from numpy.lib.npyio import NpzFile
 
-from flame.user_code.arrays import (
+from flame.user_code.data_store import (
     MissingData,
     MissingFile,
     Storage,
@@ -33,11 +33,11 @@ from flame.user_code.arrays import (
     store_if_large,
 )
 from flame.user_code.module_digests import is_array, is_tool
-from flame.user_code.modules import is_own
+from flame.user_code.module_search import is_own
 from flame.user_code.project_paths import moved_path
 from flame.user_code.script_settings import MOST_ENTRIES, entries_of, is_table
+from flame.user_code.secret_references import RedactedSecret, SecretsUnpickler
 from flame.user_code.secrets import Secrets
-from flame.user_code.withheld import RedactedSecret, SecretsUnpickler
 
 _MAY_MISS = ContextVar("may_miss_data", default=False)
 

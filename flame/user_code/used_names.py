@@ -13,7 +13,7 @@ from typing import Any
 
 from pydantic import BaseModel
 
-from flame.user_code.syntax import nested_codes
+from flame.user_code.syntax_trees import nested_codes
 
 BY_STRING = {"getattr", "hasattr", "attrgetter", "methodcaller", "model_dump"}
 OF_ALL_FIELDS = {"model_dump", "model_dump_json", "dict", "__dict__", "vars"}

@@ -4,9 +4,9 @@ from collections import Counter
 from collections.abc import Iterator
 from typing import Any
 
-from parity.adherence.findings import is_users
-from parity.evidence import Run
-from parity.single import CheckResult
+from parity.adherence.tolerances import is_users
+from parity.run_pair import Run
+from parity.single_run_checks import CheckResult
 
 PATCHES = ("delta", "replay")
 """Rules that send a payload of their own name to a client with an older version, if it is

@@ -12,10 +12,10 @@ from functools import partial
 from typing import Any, NamedTuple
 
 from flame.config import Condition
-from parity.adherence.findings import Unchecked, is_users
-from parity.derived.changes import condition_in
-from parity.evidence import Run
-from parity.single import CheckResult
+from parity.adherence.tolerances import Unchecked, is_users
+from parity.derived.policy_changes import condition_in
+from parity.run_pair import Run
+from parity.single_run_checks import CheckResult
 
 ROUNDING = 1e-6
 """Share of the terms by which a sum may be off. float32 rounds by 6e-8."""

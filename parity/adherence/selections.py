@@ -1,7 +1,7 @@
 """Each selection follows `select`.
 
 Selectors that draw at random are repeated exactly. Of those that score clients, the recorded
-scores are held against what the clients have reported (`parity.adherence.scores`).
+scores are held against what the clients have reported (`parity.adherence.selection_scores`).
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -14,12 +14,12 @@ import numpy as np
 
 from flame.core.rng import derive
 from flame.policies.select import Random
-from parity.adherence.choices import RecordedChoice, choices_of
-from parity.adherence.findings import Unchecked, is_users
-from parity.adherence.scores import RepeatedPacer, by_oort, by_reported_loss, by_scores
-from parity.derived.changes import condition_in
-from parity.evidence import Run
-from parity.single import CheckResult
+from parity.adherence.recorded_selections import RecordedChoice, choices_of
+from parity.adherence.selection_scores import RepeatedPacer, by_oort, by_reported_loss, by_scores
+from parity.adherence.tolerances import Unchecked, is_users
+from parity.derived.policy_changes import condition_in
+from parity.run_pair import Run
+from parity.single_run_checks import CheckResult
 
 NO_POOL = "the eligible clients can't be reconstructed"
 NO_PACER = "the pacer isn't repeated with dropped stragglers or a changing selector"

@@ -1,6 +1,6 @@
 """How the runs of a pair ended, and whether that leaves a part of them uncompared."""
 
-from parity.evidence import BY_RULES, Pair, Run, Window
+from parity.run_pair import BY_RULES, Pair, Run, Window
 
 
 def why_incomplete(pair: Pair, window: Window) -> str | None:

@@ -6,7 +6,7 @@ dispatch and its release. The usual jitter is measured on undisturbed updates on
 
 import polars as pl
 
-from parity.evidence import Run
+from parity.run_pair import Run
 
 DOWN = ("respawn", "gone", "disconnected", "reconnected")
 """Faults after which updates come late."""

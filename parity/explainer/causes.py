@@ -18,17 +18,17 @@ from dataclasses import dataclass
 
 import polars as pl
 
-from flame.store.replays import NodeReplay
+from flame.store.replay_results import NodeReplay
 from flame.telemetry.mismatch import first_mismatch, in_words
-from parity.derived.advance import with_phases
-from parity.derived.code import edits_since
+from parity.derived.code_changes import edits_since
+from parity.derived.durations import with_phases
+from parity.derived.journal_replay import replayed_if_readable
 from parity.derived.lateness import disturbances, end_ns, is_on_time, jitter_s, span_of
-from parity.derived.released import INTRUSION, UPDATE, ReleasedRow, ReleasedUpdates, View
-from parity.derived.replayed import replayed_if_readable
-from parity.evidence import Pair, Run
+from parity.derived.released_rows import INTRUSION, UPDATE, ReleasedRow, ReleasedUpdates, View
+from parity.explainer.explanation import Cause, Names
 from parity.explainer.first_difference import Parting
-from parity.explainer.story import Cause, Names
-from parity.rounding import host_difference
+from parity.rounding_gaps import host_difference
+from parity.run_pair import Pair, Run
 
 RECENT = 2
 """This many times C rows before the first difference count as "just before" it."""

@@ -11,12 +11,12 @@ from typing import Any, Literal, NamedTuple
 import polars as pl
 
 from flame.core.messages import SERVER
-from flame.migrations.reasons import comparable_texts
-from flame.store.replays import CorruptFile
+from flame.migrations.end_reasons import comparable_texts
+from flame.store.replay_results import CorruptFile
 from flame.telemetry.columns import KINDS, columns
 from flame.telemetry.mismatch import Mismatch, first_mismatch
-from flame.tensors.results import mark_of
-from parity.derived.released import (
+from flame.tensors.result_digests import mark_of
+from parity.derived.released_rows import (
     DEADLINE,
     FAULT,
     JOIN,
@@ -29,8 +29,8 @@ from parity.derived.released import (
     View,
     journal_steps,
 )
-from parity.evidence import Pair, Run
-from parity.explainer.deciders import in_causal_order
+from parity.explainer.deciding_settings import in_causal_order
+from parity.run_pair import Pair, Run
 
 What = Literal["row", "content", "effects"]
 

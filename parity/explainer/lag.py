@@ -23,10 +23,10 @@ import polars as pl
 from numpy.typing import NDArray
 
 from flame.core.messages import SERVER
-from parity.derived.advance import with_phases
+from parity.derived.durations import with_phases
 from parity.derived.lateness import disturbances
-from parity.evidence import Pair, Run
 from parity.measures.statistics import ALPHA, quantile_share
+from parity.run_pair import Pair, Run
 from parity.rungs.lags import LATENESS_TOL_S, SHARE
 
 Cost = Literal["server", "clients", "transport"]

@@ -4,9 +4,9 @@ from collections.abc import Iterator
 
 import polars as pl
 
-from parity.adherence.findings import is_close
-from parity.evidence import Run
-from parity.single import CheckResult
+from parity.adherence.tolerances import is_close
+from parity.run_pair import Run
+from parity.single_run_checks import CheckResult
 
 
 def check_counts(run: Run) -> CheckResult:

@@ -11,8 +11,8 @@ from math import cbrt, ceil, factorial
 import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
-from parity.exhibits import SampleExhibit
 from parity.measures.statistics import ALPHA, CELLS, DRAWS, block_length
+from parity.plot_data import SampleExhibit
 from parity.rung import Measure
 
 PER = 100

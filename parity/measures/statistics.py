@@ -28,7 +28,7 @@ from typing import Protocol
 import numpy as np
 from numpy.typing import ArrayLike, NDArray
 
-from parity.exhibits import SampleExhibit
+from parity.plot_data import SampleExhibit
 from parity.rung import Measure
 
 ALPHA = 0.01

@@ -10,7 +10,7 @@ from rich.padding import Padding
 from rich.table import Table
 from rich.text import Text
 
-from parity.reports.printable import adapt_stream
+from parity.reports.printable_text import adapt_stream
 from parity.rung import VerdictName
 
 LETTERS: dict[VerdictName, str] = {

@@ -7,13 +7,13 @@ of a rung, and says so if that rung failed, was skipped or raised an error.
 from dataclasses import dataclass
 
 from flame.config import Condition
-from flame.config.wording.words import is_in_rounds
+from flame.config.wording.terms import is_in_rounds
 from flame.policies.server_log import is_logged
 from parity.derived.endings import why_incomplete
 from parity.engine import Report, Result, statistical
-from parity.evidence import BY_RULES
-from parity.exercised import MECHANISMS, RULES, Exercised, unseen_plug_ins, without_effect
 from parity.explainer.lag import Lag
+from parity.mechanism_coverage import MECHANISMS, RULES, Exercised, unseen_plug_ins, without_effect
+from parity.run_pair import BY_RULES
 from parity.rung import LOGICAL, VerdictName
 from parity.verdict import PairVerdict, differences
 

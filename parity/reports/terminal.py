@@ -9,14 +9,14 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
-from flame.config.wording.described import describe
+from flame.config.wording.descriptions import describe
 from flame.store.rundir import RunDir
 from parity.engine import Report
-from parity.invariants.check import Ruling
-from parity.reports import brief, verbose
+from parity.invariants.laws import Ruling
+from parity.reports import full_report, short_report
 from parity.reports.layout import STYLES, hanging, indent
 from parity.reports.summary import outcome_of
-from parity.single import SHOWN, CheckResult
+from parity.single_run_checks import SHOWN, CheckResult
 
 
 def show(
@@ -35,15 +35,15 @@ def show(
         return
     for report in reports:
         if every_rung:
-            console.print(verbose.render(report))
+            console.print(full_report.render(report))
             console.print()
         else:
-            brief.print_lines(console, brief.render(report))
+            short_report.print_lines(console, short_report.render(report))
         for result in filter(None, map(report.find, rungs)):
-            console.print(verbose.explain_rung(result))
+            console.print(full_report.explain_rung(result))
             console.print()
     if len(reports) > 1 and every_rung:
-        console.print(verbose.scoreboard(reports))
+        console.print(full_report.scoreboard(reports))
 
 
 def _table(reports: Sequence[Report]) -> Iterator[Text]:
@@ -57,9 +57,9 @@ def _table(reports: Sequence[Report]) -> Iterator[Text]:
         row = Text(title.ljust(max(map(len, titles)) + 2))
         row.append(f"{outcome_of(report)} ({report.verdict})", style)
         yield row.append("".join(f"  ! {each}" for each in own if each not in common), "yellow")
-        yield from (Text("  ") + line for line in brief.extent(report))
+        yield from (Text("  ") + line for line in short_report.extent(report))
     if failing := next((report for report in reports if report.exit_code), None):
-        yield from (Text(), brief.render(failing))
+        yield from (Text(), short_report.render(failing))
 
 
 # ---- Prints which laws a single run satisfies: `flame check`, `flame parity --validate`.

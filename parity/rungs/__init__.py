@@ -1,7 +1,7 @@
 """The built-in rungs, and the ladder that they make.
 
-Each module of this package declares one or more rungs. `parity.rungs.table` has those that only
-compare one quantity.
+Each module of this package declares one or more rungs. `parity.rungs.quantity_list` has those that
+only compare one quantity.
 """
 
 from importlib import import_module
@@ -9,7 +9,7 @@ from pkgutil import iter_modules
 
 from parity.ladder import Ladder
 from parity.rung import Rung
-from parity.rungs.table import COMPARISONS
+from parity.rungs.quantity_list import COMPARISONS
 
 ORDER = """
     P0 I0 TC1 K10

@@ -4,12 +4,12 @@ from collections.abc import Iterator, Mapping
 
 from flame.config import Condition
 from flame.core.time import in_seconds, seconds
-from flame.store.slots import slots_of
-from parity.derived.presence import NO_TIME, known_traces
-from parity.derived.rounds import straggler_ids
-from parity.evidence import Pair, Run, Window
+from flame.store.client_slots import slots_of
+from parity.derived.availability import NO_TIME, known_traces
+from parity.derived.round_rules import straggler_ids
+from parity.run_pair import Pair, Run, Window
 from parity.rung import INV, Finding, not_applicable, rung
-from parity.single import CheckResult, check_each_run
+from parity.single_run_checks import CheckResult, check_each_run
 
 
 @rung(

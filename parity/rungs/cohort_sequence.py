@@ -7,10 +7,10 @@ from typing import Any
 import polars as pl
 
 from flame.system.quoting import shell_word
-from flame.tensors.results import mark_of
-from parity.evidence import BY_RULES, Pair, Run, Window
-from parity.exhibits import SequenceExhibit
-from parity.measures.tables import describe_difference, mismatch, same
+from flame.tensors.result_digests import mark_of
+from parity.measures.exact_comparison import describe_difference, mismatch, same
+from parity.plot_data import SequenceExhibit
+from parity.run_pair import BY_RULES, Pair, Run, Window
 from parity.rung import DIAG, EXACT, Finding, failed, passed, rung
 
 Plain = dict[str, Any]

@@ -6,9 +6,9 @@ from statistics import fmean
 import numpy as np
 import polars as pl
 
-from parity.derived.pools import selections
-from parity.evidence import Pair, Run, Window
-from parity.measures.tables import equal_rows
+from parity.derived.eligible_clients import selections
+from parity.measures.exact_comparison import equal_rows
+from parity.run_pair import Pair, Run, Window
 from parity.rung import DIST, Finding, failed, passed, rung, skipped
 from parity.rungs.lags import JITTER_S
 

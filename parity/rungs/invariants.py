@@ -8,10 +8,10 @@ from parity.adherence.downloads import check_downloads
 from parity.adherence.merges import check_merges
 from parity.adherence.rates import check_rates, check_staleness
 from parity.adherence.selections import check_selections
-from parity.evidence import BY_RULES, Pair, Run, Window
+from parity.run_pair import BY_RULES, Pair, Run, Window
 from parity.rung import INV, Finding, not_applicable, rung, skipped
-from parity.rungs.required_fields import check_required_fields
-from parity.single import CheckResult, check_each_run
+from parity.rungs.preconditions import check_required_fields
+from parity.single_run_checks import CheckResult, check_each_run
 
 OF_THE_CLOCK = ("clock", "punctual")
 
@@ -66,7 +66,7 @@ def _apply_laws(pair: Pair, window: Window, *, of_the_clock: bool) -> Finding:
 
 
 def _check(run: Run, *, of_the_clock: bool) -> CheckResult:
-    from parity.invariants.check import LAWS, check_laws  # it imports the checks of other rungs
+    from parity.invariants.laws import LAWS, check_laws  # it imports the checks of other rungs
 
     laws = [law for law in LAWS if not law.has_rung and (law.name in OF_THE_CLOCK) == of_the_clock]
     return check_laws(run, [law for law in laws if law.name != "punctual" or run.side == "sim"])

@@ -5,11 +5,10 @@ from typing import Any
 
 import polars as pl
 
-from flame.config.fleet.offline import OfflineWork, cuts_uploads, offline_rule, ready_to_send
+from flame.config.fleet.offline_work import OfflineWork, cuts_uploads, offline_rule, ready_to_send
+from flame.core.availability_trace import NEVER, Trace
 from flame.core.time import in_seconds
-from flame.core.trace import NEVER, Trace
-from parity.derived.pools import pools
-from parity.derived.presence import (
+from parity.derived.availability import (
     NO_TIME,
     available_at,
     last_upload_start,
@@ -17,10 +16,11 @@ from parity.derived.presence import (
     traces_of,
     without_absences,
 )
-from parity.evidence import Pair, Run, Window
-from parity.measures.tables import in_order
+from parity.derived.eligible_clients import pools
+from parity.measures.exact_comparison import in_order
+from parity.run_pair import Pair, Run, Window
 from parity.rung import DIST, INV, Finding, failed, passed, rung, skipped
-from parity.single import CheckResult, check_each_run
+from parity.single_run_checks import CheckResult, check_each_run
 
 TOL = 0.05
 

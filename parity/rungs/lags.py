@@ -9,8 +9,8 @@ import numpy as np
 import polars as pl
 from numpy.typing import NDArray
 
-from parity.evidence import Pair, Run, Window
 from parity.measures.statistics import ALPHA, ks, mean, quantile_share
+from parity.run_pair import Pair, Run, Window
 from parity.rung import (
     DIST,
     INV,
@@ -23,7 +23,7 @@ from parity.rung import (
     rung,
     skipped,
 )
-from parity.single import CheckResult, check_each_run
+from parity.single_run_checks import CheckResult, check_each_run
 
 JITTER_S = 0.05
 """Smaller differences count as equal, because a real process can't be more precise."""

@@ -4,8 +4,8 @@ from typing import Any
 
 import polars as pl
 
-from parity.evidence import Pair, Run, Window
-from parity.measures.tables import mismatch
+from parity.measures.exact_comparison import mismatch
+from parity.run_pair import Pair, Run, Window
 from parity.rung import DIAG, EXACT, Finding, failed, passed, rung, skipped
 
 RESEND = "resend"

@@ -14,11 +14,11 @@ import numpy as np
 import polars as pl
 from numpy.typing import NDArray
 
-from parity.derived.advance import clock
+from parity.derived.durations import clock
 from parity.derived.endings import ending_of, why_incomplete
-from parity.evidence import AT_A_BOUND, Pair, Run, Window
+from parity.measures.exact_comparison import equal
 from parity.measures.statistics import gap, mean
-from parity.measures.tables import equal
+from parity.run_pair import AT_A_BOUND, Pair, Run, Window
 from parity.rung import (
     DIAG,
     DIST,
@@ -33,7 +33,7 @@ from parity.rung import (
     rung,
     skipped,
 )
-from parity.single import CheckResult, check_each_run
+from parity.single_run_checks import CheckResult, check_each_run
 
 TOL = 0.05
 SHORT_S = 7200.0

@@ -1,13 +1,13 @@
-"""Tables for the comparisons in `parity.rungs.table`, and checks that can replace a comparison."""
+"""Tables for the comparisons in `quantity_list`, and checks that can replace a comparison."""
 
 import polars as pl
 
 from flame.policies.commit import Variance
 from flame.policies.select.oort import Scored
-from parity.derived.pools import durations, selections
-from parity.derived.sizes import over_concurrency
-from parity.evidence import Pair, Run, Window
-from parity.measures.tables import in_order
+from parity.derived.cycle_sizes import over_concurrency
+from parity.derived.eligible_clients import durations, selections
+from parity.measures.exact_comparison import in_order
+from parity.run_pair import Pair, Run, Window
 from parity.rung import Finding, failed, not_applicable
 
 KEEP = "keep"

@@ -2,10 +2,10 @@
 
 from dataclasses import replace
 
-from flame.store.replays import NodeReplay
+from flame.store.replay_results import NodeReplay
 from flame.system.quoting import shell_word
-from parity.derived.replayed import replay_nodes
-from parity.evidence import Pair, Run, Window
+from parity.derived.journal_replay import replay_nodes
+from parity.run_pair import Pair, Run, Window
 from parity.rung import INV, Finding, failed, passed, rung, skipped
 
 

@@ -5,10 +5,10 @@ from math import isclose
 import polars as pl
 
 from flame.core.rng import derive
-from flame.telemetry.metrics import Metrics, roll_up, tiers_of
-from parity.evidence import Pair, Run, Window
+from flame.telemetry.metric_rollup import Metrics, roll_up, tiers_of
+from parity.run_pair import Pair, Run, Window
 from parity.rung import INV, Finding, rung
-from parity.single import CheckResult, check_each_run
+from parity.single_run_checks import CheckResult, check_each_run
 
 SAMPLED = 40
 """Cycles whose means are computed twice."""

@@ -5,9 +5,9 @@ from typing import Any
 
 import polars as pl
 
-from parity.evidence import Pair, Run, Window
+from parity.run_pair import Pair, Run, Window
 from parity.rung import INV, Finding, rung
-from parity.single import CheckResult, check_each_run
+from parity.single_run_checks import CheckResult, check_each_run
 
 Plain = dict[str, Any]
 

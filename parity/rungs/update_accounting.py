@@ -4,11 +4,11 @@ from collections.abc import Iterator
 
 import polars as pl
 
-from parity.derived.ledger import AssignmentLedger, ledger_of
-from parity.derived.rounds import is_scheduled, straggler_ids, wrong_cohorts, wrong_stragglers
-from parity.evidence import Pair, Run, Window
+from parity.derived.assignment_ledger import AssignmentLedger, ledger_of
+from parity.derived.round_rules import is_scheduled, straggler_ids, wrong_cohorts, wrong_stragglers
+from parity.run_pair import Pair, Run, Window
 from parity.rung import DIST, INV, Finding, failed, passed, rung, skipped
-from parity.single import CheckResult, check_each_run
+from parity.single_run_checks import CheckResult, check_each_run
 
 
 @rung(

@@ -7,7 +7,7 @@ from typing import Any
 import orjson
 import pytest
 
-from flame.analysis.learning_run import LearningRun
+from flame.analysis.run_metrics import LearningRun
 from flame.config import Condition
 from flame.launch.run import run
 from flame.store.rundir import RunDir

@@ -8,13 +8,13 @@ import orjson
 import pytest
 
 from flame.analysis.comparison import comparison, differences, one_arm, same_condition
-from flame.analysis.finished import by_fingerprint, finished_runs, own
-from flame.analysis.learning_run import LearningRun
+from flame.analysis.finished_runs import by_fingerprint, finished_runs, own
+from flame.analysis.run_metrics import LearningRun
 from flame.analysis.summary import summary
 from flame.config import Condition
 from flame.config.experiments import Experiments, load
 from flame.config.layers import Patch
-from flame.config.stops import StopRules
+from flame.config.stop_rules import StopRules
 from flame.config.world import World
 from flame.launch.run import launching, start
 from flame.launch.run import run as run_flame

@@ -3,14 +3,14 @@
 import polars as pl
 import pytest
 
-from flame.analysis import curve
-from flame.analysis.activity import engagements
+from flame.analysis import learning_curve
 from flame.analysis.comparison import comparison
-from flame.analysis.jobs import jobs_of
-from flame.analysis.learning_run import LearningRun, loss_drop_note
+from flame.analysis.costs.job_phases import jobs_of
+from flame.analysis.costs.time_breakdown import engagements
 from flame.analysis.measures import MEASURES
 from flame.analysis.results import read_results
-from flame.analysis.seeds import Distribution, pooled
+from flame.analysis.run_metrics import LearningRun, loss_drop_note
+from flame.analysis.statistics import Distribution, pooled
 from flame.config.condition import Condition
 from flame.store.rundir import RunDir
 from tests.analysis.conftest import records
@@ -146,7 +146,7 @@ def first_id(run):
 
 def test_the_loss_drop_starts_at_the_first_model():
     def drop(losses, **more):
-        return curve.loss_drop(pl.DataFrame({"version": range(5), "loss": losses}), **more)
+        return learning_curve.loss_drop(pl.DataFrame({"version": range(5), "loss": losses}), **more)
 
     assert drop([2.0, 0.5, 0.5, 0.5, 0.25]) == 1.75
     assert drop([2.0, 1.9, 1.5, 1.25, 1.0]) == 1.0

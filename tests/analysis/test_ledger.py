@@ -5,8 +5,8 @@ from dataclasses import replace
 import pytest
 
 import flame
-from flame.analysis import ledger
-from flame.analysis.learning_run import LearningRun
+from flame.analysis.costs import ledger
+from flame.analysis.run_metrics import LearningRun
 from flame.costs import COSTS, COUNT, OPTIONAL, CumulativeCost
 from flame.errors import ConfigError
 from flame.methods import LocalSgd

@@ -6,9 +6,9 @@ from collections.abc import Callable
 import polars as pl
 import pytest
 
-from flame.analysis.learning_run import LearningRun
-from flame.analysis.phases import phases
-from flame.analysis.traffic import by_kind, redundancy, sent_weights
+from flame.analysis.costs.measured_phases import phases
+from flame.analysis.costs.traffic import by_kind, redundancy, sent_weights
+from flame.analysis.run_metrics import LearningRun
 from flame.store.rundir import RunDir
 from flame.telemetry.reader import Telemetry
 from tests.analysis.conftest import records

@@ -4,9 +4,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from flame.analysis.activity import SHARES, overall, time_shares
-from flame.analysis.learning_run import LearningRun
-from flame.analysis.presence import Stretch, available, clip, common, length, merge
+from flame.analysis.availability import Stretch, available, clip, common, length, merge
+from flame.analysis.costs.time_breakdown import SHARES, overall, time_shares
+from flame.analysis.run_metrics import LearningRun
 from flame.analysis.sessions import sessions
 from flame.fleet.availability import traces
 from tests.analysis.conftest import records

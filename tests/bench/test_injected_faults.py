@@ -8,7 +8,7 @@ import pytest
 
 from bench.faults import injected_faults
 from flame.config import Condition
-from flame.core.compute import Work, Worked
+from flame.core.computations import Work, Worked
 from flame.runtime.compute.executors import Computed, ComputeThread
 from flame.runtime.compute.learner_setup import open_learner
 from tests.waiting import EVENT_S

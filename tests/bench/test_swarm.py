@@ -17,7 +17,7 @@ from flame.launch import lifecycle
 from flame.policies.policy import Frozen
 from flame.roles.dispatcher import Dispatcher
 from flame.roles.roster import Roster
-from flame.roles.timing.spending import Spending
+from flame.roles.timing.energy_and_flops import Spending
 from flame.tasks.task import TaskWarning
 
 SEEDS = [*range(2), *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(2, 12))]

@@ -11,8 +11,8 @@ import pytest
 from typer.main import get_command
 
 from flame.cli.entry import GROUPS, app
-from flame.cli.screens import batch
-from flame.launch.folder.clean import RunProcesses
+from flame.cli.screens import run_batch
+from flame.launch.folder.leftover_processes import RunProcesses
 from flame.launch.preflight import findings
 from flame.launch.run import RunJob
 from flame.store.rundir import RunDir, RunName
@@ -116,7 +116,7 @@ def test_a_failed_run_does_not_stop_the_others(flame: Any, monkeypatch: pytest.M
 def test_an_interrupted_run_stops_the_others(
     flame: Any, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    made = batch.Run(tmp_path, "INTERRUPTED", "SIGINT", 1, 1, 1, 1.0, 1.0, 1.0)
+    made = run_batch.Run(tmp_path, "INTERRUPTED", "SIGINT", 1, 1, 1, 1.0, 1.0, 1.0)
     monkeypatch.setattr(RunJob, "make", lambda *args, **rest: made)
     result = flame("run", "small", "--seeds", "1,2,3")
     assert result.exit_code == 1
@@ -201,7 +201,7 @@ def test_an_error_in_the_comparison_is_reported_and_the_runs_stay(
     make = RunJob.make
     monkeypatch.setattr(RunJob, "make", lambda job, ui: make(RunJob(job.condition, runs=tmp_path)))
     monkeypatch.setattr("flame.launch.pair.needs_twin", lambda real: False)
-    monkeypatch.setattr(batch, "compare", breaks)
+    monkeypatch.setattr(run_batch, "compare", breaks)
     result = flame("run", "small", "--mode", "both", "--no-wait")
     assert result.exit_code == 1
     assert result.stdout.count("not compared: KeyError: 'accepted'") >= 2

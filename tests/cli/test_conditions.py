@@ -12,7 +12,7 @@ from flame.cli import app
 from flame.config.baselines import shipped_files
 from flame.config.condition import Condition
 from flame.config.experiments import SHIPPED, load
-from flame.config.files.editor import schema
+from flame.config.files.json_schema import schema
 from flame.config.fingerprint import condition_fp, run_fp
 from flame.config.layers import read_yaml
 from tests.cli.fixtures import Refused

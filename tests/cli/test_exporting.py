@@ -10,8 +10,8 @@ import polars as pl
 import pytest
 from polars.testing import assert_frame_equal
 
-from flame.analysis.learning_run import LearningRun
-from flame.launch.results.scalars import scalars
+from flame.analysis.run_metrics import LearningRun
+from flame.launch.results.tensorboard_export import scalars
 from flame.store.rundir import RunDir
 
 

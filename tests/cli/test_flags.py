@@ -5,12 +5,12 @@ from typing import Any
 
 import pytest
 
-from flame.cli.screens import follow
+from flame.cli.screens import after_run_hooks
 from flame.config import Condition
 from flame.config.experiments import Experiments
 from flame.config.layers import patched
-from flame.launch.preflight import flags
-from flame.launch.preflight.flags import stopping
+from flame.launch.preflight import run_flags
+from flame.launch.preflight.run_flags import stopping
 from flame.policies.commit import Cap, Variance
 from flame.store.rundir import RunName
 from tests.cli.fixtures import SECTIONS
@@ -19,7 +19,9 @@ from tests.cli.fixtures import SECTIONS
 def resolved(baseline: str = "gated", **given: Any) -> Condition:
     """Return the condition of the run-set `small` under these flags."""
     registry = Experiments(Path("experiments.yaml"), SECTIONS)
-    return registry.resolve("small", only=[baseline], patches=flags.patches(given, []))[0].condition
+    return registry.resolve("small", only=[baseline], patches=run_flags.patches(given, []))[
+        0
+    ].condition
 
 
 def commit(**given: Any) -> list[dict[str, Any]]:
@@ -62,7 +64,7 @@ def test_the_flags_take_a_subclass_of_a_rule_for_that_rule() -> None:
     gate, cap = {"type": f"{__name__}:OwnGate"}, {"type": f"{__name__}:OwnCap", "max": 5}
     assert stopping("off", "")([GATE, cap]) == [GATE, cap]
     assert stopping("plateau", "")([gate, cap]) == [gate, PLATEAU, cap]
-    patch = flags.patches({"var_threshold": 0.5}, [])[0]
+    patch = run_flags.patches({"var_threshold": 0.5}, [])[0]
     assert patched([gate, cap], patch.path[1:], patch) == [gate | {"threshold": 0.5}, cap]
 
 
@@ -94,11 +96,11 @@ def test_without_delays_all_clients_are_equally_fast() -> None:
     [
         (None, "sim", {"parity"}),
         ("sanity", "sim", {"sanity"}),
-        (" parity, sanity ,plot", "both", {*follow.HOOKS}),
+        (" parity, sanity ,plot", "both", {*after_run_hooks.HOOKS}),
     ],
 )
 def test_hooks_are_parsed(text: str | None, mode: str, hooks: set[str]) -> None:
-    assert follow.parse_hooks(text, mode) == hooks
+    assert after_run_hooks.parse_hooks(text, mode) == hooks
 
 
 @pytest.mark.slow

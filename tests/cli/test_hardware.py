@@ -10,7 +10,7 @@ from typer.testing import CliRunner
 
 import flame
 from flame.cli import app
-from flame.config.fleet.hardware import read_group
+from flame.config.fleet.device_files import read_group
 from flame.counting import benchmark, benchmark_models
 from flame.hardware.counts import Counts
 from tests.counting.small import TwoLayers, condition, device_file

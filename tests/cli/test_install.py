@@ -11,8 +11,8 @@ import pytest
 
 from flame.cli.commands.new import STARTER
 from flame.config.experiments import load, shipped
-from flame.system.source import code_digest
-from flame.user_code.code import find_file
+from flame.system.flame_source import code_digest
+from flame.user_code.code_copy import find_file
 from tests.cli.fixtures import Flame, Refused
 from tests.waiting import COMMAND_S
 
@@ -105,7 +105,7 @@ def test_the_wheel_has_the_examples_and_the_code_of_the_checkout(installed, tmp_
     """A worker that runs the wheel may join a launcher that runs the checkout."""
     (tmp_path / "look.py").write_text("""
 from flame.examples.outside import taking_turns
-from flame.system.source import code_digest
+from flame.system.flame_source import code_digest
 print(taking_turns.__file__, code_digest())
 """)
     file, digest = installed(tmp_path, "look").split()

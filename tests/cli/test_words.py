@@ -8,7 +8,7 @@ import pytest
 
 import flame as library
 from flame.errors import ConfigError
-from flame.launch.results.chrome import trace
+from flame.launch.results.chrome_trace import trace
 from flame.policies.setting_index import index, meanings_of
 from flame.store.rundir import RunDir
 

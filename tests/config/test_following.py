@@ -6,14 +6,14 @@ from pathlib import Path
 import pytest
 
 import flame
-from flame.config.checks.collapse import collapses
+from flame.config.checks.degenerate_settings import collapses
 from flame.config.experiments import Experiments, shipped
 from flame.config.fingerprint import condition_fp
-from flame.config.fleet import hardware
+from flame.config.fleet import device_files
 from flame.config.fleet.wan import Wan
 from flame.config.layers import Patch
-from flame.hardware.fleet import DeviceFleet
-from flame.launch.preflight.checks.before_run import check_possible, objections
+from flame.hardware.device_assignment import DeviceFleet
+from flame.launch.preflight.checks.condition_and_world import check_possible, objections
 from tests.refusals import assert_refused
 
 STOP = {"stop": {"rounds": 2}}
@@ -105,9 +105,9 @@ def test_sizes_count_once_in_a_draw_with_replacement(settings, shares, warns):
     assert any("twice" in each for each in collapses(found, {"t0": 1, "t1": 3}, False)) == warns
 
 
-@pytest.mark.parametrize("name", hardware.shipped_names())
+@pytest.mark.parametrize("name", device_files.shipped_names())
 def test_each_shipped_device_has_a_link_with_its_source(name):
-    device, *_ = hardware.read_group(name)
+    device, *_ = device_files.read_group(name)
     assert "Ookla" in device.sources["link"]
     assert condition(hardware=name).network == Wan(**dict(device.link))
 
@@ -118,7 +118,7 @@ def test_each_shipped_device_has_a_link_with_its_source(name):
 )
 def test_each_client_has_the_link_of_its_own_device(entries):
     found = condition(hardware=entries, clients=23)
-    fleet = DeviceFleet(found.hardware, hardware.read_hardware(found.hardware), 23)
+    fleet = DeviceFleet(found.hardware, device_files.read_hardware(found.hardware), 23)
     rates = [found.network.mbit("up", client) for client in range(23)]
     assert rates == [fleet.device(client).link.up_mbit for client in range(23)]
     assert len({*rates}) == 2
@@ -152,9 +152,11 @@ def test_an_own_device_needs_a_link_a_network_or_a_system_model(tmp_path):
 def test_an_edit_of_a_shipped_device_changes_the_fingerprint(edited, used, tmp_path, monkeypatch):
     found = condition(hardware=used, network={})
     before = condition_fp(found)
-    monkeypatch.setattr(hardware, "SHIPPED", shutil.copytree(hardware.SHIPPED, tmp_path / "copy"))
+    monkeypatch.setattr(
+        device_files, "SHIPPED", shutil.copytree(device_files.SHIPPED, tmp_path / "copy")
+    )
     assert condition_fp(found) == before
-    file = hardware.file_of(edited)
+    file = device_files.file_of(edited)
     file.write_text(file.read_text("utf-8") + "speed: 2\n", "utf-8")
     assert condition_fp(found) != before
 

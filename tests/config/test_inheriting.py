@@ -4,8 +4,8 @@ import pytest
 import yaml
 
 import flame
-from flame.config.arguments import arguments_of
 from flame.config.baselines import shipped_baselines
+from flame.config.experiment_arguments import arguments_of
 from flame.config.experiments import load
 from flame.config.layers import Patch
 from flame.methods import BUILT_IN

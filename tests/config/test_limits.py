@@ -7,7 +7,7 @@ import pytest
 import flame
 from flame.config.baselines import extended
 from flame.config.experiments import Experiments, shipped
-from flame.data import delimited, files, points, read_columns
+from flame.data import csv_rows, point_files, read_columns, text_files
 from flame.figures.styles import read_styles
 from tests.refusals import assert_refused
 
@@ -46,15 +46,15 @@ def test_a_chain_of_baselines_is_limited():
 
 
 def test_lines_are_limited_in_length_and_number(monkeypatch):
-    monkeypatch.setattr(delimited, "MAX_LINE_LETTERS", 5)
-    monkeypatch.setattr(points, "MAX_LINES", 2)
-    assert delimited.lines_of("12345\n\n12345", "it") == ["12345", "", "12345"]
-    assert_refused(lambda: delimited.lines_of("1\n12345\n123456", "it"), "5 letters in line 3")
-    assert_refused(lambda: points.find_points("1\n2\n3\n"), "2 lines")
+    monkeypatch.setattr(csv_rows, "MAX_LINE_LETTERS", 5)
+    monkeypatch.setattr(point_files, "MAX_LINES", 2)
+    assert csv_rows.lines_of("12345\n\n12345", "it") == ["12345", "", "12345"]
+    assert_refused(lambda: csv_rows.lines_of("1\n12345\n123456", "it"), "5 letters in line 3")
+    assert_refused(lambda: point_files.find_points("1\n2\n3\n"), "2 lines")
 
 
 def test_an_endless_line_is_refused_while_it_is_read(monkeypatch, tmp_path):
-    monkeypatch.setattr(files, "MAX_LINE_LETTERS", 5)
+    monkeypatch.setattr(text_files, "MAX_LINE_LETTERS", 5)
     (tmp_path / "a.csv").write_text("x" * 21)
     assert_refused(lambda: read_columns(tmp_path / "a.csv"), "5 letters in a line")
 

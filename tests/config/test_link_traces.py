@@ -9,7 +9,7 @@ from flame.config.fleet.link_traces import read_traces, trace_files
 from flame.config.fleet.trace_format import TraceFormat
 from flame.core.time import MILLISECOND, SECOND
 from flame.errors import ConfigError
-from flame.fleet.workloads import networks
+from flame.fleet.work_durations import networks
 
 MEGABIT = 125_000
 

@@ -9,14 +9,14 @@ import pytest
 from pydantic import create_model
 
 import flame
-from flame.analysis.swept import swept
-from flame.cli.screens.results import _labels
+from flame.analysis.tuning.sweep_results import swept
+from flame.cli.screens.table_and_plot import _labels
 from flame.config import Condition, ConfigError
 from flame.config.experiments import Experiments, shipped
 from flame.config.fingerprint import condition_fp, run_fp
 from flame.config.layers import Patch
-from flame.config.stops import StopRules
-from flame.launch.preflight.flags import patches
+from flame.config.stop_rules import StopRules
+from flame.launch.preflight.run_flags import patches
 from flame.migrations.old_names import as_hashed
 from flame.user_code.script_settings import parts_read
 

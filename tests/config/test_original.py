@@ -5,9 +5,9 @@ import pytest
 import flame
 from flame.config.experiments import shipped
 from flame.core.time import in_seconds
-from flame.fleet.workloads import profiles
+from flame.fleet.work_durations import profiles
 from flame.store.rundir import RunDir
-from parity.invariants.check import check_run
+from parity.invariants.laws import check_run
 from tests.refusals import assert_refused
 
 SETS = ("original", "original-cpu", "original-ablation", "original-ablation-cpu")

@@ -5,12 +5,12 @@ from pathlib import Path
 
 import pytest
 
-from flame.cli.original import translate
+from flame.cli.fluxtune_flags import translate
 from flame.config import Condition
 from flame.config.experiments import Experiments, shipped
 from flame.config.layers import Patch
+from flame.policies.setting_aliases import ORIGINAL_WORDS
 from flame.policies.setting_index import index
-from flame.policies.usual_names import ORIGINAL_WORDS
 from parity.custom_rungs import CustomRungError, with_custom_rungs
 from parity.rungs import LADDER
 from tests.refusals import assert_refused

@@ -3,9 +3,9 @@
 import pytest
 
 import flame
-from flame.core.compute import Work
+from flame.core.computations import Work
 from flame.errors import ConfigError
-from flame.fleet.workloads import profiles
+from flame.fleet.work_durations import profiles
 from flame.runtime.compute.learner_setup import open_learner
 
 PASS_S = 0.5

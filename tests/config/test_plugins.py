@@ -13,10 +13,10 @@ from flame.config import Condition
 from flame.config.experiments import condition_of
 from flame.config.fingerprint import run_fp
 from flame.config.world import World
-from flame.launch.preflight.checks import before_run as checks
+from flame.launch.preflight.checks import condition_and_world
 from flame.policies.plugins import changed_policies, outside
 from flame.policies.policy import Policy
-from flame.runtime.compute.external import executor_class
+from flame.runtime.compute.executor_lookup import executor_class
 from tests.refusals import assert_refused
 
 MINE = """
@@ -173,9 +173,11 @@ def test_another_source_is_another_condition(module: Callable[[str], None]) -> N
     assert [(policy.type, now) for policy, now in changed_policies(stored)] == [
         ("mine:Third", after.rate.source)
     ]  # type: ignore[union-attr]
-    assert [*checks.errors_of_condition(stored, World())] == [], "this process has kept that code"
+    assert [*condition_and_world.errors_of_condition(stored, World())] == [], (
+        "this process has kept that code"
+    )
     unknown = make_condition(rate={"type": "mine:Third", "source": "0" * 12})
-    [error] = checks.errors_of_condition(unknown, World())
+    [error] = condition_and_world.errors_of_condition(unknown, World())
     assert "`mine:Third`" in error.what
     assert [*changed_policies(after)] == []
 

@@ -11,7 +11,7 @@ import flame
 from flame.config.experiments import Experiments, condition_of, shipped
 from flame.config.files.yaml_files import read_file, read_large_yaml, read_yaml
 from flame.config.registry import delays
-from flame.data import files as data_files
+from flame.data import text_files
 from flame.errors import ConfigError
 from flame.fleet.availability import traces
 from flame.store.rundir import RunDir
@@ -52,7 +52,7 @@ def test_no_break_spaces_may_be_all_that_sets_off_values(read):
 def test_a_file_that_was_copied_with_its_fence_is_told_so():
     text = '```json\n{"a": 1}\n```\n'
     assert_refused(lambda: read_yaml(text, "it"), "line 1", "three backticks")
-    assert_refused(lambda: [*data_files.json_values(text, "it")], "line 1", "three backticks")
+    assert_refused(lambda: [*text_files.json_values(text, "it")], "line 1", "three backticks")
 
 
 def test_a_name_in_wide_letters_gets_the_plain_one():
@@ -186,9 +186,9 @@ def test_files_of_devices_and_traces_are_parsed_once_until_they_change(tmp_path,
     files = {"delays": {"registry": "delays"}, "availability": {"trace": "file", "path": "online"}}
     files["network"] = {"up_trace": "link"}
     condition = flame.Condition(baseline="fedbuff", **TWO | files | {"buffer_size": 1})
-    opened, read = [], data_files._read_within
+    opened, read = [], text_files._read_within
     monkeypatch.setattr(
-        data_files, "_read_within", lambda *given: opened.append(given[1].name) or read(*given)
+        text_files, "_read_within", lambda *given: opened.append(given[1].name) or read(*given)
     )
     flame.run(condition)
     assert [*map(opened.count, ("delays", "online", "link"))] == [1, 1, 1]

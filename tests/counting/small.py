@@ -6,8 +6,8 @@ from torch import nn
 from torch.nn.utils.rnn import pad_sequence
 
 import flame
-from flame.fleet.workloads import Workloads
-from flame.launch.preflight.preparing import prepare
+from flame.fleet.work_durations import Workloads
+from flame.launch.preflight.preparation import prepare
 
 FIRST, SECOND = 2 * 8 * 16, 2 * 16 * 3
 """FLOPs of the two layers of `TwoLayers`, for one sample."""

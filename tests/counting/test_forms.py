@@ -104,7 +104,7 @@ def test_a_flag_counts_and_values_that_mean_nothing_are_counted_rarely(on_board,
 @pytest.mark.slow
 @pytest.mark.warns("the counted costs are off")
 def test_beyond_the_bound_the_run_and_its_table_say_so(on_board, tmp_path, monkeypatch):
-    monkeypatch.setattr("flame.fleet.message_prices.MOST_FORMS", 2)
+    monkeypatch.setattr("flame.fleet.message_costs.MOST_FORMS", 2)
     with pytest.warns(TaskWarning, match="from round 5 on, some messages weren't counted"):
         run = flame.run(on_board(Growing()), runs=tmp_path)
     assert "over 2 forms" in str(flame.open_runs([run]).table())

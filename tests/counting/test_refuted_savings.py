@@ -10,7 +10,7 @@ from flame.runtime.replay import replay
 from flame.store.files.audit import doubts_on_costs
 from flame.store.rundir import RunDir
 from flame.tasks.task import TaskWarning
-from parity.invariants.check import check_run
+from parity.invariants.laws import check_run
 from tests.counting.small import TwoLayers, condition
 from tests.launch.interrupted import books, cut_short
 
@@ -36,7 +36,7 @@ def replays(path):
 
 
 def trust_savings(patch):
-    patch.setattr("flame.counting.savings.wrong_saving", lambda *job: None)
+    patch.setattr("flame.counting.saving_check.wrong_saving", lambda *job: None)
 
 
 @pytest.mark.real

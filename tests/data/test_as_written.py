@@ -11,9 +11,9 @@ import pytest
 
 import flame
 from flame.data import read_columns, read_leaf
-from flame.data.corpus import Corpus
+from flame.data.corpora.corpus import Corpus
+from flame.data.corpora.text_tables import from_files, read_rows
 from flame.data.owners import count_owners, number_owners
-from flame.data.texts import from_files, read_rows
 from flame.errors import ConfigError
 from flame.policies.partition import Column, deal
 from flame.system.warning import Refusal

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from flame.data import read_columns
-from flame.tasks.pytorch.data.tables import ColumnWithoutNumbers, as_array
+from flame.tasks.pytorch.data.data_frames import ColumnWithoutNumbers, as_array
 from tests.refusals import assert_refused
 
 

@@ -7,7 +7,7 @@ import polars as pl
 import pytest
 
 from flame.data import read_columns, read_leaf
-from flame.data.texts import from_files
+from flame.data.corpora.text_tables import from_files
 from flame.errors import ConfigError
 from flame.policies.partition import Column
 from flame.system.warning import Refusal, heard_by

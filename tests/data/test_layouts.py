@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from flame.data import read_columns, read_leaf
+from flame.data.corpora.text_tables import from_files
 from flame.data.tables import train_and_test_files
-from flame.data.texts import from_files
 from flame.errors import ConfigError
 from tests.data.files import write
 

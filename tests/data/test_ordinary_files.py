@@ -10,10 +10,10 @@ import polars as pl
 import pytest
 
 from flame.data import read_columns
-from flame.data.files import silent
+from flame.data.corpora.text_tables import from_files
 from flame.data.owners import number_owners
-from flame.data.texts import from_files
-from flame.tasks.pytorch.data.tables import ColumnWithoutNumbers, as_array
+from flame.data.text_files import silent
+from flame.tasks.pytorch.data.data_frames import ColumnWithoutNumbers, as_array
 from tests.data.files import write
 from tests.refusals import assert_refused
 

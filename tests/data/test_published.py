@@ -8,9 +8,9 @@ import pytest
 from PIL import Image
 
 import flame
-from flame.data.corpus import Corpus
+from flame.data.corpora.corpus import Corpus
+from flame.data.corpora.text_tables import from_files
 from flame.data.tables import read_columns
-from flame.data.texts import from_files
 from flame.errors import ConfigError
 from flame.runtime.compute.learner_setup import open_learner
 from flame.system.warning import Refusal, ScoreCaveat

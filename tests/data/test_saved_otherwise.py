@@ -12,8 +12,8 @@ import pytest
 from PIL import Image
 
 from flame.data import read_columns, read_fedscale, read_folder, read_leaf
-from flame.data.prepared import describe_classes
-from flame.data.texts import corpus, read_rows
+from flame.data.corpora.storage import describe_classes
+from flame.data.corpora.text_tables import corpus, read_rows
 from flame.errors import ConfigError
 from tests.data.files import leaf, write
 

@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from flame.data.prepared import prepare, read_prepared
-from flame.data.texts import from_files
+from flame.data.corpora.storage import prepare, read_prepared
+from flame.data.corpora.text_tables import from_files
 from flame.errors import ConfigError
 
 

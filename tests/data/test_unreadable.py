@@ -4,9 +4,9 @@ import pytest
 from PIL import Image
 
 from flame.config.fleet.link_traces import read_traces
-from flame.data.images.file_table import names_in
+from flame.data.images.folder_reader import names_in
 from flame.data.pictures import read_folder
-from flame.data.splits import files_of
+from flame.data.split_files import files_of
 from tests.cli.fixtures import inaccessible  # noqa: F401
 from tests.platforms import needs_links
 from tests.refusals import assert_refused

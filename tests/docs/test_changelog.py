@@ -1,7 +1,7 @@
 """The notes on old runs send their readers to the changelog, so it must have what they name."""
 
+from flame.migrations.correction_switches import SWITCHES
 from flame.migrations.corrections import _RULES
-from flame.migrations.switches import SWITCHES
 from tests.docs.pages import ROOT
 
 

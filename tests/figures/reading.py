@@ -5,9 +5,9 @@ from pathlib import Path
 from matplotlib.figure import Figure
 
 from flame.figures.arms import ArmSet
-from flame.figures.book import FigureSet
-from flame.figures.scene import Picture, Style
-from flame.figures.spec import Figs
+from flame.figures.figs_file import Figs
+from flame.figures.figure_input import Picture, Style
+from flame.figures.figure_set import FigureSet
 
 
 def drawn(file: Path, name: str, style: Style | None = None) -> Picture:

@@ -6,7 +6,7 @@ import pytest
 
 import flame
 from flame.errors import ConfigError
-from flame.figures.book import Choice, make
+from flame.figures.figure_set import Choice, make
 from tests.figures.reading import drawn
 from tests.policies.logging_plugins import Once
 

@@ -8,16 +8,16 @@ import polars as pl
 import pytest
 from matplotlib.patches import Rectangle
 
-from flame.analysis.activity import time_shares
-from flame.analysis.learning_run import LearningRun
-from flame.analysis.seeds import band
-from flame.analysis.swept import cells
+from flame.analysis.costs.time_breakdown import time_shares
+from flame.analysis.run_metrics import LearningRun
+from flame.analysis.statistics import band
+from flame.analysis.tuning.sweep_results import cells
+from flame.figures.arm_styles import REGISTRY, SPARE, assign_looks
+from flame.figures.axis_units import QUANTITIES, number
 from flame.figures.canvas import Sheet
-from flame.figures.families.learning import cut_curve, rolling
+from flame.figures.families.learning_curves import cut_curve, rolling
 from flame.figures.families.sweep import Sweep
-from flame.figures.looks import REGISTRY, SPARE, assign_looks
-from flame.figures.scene import Scene, Style
-from flame.figures.units import QUANTITIES, number
+from flame.figures.figure_input import Scene, Style
 from flame.store.rundir import RunDir
 from tests.figures.reading import drawn, words
 

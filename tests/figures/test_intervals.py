@@ -6,15 +6,15 @@ from statistics import median
 import pytest
 
 import flame
-from flame.analysis.paired import SpeedUp
-from flame.analysis.paper_table import NumberColumn, Table
-from flame.analysis.seeds import MedianCost, medians
+from flame.analysis.paired_differences import SpeedUp
+from flame.analysis.statistics import MedianCost, medians
+from flame.analysis.tables.paper_table import NumberColumn, Table
 from flame.config.experiments import load
 from flame.errors import ConfigError
+from flame.figures.arm_styles import SPARE
+from flame.figures.axis_units import QUANTITIES
 from flame.figures.canvas import Sheet
 from flame.figures.families.bars import Bar, draw_bars
-from flame.figures.looks import SPARE
-from flame.figures.units import QUANTITIES
 from flame.launch.run import run
 from tests.figures.reading import drawn, words
 

@@ -7,10 +7,10 @@ import pytest
 from matplotlib.colors import to_hex
 from matplotlib.figure import Figure
 
-from flame.analysis.learning_run import LearningRun
-from flame.figures.book import Choice, make
+from flame.analysis.run_metrics import LearningRun
 from flame.figures.canvas import write
-from flame.figures.scene import Style
+from flame.figures.figure_input import Style
+from flame.figures.figure_set import Choice, make
 from flame.figures.styles import styled
 from tests.figures.crowded import CASES, WORDS, file_of, numbered, run_study
 from tests.figures.measuring import faults, printed

@@ -8,12 +8,12 @@ from matplotlib.backends.backend_agg import FigureCanvasAgg
 from matplotlib.figure import Figure
 
 from flame.errors import ComparisonWarning
+from flame.figures.arm_styles import REGISTRY
 from flame.figures.arms import ArmSet
-from flame.figures.book import Choice, make
 from flame.figures.families.bars import Bar, draw_bars
-from flame.figures.looks import REGISTRY
+from flame.figures.figs_file import Figs
+from flame.figures.figure_set import Choice, make
 from flame.figures.overlaps import misplaced
-from flame.figures.spec import Figs
 from tests.figures.conftest import FIGURES, arms
 from tests.figures.reading import drawn
 
@@ -96,7 +96,7 @@ def test_a_sweep_says_what_it_lacks(figs, home, tmp_path):
 
 @pytest.mark.slow
 def test_a_short_curve_has_a_marker_for_each_evaluation(figs, monkeypatch):
-    monkeypatch.setattr("flame.figures.families.learning.MARKED", 1000)
+    monkeypatch.setattr("flame.figures.families.learning_curves.MARKED", 1000)
     file = figs({"curve": {"family": "learning", "arms": ["fluxtune_stable"]}})
     held = Figs(file)
     runs = ArmSet(held, file.parent / held.head.runs, {}, blind=False).all[1].runs

@@ -4,7 +4,7 @@ import pytest
 import yaml
 from typer.testing import CliRunner
 
-from flame.analysis.finished import finished_runs
+from flame.analysis.finished_runs import finished_runs
 from flame.cli import app, consoles
 from tests.figures.conftest import EXPERIMENTS
 

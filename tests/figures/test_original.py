@@ -5,9 +5,9 @@ import pytest
 import yaml
 from typer.testing import CliRunner
 
-from flame.analysis.curve import cost_to
+from flame.analysis.learning_curve import cost_to
 from flame.cli import app
-from flame.figures.scene import Style
+from flame.figures.figure_input import Style
 from tests.figures.reading import drawn
 
 

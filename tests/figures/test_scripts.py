@@ -12,11 +12,11 @@ import orjson
 import polars as pl
 import pytest
 
-from flame.analysis.learning_run import LearningRun
-from flame.analysis.skew import make_deal
+from flame.analysis.label_skew import make_deal
+from flame.analysis.run_metrics import LearningRun
 from flame.analysis.tables import markdown
 from flame.config import Condition
-from flame.figures.page import one, runs_by_name, with_looks
+from flame.figures.script_plots import one, runs_by_name, with_looks
 from flame.store.rundir import RunDir
 from tests.figures.conftest import SHARED
 from tests.refusals import assert_refused

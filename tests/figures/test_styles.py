@@ -14,11 +14,11 @@ from matplotlib.font_manager import fontManager
 
 import flame
 from flame.errors import ConfigError
-from flame.figures.book import Choice, make
+from flame.figures.arm_styles import BLACK, REGISTRY, SPARE
 from flame.figures.canvas import BACKING, Sheet, annotate, draw_line, write
 from flame.figures.families.family import AxesSettings
-from flame.figures.looks import BLACK, REGISTRY, SPARE
-from flame.figures.spec import Figs
+from flame.figures.figs_file import Figs
+from flame.figures.figure_set import Choice, make
 from flame.figures.styles import OF_FILES, make_drawable, read_styles, styled
 from tests.figures.measuring import faults, printed
 from tests.figures.reading import drawn, words

@@ -13,8 +13,8 @@ from hypothesis import strategies as st
 
 from flame.config import Condition
 from flame.config.condition import Availability
+from flame.core.availability_trace import ALWAYS, NEVER, Event, State, Trace
 from flame.core.time import SECOND, in_seconds, seconds
-from flame.core.trace import ALWAYS, NEVER, Event, State, Trace
 from flame.fleet import availability
 from flame.fleet.availability import GRID, HORIZON, traces
 from tests.recorded import shared

@@ -11,9 +11,9 @@ import flame
 from flame.core.time import seconds
 from flame.fleet import availability
 from flame.fleet.availability import HORIZON, first_states, unfolding_traces
-from flame.fleet.phones import phone
-from flame.roles.candidates.belief import KnownAvailability
-from flame.tensors.draws import MANY
+from flame.fleet.phone_traces import phone
+from flame.roles.candidates.known_availability import KnownAvailability
+from flame.tensors.client_draws import MANY
 
 GENERATED = ["syn_10", "syn_50", "phone_2st", "phone_3st_50", "phone_3st_75"]
 AVAILABILITIES = st.fixed_dictionaries(

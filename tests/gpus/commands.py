@@ -12,7 +12,7 @@ import torch
 import flame
 from flame.cli.entry import call
 from flame.launch.pair import compare
-from flame.launch.preflight.estimates.measure import measure
+from flame.launch.preflight.estimates.measurements import measure
 from flame.store.rundir import RunDir
 from flame.tasks.device import choose_device, list_devices
 from flame.tasks.task import TaskWarning

@@ -9,13 +9,13 @@ import torch
 import transformers
 
 import flame
-from flame.config.fleet.hardware import read_group, read_hardware, shipped_names, write_device
+from flame.config.fleet.device_files import read_group, read_hardware, shipped_names, write_device
 from flame.counting.benchmark import counts_of, forward_pass, training_step
-from flame.counting.hollow import MetaDeviceMode
+from flame.counting.meta_device import MetaDeviceMode
 from flame.hardware.counts import AMOUNTS, Counts
 from flame.hardware.device import DeviceModel
-from flame.hardware.fitting import USUAL, TimedStep, fit_device, off_when_left_out
-from flame.hardware.fleet import DeviceFleet
+from flame.hardware.device_assignment import DeviceFleet
+from flame.hardware.price_fit import USUAL, TimedStep, fit_device, off_when_left_out
 from tests.counting.small import condition, device_file
 from tests.refusals import assert_refused
 

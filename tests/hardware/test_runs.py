@@ -136,7 +136,7 @@ def test_a_resume_is_exact_and_keeps_the_stored_counts(boards, tmp_path, monkeyp
     made = condition(Longer(), hardware=boards, network=LINK, stop={"rounds": 4})
     whole = flame.run(made, runs=tmp_path / "whole")
     cut = cut_short(made, flame.World(), tmp_path / "cut", 12)
-    monkeypatch.setattr("flame.counting.operations.bytes_in", lambda nested: 10**15)
+    monkeypatch.setattr("flame.counting.operation_costs.bytes_in", lambda nested: 10**15)
     assert books(resume(cut, made, flame.World()).path) == books(whole.path)
     assert not any(node.difference or node.skipped for node in replay(cut))
 

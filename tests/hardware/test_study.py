@@ -4,7 +4,7 @@ import pytest
 
 import flame
 from flame.config.experiments import load
-from flame.config.fleet.hardware import read_group
+from flame.config.fleet.device_files import read_group
 from flame.config.layers import Patch
 from tests.docs.pages import ROOT
 

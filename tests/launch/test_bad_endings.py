@@ -3,8 +3,8 @@
 import pytest
 
 import flame
+from flame.launch.progress_ui import Ui
 from flame.launch.run import RunJob
-from flame.launch.ui import Ui
 
 TOY = {"task": "toy", "clients": 2, "delays": {"values": [1]}, "stop": {"rounds": 4}}
 STARVING = TOY | {"method": {"steps": 1}, "deadline_s": 0.5, "limits": {"max_rejects": 2}}

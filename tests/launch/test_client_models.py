@@ -6,7 +6,7 @@ from safetensors.torch import load_file
 from torch.nn.functional import cross_entropy
 
 import flame
-from flame.launch.results.exporting import export_model
+from flame.launch.results.export_command import export_model
 from tests.methods.algorithm.small import PARTS, Small, X, Y, condition
 from tests.refusals import assert_refused
 

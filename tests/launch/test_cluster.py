@@ -22,29 +22,29 @@ from flame import experiment, open_runs
 from flame.cli import app
 from flame.config.condition import Condition
 from flame.config.world import World
-from flame.core.compute import Combine, Evaluate, Request, Result, Work
+from flame.core.computations import Combine, Evaluate, Request, Result, Work
 from flame.errors import ConfigError
-from flame.launch.preflight import preparing
-from flame.launch.resumption.decision import decide
-from flame.launch.resumption.request import RunRequest
+from flame.launch.preflight import preparation
+from flame.launch.progress_ui import Ui
+from flame.launch.resumption.reuse_decision import decide
+from flame.launch.resumption.run_request import RunRequest
 from flame.launch.run import RunJob, run
-from flame.launch.ui import Ui
-from flame.runtime.compute import cluster
-from flame.runtime.compute.cluster import Ray, check_fit, connect
+from flame.runtime.compute import ray_executor
+from flame.runtime.compute.executor_lookup import executor_class
 from flame.runtime.compute.executors import Inline
-from flame.runtime.compute.external import executor_class
 from flame.runtime.compute.learner import Learner
 from flame.runtime.compute.learner_setup import open_learner
-from flame.runtime.storage import signature
+from flame.runtime.compute.ray_executor import Ray, check_fit, connect
+from flame.runtime.storage import file_signatures
 from flame.runtime.storage.checkpoint import Checkpoint, NoCheckpoint
 from flame.runtime.storage.run_files import describe_host
-from flame.store.origin import origin_of
+from flame.store.provenance import origin_of
 from flame.store.rundir import RunDir
-from flame.study import on_ray, study, transfer
-from flame.study.on_ray import Cluster
+from flame.study import ray_sweep, run_transfer, study
+from flame.study.ray_sweep import Cluster
 from flame.study.run_queue import QueuedRun, RunQueue
 from flame.telemetry.checksums import forget_checksums
-from flame.user_code.inputs import read_record
+from flame.user_code.inputs.record import read_record
 from tests.methods.algorithm import small
 from tests.methods.algorithm.own import Everything
 from tests.methods.algorithm.small import digests
@@ -141,9 +141,9 @@ def test_the_runs_of_a_sweep_come_back_from_the_cluster(
 def test_a_sweep_leaves_out_the_runs_of_a_host_with_other_inputs(
     ray: Any, tmp_path: Path, flame: Any, sections: dict[str, Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    origin_here = preparing.origin_here
+    origin_here = preparation.origin_here
     monkeypatch.setattr(
-        preparing, "origin_here", lambda own: replace(origin_here(own), init="other")
+        preparation, "origin_here", lambda own: replace(origin_here(own), init="other")
     )
     monkeypatch.setattr(study, "memory_of_run", lambda machine: 1 << 20)
     sections["sweeps"] = {
@@ -221,7 +221,7 @@ def test_a_host_of_another_kind_is_recorded_and_named(
 ) -> None:
     there = describe_host("cpu")
     here = there | {"numpy": "0.1"} if differs else there
-    monkeypatch.setattr("flame.launch.preflight.preparing.describe_host", lambda device: here)
+    monkeypatch.setattr("flame.launch.preflight.preparation.describe_host", lambda device: here)
     ui, of = Harm(tmp_path, 99, print), condition(clients=4, buffer_size=2, stop={"cycles": 2})
     away = RunJob(of, World(executor="ray"), runs=tmp_path).make(ui)
     assert origin_of(RunDir(away.path)).hosts == [there] * differs + [here]
@@ -239,7 +239,7 @@ def test_a_host_with_other_data_is_refused(ray: Any) -> None:
 def test_a_lost_simulation_resumes_from_its_copy(
     ray: Any, own: Condition, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(on_ray, "BACKUP_S", 0.0)
+    monkeypatch.setattr(ray_sweep, "BACKUP_S", 0.0)
     (tmp_path / "die").touch()
     ui = Harm(tmp_path, 0, print)
     assert on_cluster(own, tmp_path / "away", ui).verdict == "COMPLETED"
@@ -288,10 +288,10 @@ def test_a_run_moves_in_parts_and_only_a_trusted_checkpoint_is_signed(
     ).path
     with (here / "checkpoint").open("ab") as file:
         file.write(b" " * is_changed)
-    monkeypatch.setattr(transfer, "PART_BYTES", 1000)
-    parts = [*transfer.parts_of(here)]
-    monkeypatch.setattr(signature, "_key", lambda: bytes(32))
-    arrival = transfer.ReceivedRun(tmp_path / "there")
+    monkeypatch.setattr(run_transfer, "PART_BYTES", 1000)
+    parts = [*run_transfer.parts_of(here)]
+    monkeypatch.setattr(file_signatures, "_key", lambda: bytes(32))
+    arrival = run_transfer.ReceivedRun(tmp_path / "there")
     for part in parts:
         assert sum(len(each.data or b"") for each in part) < 2000
         arrival.add(part)
@@ -356,7 +356,7 @@ def test_a_script_reaches_the_cluster_or_its_lost_value_is_named(ray, kernel, mo
     main = kernel()(DECAYS)
     of = Condition(method=main.Mine(), clients=2, buffer_size=2, stop={"rounds": 1})
     here = run(of)
-    sending = cluster.caller
+    sending = ray_executor.caller
 
     def without_shared_folder(*arguments):
         sent = sending(*arguments)
@@ -365,7 +365,7 @@ def test_a_script_reaches_the_cluster_or_its_lost_value_is_named(ray, kernel, mo
             Path(file).unlink()
         return sent
 
-    monkeypatch.setattr(cluster, "caller", without_shared_folder)
+    monkeypatch.setattr(ray_executor, "caller", without_shared_folder)
     assert digests(run(of, World(executor="ray"))) == digests(here)
     main.parses.MASK[0] = 0
     assert "`parses.MASK` can't be given" in run(of, World(executor="ray")).reason
@@ -409,7 +409,7 @@ def test_a_host_gets_the_variables_that_the_source_names(ray, project, monkeypat
 
 def test_what_a_host_reads_reaches_the_record_without_a_shared_folder(ray, project):  # noqa: F811
     Path("reading.py").write_text(
-        "import flame, pathlib\nfrom flame.user_code.recording import current_recorder\n"
+        "import flame, pathlib\nfrom flame.user_code.inputs.recorder import current_recorder\n"
         "class Reading(flame.FedAvg):\n"
         "    def correct_gradient(self, gradient, x, given):\n"
         "        if given.version == 2:\n"

@@ -12,7 +12,7 @@ from pydantic import ValidationError
 
 import flame
 from flame.config import Condition, ConfigError
-from flame.config.stops import Stall, StopRules
+from flame.config.stop_rules import Stall, StopRules
 from flame.launch.run import Run
 from flame.runtime.replay import replay
 from flame.store.rundir import Parent, RunDir

@@ -17,7 +17,7 @@ import flame
 from flame.cli import app, consoles
 from flame.config.baselines import AlgorithmWarning
 from flame.errors import ComparisonWarning
-from flame.launch.ui import Ui, shown_by, warn_of_run
+from flame.launch.progress_ui import Ui, shown_by, warn_of_run
 from flame.study.ray_task import _Courier
 from flame.system.warning import Notice, detail, heard_by, inform, tell, warn_user
 from flame.tasks.task import NoEffectWarning, TaskWarning

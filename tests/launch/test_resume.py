@@ -118,7 +118,7 @@ import psutil, signal, sys
 from pathlib import Path
 import flame
 from flame.launch.run import RunJob
-from flame.launch.ui import Ui
+from flame.launch.progress_ui import Ui
 
 class Signalling(Ui):
     def closed(self, now_ns, wall_s, at, in_flight):

@@ -13,14 +13,14 @@ from typer.testing import CliRunner
 
 import flame
 from flame.cli import app
-from flame.cli.screens.progress import Live
-from flame.config.stops import StopRules
+from flame.cli.screens.run_progress import Live
+from flame.config.stop_rules import StopRules
 from flame.errors import ComparisonWarning
-from flame.launch.resumption.earlier_run import stops_later
+from flame.launch.resumption.earlier_run_rules import stops_later
 from flame.policies.stop import Saturation
 from flame.policies.traits import Trait, declares
 from flame.runtime.storage import checkpoint
-from flame.store.origin import origin_of
+from flame.store.provenance import origin_of
 from flame.store.rundir import RunDir
 from tests.launch.interrupted import cut_short
 from tests.refusals import assert_refused

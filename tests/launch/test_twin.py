@@ -11,7 +11,7 @@ from flame.launch.run import run
 from flame.launch.twin import unplanned
 from flame.runtime.replay import replay
 from flame.store.rundir import RunDir
-from parity.invariants.check import check_run
+from parity.invariants.laws import check_run
 from tests.pairs.support import SCAFFOLD, condition
 
 AWAY = {"availability": {"trace": "syn_20", "time_scale": 2000}, "awareness": "oracular"}

@@ -9,7 +9,7 @@ from tempfile import TemporaryDirectory
 import pytest
 
 import flame
-from flame.study.on_ray import Cluster
+from flame.study.ray_sweep import Cluster
 from flame.study.run_queue import QueuedRun, RunQueue
 from tests.pairs.support import Harm
 

@@ -12,8 +12,8 @@ EXEMPT = {
     ("flame/errors.py", "split"): "reads the documented `reason; remedy`, and prepared data",
     ("flame/config/files/yaml_files.py", "subclass"): "a scalar of YAML, and no message",
     ("flame/store/rundir.py", "split"): "reads the field `kernels` of stored records",
-    ("flame/cli/screens/progress.py", "split"): "lays out the clauses of a run's ending",
-    ("parity/reports/card.py", "split"): "lays out the clauses of a pair's outcome",
+    ("flame/cli/screens/run_progress.py", "split"): "lays out the clauses of a run's ending",
+    ("parity/reports/portal_card.py", "split"): "lays out the clauses of a pair's outcome",
 }
 SPLITS = ("split", "rsplit", "partition", "rpartition")
 TESTS = ("bool", "any", "all", "isinstance", "startswith", "endswith", "is_", "has_", "are_")

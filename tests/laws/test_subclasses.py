@@ -13,15 +13,15 @@ import yaml
 from torch import nn
 
 import flame
-from flame.config.checks.collapse import check_namesakes
+from flame.config.checks.degenerate_settings import check_namesakes
 from flame.config.condition import Condition
 from flame.errors import ConfigError
 from flame.methods import Method
-from flame.policies.lineage import parent_of
+from flame.policies.class_ancestry import parent_of
 from flame.policies.plugins import is_built_in
 from flame.policies.policy import Policy
 from flame.store.rundir import RunDir
-from parity.invariants.check import check_run
+from parity.invariants.laws import check_run
 
 TIMES = {
     "hardware": {"hardware": "raspberry_pi_5"},
@@ -30,7 +30,7 @@ TIMES = {
 PLACES = {
     "flame.methods.forward_gradient.perturb": ("method.perturb", "fluxtune_sync"),
     "flame.methods.forward_gradient.estimators": ("method.estimator", "fluxtune_sync"),
-    "flame.methods.forward_gradient.replay": ("payload.down", "scalars"),
+    "flame.methods.forward_gradient.replay_payload": ("payload.down", "scalars"),
     "flame.methods.compression": ("payload.up", "fedavg"),
     "flame.methods": ("method", None),
     "flame.tasks": ("task", "fedavg"),

@@ -13,9 +13,9 @@ ROOT = Path(__file__).parents[2]
 READ_STORED_DATA = (
     "flame/migrations/",
     "flame/old_names.py",
-    "flame/config/files/original_devices.py",
+    "flame/config/files/fluxtune_devices.py",
     "flame/telemetry/records.py",
-    "parity/explainer/story.py",  # its fields are the keys of `flame parity --json`
+    "parity/explainer/explanation.py",  # its fields are the keys of `flame parity --json`
 )
 HAVE_DOCUMENTED_MEMBERS = (
     "flame/config/condition_arguments.pyi",

@@ -3,7 +3,7 @@
 import torch
 from torch import nn
 
-from flame.tasks.own import Task
+from flame.tasks.user_task import Task
 
 
 class Product(Task):

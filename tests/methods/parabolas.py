@@ -6,7 +6,7 @@ from typing import Any
 import numpy as np
 
 from flame.config import Condition
-from flame.core.compute import Evaluated
+from flame.core.computations import Evaluated
 from flame.core.tensor import Tensor
 from flame.roles.client import clients
 from flame.roles.server import ServerRole
@@ -14,8 +14,8 @@ from flame.runtime.compute.executors import Inline
 from flame.runtime.compute.learner_setup import open_learner
 from flame.runtime.simulation import Simulation
 from flame.runtime.storage.journal import NoJournal
-from flame.tasks.own import Task
 from flame.tasks.task import Facts, OpenTask, Rows, Setting
+from flame.tasks.user_task import Task
 from flame.telemetry.records import AggRound, Level
 from flame.telemetry.writer import NoTelemetry
 from flame.vectors import Layout, Vector, tensor, vector

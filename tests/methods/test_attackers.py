@@ -11,7 +11,7 @@ from typing import Any
 import numpy as np
 import pytest
 
-from flame.core.compute import Request, Work
+from flame.core.computations import Request, Work
 from flame.methods import LocalSgd
 from flame.vectors import tensor, vector
 from tests.methods.parabolas import condition, federation

@@ -4,7 +4,7 @@ import pytest
 import torch
 
 import flame
-from flame.methods.steps.torch_steps import BareSgd
+from flame.methods.steps.torch_optimizers import BareSgd
 from tests.methods.algorithm.small import condition, weights
 
 

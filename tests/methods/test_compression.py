@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 
 from flame.config import Condition
-from flame.core.compute import Work
+from flame.core.computations import Work
 from flame.errors import ConfigError
 from flame.methods import LocalSgd, Scaffold
 from flame.methods.compression import Int8, TopK

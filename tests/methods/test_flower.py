@@ -12,7 +12,7 @@ from torch import nn
 
 import flame
 from flame.errors import ConfigError
-from flame.user_code.importing import import_current
+from flame.user_code.importer import import_current
 from tests.refusals import assert_refused
 
 EXAMPLE = Path(__file__).parents[2] / "examples" / "flower"

@@ -7,11 +7,11 @@ from torch.testing import assert_close
 
 import flame
 from flame.methods.steps.optimizer import Optimizer
-from flame.methods.steps.resident import TorchLoop
-from flame.methods.steps.torch_steps import BareSgd
+from flame.methods.steps.torch_loop import TorchLoop
+from flame.methods.steps.torch_optimizers import BareSgd
 from flame.tasks.device import Device
-from flame.tasks.pytorch.replay.replayed import RecordedPass
-from flame.tasks.pytorch.weights import Parameters
+from flame.tasks.pytorch.flat_weights import Parameters
+from flame.tasks.pytorch.kernel_replay.recorded_passes import RecordedPass
 
 MOMENTUM = {"type": "SGD", "momentum": 0.9, "weight_decay": 0.1}
 LAYOUTS = {

@@ -9,8 +9,8 @@ from torch import nn
 
 import flame
 from flame.core.tensor import Tensor
+from flame.launch.progress_ui import Ui
 from flame.launch.run import RunJob
-from flame.launch.ui import Ui
 from flame.methods import BUILT_IN
 
 

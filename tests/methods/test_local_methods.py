@@ -11,10 +11,10 @@ import numpy as np
 import pytest
 from pydantic import ValidationError
 
-from flame.core.compute import Work
+from flame.core.computations import Work
 from flame.core.progress import Progress
 from flame.core.rng import derive
-from flame.fleet.workloads import profiles
+from flame.fleet.work_durations import profiles
 from flame.methods import FedAsync, FedDyn, FedProx, LocalSgd, QFedAvg, Scaffold
 from flame.methods.method import Server
 from flame.policies.aggregate import Mean

@@ -9,7 +9,7 @@ import numpy as np
 import pytest
 import torch
 
-from flame.core.compute import Work, Worked
+from flame.core.computations import Work, Worked
 from flame.methods import DiLoCo, LocalSgd, Optimizer
 from flame.runtime.compute.learner import Learner
 from flame.runtime.compute.learner_setup import open_learner

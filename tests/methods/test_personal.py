@@ -8,7 +8,7 @@ import pytest
 
 from flame import methods
 from flame.config import Condition
-from flame.core.compute import Work, Worked
+from flame.core.computations import Work, Worked
 from flame.runtime.compute.learner_setup import open_learner
 from flame.vectors import tensor, vector
 from tests.methods.parabolas import condition, federation

@@ -13,9 +13,9 @@ from flame.config import Condition
 from flame.examples.tiers.hierarchy import Hierarchy
 from flame.methods.steps.partial_work import PartialWork
 from flame.policies.select import SelectView, WithReplacement
-from flame.roles import model as server_model
+from flame.roles import global_model
 from flame.store.rundir import RunDir
-from parity.invariants.check import check_run
+from parity.invariants.laws import check_run
 from tests.methods.algorithm.small import PARTS, Small, X, Y, condition, weights
 from tests.refusals import assert_refused
 
@@ -188,7 +188,7 @@ def test_a_client_that_is_drawn_twice_counts_twice(kind, by, shares):
 
 @pytest.mark.slow
 def test_the_check_finds_a_repeat_that_did_not_count(monkeypatch):
-    monkeypatch.setattr(server_model, "as_drawn", list)
+    monkeypatch.setattr(global_model, "as_drawn", list)
     chosen = condition("fedavg", 8, task="toy", select="with_replacement")
     assert broken_laws(flame.run(chosen)) == ["merge"]
 

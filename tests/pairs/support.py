@@ -14,8 +14,8 @@ import psutil
 import flame
 from flame.config import Condition, World
 from flame.core.progress import Progress
+from flame.launch.progress_ui import Ui
 from flame.launch.run import Run, RunJob
-from flame.launch.ui import Ui
 from flame.runtime.replay import recorded_steps, replay
 from flame.store.rundir import RunDir
 from parity.engine import Options, Report, check, pair_of

@@ -8,9 +8,9 @@ from threading import Event, Thread
 import pytest
 
 from flame.config.condition import Limits
-from flame.launch.folder.asking import request_stop
+from flame.launch.folder.stop_requests import request_stop
 from flame.real.brokers.broker import open_broker
-from flame.real.processes import watch
+from flame.real.processes import run_monitor
 from tests.waiting import EVENT_S
 
 from .support import ASYNC, Harm, condition, cycles, kill_worker, run_for_real, simulate
@@ -64,7 +64,7 @@ def test_a_run_goes_on_while_its_broker_takes_no_new_connection(line, tmp_path):
 
 
 def test_the_broker_is_named_if_a_restarted_worker_cannot_connect(line, tmp_path, monkeypatch):
-    monkeypatch.setattr(watch, "END_WAIT_S", 1.0)  # that worker can't hear of the end
+    monkeypatch.setattr(run_monitor, "END_WAIT_S", 1.0)  # that worker can't hear of the end
     address, fill = line
 
     class Stopping(Harm):
@@ -79,7 +79,7 @@ def test_the_broker_is_named_if_a_restarted_worker_cannot_connect(line, tmp_path
 
 
 def test_a_run_ends_when_its_broker_is_gone(broker, tmp_path, monkeypatch):
-    monkeypatch.setattr(watch, "END_WAIT_S", 1.0)  # no worker can hear of the end
+    monkeypatch.setattr(run_monitor, "END_WAIT_S", 1.0)  # no worker can hear of the end
     ui, address = Harm(tmp_path, 1, lambda path: broker.stop()), f"{broker.host}:{broker.port}"
     endless = condition(ASYNC, limits={"respawns": 0}, stop={"cycles": 100_000})
     real = run_for_real(endless, tmp_path, ui, broker=address)

@@ -12,11 +12,11 @@ from typer.testing import CliRunner
 import flame
 from flame.cli.entry import app
 from flame.config.condition import Limits
-from flame.config.free import freed
+from flame.config.free_runs import freed
 from flame.errors import ConfigError
 from flame.launch.pair import compare
+from flame.launch.progress_ui import Ui
 from flame.launch.resumption.resume_command import resume_run
-from flame.launch.ui import Ui
 from flame.real.brokers.broker import open_broker
 from flame.real.processes.worker_list import WorkerList
 from tests.waiting import COMMAND_S, EVENT_S

@@ -7,7 +7,7 @@ import pytest
 
 import flame
 from bench.real.stragglers import COMMON, RULES, broken_laws, pair_of
-from flame.analysis.job_table import wasted
+from flame.analysis.costs.job_table import wasted
 from flame.store.rundir import RunDir
 from tests.pairs.support import Harm, kill_server, parted, run_for_real, simulate
 

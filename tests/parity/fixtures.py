@@ -21,16 +21,16 @@ import orjson
 
 from flame.config import Condition, World
 from flame.config.fingerprint import condition_fp, run_fp
+from flame.core.job_phases import Span, with_pauses
 from flame.core.progress import Progress
 from flame.core.rng import derive
-from flame.core.spans import Span, with_pauses
 from flame.core.time import SECOND
 from flame.fleet.availability import traces
-from flame.fleet.workloads import profiles
+from flame.fleet.work_durations import profiles
 from flame.policies.select import SelectView
 from flame.policies.select.random import uniform
 from flame.store.rundir import RunDir, RunPair
-from flame.system.source import code_digest
+from flame.system.flame_source import code_digest
 from flame.telemetry.records import (
     Abandoned,
     Accepted,

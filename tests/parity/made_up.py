@@ -3,7 +3,7 @@
 from typing import Any
 
 from flame.store.rundir import RunDir
-from parity.evidence import Pair, Run, Window
+from parity.run_pair import Pair, Run, Window
 from parity.rung import (
     INV,
     LOGICAL,

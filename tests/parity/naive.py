@@ -13,7 +13,7 @@ from itertools import pairwise
 from operator import itemgetter, xor
 from typing import Any
 
-from flame.core.trace import Trace
+from flame.core.availability_trace import Trace
 
 Row = dict[str, Any]
 Table = dict[str, list[Row]]

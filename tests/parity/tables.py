@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from flame.config import Condition
 from flame.telemetry.columns import schema
-from parity.evidence import Run
+from parity.run_pair import Run
 from tests.parity.fixtures import condition
 from tests.parity.naive import Row, Table
 

@@ -25,7 +25,7 @@ from flame.roles.cycle import Cycle
 from flame.roles.roster import Roster
 from flame.store.rundir import RunDir, RunPair
 from parity.engine import Options, check
-from parity.invariants.check import check_run
+from parity.invariants.laws import check_run
 from parity.ladder import Ladder
 from parity.rungs import LADDER
 

@@ -11,12 +11,12 @@ from flame.policies.rate.constant import Constant
 from flame.roles.active_policies import ActivePolicies
 from flame.roles.dispatcher import Dispatcher
 from flame.store.flame_code import todays_code
-from flame.store.origin import Origin
+from flame.store.provenance import Origin
 from flame.store.rundir import RunDir
 from flame.telemetry.columns import KINDS, columns
-from parity.derived.code import changed_code
-from parity.explainer.deciders import DECIDERS, settings_and_code
-from parity.explainer.explain import explain
+from parity.derived.code_changes import changed_code
+from parity.explainer.deciding_settings import DECIDERS, settings_and_code
+from parity.explainer.difference_search import explain
 from tests.determinism.digests import writing_every_step
 from tests.parity.conftest import set_replay_result
 from tests.parity.edits import Edit, cycle_is, id_is
@@ -103,7 +103,7 @@ def made_before_an_edit_of(run, file):
         ("flame/roles/cycle.py", "both"),
         ("flame/runtime/simulation.py", "sim"),
         ("flame/real/driver.py", "real"),
-        ("flame/figures/page.py", None),
+        ("flame/figures/script_plots.py", None),
     ],
 )
 def test_an_edit_of_flame_is_named_first_with_the_side_to_run_again(file, again, good, judge):

@@ -9,10 +9,10 @@ import numpy as np
 import pytest
 
 from flame.store.rundir import RunDir, RunPair
-from parity.derived.presence import watched_traces
+from parity.derived.availability import watched_traces
 from parity.engine import check
-from parity.evidence import Pair, Run, window_of
-from parity.measures.pace import lead_measure, span_measure
+from parity.measures.availability_noise import lead_measure, span_measure
+from parity.run_pair import Pair, Run, window_of
 from parity.rung import Finding
 from tests.parity.conftest import only
 from tests.parity.edits import Edit, Line

@@ -10,15 +10,15 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from scipy import stats
 
-from flame.core.trace import Trace
-from parity.derived import pools as columnar_pools
-from parity.derived.advance import MEASURED, phases_of
-from parity.derived.presence import NO_TIME, available_at, next_available_at, traces_of
+from flame.core.availability_trace import Trace
+from parity.derived import eligible_clients
+from parity.derived.availability import NO_TIME, available_at, next_available_at, traces_of
+from parity.derived.durations import MEASURED, phases_of
+from parity.measures.exact_comparison import equal_rows
 from parity.measures.statistics import quantile_share
-from parity.measures.tables import equal_rows
-from parity.rungs.choices import jaccard
 from parity.rungs.cohort_sequence import ASPECTS, parted_aspects, suspects
 from parity.rungs.known_availability import check_traces
+from parity.rungs.selection import jaccard
 from parity.rungs.stamps import check_stamps
 from parity.rungs.update_accounting import check_accounting, check_overlaps
 from tests.parity import naive
@@ -64,7 +64,7 @@ def test_stamps(table: Table, exact: bool) -> None:
 @MANY
 @given(records())
 def test_pools(table: Table) -> None:
-    told = columnar_pools.all_pools(Tabled(table))
+    told = eligible_clients.all_pools(Tabled(table))
     names = [
         {node for node, free in zip(told.nodes, row, strict=True) if free}
         for row in told.free.tolist()

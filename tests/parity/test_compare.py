@@ -2,7 +2,7 @@
 
 from math import nan
 
-from parity.measures.tables import equal, show, show_both
+from parity.measures.exact_comparison import equal, show, show_both
 
 
 def _series(*values: object) -> dict[str, object]:

@@ -13,7 +13,7 @@ from flame.launch.run import run
 from flame.store.rundir import RunDir, RunPair
 from flame.telemetry.columns import KINDS
 from parity.engine import Options, check
-from parity.invariants.check import check_run
+from parity.invariants.laws import check_run
 from parity.rungs import LADDER
 from tests.parity.fixtures import asynchronous, write_run
 from tests.parity.mutations import METHODS

@@ -6,12 +6,17 @@ from dataclasses import replace
 import pytest
 
 import flame
-from flame.core.compute import Evaluate, Work
+from flame.core.computations import Evaluate, Work
 from flame.roles.timing.job_times import OwnLinks
 from flame.runtime.compute.learner import Learner
 from flame.telemetry.mismatch import Mismatch
-from parity.explainer.difference import both_in_words, last_digits, name_digests, why_results_differ
-from parity.explainer.explain import explain
+from parity.explainer.difference_search import explain
+from parity.explainer.difference_text import (
+    both_in_words,
+    last_digits,
+    name_digests,
+    why_results_differ,
+)
 from tests.determinism.digests import writing_every_step
 from tests.parity.made_up import SHAPE, sides
 

@@ -8,15 +8,18 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from flame.roles import inbox
-from parity.derived import released as rows
-from parity.derived.released import ReleasedRow, ReleasedUpdates, StepEffect, View
+from parity.derived import released_rows
+from parity.derived.released_rows import ReleasedRow, ReleasedUpdates, StepEffect, View
 from parity.explainer.first_difference import parting
 
 EXACT = View(False, True, frozenset({"accepted"}))
 LOGICAL = View(True, True, frozenset({"accepted"}))
 
 keys = st.tuples(
-    st.integers(0, 3), st.just(rows.UPDATE), st.sampled_from(["t0", "t1"]), st.integers(0, 2)
+    st.integers(0, 3),
+    st.just(released_rows.UPDATE),
+    st.sampled_from(["t0", "t1"]),
+    st.integers(0, 2),
 )
 steps = st.lists(
     st.tuples(keys, st.sampled_from("ab"), st.lists(st.sampled_from("xyz"), max_size=2)), max_size=8
@@ -101,4 +104,6 @@ def test_a_view_leaves_out_only_what_depends_on_the_clock() -> None:
 
 def test_the_ranks_equal_those_of_the_inbox() -> None:
     names = ("STOP", "FAULT", "JOIN", "EVAL", "TIMER", "UPDATE")
-    assert [getattr(rows, name) for name in names] == [getattr(inbox, name) for name in names]
+    assert [getattr(released_rows, name) for name in names] == [
+        getattr(inbox, name) for name in names
+    ]

@@ -8,9 +8,9 @@ from flame.policies.aggregate import AggregateRule, ClipEach, Mean
 from flame.policies.rate import Constant
 from flame.policies.select import Random
 from flame.store.rundir import RunDir
-from parity.derived.released import View, incomparable_fields
-from parity.evidence import Pair, Run
-from parity.reports.diff import main
+from parity.derived.released_rows import View, incomparable_fields
+from parity.reports.diff_command import main
+from parity.run_pair import Pair, Run
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("real_replay")]
 

@@ -12,9 +12,9 @@ from flame.errors import TelemetryError
 from flame.store.rundir import RunPair
 from flame.telemetry.columns import columns
 from parity.engine import Report
-from parity.evidence import CLOCK, SIDES, kinds_of
+from parity.run_pair import CLOCK, SIDES, kinds_of
 from parity.rungs import LADDER
-from parity.rungs.required_fields import REQUIRED
+from parity.rungs.preconditions import REQUIRED
 from tests.parity.edits import Edit
 from tests.parity.fixtures import away, condition, fidelity, guided, write_pair
 

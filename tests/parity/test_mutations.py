@@ -8,7 +8,7 @@ import pytest
 
 from flame.config import Condition
 from parity.engine import Report
-from parity.rounding import COMPUTED
+from parity.rounding_gaps import COMPUTED
 from parity.rung import DIAG, DIST, LOGICAL
 from parity.rungs import LADDER
 from tests.parity.edits import Edit

@@ -7,7 +7,7 @@ import pytest
 import torch
 
 import flame
-from parity.reports.diff import main
+from parity.reports.diff_command import main
 
 SWITCH = "NVIDIA_TF32_OVERRIDE"
 """It makes a host one of another kind."""
@@ -53,7 +53,7 @@ def test_a_crash_before_the_first_round_is_the_only_reason(tmp_path, monkeypatch
     def refuse(watch):
         watch._ask("CRASH", "the worker has refused")
 
-    monkeypatch.setattr("flame.real.processes.watch.RunMonitor._check_callees", refuse)
+    monkeypatch.setattr("flame.real.processes.run_monitor.RunMonitor._check_callees", refuse)
     condition = flame.Condition(baseline="fedavg", stop={"rounds": 1})
     pair = flame.pair(condition, runs=tmp_path, workers=1, wait=False)
     _, reason = pair.explain().splitlines()

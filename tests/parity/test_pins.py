@@ -9,14 +9,14 @@ import pytest
 from typer.testing import CliRunner
 
 import flame
-from flame.analysis.figure_numbers import figure_numbers
+from flame.analysis.pinned_numbers import figure_numbers
 from flame.cli import app
 from flame.errors import ConfigError
 from flame.launch.pins import renew_numbers, renew_pin, why_pin_fails
 from flame.store.rundir import RunDir
-from parity.evidence import Run
-from parity.explainer.pinned import PIN_ROUNDING, pin_difference
+from parity.explainer.pin_difference import PIN_ROUNDING, pin_difference
 from parity.pin import lines_of, read_pin
+from parity.run_pair import Run
 from tests.docs.pages import ROOT
 from tests.waiting import COMMAND_S
 

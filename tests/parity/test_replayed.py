@@ -3,9 +3,9 @@
 import pytest
 
 import flame
-from flame.runtime.replay.results import RecordedResults
+from flame.runtime.replay.recorded_results import RecordedResults
 from flame.store.rundir import RunDir, RunPair
-from parity.reports.diff import main as diff
+from parity.reports.diff_command import main as diff
 from tests.parity.edits import Edit, cycle_is
 from tests.parity.fixtures import condition
 from tests.parity.printing import text

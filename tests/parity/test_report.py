@@ -13,8 +13,8 @@ from rich.console import Console
 
 from flame.store.rundir import RunPair
 from parity.engine import Report
-from parity.reports.document import document
-from parity.reports.printable import adapt_stream
+from parity.reports.json_report import document
+from parity.reports.printable_text import adapt_stream
 from parity.reports.summary import outcome_of
 from parity.reports.terminal import show
 from parity.rungs import LADDER

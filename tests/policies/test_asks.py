@@ -11,7 +11,7 @@ import numpy as np
 import pytest
 
 from flame.config import Condition
-from flame.core.compute import Ask, Asked, ClientLoss
+from flame.core.computations import Ask, Asked, ClientLoss
 from flame.core.effects import Compute
 from flame.core.events import ComputeDone
 from flame.core.progress import Progress

@@ -8,7 +8,7 @@ import numpy as np
 import pytest
 
 from flame.config import Condition
-from flame.core.compute import Work
+from flame.core.computations import Work
 from flame.core.progress import Progress
 from flame.errors import ConfigError
 from flame.policies.select import FedDance, SelectView

@@ -18,7 +18,6 @@ from scipy.stats import chisquare
 from flame.config import Condition
 from flame.core.rng import derive
 from flame.policies.select import AsyncOort, FedBuff, Oort, Random
-from flame.policies.select.draw import draw_places
 from flame.policies.select.oort import (
     How,
     OortState,
@@ -27,7 +26,8 @@ from flame.policies.select.oort import (
     bounds_of,
     preferred_duration,
 )
-from flame.policies.select.pacer import Pacer, Pacing, advance_pacer
+from flame.policies.select.oort_pacer import Pacer, Pacing, advance_pacer
+from flame.policies.select.sampling import draw_places
 from flame.roles.client import clients
 from flame.roles.server import ServerRole
 from flame.runtime.compute.executors import Inline
@@ -37,7 +37,7 @@ from flame.runtime.simulation import Simulation
 from flame.runtime.storage.journal import Journal
 from flame.telemetry.records import Score, Selection
 from flame.telemetry.writer import NoTelemetry
-from flame.tensors.draws import as_texts
+from flame.tensors.client_draws import as_texts
 from tests.determinism import study
 from tests.determinism.conditions import random_condition
 from tests.determinism.digests import condition, digest, simulate

@@ -9,9 +9,9 @@ import numpy as np
 import pytest
 
 from flame.config import Condition
+from flame.core.availability_trace import Trace
 from flame.core.progress import Progress
 from flame.core.rng import derive
-from flame.core.trace import Trace
 from flame.errors import ConfigError
 from flame.policies.rate import RateView
 from flame.policies.rate import Refl as ReflRate

@@ -9,15 +9,15 @@ import pytest
 from scipy.stats import chisquare
 
 import flame
-from flame.core.population import Names
+from flame.core.client_names import Names
 from flame.core.progress import Progress
 from flame.core.rng import derive
 from flame.policies.select import Random, SelectView
 from flame.policies.select.view import CommonDraw
-from flame.roles.candidates.free_nodes import FreeNodes
+from flame.roles.candidates.free_clients import FreeNodes
 from flame.store.rundir import RunDir
 from parity.adherence.selections import check_selections
-from parity.evidence import Run
+from parity.run_pair import Run
 from tests.policies.uneven import UNEVEN
 
 AWAY = {"availability": {"trace": "syn_20", "time_scale": 2000}}

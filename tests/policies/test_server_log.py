@@ -8,23 +8,23 @@ import polars as pl
 import pytest
 
 import flame
-from flame.analysis.figure_numbers import figure_numbers
-from flame.analysis.saved import curve_text, read_learning
+from flame.analysis.pinned_numbers import figure_numbers
+from flame.analysis.saved_curves import curve_text, read_learning
 from flame.errors import ConfigError
 from flame.launch.pins import why_simulation_fails
+from flame.launch.progress_ui import Ui
 from flame.launch.resumption.resume_command import resume_run
-from flame.launch.ui import Ui
 from flame.methods.compression import Full
 from flame.methods.uploads import ANY_MODEL, Uploads
-from flame.migrations.curves import server_means
+from flame.migrations.curve_files import server_means
 from flame.policies.server_log import BUILT_IN, LoggingTo, means_of
-from flame.portal.records import Derivation
+from flame.portal.derived_records import Derivation
 from flame.store.curve_file import run_at
 from flame.store.rundir import RunDir
 from parity.engine import Options
-from parity.evidence import Pair, Run, window_of
-from parity.exercised import unseen_plug_ins
-from parity.explainer.explain import explain
+from parity.explainer.difference_search import explain
+from parity.mechanism_coverage import unseen_plug_ins
+from parity.run_pair import Pair, Run, window_of
 from tests.methods.algorithm.small import Small
 from tests.policies import logging_plugins as own
 

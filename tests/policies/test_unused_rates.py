@@ -9,10 +9,10 @@ import pytest
 import flame
 from flame.core.progress import Progress
 from flame.policies.aggregate import AggregateRule, AggregateView, ClipEach, Mean, Median
-from flame.policies.aggregate.watched import RateWatch
+from flame.policies.aggregate.unused_rates import RateWatch
 from flame.store.rundir import RunDir
-from parity.evidence import Pair, Run, window_of
-from parity.exercised import exercised_by, unmet, without_effect
+from parity.mechanism_coverage import exercised_by, unmet, without_effect
+from parity.run_pair import Pair, Run, window_of
 from tests.methods.algorithm.small import Small
 
 FLUXTUNE = {"baseline": "fluxtune", "task": "toy", "clients": 8, "buffer_size": 3, "concurrency": 6}

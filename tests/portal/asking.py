@@ -10,8 +10,8 @@ import orjson
 from starlette.types import ASGIApp
 
 from flame.portal import server
-from flame.portal.history import History
-from flame.portal.records import Record
+from flame.portal.derived_records import Record
+from flame.portal.run_history import History
 from flame.store.rundir import RunDir
 
 Answer = tuple[int, bytes]

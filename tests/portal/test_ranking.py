@@ -3,7 +3,7 @@
 import pytest
 
 import flame
-from flame.portal.history import summarize
+from flame.portal.run_history import summarize
 from tests.tasks.measured import OwnSets, condition
 
 

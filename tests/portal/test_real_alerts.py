@@ -7,8 +7,8 @@ import pytest
 
 import flame
 from flame.launch.run import Run
-from flame.portal.history import History
-from flame.portal.records import ROOT
+from flame.portal.derived_records import ROOT
+from flame.portal.run_history import History
 from flame.store.rundir import RunDir
 from tests.pairs.support import ASYNC, Harm, condition, kill_broker, kill_worker, run_for_real
 

@@ -20,8 +20,8 @@ from flame.real.brokers.broker import (
     mosquitto_configuration,
     open_broker,
 )
-from flame.real.transport.access import ANONYMOUS, Access
-from flame.real.transport.probe import largest_packet, probe
+from flame.real.transport.broker_probe import largest_packet, probe
+from flame.real.transport.credentials import ANONYMOUS, Access
 from tests.limited import limited_broker
 from tests.waiting import EVENT_S, wait_until
 
@@ -250,7 +250,7 @@ def test_the_probe_recognises_something_else_than_a_broker(answer: bytes, says: 
                 sys.executable,
                 "-c",
                 (
-                    "from flame.real.transport.probe import probe; probe('127.0.0.1',"
+                    "from flame.real.transport.broker_probe import probe; probe('127.0.0.1',"
                     f" {server.getsockname()[1]}, {EVENT_S})"
                 ),
             ],

@@ -19,7 +19,7 @@ from paho.mqtt.enums import CallbackAPIVersion
 from flame.config.condition import Limits
 from flame.real.brokers import embedded
 from flame.real.brokers.broker import PrivateBroker, open_broker
-from flame.real.transport.access import ANONYMOUS, Access
+from flame.real.transport.credentials import ANONYMOUS, Access
 from tests.waiting import EVENT_S
 
 pytestmark = pytest.mark.real

@@ -8,7 +8,7 @@ from random import Random
 import pytest
 
 from flame.core.time import SECOND
-from flame.real.link_watch import Liveness
+from flame.real.link_monitor import Liveness
 
 GRACE = 15 * SECOND
 LONGEST = 3600 * SECOND

@@ -9,6 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from flame.config import Condition
+from flame.core.device_profile import Profile
 from flame.core.effects import Send
 from flame.core.events import StopAsked
 from flame.core.messages import (
@@ -21,15 +22,14 @@ from flame.core.messages import (
     Update,
     Weights,
 )
-from flame.core.profile import Profile
 from flame.core.progress import Progress
 from flame.core.tensor import Tensor
 from flame.core.time import SECOND
-from flame.fleet.workloads import profiles
+from flame.fleet.work_durations import profiles
 from flame.real import server_side
-from flame.real.control import Silent, Stalled, WorkerLost
+from flame.real.control_messages import Silent, Stalled, WorkerLost
 from flame.real.server_side import REFUSALS, ServerSide
-from flame.real.transport.calls import Invitation
+from flame.real.transport.invitations import Invitation
 from flame.real.transport.mqtt import Inbound
 from flame.real.transport.session import incarnation_of, life_of
 from flame.roles.server import ServerRole

@@ -4,8 +4,8 @@ import pytest
 
 from flame.config.baselines import shipped_baselines
 from flame.real.processes.worker_code import choose_code
-from flame.user_code.code import Code, module_of
-from flame.user_code.modules import read_modules
+from flame.user_code.code_copy import Code, module_of
+from flame.user_code.module_search import read_modules
 from tests.refusals import assert_refused
 
 

@@ -9,7 +9,7 @@ import pytest
 import flame
 from flame.core.events import ComputeDone, Received, Remembered
 from flame.core.messages import SERVER, Assign, Heartbeat, Payload, Update
-from flame.real.transport.gauge import Arriving
+from flame.real.transport.connection_gauge import Arriving
 from flame.real.transport.session import Answers
 from flame.real.worker_side import WorkerSide
 from flame.roles.client import clients

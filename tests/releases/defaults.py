@@ -21,7 +21,11 @@ from flame.config.baselines import shipped_baselines
 from flame.config.checks.differences import flatten
 from flame.errors import ConfigError
 from flame.methods import BUILT_IN
-from flame.migrations.added import added_settings, changed_defaults, without_unused_settings
+from flame.migrations.added_settings import (
+    added_settings,
+    changed_defaults,
+    without_unused_settings,
+)
 
 LIST = Path(__file__).with_suffix(".txt")
 FOLLOWS = "<follows other settings>"

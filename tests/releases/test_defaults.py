@@ -10,7 +10,8 @@ from flame.policies.server_opt.trust_ratio import TrustRatio
 from tests.releases.defaults import listed, todays
 
 HOW = (
-    "For a line `lacking`, put the listed value into `FIRST_DEFAULTS` of flame/migrations/added.py."
+    "For a line `lacking`, put the listed value into `FIRST_DEFAULTS` of"
+    " flame/migrations/added_settings.py."
     " Then write the upgrade step, and run `python -m tests.releases.defaults`."
 )
 

@@ -10,11 +10,11 @@ from torch import nn
 
 import flame
 from flame.runtime.replay import replay
-from flame.runtime.replay.purity import Purity
+from flame.runtime.replay.purity_check import Purity
 from flame.store.identity import UNCHECKED, compare_runs, in_one_form
-from flame.store.origin import Origin, is_of_large_data, origin_of
+from flame.store.provenance import Origin, is_of_large_data, origin_of
 from flame.store.rundir import RunDir
-from flame.tasks.pytorch.data import whole_digests
+from flame.tasks.pytorch.data import digests as whole_digests
 
 pytestmark = pytest.mark.slow
 

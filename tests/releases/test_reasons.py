@@ -4,8 +4,8 @@ import pytest
 
 import flame
 from flame.core.effects import Stop
-from flame.migrations.added import without_added_fields
-from flame.migrations.reasons import comparable_reason
+from flame.migrations.added_settings import without_added_fields
+from flame.migrations.end_reasons import comparable_reason
 from flame.roles import stop_rules
 from flame.roles.timing.settlement import Settlement
 from tests.releases.commands import command

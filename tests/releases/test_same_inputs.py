@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from flame.launch.preflight.preparing import origin_here
+from flame.launch.preflight.preparation import origin_here
 from flame.runtime.compute.learner_setup import open_learner
 from flame.store.identity import compare
 from tests.tasks.measured import Points, Validated, condition

@@ -9,7 +9,7 @@ arm has a part of its own.
 from math import exp
 from random import Random
 
-from flame.analysis.paired import ratio_of_means
+from flame.analysis.paired_differences import ratio_of_means
 
 SPREADS = [(0.3, 0.1, 0.1), (0.3, 0.3, 0.3), (0.0, 0.5, 0.1), (0.5, 0.6, 0.6), (1.0, 1.0, 1.0)]
 """The deviations of the logarithm: the shared part, that of the reference, and that of the arm."""

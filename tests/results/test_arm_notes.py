@@ -5,7 +5,7 @@ from time import perf_counter
 import pytest
 
 import flame
-from flame.analysis.saved import curve_text
+from flame.analysis.saved_curves import curve_text
 from flame.policies.aggregate import AggregateRule, Mean
 from flame.store.rundir import RunDir
 from tests.policies.uneven import UNEVEN

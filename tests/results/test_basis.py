@@ -5,11 +5,11 @@ import json
 import pytest
 
 import flame
-from flame.analysis.basis import Basis, basis_of
-from flame.launch.results.exporting import export_curves
+from flame.analysis.participation import Basis, basis_of
+from flame.launch.progress_ui import Ui
+from flame.launch.results.export_command import export_curves
 from flame.launch.run import RunJob
-from flame.launch.ui import Ui
-from flame.portal.code_notes import table_notes
+from flame.portal.notes import table_notes
 from flame.store.rundir import RunDir
 
 ALWAYS = {"active": [0], "inactive": [9000], "finish_time": 9000}

@@ -4,8 +4,8 @@ import polars as pl
 import pytest
 
 import flame
-from flame.analysis.learning_run import LearningRun
-from flame.launch.results.exporting import export_curves
+from flame.analysis.run_metrics import LearningRun
+from flame.launch.results.export_command import export_curves
 from flame.store.rundir import RunDir
 from tests.results.forecasting import Declared
 

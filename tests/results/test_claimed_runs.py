@@ -7,12 +7,12 @@ import pytest
 from typer.testing import CliRunner
 
 import flame
-from flame.analysis.finished import own
-from flame.analysis.paired import ratio_of_means
+from flame.analysis.finished_runs import own
+from flame.analysis.paired_differences import ratio_of_means
 from flame.cli import app
 from flame.config.experiments import load
-from flame.figures.looks import REGISTRY, assign_looks
-from flame.launch.results.exporting import export_curves
+from flame.figures.arm_styles import REGISTRY, assign_looks
+from flame.launch.results.export_command import export_curves
 from tests.refusals import assert_refused
 from tests.results.forecasting import Declared
 from tests.results.speed_ups import SPREADS, coverage

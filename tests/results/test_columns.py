@@ -3,10 +3,10 @@
 import pytest
 
 import flame
-from flame.analysis.learning_run import LearningRun
+from flame.analysis.run_metrics import LearningRun
 from flame.errors import ConfigError
-from flame.figures.page import plot_run
-from flame.portal.targets import costs_to_targets
+from flame.figures.script_plots import plot_run
+from flame.portal.target_costs import costs_to_targets
 from flame.store.rundir import RunDir
 from tests.methods.algorithm.small import condition
 

@@ -7,18 +7,18 @@ import pytest
 from starlette.testclient import TestClient
 
 import flame
-from flame.analysis.learning_run import LearningRun
-from flame.analysis.swept import swept
+from flame.analysis.run_metrics import LearningRun
+from flame.analysis.tuning.sweep_results import swept
 from flame.config.experiments import load
 from flame.costs import COST_AXES
 from flame.figures.families.ablation import Ablation
 from flame.figures.families.bars import Bars
-from flame.figures.page import with_looks
-from flame.figures.scene import Scene
-from flame.launch.folder.listing import verdict_of
-from flame.launch.results.exporting import export_tables
-from flame.portal import archive, server
-from flame.portal.history import History, summarize
+from flame.figures.figure_input import Scene
+from flame.figures.script_plots import with_looks
+from flame.launch.folder.run_list import verdict_of
+from flame.launch.results.export_command import export_tables
+from flame.portal import html_export, server
+from flame.portal.run_history import History, summarize
 from flame.store.rundir import RunDir
 from tests.counting.small import GRADIENT, WATTS, TwoLayers, condition, device_file
 from tests.portal.browsing import browser, needs_chromium, reader  # noqa: F401
@@ -213,7 +213,7 @@ def test_the_server_has_the_costs_of_the_table_for_every_target(runs):
 @needs_chromium
 def test_the_page_shows_them_only_where_they_were_recorded(runs, tmp_path, reader):  # noqa: F811
     file, page = tmp_path / "page.html", reader.page
-    archive.save(file, [RunDir(run.path) for run in runs.values()], None, verdict_of)
+    html_export.save(file, [RunDir(run.path) for run in runs.values()], None, verdict_of)
 
     def show(*names, more=""):
         reader.open(file, f"#runs={','.join(runs[name].path.name for name in names)}{more}")

@@ -4,10 +4,10 @@ import pytest
 import torch
 
 import flame
-from flame.core.direction import is_error
-from flame.launch.results.exporting import export_curves
-from flame.portal.history import summarize
-from flame.portal.targets import costs_to_targets
+from flame.core.metric_direction import is_error
+from flame.launch.results.export_command import export_curves
+from flame.portal.run_history import summarize
+from flame.portal.target_costs import costs_to_targets
 from flame.store.rundir import RunDir
 from flame.tasks.task import TaskWarning
 from tests.refusals import assert_refused

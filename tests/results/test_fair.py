@@ -11,17 +11,17 @@ from scipy.stats import ttest_rel
 from typer.testing import CliRunner
 
 import flame
-from flame.analysis.paired import paired_difference
+from flame.analysis.paired_differences import paired_difference
 from flame.cli import app
 from flame.errors import ComparisonWarning, ConfigError
-from flame.figures.book import Choice, make
+from flame.figures.arm_styles import SPARE
 from flame.figures.canvas import Sheet
 from flame.figures.families.bars import Bar, draw_bars
-from flame.figures.looks import SPARE
-from flame.figures.published import Published
-from flame.portal.choices import choices_of
-from flame.portal.history import summarize
-from flame.store.files.sweep_mark import mark
+from flame.figures.figure_set import Choice, make
+from flame.figures.published_curves import Published
+from flame.portal.run_history import summarize
+from flame.portal.run_ranking import choices_of
+from flame.store.files.run_marks import mark
 from tests.figures.reading import drawn, words
 
 pytestmark = pytest.mark.slow

@@ -14,11 +14,11 @@ import typer
 from typer.testing import CliRunner
 
 import flame
-from flame.analysis.learning_run import LearningRun
+from flame.analysis.run_metrics import LearningRun
 from flame.cli import app
 from flame.errors import ConfigError
-from flame.launch.results.live import detached, trackers
-from flame.store.origin import origin_of
+from flame.launch.results.live import callback_process, trackers
+from flame.store.provenance import origin_of
 from flame.store.rundir import RunDir
 from flame.system.locks import try_lock
 from tests.waiting import COMMAND_S
@@ -203,7 +203,7 @@ def test_a_logger_by_name_cannot_harm_the_run(tmp_path, monkeypatch, body, limit
         "import os, threading, flame\n"
         f"class Mine(flame.Callback):\n    def on_evaluation(self, round, metrics): {body}\n"
     )
-    monkeypatch.setattr(detached, "END_S", limit_s)
+    monkeypatch.setattr(callback_process, "END_S", limit_s)
     with pytest.warns(UserWarning, match=note):
         run = flame.run(CONDITION, log="my_logger:Mine")
     assert run.verdict == "COMPLETED"

@@ -6,10 +6,10 @@ import shutil
 import pytest
 
 import flame
-from flame.launch.folder.listing import verdict_of
+from flame.launch.folder.run_list import verdict_of
+from flame.launch.progress_ui import Ui
 from flame.launch.resumption.fork import fork_run
-from flame.launch.ui import Ui
-from flame.portal import archive
+from flame.portal import html_export
 from flame.store.rundir import RunDir
 from tests.portal.browsing import browser, needs_chromium, reader  # noqa: F401
 
@@ -63,7 +63,7 @@ class TestInThePortal:
     def test_other_data_are_named_and_forks_are_not_ranked(self, rivals, tmp_path, reader):  # noqa: F811
         fork_run(rivals[1], 2, ["server_opt.lr=0.5"], lambda _: Ui(), print)
         runs = [RunDir(path) for path in sorted((tmp_path / "runs").iterdir())]
-        archive.save(tmp_path / "page.html", runs, None, verdict_of)
+        html_export.save(tmp_path / "page.html", runs, None, verdict_of)
         reader.open(tmp_path / "page.html")
         names = " and ".join(f"`{run.name}`" for run in rivals)
         assert reader.text(".mixed") == f"Not one experiment: {names} have other data"

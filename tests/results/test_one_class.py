@@ -4,7 +4,7 @@ import pytest
 import torch
 
 import flame
-from flame.analysis.saved import curve_text
+from flame.analysis.saved_curves import curve_text
 from flame.store.rundir import RunDir
 
 pytestmark = pytest.mark.slow

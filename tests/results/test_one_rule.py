@@ -7,21 +7,21 @@ from datetime import UTC, datetime
 import pytest
 
 import flame
-from flame.analysis.finished import by_fingerprint, own
+from flame.analysis.finished_runs import by_fingerprint, own
 from flame.config.experiments import Resolved, load
 from flame.config.fingerprint import run_fp
-from flame.config.free import freed
+from flame.config.free_runs import freed
 from flame.errors import ComparisonWarning
 from flame.figures.arms import ArmSet
-from flame.figures.page import runs_by_name
-from flame.figures.spec import Figs
-from flame.launch.folder.prune import PruneRules, choose_runs
-from flame.launch.resumption.decision import decide
+from flame.figures.figs_file import Figs
+from flame.figures.script_plots import runs_by_name
+from flame.launch.folder.prune_command import PruneRules, choose_runs
+from flame.launch.progress_ui import Ui
 from flame.launch.resumption.fork import fork_run
-from flame.launch.resumption.request import RunRequest
-from flame.launch.ui import Ui
-from flame.portal.choices import choices_of
-from flame.portal.history import summarize
+from flame.launch.resumption.reuse_decision import decide
+from flame.launch.resumption.run_request import RunRequest
+from flame.portal.run_history import summarize
+from flame.portal.run_ranking import choices_of
 from flame.store.rundir import RunDir
 from flame.study.planned_runs import PlannedRun, RunBatch
 

@@ -4,9 +4,9 @@ import pytest
 import torch
 
 import flame
-from flame.core.direction import declared_directions
+from flame.core.metric_direction import declared_directions
 from flame.errors import ComparisonWarning, ConfigError
-from flame.launch.results.exporting import export_curves
+from flame.launch.results.export_command import export_curves
 from flame.tasks.task import TaskWarning
 from tests.refusals import assert_refused
 from tests.results.forecasting import Undeclared

@@ -8,7 +8,7 @@ from typer.testing import CliRunner
 
 import flame
 from flame.cli import app
-from flame.config.wording.described import describe
+from flame.config.wording.descriptions import describe
 from flame.figures.families import FAMILIES
 from flame.store.rundir import RunDir
 from tests.cli.fixtures import terminal

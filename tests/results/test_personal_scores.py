@@ -4,8 +4,8 @@ import pytest
 from typer.testing import CliRunner
 
 import flame
-from flame.analysis.learning_run import LearningRun
-from flame.analysis.swept import swept
+from flame.analysis.run_metrics import LearningRun
+from flame.analysis.tuning.sweep_results import swept
 from flame.cli import app
 from flame.config.experiments import load
 from flame.store.rundir import RunDir

@@ -3,8 +3,8 @@
 import pytest
 
 import flame
-from flame.launch.folder.listing import verdict_of
-from flame.portal import archive
+from flame.launch.folder.run_list import verdict_of
+from flame.portal import html_export
 from flame.store.rundir import RunDir
 from tests.portal.browsing import browser, needs_chromium, reader  # noqa: F401
 
@@ -14,7 +14,7 @@ pytestmark = needs_chromium
 @pytest.fixture(scope="module")
 def page(project, tmp_path_factory):
     file = tmp_path_factory.mktemp("page") / "sweep.html"
-    archive.save(
+    html_export.save(
         file, [RunDir(path) for path in sorted((project / "runs").iterdir())], None, verdict_of
     )
     return file

@@ -4,7 +4,7 @@ import pytest
 
 import flame
 from flame.errors import ComparisonWarning
-from flame.launch.folder.listing import last_score
+from flame.launch.folder.run_list import last_score
 from tests.archives import unpack
 from tests.releases.conftest import HERE
 

@@ -3,7 +3,7 @@
 import pytest
 
 import flame
-from flame.analysis.table_notes import NOTES
+from flame.analysis.tables.notes import NOTES
 from flame.methods import LocalSgd
 
 pytestmark = pytest.mark.slow

@@ -11,8 +11,8 @@ from typer.testing import CliRunner
 import flame
 from flame.analysis.results import Results
 from flame.cli import app
-from flame.launch.results.exporting import export_curves
-from flame.portal.targets import costs_to_targets
+from flame.launch.results.export_command import export_curves
+from flame.portal.target_costs import costs_to_targets
 from flame.store.rundir import RunDir
 from tests.figures.reading import drawn, words
 from tests.refusals import assert_refused

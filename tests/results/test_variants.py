@@ -4,7 +4,7 @@ import pytest
 from typer.testing import CliRunner
 
 import flame
-from flame.analysis.paired import SpeedUp
+from flame.analysis.paired_differences import SpeedUp
 from flame.cli import app
 from flame.errors import ConfigError
 

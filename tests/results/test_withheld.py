@@ -4,7 +4,7 @@ import pytest
 
 import flame
 from flame.errors import ConfigError
-from flame.launch.results.exporting import export_curves
+from flame.launch.results.export_command import export_curves
 from flame.methods import FedRep
 from flame.telemetry.checksums import forget_checksums
 from tests.methods.algorithm.small import condition

@@ -7,17 +7,17 @@ import numpy as np
 import pytest
 
 import flame
-from flame.config.fleet.offline import work_ends
+from flame.config.fleet.offline_work import work_ends
 from flame.config.fleet.speed import SpeedVariation
-from flame.core.population import Names
-from flame.core.profile import Profile
+from flame.core.availability_trace import Trace
+from flame.core.client_names import Names
+from flame.core.device_profile import Profile
+from flame.core.job_phases import ns_by_phase, while_online
 from flame.core.progress import Progress
-from flame.core.spans import ns_by_phase, while_online
 from flame.core.time import SECOND
-from flame.core.trace import Trace
 from flame.roles.cycle import Cycle
 from flame.roles.roster import Roster
-from flame.roles.timing.legs import JobPhases, Trip
+from flame.roles.timing.job_phases import JobPhases, Trip
 from flame.roles.timing.timetable import Timetable
 
 AWAY = Trace.of([(20, "UN_AVL"), (50, "AVL_TRAIN")])

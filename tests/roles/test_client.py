@@ -5,13 +5,13 @@ from typing import Any
 
 import pytest
 
-from flame.core.compute import Evaluated, Work, Worked
+from flame.core.computations import Evaluated, Work, Worked
+from flame.core.device_profile import Profile
 from flame.core.effects import Compute, Emit, Send, Stop
 from flame.core.events import ComputeDone, ComputeFailed, Received, Remembered, Started
-from flame.core.machine import IllegalEvent
 from flame.core.messages import SERVER, Assign, End, Payload, Update, Weights
-from flame.core.profile import Profile
 from flame.core.rng import derive
+from flame.core.state_machine import IllegalEvent
 from flame.core.tensor import Tensor
 from flame.core.time import SECOND
 from flame.roles.client import ClientRole

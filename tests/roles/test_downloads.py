@@ -8,7 +8,7 @@ import pytest
 from flame.config.condition import Condition
 from flame.core.messages import Payload
 from flame.core.tensor import Tensor
-from flame.methods.forward_gradient import replay
+from flame.methods.forward_gradient import replay_payload
 from flame.methods.forward_gradient.perturb import (
     BestOf,
     Guided,
@@ -18,7 +18,7 @@ from flame.methods.forward_gradient.perturb import (
     Split,
     rebuilt,
 )
-from flame.methods.forward_gradient.replay import (
+from flame.methods.forward_gradient.replay_payload import (
     DRAWN,
     KEPT,
     Commit,
@@ -30,7 +30,7 @@ from flame.methods.method import Key
 from flame.policies.payload import MergedUpload
 from flame.policies.server_opt import StepView
 from flame.roles.cycle import Cycle
-from flame.roles.model import Downloads
+from flame.roles.global_model import Downloads
 from flame.vectors import Layout, ordered_sum, tensor, to_bfloat16, vector, weighted_mean
 
 LAYOUT = Layout(("a", "b", "c"), ((300,), (15,), (5,)))
@@ -190,7 +190,7 @@ def test_the_log_is_limited_by_the_time_to_apply_it(
     perturb: dict[str, Any], each: int, monkeypatch: Any
 ) -> None:
     """Each commit has two uploads. By its size alone, a log of six commits would be sent too."""
-    monkeypatch.setattr(replay, "DRAWN", 5 * 2 * each)
+    monkeypatch.setattr(replay_payload, "DRAWN", 5 * 2 * each)
     server = Server(perturb)
     for _ in range(8):
         server.commit()
@@ -222,9 +222,9 @@ def test_clients_in_one_process_apply_a_log_once(monkeypatch: Any) -> None:
         server.commit()
     replayed = server.kinds().count("replay")
     taken: list[int] = []
-    monkeypatch.setattr(replay, "_STEPS", replay._StepCache())
+    monkeypatch.setattr(replay_payload, "_STEPS", replay_payload._StepCache())
     monkeypatch.setattr(
-        replay,
+        replay_payload,
         "rebuilt",
         lambda rule, seed, *rest: taken.append(seed) or rebuilt(rule, seed, *rest),
     )

@@ -12,22 +12,22 @@ from typer.testing import CliRunner
 
 import flame
 from flame.cli import app
-from flame.core.population import Names
+from flame.core.client_names import Names
 from flame.core.progress import Progress
 from flame.core.time import seconds
 from flame.fleet import availability
 from flame.fleet.availability import HORIZON, traces, unfolding_traces
-from flame.fleet.workloads import Workloads
-from flame.policies.select.draw import best
+from flame.fleet.work_durations import Workloads
 from flame.policies.select.feddance import FedDance, utility
+from flame.policies.select.sampling import best
 from flame.policies.select.view import SelectView, Table
-from flame.roles.candidates.belief import KnownAvailability
-from flame.roles.candidates.free_nodes import FreeNodes
+from flame.roles.candidates.free_clients import FreeNodes
+from flame.roles.candidates.known_availability import KnownAvailability
 from flame.roles.roster import Profile, Roster, RosterEntry
 from flame.runtime.simulation import Simulation
 from flame.runtime.storage import checkpoint
 from flame.store.rundir import RunDir
-from flame.tensors import draws
+from flame.tensors import client_draws
 from tests.stage import condition
 
 pytestmark = pytest.mark.slow
@@ -83,7 +83,7 @@ def calls(condition, monkeypatch):
     ids=str,
 )
 def test_a_selection_makes_no_call_for_an_idle_client(select, monkeypatch):
-    monkeypatch.setattr(draws, "MANY", 1)
+    monkeypatch.setattr(client_draws, "MANY", 1)
     toy = {"task": {"type": "toy", "features": 2, "classes": 2, "samples": 8}, "select": select}
     few, many = (calls(crowd(count, **toy), monkeypatch) for count in (400, 4_000))
     assert many < 1.5 * few
@@ -93,7 +93,7 @@ VARYING = {"select": "async_oort", "speed_variation": {"sd": 0.5}}
 
 
 def test_oort_prices_no_idle_client_again_when_speeds_vary(monkeypatch):
-    monkeypatch.setattr(draws, "MANY", 1)
+    monkeypatch.setattr(client_draws, "MANY", 1)
     few, many = (calls(crowd(count, **VARYING), monkeypatch) for count in (100, 1_000))
     assert many < 1.5 * few
 

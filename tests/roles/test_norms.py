@@ -8,7 +8,7 @@ from torch import nn
 from torch.nn.utils import parameters_to_vector
 
 import flame
-from flame.analysis.saved import curve_text, read_learning
+from flame.analysis.saved_curves import curve_text, read_learning
 from flame.errors import ConfigError
 from flame.store.curve_file import CurveFile
 from flame.store.rundir import RunDir

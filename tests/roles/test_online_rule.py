@@ -12,22 +12,22 @@ from bench.faults.swarm.outcomes import run_in_memory
 from bench.faults.swarm.own_code import Averaging, Moody, Tiny
 from bench.faults.swarm.trials import try_simulation
 from bench.faults.swarm.values import RULES
-from flame.analysis.presence import available
+from flame.analysis.availability import available
 from flame.cli.entry import app
 from flame.config.experiments import load
 from flame.config.fleet.wan import Wan
-from flame.config.free import freed
+from flame.config.free_runs import freed
 from flame.config.layers import Patch
 from flame.core.time import SECOND
 from flame.errors import ConfigError
 from flame.examples.recipes.batteries import Batteries
 from flame.fleet.availability import traces
-from flame.launch.preflight.preparing import prepare
-from flame.portal.history import History
+from flame.launch.preflight.preparation import prepare
+from flame.portal.run_history import History
 from flame.roles.candidates import online_rule
 from flame.store.rundir import RunDir
-from parity.evidence import Run
-from parity.invariants.away import check_beliefs
+from parity.invariants.availability import check_beliefs
+from parity.run_pair import Run
 from tests.methods.algorithm.small import PARTS, Small, Y, assert_lawful
 from tests.parity.edits import Edit
 from tests.roles.listed import Listed, jobs

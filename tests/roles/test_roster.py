@@ -8,10 +8,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
-from flame.core.population import Names
-from flame.core.profile import Profile
+from flame.core.availability_trace import Trace
+from flame.core.client_names import Names
+from flame.core.device_profile import Profile
 from flame.core.progress import Progress
-from flame.core.trace import Trace
 from flame.roles.roster import FreeNodes, JobPhases, Roster
 from tests.stage import fingerprint
 

@@ -4,8 +4,8 @@ from typing import Any
 
 import pytest
 
-from flame.config.stops import Stall, StopRules
-from flame.core.compute import Evaluate, Evaluated
+from flame.config.stop_rules import Stall, StopRules
+from flame.core.computations import Evaluate, Evaluated
 from flame.core.effects import Stop
 from flame.core.events import PeerDown, TimerFired
 from flame.core.time import SECOND

@@ -5,12 +5,12 @@ from typing import Any
 import numpy as np
 import pytest
 
+from flame.core.device_profile import Profile
 from flame.core.effects import Compute, Send
 from flame.core.events import ComputeDone, Received
 from flame.core.messages import Assign, Payload, Update
-from flame.core.profile import Profile
 from flame.core.time import SECOND
-from flame.methods.forward_gradient.replay import KEPT
+from flame.methods.forward_gradient.replay_payload import KEPT
 from flame.methods.uploads import Uploads
 from flame.real.transport.session import Dispatches
 from flame.roles.client import ClientRole

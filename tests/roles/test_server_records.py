@@ -11,7 +11,7 @@ from flame.core.progress import Progress
 from flame.core.time import SECOND
 from flame.policies.select import Random, SelectView
 from flame.roles.roster import FreeNodes
-from flame.roles.stuck import SHOWN, stuck_table
+from flame.roles.stall_report import SHOWN, stuck_table
 from flame.telemetry.records import (
     Accepted,
     AggRound,

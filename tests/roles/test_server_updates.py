@@ -6,8 +6,8 @@ from math import inf, nan
 import pytest
 
 from flame.core.events import Received, StopAsked, TimerFired
-from flame.core.machine import IllegalEvent
 from flame.core.messages import End, Payload, Update
+from flame.core.state_machine import IllegalEvent
 from flame.core.tensor import Tensor
 from flame.core.time import SECOND
 from flame.roles.inbox import JOIN, STOP

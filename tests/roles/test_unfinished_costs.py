@@ -7,9 +7,9 @@ import pytest
 
 import flame
 from bench.faults.swarm.conservation import broken_balances
-from flame.analysis.learning_run import LearningRun
+from flame.analysis.run_metrics import LearningRun
 from flame.examples.tiers.encryption import Ckks
-from flame.migrations.added import without_added_fields
+from flame.migrations.added_settings import without_added_fields
 from flame.roles.timing.job_times import JobTimes
 from flame.store.rundir import RunDir
 from flame.telemetry.records import AggRound

@@ -10,12 +10,12 @@ import flame
 from flame.config.experiments import load
 from flame.launch.preflight.estimates import disk
 from flame.launch.preflight.findings import examine
-from flame.launch.preflight.plan import RunPlan
+from flame.launch.preflight.run_plan import RunPlan
 from flame.launch.run import RunJob, resume
 from flame.methods.method import Answer
-from flame.methods.steps import resident
+from flame.methods.steps import torch_loop
 from flame.runtime.replay import recorded_steps, replay
-from flame.runtime.storage import blobs, spill
+from flame.runtime.storage import memory_spill, tensor_store
 from flame.runtime.storage.checkpoint import Checkpoint
 from tests.pairs.support import Harm
 from tests.runtime.wide import models, wide
@@ -41,7 +41,7 @@ def interrupted(condition, world, runs):
 @pytest.mark.slow
 @pytest.mark.parametrize(("budget", "least", "most"), [("0", 0, 0), ("9MB", 7e6, 9e6)])
 def test_what_is_beyond_the_budget_is_computed_again(budget, least, most, tmp_path, monkeypatch):
-    monkeypatch.setattr(blobs, "FEWEST", 2)
+    monkeypatch.setattr(tensor_store, "FEWEST", 2)
     of = wide("scaffold", loop="async", concurrency=3, delays={"lognormal": {}})
     whole, run = (flame.run(of, flame.World(blobs=each), runs=tmp_path) for each in ("all", budget))
     assert least <= size(run.path / "blobs") <= most < size(whole.path / "blobs")
@@ -65,7 +65,7 @@ def test_other_bits_are_named_and_never_identical(tmp_path, monkeypatch):
     def other(sent, *rest, **named):
         return Answer({"delta": sent["delta"] * 1.0001}, *rest, **named)
 
-    monkeypatch.setattr(resident, "Answer", other)
+    monkeypatch.setattr(torch_loop, "Answer", other)
     [said] = outcomes(run)
     assert "now has other bits" in said
 
@@ -75,10 +75,10 @@ def test_other_bits_are_named_and_never_identical(tmp_path, monkeypatch):
 def test_spilled_memory_is_resumed_in_another_place(is_damaged, tmp_path, monkeypatch):
     of, world = wide("scaffold"), flame.World(blobs="0", checkpoint=1)
     expected = models(flame.run(of, runs=tmp_path))
-    monkeypatch.setattr(spill, "IN_RAM", 0)
+    monkeypatch.setattr(memory_spill, "IN_RAM", 0)
     path = interrupted(of, world, tmp_path / "here")
     path = path.rename(tmp_path / path.name)
-    saved = spill.saved_files(path)
+    saved = memory_spill.saved_files(path)
     assert 4 <= len(saved) <= 8
     if is_damaged:
         saved[0].write_bytes(bytes(MODEL))

@@ -6,8 +6,8 @@ from unittest.mock import Mock
 import pytest
 
 import flame
+from flame.launch.progress_ui import Ui
 from flame.launch.run import RunJob
-from flame.launch.ui import Ui
 from flame.runtime.storage import checkpoint
 from flame.runtime.storage.checkpoint import Checkpoint, keeper
 

@@ -15,7 +15,7 @@ from types import SimpleNamespace
 import pytest
 
 from flame.config.condition import Condition
-from flame.core.compute import Evaluate, Evaluated, Request, Result, Work, Worked
+from flame.core.computations import Evaluate, Evaluated, Request, Result, Work, Worked
 from flame.runtime.compute.executors import Computed, ComputeThread, Inline, attempt
 from flame.runtime.compute.learner_setup import open_learner
 from flame.runtime.compute.pool import Pool

@@ -6,7 +6,7 @@ import pytest
 
 import flame
 from flame.cli.entry import call
-from flame.core.compute import Work
+from flame.core.computations import Work
 from flame.runtime.compute.executors import Deferred
 from flame.runtime.compute.learner import Learner
 from flame.runtime.compute.learner_setup import open_learner

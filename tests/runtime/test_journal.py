@@ -14,9 +14,9 @@ from flame.core.effects import Emit, Send
 from flame.core.events import Received, Started, StopAsked
 from flame.core.messages import Assign, Payload
 from flame.core.tensor import Tensor
-from flame.runtime.storage.blobs import Blobs, PackWriter
 from flame.runtime.storage.journal import SCHEMA, Header, Journal, dump, read
-from flame.store.replays import CorruptFile, CorruptJournal
+from flame.runtime.storage.tensor_store import Blobs, PackWriter
+from flame.store.replay_results import CorruptFile, CorruptJournal
 from flame.vectors import Layout, tensor
 
 THETA = tensor(np.array([1.0, 2.0]))

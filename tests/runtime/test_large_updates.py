@@ -9,11 +9,11 @@ import torch
 
 import flame
 from flame import vectors
-from flame.core.compute import Work
+from flame.core.computations import Work
 from flame.core.tensor import Tensor
 from flame.runtime.compute.learner_setup import open_learner
 from flame.runtime.replay import replay
-from flame.tensors.results import ResultTensor, as_results
+from flame.tensors.result_digests import ResultTensor, as_results
 from tests.runtime.wide import models, wide
 
 

@@ -6,7 +6,7 @@ import numpy as np
 from torch import nn
 
 import flame
-from flame.core.compute import Evaluate, Work
+from flame.core.computations import Evaluate, Work
 from flame.runtime.compute.learner_setup import open_learner
 
 

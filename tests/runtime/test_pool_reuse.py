@@ -6,10 +6,10 @@ import orjson
 import pytest
 
 import flame
-from flame.core.compute import Work
-from flame.runtime.compute import pool, sizing
+from flame.core.computations import Work
+from flame.runtime.compute import pool, pool_size
 from flame.runtime.compute.learner_setup import open_learner
-from flame.tasks import gradients
+from flame.tasks import gradient_cache
 from tests.runtime.wide import models, wide
 
 pytestmark = pytest.mark.slow
@@ -20,7 +20,7 @@ METHOD = {"type": "forward_gradient", "estimator": "from_gradient", "batch_size"
 @pytest.mark.parametrize("room", [pool.AHEAD_BYTES, 0])
 def test_each_gradient_is_computed_by_one_process(room, monkeypatch):
     monkeypatch.setattr(pool, "AHEAD_BYTES", room)
-    monkeypatch.setattr(gradients, "VERIFY_FACTOR", 1000)
+    monkeypatch.setattr(gradient_cache, "VERIFY_FACTOR", 1000)
     learner = open_learner(wide(METHOD))
     weights, nodes = dict(learner.facts.init), ["t0", "t1", "t2", "t3", "t4"]
     with closing(pool.Pool(learner, 2, reuses_gradients=True)) as two:
@@ -41,10 +41,10 @@ def test_short_reuses_between_long_gradients_keep_the_pool(tmp_path, monkeypatch
     def note(self, seconds):
         real_note(self, 1.0 if self._works == 0 else 0.0)
 
-    real_note = sizing.Automatic._note
-    monkeypatch.setattr(sizing, "usable_cores", lambda: 2)
-    monkeypatch.setattr(sizing, "is_worth_sending", is_long)
-    monkeypatch.setattr(sizing.Automatic, "_note", note)
+    real_note = pool_size.Automatic._note
+    monkeypatch.setattr(pool_size, "usable_cores", lambda: 2)
+    monkeypatch.setattr(pool_size, "is_worth_sending", is_long)
+    monkeypatch.setattr(pool_size.Automatic, "_note", note)
     condition = wide(METHOD, commit=[{"type": "cap", "max": 4}], stop={"rounds": 3})
     run = flame.run(condition, flame.World(pool="auto"), runs=tmp_path)
     assert models(run) == models(flame.run(condition, flame.World(pool=0), runs=tmp_path))

@@ -14,24 +14,24 @@ import torch
 from rich.console import Console
 
 import flame
-from flame.cli.screens import batch
-from flame.cli.screens.approving import MakingFlags
+from flame.cli.screens import run_batch
+from flame.cli.screens.confirmation import MakingFlags
 from flame.cli.screens.study import RunsScreen
 from flame.config.experiments import load
 from flame.config.fingerprint import run_fp
-from flame.core.compute import Work
-from flame.launch.folder.asking import request_stop
+from flame.core.computations import Work
+from flame.launch.folder.stop_requests import request_stop
 from flame.launch.preflight.estimates.duration import runs_at_once
-from flame.launch.preflight.estimates.measure import LearnerFacts, MachineResources
-from flame.launch.preflight.plan import RunPlan
+from flame.launch.preflight.estimates.measurements import LearnerFacts, MachineResources
+from flame.launch.preflight.run_plan import RunPlan
 from flame.launch.run import RunJob
-from flame.runtime.compute import pool, pool_process, sizing
+from flame.runtime.compute import pool, pool_process, pool_size
 from flame.runtime.compute.executors import attempt
 from flame.runtime.compute.learner_setup import open_learner
 from flame.study.local_processes import Processes
 from flame.study.planned_runs import RunBatch
 from flame.study.study import _elsewhere
-from flame.tasks.pytorch import frozen
+from flame.tasks.pytorch import frozen_weights
 from tests.pairs.support import Harm
 from tests.runtime.wide import models, wide
 from tests.waiting import EVENT_S
@@ -61,7 +61,7 @@ def inline(tmp_path_factory):
 def test_auto_follows_work_and_machine(machine, processes, inline, tmp_path, monkeypatch):
     usual = {"usable_cores": lambda: 3, "available_memory": lambda: 1 << 40, "TASK_S": -1.0}
     for name, value in (usual | machine).items():
-        monkeypatch.setattr(sizing, name, value)
+        monkeypatch.setattr(pool_size, name, value)
     before = {*active_children()}
     run = flame.run(UNEVEN, AUTO, runs=tmp_path)
     assert models(run) == inline
@@ -85,7 +85,7 @@ def test_a_pool_runs_ahead_only_as_far_as_results_have_room(monkeypatch):
     [(lambda: Event().wait(EVENT_S), "hangs in a fork"), (lambda: os._exit(1), "has ended")],
 )
 def test_auto_goes_on_without_processes_that_fail(fault, said, inline, tmp_path, monkeypatch):
-    monkeypatch.setattr(sizing, "usable_cores", lambda: 2)
+    monkeypatch.setattr(pool_size, "usable_cores", lambda: 2)
     monkeypatch.setattr(pool_process, "attempt", lambda *_: fault())
     monkeypatch.setattr(pool_process, "IDLE_S", 0.1 if "hangs" in said else EVENT_S)
     ui = Harm(tmp_path, 99, print)
@@ -105,15 +105,17 @@ def test_a_process_with_other_data_or_results_is_refused():
 
 
 def test_frozen_weights_are_mapped_only_where_they_are_equal(tmp_path, monkeypatch):
-    monkeypatch.setattr(frozen, "SMALLEST_BASE", 1)
+    monkeypatch.setattr(frozen_weights, "SMALLEST_BASE", 1)
     is_mapped = []
     for seed in (1, 1, 2):
         torch.manual_seed(seed)
         module = torch.nn.Linear(300, 300).bfloat16().requires_grad_(False)
         before = module.weight.clone()
-        frozen.share_frozen(module, tmp_path)
+        frozen_weights.share_frozen(module, tmp_path)
         assert torch.equal(module.weight, before)
-        is_mapped.append(any(module.weight.data_ptr() in at for at in frozen.mapped_files()))
+        is_mapped.append(
+            any(module.weight.data_ptr() in at for at in frozen_weights.mapped_files())
+        )
         module.weight.zero_()  # reaches no other process
     assert is_mapped == [True, True, False]
 
@@ -201,7 +203,7 @@ def test_an_interruption_ends_the_runs_in_order_and_starts_no_more(by, tmp_path,
         elif len(started) == 2:
             os.kill(os.getpid(), signal.SIGINT)
 
-    monkeypatch.setattr(batch._Labelled, "started", interrupt)
-    monkeypatch.setattr(batch._Labelled, "closed", lambda *_: None)
+    monkeypatch.setattr(run_batch._Labelled, "started", interrupt)
+    monkeypatch.setattr(run_batch._Labelled, "closed", lambda *_: None)
     plan = plan_of([flame.Condition(stop={"cycles": 10**6}, commit=["agg_goal"])] * 3, tmp_path)
     assert [end.verdict for end in side_by_side(plan)] == ["INTERRUPTED"] * 2

@@ -12,13 +12,13 @@ import pytest
 import flame
 from flame.cli.screens.replay import replay_run
 from flame.config import Condition, World
-from flame.core.compute import Request, Result, Work, Worked
-from flame.core.machine import IllegalEvent
+from flame.core.computations import Request, Result, Work, Worked
+from flame.core.state_machine import IllegalEvent
 from flame.policies.select import SelectView
 from flame.runtime.compute.executors import Finished, Inline, Ticket
 from flame.runtime.compute.learner_setup import open_learner
 from flame.runtime.replay import recorded_steps, replay, steps
-from flame.store.replays import CorruptFile, CorruptJournal, NodeReplay
+from flame.store.replay_results import CorruptFile, CorruptJournal, NodeReplay
 from flame.store.rundir import RunDir
 from flame.telemetry.checksums import NAME as CHECKSUMS
 from tests.determinism.digests import CONDITIONS, condition, journal, simulate, write_steps

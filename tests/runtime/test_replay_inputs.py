@@ -10,7 +10,7 @@ from flame.cli.entry import app
 from flame.store.flame_code import CodeEdits
 
 pytestmark = pytest.mark.slow
-RESULTS = "flame.runtime.replay.results"
+RESULTS = "flame.runtime.replay.recorded_results"
 
 
 class Pictures(flame.Task):

@@ -13,7 +13,8 @@ import numpy as np
 import pytest
 
 from flame.config import Condition
-from flame.core.compute import Evaluate, Request, Worked
+from flame.core.computations import Evaluate, Request, Worked
+from flame.core.device_profile import Profile
 from flame.core.effects import CancelTimer, Compute, Effect, Send, SetTimer, Stop
 from flame.core.events import (
     ComputeDone,
@@ -23,9 +24,8 @@ from flame.core.events import (
     TimerFired,
     TimerKey,
 )
-from flame.core.machine import IllegalEvent
 from flame.core.messages import SERVER, End
-from flame.core.profile import Profile
+from flame.core.state_machine import IllegalEvent
 from flame.core.time import SECOND
 from flame.roles.client import ClientRole, clients
 from flame.roles.server import ServerRole

@@ -21,8 +21,8 @@ import yaml
 
 from flame.core.effects import CancelTimer, Compute, Effect, Emit, Send, SetTimer, Stop
 from flame.core.events import ComputeFailed, PeerDown, PeerUp, StopAsked
-from flame.core.machine import IllegalEvent
 from flame.core.messages import Assign
+from flame.core.state_machine import IllegalEvent
 from flame.core.time import SECOND
 from flame.roles.inbox import Key
 from flame.telemetry.records import (

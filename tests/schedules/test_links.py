@@ -15,11 +15,11 @@ from bench.references.links.comparisons import (
     times_of,
 )
 from flame.config.fingerprint import condition_fp, run_fp
+from flame.launch.progress_ui import Ui
 from flame.launch.run import RunJob, resume
-from flame.launch.ui import Ui
-from flame.roles.timing.outlook import Bookings, FairRates
+from flame.roles.timing.link_lookahead import Bookings, FairRates
 from flame.store.rundir import RunDir
-from parity.invariants.check import check_run
+from parity.invariants.laws import check_run
 from tests.recorded import shared
 
 

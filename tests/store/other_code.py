@@ -5,8 +5,8 @@ from contextlib import contextmanager
 from unittest.mock import patch
 
 from flame.store import flame_code
-from flame.system import source as marks
-from flame.system.source import ROOT, running_source
+from flame.system import flame_source
+from flame.system.flame_source import ROOT, running_source
 
 POLICY = "flame/policies/rate/felix.py"
 
@@ -19,7 +19,7 @@ def edited_flame(file=POLICY, addition=b"LIMIT = 2\n"):
     try:
         with (
             patch.object(flame_code, "running_source", lambda: source),
-            patch.object(marks, "running_source", lambda: source),
+            patch.object(flame_source, "running_source", lambda: source),
         ):
             yield
     finally:
@@ -30,5 +30,5 @@ def edited_flame(file=POLICY, addition=b"LIMIT = 2\n"):
 def source_on_disk(folder):
     """flame looks for later edits in a copy of itself, which this makes in the folder."""
     shutil.copytree(ROOT, folder / "flame", ignore=shutil.ignore_patterns("__pycache__"))
-    with patch.multiple("flame.system.source", ROOT=folder / "flame", _LATER=[]):
+    with patch.multiple("flame.system.flame_source", ROOT=folder / "flame", _LATER=[]):
         yield

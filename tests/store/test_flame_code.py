@@ -19,7 +19,7 @@ from flame.store.flame_code import (
     is_used_by,
     todays_code,
 )
-from flame.system.source import _COMMENT_OR_STRING, running_source, without_comments
+from flame.system.flame_source import _COMMENT_OR_STRING, running_source, without_comments
 from flame.tasks import Toy
 from tests.store.other_code import POLICY
 
@@ -97,11 +97,11 @@ def test_of_flames_own_files_exactly_the_comments_and_docstrings_are_left_out():
     [
         (POLICY, ["real", "sim"]),
         ("flame/hardware/devices/a100.yaml", ["real", "sim"]),
-        ("flame/tensors/draws.c", ["real", "sim"]),
+        ("flame/tensors/client_draws.c", ["real", "sim"]),
         ("flame/runtime/simulation.py", ["sim"]),
         ("flame/real/driver.py", ["real"]),
-        ("flame/cli/screens/progress.py", []),
-        ("flame/figures/page.py", []),
+        ("flame/cli/screens/run_progress.py", []),
+        ("flame/figures/script_plots.py", []),
         ("flame/portal/server.py", []),
     ],
 )

@@ -10,8 +10,8 @@ import numpy as np
 import pytest
 
 import flame
-from flame.config.arguments import arguments_of, condition_at
 from flame.config.baselines import AlgorithmWarning
+from flame.config.experiment_arguments import arguments_of, condition_at
 from flame.config.fingerprint import run_fp
 from flame.errors import ComparisonWarning
 from flame.launch.preflight import findings

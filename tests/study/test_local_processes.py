@@ -7,7 +7,7 @@ import pytest
 import torch
 
 import flame
-from flame.launch.ui import Ui
+from flame.launch.progress_ui import Ui
 from flame.study.local_processes import Leftovers, Processes, shares_of_cores
 from flame.study.run_queue import QueuedRun, RunQueue
 

@@ -13,8 +13,8 @@ import flame
 from bench.faults import shared_study
 from flame.errors import ConfigError
 from flame.launch.folder import lease
-from flame.launch.resumption.request import RunRequest
 from flame.launch.resumption.reuse import RunClaim
+from flame.launch.resumption.run_request import RunRequest
 from flame.store import rundir
 
 SHARED = {"clients": 2, "buffer_size": 2, "concurrency": 2, "stop": {"rounds": 1}}

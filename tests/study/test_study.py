@@ -10,12 +10,12 @@ from typer.testing import CliRunner
 
 import flame
 from flame.analysis.comparison import comparison
-from flame.analysis.productivity import cost_to
-from flame.analysis.tuning import Standing, ranks
+from flame.analysis.costs.productivity import cost_to
+from flame.analysis.tuning.best_settings import Standing, ranks
 from flame.cli import app
 from flame.config.experiments import load
 from flame.errors import ComparisonWarning
-from flame.figures.page import runs_by_name
+from flame.figures.script_plots import runs_by_name
 from flame.launch.preflight import findings
 from flame.system.warning import heard_by, kind_of, tell, warn_user
 from tests.refusals import assert_refused

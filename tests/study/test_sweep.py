@@ -17,14 +17,14 @@ from typer.testing import CliRunner
 
 from flame.cli import app
 from flame.cli.screens import study as screen
-from flame.cli.screens.approving import MakingFlags
+from flame.cli.screens.confirmation import MakingFlags
 from flame.config.experiments import Experiments, load
 from flame.config.layers import read_yaml
 from flame.config.world import World
-from flame.launch.folder.clean import trace
 from flame.launch.folder.lease import Lease
+from flame.launch.folder.leftover_processes import trace
+from flame.launch.progress_ui import Ui
 from flame.launch.run import make_directory
-from flame.launch.ui import Ui
 from flame.store.rundir import RunDir
 from flame.study.local_processes import Processes
 from flame.study.planned_runs import PlannedRun, RunBatch
@@ -244,7 +244,7 @@ def held_until_awaited(run, said, monkeypatch):
             lease.release()
 
     monkeypatch.setattr(screen, "say", say)
-    monkeypatch.setattr("flame.cli.screens.approving.say", say)
+    monkeypatch.setattr("flame.cli.screens.confirmation.say", say)
 
 
 @pytest.mark.slow

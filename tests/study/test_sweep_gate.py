@@ -15,13 +15,13 @@ from flame.config import Condition
 from flame.config.experiments import Resolved, load
 from flame.config.world import World
 from flame.launch.preflight import findings
-from flame.launch.preflight.estimates import measure, memory
-from flame.launch.preflight.estimates.measure import LearnerFacts, MachineResources
+from flame.launch.preflight.estimates import measurements, memory
+from flame.launch.preflight.estimates.measurements import LearnerFacts, MachineResources
 from flame.launch.preflight.estimates.memory import BOOKS_BYTES, room_for_runs
-from flame.launch.preflight.plan import RunPlan
-from flame.launch.resumption.decision import decide
+from flame.launch.preflight.run_plan import RunPlan
+from flame.launch.progress_ui import Ui
+from flame.launch.resumption.reuse_decision import decide
 from flame.launch.run import run
-from flame.launch.ui import Ui
 from flame.store.rundir import RunDir
 from flame.study.planned_runs import PlannedRun, RunBatch, plans_of
 from flame.telemetry.checksums import forget_checksums
@@ -107,7 +107,7 @@ def test_each_kind_of_model_is_measured_once(
 
     def measuring(condition: Condition, *worlds: World, **rest: Any) -> LearnerFacts:
         measured.append(condition.eval.rows)
-        return measure.measure(condition, *worlds, **rest)
+        return measurements.measure(condition, *worlds, **rest)
 
     monkeypatch.setattr(findings, "measure", measuring)
     assert flame("sweep", "it", "--dry-run").exit_code == 0
@@ -161,7 +161,7 @@ def test_the_size_of_a_sweep_is_that_of_its_largest_run(
         > 20 * large.measured["plain"].vector
     )
     monkeypatch.setattr(
-        measure,
+        measurements,
         "available_memory",
         lambda: found.machine.needed + (small.machine.held + large.machine.held) // 2,
     )

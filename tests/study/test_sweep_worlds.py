@@ -6,16 +6,16 @@ from types import SimpleNamespace
 import pytest
 
 from flame.config.experiments import Resolved, load
-from flame.config.free import freed
+from flame.config.free_runs import freed
 from flame.config.world import World
-from flame.launch.preflight import gpu_lanes
+from flame.launch.preflight import gpu_assignment
 from flame.launch.preflight.estimates.duration import runs_at_once
-from flame.launch.preflight.estimates.measure import LearnerFacts, MachineResources
-from flame.launch.preflight.plan import RunPlan
-from flame.launch.resumption.decision import decide
+from flame.launch.preflight.estimates.measurements import LearnerFacts, MachineResources
+from flame.launch.preflight.run_plan import RunPlan
+from flame.launch.resumption.reuse_decision import decide
 from flame.launch.run import make_directory
-from flame.runtime.compute import cluster
-from flame.store.origin import host_differences
+from flame.runtime.compute import ray_executor
+from flame.store.provenance import host_differences
 from flame.store.rundir import RunDir
 from flame.study.planned_runs import PlannedRun, RunBatch
 from tests.refusals import assert_refused
@@ -37,14 +37,14 @@ def one_point(sections):
 )
 def test_runs_get_the_gpus_of_one_kind_that_have_room(needed, lanes, monkeypatch):
     free = {"cuda:0": 4 * GIB, "cuda:1": 80 * GIB, "cuda:2": 7 * GIB}
-    monkeypatch.setattr(gpu_lanes, "list_devices", lambda asked: [*free])
-    monkeypatch.setattr(gpu_lanes, "free", free.get)
-    monkeypatch.setattr(gpu_lanes, "processor", lambda gpu: gpu == "cuda:1")
+    monkeypatch.setattr(gpu_assignment, "list_devices", lambda asked: [*free])
+    monkeypatch.setattr(gpu_assignment, "free", free.get)
+    monkeypatch.setattr(gpu_assignment, "processor", lambda gpu: gpu == "cuda:1")
     long = condition(clients=4, buffer_size=2, stop={"rounds": 100_000})
     samples, world = dict.fromkeys(long.nodes, 8), World(device="cuda:all", pool="auto")
     facts = LearnerFacts(unit_s=1e-4, samples=samples, device="cuda:0", device_bytes=needed)
-    assert gpu_lanes.gpu_lanes(world, [LearnerFacts(), facts]) == lanes
-    assert gpu_lanes.gpu_lanes(world, [LearnerFacts()]) == []
+    assert gpu_assignment.gpu_lanes(world, [LearnerFacts(), facts]) == lanes
+    assert gpu_assignment.gpu_lanes(world, [LearnerFacts()]) == []
     seeds = [Resolved("it", long.model_copy(update={"seed": n}), {}) for n in range(6)]
     plan, machine = RunPlan("it", seeds, [world], Path()), MachineResources(8, 1 << 50, 1)
     assert runs_at_once(plan, {long.baseline: facts}, machine) == len(lanes)
@@ -59,14 +59,14 @@ def test_the_number_of_a_gpu_makes_no_other_host():
 def test_a_gpu_of_ray_must_be_reserved(monkeypatch):
     resources = {"CPU": 4}
     ray = SimpleNamespace(cluster_resources=lambda: resources)
-    monkeypatch.setattr(cluster, "connect", lambda where: ray)
-    cluster.check_device("ray", "auto", 0)
+    monkeypatch.setattr(ray_executor, "connect", lambda where: ray)
+    ray_executor.check_device("ray", "auto", 0)
     resources["GPU"] = 2
     for device, gpus in (("cpu", 0), ("auto", 0.5), ("cuda", 1)):
-        cluster.check_device("ray", device, gpus)
-    assert_refused(lambda: cluster.check_device("ray", "auto", 0), "first GPU", "--gpus")
-    assert_refused(lambda: cluster.check_device("ray", "cuda", 0), "first GPU", "--gpus")
-    assert_refused(lambda: cluster.check_device("ray", "cuda:1", 1), "Ray chooses")
+        ray_executor.check_device("ray", device, gpus)
+    assert_refused(lambda: ray_executor.check_device("ray", "auto", 0), "first GPU", "--gpus")
+    assert_refused(lambda: ray_executor.check_device("ray", "cuda", 0), "first GPU", "--gpus")
+    assert_refused(lambda: ray_executor.check_device("ray", "cuda:1", 1), "Ray chooses")
 
 
 @pytest.mark.parametrize(

@@ -13,14 +13,14 @@ import yaml
 from typer.testing import CliRunner
 
 import flame
-from flame.analysis.finished import own
+from flame.analysis.finished_runs import own
 from flame.cli import app
 from flame.config.experiments import load
 from flame.config.layers import Patch
-from flame.launch.folder.clean import trace
-from flame.portal.choices import choices_of
+from flame.launch.folder.leftover_processes import trace
+from flame.portal.run_ranking import choices_of
 from flame.store.rundir import RunDir
-from flame.testbed.report import conditions_of
+from flame.testbed.forecast_report import conditions_of
 from tests.refusals import assert_refused
 from tests.waiting import COMMAND_S, wait_until
 

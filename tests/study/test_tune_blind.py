@@ -4,7 +4,7 @@ import pytest
 from torch import nn
 
 import flame
-from flame.config.files.tune import parse_tune
+from flame.config.files.tuning_grids import parse_tune
 from flame.tasks.held_out import tenth_of_all
 from tests.refusals import assert_refused
 from tests.tasks.pytorch.tasks import X, Y, condition, learner, task

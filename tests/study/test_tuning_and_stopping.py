@@ -8,7 +8,7 @@ from typer.testing import CliRunner
 
 import flame
 from flame.cli import app
-from flame.store.origin import origin_of
+from flame.store.provenance import origin_of
 from flame.store.rundir import RunDir
 from tests.refusals import assert_refused
 from tests.results.forecasting import Declared

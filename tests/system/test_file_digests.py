@@ -6,8 +6,8 @@ from unittest.mock import Mock
 import pytest
 
 from flame.system import file_digests
+from flame.system.call_cache import one_call
 from flame.system.file_digests import inherit_digests, known_digests, sha256_of
-from flame.system.one_call import one_call
 
 
 @pytest.fixture

@@ -3,11 +3,11 @@
 import numpy as np
 import pytest
 
-from flame.data.corpus import Corpus
-from flame.data.fednlp import write_corpus
-from flame.data.prepared import read_prepared
-from flame.system.source import FILLED_BY, cache_mark, running_source
-from flame.tasks.text.prefix import PrefixCache
+from flame.data.corpora.corpus import Corpus
+from flame.data.corpora.fednlp import write_corpus
+from flame.data.corpora.storage import read_prepared
+from flame.system.flame_source import FILLED_BY, cache_mark, running_source
+from flame.tasks.text.prefix_cache import PrefixCache
 from tests.store.other_code import POLICY, edited_flame, source_on_disk
 
 NETWORK = "flame/tasks/text/network.py"
@@ -25,7 +25,7 @@ def test_the_code_of_each_cache_exists():
         (POLICY, b"A = 1", set()),
         (NETWORK, b"# a comment", set()),
         (NETWORK, b"A = 1", {"token ids", "frozen layers"}),
-        ("flame/tasks/kernels/integers.py", b"a = 1", {"frozen layers", "trial of int16"}),
+        ("flame/tasks/kernels/int16_product.py", b"a = 1", {"frozen layers", "trial of int16"}),
     ],
 )
 def test_an_edit_refills_only_the_caches_of_its_file(file, addition, refilled):
@@ -47,7 +47,7 @@ def test_activations_and_token_ids_do_not_outlive_their_bug(tmp_path):
     assert cached(2) == (2, 2)
     with edited_flame(POLICY):
         assert cached(3) == (2, 2)
-    with edited_flame("flame/data/fednlp.py"):
+    with edited_flame("flame/data/corpora/fednlp.py"):
         read_prepared(file)
     assert len([*tmp_path.glob("cache/*.parquet")]) == 2
 

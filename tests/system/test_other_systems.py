@@ -10,7 +10,7 @@ import pytest
 
 from flame.folders import in_order, make_dated_folder
 from flame.runtime.compute import host
-from flame.system import allocation, durable, machine
+from flame.system import cores_and_memory, durable_files, machine
 from flame.system.locks import try_lock
 from flame.system.quoting import shell_word
 from tests.refusals import assert_refused
@@ -65,9 +65,9 @@ def test_a_file_that_is_open_elsewhere_gets_its_content(old, refusals, tmp_path,
         replace(*paths)
 
     monkeypatch.setattr(os, "replace", refusing)
-    monkeypatch.setattr(durable, "BUSY_S", EVENT_S)
+    monkeypatch.setattr(durable_files, "BUSY_S", EVENT_S)
     (tmp_path / "file").write_text(old)
-    durable.write_durably(tmp_path / "file", b"new")
+    durable_files.write_durably(tmp_path / "file", b"new")
     assert [file.read_text() for file in tmp_path.iterdir()] == ["new"]
 
 
@@ -106,7 +106,10 @@ def test_a_locked_file_can_be_read_and_a_kill_frees_it(tmp_path):
 def test_a_job_keeps_to_the_variables_of_slurm(variables, cores, megabytes, monkeypatch):
     environment = dict(f"SLURM_{each}".split("=") for each in variables.split())
     monkeypatch.setattr(os, "environ", environment)
-    monkeypatch.setattr(allocation, "_groups", lambda controller: [])
-    monkeypatch.setattr(allocation, "cores", lambda: [*range(64)])
-    assert (allocation.usable_cores(), allocation._granted_memory()) == (cores, megabytes << 20)
-    assert not megabytes or allocation.available_memory() < megabytes << 20
+    monkeypatch.setattr(cores_and_memory, "_groups", lambda controller: [])
+    monkeypatch.setattr(cores_and_memory, "cores", lambda: [*range(64)])
+    assert (cores_and_memory.usable_cores(), cores_and_memory._granted_memory()) == (
+        cores,
+        megabytes << 20,
+    )
+    assert not megabytes or cores_and_memory.available_memory() < megabytes << 20

@@ -8,7 +8,7 @@ import numpy as np
 import pytest
 
 from flame.config import Condition
-from flame.data.fednlp import Corpus, write_corpus
+from flame.data.corpora.fednlp import Corpus, write_corpus
 from flame.runtime.compute.learner import Learner
 from flame.runtime.compute.learner_setup import open_learner
 from flame.tasks.text.data import ensure_partition

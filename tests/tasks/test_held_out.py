@@ -8,11 +8,11 @@ import polars as pl
 import pytest
 
 import flame
-from flame.analysis.held_out import over_clients
+from flame.analysis.held_out_scores import over_clients
 from flame.config import Condition
-from flame.core.compute import Evaluate, Work, Worked
+from flame.core.computations import Evaluate, Work, Worked
 from flame.errors import ConfigError
-from flame.launch.results.exporting import open_trained
+from flame.launch.results.export_command import open_trained
 from flame.runtime.compute.learner_setup import open_learner
 from flame.tasks.task import NONE, TaskWarning
 from flame.vectors import vector

@@ -10,14 +10,14 @@ from matplotlib.figure import Figure
 from torch.nn.functional import cross_entropy
 
 import flame
-from flame.core.compute import Evaluate
-from flame.launch import last_model, lifecycle
-from flame.migrations.reasons import comparable_reason
+from flame.core.computations import Evaluate
+from flame.launch import final_evaluation, lifecycle
+from flame.migrations.end_reasons import comparable_reason
 from flame.runtime.compute.learner_setup import open_learner
 from flame.store.rundir import RunDir
-from flame.tasks.pytorch.evaluation.in_batches import _are_nan
+from flame.tasks.pytorch.evaluation.batch_loop import _are_nan
 from flame.vectors import tensor, vector
-from parity.invariants.check import check_run
+from parity.invariants.laws import check_run
 from tests.launch.interrupted import books
 from tests.methods.algorithm.small import Small, X, Y, assert_lawful, condition
 
@@ -112,13 +112,13 @@ def test_a_kept_run_whose_last_model_proves_diverged_is_made_again(tmp_path, mon
         as_in_0_13.setattr(lifecycle, "score_last_model", lambda *_: None)
         old = flame.run(asked, runs=tmp_path)
     assert old.verdict == "COMPLETED"
-    monkeypatch.setattr(last_model, "write_final", write_unless_in(old.path))
+    monkeypatch.setattr(final_evaluation, "write_final", write_unless_in(old.path))
     new, kept = (flame.run(asked, runs=tmp_path, resume=True) for _ in range(2))
     assert (new.verdict, kept.path) == ("DIVERGED", new.path)
     assert "Negative: 1 of 1 DIVERGED" in flame.open_runs(tmp_path).table().notes
 
 
-def write_unless_in(read_only, write=last_model.write_final):
+def write_unless_in(read_only, write=final_evaluation.write_final):
     def write_final(path, *more):
         if path == read_only:
             raise PermissionError

@@ -11,7 +11,7 @@ from torch import nn
 
 import flame
 from flame.config import Condition
-from flame.core.compute import Work, Worked
+from flame.core.computations import Work, Worked
 from flame.runtime.compute.learner import Learner
 from flame.runtime.compute.learner_setup import open_learner
 from flame.vectors import array, vector

@@ -8,7 +8,7 @@ from torch.nn.functional import cross_entropy
 
 import flame
 from flame.examples.recipes.distilled_prefix import Distilled, Prefixed
-from flame.launch.results.exporting import open_trained
+from flame.launch.results.export_command import open_trained
 from flame.tasks.task import Setting
 from tests.refusals import assert_refused
 

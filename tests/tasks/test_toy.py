@@ -8,7 +8,7 @@ import numpy as np
 import pytest
 
 from flame.config import Condition, ConfigError
-from flame.core.compute import Evaluate, Work
+from flame.core.computations import Evaluate, Work
 from flame.runtime.compute.learner_setup import open_learner
 from flame.tasks.toy import SoftmaxRegression
 
@@ -76,7 +76,7 @@ def test_too_few_samples_is_a_clear_error():
 PRINT_BITS = """
 import sys
 from flame.config import Condition
-from flame.core.compute import Evaluate, Work
+from flame.core.computations import Evaluate, Work
 from flame.runtime.compute.learner_setup import open_learner
 for task in ("toy", "surrogate"):
     skewed = {"partition": {"type": "niid_label"}} if task == "toy" else {}

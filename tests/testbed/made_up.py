@@ -4,7 +4,7 @@ import json
 from fractions import Fraction
 
 import flame
-from flame.config.free import freed
+from flame.config.free_runs import freed
 
 MODEL = 0.8
 """Mbit of the model below. At this rate it travels in a second."""

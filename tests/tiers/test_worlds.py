@@ -10,9 +10,9 @@ from bench.faults.swarm.values import WATTS
 from flame.examples.algorithms.handwriting import Digits
 from flame.examples.tiers.hierarchy import Hierarchy
 from flame.examples.tiers.split_learning import SplitLearning
+from flame.launch.progress_ui import Ui
 from flame.launch.resumption.resume_command import resume_run
 from flame.launch.run import resume
-from flame.launch.ui import Ui
 from tests.launch.interrupted import cut_short
 from tests.methods.algorithm.small import assert_lawful, digests
 from tests.tiers.drawn import EXAMPLES, digits, drawn

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from flame.user_code.importing import import_current
-from flame.user_code.values import ValuesWarning
+from flame.user_code.importer import import_current
+from flame.user_code.module_values import ValuesWarning
 from tests.user_code.conftest import edit
 
 

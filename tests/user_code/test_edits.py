@@ -14,11 +14,11 @@ import pytest
 
 import flame as library
 from flame.launch.repeat import judge
-from flame.store.origin import origin_of
+from flame.store.provenance import origin_of
 from flame.store.rundir import RunDir
 from flame.study.run_queue import RunQueue
-from flame.user_code import stored
-from flame.user_code.modules import read_modules
+from flame.user_code import stored_code
+from flame.user_code.module_search import read_modules
 from tests.user_code.conftest import SETTINGS, edit, forget_modules, model_of
 
 EDITS = {
@@ -210,8 +210,8 @@ def colleague(project, monkeypatch):
         Path(file).unlink()
     Path("data.txt").rename("empty/data.txt")
     forget_modules(project)
-    monkeypatch.setattr(stored, "state_folder", lambda: project / "their state")
-    stored._TRUSTED.clear()
+    monkeypatch.setattr(stored_code, "state_folder", lambda: project / "their state")
+    stored_code._TRUSTED.clear()
     return copy
 
 

@@ -5,9 +5,9 @@ from pathlib import Path
 import pytest
 
 import flame as library
-from flame.user_code.annotated_modules import reannotated
-from flame.user_code.modules import Module
-from flame.user_code.output_places import _output_places
+from flame.user_code.annotation_changes import reannotated
+from flame.user_code.module_search import Module
+from flame.user_code.output_variables import _output_places
 from tests.user_code.conftest import SETTINGS, edit, forget_modules, model_of
 
 

@@ -11,8 +11,8 @@ import pytest
 
 import flame as library
 from flame.errors import ConfigError
-from flame.store import winners
-from flame.user_code import stored
+from flame.store import tuning_winners
+from flame.user_code import stored_code
 from tests.user_code.conftest import SETTINGS, edit, forget_modules, model_of
 
 SCALED = """
@@ -45,8 +45,8 @@ def scaled(project, monkeypatch):
 
 
 def lose_home(project, monkeypatch):
-    monkeypatch.setattr(stored, "state_folder", lambda: project / "new home")
-    stored._TRUSTED.clear()
+    monkeypatch.setattr(stored_code, "state_folder", lambda: project / "new home")
+    stored_code._TRUSTED.clear()
 
 
 @pytest.mark.slow
@@ -115,7 +115,7 @@ def test_a_full_disk_loses_no_point_and_a_finished_tuning_needs_no_room(scaled, 
         tune(0.1, 0.01)
     monkeypatch.delenv("FULL")
     finished = tune(0.1, 0.01)
-    monkeypatch.setattr(winners, "write_durably", refuse)
+    monkeypatch.setattr(tuning_winners, "write_durably", refuse)
     assert tune(0.1, 0.01) == finished
     with pytest.raises(ConfigError, match="the tuning can't be stored"):
         tune(0.1, 0.02)

@@ -13,8 +13,8 @@ from safetensors.torch import load_file
 
 import flame as library
 from flame.store.rundir import RunDir
-from flame.user_code.cell_digests import ValueDigest
-from flame.user_code.cells import PickledClasses
+from flame.user_code.script_classes import PickledClasses
+from flame.user_code.value_digests import ValueDigest
 from tests.archives import unpack
 from tests.user_code.conftest import model_of
 from tests.waiting import EVENT_S
@@ -61,7 +61,7 @@ from pathlib import Path
 for name in ("flame", "flame.system", "flame.user_code"):
     sys.modules[name] = types.ModuleType(name)
     sys.modules[name].__path__ = [str(Path(sys.argv[1], *name.split(".")))]
-from flame.user_code.recompiled import MissingDefault, Recompiler
+from flame.user_code.recompiler import MissingDefault, Recompiler
 
 class Unpickler(pickle.Unpickler):
     def find_class(self, module, name):
@@ -122,7 +122,7 @@ def test_the_loader_compiles_the_stored_source(kernel, project, python):
     ],
 )
 def test_a_class_is_known_by_its_syntax_tree(kernel, monkeypatch, old, new, is_same):
-    monkeypatch.delattr("flame.user_code.cell_digests.parts_of_code")  # no bytecode may count
+    monkeypatch.delattr("flame.user_code.value_digests.parts_of_code")  # no bytecode may count
     before = ValueDigest(script(kernel, PLAIN).Own).digest
     assert (ValueDigest(script(kernel, PLAIN.replace(old, new)).Own).digest == before) == is_same
 
@@ -137,7 +137,7 @@ def test_a_script_that_is_edited_meanwhile_keeps_the_text_that_it_runs(kernel, m
 def test_a_wrapper_of_torch_is_compiled_from_todays_torch(kernel, monkeypatch):
     text = "from torch import *\nclass Own:\n @no_grad()\n def f(_): return is_grad_enabled()"
     cells = PickledClasses.of([script(kernel, text).Own])
-    monkeypatch.setattr("flame.user_code.cells.PYTHON", "3.99")
+    monkeypatch.setattr("flame.user_code.script_classes.PYTHON", "3.99")
     assert cells.load()[0][0]().f() is False
 
 

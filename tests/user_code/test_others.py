@@ -11,8 +11,8 @@ import pytest
 import flame as library
 from flame.launch.run import resume
 from flame.store.rundir import RunDir, RunDirError
-from flame.user_code import stored
-from flame.user_code.cell_digests import ValueDigest
+from flame.user_code import stored_code
+from flame.user_code.value_digests import ValueDigest
 from tests.launch.interrupted import cut_short
 from tests.user_code.conftest import SETTINGS, forget_modules, model_of
 
@@ -48,8 +48,8 @@ def by_path(project, flame, monkeypatch):
     sys.path.remove(str(project / "alice"))
     (project / "bob").mkdir()
     monkeypatch.chdir(project / "bob")
-    monkeypatch.setattr(stored, "state_folder", lambda: project / "their state")
-    stored._TRUSTED.clear()
+    monkeypatch.setattr(stored_code, "state_folder", lambda: project / "their state")
+    stored_code._TRUSTED.clear()
     return run
 
 

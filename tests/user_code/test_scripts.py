@@ -17,7 +17,7 @@ from flame.errors import TelemetryError
 from flame.store.rundir import RunDir
 from flame.system.paths import is_library
 from flame.tasks.pytorch.data import samples
-from flame.user_code import arrays, code
+from flame.user_code import code_copy, data_store
 from tests.platforms import needs_links
 from tests.refusals import assert_refused
 from tests.user_code.conftest import SETTINGS, edit, model_of
@@ -75,7 +75,7 @@ def make(answer):
 """
     )
     with pytest.raises(ValueError, match=r"both called `make\.<locals>\.Always`"):
-        code.PickledClasses.of([main.make(1), main.make(2)])
+        code_copy.PickledClasses.of([main.make(1), main.make(2)])
 
 
 def test_an_error_shows_the_line_of_the_script(project):
@@ -273,7 +273,7 @@ def share():
 @pytest.fixture
 def with_data(kernel, monkeypatch):
     monkeypatch.delenv("FLAME_DATA", raising=False)
-    monkeypatch.setattr(arrays, "LARGE", 100_000)
+    monkeypatch.setattr(data_store, "LARGE", 100_000)
     return kernel()(HEAD + LARGE + RATE.format("share()"))
 
 
@@ -315,7 +315,7 @@ def test_a_changed_array_is_refused_and_mended_by_the_script(with_data):
 
 @pytest.mark.slow
 def test_without_a_folder_for_data_the_state_folder_keeps_them(with_data, project, monkeypatch):
-    monkeypatch.setattr(arrays, "state_folder", lambda: project / "state")
+    monkeypatch.setattr(data_store, "state_folder", lambda: project / "state")
     Path("data").touch()
     run = flame.run(with_data.condition(rate=with_data.Share()))
     assert rates(run) == rates(flame.run(RunDir(run.path).runnable)) == {0.25}
@@ -339,7 +339,7 @@ class Points:
     with with_its_code(main.condition(rate=main.Share())):
         edit("parts/rates.py", "0.3", "0.7")
         source = samples.Source(
-            "train", 1, dataset=code.find_running("__main__", "Points")(), workers=1
+            "train", 1, dataset=code_copy.find_running("__main__", "Points")(), workers=1
         )
         (batch,) = source.read_ahead([np.arange(1)])
     assert batch.x.item() == pytest.approx(0.3)

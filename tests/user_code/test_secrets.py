@@ -8,10 +8,10 @@ import pytest
 
 import flame as library
 from flame.errors import ConfigError
-from flame.store.origin import origin_of
+from flame.store.provenance import origin_of
 from flame.store.rundir import RunDir
 from flame.user_code.secrets import Secrets
-from flame.user_code.source_keys import with_keys, without_keys
+from flame.user_code.secrets_in_source import with_keys, without_keys
 from flame.user_code.value_texts import ValueText, ValueTexts
 from tests.user_code.conftest import files_with, forget_modules, model_of
 

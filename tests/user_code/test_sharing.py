@@ -19,14 +19,14 @@ from flame.cli import app
 from flame.config.plug_in_code import with_its_code
 from flame.errors import ConfigError, TelemetryError
 from flame.runtime.compute.executors import fork_server, without_main
-from flame.store.for_others import LEFT_OUT
+from flame.store.redaction import LEFT_OUT
 from flame.store.rundir import RunDir
-from flame.store.winners import Winner, Winners
-from flame.user_code import stored
-from flame.user_code.cells import PickledClasses
+from flame.store.tuning_winners import Winner, Winners
+from flame.user_code import stored_code
 from flame.user_code.data_pickles import data_in
+from flame.user_code.script_classes import PickledClasses
 from flame.user_code.secrets import Secrets, is_named_as_secret
-from flame.user_code.source_keys import without_keys
+from flame.user_code.secrets_in_source import without_keys
 from flame.user_code.value_texts import ValueTexts
 from tests.user_code.conftest import edit, forget_modules
 from tests.waiting import EVENT_S
@@ -338,7 +338,7 @@ def elsewhere(project, monkeypatch):
         for gone in ("data", "state"):
             Path(gone).rename(f"former {gone}")
         monkeypatch.chdir(home)
-        monkeypatch.setattr(stored, "_TRUSTED", set())
+        monkeypatch.setattr(stored_code, "_TRUSTED", set())
         monkeypatch.setattr(sys, "path", sys.path[1:])
         return flame.open_runs(copy)[0]
 
@@ -380,7 +380,7 @@ def test_a_folder_alone_gives_table_exports_and_models(clinic, elsewhere, reads)
 
 
 def test_without_data_frozen_weights_that_are_not_stored_must_be_the_runs(project, monkeypatch):
-    monkeypatch.setattr("flame.tasks.pytorch.weights.SAVED_FROZEN_BYTES", 0)
+    monkeypatch.setattr("flame.tasks.pytorch.flat_weights.SAVED_FROZEN_BYTES", 0)
     frozen = "(nn.Linear(4, width).requires_grad_(False).apply(scale),"
     edit("models.py", "(nn.Linear(4, width),", frozen)
     scale = "def scale(layer):\n    layer.weight.mul_(float(Path('scale').read_text()))\n\n"

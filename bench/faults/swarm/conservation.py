@@ -10,11 +10,11 @@ from typing import NamedTuple
 import polars as pl
 
 import flame
-from flame.analysis.curve import with_plain_names
-from flame.analysis.job_table import wasted
-from flame.analysis.learning_run import LearningRun
+from flame.analysis.costs.job_table import wasted
+from flame.analysis.learning_curve import with_plain_names
+from flame.analysis.run_metrics import LearningRun
 from flame.costs import TRAFFIC
-from flame.portal.history import History
+from flame.portal.run_history import History
 from flame.store.rundir import RunDir
 
 COSTS = ("passes", "work", "energy", "uplink", "downlink", "up_bytes", "down_bytes")

@@ -13,12 +13,12 @@ import orjson
 from flame.config import Condition, World
 from flame.core.rng import derive
 from flame.core.time import SECOND
-from flame.launch.preflight.checks.before_run import check_possible
-from flame.launch.preflight.preparing import prepare
-from flame.launch.preflight.trial.counting import form_counter
-from flame.runtime.assembly import Roles
+from flame.launch.preflight.checks.condition_and_world import check_possible
+from flame.launch.preflight.preparation import prepare
+from flame.launch.preflight.trial.work_counts import form_counter
 from flame.runtime.compute.executors import Inline
-from flame.runtime.compute.latency import NoLatency
+from flame.runtime.latency import NoLatency
+from flame.runtime.run_assembly import Roles
 from flame.runtime.simulation import Simulation
 from flame.runtime.storage.journal import NoJournal
 from flame.store.rundir import RunDir

@@ -16,9 +16,9 @@ from bench.faults.swarm.drawing import Plain
 from bench.faults.swarm.invariants import Fault
 from flame.errors import ConfigError
 from flame.launch import lifecycle
+from flame.launch.progress_ui import Ui
 from flame.launch.run import RunJob
-from flame.launch.ui import Ui
-from parity.reports.diff import main as diff
+from parity.reports.diff_command import main as diff
 
 SCORES = ("score", "loss", "held_out", "unseen", "validation_score", "personal_validation")
 

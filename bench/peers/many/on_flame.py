@@ -11,8 +11,8 @@ from bench.peers.job import Job
 from bench.peers.many.task import condition_of
 from bench.peers.many.work import POPULATIONS
 from bench.peers.on_flame import WORLDS
+from flame.launch.progress_ui import Ui
 from flame.launch.run import RunJob
-from flame.launch.ui import Ui
 
 
 class Turns(Ui):

@@ -1,7 +1,7 @@
 about: The real server keeps its cached payloads after a commit, so clients get old weights.
 world: real
 edits:
-  - file: flame/roles/model.py
+  - file: flame/roles/global_model.py
     old: "at.model_version + 1\n        self._made.clear()"
     new: "at.model_version + 1"
 cause: ["weights|model|payload", "\\bold|stale|earlier|previous|outdated|version 0"]

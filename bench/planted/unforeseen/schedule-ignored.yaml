@@ -2,7 +2,7 @@ about: A real worker ignores the schedule of the learning rate.
 world: real
 in_replay: true
 edits:
-  - file: flame/real/processes/mains.py
+  - file: flame/real/processes/entry_points.py
     old: "        stop = serve(spec, name, life, nodes, learner,"
     new: |2-
               constant = spec.condition.method.model_copy(update={"lr_schedule": None})

@@ -1,7 +1,7 @@
 about: The real server adds updates up in the order of their clients' names, which changes last bits.
 world: real
 edits:
-  - file: flame/roles/model.py
+  - file: flame/roles/global_model.py
     old: "method.merge(pool, self.memory, server)"
     new: "method.merge(sorted(pool, key=lambda each: each.row.node), self.memory, server)"
 cause: ["rounding|last (bit|digit)|order", "\\bsum|\\bmean\\b|merg|aggregat(e|ion)"]

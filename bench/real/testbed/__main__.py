@@ -27,7 +27,7 @@ from flame.cli.screens.forecast import calibrate_testbed, show
 from flame.launch.pair import compare
 from flame.store.rundir import RunDir
 from flame.testbed.forecast import DRAWS, forecast, timing_of
-from flame.testbed.report import ForecastRow, plot
+from flame.testbed.forecast_report import ForecastRow, plot
 
 MISS = 0.08
 """A forecast that is further off should have had a note."""

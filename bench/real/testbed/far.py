@@ -7,7 +7,7 @@ from typing import Any
 import flame
 from bench.real.testbed.network import SIZED_STEPS, Host, Site
 from bench.real.testbed.plan import Runs
-from flame.config.free import freed
+from flame.config.free_runs import freed
 from flame.config.layers import Layer, Patch, stack
 from flame.testbed.calibration import needed_runs
 

@@ -22,11 +22,11 @@ from typing import NamedTuple
 
 import flame
 from bench.real.testbed.hardware import STEP_S
+from flame.launch.progress_ui import Ui
 from flame.launch.run import RunJob
-from flame.launch.ui import Ui
 from flame.real.brokers.broker import find_mosquitto
-from flame.real.processes import joining
-from flame.real.transport.seal import KEY
+from flame.real.processes import remote_worker
+from flame.real.transport.packet_seals import KEY
 from flame.runtime.compute.executors import fork_server, without_main
 
 SERVER, PORT = "10.78.0.2", 1883
@@ -165,8 +165,8 @@ def _work(namespace: int, step_s: float, key: str, run: str, folder: Path) -> No
     with Path(f"/proc/{namespace}/ns/net").open() as file:
         _call("setns", file.fileno(), CLONE_NEWNET)
     os.environ.update({KEY: key, STEP_S: str(step_s)})
-    host = joining.Host(f"{SERVER}:{PORT}", allowed=(ON_DEVICE, SIZED_STEPS), runs=folder)
-    joining.join(host, run, *joining.key_of_one_run(), lambda text: None)
+    host = remote_worker.Host(f"{SERVER}:{PORT}", allowed=(ON_DEVICE, SIZED_STEPS), runs=folder)
+    remote_worker.join(host, run, *remote_worker.key_of_one_run(), lambda text: None)
 
 
 class _Operator(Ui):

@@ -8,7 +8,7 @@ from typing import Any
 
 import flame
 from bench.real.testbed.network import ON_DEVICE, Host, Site, isolate, run_on
-from flame.config.free import freed
+from flame.config.free_runs import freed
 from flame.store.rundir import RunDir
 
 Runs = dict[str, tuple[Site, flame.Condition]]

@@ -21,7 +21,7 @@ from bench.references.conformance.work import (
     loss_of,
 )
 from flame.core.rng import derive
-from flame.methods.forward_gradient.perturb.noise import directions
+from flame.methods.forward_gradient.perturb.random_directions import directions
 
 BIN, PROBES, STEP = 4, 10, 0.01
 Upload = tuple[Weights, float]

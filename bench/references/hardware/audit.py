@@ -17,8 +17,8 @@ import flame
 from bench.references.hardware.varying import CASES
 from flame.config.experiments import load, shipped
 from flame.config.layers import Patch
-from flame.core.compute import Work
-from flame.counting.meter import WorkMeter
+from flame.core.computations import Work
+from flame.counting.operation_meter import WorkMeter
 from flame.errors import ConfigError
 from flame.examples.algorithms.handwriting import Digits
 from flame.runtime.compute.learner import Learner

@@ -9,8 +9,8 @@ The model and the times are those of github.com/rasbt/LLMs-from-scratch, in its 
 import torch
 from torch import nn
 
-from flame.config.fleet.hardware import read_group
-from flame.counting.published import PublishedStep, count_step
+from flame.config.fleet.device_files import read_group
+from flame.counting.published_times import PublishedStep, count_step
 
 WORDS, WIDTH, HEADS, LAYERS, BATCH, TOKENS = 50257, 768, 12, 12, 8, 1024
 TOKENS_A_SECOND = {"float32": 12525, "TF32": 27648}

@@ -17,7 +17,7 @@ from torch.autograd.profiler import profile
 
 import flame
 from bench.references.hardware.adapting import ALGORITHMS, Deep
-from flame.core.compute import Work
+from flame.core.computations import Work
 from flame.runtime.compute.learner import Learner
 from flame.store.files.audit import doubts_on_costs
 from flame.store.rundir import RunDir

@@ -13,12 +13,12 @@ import warnings
 from statistics import median
 
 import flame
-from flame.counting.audit import Auditor
-from flame.counting.count import FormMeter
+from flame.counting.client_work import FormMeter
+from flame.counting.job_audit import Auditor
 from flame.examples.algorithms.handwriting import Digits
-from flame.fleet.workloads import Workloads
-from flame.launch.preflight.trial.counting import TrialCounter
-from flame.roles.timing.spending import Spending
+from flame.fleet.work_durations import Workloads
+from flame.launch.preflight.trial.work_counts import TrialCounter
+from flame.roles.timing.energy_and_flops import Spending
 
 PARTS = {
     "counting and audit": [

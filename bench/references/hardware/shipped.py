@@ -20,10 +20,10 @@ import numpy as np
 import yaml
 from scipy.optimize import least_squares
 
-from flame.config.fleet.hardware import SHIPPED, read_group, write_device
-from flame.counting.published import PublishedStep, count_step, read_published
+from flame.config.fleet.device_files import SHIPPED, read_group, write_device
+from flame.counting.published_times import PublishedStep, count_step, read_published
 from flame.hardware.device import RATES, DeviceModel, OperationPrice, Watts, to_rate
-from flame.hardware.fitting import NOISE, TimedStep, coverage, fit_device, off_when_left_out
+from flame.hardware.price_fit import NOISE, TimedStep, coverage, fit_device, off_when_left_out
 
 GPUS = ("a100", "titan_rtx", "rtx_3090", "jetson_xavier", "jetson_nano")
 PEAK_GFLOP_S = {"a100": 19500.0, "titan_rtx": 16300.0}

@@ -93,9 +93,9 @@ def data_prepare(
     into: Into = None,
 ) -> None:
     """Prepare a data set, a known one or your own, and list its classes."""
-    from flame.cli import origins
-    from flame.data.prepared import prepare
-    from flame.launch.preflight import flags
+    from flame.cli import data_sources
+    from flame.data.corpora.storage import prepare
+    from flame.launch.preflight import run_flags
 
     given = {
         "file": file,
@@ -109,7 +109,7 @@ def data_prepare(
         "shards": shards,
         "partition_h5": partition_h5,
     }
-    chosen, source = origins.parse_source(flags.one_name(name, named, "data set"), given)
+    chosen, source = data_sources.parse_source(run_flags.one_name(name, named, "data set"), given)
     typer.echo(
         prepare(
             chosen,
@@ -117,7 +117,7 @@ def data_prepare(
             lambda line: typer.echo(line, err=True),
             source,
             origin,
-            origins.partitions(given),
+            data_sources.partitions(given),
         )
     )
 

@@ -98,15 +98,15 @@ def figs(
     """Draw the figures of a figs.yaml as PDF and PNG, and offer to make missing runs."""
     from flame.cli.screens.missing_runs import make_missing_runs
     from flame.figures.arms import parse_arms
-    from flame.figures.book import Choice, make
-    from flame.figures.scene import Style
-    from flame.launch.preflight import flags
+    from flame.figures.figure_input import Style
+    from flame.figures.figure_set import Choice, make
+    from flame.launch.preflight import run_flags
 
     style = Style(smooth, cutoff_mode, blind)
     folder = make(
         file,
         out,
-        Choice(runs, parse_arms(run or []), flags.names(only) or (), style, target),
+        Choice(runs, parse_arms(run or []), run_flags.names(only) or (), style, target),
         typer.echo,
         partial(make_missing_runs, yes=yes, rerun_outdated=rerun_outdated),
     )
@@ -145,7 +145,7 @@ def plot(
     seeds: Seeds = None,
 ) -> None:
     """Draw score and loss of finished runs, seeds as mean and band."""
-    from flame.cli.screens.results import RunFilter, show_plot
+    from flame.cli.screens.table_and_plot import RunFilter, show_plot
 
     selection = RunFilter(labelled or [], runs, run_set, where or [], best, seeds).with_experiment()
     show_plot(selection, experiments, x, target, out, published or [], _names(metrics))
@@ -210,7 +210,7 @@ def table(
     ] = None,
 ) -> None:
     """Print mean and standard deviation over seeds, and the costs of reaching a target."""
-    from flame.cli.screens.results import RunFilter, show_table
+    from flame.cli.screens.table_and_plot import RunFilter, show_table
 
     selection = RunFilter(paths or [], runs, run_set, where or [], best, seeds).with_experiment()
     show_table(
@@ -239,7 +239,7 @@ def export_curve(
     ] = Path("curves"),
 ) -> None:
     """Save each run, finished or not, as a small file that tables and figures take in its place."""
-    from flame.launch.results.exporting import export_curves
+    from flame.launch.results.export_command import export_curves
 
     for message in export_curves(runs, out):
         say(message)
@@ -257,7 +257,7 @@ def export_trace(
     ] = None,
 ) -> None:
     """Export a timeline for Perfetto or chrome://tracing, with a row for each client."""
-    from flame.launch.results.exporting import export_trace
+    from flame.launch.results.export_command import export_trace
 
     typer.echo(
         export_trace([run] if twin is None else [run, twin], out), err=bool(out), nl=bool(out)
@@ -284,7 +284,7 @@ def export_model(
     A generative or `peft_lora` model becomes a folder for `from_pretrained`, unless the path ends
     with .safetensors.
     """
-    from flame.launch.results.exporting import export_model
+    from flame.launch.results.export_command import export_model
 
     say(export_model(run, out, client, force=force))
 
@@ -292,7 +292,7 @@ def export_model(
 @export_app.command("parquet")
 def export_parquet(run: RunPath, out: Into) -> None:
     """Export the records as Parquet, one file per kind, and the learning curve."""
-    from flame.launch.results.exporting import export_tables
+    from flame.launch.results.export_command import export_tables
 
     say(export_tables(run, out, "parquet"))
 
@@ -300,7 +300,7 @@ def export_parquet(run: RunPath, out: Into) -> None:
 @export_app.command("csv")
 def export_csv(run: RunPath, out: Into) -> None:
     """Export the records as CSV, one file per kind, and the learning curve. Lists are JSON."""
-    from flame.launch.results.exporting import export_tables
+    from flame.launch.results.export_command import export_tables
 
     say(export_tables(run, out, "csv"))
 
@@ -308,7 +308,7 @@ def export_csv(run: RunPath, out: Into) -> None:
 @export_app.command("tensorboard")
 def export_tensorboard(run: RunPath, out: Into) -> None:
     """Export the learning curve and the closed cycles to TensorBoard (extra `tensorboard`)."""
-    from flame.launch.results.exporting import export_tensorboard
+    from flame.launch.results.export_command import export_tensorboard
 
     say(export_tensorboard(run, out))
 
@@ -355,7 +355,7 @@ def portal(
 
     names = given or []
     if names[:1] == ["save"]:
-        from flame.cli.screens.results import newest_run_set
+        from flame.cli.screens.table_and_plot import newest_run_set
 
         paths = opened.find(names[1:], runs) or opened.shown_in(runs, newest_run_set(runs))
         status = opened.save(paths, out, theme, consoles.err())

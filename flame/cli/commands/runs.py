@@ -35,8 +35,8 @@ def list_runs(
     """List the runs with verdict, score, and the settings in which they differ."""
     if context.invoked_subcommand is not None:
         return
-    from flame.cli.screens.runs import show_runs
-    from flame.launch.folder.prune import known_verdict
+    from flame.cli.screens.run_list import show_runs
+    from flame.launch.folder.prune_command import known_verdict
 
     show_runs(
         runs,
@@ -70,8 +70,8 @@ def prune_runs(
 
     If several conditions are given, all must apply.
     """
-    from flame.cli.screens.runs import prune
-    from flame.launch.folder.prune import parse_rules
+    from flame.cli.screens.run_list import prune
+    from flame.launch.folder.prune_command import parse_rules
 
     return prune(
         runs,
@@ -84,7 +84,7 @@ def prune_runs(
 
 def status(runs: RunsFolder = Path("runs")) -> int:
     """Show running, crashed and unreadable runs, and processes left by earlier runs."""
-    from flame.cli.screens.runs import show_status
+    from flame.cli.screens.run_list import show_status
 
     return show_status(runs, consoles.out())
 
@@ -101,6 +101,6 @@ def stop(
     runs: RunsFolder = Path("runs"),
 ) -> int:
     """Stop a run. It ends as INTERRUPTED, and its telemetry stays readable."""
-    from flame.launch.folder.stop import stop_run
+    from flame.launch.folder.stop_command import stop_run
 
     return WELL if stop_run(run, runs, typer.echo) else BAD

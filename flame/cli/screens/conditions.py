@@ -12,7 +12,7 @@ from flame.cli.consoles import BAD, WELL, table
 from flame.config.checks.differences import differences
 from flame.config.condition import Condition
 from flame.config.experiments import Experiments, load
-from flame.config.files.editor import schema
+from flame.config.files.json_schema import schema
 from flame.config.fingerprint import condition_fp, run_fp
 from flame.errors import ConfigError, reading_runs
 from flame.store.rundir import RunDir

@@ -13,17 +13,17 @@ from rich.text import Text
 
 from flame.cli import consoles
 from flame.config.experiments import load
-from flame.config.fleet.hardware import read_group, shipped_names, write_device
+from flame.config.fleet.device_files import read_group, shipped_names, write_device
 from flame.config.layers import Patch
 from flame.costs import BYTES, FLOPS, JOULES, SECONDS, Scale
 from flame.errors import ConfigError
 from flame.hardware.counts import OPERATION_KINDS, WITH_FLOPS
 from flame.hardware.device import GIGA, DeviceModel
-from flame.launch.preflight.flags import names
-from flame.system.allocation import available_memory, usable_cores
+from flame.launch.preflight.run_flags import names
+from flame.system.cores_and_memory import available_memory, usable_cores
 
 if TYPE_CHECKING:
-    from flame.hardware.fitting import TimedStep
+    from flame.hardware.price_fit import TimedStep
 
 PRICE_TITLES = (
     "device",
@@ -40,7 +40,7 @@ PRICE_TITLES = (
 def show_prices(
     run_set: str, hardware: str | None, only: str | None, sets: list[str], experiments: Path | None
 ) -> None:
-    from flame.launch.pricing import price_work
+    from flame.launch.job_prices import price_work
 
     patches = [*map(Patch.parse, sets)]
     if hardware is not None:
@@ -165,7 +165,7 @@ def measure_this_machine(
 
 def fit_to_published(steps: Path, file: Path, memory_gb: float | None, *, force: bool) -> None:
     _check_writable(file, force=force)
-    from flame.counting.published import read_published
+    from flame.counting.published_times import read_published
 
     sys.path.append(os.getcwd())  # models may be in a module of this folder
     source, timed = read_published(steps)
@@ -183,7 +183,7 @@ def _check_writable(file: Path, *, force: bool) -> None:
 def _fit_and_write(
     steps: Sequence["TimedStep"], file: Path, memory_gb: float | None, sources: dict[str, str]
 ) -> None:
-    from flame.hardware.fitting import factor_off, fit_device, off_when_left_out
+    from flame.hardware.price_fit import factor_off, fit_device, off_when_left_out
 
     device = fit_device(file.stem, steps)
     write_device(device.model_copy(update={"memory_gb": memory_gb, "sources": sources}), file)

@@ -13,38 +13,38 @@ from itertools import chain
 from pathlib import Path
 from typing import Literal
 
-from flame.analysis.finished import own
+from flame.analysis.finished_runs import own
 from flame.cli import consoles
 from flame.cli.consoles import say
-from flame.cli.screens.approving import Made, MakingFlags
+from flame.cli.screens.confirmation import Made, MakingFlags
 from flame.cli.screens.study import make_runs
 from flame.cli.screens.tuning import show_tuning
 from flame.config.experiments import Experiments, Resolved, RunSet
 from flame.config.files.sweeps import Point
-from flame.config.files.tune import SUFFIX
+from flame.config.files.tuning_grids import SUFFIX
 from flame.config.plug_in_code import code_with_values
 from flame.config.world import World
-from flame.data.files import saying_text
-from flame.data.prepared import prepare, present
-from flame.data.sources import IN_WHEEL
+from flame.data.corpora.sources import IN_WHEEL
+from flame.data.corpora.storage import prepare, present
+from flame.data.text_files import saying_text
 from flame.errors import ConfigError
 from flame.figures.arms import ArmSet, Given
-from flame.figures.spec import Arm, Figs
+from flame.figures.figs_file import Arm, Figs
 from flame.folders import data_folder
-from flame.launch.preflight.plan import RunPlan
-from flame.launch.resumption.decision import (
+from flame.launch.preflight.run_plan import RunPlan
+from flame.launch.resumption.reuse_decision import (
     UNCHECKED,
     Decision,
     judge,
     opening_task,
     with_uncompared,
 )
-from flame.launch.resumption.request import RunRequest
-from flame.store.files.sweep_mark import is_of_sweep
+from flame.launch.resumption.run_request import RunRequest
+from flame.store.files.run_marks import is_of_sweep
 from flame.store.identity import compare
-from flame.store.origin import origin_of, origin_of_code
+from flame.store.provenance import origin_of, origin_of_code
 from flame.study.planned_runs import PlannedRun
-from flame.system.one_call import one_call
+from flame.system.call_cache import one_call
 from flame.tasks import Text
 
 Tuned = Mapping[str, Mapping[str, Point]]

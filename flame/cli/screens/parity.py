@@ -7,13 +7,13 @@ from pathlib import Path
 
 from flame.cli.consoles import REFUSED, WELL, confirm, say
 from flame.errors import ConfigError, TelemetryError
-from flame.launch.folder.listing import verdict_of, was_killed
+from flame.launch.folder.run_list import verdict_of, was_killed
 from flame.store.rundir import RunDir, RunPair, is_run, pair_up, survey
 from parity.engine import Report, pair_of
-from parity.invariants.check import check_run, used_names
-from parity.reports import document, junit
-from parity.reports.card import card_of
+from parity.invariants.laws import check_run, used_names
+from parity.reports import json_report, junit
 from parity.reports.layout import console
+from parity.reports.portal_card import card_of
 from parity.reports.terminal import show, show_invariants
 
 SHOWN = 10
@@ -97,7 +97,7 @@ def _list(given: Sequence[Path]) -> str:
 def report(reports: Sequence[Report], refused: Sequence[str], output: Output) -> int:
     """Print and write the reports. Returns the exit code. refused: why other pairs have none."""
     if output.json:
-        sys.stdout.write(document.text(reports).decode())
+        sys.stdout.write(json_report.text(reports).decode())
     else:
         show(console(), reports, every_rung=output.verbose, rungs=output.rungs)
     try:
@@ -109,7 +109,7 @@ def report(reports: Sequence[Report], refused: Sequence[str], output: Output) ->
         what = f"`{error.filename}` can't be written: {error.strerror}"
         raise ConfigError(what, "use another path") from None
     for each in reports if output.trace else ():
-        from flame.launch.trace import trace
+        from flame.launch.call_trace import trace
 
         say(f"\nTracing `{each.pair.real.dir.label}`:")
         (sys.stderr if output.json else sys.stdout).write(trace(each))
@@ -119,12 +119,12 @@ def report(reports: Sequence[Report], refused: Sequence[str], output: Output) ->
 
 
 def _write_page(target: Path, reports: Sequence[Report], refused: Sequence[str]) -> None:
-    from flame.portal.archive import save
+    from flame.portal.html_export import save
 
     page = target if target.suffix.lower() in (".html", ".htm") else target / "index.html"
     runs = [run.dir for each in reports for run in each.pair.runs]
     save(page, runs, card_of(reports, refused), verdict_of)
-    page.with_name("parity.json").write_bytes(document.text(reports))
+    page.with_name("parity.json").write_bytes(json_report.text(reports))
     say(f"wrote {page}")
 
 

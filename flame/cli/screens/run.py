@@ -10,16 +10,16 @@ from rich.text import Text
 
 from flame.cli import consoles
 from flame.cli.consoles import REFUSED
-from flame.cli.original import baseline_named
-from flame.cli.screens import follow
+from flame.cli.fluxtune_flags import baseline_named
+from flame.cli.screens import after_run_hooks
 from flame.config.experiments import load, parse_seeds, shipped
 from flame.config.files.sweeps import Point
 from flame.config.layers import NOTHING, Patch
 from flame.config.world import World
 from flame.errors import ConfigError
-from flame.launch.preflight import flags
-from flame.launch.preflight.pacing import paced
-from flame.launch.preflight.plan import RunPlan
+from flame.launch.preflight import run_flags
+from flame.launch.preflight.no_wait_runs import paced
+from flame.launch.preflight.run_plan import RunPlan
 
 
 def from_flags(given: Mapping[str, Any], typed: Collection[str], going_on: str = "") -> int:
@@ -34,23 +34,25 @@ def from_flags(given: Mapping[str, Any], typed: Collection[str], going_on: str =
     if not (given["run_set"] or given["named"]):
         return list_run_sets(given["experiments"], verbose=given["verbose"])
     fields, carrying = (
-        {name: given[name] for name in names} for names in (flags.FIELDS, flags.CARRYING)
+        {name: given[name] for name in names} for names in (run_flags.FIELDS, run_flags.CARRYING)
     )
     mode = "real" if given["free"] and "mode" not in typed else given["mode"]
-    hooks = follow.parse_hooks(given["after"], mode) - (set() if given["parity"] else {"parity"})
+    hooks = after_run_hooks.parse_hooks(given["after"], mode) - (
+        set() if given["parity"] else {"parity"}
+    )
     planned = partial(
         plan,
-        flags.one_name(given["run_set"], given["named"]),
+        run_flags.one_name(given["run_set"], given["named"]),
         given["experiments"],
-        flags.names(given["only"]),
+        run_flags.names(given["only"]),
         given["seeds"],
-        worlds=flags.worlds(mode, carrying, typed),
+        worlds=run_flags.worlds(mode, carrying, typed),
         runs=given["runs"],
     )
-    patches = flags.patches(fields, given["sets"] or [])
+    patches = run_flags.patches(fields, given["sets"] or [])
     made = paced(planned, patches, given, typed)
 
-    from flame.cli.screens.approving import MakingFlags
+    from flame.cli.screens.confirmation import MakingFlags
     from flame.cli.screens.study import make_runs
 
     asked = MakingFlags(
@@ -86,7 +88,7 @@ def _required(names: Sequence[str] | None, *, is_compared: bool) -> Sequence[str
             "`--require` has no effect, since no pair is compared",
             "use `--mode both`, and leave its comparison on",
         )
-    from parity.exercised import parse_required
+    from parity.mechanism_coverage import parse_required
 
     return parse_required(names)
 

@@ -20,7 +20,7 @@ from typing import Any
 from flame.config.condition import Condition
 from flame.config.fingerprint import run_fp
 from flame.config.layers import Patch
-from flame.core.limits import MAX_POINTS, MAX_RUNS
+from flame.core.input_limits import MAX_POINTS, MAX_RUNS
 from flame.errors import ConfigError, check_mapping, shown
 
 KEYS = ("about", "grid", "list", "only", "run_set", "seeds")

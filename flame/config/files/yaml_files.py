@@ -18,8 +18,8 @@ from typing import Any, Literal, get_args, get_origin
 import yaml
 from pydantic import BaseModel, JsonValue
 
-from flame.core.limits import MAX_DEPTH, MAX_DEVICE_VALUES, MAX_VALUES
-from flame.data.files import FENCED, WRITTEN_BYTES, decode_text, read_bytes
+from flame.core.input_limits import MAX_DEPTH, MAX_DEVICE_VALUES, MAX_VALUES
+from flame.data.text_files import FENCED, WRITTEN_BYTES, decode_text, read_bytes
 from flame.errors import ConfigError, check_mapping
 
 TAG = "tag:yaml.org,2002:"

@@ -2,8 +2,8 @@
 
 In a condition the plan delays updates, by the same amounts in both worlds: like every modelled
 delay, it is part of the due of a job. A real run also suffers the faults of a plan
-(`flame.real.transport.faulty`, `flame.launch.preflight.faults`), which changes no decision.
-The selector doesn't know of the outages. If many messages are lost in a real run, lower
+(`flame.real.transport.fault_injection`, `flame.launch.preflight.fault_plans`), which changes no
+decision. The selector doesn't know of the outages. If many messages are lost in a real run, lower
 `limits.resend_s` and `limits.heartbeat_s`.
 """
 
@@ -14,7 +14,7 @@ from typing import Annotated, Literal, NamedTuple
 
 from pydantic import Field, NonNegativeInt, PositiveInt
 
-from flame.config.fleet.draws import uniform
+from flame.config.fleet.random_durations import uniform
 from flame.core.messages import SERVER
 from flame.core.time import seconds
 from flame.errors import Misfit

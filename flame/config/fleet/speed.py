@@ -4,7 +4,7 @@ from typing import Annotated
 
 from pydantic import Field
 
-from flame.config.fleet.draws import lognormal, uniform
+from flame.config.fleet.random_durations import lognormal, uniform
 from flame.policies.policy import Frozen
 
 

@@ -6,9 +6,9 @@ from typing import Literal
 
 from pydantic import PositiveInt
 
-from flame.data.delimited import some_of
-from flame.data.files import plain_name
-from flame.data.points import Points
+from flame.data.csv_rows import some_of
+from flame.data.point_files import Points
+from flame.data.text_files import plain_name
 from flame.errors import ConfigError
 from flame.policies.policy import Frozen
 

@@ -6,8 +6,8 @@ from typing import Any
 
 from flame.data.cifar import load_cifar10
 from flame.data.digits import load_digits
-from flame.data.files import plain_name
 from flame.data.idx import load_fashion_mnist
+from flame.data.text_files import plain_name
 
 
 @dataclass(frozen=True)

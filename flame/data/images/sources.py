@@ -9,12 +9,11 @@ from typing import Any
 
 import polars as pl
 
-from flame.data.downloads import NAME
-from flame.data.files import Say, saying_text, silent
-from flame.data.hub import load_splits
-from flame.data.images import file_table
+from flame.data.hub_downloads import NAME
+from flame.data.hub_tables import load_splits
+from flame.data.images import folder_reader
 from flame.data.images.benchmarks import BENCHMARKS, benchmark_of
-from flame.data.images.columns import (
+from flame.data.images.column_choice import (
     LABELS,
     choose,
     first_values,
@@ -22,10 +21,11 @@ from flame.data.images.columns import (
     spelled_as,
     splits_in,
 )
-from flame.data.images.file_table import FILE, METADATA, SPLIT
+from flame.data.images.folder_reader import FILE, METADATA, SPLIT
 from flame.data.owners import BY_FILE, file_owners
-from flame.data.passed_over import point_out_splits
-from flame.data.splits import split_named
+from flame.data.skipped_files import point_out_splits
+from flame.data.split_files import split_named
+from flame.data.text_files import Say, saying_text, silent
 from flame.errors import ConfigError, nearest
 
 OF_DATASETS = (".parquet", ".arrow")
@@ -118,7 +118,7 @@ def _refuse_columns(data: str, image: str | None, label: str | None) -> None:
 def _of_folder(
     folder: Path, image: str | None, label: str | None, split: str | None
 ) -> ImageSource:
-    names, card = file_table.names_in(folder), folder / "README.md"
+    names, card = folder_reader.names_in(folder), folder / "README.md"
     has_metadata = any(Path(each).name in METADATA for each in names)
     has_card = has_metadata and card.is_file() and CARD.search(card.read_bytes())
     if has_card or any(each.endswith(OF_DATASETS) for each in names):
@@ -126,13 +126,13 @@ def _of_folder(
     found = ImageSource(f"`{folder}`", {})
     say = saying_text(found.doubts.append)
     if has_metadata:
-        table = file_table.of_metadata(folder, names, image, say)
+        table = folder_reader.of_metadata(folder, names, image, say)
     else:
         _refuse_columns(str(folder), image, None)
-        table = file_table.of_class_folders(folder, say)
-    levels = file_table.levels_of(table[FILE]).drop(table.columns, strict=False)
+        table = folder_reader.of_class_folders(folder, say)
+    levels = folder_reader.levels_of(table[FILE]).drop(table.columns, strict=False)
     table = table.hstack(levels)
-    is_above = has_metadata and file_table.lies_above_splits(names)
+    is_above = has_metadata and folder_reader.lies_above_splits(names)
     columns = table.drop(FILE, SPLIT).columns
     likely = [each for each in columns if each.lower() in LABELS]
     if label in (None, "label") and (is_above or not has_metadata):

@@ -10,14 +10,14 @@ from typing import ClassVar, Literal
 from matplotlib.axes import Axes
 
 from flame.analysis.measures import MEASURES
-from flame.analysis.seeds import Distribution, OverSeeds, pooled
+from flame.analysis.statistics import Distribution, OverSeeds, pooled
 from flame.costs import JOULES, SECONDS
 from flame.errors import ConfigError
+from flame.figures.axis_units import Quantity, number
 from flame.figures.canvas import BACKING, annotate, draw_line
 from flame.figures.families.family import Family
+from flame.figures.figure_input import Picture, Scene, StyledArm, describe_seeds
 from flame.figures.legends import entries_of
-from flame.figures.scene import Picture, Scene, StyledArm, describe_seeds
-from flame.figures.units import Quantity, number
 
 LENGTH = Quantity("length_s", "length of an engagement, simulated time", SECONDS)
 ENERGY = Quantity("joules", "energy that a client has spent", JOULES)

@@ -12,11 +12,11 @@ import polars as pl
 from flame.analysis.sessions import sessions
 from flame.costs import SECONDS
 from flame.errors import ConfigError
+from flame.figures.axis_units import Quantity
 from flame.figures.canvas import draw_line
 from flame.figures.families.family import Family
+from flame.figures.figure_input import Picture, Scene, describe_seeds
 from flame.figures.legends import entries_of
-from flame.figures.scene import Picture, Scene, describe_seeds
-from flame.figures.units import Quantity
 
 LENGTH = Quantity("length_s", "length of a session, simulated time", SECONDS)
 WIDE = 100

@@ -2,7 +2,7 @@
 
 Workers are assigned in turn. The server gets the device or core with the fewest workers and,
 among several, the most free memory. This module only decides;
-`flame.launch.preflight.estimates.measure` looks at the machine.
+`flame.launch.preflight.estimates.measurements` looks at the machine.
 """
 
 from collections import Counter

@@ -9,12 +9,12 @@ from logging import ERROR
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar
 
-from flame.analysis.learning_run import LearningRun
+from flame.analysis.run_metrics import LearningRun
 from flame.config.condition import Condition
-from flame.config.stops import STOPPED_EARLY
+from flame.config.stop_rules import STOPPED_EARLY
 from flame.errors import TelemetryError
-from flame.launch.results.progress import Applies, ProgressState, Stateful, columns, span
-from flame.launch.ui import Ui
+from flame.launch.progress_ui import Ui
+from flame.launch.results.progress_text import Applies, ProgressState, Stateful, columns, span
 from flame.store.files.final_scores import last_evaluation
 from flame.store.rundir import GOOD, RunDir
 from flame.system.warning import Notice, tell

@@ -10,9 +10,9 @@ from flame.config.baselines import baseline_fields, over_baseline
 from flame.config.checks.differences import as_counted
 from flame.config.condition import Condition
 from flame.errors import ConfigError, TelemetryError
-from flame.launch.resumption.request import RunRequest
-from flame.policies.usual_names import shown_path
-from flame.store.origin import baseline_digest, flame_edits, origin_of
+from flame.launch.resumption.run_request import RunRequest
+from flame.policies.setting_aliases import shown_path
+from flame.store.provenance import baseline_digest, flame_edits, origin_of
 from flame.store.rundir import RunDir
 
 Path = tuple[str, ...]

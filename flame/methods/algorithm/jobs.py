@@ -6,7 +6,7 @@ from typing import Protocol
 
 from flame.core.tensor import Tensor
 from flame.hardware.forms import MessageForm
-from flame.system.members import ListsMembers
+from flame.system.attribute_hints import ListsMembers
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,7 +97,7 @@ class Job:
 
 
 class ClientModels(Protocol):
-    """The modelled clients of a condition (`flame.fleet.message_prices`)."""
+    """The modelled clients of a condition (`flame.fleet.message_costs`)."""
 
     def profile(self, client: int, stamp: int) -> ClientProfile: ...
 

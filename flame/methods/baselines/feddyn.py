@@ -19,7 +19,7 @@ from flame.core.progress import Progress
 from flame.methods.cost import DeviceLoop
 from flame.methods.local_sgd import LocalSgd
 from flame.methods.method import Answer, Bag, Given, Server, Spec, Upload
-from flame.methods.steps.step_loop import per_tensor
+from flame.methods.steps.loop_interface import per_tensor
 from flame.tasks.task import OpenTask
 from flame.vectors import Layout, Vector, ordered_sum
 

@@ -7,7 +7,7 @@ from pydantic import NonNegativeFloat
 from flame.methods.cost import DeviceLoop
 from flame.methods.local_sgd import LocalSgd
 from flame.methods.method import Given
-from flame.methods.steps.step_loop import per_tensor
+from flame.methods.steps.loop_interface import per_tensor
 from flame.vectors import Layout, Vector
 
 

@@ -5,7 +5,7 @@ from typing import Any, ClassVar, Literal
 
 from flame.methods.cost import Cost
 from flame.methods.method import Answer, Given, Method, Upload
-from flame.methods.steps.single_samples import check_single_samples
+from flame.methods.steps.single_sample_check import check_single_samples
 from flame.policies.server_opt import Sgd
 from flame.tasks.task import OpenTask
 

@@ -23,7 +23,11 @@ from pydantic import NonNegativeInt, PositiveFloat, PositiveInt
 
 from flame.core.rng import derive
 from flame.methods.cost import Cost
-from flame.methods.forward_gradient.perturb.noise import direction, directions, inner_products
+from flame.methods.forward_gradient.perturb.random_directions import (
+    direction,
+    directions,
+    inner_products,
+)
 from flame.policies.plugins import slot
 from flame.policies.policy import Policy
 from flame.tasks.generators import seeded

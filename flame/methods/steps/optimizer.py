@@ -77,7 +77,7 @@ class Optimizer(Frozen):
             if isinstance(value, str) and value.strip().lower() in FALSE:
                 what = f"`optimizer.{name}` is the text `{value}`, which torch would take for true"
                 raise ConfigError(what, "give true or false, without quotes")
-        from flame.methods.steps.torch_steps import TorchSteps
+        from flame.methods.steps.torch_optimizers import TorchSteps
 
         return TorchSteps(self.type, self.options, lr, layout, state or {})
 

@@ -8,7 +8,7 @@ from pydantic import PositiveInt
 
 from flame.policies.partition.rule import Positions, deal_piles, piles_by_label
 from flame.policies.policy import Policy
-from flame.tensors.draws import derive_by_number, shuffle_each
+from flame.tensors.client_draws import derive_by_number, shuffle_each
 
 
 class Labels(Policy):

@@ -26,7 +26,7 @@ from math import exp, log10
 from typing import ClassVar, Literal, NamedTuple
 
 from flame.policies.policy import Policy
-from flame.policies.select.draw import best, winners_of_ties
+from flame.policies.select.sampling import best, winners_of_ties
 from flame.policies.select.view import SelectView, TrainerHistory
 from flame.telemetry.records import Score
 

@@ -8,8 +8,8 @@ utility, not a usable method.
 from typing import Literal
 
 from flame.policies.policy import Policy
-from flame.policies.select.asks import Asks, Question
-from flame.policies.select.draw import best
+from flame.policies.select.loss_queries import Asks, Question
+from flame.policies.select.sampling import best
 from flame.policies.select.view import SelectView
 from flame.telemetry.records import Score
 

@@ -22,8 +22,8 @@ from typing import Literal
 from pydantic import PositiveInt
 
 from flame.policies.policy import Policy
-from flame.policies.select.asks import Asks, Question
-from flame.policies.select.draw import best, draw_by_samples
+from flame.policies.select.loss_queries import Asks, Question
+from flame.policies.select.sampling import best, draw_by_samples
 from flame.policies.select.view import SelectView
 from flame.telemetry.records import Score
 

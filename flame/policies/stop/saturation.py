@@ -16,7 +16,7 @@ import numpy as np
 from numpy.typing import NDArray
 from pydantic import NonNegativeFloat, NonNegativeInt, PositiveInt, model_validator
 
-from flame.core.direction import sign_of
+from flame.core.metric_direction import sign_of
 from flame.errors import Misfit
 from flame.policies.policy import Policy
 from flame.policies.stop.view import StopView

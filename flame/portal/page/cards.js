@@ -25,7 +25,7 @@ function finalTiles({ runs }) {
 const byColumns = (runs) =>
   runs.toSorted((a, b) => Object.keys(b.listed.columns || {}).length - Object.keys(a.listed.columns || {}).length);
 
-/** The score that leads a table of these entries of the list, as `flame.analysis.learning_run.main_metric` has it. */
+/** The score that leads a table of these entries of the list, as `flame.analysis.run_metrics.main_metric` has it. */
 function mainMetric(entries) {
   const name = entries.find((entry) => (entry.main_metric ?? "score") !== "score")?.main_metric;
   return name && entries.every((entry) => name in entry || entry.time == null && entry.score == null) ? name : "score";

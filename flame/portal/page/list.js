@@ -14,7 +14,7 @@ function groupBy(items, keyOf) {
   return [...groups.values()];
 }
 
-/** The settings that tell runs apart, by the rule of `flame.analysis.settings.differing`. */
+/** The settings that tell runs apart, by the rule of `flame.analysis.run_settings.differing`. */
 function differingSettings(metas) {
   const known = metas.filter((meta) => meta.condition), found = new Set();
   const names = [...new Set(known.flatMap((meta) => Object.keys(meta.condition)))]
@@ -38,7 +38,7 @@ const shownName = (name, metas) =>
 const describeSettings = (meta, names) => names.filter((name) => name in (meta.condition || {}))
   .map((name) => `${shownName(name, [meta])}=${settingText(meta.condition[name])}`).join(" ");
 
-/** An entry for each condition: the mean over its reported runs (`flame.portal.choices`). */
+/** An entry for each condition: the mean over its reported runs (`flame.portal.run_ranking`). */
 function armsOf(index) {
   const groups = groupBy(index, (run) => [run.run_set, run.group]);
   return groups.filter((all) => all.some((run) => run.is_reported)).map((all) => {
@@ -69,7 +69,7 @@ function mainScoreText(arm, arms) {
   return [arms.find((each) => each.columns?.[name])?.columns[name], scoreText(arm, name)].filter(Boolean).join(" ");
 }
 
-/** The best condition among rivals, as `flame.analysis.tuning` has ranked them. */
+/** The best condition among rivals, as `flame.analysis.tuning.best_settings` has ranked them. */
 function bestLines(arms) {
   const rivals = groupBy(arms.filter((arm) => !arm.is_tuning && !arm.winner && !arm.has_earlier_code), (arm) => [arm.run_set, arm.baseline, arm.rivalry])
     .filter((group) => group.length > 1);
@@ -83,7 +83,7 @@ function bestLines(arms) {
   });
 }
 
-/** The winners of each experiment that has tuned itself (`flame.portal.choices`), with a link to their runs. */
+/** The winners of each experiment that has tuned itself (`flame.portal.run_ranking`), with a link to their runs. */
 function winnerLines(arms) {
   return groupBy(arms.filter((arm) => arm.winner), (arm) => [arm.run_set, arm.world]).map((won) => h("div", { class: "winners" },
     h("p", { class: "best" }, h("a", { href: address({ runs: won.flatMap((arm) => arm.runs).join() }) }, `The winners of ${won[0].run_set}`),

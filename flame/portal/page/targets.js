@@ -1,4 +1,4 @@
-// The costs until a score was first reached, as `flame table --target` has them (`flame.portal.targets`).
+// The costs until a score was first reached, as `flame table --target` has them (`flame.portal.target_costs`).
 
 /** -1 if a lower score is better. */
 const signOf = (runs) => (runs.some((run) => run.targets?.sign < 0) ? -1 : 1);
@@ -27,7 +27,7 @@ function middleOf(values) {
 const missing = (runs, column, target) => runs.filter((run) => !costsTo([run], column, target).length);
 const haveCost = (runs, column) => runs.every(({ targets }) => targets.costs[column] || !targets.scores.length);
 
-/** Whether a minority missed the target, so that the column has medians (`flame.analysis.seeds.medians`). */
+/** Whether a minority missed the target, so that the column has medians (`flame.analysis.statistics.medians`). */
 function needsMedian(runs, column, target) {
   const short = missing(runs, column, target).length;
   return haveCost(runs, column) && short > 0 && 2 * short < runs.length;

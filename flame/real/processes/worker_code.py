@@ -14,8 +14,8 @@ from pydantic import TypeAdapter
 from flame.config.baselines import shipped_baselines
 from flame.errors import ConfigError
 from flame.system.quoting import shell_word
-from flame.user_code.code import Code, add_to_path, module_of, place_of
-from flame.user_code.modules import Module, read_modules
+from flame.user_code.code_copy import Code, add_to_path, module_of, place_of
+from flame.user_code.module_search import Module, read_modules
 
 _PACKED = TypeAdapter(tuple[dict[str, str], dict[str, tuple[str, str]]])
 """The digests of the plug-ins; and path and bytes of each module, one character for a byte."""

@@ -14,9 +14,9 @@ from pydantic import TypeAdapter
 
 from flame.errors import ConfigError, unknown
 from flame.folders import state_folder
-from flame.real.transport.calls import LASTING_KEY_BYTES, NAME, ListedWorker
-from flame.real.transport.seal import read_key, write_key
-from flame.system.durable import write_durably
+from flame.real.transport.invitations import LASTING_KEY_BYTES, NAME, ListedWorker
+from flame.real.transport.packet_seals import read_key, write_key
+from flame.system.durable_files import write_durably
 
 _PLACES = TypeAdapter(list[str | None])
 

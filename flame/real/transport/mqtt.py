@@ -2,9 +2,9 @@
 over MQTT.
 
 Outgoing messages are encoded (`codec`), put into an envelope (`envelope`), split (`chunks`), sealed
-(`seal`) and sent in order (`link`). Incoming packets are put into the driver's mailbox as `Raw`.
-The driver's loop passes each to `open`, which reverses these steps and checks each. Invalid data
-becomes `Refused` with a reason; nothing from the network raises an exception.
+(`packet_seals`) and sent in order (`mqtt_link`). Incoming packets are put into the driver's mailbox
+as `Raw`. The driver's loop passes each to `open`, which reverses these steps and checks each.
+Invalid data becomes `Refused` with a reason; nothing from the network raises an exception.
 
     driver    transport.send(...)               transport.open(mail) -> Inbound | Refused | None
                     |                                    ^
@@ -42,11 +42,11 @@ from flame.core.messages import (
 )
 from flame.core.tensor import Tensor
 from flame.real.transport import chunks, envelope, topics
-from flame.real.transport.access import ANONYMOUS, Access
 from flame.real.transport.chunks import ChunkError, MessageId, Reassembly
+from flame.real.transport.connection_gauge import Arriving
+from flame.real.transport.credentials import ANONYMOUS, Access
 from flame.real.transport.envelope import Envelope, EnvelopeError
-from flame.real.transport.gauge import Arriving
-from flame.real.transport.link import (
+from flame.real.transport.mqtt_link import (
     BrokerLink,
     Mail,
     MqttLink,
@@ -54,7 +54,7 @@ from flame.real.transport.link import (
     TransportError,
     Wiring,
 )
-from flame.real.transport.seal import Unsealed, new_key, seal, unseal
+from flame.real.transport.packet_seals import Unsealed, new_key, seal, unseal
 from flame.real.transport.session import life_of
 from flame.real.transport.topics import Topics, check_level
 from flame.runtime import codec

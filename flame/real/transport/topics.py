@@ -12,9 +12,9 @@
     flame/<run>/records/<worker>    after the end: its files, if it is on another host
     flame/<run>/wanted/<worker>     which of them the launcher lacks
 
-Workers that stay are called on topics like these, with `workers` in place of the run (`calls`).
-For brokers with users they are flame/<user>/<run>/..., so that one line of the access list
-separates users.
+Workers that stay are called on topics like these, with `workers` in place of the run
+(`invitations`). For brokers with users they are flame/<user>/<run>/..., so that one line of the
+access list separates users.
 """
 
 from dataclasses import dataclass

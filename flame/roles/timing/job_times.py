@@ -6,15 +6,15 @@ from typing import Protocol
 
 from flame.config.condition import Condition
 from flame.config.fleet.faults import Direction
-from flame.config.fleet.offline import OfflineWork, ready_to_send, upload_cut_at, work_ends
+from flame.config.fleet.offline_work import OfflineWork, ready_to_send, upload_cut_at, work_ends
 from flame.config.fleet.wan import transfer_ns
+from flame.core.availability_trace import ALWAYS, AnyTrace
+from flame.core.device_profile import Profile
+from flame.core.job_phases import Span, cut_at, ns_by_phase, while_online, with_pauses
 from flame.core.link_trace import even_parts
-from flame.core.profile import Profile
-from flame.core.spans import Span, cut_at, ns_by_phase, while_online, with_pauses
 from flame.core.time import seconds
-from flame.core.trace import ALWAYS, AnyTrace
-from flame.fleet.workloads import own_networks, traces_of_links
-from flame.roles.timing.legs import NO_LEGS, BusyTime, JobPhases, Trip, elapsed
+from flame.fleet.work_durations import own_networks, traces_of_links
+from flame.roles.timing.job_phases import NO_LEGS, BusyTime, JobPhases, Trip, elapsed
 
 
 class SentJob(Protocol):

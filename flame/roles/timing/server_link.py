@@ -19,9 +19,9 @@ from itertools import cycle
 from flame.config.fleet.faults import Direction
 from flame.config.fleet.wan import Wan
 from flame.core.time import in_seconds, seconds
+from flame.roles.timing.job_phases import Trip
 from flame.roles.timing.job_times import OwnLinks
-from flame.roles.timing.legs import Trip
-from flame.roles.timing.outlook import (
+from flame.roles.timing.link_lookahead import (
     Bookings,
     FairRates,
     LinkLookahead,

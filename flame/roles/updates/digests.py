@@ -8,10 +8,10 @@ import numpy as np
 from blake3 import blake3
 
 from flame.core.tensor import LARGE, Tensor, digest_of
-from flame.tensors.results import BLAKE3_MARK, RESULT_MARK, hashed_like
+from flame.tensors.result_digests import BLAKE3_MARK, RESULT_MARK, hashed_like
 
 MODEL_DIGEST = ContextVar("model_digest", default=digest_of)
-"""Gives a record the digest of a model. A driver may fill it in later (`runtime.late_digests`)."""
+"""Gives a record the digest of a model. A driver may add it later (`background_digests`)."""
 
 
 def upload_digest(sent: Mapping[str, Tensor]) -> str:

@@ -10,9 +10,9 @@ import numpy as np
 
 from flame.config.condition import Condition
 from flame.errors import ConfigError
-from flame.hardware.work import CountedWork
-from flame.runtime.compute.answers import check_specs
-from flame.runtime.compute.evaluating import keep_aside
+from flame.hardware.counted_work import CountedWork
+from flame.runtime.compute.answer_checks import check_specs
+from flame.runtime.compute.evaluation import keep_aside
 from flame.runtime.compute.learner import Learner
 from flame.runtime.compute.learner_checks import (
     LearnerCheck,
@@ -20,7 +20,7 @@ from flame.runtime.compute.learner_checks import (
     check_scored_rows,
 )
 from flame.runtime.compute.task_setting import setting_of
-from flame.runtime.storage.trained import read_start, spent_before
+from flame.runtime.storage.trained_model import read_start, spent_before
 from flame.tasks.generators import seeded
 from flame.tasks.label_counts import MAX_CLASSES, label_counts
 from flame.tasks.task import OpenTask

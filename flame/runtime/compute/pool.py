@@ -15,11 +15,11 @@ from heapq import heappop, heappush
 from math import inf
 from threading import Condition, Thread
 
-from flame.core.compute import Evaluate, Request, Work
+from flame.core.computations import Evaluate, Request, Work
+from flame.runtime.compute.evaluation_shares import EvaluateShare, Sharing, join_shares
 from flame.runtime.compute.executors import Finished, TimedTicket
 from flame.runtime.compute.learner import Learner
 from flame.runtime.compute.pool_process import END_S, Make, PoolProcess, identity
-from flame.runtime.compute.shares import EvaluateShare, Sharing, join_shares
 from flame.system.warning import tell
 
 BATCH_S = 0.005

@@ -23,8 +23,9 @@ import numpy as np
 import psutil
 
 from flame.config.plug_in_code import load_with_code, pickle_with_code
-from flame.core.compute import Request, Worked, weights_of, with_weights
+from flame.core.computations import Request, Worked, weights_of, with_weights
 from flame.core.tensor import LARGE, Tensor
+from flame.runtime.compute.evaluation_shares import EvaluateShare, attempt_share
 from flame.runtime.compute.executors import (
     Finished,
     attempt,
@@ -33,13 +34,12 @@ from flame.runtime.compute.executors import (
     without_main,
 )
 from flame.runtime.compute.learner import Learner
-from flame.runtime.compute.shares import EvaluateShare, attempt_share
-from flame.system.allocation import peak_memory
-from flame.system.heap import keep_freed_memory
+from flame.system.cores_and_memory import peak_memory
+from flame.system.malloc_settings import keep_freed_memory
 from flame.system.processes import start_context
 from flame.system.tracebacks import describe_error
 from flame.system.warning import Notice, heard_by
-from flame.user_code.values import LostValues
+from flame.user_code.module_values import LostValues
 
 Make = Callable[[], Learner]
 END_S = 5.0

@@ -7,8 +7,8 @@ the run continues as if it hadn't been interrupted.
     signature | FORMAT | where the digests start | pickle | digests of its classes, JSON
 
 Reading a pickle can run any code, so it is signed with a key of the user who wrote it
-(`runtime.storage.signature`). Any version of flame loads it that has the same format and the same
-classes (`runtime.storage.checkpoint`).
+(`runtime.storage.file_signatures`). Any version of flame loads it that has the same format and the
+same classes (`runtime.storage.checkpoint`).
 
 A checkpoint is written only when the files that it relies on are on the disk. The tests imitate a
 loss of power by emptying files; no power was cut.
@@ -34,10 +34,8 @@ from pydantic import BaseModel
 
 from flame.config.world import World
 from flame.roles.server import CLOSING
-from flame.runtime.storage.blobs import has_all_tensors
-from flame.runtime.storage.run_files import FilePositions, RunFiles
-from flame.runtime.storage.signature import SIGNATURE_BYTES, is_signed, sign
-from flame.runtime.storage.spill import (
+from flame.runtime.storage.file_signatures import SIGNATURE_BYTES, is_signed, sign
+from flame.runtime.storage.memory_spill import (
     SAVED,
     SPILLED,
     SpilledTensor,
@@ -45,9 +43,11 @@ from flame.runtime.storage.spill import (
     saved_files,
     saved_tensor,
 )
-from flame.system.annotated import annotations_of
-from flame.system.durable import replacing_durably
-from flame.system.source import code_digest
+from flame.runtime.storage.run_files import FilePositions, RunFiles
+from flame.runtime.storage.tensor_store import has_all_tensors
+from flame.system.annotations import annotations_of
+from flame.system.durable_files import replacing_durably
+from flame.system.flame_source import code_digest
 
 NAME = "checkpoint"
 FORMAT = b"FLC3"

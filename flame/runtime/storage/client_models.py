@@ -18,13 +18,13 @@ import orjson
 
 from flame.config.condition import Condition
 from flame.config.world import World
-from flame.core.compute import Worked
+from flame.core.computations import Worked
 from flame.core.events import ComputeDone, Event
 from flame.core.tensor import Tensor
 from flame.errors import ConfigError
 from flame.roles.roster import Roster
 from flame.store.files.personal_models import INDEX, stored_models
-from flame.tensors import bags
+from flame.tensors import safetensors_codec
 
 CLIENTS = "clients"
 LEAST_BYTES = 100_000
@@ -78,7 +78,9 @@ class ClientModelFiles:
                 if client in self._clients or (len(self._clients) + 1) * size <= self._room:
                     self._clients.add(client)
                     file = self._folder / f"{client}-{event.job}.safetensors"
-                    file.write_bytes(bags.pack(model))  # `write` fails if it is pruned meanwhile
+                    file.write_bytes(
+                        safetensors_codec.pack(model)
+                    )  # `write` fails if it is pruned meanwhile
 
     def prune(self, roster: Roster, *, at_once: bool = False) -> None:
         """Delete replaced and rejected models. The more files there are, the rarer it looks."""
@@ -121,4 +123,4 @@ def read_client_model(run: Path, client: str) -> dict[str, Tensor]:
     file = run / CLIENTS / name
     if not file.is_file() or crc32(data := file.read_bytes()) != checksum:
         raise ConfigError(f"`{file}` is missing or was changed", "use a good copy of the run")
-    return bags.unpack(data)
+    return safetensors_codec.unpack(data)

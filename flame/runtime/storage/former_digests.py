@@ -8,7 +8,7 @@ from typing import Protocol, cast
 import orjson
 
 from flame.config.condition import Condition
-from flame.store.origin import NAME, Origin
+from flame.store.provenance import NAME, Origin
 from flame.tasks.generators import keep_generators
 from flame.tasks.task import OpenTask
 

@@ -9,7 +9,8 @@ give the same effects (`flame.runtime.replay`).
 The first line is a header. An incomplete last line is ignored.
 
 The journal of a simulation has only the steps whose event came from outside: results of
-computations, and requests to stop. All others follow from them (`flame.runtime.replay.simulated`).
+computations, and requests to stop. All others follow from them
+(`flame.runtime.replay.simulated_runs`).
 """
 
 import os
@@ -26,8 +27,8 @@ from flame.core.effects import Compute, Effect
 from flame.core.events import ComputeDone, ComputeFailed, Event, StopAsked, TimerKey
 from flame.core.tensor import Tensor
 from flame.migrations.journals import FIRST_SCHEMA, modern_header, modern_steps
-from flame.runtime.storage.blobs import PackWriter
-from flame.store.replays import CorruptJournal, OtherSchema
+from flame.runtime.storage.tensor_store import PackWriter
+from flame.store.replay_results import CorruptJournal, OtherSchema
 from flame.telemetry.records import Level
 from flame.vectors import Layout
 

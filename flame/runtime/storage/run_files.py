@@ -20,25 +20,25 @@ from flame.config.condition import Condition
 from flame.config.fingerprint import condition_fp, run_fp
 from flame.config.latency import read_law
 from flame.config.world import World
-from flame.core.direction import declared_directions
+from flame.core.device_profile import Profile
 from flame.core.messages import SERVER, Presence
-from flame.core.profile import Profile
+from flame.core.metric_direction import declared_directions
 from flame.core.tensor import digest_of
 from flame.core.time import in_seconds
-from flame.fleet.workloads import profiles
+from flame.fleet.work_durations import profiles
 from flame.policies.plugins import outside
 from flame.policies.server_log import logged_directions
 from flame.roles.server import ServerRole
 from flame.runtime.compute.host import kernels, processor
-from flame.runtime.storage.blobs import PackWriter
 from flame.runtime.storage.journal import Header, Inputs, Journal, JournalPlace, NoJournal
-from flame.store.origin import ROUNDING, Host
-from flame.store.parents import lineages_of
+from flame.runtime.storage.tensor_store import PackWriter
+from flame.store.parent_classes import lineages_of
+from flame.store.provenance import ROUNDING, Host
 from flame.store.rundir import STORED_FORMAT, Parent, Verdict
-from flame.system.durable import write_durably
-from flame.system.source import code_digest
+from flame.system.durable_files import write_durably
+from flame.system.flame_source import code_digest
 from flame.tasks.task import Facts
-from flame.telemetry.blocks import BlockWriter
+from flame.telemetry.column_blocks import BlockWriter
 from flame.telemetry.records import LISTED, RunMeta
 from flame.telemetry.writer import TelemetryPlace, Writer
 

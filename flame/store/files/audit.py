@@ -1,4 +1,4 @@
-"""What the audit of a simulation has found, `audit.json` (`flame.counting.audit`)."""
+"""What the audit of a simulation has found, `audit.json` (`flame.counting.job_audit`)."""
 
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
@@ -11,7 +11,7 @@ from pydantic import TypeAdapter, ValidationError
 from flame.errors import TelemetryError
 from flame.store.files.caveats import MISTIMED, WRONG, read_caveats
 from flame.store.rundir import RunDir
-from flame.system.durable import write_durably
+from flame.system.durable_files import write_durably
 
 NAME = "audit.json"
 TOLERATED = 0.2

@@ -4,11 +4,11 @@ from pathlib import Path
 
 from flame.errors import TelemetryError
 from flame.store.rundir import RunDir
-from flame.system.durable import write_durably
+from flame.system.durable_files import write_durably
 from flame.system.warning import Doubt, ScoreCaveat
-from flame.user_code.code import script_globals
-from flame.user_code.importing import imported_as
-from flame.user_code.values import Texts, changed_names, texts_of
+from flame.user_code.code_copy import script_globals
+from flame.user_code.importer import imported_as
+from flame.user_code.module_values import Texts, changed_names, texts_of
 
 NAME = "caveats.txt"
 WRONG = 1.5

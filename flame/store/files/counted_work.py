@@ -10,8 +10,8 @@ from pathlib import Path
 from pydantic import TypeAdapter, ValidationError
 
 from flame.errors import TelemetryError
-from flame.hardware.work import CountedWork
-from flame.system.durable import write_durably
+from flame.hardware.counted_work import CountedWork
+from flame.system.durable_files import write_durably
 
 NAME = "work.json"
 

@@ -13,10 +13,10 @@ import orjson
 import polars as pl
 from pydantic import TypeAdapter, ValidationError
 
-from flame.core.compute import Evaluated
+from flame.core.computations import Evaluated
 from flame.errors import TelemetryError
 from flame.store.rundir import RunDir, RunDirError
-from flame.system.durable import replacing, write_durably
+from flame.system.durable_files import replacing, write_durably
 from flame.telemetry.checksums import intact
 from flame.telemetry.reader import quick_frame
 

@@ -7,7 +7,7 @@ their number, since the names are its owner's business.
 from collections.abc import Iterable
 from pathlib import Path
 
-from flame.system.durable import write_durably
+from flame.system.durable_files import write_durably
 
 FOLDER = "reads"
 

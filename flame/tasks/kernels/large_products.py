@@ -20,7 +20,7 @@ import torch
 from torch import Tensor, nn
 from torch.nn.functional import pad
 
-from flame.tasks.kernels.products import PACKED_FLOAT32, padded_rows
+from flame.tasks.kernels.linear_products import PACKED_FLOAT32, padded_rows
 
 LARGE = 1 << 23
 """The multiplications from which oneDNN gains more than its call costs."""

@@ -13,7 +13,7 @@ from torch import nn
 from torch.nn.modules.module import register_module_forward_hook, register_module_forward_pre_hook
 
 from flame.tasks.pytorch.model import Model
-from flame.tasks.pytorch.nested import map_tensors, widened
+from flame.tasks.pytorch.nested_tensors import map_tensors, widened
 
 MARK = "_is_autocast_by_flame"
 """An attribute of the model's layers. Copies keep it."""

@@ -12,9 +12,9 @@ from torch.func import jvp, vmap
 from flame.errors import ConfigError
 from flame.tasks.pytorch.data.samples import Samples
 from flame.tasks.pytorch.evaluation.criteria import predictions
+from flame.tasks.pytorch.flat_weights import Parameters
 from flame.tasks.pytorch.model import Model, Way, run_backward
-from flame.tasks.pytorch.nested import map_tensors
-from flame.tasks.pytorch.weights import Parameters
+from flame.tasks.pytorch.nested_tensors import map_tensors
 from flame.tasks.task import TorchObjective
 from flame.vectors import Vector
 

@@ -14,14 +14,14 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from flame.data.prepared import Prepared
+from flame.data.corpora.storage import Prepared
 from flame.errors import ConfigError
 from flame.system.long_loops import track
-from flame.tasks.text.blocks import TokenizedTexts
+from flame.tasks.text.block_tokenizer import TokenizedTexts
 from flame.tasks.text.data.shards import MARK
 from flame.tasks.text.label_words import LabelWords
 from flame.tasks.text.pretrained import Pretrained
-from flame.tasks.text.template import LABEL, FilledField, PromptTemplate
+from flame.tasks.text.prompt_template import LABEL, FilledField, PromptTemplate
 
 
 class TextInputs:

@@ -15,7 +15,7 @@ from torch import Tensor, nn
 
 from flame.errors import ConfigError, unknown
 from flame.tasks.generators import seeded
-from flame.tasks.text.parts import replace_at
+from flame.tasks.text.adapter_modules import replace_at
 from flame.tasks.text.pretrained import MODEL_OPTIONS, Pretrained
 
 TRANSFORMS = {"distilbert": ("vocab_transform", "activation", "vocab_layer_norm")}

@@ -2,7 +2,7 @@
 
 Everything below the first trainable parameter is frozen, so the network is cut there:
 
-    below(ids, mask) -> x         frozen; it never changes, so `flame.tasks.text.prefix` keeps it
+    below(ids, mask) -> x         frozen; it never changes, so `tasks.text.prefix_cache` keeps it
     top(x, mask) -> logits        the rest, which the torch task trains
 
     stage             x                                   when
@@ -15,9 +15,9 @@ Everything below the first trainable parameter is frozen, so the network is cut 
     `tokens`          ids (b, tokens): nothing is kept    all layers train, or an architecture that
                                                           can't be cut
 
-`flame.tasks.text.parts` says which parameters train, and what is inserted for that. Both parts
-may also take marks (`flame.tasks.text.inputs`). With label words, the model's transform of the
-marked token stands in for the pooling (`flame.tasks.text.label_words`).
+`flame.tasks.text.adapter_modules` says which parameters train, and what is inserted for that. Both
+parts may also take marks (`flame.tasks.text.inputs`). With label words, the model's transform of
+the marked token stands in for the pooling (`flame.tasks.text.label_words`).
 """
 
 from collections.abc import Sequence
@@ -33,10 +33,8 @@ from torch import Tensor, nn
 from flame.errors import ConfigError
 from flame.tasks.device import Device
 from flame.tasks.kernels import Kernels
-from flame.tasks.pytorch.norms import norms_among
-from flame.tasks.text.label_words import LabelWords
-from flame.tasks.text.packed import FirstTokenLayer, Packed, longest
-from flame.tasks.text.parts import (
+from flame.tasks.pytorch.norm_layers import norms_among
+from flame.tasks.text.adapter_modules import (
     STACKS,
     Adapted,
     first_layer,
@@ -46,6 +44,8 @@ from flame.tasks.text.parts import (
     replace_children,
     trainable_names,
 )
+from flame.tasks.text.label_words import LabelWords
+from flame.tasks.text.packed_encoder import FirstTokenLayer, Packed, longest
 from flame.tasks.text.pretrained import Pretrained
 from flame.tasks.text.trainable import Trainable
 from flame.vectors import Layout
@@ -119,7 +119,7 @@ class Network:
 
     seed: of what starts random.
     texts: ids and mask (2, n, tokens) that the encoder is tried on when it is loaded.
-    trims: compute no padding (`flame.tasks.text.packed`), or else none beyond the longest row.
+    trims: compute no padding (`tasks.text.packed_encoder`), or else none beyond the longest row.
     pooling, init: as in `flame.Text`.
     kernels: of the part below the cut.
     words: the label words that the head starts from; None for a new head.

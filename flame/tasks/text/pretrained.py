@@ -20,12 +20,12 @@ from typing import TYPE_CHECKING, Any, Literal
 import numpy as np
 from numpy.typing import NDArray
 
-from flame.data.downloads import FILES, NAME, VOCABULARY, cached_model, download_model
+from flame.data.hub_downloads import FILES, NAME, VOCABULARY, cached_model, download_model
 from flame.errors import ConfigError
 from flame.folders import in_order
-from flame.system.annotated import signature
+from flame.system.annotations import signature
 from flame.system.file_digests import sha256_of
-from flame.tasks.text.blocks import TokenizedTexts, tokenize_in_blocks
+from flame.tasks.text.block_tokenizer import TokenizedTexts, tokenize_in_blocks
 from flame.tasks.text.data.shards import stored_ids
 
 if TYPE_CHECKING:

@@ -19,12 +19,12 @@ from flame.cli import app
 from flame.config import Condition, World
 from flame.errors import ConfigError
 from flame.launch.folder import lease
-from flame.launch.folder.clean import trace
 from flame.launch.folder.lease import Lease
+from flame.launch.folder.leftover_processes import trace
 from flame.launch.run import resume
-from flame.runtime.storage import signature
+from flame.runtime.storage import file_signatures
 from flame.store.rundir import RunDir
-from flame.system import allocation
+from flame.system import cores_and_memory
 from tests.waiting import COMMAND_S, wait_until
 
 SHORT = Condition(task="surrogate", commit=["agg_goal"], stop={"cycles": 3})
@@ -95,9 +95,9 @@ def test_a_run_of_an_earlier_release_is_kept_while_it_writes(unfinished):
 
 def test_a_key_is_read_without_writing(tmp_path, monkeypatch):
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
-    first = signature._key.__wrapped__()
+    first = file_signatures._key.__wrapped__()
     monkeypatch.setattr(Path, "mkdir", lambda *_, **__: pytest.fail("it wrote to the home"))
-    assert signature._key.__wrapped__() == first
+    assert file_signatures._key.__wrapped__() == first
 
 
 @pytest.mark.slow
@@ -158,10 +158,10 @@ def test_the_limits_of_a_job_are_found(files, tmp_path, monkeypatch):
     for name, text in files.items():
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_text(f"{text}\n")
-    monkeypatch.setattr(allocation, "MEMBERSHIP", tmp_path / "cgroup")
-    monkeypatch.setattr(allocation, "GROUPS", tmp_path)
-    monkeypatch.setattr(allocation, "cores", lambda: [*range(64)])
+    monkeypatch.setattr(cores_and_memory, "MEMBERSHIP", tmp_path / "cgroup")
+    monkeypatch.setattr(cores_and_memory, "GROUPS", tmp_path)
+    monkeypatch.setattr(cores_and_memory, "cores", lambda: [*range(64)])
     monkeypatch.delenv("SLURM_CPUS_ON_NODE", raising=False)
-    assert (allocation.usable_cores(), allocation.available_memory()) == (3, 600)
+    assert (cores_and_memory.usable_cores(), cores_and_memory.available_memory()) == (3, 600)
     monkeypatch.setenv("SLURM_CPUS_ON_NODE", "2")
-    assert allocation.usable_cores() == 2
+    assert cores_and_memory.usable_cores() == 2

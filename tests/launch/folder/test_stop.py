@@ -17,8 +17,8 @@ import pytest
 from flame.config.experiments import Experiments
 from flame.launch import lifecycle
 from flame.launch import run as launching
-from flame.launch.folder.asking import StopRequest, read_request, request_stop
-from flame.launch.folder.clean import trace
+from flame.launch.folder.leftover_processes import trace
+from flame.launch.folder.stop_requests import StopRequest, read_request, request_stop
 from flame.store.rundir import RunDir
 from tests.cli.fixtures import SECTIONS
 from tests.waiting import COMMAND_S, wait_until
@@ -130,7 +130,7 @@ def test_stopping_without_a_running_run_is_refused(refused: Any, tmp_path: Path)
 
 
 def test_a_stop_request_is_reported_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("flame.launch.folder.asking.LOOK_S", 0.0)
+    monkeypatch.setattr("flame.launch.folder.stop_requests.LOOK_S", 0.0)
     wanted = StopRequest()
     wanted.within(tmp_path)
     assert (wanted.why, read_request(tmp_path)) == (None, None)
@@ -149,6 +149,6 @@ def test_a_stop_request_is_reported_once(tmp_path: Path, monkeypatch: pytest.Mon
 def test_the_term_of_a_batch_job_counts_once(name, seconds_later, again, monkeypatch):
     wanted = StopRequest()
     for now in (100, 100 + seconds_later):
-        monkeypatch.setattr("flame.launch.folder.asking.monotonic", lambda now=now: now)
+        monkeypatch.setattr("flame.launch.folder.stop_requests.monotonic", lambda now=now: now)
         wanted.on_signal(name)
     assert (wanted.why, wanted.again) == (name, again)

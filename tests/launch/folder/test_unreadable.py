@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from flame.figures.page import runs_by_name
-from flame.launch.folder import prune as pruning
+from flame.figures.script_plots import runs_by_name
+from flame.launch.folder import prune_command
 from flame.telemetry.checksums import NAME as CHECKSUMS
 from tests.launch.made_up import make
 from tests.refusals import assert_refused
@@ -51,14 +51,14 @@ def test_runs_that_cannot_be_removed_are_named_and_the_others_are_removed(
     flame: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     mine, theirs = (make(tmp_path / "runs", days) for days in (1, 2))
-    remove = pruning.shutil.rmtree
+    remove = prune_command.shutil.rmtree
 
     def guarded(path: Path) -> None:
         if path.name == theirs.name:
             raise PermissionError(13, "Permission denied")
         remove(path)
 
-    monkeypatch.setattr(pruning.shutil, "rmtree", guarded)
+    monkeypatch.setattr(prune_command.shutil, "rmtree", guarded)
     result = flame("runs", "prune", "--keep", "0", "--yes")
     assert result.exit_code == 1
     assert theirs.name in result.stdout

@@ -6,7 +6,7 @@ import flame
 from flame.config.experiments import Resolved
 from flame.errors import ConfigError
 from flame.launch.preflight.findings import examine
-from flame.launch.preflight.plan import RunPlan
+from flame.launch.preflight.run_plan import RunPlan
 
 SMALL = {
     "task": {"type": "toy", "features": 4, "samples": 24},

@@ -7,7 +7,7 @@ import pytest
 import flame
 from flame.config.world import World
 from flame.launch.preflight.estimates.duration import uses_other_hosts, wall_time
-from flame.launch.preflight.estimates.measure import LearnerFacts, measure
+from flame.launch.preflight.estimates.measurements import LearnerFacts, measure
 from flame.store.rundir import RunDir
 
 WORK_S, EVALUATION_S = 1.0, 3.0

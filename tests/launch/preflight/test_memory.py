@@ -6,9 +6,9 @@ from typing import Any
 import pytest
 
 from flame.config import Condition
-from flame.launch.preflight import gate
-from flame.launch.preflight.estimates import measure
-from flame.launch.preflight.estimates.measure import MachineResources
+from flame.launch.preflight import blockers
+from flame.launch.preflight.estimates import measurements
+from flame.launch.preflight.estimates.measurements import MachineResources
 from flame.launch.preflight.estimates.memory import bytes_held, most_uploads
 
 BARE: dict[str, Any] = {
@@ -52,7 +52,7 @@ def test_the_pool_is_limited_by_the_first_rule_that_must_commit(
 
 def test_a_possible_shortage_is_a_warning_and_a_certain_one_an_error() -> None:
     weights = [
-        [issue.blocking for issue in gate._memory(MachineResources(1, 100, *needed))]
+        [issue.blocking for issue in blockers._memory(MachineResources(1, 100, *needed))]
         for needed in ((90, 10), (90, 11), (101, 0))
     ]
     assert weights == [[], [False], [True]]
@@ -61,12 +61,12 @@ def test_a_possible_shortage_is_a_warning_and_a_certain_one_an_error() -> None:
 def test_gpus_are_listed_without_importing_torch(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(measure, "DRIVER", tmp_path)
-    monkeypatch.delitem(measure.sys.modules, "torch", raising=False)
-    assert measure.gpus_here() == []
+    monkeypatch.setattr(measurements, "DRIVER", tmp_path)
+    monkeypatch.delitem(measurements.sys.modules, "torch", raising=False)
+    assert measurements.gpus_here() == []
     for name in ("0000:01:00.0", "0000:02:00.0"):
         (tmp_path / name).mkdir()
-    assert measure.gpus_here() == ["cuda:0", "cuda:1"]
+    assert measurements.gpus_here() == ["cuda:0", "cuda:1"]
 
 
 def test_each_probe_counts_in_float64() -> None:

@@ -110,7 +110,7 @@ def test_the_report_lists_the_placement_and_idle_devices() -> None:
 def test_pinned_processes_stay_on_their_cores(
     flame: Callable[..., object], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    from flame.real.processes.watch import RunMonitor
+    from flame.real.processes.run_monitor import RunMonitor
 
     seen: dict[str, list[int]] = {}
     until_end = RunMonitor.until_end

@@ -8,8 +8,8 @@ import h5py
 import numpy as np
 import pytest
 
-from flame.data.fednlp import Corpus, write_corpus
-from flame.launch.folder.clean import RunProcesses
+from flame.data.corpora.fednlp import Corpus, write_corpus
+from flame.launch.folder.leftover_processes import RunProcesses
 from flame.launch.preflight import findings
 from tests.cli.fixtures import Flame, Refused
 

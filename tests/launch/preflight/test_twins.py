@@ -10,7 +10,7 @@ import flame
 from flame.cli import app
 from flame.config.experiments import load
 from flame.config.layers import Patch
-from flame.launch.preflight.checks.fairness import twin_notes
+from flame.launch.preflight.checks.baseline_fairness import twin_notes
 
 GATE = [{"type": "cap", "max": 2}]
 SHARED = {"task": "toy", "clients": 6, "buffer_size": 2, "concurrency": 4, "stop": {"rounds": 1}}

@@ -10,17 +10,17 @@ from typer.testing import CliRunner
 import flame
 from bench.faults.swarm.conservation import broken_balances
 from bench.faults.swarm.values import WATTS
-from flame.analysis.basis import basis_of
+from flame.analysis.participation import basis_of
 from flame.cli import app
 from flame.config.world import World
 from flame.core.progress import Progress
 from flame.launch.preflight.estimates.duration import extents
-from flame.launch.preflight.estimates.measure import measure
-from flame.launch.results.progress import Applies, ProgressState, columns
+from flame.launch.preflight.estimates.measurements import measure
+from flame.launch.results.progress_text import Applies, ProgressState, columns
 from flame.policies.aggregate import DpMean
 from flame.policies.traits import Trait, declares
-from flame.portal.history import History
-from flame.roles import scheduling
+from flame.portal.run_history import History
+from flame.roles import scheduler_calls
 from flame.store.rundir import RunDir
 from tests.methods.algorithm.relay import Relay
 from tests.methods.algorithm.small import assert_lawful, condition, said, weights
@@ -213,7 +213,7 @@ def test_a_robust_rule_warns_of_too_few_replies(rule, is_warned):
 def test_a_long_round_starves_only_beyond_its_limit(exchanges, monkeypatch):
     """With these limits, the steps of a round may use 40 replies, and idle calls be 25."""
     for name, value in {"LEAST_CALLS": 5, "STEPS_PER_UPDATE": 40}.items():
-        monkeypatch.setattr(scheduling, name, value)
+        monkeypatch.setattr(scheduler_calls, name, value)
 
     def schedule(self, server):
         for job in server.arrived:
@@ -232,7 +232,7 @@ def test_a_long_round_starves_only_beyond_its_limit(exchanges, monkeypatch):
     "is_round", [False, pytest.param(True, marks=pytest.mark.warns("never changed"))]
 )
 def test_calls_without_replies_or_time_end(is_round, monkeypatch):
-    monkeypatch.setattr(scheduling, "LEAST_CALLS", 5)
+    monkeypatch.setattr(scheduler_calls, "LEAST_CALLS", 5)
 
     def schedule(self, server):
         server.call(self.step, [], is_round=is_round)

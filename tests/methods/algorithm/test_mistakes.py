@@ -239,7 +239,7 @@ def test_secret_noise_depends_on_replies_that_are_a_part_of_the_model(tmp_path):
 
 
 def test_a_change_of_large_frozen_weights_is_refused(monkeypatch):
-    monkeypatch.setattr("flame.tasks.pytorch.isolation.COPIED_BYTES", 0)
+    monkeypatch.setattr("flame.tasks.pytorch.module_reset.COPIED_BYTES", 0)
     with pytest.raises(ConfigError, match=r"changes the frozen weight `0\.bias`"):
         flame.run(condition(Meddles(how="frozen weight"), task=Small(frozen=True)))
 

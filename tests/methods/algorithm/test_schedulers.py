@@ -16,8 +16,8 @@ from flame.examples.algorithms.papaya import Papaya
 from flame.examples.algorithms.timelyfl import TimelyFl
 from flame.launch.run import resume
 from flame.store.rundir import RunDir
-from parity.derived.rounds import wrong_cohorts
-from parity.evidence import Run
+from parity.derived.round_rules import wrong_cohorts
+from parity.run_pair import Run
 from tests.launch.interrupted import cut_short
 from tests.methods.algorithm import in_simpy
 from tests.methods.algorithm.in_simpy import LR, SIZES, STEP_S, condition
@@ -248,7 +248,7 @@ def test_a_mistake_is_refused(how, settings, named):
     [("holds all", "held back by `schedule`"), ("ticks", "was called 1[0-9]+ times")],
 )
 def test_a_scheduler_that_never_combines_starves_the_run(how, named, monkeypatch):
-    monkeypatch.setattr("flame.roles.scheduling.LEAST_CALLS", 0)
+    monkeypatch.setattr("flame.roles.scheduler_calls.LEAST_CALLS", 0)
     run = flame.run(condition(Wrong(how=how, **LOCAL), 2, limits={"max_rejects": 5}))
     assert run.verdict == "STARVED"
     assert re.search(named, run.reason)

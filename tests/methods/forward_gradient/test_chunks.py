@@ -9,8 +9,8 @@ import flame
 from flame.errors import ConfigError
 from flame.methods.forward_gradient.estimators import CentralDifference
 from flame.methods.forward_gradient.perturb import MeanOf
-from flame.methods.forward_gradient.perturb.noise import directions
-from flame.tasks.accuracy import Tally
+from flame.methods.forward_gradient.perturb.random_directions import directions
+from flame.tasks.training_accuracy import Tally
 from flame.vectors import norm, vector
 from tests.tasks.pytorch.tasks import X, learner, task, work
 

@@ -17,7 +17,7 @@ from flame.methods.forward_gradient.estimators import (
     self_check,
 )
 from flame.methods.forward_gradient.perturb import BestOf, Guided, MeanOf, Single
-from flame.methods.forward_gradient.perturb.noise import direction
+from flame.methods.forward_gradient.perturb.random_directions import direction
 from flame.vectors import Layout
 
 BOTH = [ForwardAd(), CentralDifference()]

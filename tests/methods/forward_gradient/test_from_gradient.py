@@ -8,14 +8,18 @@ import torch
 from torch import nn
 
 import flame
-from flame.analysis.slopes import slope_differences
-from flame.core.compute import Work
+from flame.analysis.slope_errors import slope_differences
+from flame.core.computations import Work
 from flame.methods.forward_gradient.estimators import CentralDifference, ForwardAd, FromGradient
 from flame.methods.forward_gradient.perturb import MeanOf
-from flame.methods.forward_gradient.perturb.combined import upload
-from flame.methods.forward_gradient.perturb.noise import direction, directions, inner_products
+from flame.methods.forward_gradient.perturb.random_directions import (
+    direction,
+    directions,
+    inner_products,
+)
+from flame.methods.forward_gradient.perturb.rule import upload
 from flame.store.rundir import RunDir
-from flame.tasks import gradients
+from flame.tasks import gradient_cache
 from flame.vectors import BLOCK, norm, tensor, vector
 from tests.tasks.pytorch.tasks import Lazy, X, Y, learner, task
 
@@ -120,7 +124,7 @@ def test_training_accuracy_is_counted_for_every_update():
 
 def test_the_cache_drops_the_gradient_that_was_unused_for_longest(monkeypatch):
     client = learner(task(), method=method())
-    monkeypatch.setattr(gradients, "MOST_BYTES", 2 * client.facts.init["theta"].nbytes)
+    monkeypatch.setattr(gradient_cache, "MOST_BYTES", 2 * client.facts.init["theta"].nbytes)
     for node, bin in [("t0", 0), ("t0", 0), ("t1", 0), ("t0", 0), ("t1", 1), ("t0", 0), ("t1", 0)]:
         work(client, 1, node, bin)
     assert client.counts() == {"gradient_misses": 5, "gradient_hits": 2}

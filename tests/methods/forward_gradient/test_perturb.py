@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from numpy.typing import NDArray
 
 from flame.methods.forward_gradient.perturb import Guided, Single
-from flame.methods.forward_gradient.perturb.noise import Distribution, direction
+from flame.methods.forward_gradient.perturb.random_directions import Distribution, direction
 from flame.vectors import Layout
 
 LAYOUT = Layout(("weight", "bias"), ((2, 3), (2,)))

@@ -16,7 +16,7 @@ from scipy.stats import chi2
 
 from flame.core.rng import derive
 from flame.methods.forward_gradient.perturb import BestOf, Guided, MeanOf, Single, Split
-from flame.methods.forward_gradient.perturb.noise import Distribution, direction
+from flame.methods.forward_gradient.perturb.random_directions import Distribution, direction
 from flame.vectors import Layout, half_variance
 
 LAYOUT = Layout(("weight", "bias"), ((2, 3), (2,)))

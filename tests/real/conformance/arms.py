@@ -19,10 +19,11 @@ from typing import Protocol
 import paho.mqtt.publish
 
 from flame.config.condition import Limits
+from flame.core.device_profile import Profile
 from flame.core.messages import Presence
-from flame.core.profile import Profile
 from flame.real.brokers.broker import PrivateBroker, find_mosquitto, open_broker
-from flame.real.transport.link import (
+from flame.real.transport.mqtt import Inbound, MqttTransport, Refused
+from flame.real.transport.mqtt_link import (
     BrokerLink,
     Connected,
     Disconnected,
@@ -31,8 +32,7 @@ from flame.real.transport.link import (
     Raw,
     Wiring,
 )
-from flame.real.transport.mqtt import Inbound, MqttTransport, Refused
-from flame.real.transport.seal import KEY_BYTES, seal
+from flame.real.transport.packet_seals import KEY_BYTES, seal
 from tests.waiting import EVENT_S
 
 from .loopback import Hub, LoopbackLink

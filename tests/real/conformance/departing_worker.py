@@ -7,8 +7,8 @@ import sys
 import threading
 
 from flame.config.condition import Limits
+from flame.core.device_profile import Profile
 from flame.core.messages import Presence
-from flame.core.profile import Profile
 from flame.real.transport.mqtt import MqttTransport
 from tests.waiting import COMMAND_S, EVENT_S
 

@@ -11,8 +11,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from time import monotonic_ns
 
-from flame.real.transport.gauge import Gauge
-from flame.real.transport.link import Connected, Disconnected, Raw, TransportError, Wiring
+from flame.real.transport.connection_gauge import Gauge
+from flame.real.transport.mqtt_link import Connected, Disconnected, Raw, TransportError, Wiring
 
 
 @dataclass(slots=True)

@@ -9,12 +9,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from flame.core.device_profile import Profile
 from flame.core.messages import Presence
-from flame.core.profile import Profile
 from flame.real.transport import chunks, envelope
 from flame.real.transport.envelope import Envelope, EnvelopeError
-from flame.real.transport.link import Raw, TransportError
 from flame.real.transport.mqtt import Inbound, MqttTransport, Refused
+from flame.real.transport.mqtt_link import Raw, TransportError
 from flame.runtime import codec
 from tests.real.conformance.messages import packets, update
 

@@ -6,14 +6,14 @@ from typing import Any
 
 import pytest
 
+from flame.core.device_profile import Profile
 from flame.core.messages import End, Heartbeat, Message, Payload, Presence
-from flame.core.profile import Profile
 from flame.real.transport import chunks, envelope
 from flame.real.transport.chunks import ChunkError
 from flame.real.transport.envelope import Envelope
-from flame.real.transport.link import Raw
 from flame.real.transport.mqtt import Inbound, MqttTransport, Refused
-from flame.real.transport.seal import KEY_BYTES, TAG_BYTES, new_key, read_key, write_key
+from flame.real.transport.mqtt_link import Raw
+from flame.real.transport.packet_seals import KEY_BYTES, TAG_BYTES, new_key, read_key, write_key
 from flame.runtime import codec
 from tests.real.conformance.messages import assign, update
 from tests.waiting import EVENT_S

@@ -14,8 +14,8 @@ from flame.core.messages import End, Heartbeat, Message, Payload, Update, Weight
 from flame.core.tensor import Tensor
 from flame.real.transport import chunks, envelope
 from flame.real.transport.envelope import Envelope
-from flame.real.transport.link import Connected, Disconnected, TransportError
 from flame.real.transport.mqtt import Inbound, MqttTransport
+from flame.real.transport.mqtt_link import Connected, Disconnected, TransportError
 from flame.runtime import codec
 from tests.real.conformance.messages import assign, packets, update
 from tests.waiting import EVENT_S

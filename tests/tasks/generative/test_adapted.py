@@ -11,9 +11,9 @@ from torch.nn.functional import cross_entropy
 from torch.nn.utils.rnn import pad_sequence
 
 import flame
-from flame.launch.results.exporting import export_model
+from flame.launch.results.export_command import export_model
 from flame.runtime.compute.learner_setup import open_learner
-from flame.tasks.pytorch.adapter_losses import dropped_parts
+from flame.tasks.pytorch.adapter_checks import dropped_parts
 from tests.refusals import assert_refused
 from tests.tasks.generative.conftest import ROWS
 from tests.tasks.pytorch.small import refused

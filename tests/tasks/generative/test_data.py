@@ -8,7 +8,7 @@ import pytest
 from flame.errors import ConfigError
 from flame.runtime.compute.learner_setup import open_learner
 from flame.tasks.generative.conversations import Conversation
-from flame.tasks.generative.encoding import Causal, Seq2Seq
+from flame.tasks.generative.tokenization import Causal, Seq2Seq
 from tests.tasks.generative.chats import THINKS, decoded
 from tests.tasks.generative.conftest import CHAT, ROWS, byte_tokenizer
 

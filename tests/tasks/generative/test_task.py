@@ -9,10 +9,10 @@ import transformers
 from safetensors import safe_open
 
 import flame
-from flame.launch.results.exporting import export_model
+from flame.launch.results.export_command import export_model
 from flame.methods.forward_gradient.estimators import CentralDifference, ForwardAd, self_check
 from flame.runtime.compute.learner_setup import open_learner
-from flame.runtime.storage.trained import KEY
+from flame.runtime.storage.trained_model import KEY
 from tests.tasks.generative.conftest import ROWS
 from tests.tasks.text.learners import first_bin, off_start
 

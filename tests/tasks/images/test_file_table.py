@@ -9,7 +9,7 @@ import pytest
 from PIL import Image
 
 from flame.cli.screens.partitions import show_run_set
-from flame.data.images.decoded import ImageRequest
+from flame.data.images.decoded_cache import ImageRequest
 from flame.data.pictures import decode
 from tests.refusals import assert_refused
 from tests.tasks.images.files import png, write_parquet

@@ -9,8 +9,8 @@ import polars as pl
 import pytest
 
 import flame
-from flame.data.images.columns import splits_in
-from flame.data.images.decoded import ImageRequest
+from flame.data.images.column_choice import splits_in
+from flame.data.images.decoded_cache import ImageRequest
 from flame.data.images.sources import find_source
 from flame.errors import ConfigError
 from flame.runtime.compute.learner_setup import open_learner
@@ -119,7 +119,7 @@ def test_a_folder_is_decoded_again_only_if_it_has_changed(digits, monkeypatch):
 def test_images_are_decoded_again_after_an_edit_of_their_reader(digits):
     write_folders(Path("set"), digits)
     request, black = ImageRequest("set"), np.zeros((60, 1, 8, 8), np.uint8)
-    with edited_flame(READER), patch("flame.data.images.decoded.decode", return_value=black):
+    with edited_flame(READER), patch("flame.data.images.decoded_cache.decode", return_value=black):
         assert not request.load().pixels.any()
     assert request.load().pixels.any()
     with edited_flame():  # a policy
@@ -134,7 +134,9 @@ def test_images_of_other_code_serve_with_a_warning_if_their_source_is_gone(is_of
     if is_of_release:
         (folder,) = Path("data/.decoded").iterdir()
         folder.rename(folder.with_name("digits-3ad21c2c9885"))  # as 0.7 named it
-    with patch("flame.data.images.decoded.find_source", side_effect=ConfigError("offline", "")):
+    with patch(
+        "flame.data.images.decoded_cache.find_source", side_effect=ConfigError("offline", "")
+    ):
         served = ImageRequest("digits").load()
         with pytest.raises(ConfigError, match="offline"):
             ImageRequest("digits", size=4).load()

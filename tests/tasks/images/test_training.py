@@ -11,8 +11,8 @@ from safetensors.torch import load_file
 
 import flame
 from flame import networks
-from flame.data.corpus import nine_to_one
-from flame.launch.results.exporting import export_model
+from flame.data.corpora.corpus import nine_to_one
+from flame.launch.results.export_command import export_model
 from flame.runtime.compute.learner_setup import open_learner
 from tests.tasks.images import plain
 from tests.tasks.images.files import png, write_folders

@@ -5,7 +5,7 @@ import numpy as np
 import pytest
 from numba.core.registry import cpu_target
 
-from flame.tasks.kernels.tiles import compiled
+from flame.tasks.kernels.register_tiles import compiled
 
 pytestmark = pytest.mark.slow
 

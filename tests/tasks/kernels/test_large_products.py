@@ -13,7 +13,7 @@ from torch.nn.functional import linear
 
 import flame
 from flame.runtime.compute.learner_setup import open_learner
-from flame.runtime.replay.results import RecordedResults
+from flame.runtime.replay.recorded_results import RecordedResults
 from flame.store.rundir import RunDir
 from flame.tasks.kernels import large_products as products
 from flame.tasks.kernels.large_products import gaining_shapes, large_products

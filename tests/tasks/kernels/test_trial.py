@@ -14,8 +14,8 @@ import flame
 from flame.examples.algorithms.decomfl import DeComFl
 from flame.runtime.compute.learner_setup import open_learner
 from flame.store.rundir import RunDir
-from flame.tasks.kernels import choose_kernels, integers
-from flame.tasks.kernels.products import RoundedProduct
+from flame.tasks.kernels import choose_kernels, int16_product
+from flame.tasks.kernels.linear_products import RoundedProduct
 from flame.tasks.task import Setting, TaskWarning
 
 
@@ -53,21 +53,24 @@ def condition(task, kernels, method="local_sgd"):
 
 
 def test_a_product_that_is_wrong_missing_or_slow_fails(monkeypatch):
-    assert "are off by" in integers.try_product(WithoutBias("wrong", torch.float32))
-    assert "doesn't have it" in integers.try_product(Missing("missing", torch.float32))
-    seconds = iter([1.0, 2.0] * integers.REPEATS)
-    monkeypatch.setattr(integers, "_seconds", lambda call: next(seconds))
-    assert "2.00 times as long" in integers.try_product(RoundedProduct("slow", torch.float32))
+    assert "are off by" in int16_product.try_product(WithoutBias("wrong", torch.float32))
+    assert "doesn't have it" in int16_product.try_product(Missing("missing", torch.float32))
+    seconds = iter([1.0, 2.0] * int16_product.REPEATS)
+    monkeypatch.setattr(int16_product, "_seconds", lambda call: next(seconds))
+    assert "2.00 times as long" in int16_product.try_product(RoundedProduct("slow", torch.float32))
 
 
 @pytest.mark.parametrize("link", [os.link, Mock(side_effect=OSError)], ids=["links", "none"])
 def test_later_processes_follow_the_first_verdict(link, monkeypatch, tmp_path):
     monkeypatch.setattr(os, "link", link)
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
-    found = iter([integers.PASSED, "it is too slow"])
-    monkeypatch.setattr(integers, "try_product", lambda product: next(found))
-    product, in_new_process = RoundedProduct("noisy", torch.float32), integers.verdict.__wrapped__
-    assert [in_new_process(product), in_new_process(product)] == [integers.PASSED] * 2
+    found = iter([int16_product.PASSED, "it is too slow"])
+    monkeypatch.setattr(int16_product, "try_product", lambda product: next(found))
+    product, in_new_process = (
+        RoundedProduct("noisy", torch.float32),
+        int16_product.verdict.__wrapped__,
+    )
+    assert [in_new_process(product), in_new_process(product)] == [int16_product.PASSED] * 2
 
     (tmp_path / "file").touch()
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "file"))
@@ -75,9 +78,9 @@ def test_later_processes_follow_the_first_verdict(link, monkeypatch, tmp_path):
 
 
 def test_integers_fall_back_whatever_an_earlier_trial_found(monkeypatch):
-    monkeypatch.setattr(integers, "_loops", partial(import_module, "no_such_numba"))
-    monkeypatch.setattr(integers, "_read", lambda path: integers.PASSED)
-    monkeypatch.setattr("flame.tasks.kernels.verdict", integers.verdict.__wrapped__)
+    monkeypatch.setattr(int16_product, "_loops", partial(import_module, "no_such_numba"))
+    monkeypatch.setattr(int16_product, "_read", lambda path: int16_product.PASSED)
+    monkeypatch.setattr("flame.tasks.kernels.verdict", int16_product.verdict.__wrapped__)
     (note,) = choose_kernels(Setting(1, (), None, kernels="int16")).notes
     assert "uses packed float32 here (not int16: numba fails with ModuleNotFoundError" in note
 

@@ -15,11 +15,11 @@ from unittest.mock import patch
 import numpy as np
 
 import flame
-from flame.core.compute import Evaluate, EvaluateServer, Work
-from flame.launch.preflight.trial.running import make_trial
+from flame.core.computations import Evaluate, EvaluateServer, Work
+from flame.launch.preflight.trial.runner import make_trial
 from flame.methods import MethodChoice
 from flame.runtime.compute.learner_setup import open_learner
-from flame.tasks.pytorch.nested import size_of
+from flame.tasks.pytorch.nested_tensors import size_of
 from flame.vectors import tensor, vector
 from tests.gpus.tasks import Doubles
 from tests.methods.algorithm import small

@@ -10,7 +10,7 @@ from torch import nn
 
 import flame
 from flame.tasks.kernels import conv_pool
-from flame.tasks.kernels.fusing import fuse
+from flame.tasks.kernels.conv_pool_fusion import fuse
 
 
 class Blobs(flame.Task):
@@ -41,9 +41,11 @@ LOSSES = {
     "foreach": lambda patch: patch.delattr(torch, "_foreach_sub_"),
     "modes": lambda patch: patch.delattr(torch._C, "_len_torch_dispatch_stack"),
     "engine": lambda patch: patch.setattr(torch.autograd, "Variable", SimpleNamespace()),
-    "hooks": lambda patch: patch.setattr("flame.tasks.pytorch.replay.only_torch.HOOKS", ["gone"]),
+    "hooks": lambda patch: patch.setattr(
+        "flame.tasks.pytorch.kernel_replay.pure_torch_check.HOOKS", ["gone"]
+    ),
     "recording": lambda patch: patch.setitem(
-        sys.modules, "flame.tasks.pytorch.replay.recording", None
+        sys.modules, "flame.tasks.pytorch.kernel_replay.kernel_recorder", None
     ),
 }
 

@@ -9,12 +9,12 @@ import torch
 from torch import nn
 
 import flame
-from flame.core.compute import Work
+from flame.core.computations import Work
 from flame.examples.recipes.graphs import Communities, GraphSage, communities
 from flame.runtime.compute.learner_setup import open_learner
 from flame.system.warning import Refusal
-from flame.tasks.pytorch.data.dealing import by_owner
-from flame.tasks.pytorch.data.masks import masked_labels
+from flame.tasks.pytorch.data.graph_masks import masked_labels
+from flame.tasks.pytorch.data.partitioning import by_owner
 from flame.tasks.pytorch.data.samples import Samples
 from flame.tasks.pytorch.model import Arguments
 from flame.vectors import vector

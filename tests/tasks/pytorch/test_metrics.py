@@ -9,12 +9,12 @@ from torch import nn
 from torch.nn import functional
 
 import flame
-from flame.cli.screens.progress import Plain
+from flame.cli.screens.run_progress import Plain
 from flame.config.layers import Layer, Patch, stack
-from flame.config.stops import StopRules
+from flame.config.stop_rules import StopRules
 from flame.costs import PLAIN_NAMES
 from flame.launch.run import RunJob
-from flame.tasks.pytorch.evaluation import in_batches as evaluation
+from flame.tasks.pytorch.evaluation import batch_loop
 from flame.tasks.task import TaskWarning
 from tests.refusals import assert_refused
 from tests.tasks.pytorch.tasks import X, Y, condition, evaluate, first_model, learner, task, work
@@ -66,12 +66,12 @@ def test_torchmetrics_and_scikit_learn_agree():
     assert evaluate(learner(streamed, **SEVENS)).score == pytest.approx(evaluate(made).score)
 
 
-@pytest.mark.parametrize("chunk_bytes", [100, evaluation.CHUNK_BYTES])
+@pytest.mark.parametrize("chunk_bytes", [100, batch_loop.CHUNK_BYTES])
 @pytest.mark.parametrize(
     "errors", [lambda outputs: outputs[:, 0].abs(), torch.abs, lambda outputs: outputs.tolist()]
 )
 def test_a_score_for_each_sample_counts_with_its_mean(monkeypatch, errors, chunk_bytes):
-    monkeypatch.setattr(evaluation, "CHUNK_BYTES", chunk_bytes)
+    monkeypatch.setattr(batch_loop, "CHUNK_BYTES", chunk_bytes)
     own = task(metrics=lambda outputs, y: {"error": errors(outputs), "one": 1})
     made = learner(own, eval={"batch_size": 7, "held_out": 0.5})
     found, model = evaluate(made), first_model(made)
@@ -138,7 +138,7 @@ def test_large_outputs_come_in_chunks_only_for_means(monkeypatch):
     made = learner(task(IDS, TAGS, model=lambda: nn.Embedding(4, 5), metrics=means), **SEVENS)
     ranked = learner(task(model=one_output, metrics=auc), **SEVENS)
     whole, area = evaluate(made), evaluate(ranked)
-    monkeypatch.setattr(evaluation, "CHUNK_BYTES", 100)
+    monkeypatch.setattr(batch_loop, "CHUNK_BYTES", 100)
     sizes.clear()
     assert evaluate(made).score == pytest.approx(whole.score)
     assert evaluate(made).metrics == pytest.approx(whole.metrics)

@@ -7,11 +7,11 @@ import pytest
 import torch
 
 from flame.data import owners
-from flame.launch.preflight.preparing import origin_here
+from flame.launch.preflight.preparation import origin_here
 from flame.store.identity import compare
-from flame.store.origin import Origin
-from flame.tasks.pytorch import nested
-from flame.tasks.pytorch.data import overlap, whole_digests
+from flame.store.provenance import Origin
+from flame.tasks.pytorch import nested_tensors
+from flame.tasks.pytorch.data import digests, train_test_overlap
 from flame.tasks.pytorch.data.samples import source_of
 from tests.tasks.pytorch.tasks import X, Y, learner, task
 
@@ -20,7 +20,7 @@ def test_the_digest_is_that_of_the_data_and_of_each_part():
     own = task(train=lambda: (X[:40], Y[:40], {"owner": np.arange(40) % 7}))
     made = learner(own, clients=7, partition={"type": "column", "by": "owner"})
     parts = [torch.tensor(made.task.rows(node)) for node in made.facts.samples]
-    assert made.facts.data == nested.digest([X[:40], Y[:40], X[40:], Y[40:], *parts])
+    assert made.facts.data == nested_tensors.digest([X[:40], Y[:40], X[40:], Y[40:], *parts])
 
 
 def test_each_byte_is_hashed_once(monkeypatch):
@@ -35,9 +35,11 @@ def test_each_byte_is_hashed_once(monkeypatch):
             hashed.append(len(data))
             self.hasher.update(data)
 
-    for module in (nested, whole_digests):
+    for module in (nested_tensors, digests):
         monkeypatch.setattr(module, "blake2b", Counting)
-    monkeypatch.setattr(overlap, "hash", lambda row: hashed.append(len(row)), raising=False)
+    monkeypatch.setattr(
+        train_test_overlap, "hash", lambda row: hashed.append(len(row)), raising=False
+    )
     made = learner(task(train=lambda: (x, y)))
     origin_here(made), made.task.warnings()
     assert x.nbytes < sum(hashed) < 1.1 * (x.nbytes + 2 * y.nbytes)  # the parts are as large as y
@@ -61,13 +63,15 @@ def test_contents_of_an_earlier_release_are_neither_equal_nor_different():
 @pytest.mark.parametrize("width", [1, 3, 8])
 @pytest.mark.parametrize("collides", [False, True])
 def test_shared_rows_are_counted_exactly(dtype, width, collides, monkeypatch):
-    monkeypatch.setattr(overlap, "AT_ONCE", 16)
+    monkeypatch.setattr(train_test_overlap, "AT_ONCE", 16)
     if collides:
-        monkeypatch.setattr(overlap, "_checksums", lambda parts: np.zeros(len(parts[0]), "u8"))
+        monkeypatch.setattr(
+            train_test_overlap, "_checksums", lambda parts: np.zeros(len(parts[0]), "u8")
+        )
     x = torch.randint(3 if width > 1 else 99, (90, width), generator=torch.Generator()).to(dtype)
     train, test = (source_of((part, torch.zeros(len(part))), "", None) for part in x.split(50))
     expected = sum(row in x[:50].tolist() for row in x[50:].tolist())
-    assert overlap.shared_rows(train, test) == (expected, 40)
+    assert train_test_overlap.shared_rows(train, test) == (expected, 40)
 
 
 def test_numbered_owners_get_no_names(monkeypatch):

@@ -6,7 +6,7 @@ import torch
 from torch import nn
 
 import flame
-from flame.counting.jobs import StayingOnCpu
+from flame.counting.job_meter import StayingOnCpu
 from tests.methods.algorithm.small import Small, X, Y, condition, said
 from tests.refusals import assert_refused
 
@@ -77,7 +77,7 @@ def test_only_a_generator_that_flame_does_not_seed_is_named(noise):
 
 @pytest.mark.parametrize("change", [0, 1])
 def test_a_large_frozen_body_is_compared_with_the_file(monkeypatch, change):
-    monkeypatch.setattr("flame.tasks.pytorch.weights.SAVED_FROZEN_BYTES", 0)
+    monkeypatch.setattr("flame.tasks.pytorch.flat_weights.SAVED_FROZEN_BYTES", 0)
     state = Small().model().state_dict()
     torch.save(state | {"0.bias": state["0.bias"] + change}, "model.pth")
     settings = {"task": Small(frozen=True), "start_from": "model.pth"}
@@ -86,7 +86,7 @@ def test_a_large_frozen_body_is_compared_with_the_file(monkeypatch, change):
 
 @pytest.mark.filterwarnings("error::UserWarning")
 def test_an_idle_gpu_is_named_unless_the_cpu_was_chosen(monkeypatch):
-    monkeypatch.setattr("flame.launch.preflight.checks.before_run.has_gpu", lambda: True)
+    monkeypatch.setattr("flame.launch.preflight.checks.condition_and_world.has_gpu", lambda: True)
     flame.run(condition("fedavg", 1), flame.World(device="cpu"))
     assert warnings_with('device="auto"') == 1
 

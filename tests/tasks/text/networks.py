@@ -8,8 +8,8 @@ import transformers
 from pydantic import TypeAdapter
 
 from flame.tasks.text import Trainable
+from flame.tasks.text.adapter_modules import insert_modules, trainable_names
 from flame.tasks.text.network import Classifier, Network
-from flame.tasks.text.parts import insert_modules, trainable_names
 
 
 def trainable(type: str, **settings: int) -> Trainable:

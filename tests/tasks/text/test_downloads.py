@@ -13,8 +13,8 @@ import transformers
 from huggingface_hub import constants, hf_hub_download
 from safetensors.torch import load_file
 
-from flame.data.downloads import SMALL_FILES
-from flame.data.prepared import read_prepared
+from flame.data.corpora.storage import read_prepared
+from flame.data.hub_downloads import SMALL_FILES
 from flame.errors import ConfigError
 from flame.tasks.text.data import prepare
 from flame.tasks.text.pretrained import downloaded, locate

@@ -18,7 +18,7 @@ from tokenizers.models import WordLevel
 from tokenizers.pre_tokenizers import Whitespace
 
 from flame.config import Condition
-from flame.core.compute import Evaluate, Evaluated, Work, Worked
+from flame.core.computations import Evaluate, Evaluated, Work, Worked
 from flame.errors import ConfigError
 from flame.runtime.compute.learner_setup import open_learner
 from flame.tasks.text.pretrained import Pretrained

@@ -7,7 +7,7 @@ import h5py
 import numpy as np
 import pytest
 
-from flame.data.fednlp import (
+from flame.data.corpora.fednlp import (
     Corpus,
     StoredPartition,
     methods,
@@ -16,7 +16,7 @@ from flame.data.fednlp import (
     write_corpus,
     write_partition,
 )
-from flame.data.prepared import partition_file, read_prepared
+from flame.data.corpora.storage import partition_file, read_prepared
 from flame.errors import ConfigError
 from flame.policies.partition import NiidLabel, PartitionRule, Uniform
 from flame.policies.policy import Policy

@@ -6,7 +6,7 @@ import pytest
 from datasets import ClassLabel, Dataset
 
 from flame.config import ConfigError
-from flame.data.texts import from_hub, from_splits
+from flame.data.corpora.text_tables import from_hub, from_splits
 
 
 def split(names=None, **columns):

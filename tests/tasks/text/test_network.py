@@ -12,8 +12,8 @@ from pydantic import ValidationError
 from flame.errors import ConfigError
 from flame.methods.forward_gradient.perturb import MeanOf, Split
 from flame.tasks.pytorch import objective
+from flame.tasks.text.adapter_modules import first_layer
 from flame.tasks.text.network import Network, pool
-from flame.tasks.text.parts import first_layer
 from flame.tasks.text.pretrained import MINILM, Pretrained, downloaded, locate
 from tests.tasks.text.learners import logits, off_start
 from tests.tasks.text.networks import count, rows, start_of, theta_of, trainable

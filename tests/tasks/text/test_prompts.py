@@ -12,11 +12,11 @@ from tokenizers import AddedToken, ByteLevelBPETokenizer, processors
 from torch.nn.functional import cross_entropy
 
 import flame
-from flame.cli.screens.samples import show_inputs
-from flame.data.prepared import find, prepare, read_prepared
-from flame.data.texts import from_files
+from flame.cli.screens.data_samples import show_inputs
+from flame.data.corpora.storage import find, prepare, read_prepared
+from flame.data.corpora.text_tables import from_files
 from flame.errors import ConfigError
-from flame.launch.results.exporting import export_model
+from flame.launch.results.export_command import export_model
 from flame.policies.partition import Uniform
 from flame.tasks.task import Setting
 from flame.tasks.text.inputs import TextInputs

@@ -4,7 +4,7 @@ from contextlib import closing
 
 import pytest
 
-from flame.core.compute import Evaluate
+from flame.core.computations import Evaluate
 from flame.runtime.compute import pool
 from flame.vectors import tensor
 from tests.tasks.text.learners import off_start

@@ -8,7 +8,7 @@ import numpy as np
 import polars as pl
 import pytest
 
-from flame.data.texts import agnews, corpus, from_files, read_rows
+from flame.data.corpora.text_tables import agnews, corpus, from_files, read_rows
 from flame.errors import ConfigError
 from flame.policies.partition import Uniform
 from flame.tasks.task import Setting

@@ -12,7 +12,7 @@ torch = pytest.importorskip("torch")
 from torch.utils._python_dispatch import TorchDispatchMode  # noqa: E402
 
 from flame.tasks.pytorch.objective import Batch  # noqa: E402
-from flame.tasks.text.variants import FrozenLayerNorm, FrozenLinear, forward_mode  # noqa: E402
+from flame.tasks.text.differentiation_modes import FrozenLayerNorm, FrozenLinear, forward_mode  # noqa: E402
 from tests.tasks.text.learners import first_bin, off_start  # noqa: E402
 
 PARTS = [

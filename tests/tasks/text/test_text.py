@@ -7,12 +7,12 @@ import sys
 import numpy as np
 import pytest
 
-from flame.core.compute import Evaluate, Work
+from flame.core.computations import Evaluate, Work
 from flame.core.rng import derive
 from flame.runtime.compute.learner import Learner
 from flame.runtime.compute.learner_setup import open_learner
 from flame.runtime.compute.prefix_cache import fill_cache, reachable_bins
-from flame.runtime.compute.warm import fill_share
+from flame.runtime.compute.prefix_cache_worker import fill_share
 from flame.vectors import tensor, vector, weighted_mean
 
 pytestmark = pytest.mark.text
@@ -170,7 +170,7 @@ class TestSelfCheck:
 PRINT_BITS = """
 import sys
 from flame.config import Condition
-from flame.core.compute import Evaluate, Work
+from flame.core.computations import Evaluate, Work
 from flame.runtime.compute.learner_setup import open_learner
 learner = open_learner(Condition.model_validate_json(sys.stdin.read()), prefix_cache=False)
 worked = learner.run(Work("t3", 1, 2, 99, learner.facts.init))

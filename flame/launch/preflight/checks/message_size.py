@@ -3,7 +3,7 @@
 from math import prod
 
 from flame.config.condition import Condition
-from flame.config.uploads import padding_for, uploads_of
+from flame.config.upload_format import padding_for, uploads_of
 from flame.core.tensor import ITEM_BYTES
 from flame.errors import ConfigError
 from flame.tasks.task import Facts

@@ -9,15 +9,15 @@ from collections.abc import Sequence
 from math import ceil
 
 from flame.config.condition import Condition
-from flame.launch.preflight.estimates.measure import MachineResources
+from flame.launch.preflight.estimates.measurements import MachineResources
 from flame.methods.forward_gradient import ForwardGradient
 from flame.methods.forward_gradient.perturb import Guided, Split
+from flame.policies.class_ancestry import acting_type
 from flame.policies.commit import Cap, PoolSize
-from flame.policies.lineage import acting_type
 from flame.runtime.compute.pool import AHEAD_BYTES
-from flame.runtime.held_weights import reach_of
-from flame.runtime.storage.spill import IN_RAM, VERSIONS
-from flame.system.allocation import peak_memory
+from flame.runtime.idle_client_weights import reach_of
+from flame.runtime.storage.memory_spill import IN_RAM, VERSIONS
+from flame.system.cores_and_memory import peak_memory
 
 CLIENT, TRACED = 1 << 10, 30 << 10
 """Bytes for a client, and for one with an availability trace."""

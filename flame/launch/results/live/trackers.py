@@ -16,7 +16,7 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Any, ClassVar
 
-from flame.config.stops import STOPPED_EARLY
+from flame.config.stop_rules import STOPPED_EARLY
 from flame.errors import ConfigError, unknown
 from flame.folders import state_folder
 from flame.launch.results.live.callback import Callback

@@ -3,9 +3,9 @@
 from typing import Annotated
 
 from flame.methods.forward_gradient.perturb.best_of import BestOf
-from flame.methods.forward_gradient.perturb.combined import Combined, PerturbRule, rebuilt
 from flame.methods.forward_gradient.perturb.guided import Guided
 from flame.methods.forward_gradient.perturb.mean_of import MeanOf, Single
+from flame.methods.forward_gradient.perturb.rule import Combined, PerturbRule, rebuilt
 from flame.methods.forward_gradient.perturb.split import Split
 from flame.policies.plugins import slot
 

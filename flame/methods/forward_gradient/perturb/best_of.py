@@ -19,14 +19,18 @@ import numpy as np
 from pydantic import PositiveInt
 
 from flame.core.rng import derive
-from flame.methods.forward_gradient.perturb.combined import (
+from flame.methods.forward_gradient.perturb.random_directions import (
+    Distribution,
+    direction,
+    directions,
+)
+from flame.methods.forward_gradient.perturb.rule import (
     Choice,
     Combined,
     PerturbRule,
     Wide,
     one_of,
 )
-from flame.methods.forward_gradient.perturb.noise import Distribution, direction, directions
 from flame.vectors import Layout, Vector
 
 REACH, INTERVALS, DIGITS = 10.0, 2000, 9

@@ -17,18 +17,18 @@ from typing import Literal
 import numpy as np
 from pydantic import PositiveInt
 
-from flame.methods.forward_gradient.perturb.combined import (
+from flame.methods.forward_gradient.perturb.random_directions import (
+    Distribution,
+    direction,
+    directions,
+    inner_products,
+)
+from flame.methods.forward_gradient.perturb.rule import (
     Choice,
     Combined,
     PerturbRule,
     Wide,
     one_of,
-)
-from flame.methods.forward_gradient.perturb.noise import (
-    Distribution,
-    direction,
-    directions,
-    inner_products,
 )
 from flame.vectors import Layout, Vector
 

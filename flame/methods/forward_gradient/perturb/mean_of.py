@@ -10,8 +10,8 @@ from typing import Literal
 
 from pydantic import PositiveInt
 
-from flame.methods.forward_gradient.perturb.combined import PerturbRule, Wide
-from flame.methods.forward_gradient.perturb.noise import Distribution, directions
+from flame.methods.forward_gradient.perturb.random_directions import Distribution, directions
+from flame.methods.forward_gradient.perturb.rule import PerturbRule, Wide
 from flame.vectors import Layout, Vector
 
 

@@ -29,9 +29,9 @@ from pydantic import Field
 
 from flame.errors import ConfigError
 from flame.methods.forward_gradient.perturb.best_of import BestOf
-from flame.methods.forward_gradient.perturb.combined import Choice, Combined, PerturbRule, Wide
 from flame.methods.forward_gradient.perturb.guided import Guided
 from flame.methods.forward_gradient.perturb.mean_of import MeanOf, Single
+from flame.methods.forward_gradient.perturb.rule import Choice, Combined, PerturbRule, Wide
 from flame.policies.plugins import slot
 from flame.vectors import Layout, Vector
 

@@ -13,11 +13,11 @@ from numpy.typing import NDArray
 from torch import Tensor
 from torch.utils import data as loading
 
-from flame.data.delimited import some_of
+from flame.data.csv_rows import some_of
 from flame.errors import ConfigError
 from flame.system.processes import start_context
 from flame.system.warning import Doubt
-from flame.tasks.pytorch.data.tables import (
+from flame.tasks.pytorch.data.data_frames import (
     ColumnWithoutNumbers,
     Conversion,
     as_array,
@@ -25,9 +25,9 @@ from flame.tasks.pytorch.data.tables import (
     notes_on_dates,
 )
 from flame.tasks.pytorch.model import Arguments
-from flame.tasks.pytorch.nested import map_tensors, size_of, tensors, tensors_by_path
+from flame.tasks.pytorch.nested_tensors import map_tensors, size_of, tensors, tensors_by_path
 from flame.tasks.task import Rows
-from flame.user_code.code import behind_its_code
+from flame.user_code.code_copy import behind_its_code
 
 LABELS = ("label", "labels", "y", "target")
 """Names of the column with labels, if samples are mappings."""

@@ -21,8 +21,8 @@ from numpy.typing import NDArray
 from torch import Tensor
 from torch.nn import functional
 
-from flame.tasks.pytorch.nested import Path, at_path, is_plain, tensors, widened
-from flame.tasks.scores import class_counts, class_metrics, macro_metrics
+from flame.tasks.classification_metrics import class_counts, class_metrics, macro_metrics
+from flame.tasks.pytorch.nested_tensors import Path, at_path, is_plain, tensors, widened
 
 IGNORED = -100
 NAMES = ("logits", "out", "output", "prediction", "pred")

@@ -1,7 +1,7 @@
 """The rows of a prepared data set that each client has. `flame.data` reads and prepares them."""
 
-from flame.data.prepared import find, prepare, present
-from flame.data.sources import PREPARED
+from flame.data.corpora.sources import PREPARED
+from flame.data.corpora.storage import find, prepare, present
 from flame.tasks.text.data.partitions import Dataset, ensure_partition, load, partition
 
 __all__ = [

@@ -11,14 +11,20 @@ from pathlib import Path
 import numpy as np
 
 from flame.core.rng import derive
-from flame.data.corpus import Positions
-from flame.data.fednlp import StoredPartition, method_name, methods, read_partition, write_partition
+from flame.data.corpora.corpus import Positions
+from flame.data.corpora.fednlp import (
+    StoredPartition,
+    method_name,
+    methods,
+    read_partition,
+    write_partition,
+)
+from flame.data.corpora.storage import Prepared, find, partition_file, read_prepared
 from flame.data.owners import number_owners
-from flame.data.prepared import Prepared, find, partition_file, read_prepared
 from flame.errors import ConfigError, unknown
 from flame.folders import data_folder
 from flame.policies.partition import Column, NiidLabel, PartitionRule, Stored, Uniform, deal
-from flame.policies.partition.doubts import merged_owners, unused_samples
+from flame.policies.partition.split_warnings import merged_owners, unused_samples
 from flame.system.warning import Doubt
 from flame.tasks.task import Setting
 

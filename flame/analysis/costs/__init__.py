@@ -1,0 +1,1 @@
+"""What a run has cost in time, traffic, work and energy, by job and by cycle."""

@@ -1,0 +1,1 @@
+"""The results of sweeps and grids, and the choice of the best settings among them."""

@@ -1,0 +1,1 @@
+"""Data sets of labelled texts, for `task: text` and `flame data prepare`."""

@@ -1,0 +1,303 @@
+"""The one decision on a requested run: keep, resume, extend, wait or compute.
+
+A stored run counts if it has the fingerprint of the request, can serve in its world
+(`flame.store.arms`), and was computed from today's values, data and frozen weights
+(`flame.store.identity`). The files and variables that its code has read must be unchanged too
+(`flame.user_code.inputs.changed_inputs`), and so must flame's source within a release. A run of
+another release counts with a note, unless that has corrected it, or the user has asked to make it
+again. No function of an algorithm is called for this.
+"""
+
+import os
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import AbstractContextManager, contextmanager, suppress
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Literal
+
+from flame.config.checks.misleading_settings import check_meant
+from flame.config.plug_in_code import CODE_LOCK
+from flame.errors import ConfigError, TelemetryError
+from flame.folders import LASTING_STATE
+from flame.launch.final_evaluation import lacks_last_score, score_last_model
+from flame.launch.folder.lease import Holder, holder, is_silent
+from flame.launch.folder.leftover_processes import trace
+from flame.launch.preflight.preparation import PreparedRun, prepare, with_scripts_precision
+from flame.launch.resumption.changed_defaults import with_former_defaults
+from flame.launch.resumption.earlier_run_rules import other_precision
+from flame.launch.resumption.run_request import RunRequest, StoredRuns
+from flame.policies.aggregate import DpMean
+from flame.runtime.storage.checkpoint import NAME as CHECKPOINT
+from flame.store.arms import is_finished
+from flame.store.files.caveats import accident_of
+from flame.store.files.worker_reads import may_have_read
+from flame.store.flame_code import CodeEdits
+from flame.store.identity import Differences, compare, draws_of, edited_modules
+from flame.store.provenance import FIRST_RECORDING, flame_edits, not_recorded, origin_of, record_of
+from flame.store.run_differences import OTHER_CODE
+from flame.store.rundir import RunDir, UntrustedCode, describe_corrections
+from flame.store.user_values import other_values
+from flame.system.call_cache import memoized, one_call
+from flame.user_code.inputs.changed_inputs import InputChanges, InputsNow
+from flame.user_code.module_values import named
+from flame.user_code.secrets import IGNORES
+
+Action = Literal["keep", "resume", "extend", "wait", "compute"]
+OpenTask = Callable[[RunRequest], AbstractContextManager[PreparedRun]]
+IF_HARMLESS = f"if they change no result, list them in `{IGNORES}`"
+UNTRUSTED = (
+    "was begun with another home folder. If it is yours, stop now and allow its code with"
+    f" `flame replay RUN --trust-code`; {LASTING_STATE}"
+)
+UNCHECKED = "counts, but its data can't be checked"
+REFUSED = "was made with a mistake that flame now refuses"
+SPENT_TWICE = "epsilon doesn't add up both runs, unless you go on with `start_from`"
+KEEP = "FLAME_KEEP_OUTDATED"
+"""It keeps runs whose inputs can't be compared, and those from before an edit of flame."""
+UNCHANGED = "ended with the same settings, code and data"
+REASONS: dict[Action, str] = {
+    "keep": f"is kept, because it {UNCHANGED}",
+    "resume": "is resumed, because it was cut short",
+    "extend": "is extended, because it has only stopped sooner",
+}
+
+
+@dataclass(frozen=True)
+class Decision:
+    """What to do. `reason`, `doubts` and `remarks` are sentences without their subject, a run.
+
+    run: the stored run that they are about; None if there is none.
+    is_unexpected: the user may not have meant the change that costs a run.
+    doubts: why a new run may have other results. remarks: what changes at most the last bits.
+    uncompared: the user's variables that may have changed, but cost no run.
+    holder: whom to wait for.
+    """
+
+    action: Action = "compute"
+    reason: str = "is computed, because no stored run has its settings"
+    run: Path | None = None
+    is_unexpected: bool = False
+    doubts: Sequence[str] = ()
+    remarks: Sequence[str] = ()
+    uncompared: Sequence[str] = ()
+    holder: Holder | None = None
+
+    @classmethod
+    def to_use(cls, action: Action, run: RunDir) -> "Decision":
+        return cls(action, REASONS[action], run.path)
+
+    @classmethod
+    def to_wait(cls, folder: Path, holder: Holder) -> "Decision":
+        doubt = "" if holder.is_certain else ", or was within the last minute"
+        return cls("wait", f"is being made by {holder}{doubt}", folder, holder=holder)
+
+    @classmethod
+    def to_replace(cls, run: RunDir, why: str, *, is_unexpected: bool = False) -> "Decision":
+        return cls("compute", f"is computed again, because it {why}", run.path, is_unexpected)
+
+    @property
+    def kept(self) -> Path | None:
+        return self.run if self.action == "keep" else None
+
+    @property
+    def begun(self) -> RunDir | None:
+        return StoredRuns.at(self.run) if self.run and self.action in ("resume", "extend") else None
+
+
+def with_uncompared(line: str, names: Sequence[str]) -> str:
+    """Add the variables that a decision hasn't rested on to a line on reused runs."""
+    if not names:
+        return line
+    return f"{line}; not compared, and perhaps changed: `{'`, `'.join(dict.fromkeys(names))}`"
+
+
+@contextmanager
+def opening_task(request: RunRequest) -> Iterator[PreparedRun]:
+    with prepare(request.condition, request.world) as prepared:
+        yield prepared
+        prepared.leave_open()
+
+
+@one_call()
+def decide(request: RunRequest, open_task: OpenTask | None = opening_task) -> Decision:
+    """Consider all stored runs. open_task: loads the data if that is needed; None trusts them."""
+    refused, has_sites = list[Decision](), False
+    for run, offer in _offers(request):
+        with suppress(TelemetryError):  # a damaged run spares nothing
+            # That inputs have changed is known by now, and this run can't show which it had.
+            had = origin_of(run)
+            lacks_values = request.origin.values and had.values is None
+            if refused and run.ended and (lacks_values or (has_sites and not had.sites)):
+                continue
+            has_sites |= any(had.sites.values()) and offer.action != "compute"
+            if (decision := judge(run, offer, request, open_task)).action != "compute":
+                return decision
+            refused.append(decision)
+    return refused[0] if refused else _without_equal_code(request)
+
+
+def _offers(request: RunRequest) -> Iterator[tuple[RunDir, Decision]]:
+    """Yield each stored run with what it is good for if it has today's inputs, the best first."""
+    offers = []
+    for run in request.equal_runs():
+        with suppress(TelemetryError):
+            offers.append((run, _offer(run)))
+
+    def rank(offered: tuple[RunDir, Decision]) -> tuple[int, int]:
+        run, offer = offered
+        unsure = []
+        with suppress(TelemetryError):
+            unsure = compare(origin_of(run), request.origin).uncompared
+        return ("keep", "wait", "resume", "compute").index(offer.action), len(unsure)
+
+    yield from sorted(offers, key=rank) if len(offers) > 1 else offers
+    for run in request.shorter_runs():
+        yield run, Decision.to_use("extend", run)
+
+
+def _offer(run: RunDir) -> Decision:
+    # The lease is looked at first, since its holder still writes after the verdict.
+    held = holder(run.path) if run.ended else trace(run.path).holder
+    if is_finished(run) and (held is None or is_silent(run.path, held)):
+        return Decision.to_use("keep", run)
+    if held is not None:
+        return Decision.to_wait(run.path, held)
+    if (run.path / CHECKPOINT).exists():
+        return Decision.to_use("resume", run)
+    return Decision.to_replace(run, "was cut short without a checkpoint")
+
+
+def judge(
+    run: RunDir, offer: Decision, request: RunRequest, open_task: OpenTask | None
+) -> Decision:
+    """Return the offer with what the user should know, or else why the run doesn't count."""
+    values, record = compare(replace(origin_of(run), modules=None), request.origin), record_of(run)
+    read = (
+        InputsNow(request.runs, request.code).changes(record)
+        if record
+        else InputChanges([], [], [])
+    )
+    values.inputs += read.findings
+    if values.inputs:
+        return Decision.to_replace(run, f"had {values}; {IF_HARMLESS}", is_unexpected=True)
+    if offer.action in ("wait", "compute"):
+        return offer
+    if request.rerun_outdated and flame_edits(run):
+        return Decision.to_replace(run, f"was {OTHER_CODE}")
+    if run.corrections:
+        return _after_correction(run, request, is_begun=offer.action != "keep")
+    if (why := _outdated(run, offer.action, record is not None)) and os.environ.get(KEEP) != "1":
+        remedy = f"to keep it, set the environment variable `{KEEP}=1`"
+        return Decision.to_replace(run, f"{why}; {remedy}", is_unexpected=True)
+    precision = other_precision(run, with_scripts_precision(request.world))
+    if precision and offer.action != "keep":
+        return Decision.to_replace(run, precision, is_unexpected=True)
+    found, fault = _other_inputs(run, request, open_task) if open_task else (Differences(), "")
+    if found.inputs or fault:
+        return Decision.to_replace(run, fault or f"had {found}", is_unexpected=True)
+    if offer.action != "keep" and _needs_trust(run):
+        return Decision.to_replace(run, UNTRUSTED, is_unexpected=True)
+    if offer.action == "keep" and open_task and lacks_last_score(run):
+        # Its table says so if this fails, as in a folder that is only read.
+        with suppress(OSError, ConfigError, TelemetryError), open_task(request) as prepared:
+            if score_last_model(run.path, prepared, is_kept=True):
+                return Decision.to_replace(run, "had a last model with NaN outputs")
+    accident = accident_of(run) if offer.action == "keep" else None
+    accident = accident and f"{accident}; delete its folder to make it again"
+    return replace(
+        offer,
+        doubts=[*filter(None, [precision, accident])],
+        remarks=found.remarks if offer.action == "keep" else (),  # a run that goes on says them
+        uncompared=[*values.uncompared, *found.uncompared, *read.unsure],
+    )
+
+
+def _outdated(run: RunDir, action: Action, has_record: bool) -> str | None:
+    if files := flame_edits(run).files:
+        return f"was made before an edit of {CodeEdits(files=files)}"
+    remote = run.world.joining if has_record and action != "resume" else ()
+    if workers := may_have_read(run.path, remote):
+        return f"may rest on files or variables of {named(workers)}, whose host isn't checked"
+    if has_record or not run.condition.external:
+        return None
+    if run.release >= FIRST_RECORDING:
+        return "has no whole record of the files and variables that your code has read"
+    if action != "resume":
+        return "is of a release that didn't record which files and variables your code reads"
+    return None
+
+
+def _needs_trust(run: RunDir) -> bool:
+    try:
+        with CODE_LOCK:
+            run.code_to_run()
+    except TelemetryError as error:  # an attempt to continue it names any other
+        return isinstance(error, UntrustedCode)
+    return False
+
+
+def _other_inputs(run: RunDir, request: RunRequest, open_task: OpenTask) -> tuple[Differences, str]:
+    """Compare data, weights and hosts. The data are loaded once for all runs that share them.
+
+    Also returns any other reason why the run doesn't count.
+    """
+    before = replace(
+        origin_of(run), values=None, script_values={}, flame=(), extends=None, baseline=None
+    )
+
+    def compared() -> tuple[Differences, str]:
+        try:
+            with open_task(request) as prepared:
+                found = compare(before, prepared.origin_beside(before))
+                other = REFUSED if is_outdated and prepared.mistakes else ""
+        except (ConfigError, TelemetryError) as error:
+            return Differences(remarks=[f"{UNCHECKED}: {getattr(error, 'what', error)}"]), ""
+        hosts = ", ".join(dict.fromkeys(remark.split()[0] for remark in found.remarks))
+        remarks = [f"was computed on another kind of host, with other {hosts}"] if hosts else []
+        return replace(found, remarks=remarks), other
+
+    is_outdated = bool(flame_edits(run))
+    has = draws_of(request.condition), request.code.sources, request.world.device, is_outdated
+    found, fault = memoized(repr((before, has)), compared)
+    if (missing := not_recorded(run, before)) is None:
+        return found, fault
+    remark = f"is of an earlier release, which didn't record {missing}"
+    return replace(found, remarks=[*found.remarks, remark]), fault
+
+
+def _without_equal_code(request: RunRequest) -> Decision:
+    """Say what has given the same settings another fingerprint, if a stored run has them."""
+    for run in request.runs_of_any_code() if request.code.sources else ():
+        with suppress(TelemetryError):
+            before = origin_of(run)
+            if files := edited_modules(before, request.origin):
+                return Decision.to_replace(run, f"had other code in {files}")
+            if request.code.cells and run.code and run.code.sources != request.code.sources:
+                values = other_values(before, request.origin, of_script=True)
+                if run.release < FIRST_RECORDING and _needs_trust(run):  # to compare its classes
+                    return Decision.to_replace(run, UNTRUSTED, is_unexpected=True)
+                why = f"{values}; {IF_HARMLESS}" if values else "other code in the script"
+                return Decision.to_replace(run, f"had {why}")
+    return _after_upgrade(request)
+
+
+def _after_upgrade(request: RunRequest) -> Decision:
+    if (found := with_former_defaults(request)) is None:
+        return Decision()
+    run, settings = found
+    if run.corrections:
+        return _after_correction(run, request, is_begun=not is_finished(run))
+    advice = f"to keep it, write {settings}"
+    sizes = {"buffer_size": run.condition.buffer_size, "concurrency": run.condition.concurrency}
+    try:  # `select: all` had only ten slots
+        check_meant(request.condition.model_copy(update=sizes))
+    except ConfigError as error:
+        advice = f"they are refused now, since {error.what}"
+    why = f"had other defaults than today's (CHANGELOG.md); {advice}"
+    return Decision.to_replace(run, why, is_unexpected=True)
+
+
+def _after_correction(run: RunDir, request: RunRequest, *, is_begun: bool) -> Decision:
+    is_private = isinstance(request.condition.aggregate, DpMean)
+    why = describe_corrections(run.corrections) + (f"; {SPENT_TWICE}" if is_private else "")
+    return Decision.to_replace(run, why, is_unexpected=is_begun or is_private)

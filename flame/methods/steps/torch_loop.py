@@ -1,0 +1,301 @@
+"""The local step of every torch task: clip, correct, and call the optimizer.
+
+The step is taken on the module's own parameters, so it has their device and their dtype. As in
+torch, a parameter that the loss didn't depend on has no gradient, and neither weight decay nor
+momentum moves it, unless a correction gives it a gradient other than zero.
+
+`TorchLoop.descend` is the usual loop: weights go to the device before the first step, and come
+back after the last. `VectorStep` is the same step for loops that hold x as a NumPy vector.
+"""
+
+from collections.abc import Collection, Iterable, Sequence
+from dataclasses import replace
+from functools import cached_property
+from typing import Any
+
+import numpy as np
+import torch
+from torch import Tensor
+
+from flame.methods.method import Answer, Bag, Given
+from flame.methods.steps.loop_interface import Correction
+from flame.methods.steps.optimizer import Optimizer
+from flame.methods.steps.torch_optimizers import BareSgd, quick_optimizer, state_of
+from flame.tasks.pytorch.flat_weights import Parameters, suits_fused_step
+from flame.tasks.pytorch.nested_tensors import is_plain
+from flame.tasks.pytorch.objective import Batch, Replayed
+from flame.vectors import Vector
+
+
+class TorchLoop:
+    """An optimizer on the module's own parameters.
+
+    state: of the optimizer, as `state` returned it.
+    moving: names of the tensors that take steps; None for all.
+    only_delta: the new x is used at once, and the state never, so neither is copied.
+    rounds_as_torch: a plain step has the bits of `torch.optim.SGD`, and not those of NumPy.
+    """
+
+    def __init__(
+        self,
+        parameters: Parameters,
+        optimizer: Optimizer,
+        lr: float,
+        max_grad_norm: float | None,
+        state: Bag,
+        moving: Collection[str] | None = None,
+        only_delta: bool = False,
+        *,
+        rounds_as_torch: bool = False,
+    ) -> None:
+        self._moving = parameters.tensors
+        if moving is not None:
+            named = zip(parameters.layout.names, parameters.tensors, strict=True)
+            self._moving = [each for name, each in named if name in moving]
+        self._parameters, self._lr, self._most = parameters, lr, max_grad_norm
+        self._wants_sparse = optimizer.type == "SparseAdam"
+        self._optimizer: Any = None
+        self._copies = not only_delta
+        self._bare = BareSgd(self._moving, lr) if rounds_as_torch else None
+        fused = parameters.has_fused_steps and not self._wants_sparse
+        # A user's code may have given the tensors another layout since the task was opened.
+        self._is_fused = fused = fused and all(map(suits_fused_step, self._moving))
+        if not optimizer.is_plain:
+            self._optimizer = quick_optimizer(
+                optimizer.type, optimizer.options, lr, self._moving, state, fused=fused
+            )
+
+    def descend(
+        self, correction: Correction | None, batches: Iterable[Batch], given: Given, x: Vector
+    ) -> Answer:
+        """Take a step on each batch from x (p,)."""
+        parameters = self._parameters
+        correct = Correcting(parameters, correction, given) if correction else None
+        parameters.load(x)
+        parameters.release()
+        own = parameters.as_vector()
+        is_plain_sgd = not (self._optimizer or self._most) and self._moving is parameters.tensors
+        is_on_vector = (
+            is_plain_sgd and not self._bare and (correct is None or correct.suits_vectors)
+        )
+        losses, steps = _Losses(), 0
+        for batch in batches:
+            steps += 1
+            replayed = None if own is None else batch.replay()
+            losses.add(batch.backward() if replayed is None else replayed.losses)
+            if replayed is None or own is None or not is_on_vector:
+                self._step_on_module(replayed, correct)
+            else:
+                gradient = correct.vector(replayed.gradient, own) if correct else replayed.gradient
+                gradient *= self._lr  # nobody reads it after this step
+                own -= gradient
+        x = parameters.read(copy=self._copies)
+        sent = {"delta": given.theta - x}
+        return Answer(sent, losses.as_vector(parameters), steps=steps, weights=x)
+
+    def _step_on_module(self, replayed: Replayed | None, correct: "Correcting | None") -> None:
+        tensors = self._parameters.tensors
+        for tensor, gradient in zip(tensors, replayed.parts, strict=True) if replayed else ():
+            tensor.grad = gradient
+        if self._most:
+            self.clip(self._most)
+        if correct:
+            correct.module()
+        self.step()
+        self._parameters.release()
+
+    def state(self) -> Bag:
+        """Return the optimizer's state as arrays."""
+        return state_of(self._optimizer, self._moving) if self._optimizer else {}
+
+    def clip(self, most: float) -> None:
+        """Tensors that don't move are as if frozen, so their gradients don't count."""
+        clip_gradients(self._moving, most)
+
+    def step(self) -> None:
+        """Move the parameters along the gradients that they have."""
+        with torch.set_grad_enabled(False):  # in a third of the time of `no_grad`
+            if self._optimizer:
+                self._optimizer_step()
+            elif self._bare:
+                self._bare.step()
+            else:
+                take_plain_step(self._moving, self._lr)
+
+    def _optimizer_step(self) -> None:
+        for each in self._moving:
+            gradient = each.grad
+            if gradient is not None and gradient.is_sparse != self._wants_sparse:
+                each.grad = gradient.to_sparse(1) if self._wants_sparse else gradient.to_dense()
+            if self._is_fused and each.grad is not None and not each.grad.is_contiguous():
+                each.grad = each.grad.contiguous()  # or its values would go to other weights
+        self._optimizer.step()
+
+
+class _Losses:
+    """Those on the host are numbers: a small tensor for each step would fragment the heap."""
+
+    def __init__(self) -> None:
+        self._numbers: list[float] = []
+        self._on_device: list[Tensor] = []
+
+    def add(self, losses: Tensor | list[float]) -> None:
+        if isinstance(losses, list):
+            self._numbers += losses
+        elif is_plain(losses):
+            self._numbers += losses.tolist()
+        else:
+            self._on_device.append(losses)
+
+    def as_vector(self, parameters: Parameters) -> Vector:
+        dtype = parameters.layout.dtype
+        if self._on_device:
+            return parameters.device.get(torch.cat(self._on_device)).astype(dtype)
+        return np.array(self._numbers, dtype)
+
+
+class Correcting:
+    """Applies a `correct_gradient` in each step of one assignment.
+
+    suits_vectors: whether it gives the same bits in NumPy as in torch, as flame's own do.
+    """
+
+    def __init__(self, parameters: Parameters, correct: Correction, given: Given) -> None:
+        self._parameters, self._correct, self._given = parameters, correct, given
+        self._is_per_tensor = hasattr(correct, "per_tensor")
+        self.suits_vectors = self._is_per_tensor and correct.__module__.startswith("flame.methods.")
+
+    def vector(self, gradient: Vector, x: Vector) -> Vector:
+        """Return the corrected gradient (p,) at x (p,)."""
+        corrected: Vector = self._correct(gradient, x, self._given)
+        return corrected
+
+    def module(self) -> None:
+        """Correct the gradients that the parameters have."""
+        with torch.set_grad_enabled(False):
+            if self._is_per_tensor:
+                self._each_tensor()
+            else:
+                self._as_one_vector()
+
+    def _as_one_vector(self) -> None:
+        parameters = self._parameters
+        gradients = [tensor.grad for tensor in parameters.tensors]
+        x = parameters.read()
+        corrected = self.vector(parameters.take_gradient(), x)
+        parameters.load(x)  # the hook may have used the module at another point
+        parameters.release()
+        parts = _as_gradients(parameters, corrected)
+        for tensor, gradient, part in zip(parameters.tensors, gradients, parts, strict=True):
+            tensor.grad = _changed(gradient, part)
+
+    def _each_tensor(self) -> None:
+        for tensor, given in zip(self._parameters.tensors, self._givens, strict=True):
+            gradient = tensor.grad
+            dense = torch.zeros_like(tensor) if gradient is None else gradient.to_dense()
+            corrected = self._correct(dense, tensor, given).to(tensor.dtype)
+            tensor.grad = _changed(gradient, corrected)
+
+    @cached_property
+    def _givens(self) -> list[Given]:
+        """For each tensor its part of all that was given."""
+        parameters, given = self._parameters, self._given
+
+        def parts(bag: Bag) -> list[Any]:
+            split = {
+                name: parameters.split(parameters.device.put(values))
+                for name, values in bag.items()
+                if values.shape == given.theta.shape
+            }
+            places = range(len(parameters.tensors))
+            return [{name: each[place] for name, each in split.items()} for place in places]
+
+        bags = zip(*map(parts, ({"theta": given.theta}, given.server, given.memory)), strict=True)
+        return [replace(given, **at, server=server, memory=memory) for at, server, memory in bags]
+
+
+class VectorStep:
+    """The step of `TorchLoop` as a function of x (p,) and a gradient (p,).
+
+    The module only lends its parameters for each call, so several clients may take turns.
+    """
+
+    def __init__(self, parameters: Parameters, steps: TorchLoop) -> None:
+        self._parameters, self._steps = parameters, steps
+
+    def __call__(self, x: Vector, gradient: Vector) -> Vector:
+        self._parameters.load(x)
+        self._set_gradients(gradient)
+        self._steps.step()
+        self._parameters.release()
+        return self._parameters.read()
+
+    def clip(self, gradient: Vector, most: float) -> Vector:
+        """Return the gradient (p,) with a norm of at most `most`."""
+        self._set_gradients(gradient)
+        self._steps.clip(most)
+        return self._parameters.take_gradient()
+
+    def _set_gradients(self, gradient: Vector) -> None:
+        parameters = self._parameters
+        parts = _as_gradients(parameters, gradient)
+        for tensor, unused, part in zip(parameters.tensors, parameters.unused, parts, strict=True):
+            tensor.grad = _changed(None, part) if unused else part
+
+
+def _as_gradients(parameters: Parameters, gradient: Vector) -> list[Tensor]:
+    """Return a copy of a vector (p,) as tensors in the shapes and dtypes of the parameters."""
+    flat = np.empty(parameters.layout.size, parameters.layout.dtype)
+    flat[:] = gradient
+    parts = parameters.split(parameters.device.put(flat))
+    return [part.to(tensor.dtype) for part, tensor in zip(parts, parameters.tensors, strict=True)]
+
+
+def _changed(gradient: Tensor | None, corrected: Tensor) -> Tensor | None:
+    """Return the corrected gradient. A missing or sparse one stays so if it has the same values."""
+    if gradient is None:
+        return corrected if corrected.any() else None
+    if gradient.is_sparse and torch.equal(gradient.to_dense(), corrected):
+        return gradient
+    return corrected
+
+
+def clip_gradients(tensors: Collection[Tensor], most: float) -> None:
+    """Clip the norm of all gradients together. torch has no norm of sparse ones."""
+    for each in tensors:
+        if each.grad is not None and each.grad.is_sparse:
+            each.grad = each.grad.to_dense()
+    torch.nn.utils.clip_grad_norm_(tensors, most)
+
+
+# ---- Plain steps of SGD on the tensors of a module, without `torch.optim.SGD`.
+#
+# That class imports torch's compiler, which takes seconds, and its hooks and checks are a large
+# part of a small model's step. The gradients stay as they are, since they may share memory.
+
+
+LONG = 1 << 16
+"""Tensors with fewer values take their step in one call, which holds all their products at once."""
+
+
+def take_plain_step(parameters: Sequence[Tensor], lr: float) -> None:
+    """x <- x - lr g, for the parameters that have a gradient. Call it without gradient mode.
+
+    The product is rounded before it is subtracted, as in NumPy.
+    """
+    short: list[Tensor] = []
+    gradients: list[Tensor] = []
+    has_foreach = hasattr(torch, "_foreach_sub_") and hasattr(torch, "_foreach_mul")
+    for parameter in parameters:
+        gradient = parameter.grad
+        if gradient is None:
+            continue
+        if gradient.is_sparse or parameter.element_size() < 4:
+            parameter.sub_(gradient, alpha=lr)
+        elif parameter.numel() >= LONG or not has_foreach:
+            parameter.sub_(gradient * lr)
+        else:
+            short.append(parameter)
+            gradients.append(gradient)
+    if short:
+        torch._foreach_sub_(short, torch._foreach_mul(gradients, lr))

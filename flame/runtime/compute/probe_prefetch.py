@@ -1,0 +1,65 @@
+"""Draws the probes of the next jobs while this one computes. They follow from a job's seed."""
+
+from collections.abc import Callable, Iterable
+from functools import partial
+from itertools import islice
+
+from flame.core.computations import Request, Work
+from flame.methods.forward_gradient import ForwardGradient
+from flame.methods.forward_gradient.perturb import BestOf, Guided, MeanOf, Single, Split
+from flame.methods.forward_gradient.perturb.random_directions import MANY_DRAWS
+from flame.methods.forward_gradient.perturb.rule import Wide
+from flame.methods.method import Method
+from flame.system.threads import Background, thread_count
+from flame.vectors import Layout, from_bfloat16, vector
+
+JOBS = 2
+"""How many jobs have their probes drawn ahead."""
+MOST_BYTES = 128 << 20
+"""The probes of a job that needs more are drawn only when it begins."""
+
+
+class ProbesAhead:
+    """The probes of a few jobs that wait."""
+
+    def __init__(self, method: Method, layout: Layout) -> None:
+        self._layout = layout
+        self._draw = _plain_draw(method, layout) if thread_count() > 1 else None
+        # It holds each job, so that no other one gets its id.
+        self._begun: dict[int, tuple[Work, Background[Wide]]] = {}
+
+    def expect(self, requests: Iterable[Request]) -> None:
+        """Begin the draws for the first jobs, of which one starts now, and drop all others."""
+        if self._draw is None:
+            return
+        works = islice((each for each in requests if isinstance(each, Work)), 1 + JOBS)
+        before, self._begun = self._begun, {}
+        for work in works:
+            self._begun[id(work)] = (
+                before.pop(id(work)) if id(work) in before else self._begin(work)
+            )
+        for _, unneeded in before.values():
+            unneeded.cancel()
+
+    def _begin(self, work: Work) -> tuple[Work, Background[Wide]]:
+        assert self._draw is not None
+        sent = work.given.get("u")
+        towards = None if sent is None else vector(from_bfloat16(sent, self._layout.dtype))
+        return work, Background(partial(self._draw, work.seed, self._layout, towards))
+
+    def take(self, work: Work) -> Callable[..., Wide] | None:
+        """Return what stands in for the draw of a job; None if the job wasn't expected."""
+        begun = self._begun.pop(id(work), None)
+        return None if begun is None else lambda *arguments: begun[1].result()
+
+
+def _plain_draw(method: Method, layout: Layout) -> Callable[..., Wide] | None:
+    """Return the method's draw if it is worth a thread. Users' code never runs in one."""
+    if type(method) is not ForwardGradient:
+        return None
+    rule = method.perturb
+    inner = rule.of if type(rule) is Split else rule
+    if type(inner) not in (BestOf, Guided, MeanOf, Single):
+        return None
+    count = inner.candidates if isinstance(inner, Guided) else inner.measured_probes or 1
+    return rule.draw if MANY_DRAWS <= count * layout.size <= MOST_BYTES // 8 else None

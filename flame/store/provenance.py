@@ -1,0 +1,179 @@
+"""What a run has recorded of its inputs, besides its settings, and of its hosts.
+
+A run has this in `origin.json`. For runs of version 0.3 and before it is read from the telemetry.
+`flame.store.identity` compares it.
+"""
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+
+import orjson
+from pydantic import TypeAdapter
+
+from flame.config.baselines import shipped_baselines
+from flame.config.condition import Condition
+from flame.errors import TelemetryError
+from flame.migrations.old_names import as_hashed
+from flame.store.curve_file import CurveFile
+from flame.store.flame_code import CodeEdits, FlameCode, code_edits
+from flame.store.rundir import RunDir
+from flame.system.durable_files import write_durably
+from flame.telemetry.checksums import intact
+from flame.tensors.result_digests import RESULT_MARK
+from flame.user_code.code_copy import Code
+from flame.user_code.inputs.record import NAME as INPUTS
+from flame.user_code.inputs.record import Record, read_record
+from flame.user_code.module_search import short_digest
+
+NAME = "origin.json"
+ROUNDING = ("torch", "numpy", "transformers")
+"""Libraries whose version may change the last bits."""
+FIRST_RECORDING = (0, 15)
+"""The first release whose runs record the files and variables that they read."""
+
+Host = Mapping[str, str]
+"""`device`, `processor`, `kernels` and versions of libraries, as far as they are known."""
+
+
+@dataclass(frozen=True, slots=True)
+class Origin:
+    """Digests and hosts. None stands for what wasn't recorded.
+
+    data: of the data and their split among the clients, which depends on the seed.
+    contents: of the data before they are split.
+    frozen, init: of the frozen weights, and the first values of the others.
+    hosts: one for each time that the run went on elsewhere, and each kind of host of its Ray
+        cluster. The launcher's is the last.
+    modules: of the user's modules, by file.
+    extends: the shorter run of which it has the first rounds.
+    flame: flame's code when it began, and each other one that it may have computed with.
+    values: those in the user's modules, as texts (`flame.user_code.module_values`).
+    baseline: of what flame's baseline of its name said; None if flame has none.
+    script_values: the texts of the script's variables that its classes read.
+    sites: as `OpenTask.site_digests` returns them. Releases up to 0.9 have none.
+    same_sources: pairs of digests that stand for the same class or module (`same_code`).
+    used: of all rows that it has used of the task's lazy data, by function. They are empty until
+        the run has ended, and for data that never repeat. Releases up to 0.13 have none.
+    used_clients: whose data these have; None for all.
+    former: for today's digests of large data, those that releases up to 0.14 gave them. It is empty
+        unless the run has met a run of these, and None for such a run itself.
+    """
+
+    data: str | None = None
+    contents: str | None = None
+    frozen: str | None = None
+    init: str | None = None
+    hosts: Sequence[Host] = ()
+    modules: Mapping[str, str] | None = None
+    extends: str | None = None
+    flame: Sequence[FlameCode] = ()
+    values: Mapping[str, str] | None = None
+    baseline: str | None = None
+    script_values: Mapping[str, str] = field(default_factory=dict)
+    sites: Mapping[str, str] = field(default_factory=dict)
+    same_sources: Mapping[str, str] = field(default_factory=dict)
+    used: Mapping[str, str] = field(default_factory=dict)
+    used_clients: Sequence[int] | None = None
+    former: Mapping[str, str] | None = None
+
+    @property
+    def lacks_former_digests(self) -> bool:
+        """Whether its data can't be compared with those of a run of 0.14 or before."""
+        return not self.former and any(map(is_of_large_data, (self.data, self.contents)))
+
+    def write(self, run: Path) -> None:
+        write_durably(run / NAME, orjson.dumps(self, option=orjson.OPT_INDENT_2))
+
+
+_ORIGIN = TypeAdapter(Origin)
+
+
+def is_of_large_data(digest: str | None) -> bool:
+    """Whether releases up to 0.14 gave the same data another digest."""
+    return (digest or "").startswith(RESULT_MARK)
+
+
+def origin_of_code(code: Code) -> Origin:
+    """Return the part of an origin that the user's code and values make up."""
+    values = code.values.record if code.values else None
+    return Origin(
+        modules=code.digests,
+        values=values,
+        script_values=code.script_values,
+        same_sources=code.same_sources,
+    )
+
+
+def origin_of(run: RunDir) -> Origin:
+    """Return what a run has recorded. Raises TelemetryError if that was changed."""
+    origin = _stored_origin(run)
+    return origin if origin.flame else replace(origin, flame=[FlameCode(run.flame_version)])
+
+
+def _stored_origin(run: RunDir) -> Origin:
+    if isinstance(run, CurveFile):
+        return run.part("origin", _ORIGIN)
+    for file in intact(run.path, NAME):
+        try:
+            return _ORIGIN.validate_json(file.read_bytes())
+        except OSError, ValueError:
+            raise TelemetryError(f"`{file}` can't be read; use a good copy of the run") from None
+    has_records = any(run.path.glob("telemetry/*"))
+    records = run.telemetry.frame("run_meta").to_dicts() if has_records else []
+    if not records:
+        return Origin()
+    first = records[0]
+    host = {name: first[name] for name in ("device", "processor", "kernels") if first[name]}
+    host |= {name: version for name, version in run.libraries.items() if name in ROUNDING}
+    if run.is_of_first_release:  # its digest of the data can't be computed any more
+        return Origin(init=first["init"], hosts=[host])
+    data, _, frozen = (first["data"] or "").partition("+")
+    return Origin(data or None, None, frozen, first["init"], [host])
+
+
+def record_of(run: RunDir) -> Record | None:
+    """Return the files and variables that a run has used, if it has a whole record of them.
+
+    Raises TelemetryError if that was changed.
+    """
+    is_there = not isinstance(run, CurveFile) and intact(run.path, INPUTS)
+    return read_record(run.path) if is_there else None
+
+
+def flame_edits(run: RunDir) -> CodeEdits:
+    """Say how the code of flame that made a run differs from today's."""
+    return code_edits(origin_of(run).flame)
+
+
+def baseline_digest(condition: Condition) -> str | None:
+    """Return today's `Origin.baseline`."""
+    fields = shipped_baselines().get(condition.baseline)
+    if not fields:
+        return None
+    return short_digest(orjson.dumps(as_hashed(fields), option=orjson.OPT_SORT_KEYS))
+
+
+def host_differences(one: Sequence[Host], other: Sequence[Host]) -> Iterator[str]:
+    for name in dict.fromkeys(name for host in one for name in host):
+        first, second = (
+            " and ".join(sorted({host_kind(name, host[name]) for host in hosts if name in host}))
+            for hosts in (one, other)
+        )
+        if second and first != second:
+            yield f"{name} {first} against {second}"
+
+
+def host_kind(name: str, value: str) -> str:
+    """Leave out the number of a GPU, which changes no bit. Its model is part of `processor`."""
+    return value.partition(":")[0] if name == "device" else value
+
+
+def not_recorded(run: RunDir, origin: Origin) -> str | None:
+    """Say what a run of an earlier release hasn't recorded, if that matters for it."""
+    missing = []
+    if run.condition.external and origin.modules is None and run.code is None:
+        missing.append("the modules that its plug-ins import")
+    if run.is_of_first_release:
+        missing.append("its data and its processor")
+    return " or ".join(missing) or None

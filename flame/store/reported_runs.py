@@ -1,0 +1,298 @@
+"""Which runs are reported. Tables, plots, figures, the scripts and the portal all ask `report`.
+
+Of the runs in a folder, an arm has the last wanted whole one of each seed. Left out are the runs
+of former winners of a tuning, seeds that the experiment itself doesn't ask for, and real runs
+beside their simulation. So are seeds by rules since corrected, or with other inputs, beside newer
+ones. Otherwise, a run that the user has named counts all the same.
+"""
+
+from collections import Counter, defaultdict
+from collections.abc import Collection, Hashable, Iterable, Iterator, Mapping
+from dataclasses import dataclass, replace
+from functools import cache, lru_cache
+from pathlib import Path
+from typing import Annotated, NamedTuple
+
+from pydantic import Field, TypeAdapter
+
+from flame.errors import TelemetryError
+from flame.store.arms import ArmKey, arm_of, is_whole
+from flame.store.curve_file import CurveFile, run_at
+from flame.store.files.run_marks import is_of_sweep, swept_seeds_note
+from flame.store.flame_code import code_edits
+from flame.store.identity import compare
+from flame.store.provenance import FIRST_RECORDING, Origin, flame_edits, origin_of
+from flame.store.rundir import RunDir
+from flame.store.tuning_winners import Winner, Winners
+from flame.store.user_values import other_values
+from flame.system.quoting import shell_word
+from flame.user_code.inputs import record as inputs
+from flame.user_code.inputs.changed_inputs import OTHER_CONTENTS, described, digests_by_name
+from flame.user_code.inputs.recorder import ignored_names
+from flame.user_code.module_search import short_digest
+from flame.user_code.secrets import IGNORES
+from flame.user_code.value_texts import ValueText
+
+LEFT_OUT = "runs left out: "
+REPLACED, SWEPT = "of former winners of the tuning", "of other seeds"
+OTHER_INPUTS = "that had "
+
+
+@dataclass(frozen=True, eq=False, kw_only=True)
+class ListedRun:
+    """What decides whether a run is reported.
+
+    arm: equal for all seeds of a condition.
+    is_chosen: it was named itself, and not found in a folder; or somebody has saved its curve.
+    winner: the result of the tuning that has chosen its settings.
+    is_replaced, is_of_sweep: it was found in a folder, and has the settings of a former winner; or
+        only a sweep has asked for it.
+    has_old_tuning: it was made with today's flame, as by `flame repeat`, but its tuning wasn't.
+    release, corrections: those of `RunDir`.
+    place: orders the arms before the names of runs do.
+    """
+
+    path: Path
+    name: str
+    last_wanted: str
+    run_set: str
+    seed: int
+    run_fp: str
+    arm: ArmKey
+    is_whole: bool
+    is_fork: bool
+    is_chosen: bool
+    winner: Winner | None
+    is_replaced: bool
+    is_of_sweep: bool
+    has_old_tuning: bool
+    release: tuple[int, ...] = ()
+    corrections: frozenset[str] = frozenset()
+    place: int = 0
+
+
+def list_run(run: RunDir, winners: Winners | None = None, *, is_named: bool = False) -> ListedRun:
+    """Read no more of a run than its settings. Raises TelemetryError."""
+    is_replaced = winners is not None and winners.has_replaced(run)
+    winner = winners.of(run) if winners else None
+    return ListedRun(
+        path=run.path,
+        name=run.label,
+        last_wanted=run.last_wanted,
+        run_set=run.name.run_set if run.name else "",
+        seed=run.condition.seed,
+        run_fp=run.run_fp,
+        arm=arm_of(run),
+        is_whole=is_whole(run),
+        is_fork=run.parent is not None,
+        is_chosen=is_named or isinstance(run, CurveFile),
+        winner=winner,
+        has_old_tuning=bool(winner and code_edits(winner.flame) and not flame_edits(run)),
+        release=run.release,
+        corrections=run.corrections,
+        is_replaced=is_replaced and not is_named,
+        is_of_sweep=is_of_sweep(run) and not is_named,
+    )
+
+
+def list_runs(runs: Iterable[RunDir]) -> list[ListedRun]:
+    """List each run with the winners of its own folder."""
+    winners_in = cache(Winners)
+    return [list_run(run, winners_in(run.path.parent)) for run in runs]
+
+
+def old_tunings(runs: Iterable[ListedRun]) -> Iterator[str]:
+    """Say which new runs have settings that other code of flame has chosen."""
+    if names := sorted({run.winner.baseline for run in runs if run.winner and run.has_old_tuning}):
+        yield (
+            f"the tuning of `{'`, `'.join(names)}` is from other code than today's, which may"
+            " choose otherwise; run the experiment with `--rerun-outdated` (`rerun_outdated=True`)"
+        )
+
+
+def is_in_scope(run: RunDir, run_set: str | None, winners: Winners) -> bool:
+    """Whether a run of a folder is looked at. Tuning runs are only if their experiment is named."""
+    if run_set is None:
+        return winners.tuned_by(run) is None
+    return run.name is not None and run.name.run_set == run_set.replace("_", "-")
+
+
+def with_outdated_rules[R: ListedRun](runs: Collection[R]) -> set[R]:
+    """Return the runs that followed a wrong rule, where a run of a later release here didn't."""
+    kinds = {(run.release, run.corrections) for run in runs}
+    return {
+        run
+        for run in runs
+        if any(release > run.release and run.corrections - its for release, its in kinds)
+    }
+
+
+@dataclass(frozen=True)
+class ReportedRuns[R: ListedRun]:
+    """arms: the runs of each, by seed. left_out: the others, oldest first, with the reason."""
+
+    arms: list[list[R]]
+    left_out: dict[R, str]
+
+    def left_out_as(self, reason: str) -> list[R]:
+        return [run for run, why in self.left_out.items() if why == reason]
+
+    def notes(self) -> Iterator[str]:
+        """Say what was left out, and how to see it."""
+        if counts := Counter(why for why in self.left_out.values() if why != SWEPT):
+            note = LEFT_OUT + ", ".join(f"{count} {why}" for why, count in counts.items())
+            for run in self.left_out_as(REPLACED)[-1:]:
+                note += f"; to see one, name it: `flame table {shell_word(run.path)}`"
+            if any(why.startswith(OTHER_INPUTS) for why in counts):
+                note += (
+                    f"; their experiment makes them again, and `{IGNORES}=NAME` in the environment"
+                    " lets a file or a variable differ"
+                )
+            yield note
+        yield from filter(None, [swept_seeds_note(run.seed for run in self.left_out_as(SWEPT))])
+
+
+def as_rivals[R: ListedRun](listed: Iterable[R]) -> dict[R, list[R]]:
+    """Return each run's arm with the seeds that only a sweep has run, which its rivals share."""
+    return {run: arm for arm in report(listed, with_swept=True).arms for run in arm}
+
+
+def _of_other_inputs[R: ListedRun](seeds: list[R]) -> Iterator[tuple[R, str]]:
+    """Earlier releases have averaged such seeds with a note, and their tables stay as they were."""
+    *others, newest = sorted(seeds, key=lambda run: run.last_wanted)
+    for run in others if newest.release >= FIRST_RECORDING else ():
+        if found := other_inputs_of_seed(run.path, newest.path):
+            yield run, f"{OTHER_INPUTS}{found} than the newest seed"
+
+
+def report[R: ListedRun](listed: Iterable[R], *, with_swept: bool = False) -> ReportedRuns[R]:
+    """Group runs into arms. One that isn't whole is never averaged: if chosen, it stands alone."""
+    runs = sorted(listed, key=lambda run: (run.place, run.name))
+    simulated = {run.run_fp for run in runs if run.is_whole and run.arm.kind == "sim"}
+    asked = defaultdict[Hashable, set[int]](set)
+    for run in runs:
+        if run.is_whole and not run.is_of_sweep:
+            asked[run.run_set, run.arm].add(run.seed)
+    arms, left_out = defaultdict[Hashable, dict[int, R]](dict), dict[R, str]()
+    for run in runs:
+        key = run.run_set, run.arm
+        if not run.is_whole and run.is_chosen:
+            arms[run.path][run.seed] = run
+        elif not run.is_whole:
+            left_out[run] = "forked" if run.is_fork else "unfinished"
+        elif run.is_replaced:
+            left_out[run] = REPLACED
+        elif asked[key] and run.seed not in asked[key] and not with_swept:
+            left_out[run] = SWEPT
+        elif run.arm.kind == "real" and run.run_fp in simulated and not run.is_chosen:
+            left_out[run] = "real with a simulation"
+        else:
+            *earlier, arms[key][run.seed] = sorted(
+                filter(None, [arms[key].get(run.seed), run]),
+                key=lambda each: (each.place, each.last_wanted),
+            )
+            left_out |= dict.fromkeys(earlier, "replaced by later ones")
+    for arm in arms.values():
+        # All seeds of a release go together, or chance events would choose the seeds of a mean.
+        releases = {run.release for run in with_outdated_rules(arm.values())}
+        old = [run for run in arm.values() if run.release in releases]
+        left_out |= {arm.pop(run.seed): "by rules since corrected" for run in old}
+        left_out |= {arm.pop(run.seed): why for run, why in _of_other_inputs([*arm.values()])}
+    return ReportedRuns([[arm[seed] for seed in sorted(arm)] for arm in arms.values()], left_out)
+
+
+# ---- Finds the seeds of an arm that had other inputs than its newest one. No mean may have both.
+#
+# What may follow the seed doesn't count: a number that equals it, and then whatever the script may
+# have derived from that. Nor does a file that one of the runs has written, or that only one has
+# read.
+#
+# A curve file has the inputs by hashes of their names, with short digests (`published_inputs`).
+
+
+KEY = "inputs"
+_PUBLISHED = TypeAdapter(dict[Annotated[str, Field(min_length=1)], str])
+
+
+class _Had(NamedTuple):
+    """read: as `published_inputs`. names: those behind its keys, unless it is a curve file."""
+
+    seed: int
+    origin: Origin
+    read: Mapping[str, str]
+    names: Mapping[str, str]
+
+
+def published_inputs(run: RunDir) -> dict[str, str]:
+    """Return what tells the inputs of two runs apart, and shows no file's name and no value."""
+    return {_key(name): _term(_key(name), digest) for name, digest in _inputs_of(run).items()}
+
+
+def _inputs_of(run: RunDir) -> dict[str, str]:
+    record = inputs.read_record(run.path)
+    return digests_by_name(record) if record else {}
+
+
+def _key(name: str) -> str:
+    """It is the same on Windows."""
+    return name if name[0] == "$" else short_digest(ascii(name.replace("\\", "/")).encode())
+
+
+def _term(key: str, digest: str) -> str:
+    return digest and short_digest(f"{key} {digest}".encode())[:8]
+
+
+def other_inputs_of_seed(run: Path, newest: Path) -> str:
+    """Name what differs, as in `other contents of ...`. Empty if nothing does."""
+    try:
+        one, other = (_had(path, _last_change(path)) for path in (run, newest))
+    except TelemetryError:  # whatever shows a damaged run says so
+        return ""
+    seeds = one.seed, other.seed
+    changed = {it for it, digest in one.read.items() if other.read.get(it, digest) != digest}
+    changed = {it for it in changed if "" not in (one.read[it], other.read[it])}
+    of_seed = {it for it in changed if all(_is_seed(each, it) for each in (one, other))}
+    if not changed and not compare(one.origin, other.origin, same_draws=False).inputs:
+        return ""
+    ignored = ignored_names()
+    names = {_key(each): each for each in ignored} | {**one.names, **other.names}
+    shown = {names.get(it, it if it[0] == "$" else "") for it in changed - of_seed}
+    found = described(sorted(it for it in shown if it and not inputs.is_ignored(it, ignored)))
+    if "" in shown:
+        found.append(f"{OTHER_CONTENTS} a file")
+    two = one.origin, other.origin
+    follows = bool(of_seed) or other_values(*two) != other_values(*two, seeds)
+    two = _counted(one.origin, ignored, follows), _counted(other.origin, ignored, follows)
+    values = [*filter(None, [other_values(*two, seeds)])]
+    rest = values if follows else compare(*two, same_draws=False).inputs
+    return " and ".join([*found, *rest])
+
+
+def _last_change(run: Path) -> str:
+    return inputs.stamp_of(str(run / "checksums.json")) or inputs.stamp_of(str(run))
+
+
+@lru_cache(4096)
+def _had(path: Path, _stamp: str) -> _Had:
+    """The portal asks every few seconds."""
+    if isinstance(run := run_at(path), CurveFile):  # those up to release 0.14 lack the inputs
+        read = run.part(KEY, _PUBLISHED) if run.has(KEY) else {}
+        return _Had(run.condition.seed, origin_of(run), read, {})
+    names = {_key(name): name for name in _inputs_of(run)}
+    return _Had(run.condition.seed, origin_of(run), published_inputs(run), names)
+
+
+def _is_seed(run: _Had, name: str) -> bool:
+    digest = name[0] == "$" and inputs.digest_of_variable(name[1:], str(run.seed))
+    return run.read[name] == (digest and _term(name, digest))
+
+
+def _counted(origin: Origin, ignored: list[str], only_readable: bool) -> Origin:
+    ends = tuple(f".{each}." for each in ignored)
+    values = {
+        name: text
+        for name, text in (origin.values or {}).items()
+        if not any(end in f".{name}." for end in ends)
+        if ValueText.parse(text).is_readable or not only_readable
+    }
+    return replace(origin, values=origin.values and values)

@@ -1,0 +1,96 @@
+"""The digests of what clients compute.
+
+They tell tensors apart and reveal damage. They needn't withstand an attacker, so the fastest hash
+does. Models keep BLAKE2b, so that their digests can be compared with those of any release.
+"""
+
+from collections.abc import Mapping
+
+import numpy as np
+from blake3 import blake3
+from xxhash import xxh3_128
+
+from flame.core.tensor import Tensor
+from flame.system.threads import Background
+from flame.tensors import client_draws
+
+RESULT_MARK, BLAKE3_MARK = "xx", "r"
+"""Begin the digests. Their lengths differ, by which `Tensor` tells the kinds apart."""
+HASHED_FAST = 4 << 10
+"""Bytes from which a result is a `ResultTensor`."""
+COMPILED = 4 << 20
+"""Bytes from which a vector is a `LargeTensor`."""
+
+
+class ResultTensor(Tensor):
+    """A tensor that a client computed. Its digest is XXH3, fifty times as fast as BLAKE2b.
+
+    is_finite: whether this process has found all its values finite, so that nobody need look again.
+    """
+
+    is_finite = False
+    _hashing: Background[str] | None = None
+
+    def begin_digest(self) -> None:
+        """Hash it in a thread."""
+        same = ResultTensor(self.dtype, self.shape, self.data)
+        self._hashing = Background(lambda: same.digest)
+
+    def _hash(self, head: bytes) -> str:
+        hashing, self._hashing = self._hashing, None
+        if hashing is not None:
+            return hashing.result()
+        hasher = xxh3_128(head)
+        hasher.update(self.data)
+        return RESULT_MARK + hasher.hexdigest()
+
+
+class LargeTensor(Tensor):
+    """It has the digest of `Tensor`, which `client_draws.c` computes in 0.6 of hashlib's time."""
+
+    __slots__ = ()
+
+    def _hash(self, head: bytes) -> str:
+        if len(head) > client_draws.BLOCK or (compiled := client_draws.library()) is None:
+            return super()._hash(head)
+        first, rest = np.split(np.frombuffer(self.data, np.uint8), [client_draws.BLOCK - len(head)])
+        compiled.hash_long(head + first.tobytes(), rest, len(rest), found := np.empty(16, np.uint8))
+        return found.tobytes().hex()
+
+
+def large_or_plain(dtype: str, shape: tuple[int, ...], data: memoryview) -> Tensor:
+    return (LargeTensor if data.nbytes >= COMPILED else Tensor)(dtype, shape, data)
+
+
+class Blake3Tensor(Tensor):
+    """A large result in a run of version 0.3 or 0.4."""
+
+    __slots__ = ()
+
+    def _hash(self, head: bytes) -> str:
+        return BLAKE3_MARK + blake3(head).update(self.data).hexdigest(16)
+
+
+KINDS: dict[str, type[Tensor]] = {RESULT_MARK: ResultTensor, BLAKE3_MARK: Blake3Tensor, "": Tensor}
+
+
+def as_results(named: Mapping[str, Tensor]) -> dict[str, Tensor]:
+    """Return the same tensors as an upload, or as the memory of a client."""
+    return {
+        name: _as_kind(ResultTensor, each) if each.nbytes >= HASHED_FAST else each
+        for name, each in named.items()
+    }
+
+
+def mark_of(digest: str) -> str:
+    """Return what names the hash of a digest. Digests with different marks can't be compared."""
+    return next(mark for mark in KINDS if digest.startswith(mark))
+
+
+def hashed_like(digest: str, value: Tensor) -> Tensor:
+    """Return the same tensor, hashed in the way that gave `digest`."""
+    return _as_kind(KINDS[mark_of(digest)], value)
+
+
+def _as_kind(kind: type[Tensor], value: Tensor) -> Tensor:
+    return value if type(value) is kind else kind(value.dtype, value.shape, value.data)

@@ -1,0 +1,83 @@
+"""Finds the inputs that a run has without reading them, since the user's modules keep them.
+
+A cache that an earlier run has filled passes on what that run read for it. One that the script has
+filled, and a file that it holds open, are known only by the names in the modules.
+"""
+
+import os
+import sys
+from collections.abc import Collection, Iterator
+from contextlib import suppress
+from inspect import unwrap
+from pathlib import Path, PurePath
+from types import FunctionType
+from typing import Any
+
+import psutil
+
+from flame.user_code.inputs.record import COMPILED_FORMATS, Input, is_users_file, look_at
+from flame.user_code.inputs.recorder import READ_BY
+from flame.user_code.module_search import Modules
+from flame.user_code.module_values import changed_by_runs
+from flame.user_code.syntax_trees import nested_codes
+
+
+def cached_inputs(modules: Modules, attributes: Collection[str] = ()) -> Iterator[Input]:
+    """attributes: those in which the plug-ins may keep something from run to run."""
+    if not modules:
+        return
+    caches = [*_filled_caches(modules)]
+    variables = {part for name, _ in changed_by_runs(modules) for part in name.split(".")[1:]}
+    variables.update(attributes)
+    functions = {"<module>", *attributes, *(each.__name__ for each in caches)}
+    files, watched = {str(each.path) for each in modules.values()}, set[int]()
+    for each, callers in [*READ_BY.values()]:
+        watched.update(map(id, callers))
+        own = [code for code in callers if code.co_filename in files]
+        keeps = any(it.co_name in functions or variables.intersection(it.co_names) for it in own)
+        if keeps or (own and each.name.endswith(".py")):  # a module runs only once
+            yield each
+    for function in caches:
+        if id(function.__code__) not in watched:
+            yield from _named_by(function)
+    yield from _held_open(modules)
+
+
+def _filled_caches(modules: Modules) -> Iterator[FunctionType]:
+    imported = [vars(sys.modules[name]) for name in modules if sys.modules.get(name)]
+    values = [value for its in imported for value in its.values()]
+    classes = [each for each in values if issubclass(type(each), type)]
+    values += [it for each in classes if each.__module__ in modules for it in vars(each).values()]
+    for value in values:
+        cache: Any = value.__func__ if type(value) in (staticmethod, classmethod) else value
+        is_filled = hasattr(type(cache), "cache_info") and cache.cache_info().currsize
+        if is_filled and type(function := unwrap(cache)) is FunctionType:
+            yield function
+
+
+def _named_by(function: FunctionType) -> Iterator[Input]:
+    """Yield the files and variables among its constants, its defaults and its global variables."""
+    codes = [function.__code__, *nested_codes(function.__code__)]
+    names = {name for code in codes for name in code.co_names}
+    values = [each for code in codes for each in code.co_consts] + [*(function.__defaults__ or ())]
+    values += [function.__globals__.get(name) for name in sorted(names)]
+    texts = [str(each) for each in values if type(each) is str or isinstance(each, PurePath)]
+    folders = ["", os.path.dirname(function.__code__.co_filename), *filter(os.path.isdir, texts)]
+    for text in texts:
+        if text.isupper() and text.isidentifier() and names & {"environ", "getenv"}:
+            yield look_at("read", f"${text}")
+        files = (os.path.join(folder, text) for folder in folders)
+        yield from (
+            look_at("named", it) for it in files if os.path.isfile(it) and is_users_file(it)
+        )
+
+
+def _held_open(modules: Modules) -> Iterator[Input]:
+    """Yield such a file as an `h5py.File` of a module. Only Linux tells the mode."""
+    with suppress(psutil.Error, OSError):
+        for held in psutil.Process().open_files():
+            mode = getattr(held, "mode", "r" if held.path.endswith(COMPILED_FORMATS) else "w")
+            name = os.fsencode(Path(held.path).name)
+            is_named = any(name in module.source for module in modules.values())
+            if mode in ("r", "r+") and is_named and is_users_file(held.path):
+                yield look_at("named", held.path)

@@ -1,0 +1,361 @@
+"""The values in the user's modules, as the script has set them: `config.NOISE`, `options.args`.
+
+No source shows them, so they go with a run's code. Another process imports the modules, and sets
+each variable that differs there. Then it compares again, and warns of what still differs.
+
+What a run changes itself, such as a cache, goes on counting as it was before the run. So does a
+module that only a run has imported. Nothing shows which values a run reads, so all others count,
+unless `FLAME_IGNORES` lists their names.
+"""
+
+import os
+import pickle
+import sys
+from argparse import ArgumentParser, Namespace
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager, suppress
+from contextvars import ContextVar
+from dataclasses import dataclass, field
+from enum import Enum
+from functools import cache, partial
+from importlib import import_module
+from io import BytesIO
+from itertools import product
+from types import FunctionType, ModuleType
+from typing import Any
+from weakref import WeakKeyDictionary
+
+from pydantic import ConfigDict, with_config
+
+from flame.system.call_cache import memoized
+from flame.system.warning import warn_user
+from flame.user_code.data_pickles import DataFiles, DataUnpickler, PicklePart
+from flame.user_code.data_store import MissingData, MissingFile
+from flame.user_code.module_search import Module, Modules
+from flame.user_code.secrets import ListedNames, Secrets, listed_names
+from flame.user_code.secrets_in_source import note_sources
+from flame.user_code.value_digests import BOOKKEEPING, is_of_script
+from flame.user_code.value_texts import IGNORED, SECRET, ValueText, ValueTexts, shared_names
+
+Texts = dict[str, str]
+_ABSENT = object()
+_FILLED = WeakKeyDictionary[ModuleType, dict[str, tuple[str | None, str | None]]]()
+"""For each value that runs have changed, its text before and after them; None if it had none."""
+_SET_HERE: dict[str, bool] = {}
+"""The last run's values that this process didn't have by itself, and whether it has got each."""
+_NEEDS_ALL = ContextVar("needs_all_values", default=False)
+
+
+class ValuesWarning(UserWarning):
+    """A value in a user's module isn't what the script has set."""
+
+
+class LostValues(Exception):
+    """This process lacks some values of a run, inside `needing_all_values`."""
+
+    def __init__(self, names: list[str]) -> None:
+        super().__init__(names)
+        self.names = names
+        self.what = (
+            f"{named(names)} can't be given to another process, whose import makes another value"
+        )
+        self.hint = "use a number or a text for it, or make it inside your class"
+
+    def __str__(self) -> str:
+        return f"{self.what}; {self.hint}"
+
+
+@contextmanager
+def needing_all_values() -> Iterator[None]:
+    """Let code that is loaded inside raise LostValues, where it would else warn."""
+    token = _NEEDS_ALL.set(True)
+    try:
+        yield
+    finally:
+        _NEEDS_ALL.reset(token)
+
+
+@with_config(ConfigDict(ser_json_bytes="hex", val_json_bytes="hex"))
+@dataclass(frozen=True)
+class ModuleValues:
+    """texts: by module, in the order of their imports. pickles: of what can travel.
+
+    arguments: the script's command line without its secrets, if a module has parsed that.
+    data: the files that have the data among the values (`data_pickles`).
+    secrets: what the pickles only refer to. process: the one that had them. Neither is stored.
+    """
+
+    texts: Mapping[str, Texts]
+    pickles: Mapping[str, Mapping[str, bytes]]
+    arguments: Sequence[str] | None = None
+    secrets: Mapping[str, bytes] = field(default_factory=dict, repr=False)
+    process: int | None = None
+    data: tuple[str, ...] = ()
+
+    @property
+    def record(self) -> Texts:
+        """The texts by their whole names, as a run records them."""
+        modules = self.texts.items()
+        return {f"{module}.{name}": text for module, its in modules for name, text in its.items()}
+
+    def only_compared(self) -> "ModuleValues":
+        """Return values that set nothing, so that they needn't be trusted."""
+        texts = {
+            module: {name: text for name, text in its.items() if not _is_secret(text)}
+            for module, its in self.texts.items()
+        }
+        return ModuleValues(texts, {})
+
+
+def values_now(modules: Modules) -> ModuleValues:
+    """Return the values of those modules that are imported."""
+    note_sources(modules)
+    secrets, imported = Secrets(), filter(modules.__contains__, [*sys.modules])
+    variables = {name: [*_described(modules[name], secrets)] for name in imported}
+    texts, pickles, first_names = {}, dict[str, dict[str, bytes]](), dict[int, str]()
+    arguments, data = None, DataFiles(secrets, _Pickler)
+    last_samples = {  # by name and id, so that an import of one is known too
+        (variable, id(value))
+        for name, its in variables.items()
+        for variable, value, _ in its
+        if variable in modules[name].left_by_loops and type(value) is not int
+    }
+    for name, its in variables.items():
+        found, pickles[name] = Texts(), {}
+        for variable, value, described in its:
+            found |= described.texts
+            if is_sample := (variable, id(value)) in last_samples:
+                found |= {it: str(ValueText.parse(found[it]).hashed()) for it in described.texts}
+            if issubclass(type(value), ArgumentParser | Namespace):
+                arguments = [*secrets.without_secrets(sys.argv[1:])]
+            if described.can_travel:
+                first = first_names.setdefault(id(value), f"{name}.{variable}")
+                with suppress(Exception):  # then it is only compared
+                    data.find(f"{name}.{variable}", hidden := secrets.hide(name, variable, value))
+                    pair = first, hidden
+                    if is_sample:  # the value itself may be a number that many variables share
+                        data.add(f"{name}.{variable}", pair)
+                    _Pickler(file := BytesIO(), PicklePart(data)).dump(pair)
+                    pickles[name][variable] = file.getvalue()
+        _just_described()[sys.modules[name]] = found
+        if counted := _as_before_runs(sys.modules[name], found):
+            texts[name] = counted
+    pickles = {name: pickles[name] for name in texts}
+    return ModuleValues(texts, pickles, arguments, secrets.held, os.getpid(), (*data.files,))
+
+
+def _just_described() -> dict[ModuleType, Texts]:
+    """The texts that `values_now` has taken in this call, until a run begins with them."""
+    return memoized(values_now, dict)
+
+
+class _Pickler(pickle.Pickler):
+    def __init__(self, file: BytesIO, part: PicklePart) -> None:
+        super().__init__(file)
+        self._part = part
+
+    def persistent_id(self, value: Any) -> Any:
+        return self._part.persistent_id(value)
+
+    def reducer_override(self, value: Any) -> Any:
+        return self._part.whole.reduce_tensor(value)
+
+
+def _load(values: ModuleValues, pickled: bytes) -> tuple[Any, bool]:
+    """Return a variable, and whether it has all its secrets and data."""
+    reader = DataUnpickler(pickled, values.secrets, files=values.data)
+    pair = reader.load()
+    return pair if isinstance(pair, MissingData) else pair[1], reader.is_complete
+
+
+@contextmanager
+def with_values(values: ModuleValues, modules: Modules) -> Iterator[None]:
+    """Let the modules have these values, and afterwards their own again."""
+    # Two names of one object have one pickle, and stay one object.
+    load = cache(partial(_load, values))
+    # A launcher's processes inherit its command line, with the secrets in it.
+    stored_arguments = None if values.process else values.arguments
+    # Only an import, or a value that is set here, can change the lists.
+    listed_after = cache(lambda _imports, _changes: listed_names())
+    _SET_HERE.clear()
+    with ExitStack() as undo:
+        undo.callback(_SET_HERE.clear)
+        before = dict[str, Texts]()
+        # The import of one of a circle may fail until another has been imported.
+        for arguments, name in product([stored_arguments, None], values.texts):
+            if name in modules and name not in before and _can_import(name, arguments):
+                listed = listed_after(len(sys.modules), len(_SET_HERE))
+                before[name] = _set_values(modules[name], values, listed, load, undo)
+        if lost := lost_values():
+            if _NEEDS_ALL.get():
+                raise lost
+            warn_user(str(lost), ValuesWarning)
+        listed = listed_after(len(sys.modules), len(_SET_HERE))
+        before |= {name: texts_of(modules[name], listed) for name in modules if name not in before}
+        undo.callback(_note_filled, modules, before)
+        yield
+
+
+def _set_values(
+    module: Module,
+    values: ModuleValues,
+    listed: ListedNames,
+    load: Callable[[bytes], Any],
+    undo: ExitStack,
+) -> Texts:
+    """Set the variables of a module that differ. Returns the texts that it has then."""
+    imported, wanted = sys.modules[module.name], values.texts[module.name]
+    texts = _just_described().pop(imported, None) or texts_of(module, listed)
+    differing = _differing(wanted, imported, texts)
+    unsure = [] if values.process == os.getpid() else _unsure(wanted, texts)
+    if not (differing or unsure):
+        return texts
+    with_keys: list[str] = []
+    for variable, pickled in values.pickles.get(module.name, {}).items():
+        if not _has_part(variable, [*differing, *unsure]):
+            continue
+        try:
+            value, is_complete = load(pickled)
+            if is_complete or _has_part(variable, differing):
+                former = _swap(imported, variable, value)
+                undo.callback(_swap, imported, variable, former)
+                names = (name for name in wanted if _has_part(variable, [name]))
+                with_keys += (name for name in names if _is_secret(wanted[name]) or not is_complete)
+        except Exception as error:  # it then still differs
+            if isinstance(error, MissingFile) and _has_part(variable, differing):
+                raise
+    texts = texts_of(module)
+    # The text of a key depends on the environment, and only the use of a missing one is an error.
+    lost = [name for name in _differing(wanted, imported, texts) if name not in with_keys]
+    _SET_HERE.update({f"{module.name}.{each}": each not in lost for each in (*differing, *lost)})
+    return texts
+
+
+def _is_secret(text: str) -> bool:
+    return ValueText.parse(text).rest == SECRET
+
+
+def _has_part(variable: str, names: Sequence[str]) -> bool:
+    return any(f"{each}.".startswith(f"{variable}.") for each in names)
+
+
+def _unsure(wanted: Texts, now: Texts) -> list[str]:
+    """Name the values that the script may have set without changing what counts of them."""
+    return [
+        name
+        for name, text in wanted.items()
+        if text == IGNORED or ValueText.parse(text).may_differ_from(ValueText.parse(now.get(name)))
+    ]
+
+
+def set_by_script() -> list[str]:
+    """In a new process of a run, name the values that an import alone doesn't give."""
+    return [*_SET_HERE]
+
+
+def lost_values() -> LostValues | None:
+    """Say which of a run's values this process lacks; None if it has all."""
+    lost = [name for name, is_set in _SET_HERE.items() if not is_set]
+    return LostValues(lost) if lost else None
+
+
+def named(names: list[str]) -> str:
+    """Name the first few of some values."""
+    return f"`{'`, `'.join(names[:3])}`" + (f" and {len(names) - 3} more" if len(names) > 3 else "")
+
+
+def changed_names(before: Texts, now: Texts) -> list[str]:
+    """Name the values that a module no longer has."""
+    names = filter(before.__contains__, shared_names(before, now))
+    return [name for name in names if _lacks(before[name], now.get(name))]
+
+
+def texts_of(module: Module, listed: ListedNames | None = None) -> Texts:
+    """Return the texts of a module's values as they are now; none if it isn't imported."""
+    described = _described(module, Secrets(listed))
+    return {name: text for *_, each in described for name, text in each.texts.items()}
+
+
+def _described(module: Module, secrets: Secrets) -> Iterator[tuple[str, Any, ValueTexts]]:
+    project = module.path.parents[module.file.count("/")]
+    for name, value in _variables(sys.modules.get(module.name), module.name):
+        yield name, value, ValueTexts(module.name, name, value, project, secrets)
+
+
+def _variables(owner: Any, module: str, prefix: str = "") -> Iterator[tuple[str, Any]]:
+    """Yield those of a module and of its classes, without what the source says by itself."""
+    for name, value in [*getattr(owner, "__dict__", {}).items()]:
+        kind, is_special = type(value), name.startswith(("__", "@")) or name in BOOKKEEPING
+        is_definition = issubclass(kind, type | FunctionType) and value.__name__ == name
+        if not is_definition or is_of_script(value):
+            if not (
+                is_special or issubclass(kind, ModuleType | property | classmethod | staticmethod)
+            ):
+                yield prefix + name, value
+        elif (value.__module__, value.__qualname__) != (module, prefix + name):
+            continue
+        elif kind is FunctionType:
+            if value.__defaults__ or value.__kwdefaults__:
+                yield prefix + name, value
+        elif not issubclass(value, Enum):
+            yield from _variables(value, module, f"{prefix}{name}.")
+
+
+def _can_import(name: str, arguments: Sequence[str] | None) -> bool:
+    own = sys.argv
+    sys.argv = own if arguments is None else [*own[:1], *arguments]
+    try:
+        with suppress(Exception, SystemExit):  # the run's own import says why, if it needs it
+            import_module(name)
+    finally:
+        sys.argv = own
+    return name in sys.modules
+
+
+def _swap(owner: Any, variable: str, value: Any) -> Any:
+    """Set a variable of a module or of one of its classes, and return its former value."""
+    *classes, name = variable.split(".")
+    for each in classes:
+        owner = getattr(owner, each)
+    former = vars(owner).get(name, _ABSENT)
+    if value is _ABSENT:
+        delattr(owner, name)
+    else:
+        setattr(owner, name, value)
+    return former
+
+
+def _differing(wanted: Texts, module: ModuleType, now: Texts) -> list[str]:
+    uncounted = changed_names(wanted, _as_before_runs(module, now))
+    return [name for name in changed_names(wanted, now) if name in uncounted]
+
+
+def _lacks(wanted: str, own: str | None) -> bool:
+    one, other = ValueText.parse(wanted), ValueText.parse(own)
+    return one.differs_from(other) or (one.rest == SECRET and other.rest != SECRET)
+
+
+def _as_before_runs(module: ModuleType, now: Texts) -> Texts:
+    filled = _FILLED.get(module, {}).items()
+    counted = now | {name: before for name, (before, after) in filled if now.get(name) == after}
+    return {name: text for name, text in counted.items() if text is not None}
+
+
+def changed_by_runs(modules: Collection[str]) -> set[tuple[str, object]]:
+    """Return the values of these modules that runs or trials have changed, each with its state."""
+    return {
+        (f"{module.__name__}.{name}", (module, now))  # an earlier import may have the same name
+        for module, filled in _FILLED.items()
+        if module.__name__ in modules
+        for name, (_, now) in filled.items()
+    }
+
+
+def _note_filled(modules: Modules, texts: Mapping[str, Texts]) -> None:
+    listed = listed_names()
+    for name, before in texts.items():
+        if (module := sys.modules.get(name)) is not None:
+            counted, now = _as_before_runs(module, before), texts_of(modules[name], listed)
+            changed = (each for each in before | now if before.get(each) != now.get(each))
+            filled = _FILLED.setdefault(module, {})
+            filled |= {each: (counted.get(each), now.get(each)) for each in changed}

@@ -1,0 +1,65 @@
+"""How long each cycle took, next to the modelled duration of its slowest client, and each phase of
+a job.
+
+Durations are read from the run's own clock: the wall clock of a real run, the virtual clock of a
+simulation. Stamps would hide every difference, because they are equal by design in the exact tier.
+"""
+
+import polars as pl
+
+from parity.run_pair import Run, Window
+
+
+def advances(run: Run, window: Window) -> pl.DataFrame:
+    """Return the durations of the cycles in `window`, in order: cycle, advance_s, slowest_s.
+
+    advance_s: seconds since the previous cycle closed.
+    slowest_s: longest modelled duration in the cohort, transfers included.
+
+    Cycles without one of these values are left out.
+    """
+    return window.in_cycles(run.derived(_advances))
+
+
+def clock(run: Run) -> pl.Expr:
+    """Return an expression for `run.rounds`: the run's own clock at the close, in seconds."""
+    return pl.col(run.clock) / (1 if run.clock == "wall_s" else 1e9)
+
+
+def _advances(run: Run) -> pl.DataFrame:
+    at = clock(run)
+    rounds = run.rounds.select("cycle", "cohort", advance_s=at - at.shift(1, fill_value=0.0))
+    return (
+        rounds.select("cycle", "advance_s")
+        .join(_slowest(run), on="cycle", how="left", maintain_order="left")
+        .drop_nulls()
+    )
+
+
+def _slowest(run: Run) -> pl.DataFrame:
+    delays = run.frame("dispatch", "id", "delay_ns").unique("id")
+    joined = run.members.select("cycle", "id").join(delays, on="id", how="inner")
+    return joined.group_by("cycle").agg(slowest_s=pl.col("delay_ns").max() / 1e9)
+
+
+# ---- How long each phase of a job took, as measured by the clients.
+
+
+MEASURED = ("fetch", "decode", "queue", "to_device", "compute", "to_host", "hold", "encode", "send")
+"""Phases of a job, in order. Not every job has all of them."""
+
+
+def phases_of(run: Run) -> pl.DataFrame:
+    """Return a column of seconds for each phase, null if not measured. Cached.
+
+    The rows are in the order of the trainer_round records.
+    """
+    records = run.frame("trainer_round", "phases")
+    decoded = pl.col("phases").str.json_decode(pl.Struct(dict.fromkeys(MEASURED, pl.Float64())))
+    parts = [*records.iter_slices(50_000)] or [records]  # decoding takes much memory
+    return pl.concat([part.select(decoded).unnest("phases") for part in parts])
+
+
+def with_phases(run: Run, *names: str) -> pl.DataFrame:
+    """Return the columns `names` of the trainer_round records, and the phases of each."""
+    return run.frame("trainer_round", *names).hstack(run.derived(phases_of))

@@ -1,0 +1,159 @@
+"""Turns a declared comparison of one quantity into a rung.
+
+In the exact tier the quantity must be equal in both runs. In the fidelity tier, statistics compare
+it; for physical quantities they do so in both tiers. `parity.rungs.quantity_list` lists the
+comparisons.
+"""
+
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+
+import polars as pl
+
+from parity.measures.exact_comparison import equal_rows
+from parity.run_pair import Pair, Run, Window
+from parity.rung import (
+    DIAG,
+    DIST,
+    LOGICAL,
+    Domain,
+    Finding,
+    Measure,
+    Rung,
+    Span,
+    Tier,
+    Unless,
+    failed,
+    headline,
+    measured,
+    passed,
+    rung,
+    skipped,
+)
+
+Rows = Callable[[Run, Window], pl.DataFrame]
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class Statistic:
+    """Compares one column of both tables by a statistic.
+
+    Nulls are left out. Each element of a list counts as a value.
+
+    relative: divide the difference by the mean of the real run.
+    aligned: both tables have the same rows, so that shared trends cancel.
+    setting: the column may be a setting, constant in each run. Then the constants must be equal,
+        and no test is needed.
+    """
+
+    measure: Callable[..., Measure]
+    column: str
+    tol: float
+    name: str = "KS"
+    relative: bool = False
+    aligned: bool = False
+    setting: bool = False
+
+    def __str__(self) -> str:
+        return f"{self.name} {f'{self.tol:.0%}' if self.relative else f'{self.tol:g}'}"
+
+    def values(self, real: pl.DataFrame, sim: pl.DataFrame) -> tuple[pl.Series, pl.Series]:
+        """Return the values of both runs."""
+        one, two = (side[self.column] for side in (real, sim))
+        if self.aligned:
+            both = pl.DataFrame({"real": one, "sim": two}).drop_nulls()
+            return both["real"], both["sim"]
+        one, two = (side.explode() if side.dtype == pl.List else side for side in (one, two))
+        return one.drop_nulls(), two.drop_nulls()
+
+    def of(self, real: pl.Series, sim: pl.Series) -> Measure:
+        """Return the measure of these values."""
+        options = {name: True for name in ("relative", "aligned") if getattr(self, name)}
+        return self.measure(real, sim, self.tol, name=self.name, **options)
+
+
+@dataclass(frozen=True, slots=True, eq=False, kw_only=True)
+class Comparison:
+    """A quantity that should be equal in both runs, and the declaration of its rung.
+
+    says, why: the documentation of the rung.
+    needs, upstream: names, separated by spaces.
+    rows: the table that must be equal in the exact tier.
+    place: text that names a row of it, with the key columns in braces.
+    what: what a row is, in the plural.
+    sample: the table for the statistics, if it isn't `rows`.
+    """
+
+    id: str
+    name: str
+    stage: int
+    says: str
+    why: str
+    needs: str
+    upstream: str = ""
+    tier: Tier = DIST
+    domain: Domain = LOGICAL
+    over: Span = "cycles"
+    unless: Unless | None = None
+    rows: Rows
+    what: str = "cycles"
+    place: str = "cycle {cycle}"
+    sample: Rows | None = None
+    by: tuple[Statistic, ...]
+
+    def rung(self) -> Rung:
+        """Return the comparison as a rung."""
+        where = {
+            DIAG: " with `--strict`",
+            DIST: " in the fidelity tier" if self.domain == LOGICAL else "",
+        }[self.tier]
+        doc = f"{self.says}\n\n{self.why}\n\nTolerance{where}: {', '.join(map(str, self.by))}."
+        declare = rung(
+            self.id,
+            self.name,
+            stage=self.stage,
+            tier=self.tier,
+            domain=self.domain,
+            needs=self.needs,
+            upstream=self.upstream,
+            over=self.over,
+            unless=self.unless,
+        )
+        return replace(declare(self._check), doc=doc)
+
+    def _check(self, pair: Pair, window: Window) -> Finding:
+        if pair.exact and self.domain == LOGICAL and self.tier != DIAG:
+            return equal_rows(self.what, self.place, *(self.rows(run, window) for run in pair.runs))
+        real, sim = ((self.sample or self.rows)(run, window) for run in pair.runs)
+        if self.by[0].aligned and real.height != sim.height:
+            return skipped(f"real has {real.height} {self.what}, sim {sim.height}")
+        return self._measure(real, sim)
+
+    def _measure(self, real: pl.DataFrame, sim: pl.DataFrame) -> Finding:
+        measures, constants = list[Measure](), list[str]()
+        for statistic in self.by:
+            one, two = statistic.values(real, sim)
+            empty = [side for side, values in (("real", one), ("sim", two)) if not values.len()]
+            if empty:
+                return skipped(f"{' and '.join(empty)}: no `{statistic.column}` to compare")
+            if not statistic.setting or one.n_unique() > 1 or two.n_unique() > 1:
+                measures.append(statistic.of(one, two))
+            elif one[0] != two[0]:
+                text = f"`{statistic.column}` is {one[0]} in real and {two[0]} in sim"
+                return failed(text, effect=1.0, tol=0.0, n=min(one.len(), two.len()))
+            else:
+                constants.append(f"`{statistic.column}` is {one[0]} in both runs")
+        reason = "; ".join(dict.fromkeys(constants))
+        if not measures:
+            return passed(reason, effect=0.0, tol=0.0, n=min(real.height, sim.height))
+        return (
+            measured(*measures, reason=reason) if self.tier != DIAG else _show(headline(measures))
+        )
+
+
+def _show(found: Measure) -> Finding:
+    """Return a finding that only `--strict` judges."""
+    reason = f"{found.name} {found.effect:.3f} (n={found.n}, critical {found.critical:.3f})"
+    return Finding(
+        found.effect <= found.tol, reason, found.effect, found.tol, found.n, exhibit=found.samples
+    )

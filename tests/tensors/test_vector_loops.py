@@ -1,0 +1,93 @@
+"""Compiled loops and threads give the bits of plain NumPy."""
+
+import gc
+import pickle
+import weakref
+from math import sqrt
+from types import SimpleNamespace
+
+import numpy as np
+import pytest
+
+import flame
+from flame import vectors
+from flame.roles.updates.running_sums import Sums
+from flame.system import threads
+from flame.tensors import vector_loops
+from flame.vectors import BLOCK, same_bytes
+
+SIZE = 8 * BLOCK + 1003
+
+
+@pytest.fixture(autouse=True, params=[(1, True), (3, True), (8, True), (3, False)], ids=str)
+def host(request, monkeypatch):
+    count, has_compiler = request.param
+    if has_compiler and vector_loops.library() is None:
+        pytest.skip("there is no C compiler")
+    monkeypatch.setattr(threads, "_count", lambda process: count)
+    monkeypatch.setattr(vector_loops, "SHORTEST", BLOCK)
+    if not has_compiler:
+        monkeypatch.setattr(vector_loops, "library", lambda: None)
+
+
+def rows(count, size=SIZE):
+    """They have values of all sizes, and begin at an odd byte, as they may in a message."""
+    draws = np.random.default_rng(count)
+    values = draws.standard_normal((count, size)) * 10.0 ** draws.integers(-3, 3, (count, size))
+    values[:, :3] = -0.0, 1e-44, 0.0
+    return [np.frombuffer(b"." + row.astype("f4").tobytes(), "f4", offset=1) for row in values]
+
+
+def right_variance(wide):
+    half = len(wide) // 2
+    gap = sum(wide[:half]) / half - sum(wide[half:]) / (len(wide) - half)
+    return np.add.reduce(gap * gap) / (2 * len(gap))
+
+
+@pytest.mark.parametrize("size", [vector_loops.LONG, SIZE])
+def test_norms_and_steps(size):
+    x, v = rows(2, size)
+    wide = x.astype(float)
+    assert vectors.norm(x) == sqrt(np.add.reduce(wide * wide))
+    assert vectors.norm(x[::-1]) == sqrt(np.add.reduce((wide * wide)[::-1].copy()))
+    assert vectors.distance(x, v) == sqrt(np.add.reduce((wide - v) ** 2))
+    assert same_bytes(vectors.stepped(x, 0.3, v), x - np.float32(0.3) * v)
+    assert same_bytes(vectors.vector(vectors.tensor(x)), x)
+
+
+@pytest.mark.parametrize("count", [2, 5, 11])
+def test_means_and_variances_whether_uploads_are_kept_or_summed(count):
+    uploads, rates = rows(count), np.linspace(0.1, 1.7, count).tolist()
+    wide = [each.astype(float) for each in uploads]
+    mean = sum(each * (rate * 3.0) for each, rate in zip(wide, rates, strict=True)) / (3.0 * count)
+    assert same_bytes(vectors.weighted_mean(uploads, rates, [3.0] * count), mean.astype("f4"))
+    assert vectors.half_variance(uploads) == right_variance(wide)
+    summed = Sums(flame.FedAvg(shares="samples"), count)
+    for number, (delta, rate) in enumerate(zip(uploads, rates, strict=True)):
+        summed.add(SimpleNamespace(delta=delta, rate=rate, samples=3, sent={}))
+        if number == 7:  # a checkpoint, while a thread adds
+            summed = pickle.loads(pickle.dumps(summed))
+    assert summed.take_variance() == right_variance(wide)
+    assert same_bytes(summed.take_mean(np.dtype("f4"))[0], mean.astype("f4"))
+
+
+def test_a_sum_lets_go_of_its_vectors_without_a_collection_of_garbage(monkeypatch):
+    monkeypatch.setattr(threads, "_count", lambda process: 1)  # a thread lets go a little later
+    gc.disable()
+    try:
+        values = np.ones(SIZE)
+        seen = weakref.ref(values)
+        assert vectors.norm(values) == sqrt(SIZE)
+        del values
+        assert seen() is None
+    finally:
+        gc.enable()
+
+
+def test_one_value_that_is_not_finite_is_found():
+    values = np.full(SIZE, np.finfo("f4").max)
+    assert vectors.finite(values)
+    for place, value in ((0, np.nan), (SIZE // 2, np.inf), (-1, -np.inf)):
+        broken = values.copy()
+        broken[place] = value
+        assert not vectors.finite(broken)
