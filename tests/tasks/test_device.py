@@ -115,5 +115,5 @@ def crossings(source: str) -> list[str]:
 def test_values_move_between_numpy_and_torch_in_one_place() -> None:
     tasks = Path(flame.__file__).parent / "tasks"
     assert len(crossings((tasks / "device.py").read_text())) == 5
-    for name in ("checkpointed", "network", "parts", "tangents"):
+    for name in ("differentiation_modes", "network", "adapter_modules"):
         assert crossings((tasks / "text" / f"{name}.py").read_text()) == []

@@ -118,7 +118,7 @@ def test_a_step_that_is_lost_in_integers_is_named(verdicts, monkeypatch, steps, 
     def warnings_at(h):
         method = {"type": "forward_gradient", "estimator": {"type": "central_difference", "h": h}}
         said = open_learner(condition(BelowFrozen(), "int16", method)).trial_warnings
-        return sum("of a central difference is rounding" in text for text in said)
+        return sum("of a central difference is rounding" in str(text) for text in said)
 
     assert max(map(warnings_at, steps)) == warnings
 

@@ -185,7 +185,7 @@ def test_what_would_give_a_wrong_number_is_refused(made, says):
 def test_rounds_are_commits(lower, upper):
     merged = stack([Layer("a", {"stop": {lower: 1}})], [Patch.parse(f"stop.{upper}=2")])
     assert StopRules(**merged["stop"]) == StopRules(rounds=2) == StopRules(commits=2)
-    with pytest.raises(ValueError, match="set one of them"):
+    with pytest.raises(ValueError, match="set only `rounds`"):
         StopRules(rounds=1, commits=2)
 
 
