@@ -3,7 +3,7 @@
     a worker dies before it was ready     the run ends as CRASH, with the end of the worker's log
     a worker dies later                   it is restarted, at most `respawns` times; then its
                                           clients are lost
-    the server dies or is silent      CRASH, with the end of its log; then `flame.launch.run`
+    the server dies or is silent          CRASH, with the end of its log; then `flame.real.run`
                                           continues the run from its last checkpoint
     the broker dies                       it is restarted on the same port, at most `respawns`
                                           times; an external one may be away for `ready_wait_s`
