@@ -12,7 +12,9 @@ import torch
 from safetensors.torch import load_file
 
 import flame as library
+from flame.launch.resumption.run_request import note_earlier_sources
 from flame.store.rundir import RunDir
+from flame.user_code.code_copy import EARLIER_SOURCES
 from flame.user_code.script_classes import PickledClasses
 from flame.user_code.value_digests import ValueDigest
 from tests.archives import unpack
@@ -191,3 +193,16 @@ def test_the_script_of_such_runs_resumes_keeps_or_replaces_them(old, kernel, mon
         assert_same_weights(library.run(asked, runs="whole", resume=True).path, whole)
     table = library.open_runs("whole").table()
     assert (table.frame.height, table.notes[0]) == (1, "runs left out: 1 replaced by later ones")
+
+
+@pytest.mark.slow
+def test_each_class_of_a_script_takes_the_row_of_its_earlier_runs(old, kernel):
+    text = (HERE / "scripted.py").read_text().partition("if __name__")[0]
+    asked = script(kernel, text).condition(5)
+    EARLIER_SOURCES.clear()
+    # As in an experiment, another algorithm comes first and links only the task.
+    first = library.Condition(task=asked.task, baseline="fedavg", stop={"rounds": 5})
+    note_earlier_sources(first, Path("whole"))
+    with pytest.warns(UserWarning, match="didn't record which files"):
+        library.run(asked, runs="whole", resume=True)
+    assert library.open_runs("whole").table().frame.height == 1
