@@ -26,7 +26,7 @@ from flame.folders import SHIPPED_FILES
 from flame.migrations.plug_ins import first_digest_of, shipped_place
 from flame.system.call_cache import memoized
 from flame.system.processes import forking_by_default
-from flame.user_code.annotation_changes import have_one_code
+from flame.user_code.annotation_changes import have_one_code, reannotated
 from flame.user_code.importer import (
     import_current,
     imported_beside,
@@ -115,14 +115,14 @@ class Code:
         return self.calls("breakpoint", "set_trace")
 
     def edited_files(self) -> list[str]:
-        """Return the files that now have other code than their copy."""
-        edited = []
-        for module in self.modules.values():
+        """Return the files that now have other code than their copy, and not only annotations."""
+        now = {**self.modules}
+        for name, module in self.modules.items():
             with suppress(OSError):
-                source = module.path.read_bytes()
-                if Module(module.name, module.path, source).digest != module.digest:
-                    edited.append(module.file)
-        return edited
+                now[name] = Module(module.name, module.path, module.path.read_bytes())
+        same = reannotated(self.modules, now)
+        its = self.modules.items()
+        return [it.file for name, it in its if same.get(it.digest, it.digest) != now[name].digest]
 
 
 def place_of(where: str) -> str:

@@ -5,6 +5,7 @@ from pathlib import Path
 import pytest
 
 import flame as library
+from flame.store.rundir import RunDir
 from flame.user_code.annotation_changes import reannotated
 from flame.user_code.module_search import Module
 from flame.user_code.output_variables import _output_places
@@ -55,12 +56,14 @@ def test_runs_from_before_an_annotation_are_kept_and_go_on(project, kernel, monk
     cut = run(2)
     edit("models.py", "def net(width):", "def net(width: int) -> nn.Module:")
     assert (run(1), run(2)) == (first, cut)
+    assert RunDir(cut).code.edited_files() == []
     run(3)
     table = library.open_runs().table(metrics=["time"])
     assert (table.frame["seeds"].to_list(), "code" in " ".join(table.notes)) == ([3], False)
     assert model_of(longer := run(1, 6)) == model_of(run(1, 6, "fresh"))
     assert run(1, 6) == longer
     edit("models.py", "ReLU", "Tanh")
+    assert RunDir(cut).code.edited_files() == ["models.py"]
     assert run(1) != first
 
 
