@@ -8,14 +8,17 @@ ones. Otherwise, a run that the user has named counts all the same.
 
 from collections import Counter, defaultdict
 from collections.abc import Collection, Hashable, Iterable, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import cache, lru_cache
 from pathlib import Path
-from typing import Annotated, NamedTuple
+from secrets import token_bytes
+from typing import NamedTuple
 
-from pydantic import Field, TypeAdapter
+from pydantic import TypeAdapter
 
 from flame.errors import TelemetryError
+from flame.folders import state_folder
 from flame.store.arms import ArmKey, arm_of, is_whole
 from flame.store.curve_file import CurveFile, run_at
 from flame.store.files.run_marks import is_of_sweep, swept_seeds_note
@@ -24,7 +27,8 @@ from flame.store.identity import compare
 from flame.store.provenance import FIRST_RECORDING, Origin, flame_edits, origin_of
 from flame.store.rundir import RunDir
 from flame.store.tuning_winners import Winner, Winners
-from flame.store.user_values import other_values
+from flame.store.user_values import Terms, differ_without_seed, other_values, values_digest
+from flame.system.durable_files import write_once
 from flame.system.quoting import shell_word
 from flame.user_code.inputs import record as inputs
 from flame.user_code.inputs.changed_inputs import OTHER_CONTENTS, described, digests_by_name
@@ -150,6 +154,11 @@ class ReportedRuns[R: ListedRun]:
                 )
             yield note
         yield from filter(None, [swept_seeds_note(run.seed for run in self.left_out_as(SWEPT))])
+        if any(len(arm) > 1 and len(_salts_of(arm)) > 1 for arm in self.arms):
+            yield (
+                "it isn't checked that the seeds of a row had equal inputs, since their curve files"
+                " are from several users or machines; export all in one place"
+            )
 
 
 def as_rivals[R: ListedRun](listed: Iterable[R]) -> dict[R, list[R]]:
@@ -207,11 +216,15 @@ def report[R: ListedRun](listed: Iterable[R], *, with_swept: bool = False) -> Re
 # have derived from that. Nor does a file that one of the runs has written, or that only one has
 # read.
 #
-# A curve file has the inputs by hashes of their names, with short digests (`published_inputs`).
+# A curve file has hashes of the inputs' names and digests (`published_inputs`). Both are salted
+# with a secret of its exporter, or anybody could guess a PIN or a file's name from them. So inputs
+# with two salts can't be compared.
 
 
 KEY = "inputs"
-_PUBLISHED = TypeAdapter(dict[Annotated[str, Field(min_length=1)], str])
+SALT, IS_SEED = "salt", "*"
+"""The entry that tells salts apart, and what follows the hash of a variable that is the seed."""
+_PUBLISHED = TypeAdapter(dict[str, str])
 
 
 class _Had(NamedTuple):
@@ -219,13 +232,18 @@ class _Had(NamedTuple):
 
     seed: int
     origin: Origin
+    values: Terms | None
     read: Mapping[str, str]
     names: Mapping[str, str]
 
 
 def published_inputs(run: RunDir) -> dict[str, str]:
-    """Return what tells the inputs of two runs apart, and shows no file's name and no value."""
-    return {_key(name): _term(_key(name), digest) for name, digest in _inputs_of(run).items()}
+    """Return what tells the inputs of two runs apart, and shows no name and no value."""
+    found = {}
+    for name, digest in _inputs_of(run).items():
+        seed = name[0] == "$" and inputs.digest_of_variable(name[1:], str(run.condition.seed))
+        found[_key(name)] = digest and _hash(_key(name) + digest) + IS_SEED * (digest == seed)
+    return found and {SALT: _hash("")} | dict(sorted(found.items()))
 
 
 def _inputs_of(run: RunDir) -> dict[str, str]:
@@ -235,11 +253,21 @@ def _inputs_of(run: RunDir) -> dict[str, str]:
 
 def _key(name: str) -> str:
     """It is the same on Windows."""
-    return name if name[0] == "$" else short_digest(ascii(name.replace("\\", "/")).encode())
+    return _hash(name.replace("\\", "/"))
 
 
-def _term(key: str, digest: str) -> str:
-    return digest and short_digest(f"{key} {digest}".encode())[:8]
+def _hash(text: str) -> str:
+    return short_digest(_salt() + ascii(text).encode())
+
+
+@cache
+def _salt() -> bytes:
+    new = token_bytes()
+    with suppress(OSError, RuntimeError):  # the latter if the user has no home
+        if not (file := state_folder() / SALT).exists():
+            write_once(file, new)
+        return file.read_bytes() or new
+    return new
 
 
 def other_inputs_of_seed(run: Path, newest: Path) -> str:
@@ -249,23 +277,41 @@ def other_inputs_of_seed(run: Path, newest: Path) -> str:
     except TelemetryError:  # whatever shows a damaged run says so
         return ""
     seeds = one.seed, other.seed
-    changed = {it for it, digest in one.read.items() if other.read.get(it, digest) != digest}
-    changed = {it for it in changed if "" not in (one.read[it], other.read[it])}
-    of_seed = {it for it in changed if all(_is_seed(each, it) for each in (one, other))}
-    if not changed and not compare(one.origin, other.origin, same_draws=False).inputs:
+    both = {it: (one.read[it], other.read[it]) for it in {*one.read} & {*other.read} - {SALT}}
+    changed = {
+        it for it, (a, b) in both.items() if a and b and a.strip(IS_SEED) != b.strip(IS_SEED)
+    }
+    of_seed = {it for it in changed if all(each.endswith(IS_SEED) for each in both[it])}
+    has_other_values = _have_other_digests(one, other)
+    if not (
+        changed or has_other_values or compare(one.origin, other.origin, same_draws=False).inputs
+    ):
         return ""
     ignored = ignored_names()
-    names = {_key(each): each for each in ignored} | {**one.names, **other.names}
-    shown = {names.get(it, it if it[0] == "$" else "") for it in changed - of_seed}
+    names = {_key(name): name for each in ignored if changed for name in (each, f"${each}")}
+    names |= {**one.names, **other.names}
+    shown = {names.get(it, "") for it in changed - of_seed}
     found = described(sorted(it for it in shown if it and not inputs.is_ignored(it, ignored)))
     if "" in shown:
-        found.append(f"{OTHER_CONTENTS} a file")
+        found.append(f"{OTHER_CONTENTS} a file or a variable")
+    if has_other_values and not ignored:  # the digest doesn't show which values differ
+        found.append("other values in their modules")
     two = one.origin, other.origin
     follows = bool(of_seed) or other_values(*two) != other_values(*two, seeds)
     two = _counted(one.origin, ignored, follows), _counted(other.origin, ignored, follows)
     values = [*filter(None, [other_values(*two, seeds)])]
     rest = values if follows else compare(*two, same_draws=False).inputs
     return " and ".join([*found, *rest])
+
+
+def _have_other_digests(one: _Had, other: _Had) -> bool:
+    """Whether a curve file's values differ, although they can't be derived from the seed."""
+    two = one, other
+    has_no_texts = None in (each.origin.values for each in two)
+    is_one_release = one.origin.flame[0].version == other.origin.flame[0].version
+    reads_seed = all(any(it.endswith(IS_SEED) for it in each.read.values()) for each in two)
+    are_comparable = has_no_texts and is_one_release and not reads_seed
+    return are_comparable and differ_without_seed(one.values or {}, other.values or {})
 
 
 def _last_change(run: Path) -> str:
@@ -276,15 +322,18 @@ def _last_change(run: Path) -> str:
 def _had(path: Path, _stamp: str) -> _Had:
     """The portal asks every few seconds."""
     if isinstance(run := run_at(path), CurveFile):  # those up to release 0.14 lack the inputs
-        read = run.part(KEY, _PUBLISHED) if run.has(KEY) else {}
-        return _Had(run.condition.seed, origin_of(run), read, {})
-    names = {_key(name): name for name in _inputs_of(run)}
-    return _Had(run.condition.seed, origin_of(run), published_inputs(run), names)
+        read, names = run.part(KEY, _PUBLISHED) if run.has(KEY) else {}, {}
+    else:
+        read, names = published_inputs(run), {_key(name): name for name in _inputs_of(run)}
+    return _Had(run.condition.seed, origin_of(run), values_digest(run), read, names)
 
 
-def _is_seed(run: _Had, name: str) -> bool:
-    digest = name[0] == "$" and inputs.digest_of_variable(name[1:], str(run.seed))
-    return run.read[name] == (digest and _term(name, digest))
+def _salts_of(runs: Iterable[ListedRun]) -> set[str]:
+    found = set[str]()
+    for run in (run for run in runs if run.release >= FIRST_RECORDING):
+        with suppress(TelemetryError, KeyError):
+            found.add(_had(run.path, _last_change(run.path)).read[SALT])
+    return found
 
 
 def _counted(origin: Origin, ignored: list[str], only_readable: bool) -> Origin:

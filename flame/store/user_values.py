@@ -158,11 +158,11 @@ def _described(texts: TextsByName) -> str | None:
 # It leaves out secrets and ignored values. One run can't show which values follow the seed: with
 # the seed 1, `EPOCHS = 1` seems to. So the digest is the XOR of a term for each value, and is
 # followed by the terms of those that have the seed. What has the seed in both of two runs is then
-# taken out.
+# taken out. One more key stands for the names of all values.
 
 
 KEY = "values_digest"
-WHOLE = "all"
+WHOLE, NAMES = "all", "0"
 Terms = dict[str, str]
 
 
@@ -179,12 +179,19 @@ def values_digest(run: RunDir) -> Terms | None:
     terms = {name: _digest([salt, name, text.outline, text.digest]) for name, text in texts.items()}
     whole = reduce(xor, (int(term, 16) for term in terms.values()), 0)
     seeded = (name for name in texts if str(run.condition.seed) in numbers_and_rest(texts[name]))
-    return {WHOLE: f"{whole:x}"} | {_digest([salt, name]): terms[name] for name in seeded}
+    keyed = {_digest([[*texts], name]): terms[name] for name in seeded}
+    return {WHOLE: f"{whole:x}", _digest([*texts]): NAMES} | keyed
 
 
 def stand_for_other_values(one: Terms, other: Terms, *, have_one_seed: bool) -> bool:
     keys = [WHOLE] if have_one_seed else one.keys() & other.keys()
     return reduce(xor, (int(terms[key], 16) for terms in (one, other) for key in keys)) != 0
+
+
+def differ_without_seed(one: Terms, other: Terms) -> bool:
+    """Whether two runs have other values of the same names, of which none has the seed in both."""
+    shared = [one[key] for key in one.keys() & other.keys() - {WHOLE}]
+    return shared == [NAMES] and one.get(WHOLE) != other.get(WHOLE)
 
 
 def _counts(name: str, text: ValueText) -> bool:

@@ -6,6 +6,7 @@ import sqlite3
 import sys
 from contextlib import closing, redirect_stdout
 from importlib import import_module
+from itertools import chain
 from pathlib import Path
 
 import h5py
@@ -16,6 +17,7 @@ from safetensors.numpy import save_file
 
 import flame as library
 from flame.analysis.saved_curves import curve_text
+from flame.store import reported_runs
 from flame.store.curve_file import SUFFIX
 from flame.store.rundir import RunDir
 from flame.telemetry.checksums import forget_checksums
@@ -345,15 +347,58 @@ def test_curve_files_tell_seeds_with_other_inputs_apart(write, monkeypatch):
     monkeypatch.setenv("NOISE", "loud")
     export(3)
     seeds, notes = table()
-    assert (seeds, "contents of `$NOISE` and other contents of a file" in notes) == ([1], True)
+    assert (seeds, "contents of a file or a variable" in notes) == ([1], True)
     texts = {file: file.read_text() for file in Path("curves").iterdir()}
-    assert not any(word in text for word in ("scale.txt", "loud") for text in texts.values())
+    assert not any(
+        word in text for word in ("scale.txt", "NOISE", "loud") for text in texts.values()
+    )
     with monkeypatch.context() as listed:
         listed.setenv("FLAME_IGNORES", "NOISE,in/scale.txt")
         assert table()[0] == [3]
     for file, text in texts.items():  # as those of earlier releases
         file.write_text(text.replace('"inputs":', '"unknown":'))
     assert table()[0] == [3]
+
+
+def exported(seed):
+    Path("curves").mkdir(exist_ok=True)
+    run = go_on(seed=seed)
+    Path(f"curves/{run.name}{SUFFIX}").write_text(text := curve_text(RunDir(run)))
+    table = library.open_runs("curves").table(metrics=["time"])
+    return json.loads(text), table.frame["seeds"].to_list(), " ".join(table.notes)
+
+
+def test_nobody_else_can_compute_the_hashes_of_inputs(write, monkeypatch, tmp_path):
+    define("os.getenv('DOOR'); return text()")
+    monkeypatch.setenv("DOOR", "4711")
+    mine = exported(1)[0]["inputs"]
+    salt = reported_runs._salt()
+    assert reported_runs._salt.__wrapped__() == salt
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "other"))
+    monkeypatch.setattr(reported_runs, "_salt", reported_runs._salt.__wrapped__)
+    theirs, seeds, notes = exported(2)
+    assert len(mine) == len(theirs["inputs"]) == 3
+    assert {*chain(*mine.items())} & {*chain(*theirs["inputs"].items())} == {"salt"}
+    assert (seeds, "several users or machines" in notes) == ([2], True)
+
+
+@pytest.mark.parametrize("follows", [None, "value", "variable"])
+def test_curve_files_tell_seeds_with_other_values_apart(write, monkeypatch, follows):
+    define("os.getenv('SEED')")
+    monkeypatch.delenv("FLAME_IGNORES")
+    go_on(runs="first")  # which imports the module
+    module = import_module("reads")
+    module.EPOCHS, module.LAYERS = 1, 2  # each equals one of the seeds by chance
+    for seed in (1, 2):
+        module.DRAWN = np.random.default_rng(seed).normal(size=50)
+        module.CHOSEN = seed if follows == "value" else 0
+        monkeypatch.setenv("SEED", str(seed) if follows == "variable" else "none")
+        _, seeds, notes = exported(seed)
+    folders = library.open_runs().table(metrics=["time"]).frame["seeds"].to_list()
+    assert seeds == folders == ([2] if follows else [1])
+    assert ("1 that had other values in their modules" in notes) == (not follows)
+    monkeypatch.setenv("FLAME_IGNORES", "DRAWN")
+    assert library.open_runs("curves").table(metrics=["time"]).frame["seeds"].to_list() == [2]
 
 
 def test_a_name_need_not_be_valid_text(tmp_path):
