@@ -6,8 +6,8 @@ edits:
     new: |
       import time
 
-      _commit = Model.commit
-      Model.commit = lambda *given: time.sleep(0.4) or _commit(*given)
+      _commit = GlobalModel.commit
+      GlobalModel.commit = lambda *given: time.sleep(0.4) or _commit(*given)
 cause: ["server works .* for each round"]
 condition:
   baseline: fwdllm

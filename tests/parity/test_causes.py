@@ -1,5 +1,6 @@
 """A report begins with changed code, or else with the first quantity that differs."""
 
+import subprocess
 import sys
 
 import pytest
@@ -155,7 +156,9 @@ def test_an_edit_of_the_users_code_is_named(tmp_path, monkeypatch):
 @pytest.mark.parametrize("file", sorted(PLANTED.rglob("*.yaml")), ids=lambda file: file.stem)
 def test_the_planted_bugs_still_fit_the_source(file):
     for edit in Bug.model_validate(read_file(file)).edits:
-        compile(edit.applied_to((ROOT / edit.file).read_text()), edit.file, "exec")
+        edited = edit.applied_to((ROOT / edit.file).read_text())
+        undefined_names = [sys.executable, "-m", "ruff", "check", "--select", "F821", "-"]
+        subprocess.run(undefined_names, input=edited.encode(), check=True, timeout=120)
 
 
 @pytest.mark.slow
