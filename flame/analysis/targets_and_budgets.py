@@ -3,7 +3,6 @@
 A curve isn't the whole truth. `eval.every` leaves rounds unscored, and a rule may end the run
 before its limit. Tables, figures, tuning and the portal all ask here between which two costs a run
 got to a target, or why it didn't, so that none of them claims more.
-`flame.analysis.targets_and_budgets` has the notes on what is missing.
 
 Between two evaluations, the score is taken to lie between theirs, and all rounds to cost the same.
 So only the curve is needed, and curve files give the same answers as their runs. A note says if the

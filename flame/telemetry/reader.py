@@ -3,8 +3,7 @@
     Telemetry(run / "telemetry").frame("dispatch", "id", "trainer")
 
 Each process has a file: lines of a real process, blocks of a simulation. Both are read in parts,
-and kept packed (`flame.telemetry.reader`). So only the requested kinds and columns take
-memory.
+and kept packed. So only the requested kinds and columns take memory.
 
 - An incomplete end, from a process that was killed, is dropped, and its file is listed in `torn`.
 - Anything else that is invalid raises an error with file, place and reason.

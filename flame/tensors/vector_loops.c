@@ -1,4 +1,4 @@
-/* Sums over long vectors of float32, with the bits of NumPy (see loops.py). */
+/* Sums over long vectors of float32, with the bits of NumPy (see vector_loops.py). */
 
 #include <stddef.h>
 

@@ -2,7 +2,7 @@
 
 Just before the code changes a file, a copy goes to flame's state folder. That needs no links, and
 holds for absolute paths too. At the first line at which the code has closed the file, its stamp is
-noted. Any other stamp shows somebody else's work, which is never undone (`undoing`).
+noted. Any other stamp shows somebody else's work, which is never undone (`file_restoration`).
 """
 
 import os

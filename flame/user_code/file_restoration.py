@@ -1,4 +1,4 @@
-"""Undoes the changes that `saved_files` has noted, also those of a process that was killed.
+"""Undoes the changes that `file_backups` has noted, also those of a process that was killed.
 
     a file that is                       is
     as the code has left it              restored

@@ -1,7 +1,7 @@
 """`flame probe`: tests a broker, and the hosts that can reach it.
 
     trip      round-trip time of a small message, median
-    carries   the rates from and to the broker (`rates`)
+    carries   the rates from and to the broker (`measure_rates`)
     packets   whether the broker takes the largest ones of a run
     answer    for each host that runs `flame probe --answer`: versions, devices, digests of data and
               model, clock difference

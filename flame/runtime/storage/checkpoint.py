@@ -8,7 +8,7 @@ the run continues as if it hadn't been interrupted.
 
 Reading a pickle can run any code, so it is signed with a key of the user who wrote it
 (`runtime.storage.file_signatures`). Any version of flame loads it that has the same format and the
-same classes (`runtime.storage.checkpoint`).
+same classes (`first_changed`).
 
 A checkpoint is written only when the files that it relies on are on the disk. The tests imitate a
 loss of power by emptying files; no power was cut.
