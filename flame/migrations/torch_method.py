@@ -1,6 +1,7 @@
-"""The base class of own loops before `Algorithm`, from which the code of stored runs derives.
+"""What the own loops in the code of stored runs derive from, and what they return.
 
-Such a run has the messages and the server of FedAvg, so an `Algorithm` couldn't continue it.
+A run of a `TorchMethod` has the messages and the server of FedAvg, so an `Algorithm` couldn't
+continue it.
 """
 
 from dataclasses import replace
@@ -10,9 +11,15 @@ from flame.methods.cost import Cost
 from flame.methods.local_sgd import LocalSgd
 from flame.methods.method import Answer, Given
 from flame.tasks.task import OpenTask
+from flame.vectors import Vector
 
 if TYPE_CHECKING:
     from flame.methods.algorithm.client import Client
+
+
+def Trained(delta: Vector, losses: Vector, steps: int, x: Vector) -> Answer:  # noqa: N802
+    """The class that `LocalSgd.descend` returned before an `Answer` had the trained weights."""
+    return Answer({"delta": delta}, losses, steps=steps, weights=x)
 
 
 class TorchMethod(LocalSgd):
