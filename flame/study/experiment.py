@@ -221,7 +221,7 @@ class _ScriptUi(study.StudyUi):
                 )
             for text in found.unfair:
                 warn_user(text, ComparisonWarning)
-            for text in found.twins:
+            for text in found.notes:
                 inform(text)
 
     def relay(self) -> MakeUi:

@@ -19,7 +19,7 @@ from contextlib import AbstractContextManager, contextmanager, nullcontext, supp
 from dataclasses import dataclass, field
 from functools import reduce
 from time import perf_counter
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 
 import numpy as np
 from numpy.typing import NDArray
@@ -35,6 +35,12 @@ CONTEXT_BYTES = 512 << 20
 """GPU memory that a process needs before it stores anything."""
 WITHOUT_FLOAT64 = {"mps"}
 """Kinds of devices that have no such numbers."""
+WITH_STREAMS = {"cuda"}
+"""Kinds of devices that have graphs, and take copies from pinned memory without waiting."""
+PINNED_BATCH, PINNED_RESULT = 4 << 20, 256 << 20
+"""Larger tensors are copied from or to pageable memory, since torch never frees pinned memory."""
+PINNED_LEAST = 64 << 10
+"""A smaller result gains nothing from pinned memory."""
 MPS_VARIES = "some of torch's kernels for `mps` round differently in each call"
 USE_ANOTHER = "use `device: auto`, which uses what is available, or `device: cpu` (`--device cpu`)"
 
@@ -98,6 +104,22 @@ def _is_float64(values: Any) -> bool:
     import torch
 
     return isinstance(values, torch.Tensor) and values.dtype == torch.float64
+
+
+def _suits_pinning(values: Any) -> bool:
+    import torch
+
+    is_plain = type(values) is torch.Tensor and values.layout == torch.strided and values.is_cpu
+    if not is_plain or values.requires_grad or values.is_nested:
+        return False
+    return bool(values.is_contiguous() and values.nbytes <= PINNED_BATCH)
+
+
+def _as_tensor(values: NDArray[Any]) -> "torch.Tensor":
+    """Return the same memory, only to be read. `from_numpy` would warn if it is read-only."""
+    import torch
+
+    return torch.from_dlpack(np.require(values, requirements=["C", "A"]))
 
 
 def _device_names(count: int) -> list[str]:
@@ -193,6 +215,12 @@ class Device:
             return nullcontext()
         return torch.random.fork_rng([torch.device(self.name)], device_type=self.kind)
 
+    def generator_state(self) -> "torch.Tensor":
+        """Return the state of a GPU's generator."""
+        import torch
+
+        return cast("torch.Tensor", torch.get_device_module(self.kind).get_rng_state(self.name))
+
     def move(self, values: Any) -> Any:
         """Return a tensor, or anything else with a method `to`, on the device.
 
@@ -201,34 +229,52 @@ class Device:
         with self._timing("to_device"):
             if self.kind in WITHOUT_FLOAT64 and _is_float64(values):
                 values = values.float()
-            return values.to(self.name)
+            return self._to_device(values)
+
+    def _to_device(self, values: Any) -> Any:
+        """A copy from pageable memory would wait for all that the GPU has yet to do."""
+        if self.kind == "cuda" and _suits_pinning(values):
+            return values.pin_memory().to(self.name, non_blocking=True)
+        return values.to(self.name)
 
     def copy(self, values: NDArray[Any], into: "torch.Tensor") -> None:
         """Copy values into a tensor on the device."""
-        import torch
 
         with self._timing("to_device"):
             if self.name == "cpu":
                 into.numpy()[:] = values
             else:
-                into.copy_(torch.from_numpy(np.require(values, requirements=["C", "W"])))
+                into.copy_(_as_tensor(values))
 
     def put(self, values: NDArray[Any], dtype: "torch.dtype | None" = None) -> "torch.Tensor":
         """Copy values to the device."""
         import torch
 
         with self._timing("to_device"):
+            if self.kind == "cuda" and dtype is None and isinstance(values, np.ndarray):
+                return cast("torch.Tensor", self._to_device(_as_tensor(values)))
             return torch.tensor(values, dtype=dtype).to(self.name)
 
     def get(self, tensor: "torch.Tensor") -> NDArray[Any]:
         """Copy values from the device."""
+        self._wait()  # or running computations would count as moving time
+        with self._timing("to_host"):
+            values = tensor.detach() if tensor.requires_grad else tensor
+            if self.kind != "cuda" or not PINNED_LEAST <= values.nbytes <= PINNED_RESULT:
+                return values.cpu().numpy()
+            pinned = values.to("cpu", non_blocking=True)
+            self._wait()
+            return pinned.numpy()
+
+    def _wait(self) -> None:
+        """Other streams of a GPU go on."""
         if self.kind in ("cuda", "mps"):
             import torch
 
-            # Wait for running computations, so that they don't count as moving time.
-            torch.accelerator.synchronize(self.name)
-        with self._timing("to_host"):
-            return (tensor.detach() if tensor.requires_grad else tensor).cpu().numpy()
+            if self.kind == "cuda":
+                torch.cuda.current_stream(self.name).synchronize()
+            else:
+                torch.mps.synchronize()
 
     def _timing(self, phase: str) -> AbstractContextManager[None]:
         return self._timed(phase) if self.is_timed or self.name != "cpu" else nullcontext()

@@ -5,7 +5,8 @@ python -m tests.gpus [auto | cuda:1 | cuda:all | mps | cpu | pretended] [OPTIONS
 Every built-in method, and tiny versions of common networks and language models, must give the same
 bits twice. They must agree with the CPU, unless they draw random numbers. A pool, a real run, a
 twin, a replay, a resume and a fork must have the bits of a plain simulation, and the pre-flight
-must give its memory back. `pretended` checks the stand-ins, as `make test-all` does.
+must give its memory back. On CUDA, graphs and streams may change no bit. `pretended` checks the
+stand-ins, as `make test-all` does.
 """
 
 import os
@@ -29,7 +30,9 @@ def main(device="auto", *options):
     os.environ["FLAME_TEST_DEVICE"] = device
     workloads = f"{TESTS}/tasks/pytorch/test_on_device.py::test_training_stays_on_the_device"
     shown = ["--verbosity=1", "--no-header", "-W", "ignore::pytest.PytestAssertRewriteWarning"]
-    code = pytest.main([*shown, f"{TESTS}/gpus/commands.py", workloads, *options])
+    has_graphs = device != "pretended" and found[0].startswith("cuda")
+    graphs = [f"{TESTS}/gpus/test_captured.py"] if has_graphs else []
+    code = pytest.main([*shown, f"{TESTS}/gpus/commands.py", workloads, *graphs, *options])
     if found == ["cpu"]:
         print("No GPU was checked: everything was computed on the CPU.")
     else:

@@ -120,7 +120,7 @@ def _will_start(flags: MakingFlags, found: Findings) -> bool:
 
 
 def _show_problems(found: Findings, err: Console, flags: MakingFlags) -> None:
-    for note in found.twins:
+    for note in found.notes:
         say(f"note: {note}")
     for caution in found.cautions:
         say(f"warning: {caution}")

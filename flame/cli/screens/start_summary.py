@@ -74,7 +74,7 @@ def _rows(plan: RunPlan, found: Findings) -> Iterator[tuple[str, str]]:
     if (disk := disk_needed([(plan, found.measured)]))[1] >= NOTABLE_BYTES:
         yield "disk", describe_disk(disk, plan.runs)
     yield from (row for row in machine_rows(plan, found) if row[0] in ("busy", "off"))
-    yield from (("note", note) for note in (*plan.notes, *found.twins))
+    yield from (("note", note) for note in (*plan.notes, *found.notes))
     yield from (("warning", caution) for caution in found.cautions)
 
 

@@ -8,7 +8,7 @@ momentum moves it, unless a correction gives it a gradient other than zero.
 back after the last. `VectorStep` is the same step for loops that hold x as a NumPy vector.
 """
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Hashable, Iterable, Sequence
 from dataclasses import replace
 from functools import cached_property
 from typing import Any
@@ -32,7 +32,7 @@ class TorchLoop:
 
     state: of the optimizer, as `state` returned it.
     moving: names of the tensors that take steps; None for all.
-    only_delta: the new x is used at once, and the state never, so neither is copied.
+    only_delta: neither the new x nor the state will be used.
     rounds_as_torch: a plain step has the bits of `torch.optim.SGD`, and not those of NumPy.
     """
 
@@ -66,12 +66,17 @@ class TorchLoop:
             )
 
     def descend(
-        self, correction: Correction | None, batches: Iterable[Batch], given: Given, x: Vector
+        self,
+        correction: Correction | None,
+        batches: Iterable[Batch],
+        given: Given,
+        x: Vector | None,
     ) -> Answer:
-        """Take a step on each batch from x (p,)."""
+        """Take a step on each batch from x (p,); None for the module's weights."""
         parameters = self._parameters
         correct = Correcting(parameters, correction, given) if correction else None
-        parameters.load(x)
+        if x is not None:
+            parameters.load(x)
         parameters.release()
         own = parameters.as_vector()
         is_plain_sgd = not (self._optimizer or self._most) and self._moving is parameters.tensors
@@ -84,16 +89,21 @@ class TorchLoop:
             replayed = None if own is None else batch.replay()
             losses.add(batch.backward() if replayed is None else replayed.losses)
             if replayed is None or own is None or not is_on_vector:
-                self._step_on_module(replayed, correct)
+                self.step_on_module(replayed, correct)
             else:
                 gradient = correct.vector(replayed.gradient, own) if correct else replayed.gradient
                 gradient *= self._lr  # nobody reads it after this step
                 own -= gradient
+        if parameters.has_gpu_steps and not self._copies:
+            parameters.upload(given.theta)
+            delta = parameters.device.get(parameters.change())
+            return Answer({"delta": delta}, losses.as_vector(parameters), steps=steps)
         x = parameters.read(copy=self._copies)
         sent = {"delta": given.theta - x}
         return Answer(sent, losses.as_vector(parameters), steps=steps, weights=x)
 
-    def _step_on_module(self, replayed: Replayed | None, correct: "Correcting | None") -> None:
+    def step_on_module(self, replayed: Replayed | None, correct: "Correcting | None") -> None:
+        """Clip, correct and use the gradients that the parameters have, or those of a replay."""
         tensors = self._parameters.tensors
         for tensor, gradient in zip(tensors, replayed.parts, strict=True) if replayed else ():
             tensor.grad = gradient
@@ -196,22 +206,44 @@ class Correcting:
             corrected = self._correct(dense, tensor, given).to(tensor.dtype)
             tensor.grad = _changed(gradient, corrected)
 
+    @staticmethod
+    def form_of(given: Given) -> Hashable:
+        """Return what is equal for the assignments between which `renew` can change."""
+        bags = _vectors_of(given)
+        return tuple(tuple((name, each.dtype) for name, each in bag.items()) for bag in bags)
+
+    def renew(self, given: Given, theta: Tensor) -> None:
+        """Correct for another assignment, in the same memory. theta: its own, on the device."""
+        put = self._parameters.device.put
+        for on_device, bag in zip(self._vectors, _vectors_of(given), strict=True):
+            for name, values in bag.items():
+                on_device[name].copy_(theta if values is given.theta else put(values))
+
+    @cached_property
+    def _vectors(self) -> list[dict[str, Tensor]]:
+        put = self._parameters.device.put
+        return [{name: put(each) for name, each in bag.items()} for bag in _vectors_of(self._given)]
+
     @cached_property
     def _givens(self) -> list[Given]:
         """For each tensor its part of all that was given."""
         parameters, given = self._parameters, self._given
 
-        def parts(bag: Bag) -> list[Any]:
-            split = {
-                name: parameters.split(parameters.device.put(values))
-                for name, values in bag.items()
-                if values.shape == given.theta.shape
-            }
+        def parts(bag: dict[str, Tensor]) -> list[Any]:
+            split = {name: parameters.split(values) for name, values in bag.items()}
             places = range(len(parameters.tensors))
             return [{name: each[place] for name, each in split.items()} for place in places]
 
-        bags = zip(*map(parts, ({"theta": given.theta}, given.server, given.memory)), strict=True)
+        bags = zip(*map(parts, self._vectors), strict=True)
         return [replace(given, **at, server=server, memory=memory) for at, server, memory in bags]
+
+
+def _vectors_of(given: Given) -> list[Bag]:
+    """Return theta, and the arrays like it that the server has sent and the client has kept."""
+    return [
+        {name: values for name, values in bag.items() if values.shape == given.theta.shape}
+        for bag in ({"theta": given.theta}, given.server, given.memory)
+    ]
 
 
 class VectorStep:

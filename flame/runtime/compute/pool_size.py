@@ -7,7 +7,8 @@ on without them.
 
 A GPU waits while its process draws probes or reads samples, so `auto` lets several share it.
 It starts up to four for each GPU of the first one's model, within three quarters of its free
-memory. Work of less than about 4 ms gets no pool. A fork needs Linux, no GPU, a built-in method,
+memory. A single GPU gets none if its jobs overlap in this process, since processes only take turns
+on it. Work of less than about 4 ms gets no pool. A fork needs Linux, no GPU, a built-in method,
 data in memory and one thread. Other processes share only frozen weights above 64 MiB.
 """
 
@@ -23,6 +24,7 @@ from flame.config.world import World
 from flame.core.computations import Combine, Request, Work
 from flame.methods.algorithm import Algorithm
 from flame.methods.method import Method
+from flame.runtime.compute.concurrent_gpu_jobs import in_this_process
 from flame.runtime.compute.executors import Executor, Finished, Inline, Ticket, TimedTicket
 from flame.runtime.compute.host import processor
 from flame.runtime.compute.learner import Learner
@@ -89,7 +91,7 @@ def runs_own_code(method: Method) -> bool:
 def local_executor(condition: Condition, world: World, learner: Learner, shared: Path) -> Executor:
     """Return what computes on this machine. shared: a folder for what its processes share."""
     if world.pool == 0 or not learner.task.is_repeatable:
-        return Inline(learner)
+        return in_this_process(learner)
     executor = _with_processes(condition, world, learner, shared)
     return combining_here(executor, condition, learner)
 
@@ -128,6 +130,8 @@ def _with_processes(condition: Condition, world: World, learner: Learner, shared
 
     def find_room() -> int:
         """Deal the GPUs by their memory, now that this process has shown what the work needs."""
+        if len(devices) == 1 and learner.task.jobs_at_once() > 1:
+            return 0
         needed = peak(learner.facts.device)
         release(learner.facts.device)
         places = gpu_places({device: free(device) for device in devices}, needed)
@@ -142,11 +146,11 @@ def _with_processes(condition: Condition, world: World, learner: Learner, shared
             pool.grow([*map(source, range(world.pool))])
         except PoolLacksValues as error:
             inform(f"the run stays in one process: {error}")
-            return Inline(learner)
+            return in_this_process(learner)
         return pool
     most = most_processes(condition, usable_cores())
     if most < 2:
-        return Inline(learner)
+        return in_this_process(learner)
     return Automatic(learner, pool, source, most, None if devices == ["cpu"] else find_room)
 
 
@@ -190,7 +194,8 @@ class Automatic:
         most: int,
         gpu_room: Callable[[], int] | None = None,
     ) -> None:
-        self._inline, self._pool, self._source, self._most = Inline(learner), pool, source, most
+        self._inline = in_this_process(learner)
+        self._pool, self._source, self._most = pool, source, most
         self._active: Executor = self._inline
         self._nbytes = learner.facts.init["theta"].nbytes
         self._forks = source(0) is learner
@@ -286,4 +291,5 @@ class Automatic:
         return {**total, "tasks": self._tasks, **used}
 
     def close(self) -> None:
+        self._inline.close()
         self._pool.close()

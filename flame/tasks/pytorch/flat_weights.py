@@ -5,6 +5,7 @@ What else training changes (the statistics of batch norm, a moving average) is a
 All other buffers stay where they are, and start each request with their first values.
 """
 
+from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from functools import reduce
 
@@ -41,6 +42,16 @@ def suits_fused_step(tensor: Tensor) -> bool:
     return is_plain(tensor.data) and tensor.dtype == torch.float32 and tensor.is_contiguous()
 
 
+def copy_all(targets: Sequence[Tensor], sources: Sequence[Tensor]) -> None:
+    """Copy tensors into others. Those of one dtype take a single kernel on a GPU."""
+    by_dtype = defaultdict[torch.dtype, list[tuple[Tensor, Tensor]]](list)
+    for pair in zip(targets, sources, strict=True):
+        by_dtype[pair[0].dtype].append(pair)
+    with torch.set_grad_enabled(False):
+        for pairs in by_dtype.values():
+            torch._foreach_copy_(*zip(*pairs, strict=True))
+
+
 class Parameters:
     """The trainable parameters of a module that is on its device."""
 
@@ -62,11 +73,21 @@ class Parameters:
         self.unused: list[bool] = [False] * len(self.tensors)
         """For each tensor, whether the loss of the last flat gradient didn't depend on it."""
         self.has_fused_steps = False
+        self.has_gpu_steps = False
+        """Whether local steps may be those of `flame.methods.steps.gpu_steps`."""
 
     def fuse_steps(self) -> bool:
         """Let optimizers use their fused kernels, if all tensors suit. Returns whether they do."""
         self.has_fused_steps = all(map(suits_fused_step, self.tensors))
         return self.has_fused_steps
+
+    def use_gpu_steps(self) -> bool:
+        """Allow the fused steps of a GPU, if all tensors suit. Returns whether they do."""
+        self.has_gpu_steps = all(
+            type(each) is nn.Parameter and each.dtype == torch.float32 and each.is_contiguous()
+            for each in self.tensors
+        )
+        return self.has_gpu_steps
 
     def split(self, flat: Tensor) -> list[Tensor]:
         """Return views of a vector (p,) in the shapes of the parameters."""
@@ -78,22 +99,33 @@ class Parameters:
         if theta is self._loaded:
             return
         if self.device.name != "cpu":
-            self._upload(theta)
+            self.upload(theta)
         elif self._on_host is None or self.device.is_timed:
             self.device.copy(theta, self.flat)
         else:
             self._on_host[:] = theta
-        for each, part in self._apart():
-            each.detach().copy_(part)
+        if self.has_gpu_steps:
+            copy_all(self.tensors, self._parts)
+        else:
+            for each, part in self._apart():
+                each.detach().copy_(part)
         self._loaded = None if theta.flags.writeable else theta
 
-    def _upload(self, theta: Vector) -> None:
-        """All clients of a model version begin with the same weights, so they are copied once."""
+    def upload(self, theta: Vector) -> Tensor:
+        """Return `flat` on a GPU, with the values of theta (p,). The parameters stay as they are.
+
+        All clients of a model version begin with the same weights, so they are copied once.
+        """
         known = self._on_gpu
         if known is not theta and (known is None or not same_bytes(known, theta)):
-            self._on_gpu = None  # the copy may fail half-way
+            self._on_gpu = self._loaded = None  # the copy may fail half-way
             self.device.copy(theta, self.flat)
         self._on_gpu = None if theta.flags.writeable else theta
+        return self.flat
+
+    def change(self) -> Tensor:
+        """Return `flat` minus the parameters (p,), on a GPU."""
+        return self.flat - _flatten(self.tensors, self.layout)
 
     def set_apart(self, values: Tensor) -> None:
         """Set the parameters on a GPU to a vector (p,) that is there, and leave `flat` as it is."""

@@ -80,7 +80,8 @@ class Batch(TorchObjective):
 
     def _losses_of(self, outputs: Any, y: Any) -> Tensor:
         losses = self.model.losses(outputs, y)
-        is_resized = y is not self.y and losses.shape not in ((), (self.samples.size,))
+        is_augmented = self._training and self.model.augments_labels
+        is_resized = is_augmented and losses.shape not in ((), (self.samples.size,))
         return losses.mean() if is_resized else losses  # `augment` may add or drop samples
 
     def backward(self, way: Way = "either") -> Tensor:

@@ -20,6 +20,7 @@ from flame.tasks.kernels.frozen_layers import keep_kernel_from_copies, remove_ke
 from flame.tasks.pytorch.autoconfig.last_layer import last_layer
 from flame.tasks.pytorch.autoconfig.summary_line import summary_of
 from flame.tasks.pytorch.autoconfig.task_trial import Trial
+from flame.tasks.pytorch.cuda_graphs.task import CapturingTask
 from flame.tasks.pytorch.data.data_frames import Conversion, conversions_for, in_turn, with_int64
 from flame.tasks.pytorch.data.datasets import TRAIN, VALIDATION
 from flame.tasks.pytorch.flat_weights import rest_of_state
@@ -27,7 +28,6 @@ from flame.tasks.pytorch.kernel_replay.recorded_passes import Passes, Replayable
 from flame.tasks.pytorch.nested_tensors import attribute, digest, tensors
 from flame.tasks.pytorch.objective import Batch
 from flame.tasks.pytorch.stacked_sgd import StackedSgd, may_pad
-from flame.tasks.pytorch.task import TorchTask
 from flame.tasks.pytorch.user_calls import UserTask
 from flame.tasks.shared_tensors import were_seen
 from flame.tasks.task import TRIED, UNASKED, Rows, Setting
@@ -37,7 +37,7 @@ WITH_VALIDATION = "-validation"
 """Ends a digest of contents that covers the task's `validation`, which releases didn't read."""
 
 
-class OpenModule(TorchTask):
+class OpenModule(CapturingTask):
     """Raises ConfigError if something is missing or doesn't match."""
 
     _passes: Passes | None = None
@@ -70,6 +70,7 @@ class OpenModule(TorchTask):
         self.has_client_data = trial.data.per_client
         if self._may_replay(setting) and can_replay(self.model, self.parameters):
             self._passes = Passes(self.model, self.parameters, self.data)
+        self.use_gpu(setting)
         self._validation: list[Rows] = []
         if task.own("validation") and not setting.hosted:
             self._open_validation(task)

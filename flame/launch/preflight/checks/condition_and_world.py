@@ -27,7 +27,6 @@ from flame.fleet.work_durations import device_delays
 from flame.launch.preflight.fault_plans import plan_of
 from flame.launch.preflight.issue import Issue, unwise
 from flame.launch.preflight.no_wait_runs import check_pacing
-from flame.launch.progress_ui import warn_of_run
 from flame.methods.algorithm import Scheduler
 from flame.policies.class_ancestry import acting_type
 from flame.policies.select import CohortRule
@@ -62,14 +61,19 @@ def warn_before_run(condition: Condition, world: World, learner: Learner) -> Non
         tell(Notice(text, AlgorithmWarning, topic="settings"))
     if note := third_state_note(condition):
         tell(Notice(note, topic="settings"))
-    uses_torch = "torch" in sys.modules and device_for(condition, "auto") != "cpu"
-    if "device" not in world.model_fields_set and uses_torch and has_gpu():
-        warn_of_run(f'this host\'s GPU stays idle; {USE_GPU}, or choose `device="cpu"`')
     if world.checkpoint != 0 and key_for_children():
         inform(
             "the key for checkpoints can't be stored, so `flame resume` would have to rebuild"
             " the state; set XDG_STATE_HOME to a folder that you can write"
         )
+
+
+def idle_gpu_note(condition: Condition, world: World) -> str | None:
+    """Name the GPU that a run could use, unless its device was chosen."""
+    uses_torch = "torch" in sys.modules and device_for(condition, "auto") != "cpu"
+    if "device" in world.model_fields_set or not (uses_torch and has_gpu()):
+        return None
+    return f"this host's GPU stays idle; {USE_GPU}"
 
 
 def errors_of_world(condition: Condition, world: World) -> Iterator[ConfigError]:

@@ -3,9 +3,8 @@
 A replay calls the same kernels as the pass, so it has the same bits. It leaves out the model's
 Python, so that must have no other effect (`pure_torch_check`).
 
-A recording is compared with the plain pass before its first use, and dropped if it differs. It is
-compared again at its replays number 16, 32, 64 and so on. By then wrong steps may have been taken,
-so a difference ends the run.
+A recording is compared with the plain pass before its first use, and dropped if it differs. Later
+comparisons are those of `comparison`.
 """
 
 import sys
@@ -20,12 +19,12 @@ import torch
 from numpy.typing import ArrayLike
 from torch import Tensor, nn
 
-from flame.errors import ConfigError
 from flame.tasks.generators import generator_states, keep_generators, seeded
 from flame.tasks.pytorch.data.samples import InMemory, Samples
 from flame.tasks.pytorch.evaluation.criteria import IGNORED, Classes
 from flame.tasks.pytorch.flat_weights import Parameters
-from flame.tasks.pytorch.kernel_replay.pure_torch_check import calls_only_torch, has_only_torch
+from flame.tasks.pytorch.kernel_replay.comparison import is_due, wrong_replay
+from flame.tasks.pytorch.kernel_replay.pure_torch_check import may_leave_out
 from flame.tasks.pytorch.model import Model, run_backward
 from flame.tasks.pytorch.objective import Batch, Replayed
 from flame.tasks.pytorch.task import Data
@@ -33,8 +32,6 @@ from flame.tasks.task import Rows
 
 USES = 20
 """A size of batch is recorded when it has come so often. That costs about as many passes."""
-FIRST_CHECK = 16
-"""The replay at which a recording is first compared again. That costs about five replays."""
 PASS_BYTES, ALL_BYTES = 8 << 20, 64 << 20
 """The memory of one recording, and of all. A larger pass spends its time in the kernels."""
 
@@ -49,10 +46,7 @@ def can_replay(model: Model, parameters: Parameters) -> bool:
     convolutions = (each for each in model.module.modules() if isinstance(each, nn.Conv2d))
     if not all("_conv_forward" in vars(each) for each in convolutions):
         return False  # torch's own take most of the time, and can't write into given memory
-    try:
-        return has_only_torch(model.module) and (model.loss is None or calls_only_torch(model.loss))
-    except AttributeError:  # a later torch may lack a private name that these read
-        return False
+    return may_leave_out(model.module, model.loss)
 
 
 class RecordedPass:
@@ -80,7 +74,7 @@ class RecordedPass:
         recording.spoil()
         self.nbytes, self._calls = recording.nbytes, recording.calls()
         self._losses = losses.detach().expand(samples.size).numpy()
-        self.replays, self.next_check = 0, FIRST_CHECK
+        self.replays = 0
 
     def run(self, data: InMemory) -> list[float]:
         """Compute the gradient, and return the losses."""
@@ -118,19 +112,10 @@ class Passes:
         recorded = self._recorded.get(kind) or self._record_when_due(kind, rows, data)
         if recorded is None:
             return None
+        if is_due(recorded.replays + 1) and not self._agrees(recorded, rows, data):
+            raise wrong_replay()
         recorded.replays += 1
-        if recorded.replays >= recorded.next_check:
-            self._check_again(recorded, rows, data)
         return Replayed(recorded.run(data), self._gradient, self.gradients)
-
-    def _check_again(self, recorded: RecordedPass, rows: Rows, data: InMemory) -> None:
-        if not self._agrees(recorded, rows, data):
-            raise ConfigError(
-                "a training step that flame repeats from a recording differs from the model's own,"
-                " so earlier steps of this run may be wrong",
-                "start a new run with the setting `replay_steps: false`",
-            )
-        recorded.next_check *= 2
 
     def _record_when_due(self, kind: Hashable, rows: Rows, data: InMemory) -> RecordedPass | None:
         self._uses[kind] += 1

@@ -1,0 +1,173 @@
+"""Graphs and streams change no bit. Without `python -m tests.gpus`, they are only imitated."""
+
+import os
+import subprocess
+import sys
+from contextlib import closing, nullcontext
+from itertools import count
+from pathlib import Path
+
+import pytest
+import torch
+
+import flame
+from flame.core.computations import Work
+from flame.launch.pair import compare
+from flame.runtime.compute.concurrent_gpu_jobs import Overlapping
+from flame.runtime.compute.learner_setup import open_learner
+from flame.store.rundir import RunDir
+from flame.tasks.device import choose_device
+from flame.tasks.pytorch.cuda_graphs import batches, replicas
+from tests.gpus import captured, imitated
+from tests.gpus.captured import CASES, examine, train
+from tests.waiting import COMMAND_S
+
+ASKED = os.environ.get("FLAME_TEST_DEVICE", "pretended")
+IS_REAL = ASKED != "pretended" and choose_device(ASKED).startswith("cuda")
+DEVICE = choose_device(ASKED) if IS_REAL else imitated.NAME
+needs_cuda = pytest.mark.skipif(not IS_REAL, reason="needs CUDA")
+
+
+@pytest.fixture(autouse=True)
+def gpu():
+    with nullcontext() if IS_REAL else imitated.imitated_gpu():
+        yield
+
+
+def cases(everywhere, on_cuda):
+    return [*everywhere, *(pytest.param(name, marks=needs_cuda) for name in on_cuda)]
+
+
+@pytest.mark.slow_except("momentum and a schedule")
+@pytest.mark.parametrize("name", cases(captured.CAPTURED, captured.REAL_CAPTURED))
+def test_graphs_and_overlapping_jobs_change_no_bit(name):
+    found = examine(CASES[name], DEVICE)
+    assert found["launches"] > 0
+    assert found["paused"] == captured.CLIENTS
+    assert found["equals one at a time"]
+    assert found["equals no graphs"]
+    assert found["gap to plain"] < 1e-3
+
+
+@pytest.mark.slow_except("branch on a value")
+@pytest.mark.parametrize("name", cases(captured.NOT_CAPTURED, captured.REAL_NOT_CAPTURED))
+def test_a_step_that_needs_its_python_is_not_captured(name):
+    results, launches, _ = train(CASES[name], DEVICE)
+    assert launches == 0
+    assert results == train(CASES[name], DEVICE, replay_steps=False)[0]
+
+
+@pytest.mark.slow
+def test_a_full_gpu_gets_neither_replicas_nor_samples_and_has_the_same_bits(monkeypatch):
+    usual = train(CASES["fedavg"], DEVICE)[0]
+    for module in (replicas, batches):
+        monkeypatch.setattr(module, "free", lambda name: 1000)
+    assert train(CASES["fedavg"], DEVICE) == (usual, 0, 1)
+
+
+@pytest.mark.slow
+def test_a_job_whose_replica_finds_no_memory_goes_on_without(monkeypatch):
+    usual, capture = train(CASES["fedavg"], DEVICE)[0], replicas.Stream.capture
+    captures = count()
+
+    def fail_later(stream, step):
+        if next(captures) >= 3:
+            raise torch.OutOfMemoryError("CUDA out of memory")
+        return capture(stream, step)
+
+    monkeypatch.setattr(replicas.Stream, "capture", fail_later)
+    assert train(CASES["fedavg"], DEVICE)[0] == usual
+
+
+def with_graphs_that_stop(monkeypatch, after):
+    """Let each graph do nothing after so many launches."""
+    capture = replicas.Stream.capture
+
+    def stopping(stream, step):
+        launch, losses = capture(stream, step)
+        launches = count()
+        return lambda: next(launches) < after and launch(), losses
+
+    monkeypatch.setattr(replicas.Stream, "capture", stopping)
+
+
+@pytest.mark.slow
+def test_a_graph_that_is_wrong_at_once_is_never_used(monkeypatch):
+    usual = train(CASES["fedavg"], DEVICE)[0]
+    with_graphs_that_stop(monkeypatch, after=0)
+    assert train(CASES["fedavg"], DEVICE)[:2] == (usual, 0)
+
+
+@pytest.mark.slow
+def test_a_graph_that_goes_wrong_later_ends_the_run(monkeypatch):
+    with_graphs_that_stop(monkeypatch, after=1)
+    with pytest.raises(AssertionError, match=r"(?s)may be wrong.*`replay_steps: false`"):
+        train(CASES["fedavg"], DEVICE)
+
+
+@pytest.mark.slow
+def test_jobs_that_are_cancelled_or_left_paused_give_their_replicas_back():
+    learner = open_learner(CASES["default fit"], device=DEVICE)
+    works = [Work(f"t{n % 4}", 0, 0, n, dict(learner.facts.init)) for n in range(14)]
+    expected = [*map(learner.run, works)]
+    with closing(Overlapping(learner)) as executor:
+        tickets = [*map(executor.submit, works)]
+        assert tickets[0].wait().result == expected[0]
+        assert tickets[1].withdraw()
+        assert tickets[13].wait().result == expected[13]
+        assert tickets[2].wait().result == expected[2]
+        assert executor._paused
+    assert learner.task._replicas._count == 0
+    assert learner.run(works[5]) == expected[5]
+
+
+# ---- whole runs
+
+
+def whole(optimizer, **changes):
+    schedule = {"type": "cosine", "rounds": 8}
+    method = {"lr": 0.01, "batch_size": 4, "optimizer": optimizer, "lr_schedule": schedule}
+    sizes = {"clients": 20, "clients_per_round": 10, "stop": {"rounds": 8}}
+    task = captured.Points(count=14 * 20)
+    return flame.Condition(task=task, baseline="fedavg", method=method, **sizes, **changes)
+
+
+class Killer(flame.Callback):
+    def on_evaluation(self, round, metrics):
+        if round == 4:
+            os._exit(9)
+
+
+def run_in_script(condition, runs, part):
+    what, world = flame.Condition.model_validate_json(condition), flame.World(device=DEVICE)
+    flame.run(what, world, runs=runs, resume=True, log=Killer() if part == "first" else None)
+
+
+@needs_cuda
+@pytest.mark.parametrize("optimizer", [captured.MOMENTUM, "AdamW"], ids=["momentum", "adamw"])
+def test_whole_runs_have_the_same_bits(optimizer, tmp_path, monkeypatch):
+    def run(runs=tmp_path, kind="sim", changes=(), **more):
+        world = {"wait": False} if kind == "real" else {"level": "full"}
+        asked = flame.World(kind=kind, device=DEVICE, **world)
+        return flame.run(whole(optimizer, **dict(changes)), asked, runs=runs, **more)
+
+    def models(run):
+        assert run.verdict == "COMPLETED", run.reason
+        return RunDir(run.path).telemetry.frame("agg_round")["model"].to_list()
+
+    usual, real = run(), run(kind="real")
+    assert models(run(changes={"replay_steps": False})) == models(usual)
+    assert models(real) == models(usual)
+    assert compare(real.path, usual.path).verdict == "EQUAL"
+
+    code = f"import sys, {__name__} as it; it.run_in_script(*sys.argv[1:])"
+    script = [sys.executable, "-c", code, whole(optimizer).model_dump_json(), tmp_path / "killed"]
+    root = Path(__file__).parents[2]
+    assert subprocess.call([*script, "first"], cwd=root, timeout=COMMAND_S) == 9
+    [killed] = (tmp_path / "killed").glob("2*")
+    assert subprocess.call([*script, "rest"], cwd=root, timeout=COMMAND_S) == 0
+    assert [*killed.parent.glob("2*")] == [killed]
+    assert RunDir(killed).telemetry.frame("agg_round")["model"].to_list() == models(usual)
+
+    monkeypatch.setattr(replicas, "MOST", 1)
+    assert models(run()) == models(usual)
