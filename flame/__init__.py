@@ -8,8 +8,8 @@ import sys as _sys
 import lazy_loader
 
 from flame.migrations import modules as _former
-from flame.system import first_import as _first_import  # noqa: F401
-from flame.system.setting_roots import ROOTS as _ROOTS
+from flame.system import import_snapshot  # noqa: F401
+from flame.system.root_settings_classes import ROOTS as _ROOTS
 
 __version__ = "0.15.0.dev0"
 

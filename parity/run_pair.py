@@ -23,7 +23,7 @@ from flame.config.free_runs import is_free
 from flame.config.wording.terms import cycle_name, cycle_word
 from flame.migrations.end_reasons import comparable_reason
 from flame.store.redaction import public_reason
-from flame.store.replay_results import Replayer
+from flame.store.replay_outcomes import Replayer
 from flame.store.rundir import GOOD, RunDir, RunDirError, Verdict
 from flame.telemetry.columns import KINDS, columns, level
 from flame.telemetry.records import LEVELS

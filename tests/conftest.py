@@ -46,7 +46,7 @@ def limits_for_a_busy_machine():
 @pytest.fixture(autouse=True)
 def key_of_this_test():
     """A process remembers its key for checkpoints, but some tests have their own state folder."""
-    from flame.runtime.storage.file_signatures import _key
+    from flame.runtime.storage.file_authentication import _key
 
     _key.cache_clear()
     yield

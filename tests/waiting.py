@@ -17,8 +17,8 @@ LIMITS_OF_FLAME = (
     "flame.real.processes.worker_invites.ROLL_CALL_S",
     "flame.real.processes.record_collection.CLOSING_S",
     "flame.real.processes.process_group.FOUND_WAIT_S",
-    "flame.real.processes.probe_command.PACKET_S",
-    "flame.real.processes.probe_command.WAIT_S",
+    "flame.real.processes.broker_probe.PACKET_S",
+    "flame.real.processes.broker_probe.WAIT_S",
     "flame.real.processes.run_monitor.END_WAIT_S",
 )
 """flame's own limits for a hang, which `conftest.py` raises. A test that wants one to expire lowers

@@ -26,7 +26,7 @@ from flame.core.device_profile import Profile
 from flame.core.messages import Assign, End, Heartbeat, Payload, Presence, Query, Update, Weights
 from flame.core.tensor import Tensor
 from flame.errors import ConfigError, TelemetryError
-from flame.real.processes.probe_command import HostQuery, HostReport, read
+from flame.real.processes.broker_probe import HostQuery, HostReport, read
 from flame.real.transport import chunks, envelope
 from flame.real.transport.chunks import ChunkError
 from flame.real.transport.envelope import Envelope, EnvelopeError
@@ -36,7 +36,7 @@ from flame.runtime import codec
 from flame.runtime.codec import CodecError
 from flame.runtime.storage import journal
 from flame.runtime.storage.tensor_store import Blobs
-from flame.store.replay_results import CorruptFile
+from flame.store.replay_outcomes import CorruptFile
 from flame.store.rundir import RunDir
 from flame.telemetry.checksums import forget_checksums
 from flame.telemetry.reader import parts_of

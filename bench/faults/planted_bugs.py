@@ -60,7 +60,7 @@ print(flame.run(flame.Condition(**condition), flame.World(**world), runs=sys.arg
 """
 LOGGED_RUN = """
 import json, pathlib, sys, uuid, flame
-from flame.launch.call_trace import run_logged
+from flame.launch.parity_call_trace import run_logged
 condition, world = map(json.loads, sys.argv[1:3])
 folder = pathlib.Path(sys.argv[3], uuid.uuid4().hex)
 print(run_logged(flame.Condition(**condition), flame.World(**world), folder).path)

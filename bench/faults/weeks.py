@@ -42,7 +42,7 @@ from flame.errors import ConfigError
 from flame.figures.arms import ArmSet
 from flame.figures.figs_file import Figs
 from flame.figures.script_plots import runs_by_name
-from flame.portal.run_history import summarize
+from flame.portal.node_records import summarize
 from flame.portal.run_ranking import choices_of
 from flame.store.rundir import RunDir
 

@@ -11,7 +11,7 @@ from flame.config.fingerprint import named_files
 from flame.core.time import seconds
 from flame.errors import ComparisonWarning, ConfigError
 from flame.fleet.availability import traces
-from flame.store.availability import online, rule_traces
+from flame.store.online_times import online, rule_traces
 from flame.store.rundir import RunDir
 from flame.system.warning import warn_user
 

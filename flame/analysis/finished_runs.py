@@ -27,9 +27,9 @@ from flame.store.arms import (
     is_whole,
 )
 from flame.store.curve_file import CurveFile, curve_files_in
+from flame.store.digest_aliases import SameCode
 from flame.store.reported_runs import SWEPT, ListedRun, is_in_scope, list_run, report
 from flame.store.rundir import RunDir, named_like_runs
-from flame.store.same_code import SameCode
 from flame.store.tuning_winners import Winners
 
 World = Literal["real", "sim"]

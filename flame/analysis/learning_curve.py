@@ -17,7 +17,7 @@ import orjson
 import polars as pl
 
 from flame.core.computations import ServerLog
-from flame.costs import OPTIONAL, PLAIN_NAMES
+from flame.cumulative_costs import OPTIONAL, PLAIN_NAMES
 from flame.policies.server_log import means_of
 
 SUSTAINED = 100

@@ -15,9 +15,9 @@ import polars as pl
 from flame.analysis import learning_curve
 from flame.analysis.costs.ledger import KINDS, CostLedger
 from flame.analysis.costs.time_breakdown import Activity, activity
-from flame.analysis.held_out_scores import SCORED_SHARE, last_scores, over_clients
 from flame.analysis.learning_curve import built_in_columns, logged_columns
 from flame.analysis.participation import Basis, basis_of
+from flame.analysis.personal_model_scores import SCORED_SHARE, last_scores, over_clients
 from flame.analysis.score_meaning import ScoreMeaning, meaning_of
 from flame.analysis.targets_and_budgets import LIMITED, ObservedRun, ObservedTarget
 from flame.analysis.variance_decay import drawn_decay
@@ -25,14 +25,14 @@ from flame.config.wording.descriptions import may_schedule
 from flame.config.wording.terms import is_in_rounds
 from flame.core.metric_direction import SERVER_SCORE, SERVER_VALIDATION, sign_of
 from flame.core.time import SECOND
-from flame.costs import COSTS, OPTIONAL, PLAIN_NAMES, TARGET_COLUMNS, TRAFFIC
+from flame.cumulative_costs import COSTS, OPTIONAL, PLAIN_NAMES, TARGET_COLUMNS, TRAFFIC
 from flame.errors import ConfigError
 from flame.methods.baselines.centralized import Centralized
 from flame.methods.baselines.local_only import LocalOnly
 from flame.policies.plugins import is_external
 from flame.policies.server_log import BUILT_IN
 from flame.store.curve_file import UNFINISHED, CurveFile
-from flame.store.files.audit import doubts_on_costs
+from flame.store.files.cost_audit import doubts_on_costs
 from flame.store.files.final_scores import read_answer_scores, with_final
 from flame.store.rundir import RunDir
 
@@ -558,7 +558,8 @@ class LearningRun:
 
     def to_reach(self, score: float, cost: str, metric: str = "score") -> float | None:
         """Return one cost until `score` was first reached: `time` in seconds, or an axis of
-        `flame.costs`. None if it never was, or if the run's telemetry is too little for it.
+        `flame.cumulative_costs`. None if it never was, or if the run's telemetry is too little for
+        it.
         """
         self.check_recorded(TARGET_COLUMNS[cost])
         return self.reaching(score, metric).row.get(TARGET_COLUMNS[cost])

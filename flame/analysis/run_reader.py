@@ -26,11 +26,12 @@ from flame.analysis.score_meaning import ScoreMeaning
 from flame.analysis.targets_and_budgets import LIMITED, ObservedRun, ObservedTarget
 from flame.config.wording.terms import is_in_rounds
 from flame.core.metric_direction import MACRO, MERITS, SERVER_VALIDATION, is_error, sign_of
-from flame.costs import OPTIONAL, TARGET_COLUMNS, TRAFFIC
+from flame.cumulative_costs import OPTIONAL, TARGET_COLUMNS, TRAFFIC
 from flame.errors import ConfigError, TelemetryError
 from flame.folders import in_order
 from flame.methods.baselines.personal import Personal
 from flame.store.curve_file import UNFINISHED, CurveFile, curve_files_in, is_curve_file, run_at
+from flame.store.digest_aliases import SameCode
 from flame.store.files.final_scores import ANSWER_SCORES
 from flame.store.identity import compare
 from flame.store.reported_runs import (
@@ -44,9 +45,8 @@ from flame.store.reported_runs import (
 )
 from flame.store.run_differences import Shown, compare_shown, of_earlier_code
 from flame.store.rundir import RunDir, is_run
-from flame.store.same_code import SameCode
 from flame.store.tuning_winners import Winners
-from flame.store.user_values import other_values
+from flame.store.variable_differences import other_values
 
 MIXED = "not one experiment: "
 """How a note begins if runs of one condition had other data, code or weights."""

@@ -25,7 +25,7 @@ from flame.analysis.run_metrics import CostSoFar, FirstLoss, LearningRun
 from flame.analysis.score_meaning import ScoreMeaning
 from flame.config.world import OWN_BROKERS
 from flame.core.time import SECOND
-from flame.costs import ON_REQUEST
+from flame.cumulative_costs import ON_REQUEST
 from flame.migrations.curve_files import server_means
 from flame.policies.server_log import BUILT_IN, PREFIX
 from flame.store.curve_file import FORMAT, MARK, UNFINISHED, CurveFile
@@ -35,8 +35,8 @@ from flame.store.provenance import origin_of
 from flame.store.reported_runs import KEY as INPUTS
 from flame.store.reported_runs import published_inputs
 from flame.store.rundir import STORED_FORMAT, RunDir, RunDirError, Verdict
-from flame.store.user_values import KEY as VALUES
-from flame.store.user_values import values_digest
+from flame.store.variable_differences import KEY as VALUES
+from flame.store.variable_differences import values_digest
 from flame.tasks.task import UNASKED
 
 PRIVATE_PLACE = re.compile(r"((?:/|~|\.\./|\w+://|[A-Za-z]:\\)(?:.*[/\\])?)(.*)", re.DOTALL)

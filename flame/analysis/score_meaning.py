@@ -6,8 +6,8 @@ from dataclasses import dataclass, field
 
 import orjson
 
-from flame.store.files.audit import wrong_costs
 from flame.store.files.caveats import accident_of, read_caveats
+from flame.store.files.cost_audit import wrong_costs
 from flame.store.files.final_scores import ANSWER_SCORES, read_answer_scores
 from flame.store.rundir import RunDir
 from flame.system.warning import kind_of

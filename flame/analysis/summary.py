@@ -5,7 +5,7 @@ from typing import Any
 
 from flame.analysis import learning_curve
 from flame.analysis.costs.job_table import wasted
-from flame.analysis.costs.productivity import cost_to, productivity
+from flame.analysis.costs.learning_efficiency import cost_to, productivity
 from flame.analysis.costs.traffic import by_kind, redundancy
 from flame.analysis.run_metrics import LearningRun
 from flame.analysis.sessions import sessions

@@ -21,7 +21,7 @@ import polars as pl
 
 from flame.analysis import learning_curve
 from flame.config.stop_rules import STOPPED_EARLY
-from flame.costs import COSTS
+from flame.cumulative_costs import COSTS
 from flame.store.curve_file import UNFINISHED
 
 Row = Mapping[str, Any]

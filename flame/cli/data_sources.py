@@ -11,7 +11,7 @@ from flame.data.corpora.fednlp import read_corpus
 from flame.data.corpora.sources import KNOWN, Source
 from flame.data.corpora.text_tables import corpus, from_files, from_hub
 from flame.errors import ConfigError
-from flame.tasks.text.data.shards import read_shards
+from flame.tasks.text.data.token_shards import read_shards
 
 NEEDS: dict[str, tuple[str, ...]] = {
     "file": ("text_col", "label_col"),

@@ -12,14 +12,14 @@ from flame.config.fleet.device_files import read_hardware
 from flame.core.computations import PlannedWork, Work
 from flame.counting.job_meter import DeviceCopy, batches_of, is_counted_by_running
 from flame.counting.meta_device import REAL_BYTES, MetaDeviceMode
+from flame.counting.method_subclass_costs import SubclassCopy, has_priced_parent
 from flame.counting.sample_batches import MOST_STEPS, BatchGrid, length_of, survey_lengths
-from flame.counting.subclass_costs import SubclassCopy, has_priced_parent
 from flame.counting.user_loops import Assignments, OwnLoops
 from flame.errors import ConfigError
 from flame.fleet.work_durations import Workloads
 from flame.hardware.counted_work import CountedWork, LoopCounts
 from flame.hardware.counts import Counts
-from flame.hardware.forms import CountedForm, MessageForm
+from flame.hardware.message_forms import CountedForm, MessageForm
 from flame.methods.algorithm.scratch_settings import scratch_settings
 from flame.methods.bins import OnBins
 from flame.methods.local_sgd import LocalSgd

@@ -17,8 +17,8 @@ from flame.core.computations import Request, Result, Work, Worked
 from flame.core.messages import Order
 from flame.core.rng import derive
 from flame.counting.job_meter import DeviceCopy, batches_of, is_counted_by_running
+from flame.counting.method_subclass_costs import SubclassCopy, has_priced_parent
 from flame.counting.sample_batches import lengths_of
-from flame.counting.subclass_costs import SubclassCopy, has_priced_parent
 from flame.errors import ConfigError
 from flame.fleet.client_costs import ClientCosts
 from flame.fleet.work_durations import Workloads
@@ -26,7 +26,7 @@ from flame.hardware.counts import Counts
 from flame.methods.algorithm.scratch_settings import scratch_settings
 from flame.roles.server import ServerRole
 from flame.runtime.compute.learner import Learner
-from flame.store.files.audit import AuditedJob, JobBill, read_audit, write_audit
+from flame.store.files.cost_audit import AuditedJob, JobBill, read_audit, write_audit
 
 SPANS, SHORTEST_SPAN = 6, 4
 """A run whose length is known has so many spans. In other runs they grow by half each time."""

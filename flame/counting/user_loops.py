@@ -31,7 +31,7 @@ from flame.hardware.counted_work import (
     in_batches,
 )
 from flame.hardware.counts import CALLS, Counts
-from flame.hardware.forms import CountedForm, MessageForm
+from flame.hardware.message_forms import CountedForm, MessageForm
 from flame.methods import LocalSgd
 from flame.methods.cost import Cost
 from flame.runtime.compute.learner import Learner

@@ -14,8 +14,8 @@ from pathlib import Path
 from typing import Any
 
 from flame.data.skipped_files import log
-from flame.data.split_files import ending_of, grouped, own_tables, split_named, tables_by_kind
 from flame.data.text_files import Say, plain_name
+from flame.data.train_test_files import ending_of, grouped, own_tables, split_named, tables_by_kind
 from flame.errors import ConfigError
 
 PASSED_OVER = "`{}` is passed over, since {}"

@@ -8,7 +8,8 @@ from contextlib import suppress
 from pathlib import Path
 
 from flame.data.leakage import NAME_THE_DATA
-from flame.data.split_files import (
+from flame.data.text_files import Say
+from flame.data.train_test_files import (
     HELD_OUT,
     HasData,
     are_held_out,
@@ -17,7 +18,6 @@ from flame.data.split_files import (
     own_tables,
     split_named,
 )
-from flame.data.text_files import Say
 from flame.folders import in_order
 from flame.system.warning import Doubt, Notice, Refusal, tell
 

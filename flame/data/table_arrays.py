@@ -13,9 +13,9 @@ from flame.data.json_records import column_of
 from flame.data.leaf import Leaf, Unusual
 from flame.data.owners import owner_name
 from flame.data.pictures import Size, decode
-from flame.data.split_files import copies_among
 from flame.data.tables import Table, files_of_split, read_as_written, read_files
 from flame.data.text_files import as_warning, silent
+from flame.data.train_test_files import copies_among
 from flame.errors import ConfigError
 
 Arrays = tuple[NDArray[Any], NDArray[Any], dict[str, NDArray[Any]]]

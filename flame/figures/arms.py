@@ -21,9 +21,9 @@ from flame.figures.figs_file import Arm, Figs
 from flame.figures.figure_input import StyledArm
 from flame.folders import in_order
 from flame.store.curve_file import run_at
+from flame.store.digest_aliases import SameCode
 from flame.store.files.run_marks import swept_seeds_note
 from flame.store.rundir import RunDir
-from flame.store.same_code import SameCode
 from flame.system.quoting import shell_word
 from flame.system.warning import warn_user
 

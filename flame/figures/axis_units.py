@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from flame.costs import COST_AXES, COUNT, SECONDS, Scale
+from flame.cumulative_costs import COST_AXES, COUNT, SECONDS, Scale
 
 ENOUGH = 3.0
 """A unit is used if the largest value is at least so many of it."""

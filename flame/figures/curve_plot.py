@@ -13,7 +13,7 @@ from matplotlib.figure import Figure
 from flame.analysis.saved_curves import read_learning
 from flame.analysis.tables.row_names import by_arm
 from flame.config.errors import explaining
-from flame.costs import FULL_AXES
+from flame.cumulative_costs import FULL_AXES
 from flame.errors import ConfigError, unknown
 from flame.figures.axis_units import QUANTITIES
 from flame.figures.canvas import Sheet, write
@@ -24,7 +24,7 @@ from flame.figures.script_plots import with_looks
 from flame.figures.styles import styled
 from flame.figures.text_escapes import keep_dollars
 from flame.store.curve_file import run_at
-from flame.store.same_code import SameCode
+from flame.store.digest_aliases import SameCode
 from flame.system.attribute_hints import ListsMembers
 
 SCREEN_PIXELS = 560

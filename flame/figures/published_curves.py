@@ -10,8 +10,8 @@ from typing import Any
 from pydantic import PositiveFloat, model_validator
 
 from flame.data.csv_rows import some_of
-from flame.data.point_files import find_points
 from flame.data.text_files import WRITTEN_BYTES, decode_text, plain_name, read_bytes
+from flame.data.xy_columns import find_points
 from flame.errors import ConfigError
 from flame.policies.policy import Frozen
 

@@ -15,7 +15,7 @@ from flame.analysis.run_metrics import LearningRun
 from flame.analysis.saved_curves import read_learning
 from flame.analysis.summary import summary
 from flame.analysis.tables import into
-from flame.costs import FULL_AXES
+from flame.cumulative_costs import FULL_AXES
 from flame.errors import ComparisonWarning, ConfigError, reading_runs
 from flame.figures.arm_styles import REGISTRY, SPARE, assign_looks
 from flame.figures.arms import split_name
@@ -31,10 +31,10 @@ from flame.figures.legends import entries_of, legend_above
 from flame.figures.styles import styled
 from flame.policies.setting_aliases import shown_path
 from flame.store.curve_file import run_at
+from flame.store.digest_aliases import SameCode
 from flame.store.reported_runs import list_runs, old_tunings
 from flame.store.run_differences import Shown, notes_on_code
 from flame.store.rundir import RunDir, is_run
-from flame.store.same_code import SameCode
 from flame.system.warning import warn_user
 
 EXPERIMENTS: Mapping[str, Family] = {

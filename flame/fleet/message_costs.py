@@ -1,4 +1,4 @@
-"""Finds the counted work of an algorithm's message, by its form (`flame.hardware.forms`), and tells
+"""Finds the counted work of an algorithm's message, by its form (`flame.hardware.message_forms`), and tells
 the algorithm what it would cost.
 
 A form is counted when it first appears for a kind of client. Some values are new in each message,
@@ -25,7 +25,7 @@ from flame.core.time import in_seconds
 from flame.core.work_plan import Plan
 from flame.fleet.work_durations import Workloads, networks
 from flame.hardware.counted_work import LoopCounts
-from flame.hardware.forms import CountedForm, MessageForm
+from flame.hardware.message_forms import CountedForm, MessageForm
 from flame.methods.algorithm import Algorithm
 from flame.methods.algorithm.jobs import ClientProfile, MessageCost, Offer
 

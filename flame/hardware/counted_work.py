@@ -12,7 +12,7 @@ from typing import NamedTuple
 from flame.core.work_plan import Effort
 from flame.hardware.counts import Counts
 from flame.hardware.device import DeviceGroup
-from flame.hardware.forms import CountedForm, MessageForm
+from flame.hardware.message_forms import CountedForm, MessageForm
 
 BatchSizes = Sequence[tuple[float, float]]
 """Sizes of batches, each with the number of batches that have it."""

@@ -13,8 +13,8 @@ from flame.launch.progress_ui import Ui
 from flame.launch.run_result import Run
 from flame.methods.algorithm import Algorithm, Scheduler
 from flame.runtime.storage.trained_model import read_frozen
-from flame.store.files.audit import doubts_on_costs, read_audit
 from flame.store.files.caveats import mistimed_by
+from flame.store.files.cost_audit import doubts_on_costs, read_audit
 from flame.store.rundir import RunDir
 from flame.system.warning import Doubt, Notice, ScoreCaveat, inform, tell
 from flame.tasks.task import Facts

@@ -81,7 +81,7 @@ class Pair:
 
     def trace(self) -> str:
         """Run the pair again up to its first difference, and name the argument or your line."""
-        from flame.launch.call_trace import trace
+        from flame.launch.parity_call_trace import trace
 
         return trace(self.report, self._given)
 

@@ -18,16 +18,16 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
-from flame.analysis.costs.job_phases import JOB_RECORDS
+from flame.analysis.costs.job_timelines import JOB_RECORDS
 from flame.config.condition import Condition
 from flame.config.wording.terms import is_in_rounds
 from flame.core.computations import ServerLog
-from flame.costs import TRAFFIC
+from flame.cumulative_costs import TRAFFIC
 from flame.policies.server_log import means_of
 from flame.portal.alerts import Alerts, Counted, Event
 from flame.portal.cycle_costs import NO_CLIENT, CycleCosts
-from flame.store.client_slots import Slots
-from flame.telemetry.metric_rollup import (
+from flame.store.slot_timeline import Slots
+from flame.telemetry.metric_tree import (
     COST_KEYS,
     CYCLE_AXES,
     PER_CLASS,

@@ -7,7 +7,7 @@ from collections import defaultdict
 from collections.abc import Sequence
 
 from flame.portal.derived_records import Record
-from flame.telemetry.metric_rollup import Total
+from flame.telemetry.metric_tree import Total
 
 SERIES = ("cycles", "laps", "evaluations")
 """The kinds of a node's rows. Each is thinned by itself."""

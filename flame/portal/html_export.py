@@ -13,16 +13,16 @@ from typing import Any
 
 import orjson
 
+from flame.portal.caveats import CodeNotes, notes_of_tables
 from flame.portal.derived_records import ROOT, SUMMED, Record
 from flame.portal.downsampling import SERIES, thinned
-from flame.portal.notes import CodeNotes, notes_of_tables
+from flame.portal.node_records import MOST_POINTS, History, ranking
 from flame.portal.page import Theme, render
-from flame.portal.run_history import MOST_POINTS, History, ranking
 from flame.portal.run_ranking import arms_of, choices_of
 from flame.portal.target_costs import costs_to_targets
 from flame.store.redaction import for_others
 from flame.store.rundir import RunDir
-from flame.telemetry.metric_rollup import Metrics
+from flame.telemetry.metric_tree import Metrics
 
 MOST_BYTES = 1_600_000
 """Of data; the page itself has about 0.15 MB."""

@@ -4,9 +4,9 @@ from collections.abc import Iterator
 from itertools import groupby
 from typing import Any
 
-from flame.analysis.costs.job_phases import TimedJob
+from flame.analysis.costs.job_timelines import TimedJob
 from flame.core.job_phases import Span, cut_at, ns_by_phase
-from flame.store.client_slots import Slot
+from flame.store.slot_timeline import Slot
 
 SLOT_ENDINGS = {
     "close": "close",

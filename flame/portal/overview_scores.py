@@ -4,7 +4,7 @@ import orjson
 
 from flame.portal.derived_records import ROOT, Record
 from flame.portal.downsampling import thinned
-from flame.portal.run_history import MOST_POINTS, History
+from flame.portal.node_records import MOST_POINTS, History
 from flame.store.files.final_scores import last_evaluation
 from flame.store.rundir import RunDir
 from flame.telemetry.reader import quick_frame

@@ -8,8 +8,8 @@ from collections import defaultdict
 from collections.abc import Iterable
 
 from flame.portal.derived_records import ROOT
-from flame.portal.run_history import History
-from flame.telemetry.metric_rollup import PER_CLASS
+from flame.portal.node_records import History
+from flame.telemetry.metric_tree import PER_CLASS
 
 
 def exposition(histories: Iterable[History]) -> str:

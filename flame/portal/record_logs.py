@@ -13,7 +13,7 @@ import orjson
 
 from flame.portal.alerts import Event
 from flame.portal.derived_records import Record
-from flame.portal.run_history import History
+from flame.portal.node_records import History
 from flame.store.rundir import RunDir
 from flame.system.durable_files import move
 

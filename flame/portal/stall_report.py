@@ -2,7 +2,7 @@
 
 from collections import defaultdict
 
-from flame.portal.run_history import History
+from flame.portal.node_records import History
 from flame.store.rundir import RunDir
 
 NAMED = 8

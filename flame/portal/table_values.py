@@ -9,9 +9,9 @@ from flame.analysis.run_reader import OpenedRun
 from flame.analysis.tables.metric_columns import heading, usual_metrics
 from flame.policies.plugins import is_external
 from flame.portal.derived_records import Record
-from flame.store.files.audit import wrong_costs
+from flame.store.files.cost_audit import wrong_costs
 from flame.store.rundir import RunDir
-from flame.telemetry.metric_rollup import COST_KEYS, PER_CLASS
+from flame.telemetry.metric_tree import COST_KEYS, PER_CLASS
 
 OF_TUNINGS = {"validation_score", "validation_loss"}
 COLUMNS = {"eval_loss": "loss", "vt": "time_s", "work_s": "time_s", "job_s": "time_s"}

@@ -11,7 +11,7 @@ and the order is that in which messages arrived.
 Rules (docs/architecture.md#time-and-order):
   - ids are compared as numbers, nodes as names; rows of the server itself have the node "";
   - a row ends when it is released or voided; later arrivals for it are refused;
-  - a row keeps its stamp, unless its round is settled (`flame.roles.timing.settlement`);
+  - a row keeps its stamp, unless its round is settled (`flame.roles.timing.actual_job_costs`);
   - the frontier is the stamp of the last released row, and never decreases.
 
 Each release is followed by one complete decision. Only a busy server puts off its selection, until

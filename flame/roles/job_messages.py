@@ -19,7 +19,7 @@ from flame.core.work_plan import Plan
 from flame.errors import Misfit
 from flame.fleet.message_costs import FormCounter, ModelledClients
 from flame.fleet.work_durations import Workloads, networks
-from flame.hardware.forms import MessageForm
+from flame.hardware.message_forms import MessageForm
 from flame.methods.algorithm import Algorithm, Scheduler
 from flame.methods.algorithm.server_state import StateArrays
 from flame.methods.algorithm.wire_format import Wire
@@ -35,7 +35,7 @@ from flame.tasks.task import Facts
 
 if TYPE_CHECKING:
     from flame.methods.algorithm.deciding_server import Agenda
-    from flame.methods.algorithm.sender import Sender
+    from flame.methods.algorithm.send_hook import Sender
 
 STATE_CODED_SIZE = (
     "if a coder would shrink it, let `fit` return `flame.Message(reply, coded_bytes=...)`"
@@ -277,7 +277,7 @@ class AlgorithmMessageBuilder(MessageBuilder):
 
     def _current_sender(self) -> "Sender":
         from flame.methods.algorithm.deciding_server import DecidingServer
-        from flame.methods.algorithm.sender import Sender
+        from flame.methods.algorithm.send_hook import Sender
 
         model, version = self._model, self._model.downloads.version
         if self._sender is None or not self._sender.server._shows(version, model.state):

@@ -28,10 +28,10 @@ from flame.roles.scheduler_calls import Scheduling
 from flame.roles.shared_state import Outbox, RoundState
 from flame.roles.stall_report import Watchdog
 from flame.roles.stragglers import Stragglers
+from flame.roles.timing.actual_job_costs import Settlement
 from flame.roles.timing.energy_and_flops import Spending
 from flame.roles.timing.job_costs import Costs
 from flame.roles.timing.server_time import ServerTime
-from flame.roles.timing.settlement import Settlement
 from flame.roles.timing.timetable import Timetable
 from flame.roles.updates.running_sums import sums_for
 from flame.roles.updates.validation import Intake

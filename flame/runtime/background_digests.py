@@ -15,7 +15,7 @@ from flame.core.events import Event
 from flame.core.tensor import LARGE, Tensor, digest_of
 from flame.roles.server import ServerRole
 from flame.roles.updates.digests import MODEL_DIGEST
-from flame.system.threads import Background, thread_count
+from flame.system.thread_pool import Background, thread_count
 from flame.telemetry.records import AggRound
 
 

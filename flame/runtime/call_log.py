@@ -38,7 +38,7 @@ from flame.core.tensor import Tensor
 from flame.policies.plugins import is_external
 from flame.tasks.generators import generator_states
 from flame.user_code.code_copy import running_code
-from flame.user_code.module_digests import is_array, sampled_rows
+from flame.user_code.digest_exclusions import is_array, sampled_rows
 from flame.user_code.module_search import SCRIPTS, is_own
 from flame.user_code.secrets import SHORTEST_KEY, Secrets, is_named_as_secret
 

@@ -35,7 +35,7 @@ SHOWS_RUNS = (
     "flame/launch/results/",
     "flame/portal/",
     "flame/pytest_parity.py",
-    "flame/store/availability.py",
+    "flame/store/online_times.py",
     "flame/store/run_differences.py",
 )
 UNUSED_BY = {

@@ -23,7 +23,7 @@ from flame.policies.plugins import outside
 from flame.store.arms import is_finished
 from flame.store.provenance import Origin, host_differences, is_of_large_data, origin_of, record_of
 from flame.store.rundir import RunDir
-from flame.store.user_values import other_values, uncompared_values
+from flame.store.variable_differences import other_values, uncompared_values
 from flame.user_code.inputs.changed_inputs import digests_by_name
 from flame.user_code.value_texts import ValueText
 

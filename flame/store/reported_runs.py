@@ -27,7 +27,7 @@ from flame.store.identity import compare
 from flame.store.provenance import FIRST_RECORDING, Origin, flame_edits, origin_of
 from flame.store.rundir import RunDir
 from flame.store.tuning_winners import Winner, Winners
-from flame.store.user_values import Terms, differ_without_seed, other_values, values_digest
+from flame.store.variable_differences import Terms, differ_without_seed, other_values, values_digest
 from flame.system.durable_files import write_once
 from flame.system.quoting import shell_word
 from flame.user_code.inputs import record as inputs

@@ -21,7 +21,7 @@ from flame.store.flame_code import CodeEdits, FlameCode, code_edits
 from flame.store.identity import Differences, compare, draws_of, edited_modules
 from flame.store.provenance import Origin, host_kind, not_recorded, origin_of
 from flame.store.rundir import RunDir, describe_corrections
-from flame.store.user_values import (
+from flame.store.variable_differences import (
     Terms,
     ValuesInRow,
     notes_on_values,

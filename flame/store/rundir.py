@@ -54,7 +54,7 @@ from flame.migrations.conditions import (
 )
 from flame.migrations.corrections import corrections_of
 from flame.migrations.first_release import is_of_first_release
-from flame.migrations.former_readers import may_be_cut, with_former_skip
+from flame.migrations.old_trace_formats import may_be_cut, with_former_skip
 from flame.store.parent_classes import Lineage, with_parents
 from flame.system.durable_files import write_durably
 from flame.system.machine import is_anothers

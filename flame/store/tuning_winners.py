@@ -24,12 +24,12 @@ from flame.errors import ConfigError, TelemetryError
 from flame.policies.setting_aliases import implied_by, stored_path
 from flame.store.arms import is_whole
 from flame.store.curve_file import run_at
+from flame.store.digest_aliases import SameCode
 from flame.store.files.run_marks import mark
 from flame.store.flame_code import FlameCode
 from flame.store.identity import compare_runs
 from flame.store.redaction import type_of
 from flame.store.rundir import RunDir
-from flame.store.same_code import SameCode
 from flame.system.durable_files import write_durably
 from flame.system.quoting import name_part
 from flame.user_code.module_search import short_digest

@@ -27,8 +27,8 @@ from flame.config.world import World
 from flame.core.input_limits import MAX_RUNS
 from flame.errors import ComparisonWarning, ConfigError, plain_values, without_flags
 from flame.launch.final_warnings import log_endings
-from flame.launch.preflight.checks.class_audit import warn_of_classes
 from flame.launch.preflight.checks.condition_and_world import check_possible
+from flame.launch.preflight.checks.user_class_audit import warn_of_classes
 from flame.launch.progress_ui import Ui
 from flame.launch.results.notebook import default_ui, run_counter
 from flame.launch.resumption.reuse_decision import UNCHANGED

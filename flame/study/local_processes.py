@@ -35,7 +35,7 @@ from flame.runtime.compute.task_setting import device_for
 from flame.study.run_queue import KILLED, End, NotBegun, QueuedRun, Relay, UiCall, describe_failure
 from flame.system.cores_and_memory import CORES, usable_cores
 from flame.system.processes import PipeEnd, block_ctrl_c, signal_self
-from flame.tasks.shared_tensors import SEEN
+from flame.tasks.tensor_reuse_check import SEEN
 from flame.tasks.torch_mode import chosen_precision
 from flame.user_code.code_copy import Code, keep_running
 from flame.user_code.module_search import is_users

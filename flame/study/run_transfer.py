@@ -12,7 +12,7 @@ from typing import NamedTuple
 from flame.launch.folder.lease import NAME as LOCK
 from flame.launch.folder.lease import Lease
 from flame.runtime.storage.checkpoint import NAME as CHECKPOINT
-from flame.runtime.storage.file_signatures import is_signed, sign
+from flame.runtime.storage.file_authentication import is_signed, sign
 from flame.runtime.storage.memory_spill import SPILLED
 
 PART_BYTES = 4 << 20

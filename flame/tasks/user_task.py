@@ -210,7 +210,7 @@ class Task(Policy):
 
     def open(self, setting: Setting) -> OpenTask:
         """Load data and model. Raises ConfigError if something is missing or doesn't match."""
-        from flame.tasks.pytorch.open_task import OpenModule
         from flame.tasks.pytorch.user_calls import UserTask
+        from flame.tasks.pytorch.user_module_task import OpenModule
 
         return OpenModule(UserTask(self, Task), setting)

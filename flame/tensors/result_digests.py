@@ -11,7 +11,7 @@ from blake3 import blake3
 from xxhash import xxh3_128
 
 from flame.core.tensor import Tensor
-from flame.system.threads import Background
+from flame.system.thread_pool import Background
 from flame.tensors import client_draws
 
 RESULT_MARK, BLAKE3_MARK = "xx", "r"

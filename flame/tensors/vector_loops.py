@@ -20,7 +20,7 @@ from typing import Any
 import numpy as np
 from numpy.typing import NDArray
 
-from flame.system.threads import parallel_map, thread_count
+from flame.system.thread_pool import parallel_map, thread_count
 from flame.tensors.c_compiler import compiled_library
 
 LONG = 1 << 17

@@ -13,7 +13,7 @@ from flame.errors import ConfigError
 from flame.runtime.compute.learner_setup import open_learner
 from flame.runtime.storage.journal import read
 from flame.store.rundir import RunDir
-from flame.testbed.network import FRAMING
+from flame.testbed.network_model import FRAMING
 
 HEAD_BYTES = 200
 """About the size of an assignment without its tensors."""

@@ -25,7 +25,7 @@ from flame.config.fleet.faults import Direction
 from flame.config.testbed import SlowStart
 from flame.errors import ConfigError
 from flame.testbed.job_timeline import Timeline
-from flame.testbed.network import BYTES_PER_MBIT, LEAST_TIMEOUT_S, TcpWindow
+from flame.testbed.network_model import BYTES_PER_MBIT, LEAST_TIMEOUT_S, TcpWindow
 
 Array = NDArray[np.float64]
 MOST = 2000

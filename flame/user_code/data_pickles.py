@@ -32,7 +32,7 @@ from flame.user_code.data_store import (
     store,
     store_if_large,
 )
-from flame.user_code.module_digests import is_array, is_tool
+from flame.user_code.digest_exclusions import is_array, is_tool
 from flame.user_code.module_search import is_own
 from flame.user_code.project_paths import moved_path
 from flame.user_code.script_settings import MOST_ENTRIES, entries_of, is_table

@@ -26,7 +26,7 @@ from weakref import WeakKeyDictionary
 
 import psutil
 
-from flame.system import first_import
+from flame.system import import_snapshot
 from flame.system.call_cache import memoized
 from flame.system.warning import warn_user
 from flame.user_code.module_search import Module, Modules, file_of, read_modules, with_parents
@@ -227,7 +227,7 @@ def _outdated(modules: Modules) -> set[str]:
 
 
 def _imported_at(name: str) -> float:
-    earliest = _FINDER.started_at if name in first_import.MODULES else first_import.TIME
+    earliest = _FINDER.started_at if name in import_snapshot.MODULES else import_snapshot.TIME
     return _FINDER.imported_at.get(name, earliest)
 
 
@@ -241,7 +241,7 @@ def _runs(copy: Module) -> bool:
     if module not in _FINDER.sources:
         with suppress(OSError):
             source, status = copy.path.read_bytes(), copy.path.stat()
-            written_by = max(status.st_mtime, status.st_ctime) + first_import.TICK_S
+            written_by = max(status.st_mtime, status.st_ctime) + import_snapshot.TICK_S
             is_older = written_by < _imported_at(copy.name)
             if is_older and not _may_have_old_bytecode(module, status.st_mtime):
                 _FINDER.sources[module] = Module(copy.name, copy.path, source)
@@ -326,7 +326,7 @@ _DETACHED: dict[str, tuple[Any, Texts]] = {}
 def warn_of_lost_values(modules: Modules, before: Mapping[str, Texts]) -> None:
     for name, texts in before.items():
         if lost := [f"{name}.{each}" for each in changed_names(texts, texts_of(modules[name]))]:
-            order = f"; import flame before `{name}`" if name in first_import.MODULES else ""
+            order = f"; import flame before `{name}`" if name in import_snapshot.MODULES else ""
             warn_user(
                 f"`{modules[name].file}` was imported again, since your code may have been edited,"
                 f" and that has changed {named(lost)}; if you had set any, {REMEDY}{order}",

@@ -19,7 +19,7 @@ from importlib.util import decode_source
 from pathlib import Path
 from types import CodeType
 
-from flame.system import first_import
+from flame.system import import_snapshot
 from flame.user_code.module_search import plain_tree
 
 Function = ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda
@@ -67,7 +67,7 @@ def _texts_of(file: str) -> Iterator[str]:
     yield "".join(linecache.getlines(file))
     yield from _STORED.get(file, ())
     with suppress(OSError, SyntaxError, ValueError):
-        yield decode_source(first_import.SCRIPT)
+        yield decode_source(import_snapshot.SCRIPT)
         yield decode_source(Path(file).read_bytes())
 
 

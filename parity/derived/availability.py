@@ -18,7 +18,7 @@ from numpy.typing import NDArray
 from flame.core.availability_trace import Event, State, Trace
 from flame.errors import ConfigError
 from flame.fleet.availability import traces
-from flame.store.availability import online, rule_traces
+from flame.store.online_times import online, rule_traces
 from parity.run_pair import Pair, Run, Window
 from parity.rung import Finding, not_applicable
 

@@ -4,7 +4,7 @@ A replay computes every update that the run hasn't stored, which can take as lon
 That is worth it only if there is something to find: a difference, or the effect of changed code.
 """
 
-from flame.store.replay_results import CorruptFile, NodeReplay, OtherSchema
+from flame.store.replay_outcomes import CorruptFile, NodeReplay, OtherSchema
 from parity.derived.code_changes import edits_since
 from parity.run_pair import Pair, Run
 

@@ -18,13 +18,19 @@ from dataclasses import dataclass
 
 import polars as pl
 
-from flame.store.replay_results import NodeReplay
-from flame.telemetry.mismatch import first_mismatch, in_words
+from flame.store.replay_outcomes import NodeReplay
+from flame.telemetry.record_diff import first_mismatch, in_words
 from parity.derived.code_changes import edits_since
 from parity.derived.durations import with_phases
 from parity.derived.journal_replay import replayed_if_readable
 from parity.derived.lateness import disturbances, end_ns, is_on_time, jitter_s, span_of
-from parity.derived.released_rows import INTRUSION, UPDATE, ReleasedRow, ReleasedUpdates, View
+from parity.derived.server_input_sequence import (
+    INTRUSION,
+    UPDATE,
+    ReleasedRow,
+    ReleasedUpdates,
+    View,
+)
 from parity.explainer.explanation import Cause, Names
 from parity.explainer.first_difference import Parting
 from parity.rounding_gaps import host_difference

@@ -77,7 +77,7 @@ DECIDERS: dict[str, Decider] = {
     "assign.taken": Decider("the last accepted answer", "method", ROSTER),
     "comm": Decider("sends a message", "payload.down payload.up", "runtime/codec"),
     "withheld": Decider("delays an absent client's update", "availability.trace", JOB_TIMES),
-    "settled": Decider("charges what a client did", "method", "roles/timing/settlement"),
+    "settled": Decider("charges what a client did", "method", "roles/timing/actual_job_costs"),
     "abandoned": Decider("lets a slot time out", "availability.abandon_s dropouts", DISPATCHER),
     "straggler": Decider("gives up work", "deadline_s stragglers dropouts", "roles/stragglers"),
     "voided": Decider("gives up the job of a client that has left", "population", MEMBERSHIP),

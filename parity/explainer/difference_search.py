@@ -12,14 +12,14 @@ from typing import Any
 from flame.config.checks.differences import differences
 from flame.core.messages import SERVER
 from flame.store.files.final_scores import last_evaluation, read_answer_scores
-from flame.store.files.personal_models import stored_models
+from flame.store.files.personal_model_index import stored_models
 from flame.store.flame_code import code_edits
 from flame.store.identity import compare_runs
 from flame.store.provenance import host_differences, origin_of
 from flame.store.redaction import for_others
 from flame.store.rundir import RunDir
 from flame.system.quoting import shell_word
-from parity.derived.released_rows import View, released_updates
+from parity.derived.server_input_sequence import View, released_updates
 from parity.explainer.causes import Case, first_replay_difference, judge
 from parity.explainer.difference_text import describe_split
 from parity.explainer.explanation import Cause, Cohort, Member, Names, RowPosition, Story

@@ -7,10 +7,10 @@ from typing import Any, Literal, NamedTuple
 
 from flame.core.messages import SERVER
 from flame.store.redaction import public_reason
-from flame.store.replay_results import CorruptFile, Divergence
-from flame.telemetry.mismatch import Mismatch, first_mismatch, in_words
+from flame.store.replay_outcomes import CorruptFile, Divergence
+from flame.telemetry.record_diff import Mismatch, first_mismatch, in_words
 from parity.derived.policy_changes import condition_in
-from parity.derived.released_rows import journal_steps
+from parity.derived.server_input_sequence import journal_steps
 from parity.explainer.deciding_settings import DECIDERS, UNKNOWN, Decider, settings_and_code
 from parity.explainer.first_difference import DifferingRecords, Plain
 from parity.run_pair import Pair, Run

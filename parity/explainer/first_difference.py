@@ -12,11 +12,11 @@ import polars as pl
 
 from flame.core.messages import SERVER
 from flame.migrations.end_reasons import comparable_texts
-from flame.store.replay_results import CorruptFile
+from flame.store.replay_outcomes import CorruptFile
 from flame.telemetry.columns import KINDS, columns
-from flame.telemetry.mismatch import Mismatch, first_mismatch
+from flame.telemetry.record_diff import Mismatch, first_mismatch
 from flame.tensors.result_digests import mark_of
-from parity.derived.released_rows import (
+from parity.derived.server_input_sequence import (
     DEADLINE,
     FAULT,
     JOIN,

@@ -22,8 +22,8 @@ from flame.telemetry.records import LEVELS
 from parity.adherence.commits import check_commits, check_goals
 from parity.adherence.downloads import check_downloads
 from parity.adherence.merges import check_merges
-from parity.adherence.rates import check_rates, check_staleness
 from parity.adherence.selections import check_selections
+from parity.adherence.update_weights import check_rates, check_staleness
 from parity.derived.cycle_sizes import check_sizes, over_concurrency
 from parity.derived.round_rules import wrong_refills
 from parity.invariants.availability import check_beliefs, check_withholding

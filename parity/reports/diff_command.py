@@ -17,7 +17,7 @@ from rich.text import Text
 from flame.errors import ConfigError
 from flame.store.rundir import RunDir
 from parity.derived.journal_replay import allow_training
-from parity.derived.released_rows import ReleasedRow, View
+from parity.derived.server_input_sequence import ReleasedRow, View
 from parity.engine import pair_of
 from parity.explainer.causes import Case
 from parity.explainer.difference_search import case_of, story_of

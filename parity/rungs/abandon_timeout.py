@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping
 
 from flame.config import Condition
 from flame.core.time import in_seconds, seconds
-from flame.store.client_slots import slots_of
+from flame.store.slot_timeline import slots_of
 from parity.derived.availability import NO_TIME, known_traces
 from parity.derived.round_rules import straggler_ids
 from parity.run_pair import Pair, Run, Window

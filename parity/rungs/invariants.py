@@ -6,8 +6,8 @@ from functools import partial
 from parity.adherence.commits import check_commits, check_goals
 from parity.adherence.downloads import check_downloads
 from parity.adherence.merges import check_merges
-from parity.adherence.rates import check_rates, check_staleness
 from parity.adherence.selections import check_selections
+from parity.adherence.update_weights import check_rates, check_staleness
 from parity.run_pair import BY_RULES, Pair, Run, Window
 from parity.rung import INV, Finding, not_applicable, rung, skipped
 from parity.rungs.preconditions import check_required_fields

@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from flame.store.replay_results import NodeReplay
+from flame.store.replay_outcomes import NodeReplay
 from flame.system.quoting import shell_word
 from parity.derived.journal_replay import replay_nodes
 from parity.run_pair import Pair, Run, Window

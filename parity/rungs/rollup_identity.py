@@ -5,7 +5,7 @@ from math import isclose
 import polars as pl
 
 from flame.core.rng import derive
-from flame.telemetry.metric_rollup import Metrics, roll_up, tiers_of
+from flame.telemetry.metric_tree import Metrics, roll_up, tiers_of
 from parity.run_pair import Pair, Run, Window
 from parity.rung import INV, Finding, rung
 from parity.single_run_checks import CheckResult, check_each_run

@@ -5,7 +5,7 @@ import pytest
 
 from flame.analysis import learning_curve
 from flame.analysis.comparison import comparison
-from flame.analysis.costs.job_phases import jobs_of
+from flame.analysis.costs.job_timelines import jobs_of
 from flame.analysis.costs.time_breakdown import engagements
 from flame.analysis.measures import MEASURES
 from flame.analysis.results import read_results

@@ -3,7 +3,7 @@
 import polars as pl
 import pytest
 
-from flame.analysis.held_out_scores import over_clients
+from flame.analysis.personal_model_scores import over_clients
 
 
 @pytest.mark.parametrize(("versions", "wanted"), [([0], [None]), ([0, 1], [None, 0.0])])

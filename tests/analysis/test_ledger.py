@@ -7,7 +7,7 @@ import pytest
 import flame
 from flame.analysis.costs import ledger
 from flame.analysis.run_metrics import LearningRun
-from flame.costs import COSTS, COUNT, OPTIONAL, CumulativeCost
+from flame.cumulative_costs import COSTS, COUNT, OPTIONAL, CumulativeCost
 from flame.errors import ConfigError
 from flame.methods import LocalSgd
 from flame.store.rundir import RunDir

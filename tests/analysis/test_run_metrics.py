@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 import pytest
 
-from flame.analysis.costs.productivity import cost_to, productivity, ratio
+from flame.analysis.costs.learning_efficiency import cost_to, productivity, ratio
 from flame.analysis.run_metrics import NOTHING, LearningRun
 from flame.config import Condition, World
 from flame.launch.run import run as run_flame

@@ -7,7 +7,7 @@ import pytest
 import flame
 from flame.config.baselines import extended
 from flame.config.experiments import Experiments, shipped
-from flame.data import csv_rows, point_files, read_columns, text_files
+from flame.data import csv_rows, read_columns, text_files, xy_columns
 from flame.figures.styles import read_styles
 from tests.refusals import assert_refused
 
@@ -47,10 +47,10 @@ def test_a_chain_of_baselines_is_limited():
 
 def test_lines_are_limited_in_length_and_number(monkeypatch):
     monkeypatch.setattr(csv_rows, "MAX_LINE_LETTERS", 5)
-    monkeypatch.setattr(point_files, "MAX_LINES", 2)
+    monkeypatch.setattr(xy_columns, "MAX_LINES", 2)
     assert csv_rows.lines_of("12345\n\n12345", "it") == ["12345", "", "12345"]
     assert_refused(lambda: csv_rows.lines_of("1\n12345\n123456", "it"), "5 letters in line 3")
-    assert_refused(lambda: point_files.find_points("1\n2\n3\n"), "2 lines")
+    assert_refused(lambda: xy_columns.find_points("1\n2\n3\n"), "2 lines")
 
 
 def test_an_endless_line_is_refused_while_it_is_read(monkeypatch, tmp_path):

@@ -5,8 +5,8 @@ from compression import zstd
 import pytest
 
 import flame
+from flame.config.fleet.link_trace_format import TraceFormat
 from flame.config.fleet.link_traces import read_traces, trace_files
-from flame.config.fleet.trace_format import TraceFormat
 from flame.core.time import MILLISECOND, SECOND
 from flame.errors import ConfigError
 from flame.fleet.work_durations import networks

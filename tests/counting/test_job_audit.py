@@ -6,7 +6,7 @@ import flame
 from flame.analysis.saved_curves import curve_text
 from flame.counting.job_audit import drawn_job
 from flame.launch.resumption.continuation import resume
-from flame.store.files.audit import complaint_of, read_audit
+from flame.store.files.cost_audit import complaint_of, read_audit
 from flame.store.rundir import RunDir
 from flame.tasks.task import TaskWarning
 from tests.counting.loops import by_hand

@@ -7,7 +7,7 @@ import pytest
 import flame
 from flame.launch.resumption.continuation import extend, resume
 from flame.runtime.replay import replay
-from flame.store.files.audit import doubts_on_costs
+from flame.store.files.cost_audit import doubts_on_costs
 from flame.store.rundir import RunDir
 from flame.tasks.task import TaskWarning
 from parity.invariants.laws import check_run

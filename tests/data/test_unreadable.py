@@ -6,7 +6,7 @@ from PIL import Image
 from flame.config.fleet.link_traces import read_traces
 from flame.data.images.folder_reader import names_in
 from flame.data.pictures import read_folder
-from flame.data.split_files import files_of
+from flame.data.train_test_files import files_of
 from tests.cli.fixtures import inaccessible  # noqa: F401
 from tests.platforms import needs_links
 from tests.refusals import assert_refused

@@ -11,7 +11,7 @@ import flame
 from flame.core.time import seconds
 from flame.fleet import availability
 from flame.fleet.availability import HORIZON, first_states, unfolding_traces
-from flame.fleet.phone_traces import phone
+from flame.fleet.phone_trace_generator import phone
 from flame.roles.candidates.known_availability import KnownAvailability
 from flame.tensors.client_draws import MANY
 

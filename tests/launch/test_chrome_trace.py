@@ -12,9 +12,9 @@ from typer.testing import CliRunner
 import flame
 from flame.cli import app
 from flame.launch.results.chrome_trace import CYCLES, trace
-from flame.portal.run_history import History
-from flame.store.client_slots import slots_of
+from flame.portal.node_records import History
 from flame.store.rundir import RunDir, RunPair
+from flame.store.slot_timeline import slots_of
 from parity.derived.assignment_ledger import ledger_of
 from parity.run_pair import Run
 from tests.launch.trace_format import Event, end, faults, ns

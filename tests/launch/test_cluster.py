@@ -35,7 +35,7 @@ from flame.runtime.compute.executors import Inline
 from flame.runtime.compute.learner import Learner
 from flame.runtime.compute.learner_setup import open_learner
 from flame.runtime.compute.ray_executor import Ray, check_fit, connect
-from flame.runtime.storage import file_signatures
+from flame.runtime.storage import file_authentication
 from flame.runtime.storage.checkpoint import Checkpoint, NoCheckpoint
 from flame.runtime.storage.run_files import describe_host
 from flame.store.provenance import origin_of
@@ -290,7 +290,7 @@ def test_a_run_moves_in_parts_and_only_a_trusted_checkpoint_is_signed(
         file.write(b" " * is_changed)
     monkeypatch.setattr(run_transfer, "PART_BYTES", 1000)
     parts = [*run_transfer.parts_of(here)]
-    monkeypatch.setattr(file_signatures, "_key", lambda: bytes(32))
+    monkeypatch.setattr(file_authentication, "_key", lambda: bytes(32))
     arrival = run_transfer.ReceivedRun(tmp_path / "there")
     for part in parts:
         assert sum(len(each.data or b"") for each in part) < 2000

@@ -1,7 +1,7 @@
 """What a run that goes on takes over from the new request."""
 
 from flame.config.world import World
-from flame.launch.resumption.earlier_run_rules import continued_in, not_taken_over
+from flame.launch.resumption.continuation_rules import continued_in, not_taken_over
 
 
 def test_only_settings_that_were_given_and_ignored_are_named():

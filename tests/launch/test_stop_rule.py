@@ -16,7 +16,7 @@ from flame.cli import app
 from flame.cli.screens.run_progress import Live
 from flame.config.stop_rules import StopRules
 from flame.errors import ComparisonWarning
-from flame.launch.resumption.earlier_run_rules import stops_later
+from flame.launch.resumption.continuation_rules import stops_later
 from flame.policies.stop import Saturation
 from flame.policies.traits import Trait, declares
 from flame.runtime.storage import checkpoint

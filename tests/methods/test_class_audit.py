@@ -6,14 +6,14 @@ from textwrap import indent
 import pytest
 
 import flame
-from flame.launch.preflight.checks.class_audit import Guess, warn_of_classes
+from flame.launch.preflight.checks.user_class_audit import Guess, warn_of_classes
 from flame.system.warning import Refusal
 
 SCRIPT = """
 from typing import Literal
 import pydantic
 import flame
-from flame.launch.preflight.checks.class_audit import audit_classes
+from flame.launch.preflight.checks.user_class_audit import audit_classes
 
 class Mine(flame.{base}):
 {body}
@@ -92,7 +92,7 @@ def test_no_other_code_lifts_a_refusal(base, body, tmp_path, monkeypatch):
 
 USES = """
 import functools, flame
-from flame.launch.preflight.checks.class_audit import audit_classes
+from flame.launch.preflight.checks.user_class_audit import audit_classes
 
 def weighted(task, outputs, y): return task.loss_fn(outputs, y)
 def timed(function): return lambda *given: function(*given)

@@ -9,7 +9,7 @@ from pydantic import create_model
 import flame
 from flame.errors import ConfigError
 from flame.examples.algorithms.handwriting import Digits
-from flame.launch.preflight.checks.class_audit import uncalled_functions
+from flame.launch.preflight.checks.user_class_audit import uncalled_functions
 from flame.methods import MethodChoice, Spec
 from flame.methods.compression import UpRule
 from flame.system.warning import Refusal

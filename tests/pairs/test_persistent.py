@@ -18,7 +18,7 @@ from flame.launch.pair import compare
 from flame.launch.progress_ui import Ui
 from flame.launch.resumption.resume_command import resume_run
 from flame.real.brokers.broker import open_broker
-from flame.real.processes.worker_list import WorkerList
+from flame.real.processes.worker_registry import WorkerList
 from tests.waiting import COMMAND_S, EVENT_S
 
 from .hosts import command

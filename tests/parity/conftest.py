@@ -9,7 +9,7 @@ from typing import Any
 import orjson
 import pytest
 
-from flame.store.replay_results import OtherSchema
+from flame.store.replay_outcomes import OtherSchema
 from flame.store.rundir import RunDir, RunPair
 from parity.engine import Options, Report, check
 from parity.ladder import Ladder

@@ -9,7 +9,7 @@ import flame
 from flame.core.computations import Evaluate, Work
 from flame.roles.timing.job_times import OwnLinks
 from flame.runtime.compute.learner import Learner
-from flame.telemetry.mismatch import Mismatch
+from flame.telemetry.record_diff import Mismatch
 from parity.explainer.difference_search import explain
 from parity.explainer.difference_text import (
     both_in_words,

@@ -8,8 +8,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from flame.roles import inbox
-from parity.derived import released_rows
-from parity.derived.released_rows import ReleasedRow, ReleasedUpdates, StepEffect, View
+from parity.derived import server_input_sequence
+from parity.derived.server_input_sequence import ReleasedRow, ReleasedUpdates, StepEffect, View
 from parity.explainer.first_difference import parting
 
 EXACT = View(False, True, frozenset({"accepted"}))
@@ -17,7 +17,7 @@ LOGICAL = View(True, True, frozenset({"accepted"}))
 
 keys = st.tuples(
     st.integers(0, 3),
-    st.just(released_rows.UPDATE),
+    st.just(server_input_sequence.UPDATE),
     st.sampled_from(["t0", "t1"]),
     st.integers(0, 2),
 )
@@ -104,6 +104,6 @@ def test_a_view_leaves_out_only_what_depends_on_the_clock() -> None:
 
 def test_the_ranks_equal_those_of_the_inbox() -> None:
     names = ("STOP", "FAULT", "JOIN", "EVAL", "TIMER", "UPDATE")
-    assert [getattr(released_rows, name) for name in names] == [
+    assert [getattr(server_input_sequence, name) for name in names] == [
         getattr(inbox, name) for name in names
     ]

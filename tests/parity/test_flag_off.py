@@ -8,7 +8,7 @@ from flame.policies.aggregate import AggregateRule, ClipEach, Mean
 from flame.policies.rate import Constant
 from flame.policies.select import Random
 from flame.store.rundir import RunDir
-from parity.derived.released_rows import View, incomparable_fields
+from parity.derived.server_input_sequence import View, incomparable_fields
 from parity.reports.diff_command import main
 from parity.run_pair import Pair, Run
 

@@ -9,9 +9,9 @@ import pytest
 from flame.errors import ConfigError
 from flame.store.rundir import RunDir, RunPair
 from parity.engine import Options, Report, check
+from parity.floor_estimation import floors
 from parity.ladder import Ladder
 from parity.replicate_floor import OWN, Floor
-from parity.replicates import floors
 from parity.rung import DIST, LOGICAL, PHYSICAL, Finding, Measure, Rung, failed, measured, passed
 from parity.rungs import LADDER
 from tests.parity.command import main

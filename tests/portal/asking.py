@@ -11,7 +11,7 @@ from starlette.types import ASGIApp
 
 from flame.portal import server
 from flame.portal.derived_records import Record
-from flame.portal.run_history import History
+from flame.portal.node_records import History
 from flame.store.rundir import RunDir
 
 Answer = tuple[int, bytes]

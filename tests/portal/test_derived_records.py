@@ -7,9 +7,9 @@ import polars as pl
 import pytest
 
 from flame.portal.derived_records import ROOT, Record
-from flame.portal.run_history import History, UnknownNodeError, concerns
+from flame.portal.node_records import History, UnknownNodeError, concerns
 from flame.store.rundir import RunDir
-from flame.telemetry.metric_rollup import tiers_of
+from flame.telemetry.metric_tree import tiers_of
 from flame.telemetry.records import Fault
 from tests.parity.edits import Edit, cycle_is, id_is
 from tests.parity.fixtures import asynchronous, away, condition, write_pair, write_run

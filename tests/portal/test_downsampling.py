@@ -4,7 +4,7 @@ import pytest
 
 from flame.portal.derived_records import ROOT
 from flame.portal.downsampling import SERIES, series_of, thinned
-from flame.portal.run_history import History
+from flame.portal.node_records import History
 from tests.parity.fixtures import asynchronous, write_run
 
 
@@ -22,7 +22,7 @@ def test_thinning_in_steps_keeps_the_ends_the_sums_and_the_means():
 
 @pytest.mark.slow
 def test_every_node_of_a_long_run_has_few_rows_and_whole_sums(tmp_path, monkeypatch):
-    monkeypatch.setattr("flame.portal.run_history.MOST_POINTS", 8)
+    monkeypatch.setattr("flame.portal.node_records.MOST_POINTS", 8)
     run = write_run(tmp_path, asynchronous(stop={"cycles": 100}), "sim")
     history = History(run)
     records = {record["seq"]: record for part in iter(history.advance, []) for record in part}

@@ -9,7 +9,7 @@ from typer.testing import CliRunner
 
 import flame
 from flame.cli import app
-from flame.portal.run_history import History, summarize
+from flame.portal.node_records import History, summarize
 from flame.portal.target_costs import costs_to_targets
 from flame.store.rundir import RunDir
 from tests.portal.browsing import needs_chromium

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from flame.telemetry.metric_rollup import KEYS, Metrics, Total, key_of, roll_up
+from flame.telemetry.metric_tree import KEYS, Metrics, Total, key_of, roll_up
 
 PASSED_ON = [name for name, key in KEYS.items() if key.reduction != "own"]
 VALUES = st.tuples(st.floats(-1e6, 1e6), st.floats(0.5, 1e4))

@@ -10,9 +10,9 @@ import polars as pl
 import pytest
 
 import flame
-from flame.portal import overview_scores, run_history, server
+from flame.portal import node_records, overview_scores, server
 from flame.portal.derived_records import ROOT
-from flame.portal.run_history import History
+from flame.portal.node_records import History
 from flame.store.rundir import RunDir
 from tests.parity.fixtures import asynchronous, write_run
 from tests.portal.asking import Growing, get
@@ -31,7 +31,7 @@ def points(rows):
 
 
 def test_thinned_scores_are_rows_of_the_curve_and_those_of_the_runs_page(tmp_path, monkeypatch):
-    for module in (run_history, overview_scores):
+    for module in (node_records, overview_scores):
         monkeypatch.setattr(module, "MOST_POINTS", 8)
     run = flame.run(flame.Condition(baseline="fedavg", stop={"rounds": 50}, **SMALL), runs=tmp_path)
     found = points(overview_scores.read_scores(RunDir(run.path))["records"])

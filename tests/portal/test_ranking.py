@@ -3,7 +3,7 @@
 import pytest
 
 import flame
-from flame.portal.run_history import summarize
+from flame.portal.node_records import summarize
 from tests.tasks.measured import OwnSets, condition
 
 

@@ -8,7 +8,7 @@ import pytest
 import flame
 from flame.launch.run import Run
 from flame.portal.derived_records import ROOT
-from flame.portal.run_history import History
+from flame.portal.node_records import History
 from flame.store.rundir import RunDir
 from tests.pairs.support import ASYNC, Harm, condition, kill_broker, kill_worker, run_for_real
 

@@ -15,7 +15,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from flame.portal import server
 from flame.portal.derived_records import ROOT, Record
-from flame.portal.run_history import MOST_ROWS, concerns
+from flame.portal.node_records import MOST_ROWS, concerns
 from flame.portal.target_costs import costs_to_targets
 from flame.store.rundir import RunDir
 from tests.parity.fixtures import asynchronous, write_run

@@ -10,7 +10,7 @@ from flame.config import World
 from flame.errors import ConfigError
 from flame.real.processes import persistent_worker, worker_invites
 from flame.real.processes.persistent_worker import STARTS, PersistentWorker, ServedRun
-from flame.real.processes.worker_list import WorkerList, read_member
+from flame.real.processes.worker_registry import WorkerList, read_member
 from flame.real.transport.invitations import CallAnswer, Dismissal, ListedWorker, WorkerCall
 from flame.real.transport.mqtt_link import Raw
 from flame.real.transport.packet_seals import KEY, KEY_BYTES, write_key

@@ -7,7 +7,7 @@ import pytest
 
 import flame
 from flame.config.fingerprint import condition_fp, run_fp
-from flame.migrations.former_readers import (
+from flame.migrations.old_trace_formats import (
     had_other_columns,
     had_other_order,
     had_other_rates,

@@ -7,7 +7,7 @@ from flame.core.effects import Stop
 from flame.migrations.added_settings import without_added_fields
 from flame.migrations.end_reasons import comparable_reason
 from flame.roles import stop_rules
-from flame.roles.timing.settlement import Settlement
+from flame.roles.timing.actual_job_costs import Settlement
 from tests.releases.commands import command
 
 

@@ -9,7 +9,7 @@ from flame.analysis.participation import Basis, basis_of
 from flame.launch.progress_ui import Ui
 from flame.launch.results.export_command import export_curves
 from flame.launch.run import RunJob
-from flame.portal.notes import table_notes
+from flame.portal.caveats import table_notes
 from flame.store.rundir import RunDir
 
 ALWAYS = {"active": [0], "inactive": [9000], "finish_time": 9000}

@@ -10,7 +10,7 @@ import flame
 from flame.analysis.run_metrics import LearningRun
 from flame.analysis.tuning.sweep_results import swept
 from flame.config.experiments import load
-from flame.costs import COST_AXES
+from flame.cumulative_costs import COST_AXES
 from flame.figures.families.ablation import Ablation
 from flame.figures.families.bars import Bars
 from flame.figures.figure_input import Scene
@@ -18,7 +18,7 @@ from flame.figures.script_plots import with_looks
 from flame.launch.folder.run_list import verdict_of
 from flame.launch.results.export_command import export_tables
 from flame.portal import html_export, server
-from flame.portal.run_history import History, summarize
+from flame.portal.node_records import History, summarize
 from flame.store.rundir import RunDir
 from tests.counting.small import GRADIENT, WATTS, TwoLayers, condition, device_file
 from tests.portal.browsing import browser, needs_chromium, reader  # noqa: F401

@@ -6,7 +6,7 @@ import torch
 import flame
 from flame.core.metric_direction import is_error
 from flame.launch.results.export_command import export_curves
-from flame.portal.run_history import summarize
+from flame.portal.node_records import summarize
 from flame.portal.target_costs import costs_to_targets
 from flame.store.rundir import RunDir
 from flame.tasks.task import TaskWarning

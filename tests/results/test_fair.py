@@ -19,7 +19,7 @@ from flame.figures.canvas import Sheet
 from flame.figures.families.bars import Bar, draw_bars
 from flame.figures.figure_set import Choice, make
 from flame.figures.published_curves import Published
-from flame.portal.run_history import summarize
+from flame.portal.node_records import summarize
 from flame.portal.run_ranking import choices_of
 from flame.store.files.run_marks import mark
 from tests.figures.reading import drawn, words

@@ -20,7 +20,7 @@ from flame.launch.progress_ui import Ui
 from flame.launch.resumption.fork import fork_run
 from flame.launch.resumption.reuse_decision import decide
 from flame.launch.resumption.run_request import RunRequest
-from flame.portal.run_history import summarize
+from flame.portal.node_records import summarize
 from flame.portal.run_ranking import choices_of
 from flame.store.rundir import RunDir
 from flame.study.planned_runs import PlannedRun, RunBatch

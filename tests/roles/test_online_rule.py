@@ -23,7 +23,7 @@ from flame.errors import ConfigError
 from flame.examples.recipes.batteries import Batteries
 from flame.fleet.availability import traces
 from flame.launch.preflight.preparation import prepare
-from flame.portal.run_history import History
+from flame.portal.node_records import History
 from flame.roles.candidates import online_rule
 from flame.store.rundir import RunDir
 from parity.invariants.availability import check_beliefs

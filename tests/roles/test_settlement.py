@@ -7,8 +7,8 @@ from torch.nn.functional import cross_entropy
 import flame
 from flame.launch.resumption.continuation import resume
 from flame.runtime.replay import replay
-from flame.store.client_slots import slots_of
 from flame.store.rundir import RunDir
+from flame.store.slot_timeline import slots_of
 from flame.tasks.task import TaskWarning
 from parity.invariants.laws import check_run
 from tests.counting.small import FORWARD, GRADIENT, WEIGHT_BYTES, TwoLayers, condition, device_file

@@ -10,7 +10,7 @@ from flame.core.tensor import LARGE
 from flame.methods.uploads import measure
 from flame.runtime import background_digests
 from flame.runtime.storage.journal import Inputs
-from flame.system import threads
+from flame.system import thread_pool
 from flame.tensors.result_digests import as_results
 from flame.vectors import tensor, to_bfloat16
 from tests.waiting import EVENT_S
@@ -41,7 +41,7 @@ def late(monkeypatch):
         finally:
             asked.clear()
 
-    monkeypatch.setattr(threads, "_count", lambda process: 2)
+    monkeypatch.setattr(thread_pool, "_count", lambda process: 2)
     monkeypatch.setattr(background_digests, "digest_of", waiting_digest)
     monkeypatch.setattr(background_digests.LateDigests, "finish", asking_finish)
     return places
@@ -60,7 +60,7 @@ def test_journal_and_records_are_the_same(baseline, checkpoint, late, monkeypatc
     world = flame.World(checkpoint=checkpoint)
     found = written(flame.run(condition, world, runs=tmp_path / "late"))
     assert (found[0], len(late)) == ("COMPLETED", 4)
-    monkeypatch.setattr(threads, "_count", lambda process: 1)
+    monkeypatch.setattr(thread_pool, "_count", lambda process: 1)
     assert found == written(flame.run(condition, world, runs=tmp_path / "at once"))
     assert len(late) == 4
 

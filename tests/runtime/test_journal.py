@@ -16,7 +16,7 @@ from flame.core.messages import Assign, Payload
 from flame.core.tensor import Tensor
 from flame.runtime.storage.journal import SCHEMA, Header, Journal, dump, read
 from flame.runtime.storage.tensor_store import Blobs, PackWriter
-from flame.store.replay_results import CorruptFile, CorruptJournal
+from flame.store.replay_outcomes import CorruptFile, CorruptJournal
 from flame.vectors import Layout, tensor
 
 THETA = tensor(np.array([1.0, 2.0]))

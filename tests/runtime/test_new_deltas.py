@@ -3,7 +3,7 @@
 import pytest
 
 import flame
-from flame.runtime.compute.answer_checks import makes_new_delta
+from flame.runtime.compute.method_output_checks import makes_new_delta
 
 
 class OwnAnswer(flame.FedAvg):

@@ -9,13 +9,13 @@ from flame.methods.forward_gradient.perturb import random_directions
 from flame.runtime.compute import probe_prefetch
 from flame.runtime.compute.executors import Inline
 from flame.runtime.compute.learner_setup import open_learner
-from flame.system import threads
+from flame.system import thread_pool
 from flame.vectors import tensor
 
 
 @pytest.fixture(autouse=True)
 def with_threads(monkeypatch):
-    monkeypatch.setattr(threads, "_count", lambda process: 3)
+    monkeypatch.setattr(thread_pool, "_count", lambda process: 3)
     for module in (random_directions, probe_prefetch):
         monkeypatch.setattr(module, "MANY_DRAWS", 1)
 

@@ -18,7 +18,7 @@ from flame.policies.select import SelectView
 from flame.runtime.compute.executors import Finished, Inline, Ticket
 from flame.runtime.compute.learner_setup import open_learner
 from flame.runtime.replay import recorded_steps, replay, steps
-from flame.store.replay_results import CorruptFile, CorruptJournal, NodeReplay
+from flame.store.replay_outcomes import CorruptFile, CorruptJournal, NodeReplay
 from flame.store.rundir import RunDir
 from flame.telemetry.checksums import NAME as CHECKSUMS
 from tests.determinism.digests import CONDITIONS, condition, journal, simulate, write_steps

@@ -10,7 +10,7 @@ from typer.testing import CliRunner
 
 import flame
 from flame.analysis.comparison import comparison
-from flame.analysis.costs.productivity import cost_to
+from flame.analysis.costs.learning_efficiency import cost_to
 from flame.analysis.tuning.best_settings import Standing, ranks
 from flame.cli import app
 from flame.config.experiments import load

@@ -8,7 +8,7 @@ import polars as pl
 import pytest
 
 import flame
-from flame.analysis.held_out_scores import over_clients
+from flame.analysis.personal_model_scores import over_clients
 from flame.config import Condition
 from flame.core.computations import Evaluate, Work, Worked
 from flame.errors import ConfigError

@@ -12,7 +12,7 @@ import pytest
 import flame
 from flame import vectors
 from flame.roles.updates.running_sums import Sums
-from flame.system import threads
+from flame.system import thread_pool
 from flame.tensors import vector_loops
 from flame.vectors import BLOCK, same_bytes
 
@@ -24,7 +24,7 @@ def host(request, monkeypatch):
     count, has_compiler = request.param
     if has_compiler and vector_loops.library() is None:
         pytest.skip("there is no C compiler")
-    monkeypatch.setattr(threads, "_count", lambda process: count)
+    monkeypatch.setattr(thread_pool, "_count", lambda process: count)
     monkeypatch.setattr(vector_loops, "SHORTEST", BLOCK)
     if not has_compiler:
         monkeypatch.setattr(vector_loops, "library", lambda: None)
@@ -72,7 +72,7 @@ def test_means_and_variances_whether_uploads_are_kept_or_summed(count):
 
 
 def test_a_sum_lets_go_of_its_vectors_without_a_collection_of_garbage(monkeypatch):
-    monkeypatch.setattr(threads, "_count", lambda process: 1)  # a thread lets go a little later
+    monkeypatch.setattr(thread_pool, "_count", lambda process: 1)  # a thread lets go a little later
     gc.disable()
     try:
         values = np.ones(SIZE)

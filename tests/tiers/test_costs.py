@@ -13,7 +13,7 @@ from flame.examples.tiers.encryption import Ckks, SecureAggregation
 from flame.examples.tiers.hierarchy import Hierarchy
 from flame.examples.tiers.peers import DirectLinks, Ring
 from flame.examples.tiers.split_learning import SplitLearning
-from flame.portal.run_history import History
+from flame.portal.node_records import History
 from flame.store.rundir import RunDir
 from tests.methods.algorithm.small import assert_lawful
 from tests.tiers import cost_loops

@@ -18,7 +18,7 @@ import flame
 from flame.cli import app
 from flame.errors import ConfigError
 from flame.launch.results.export_command import open_trained
-from flame.portal.run_history import summarize
+from flame.portal.node_records import summarize
 from flame.portal.run_ranking import choices_of
 from flame.store.rundir import RunDir
 from tests.user_code.conftest import edit, forget_modules

@@ -131,7 +131,7 @@ def test_a_class_is_known_by_its_syntax_tree(kernel, monkeypatch, old, new, is_s
 
 def test_a_script_that_is_edited_meanwhile_keeps_the_text_that_it_runs(kernel, monkeypatch):
     own = script(kernel, PLAIN).Own
-    monkeypatch.setattr("flame.system.first_import.SCRIPT", PLAIN.encode())
+    monkeypatch.setattr("flame.system.import_snapshot.SCRIPT", PLAIN.encode())
     Path("script.py").write_text(PLAIN.replace("x * 10", "x * 12").replace("(3)", "(7)"))
     assert [*PickledClasses.of([own]).texts.values()] == [PLAIN]
 

@@ -13,7 +13,7 @@ from pydantic import PrivateAttr
 import flame as library
 from flame.config.plug_in_code import with_its_code
 from flame.errors import ConfigError
-from flame.launch.call_trace import run_logged, trace
+from flame.launch.parity_call_trace import run_logged, trace
 from flame.policies.commit.view import BinView
 from flame.roles.client import ClientRole
 from flame.roles.server import ServerRole

@@ -13,8 +13,8 @@ import flame
 from flame.analysis.costs.job_table import wasted
 from flame.analysis.learning_curve import with_plain_names
 from flame.analysis.run_metrics import LearningRun
-from flame.costs import TRAFFIC
-from flame.portal.run_history import History
+from flame.cumulative_costs import TRAFFIC
+from flame.portal.node_records import History
 from flame.store.rundir import RunDir
 
 COSTS = ("passes", "work", "energy", "uplink", "downlink", "up_bytes", "down_bytes")

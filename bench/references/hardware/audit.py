@@ -22,7 +22,7 @@ from flame.counting.operation_meter import WorkMeter
 from flame.errors import ConfigError
 from flame.examples.algorithms.handwriting import Digits
 from flame.runtime.compute.learner import Learner
-from flame.store.files.audit import complaint_of, read_audit
+from flame.store.files.cost_audit import complaint_of, read_audit
 
 USUAL = {
     "hardware": "phones",

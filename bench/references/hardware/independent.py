@@ -19,7 +19,7 @@ import flame
 from bench.references.hardware.adapting import ALGORITHMS, Deep
 from flame.core.computations import Work
 from flame.runtime.compute.learner import Learner
-from flame.store.files.audit import doubts_on_costs
+from flame.store.files.cost_audit import doubts_on_costs
 from flame.store.rundir import RunDir
 
 USED_UNSENT = {"growing adapters": slice(None), "FedGKT": slice(None, None, 5)}

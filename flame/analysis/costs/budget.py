@@ -7,7 +7,7 @@ from numbers import Real
 from flame.analysis.run_metrics import wrong_cost
 from flame.analysis.run_reader import OpenedRun
 from flame.analysis.targets_and_budgets import ROUNDING, ObservedBudget, Row, used_share
-from flame.costs import BYTES, FLOPS, JOULES, OPTIONAL, PLAIN_NAMES, Scale
+from flame.cumulative_costs import BYTES, FLOPS, JOULES, OPTIONAL, PLAIN_NAMES, Scale
 from flame.errors import ConfigError, unknown
 
 UNITS: dict[str, Sequence[Scale]] = {

@@ -9,13 +9,13 @@ from typing import Any
 
 import polars as pl
 
-from flame.analysis.costs.job_phases import TimedJob, jobs_of
+from flame.analysis.costs.job_timelines import TimedJob, jobs_of
 from flame.config.condition import Condition
 from flame.config.rounds import cancels_work
 from flame.config.world import World
 from flame.core.job_phases import JOB_PHASES, cut_at, joules_in, ns_by_phase
 from flame.core.time import in_seconds
-from flame.costs import share_of_passes
+from flame.cumulative_costs import share_of_passes
 from flame.store.rundir import RunDir
 
 _NAMES = {"job": pl.Int64, "client": pl.String, "version": pl.Int64, "ending": pl.String}

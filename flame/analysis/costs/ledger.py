@@ -1,4 +1,4 @@
-"""Adds up the costs of a run (`flame.costs`), cycle by cycle.
+"""Adds up the costs of a run (`flame.cumulative_costs`), cycle by cycle.
 
 An amount counts in the cycle in which the server dealt with it: a download when it was sent,
 and an upload when the update was accepted, rejected or given up. Work and energy count as they are
@@ -23,9 +23,9 @@ import numpy as np
 import polars as pl
 from numpy.typing import NDArray
 
-from flame.analysis.costs.job_phases import jobs_of
 from flame.analysis.costs.job_table import COUNTED
-from flame.costs import BYTES, COSTS, CumulativeCost, share_of_passes
+from flame.analysis.costs.job_timelines import jobs_of
+from flame.cumulative_costs import BYTES, COSTS, CumulativeCost, share_of_passes
 from flame.store.rundir import RunDir
 from flame.telemetry.columns import schema
 

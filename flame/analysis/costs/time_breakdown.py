@@ -1,6 +1,6 @@
 """How clients and server spent their time, in stamps, from 0 to the end of the run.
 
-- computing: that phase of its jobs (`flame.analysis.costs.job_phases`); a client's busy share. With
+- computing: that phase of its jobs (`analysis.costs.job_timelines`); a client's busy share. With
   `offline_work: continue` this counts even if the trace says away, as a phone finishes its work
   and sends the update later.
 - waiting: engaged (see below) and available, but not computing: its messages
@@ -19,7 +19,7 @@ import orjson
 import polars as pl
 
 from flame.analysis.availability import Stretch, available, clip, common, length
-from flame.analysis.costs.job_phases import TimedJob, jobs_of
+from flame.analysis.costs.job_timelines import TimedJob, jobs_of
 from flame.analysis.statistics import Distribution
 from flame.config.condition import Condition
 from flame.config.policy_changes import stored_by_cycle
@@ -145,7 +145,7 @@ def _measured_server_share(run: RunDir) -> float | None:
 # ---- Engagements: how long a selected client is tied up, in stamps.
 #
 # An engagement begins when the client is selected. It ends when the client is free again
-# (`flame.analysis.costs.job_phases`). A selector that keeps its cohort (`select.every`) gives a
+# (`flame.analysis.costs.job_timelines`). A selector that keeps its cohort (`select.every`) gives a
 # client one assignment after another, and these are one engagement. The time for which a client is
 # online is a session (`flame.analysis.sessions`).
 

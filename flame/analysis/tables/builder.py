@@ -55,7 +55,7 @@ from flame.analysis.targets_and_budgets import (
     words_for_missed,
 )
 from flame.analysis.tuning.best_settings import Seeds, tuning_notes
-from flame.costs import (
+from flame.cumulative_costs import (
     ON_REQUEST,
 )
 from flame.store.reported_runs import with_outdated_rules

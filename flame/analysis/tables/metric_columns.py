@@ -6,7 +6,7 @@ from flame.analysis.measures import COLUMN_TITLES, MEASURES
 from flame.analysis.run_metrics import not_recorded
 from flame.analysis.run_reader import OpenedRun
 from flame.core.metric_direction import SERVER_VALIDATION
-from flame.costs import (
+from flame.cumulative_costs import (
     COSTS,
     COSTS_TO,
     ON_REQUEST,

@@ -7,8 +7,8 @@ from itertools import combinations
 from typing import Any
 
 from flame.analysis.costs.budget import Budget
-from flame.analysis.held_out_scores import SCORED_SHARE
 from flame.analysis.measures import AT_BEST_VALIDATION, LOSS_DROPS, MEASURES
+from flame.analysis.personal_model_scores import SCORED_SHARE
 from flame.analysis.run_metrics import loss_drop_note, main_metric
 from flame.analysis.run_reader import OpenedRun
 from flame.analysis.run_settings import as_text, describe
@@ -23,7 +23,7 @@ from flame.config.baselines import baseline_notes
 from flame.config.fleet.delays import ONE_SECOND
 from flame.config.stop_rules import MAY_LEARN_MORE
 from flame.core.metric_direction import MACRO, assumed_lower, is_error
-from flame.costs import ON_REQUEST, TRAFFIC
+from flame.cumulative_costs import ON_REQUEST, TRAFFIC
 from flame.methods.flower import Flower
 from flame.methods.local_sgd import LocalSgd
 from flame.methods.method import Method

@@ -19,7 +19,7 @@ from flame.analysis.targets_and_budgets import notes_for_caption
 from flame.config.condition import Condition
 from flame.config.experiments import Experiments
 from flame.config.fingerprint import run_fp
-from flame.costs import COSTS_TO, OPTIONAL, TARGET_COLUMNS
+from flame.cumulative_costs import COSTS_TO, OPTIONAL, TARGET_COLUMNS
 from flame.errors import ComparisonWarning, ConfigError, nearest, reading_runs
 from flame.policies.setting_aliases import stored_path
 from flame.store.arms import ArmKey

@@ -28,7 +28,7 @@ from flame.config.files.sweeps import Point, describe_point
 from flame.config.files.tuning_grids import COST_COLUMNS, Search, Tune
 from flame.config.fingerprint import SHARED, condition_fp, seedless_fp
 from flame.core.metric_direction import declared_directions, how_to_declare, is_unclear
-from flame.costs import OPTIONAL
+from flame.cumulative_costs import OPTIONAL
 from flame.errors import ConfigError, reading_runs
 from flame.policies.setting_aliases import stored_path
 from flame.store.provenance import origin_of

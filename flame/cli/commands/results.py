@@ -9,7 +9,7 @@ import typer
 from flame.cli import consoles
 from flame.cli.consoles import say
 from flame.cli.options import ExperimentsFile, RerunOutdated, RunPath, RunsFolder, complete_runs
-from flame.costs import Axis
+from flame.cumulative_costs import Axis
 from flame.errors import ConfigError
 
 export_app = typer.Typer(no_args_is_help=True, help="Export runs for other programs.")

@@ -120,12 +120,12 @@ def probe(
     """Test a broker: access, speed, and versions, devices, data, model and clock of other hosts."""
     from rich.table import Table
 
-    from flame.real.processes import probe_command
+    from flame.real.processes import broker_probe
 
     if answer:
-        probe_command.answer(broker, user, ca, for_s, say)
+        broker_probe.answer(broker, user, ca, for_s, say)
         return
     table = Table(box=None, show_header=False, padding=(0, 1))
-    for row in probe_command.probe(broker, user, ca):
+    for row in broker_probe.probe(broker, user, ca):
         table.add_row(*row)
     consoles.out().print(table)

@@ -15,7 +15,7 @@ from flame.cli import consoles
 from flame.config.experiments import load
 from flame.config.fleet.device_files import read_group, shipped_names, write_device
 from flame.config.layers import Patch
-from flame.costs import BYTES, FLOPS, JOULES, SECONDS, Scale
+from flame.cumulative_costs import BYTES, FLOPS, JOULES, SECONDS, Scale
 from flame.errors import ConfigError
 from flame.hardware.counts import OPERATION_KINDS, WITH_FLOPS
 from flame.hardware.device import GIGA, DeviceModel

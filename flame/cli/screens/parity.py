@@ -109,7 +109,7 @@ def report(reports: Sequence[Report], refused: Sequence[str], output: Output) ->
         what = f"`{error.filename}` can't be written: {error.strerror}"
         raise ConfigError(what, "use another path") from None
     for each in reports if output.trace else ():
-        from flame.launch.call_trace import trace
+        from flame.launch.parity_call_trace import trace
 
         say(f"\nTracing `{each.pair.real.dir.label}`:")
         (sys.stderr if output.json else sys.stdout).write(trace(each))

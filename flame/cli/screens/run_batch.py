@@ -18,8 +18,11 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
+from flame.analysis.directional_derivative_errors import (
+    replaces_central_differences,
+    slope_differences,
+)
 from flame.analysis.run_reader import open_run
-from flame.analysis.slope_errors import replaces_central_differences, slope_differences
 from flame.cli import consoles
 from flame.cli.consoles import table
 from flame.cli.debugger import display
@@ -30,7 +33,7 @@ from flame.config.condition import Condition
 from flame.config.stop_rules import STOPPED_EARLY
 from flame.config.wording.terms import is_in_rounds
 from flame.config.world import World
-from flame.costs import JOULES, SECONDS, Scale
+from flame.cumulative_costs import JOULES, SECONDS, Scale
 from flame.launch.pair import Runner, compare, run_both
 from flame.launch.preflight.run_plan import RunPlan
 from flame.launch.results.export_command import server_model_caveat

@@ -28,7 +28,7 @@ from flame.config.condition import Condition
 from flame.config.files.sweeps import Point, check_apart, grid_axes, limit_runs, points_of, repeated
 from flame.config.fingerprint import run_fp
 from flame.core.metric_direction import declared_directions, how_to_declare, is_error
-from flame.costs import ON_REQUEST, OPTIONAL, TARGET_COLUMNS
+from flame.cumulative_costs import ON_REQUEST, OPTIONAL, TARGET_COLUMNS
 from flame.data.images.benchmarks import benchmark_of
 from flame.errors import ConfigError, check_mapping, shown, unknown
 from flame.policies.plugins import outside

@@ -2,7 +2,7 @@
 
 In a condition the plan delays updates, by the same amounts in both worlds: like every modelled
 delay, it is part of the due of a job. A real run also suffers the faults of a plan
-(`flame.real.transport.fault_injection`, `flame.launch.preflight.fault_plans`), which changes no
+(`flame.real.transport.fault_injection`, `flame.launch.preflight.fault_schedule`), which changes no
 decision. The selector doesn't know of the outages. If many messages are lost in a real run, lower
 `limits.resend_s` and `limits.heartbeat_s`.
 """

@@ -5,7 +5,7 @@ from typing import Annotated, Self
 from pydantic import Field, NonNegativeFloat, PositiveFloat, model_validator
 
 from flame.config.fleet.faults import LONGEST_S, Direction
-from flame.config.fleet.trace_format import TraceFormat
+from flame.config.fleet.link_trace_format import TraceFormat
 from flame.core.time import seconds
 from flame.errors import Misfit
 from flame.policies.policy import Frozen

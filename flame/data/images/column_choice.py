@@ -4,8 +4,8 @@ from pathlib import Path
 
 import polars as pl
 
-from flame.data.split_files import WORDS, split_named
 from flame.data.text_files import Say, plain_name
+from flame.data.train_test_files import WORDS, split_named
 from flame.errors import ConfigError
 
 LABELS = ("label", "labels", "class", "target", "y")

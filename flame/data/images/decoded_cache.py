@@ -29,8 +29,8 @@ from flame.data.leakage import KEEPS_SPLITS, SPLIT_ONCE, is_leak
 from flame.data.name_order import spelling
 from flame.data.owners import number_owners
 from flame.data.pictures import decode
-from flame.data.split_files import split_named
 from flame.data.text_files import Say, saying_text
+from flame.data.train_test_files import split_named
 from flame.errors import ConfigError
 from flame.folders import data_folder
 from flame.system.durable_files import replacing

@@ -17,9 +17,9 @@ from PIL.Image import registered_extensions
 
 from flame.data.images.column_choice import choose
 from flame.data.pictures import pictures_in
-from flame.data.split_files import WORDS, split_named
 from flame.data.tables import Table, read_as_written
 from flame.data.text_files import Say, plain_name
+from flame.data.train_test_files import WORDS, split_named
 from flame.errors import ConfigError
 from flame.folders import OF_SYSTEMS, check_access, in_order
 

@@ -24,8 +24,8 @@ from flame.data.images.column_choice import (
 from flame.data.images.folder_reader import FILE, METADATA, SPLIT
 from flame.data.owners import BY_FILE, file_owners
 from flame.data.skipped_files import point_out_splits
-from flame.data.split_files import split_named
 from flame.data.text_files import Say, saying_text, silent
+from flame.data.train_test_files import split_named
 from flame.errors import ConfigError, nearest
 
 OF_DATASETS = (".parquet", ".arrow")

@@ -11,7 +11,7 @@ from matplotlib.axes import Axes
 
 from flame.analysis.measures import MEASURES
 from flame.analysis.statistics import Distribution, OverSeeds, pooled
-from flame.costs import JOULES, SECONDS
+from flame.cumulative_costs import JOULES, SECONDS
 from flame.errors import ConfigError
 from flame.figures.axis_units import Quantity, number
 from flame.figures.canvas import BACKING, annotate, draw_line

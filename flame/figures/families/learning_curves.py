@@ -20,7 +20,7 @@ from numpy.typing import NDArray
 from flame.analysis import learning_curve
 from flame.analysis.run_metrics import NORMS, LearningRun
 from flame.analysis.statistics import OverSeeds, band, band_over_peak
-from flame.costs import COST_AXES, Axis, column_of
+from flame.cumulative_costs import COST_AXES, Axis, column_of
 from flame.errors import ConfigError, unknown
 from flame.figures.arm_styles import Look
 from flame.figures.axis_units import QUANTITIES

@@ -10,7 +10,7 @@ import numpy as np
 import polars as pl
 
 from flame.analysis.sessions import sessions
-from flame.costs import SECONDS
+from flame.cumulative_costs import SECONDS
 from flame.errors import ConfigError
 from flame.figures.axis_units import Quantity
 from flame.figures.canvas import draw_line

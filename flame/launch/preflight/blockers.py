@@ -22,12 +22,12 @@ from flame.launch.preflight.checks.condition_and_world import (
     errors_of_world,
     objections,
 )
-from flame.launch.preflight.estimates.machine_speed import fit, fitting_factor
 from flame.launch.preflight.estimates.measurements import (
     LearnerFacts,
     MachineResources,
     place_processes,
 )
+from flame.launch.preflight.estimates.real_time_feasibility import fit, fitting_factor
 from flame.launch.preflight.issue import Issue, cannot, unwise
 from flame.launch.preflight.placement import crowded_gpus
 from flame.launch.preflight.run_plan import RunPlan

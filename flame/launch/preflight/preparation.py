@@ -16,20 +16,20 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import Literal
 
-from flame.config.checks.privacy import KNOWN_NOISE, SECRET_FILE, has_known_noise, read_secret
+from flame.config.checks.dp_accounting import KNOWN_NOISE, SECRET_FILE, has_known_noise, read_secret
 from flame.config.condition import Condition
 from flame.config.plug_in_code import CopiedCondition, with_its_code
 from flame.config.world import World
 from flame.core.tensor import digest_of
 from flame.errors import ConfigError
-from flame.launch.preflight.checks.class_audit import (
+from flame.launch.preflight.checks.message_size import oversized_message
+from flame.launch.preflight.checks.trial_findings import judge
+from flame.launch.preflight.checks.user_class_audit import (
     audit,
     hidden_functions,
     uncalled_functions,
     wrong_signatures,
 )
-from flame.launch.preflight.checks.message_size import oversized_message
-from flame.launch.preflight.checks.trial_findings import judge
 from flame.launch.preflight.lazy_data_digests import not_yet_hashed, with_used_data
 from flame.launch.preflight.trial.notes import TrialNotes
 from flame.launch.preflight.trial.runner import make_trial, note_times

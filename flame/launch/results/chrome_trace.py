@@ -21,10 +21,10 @@ from typing import Any
 
 import orjson
 
-from flame.analysis.costs.job_phases import TimedJob, jobs_of
+from flame.analysis.costs.job_timelines import TimedJob, jobs_of
 from flame.config.wording.terms import is_in_rounds
-from flame.store.client_slots import Slot, last_stamp, slots_of
 from flame.store.rundir import RunDir
+from flame.store.slot_timeline import Slot, last_stamp, slots_of
 
 Event = dict[str, Any]
 

@@ -16,7 +16,7 @@ from safetensors import safe_open
 from flame.analysis.run_metrics import LearningRun
 from flame.analysis.run_reader import runs_in
 from flame.analysis.saved_curves import curve_text
-from flame.config.checks.privacy import KNOWN_NOISE, SECRET_FILE, has_known_noise
+from flame.config.checks.dp_accounting import KNOWN_NOISE, SECRET_FILE, has_known_noise
 from flame.config.condition import Condition
 from flame.config.plug_in_code import with_its_code
 from flame.core.tensor import Tensor
@@ -35,7 +35,7 @@ from flame.runtime.storage.trained_model import (
     tensors_by_name,
 )
 from flame.store.curve_file import SUFFIX, is_curve_file
-from flame.store.files.personal_models import INDEX
+from flame.store.files.personal_model_index import INDEX
 from flame.store.identity import compare
 from flame.store.provenance import Origin, origin_of
 from flame.store.rundir import MOVED, RunDir, is_run

@@ -24,7 +24,7 @@ from flame.launch.folder.lease import Holder, holder, is_silent
 from flame.launch.folder.leftover_processes import trace
 from flame.launch.preflight.preparation import PreparedRun, prepare, with_scripts_precision
 from flame.launch.resumption.changed_defaults import with_former_defaults
-from flame.launch.resumption.earlier_run_rules import other_precision
+from flame.launch.resumption.continuation_rules import other_precision
 from flame.launch.resumption.run_request import RunRequest, StoredRuns
 from flame.policies.aggregate import DpMean
 from flame.runtime.storage.checkpoint import NAME as CHECKPOINT
@@ -36,7 +36,7 @@ from flame.store.identity import Differences, compare, draws_of, edited_modules
 from flame.store.provenance import FIRST_RECORDING, flame_edits, not_recorded, origin_of, record_of
 from flame.store.run_differences import OTHER_CODE
 from flame.store.rundir import RunDir, UntrustedCode, describe_corrections
-from flame.store.user_values import other_values
+from flame.store.variable_differences import other_values
 from flame.system.call_cache import memoized, one_call
 from flame.user_code.inputs.changed_inputs import InputChanges, InputsNow
 from flame.user_code.module_values import named

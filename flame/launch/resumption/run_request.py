@@ -21,13 +21,13 @@ from flame.config.plug_in_code import (
 from flame.config.stop_rules import STOPPED_EARLY, StopRules
 from flame.config.world import World
 from flame.errors import ConfigError, TelemetryError
-from flame.launch.resumption.earlier_run_rules import EXTENDABLE, stops_later, with_stop
+from flame.launch.resumption.continuation_rules import EXTENDABLE, stops_later, with_stop
 from flame.policies.plugins import outside
 from flame.store.arms import can_serve, is_finished
 from flame.store.identity import settings_without_code
 from flame.store.provenance import Origin, origin_of, origin_of_code
 from flame.store.rundir import RunDir, RunName, named_like_runs
-from flame.store.user_values import other_readable_values
+from flame.store.variable_differences import other_readable_values
 from flame.system.call_cache import memoized, one_call
 from flame.system.quoting import name_part
 from flame.user_code.annotation_changes import reannotated

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from typing import Protocol
 
 from flame.core.tensor import Tensor
-from flame.hardware.forms import MessageForm
+from flame.hardware.message_forms import MessageForm
 from flame.system.attribute_hints import ListsMembers
 
 

@@ -19,7 +19,7 @@ from numpy.typing import NDArray
 
 from flame.core.tensor import LARGE, Tensor
 from flame.errors import ConfigError
-from flame.hardware.forms import MessageForm
+from flame.hardware.message_forms import MessageForm
 from flame.methods.compression import WHOLE
 from flame.methods.method import Bag, Spec
 from flame.methods.uploads import Uploads

@@ -12,7 +12,7 @@ from flame.core.effects import Stop
 from flame.core.state_machine import StateMachine
 from flame.core.time import in_seconds, seconds
 from flame.launch.preflight.placement import Seat
-from flame.real.client_memory import Memories, PersistentClient
+from flame.real.client_state_store import Memories, PersistentClient
 from flame.real.driver import Driver
 from flame.real.transport.credentials import Access
 from flame.real.transport.mqtt import MqttTransport

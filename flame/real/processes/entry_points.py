@@ -24,9 +24,9 @@ from flame.core.messages import SERVER, Presence
 from flame.core.time import in_seconds
 from flame.fleet.message_costs import FormCounter
 from flame.hardware.counted_work import CountedWork, LoopCounts
-from flame.launch.preflight.fault_plans import plan_of
+from flame.launch.preflight.fault_schedule import plan_of
 from flame.launch.preflight.trial.work_counts import form_counter
-from flame.real.client_memory import Memories
+from flame.real.client_state_store import Memories
 from flame.real.control_messages import Crashed, Finish, Founded, Orphaned
 from flame.real.driver import Driver
 from flame.real.processes.client_host import ProcessSpec, close, heartbeat, serve, transport_of

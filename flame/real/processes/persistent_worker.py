@@ -24,7 +24,7 @@ from flame.errors import ConfigError
 from flame.launch.folder.stop_requests import on_signals
 from flame.real.processes.broker_connection import BrokerConnection, parse_broker
 from flame.real.processes.remote_worker import Host, NotInvited, hand_in, join
-from flame.real.processes.worker_list import read_member
+from flame.real.processes.worker_registry import read_member
 from flame.real.transport.invitations import (
     CallAnswer,
     Dismissal,

@@ -19,7 +19,7 @@ from flame.real.file_transfer import CopyReceiver, CopySender
 from flame.real.processes.client_host import ProcessSpec
 from flame.real.processes.transfer_channel import Channel
 from flame.runtime.storage.tensor_store import Blobs
-from flame.store.replay_results import CorruptFile
+from flame.store.replay_outcomes import CorruptFile
 from flame.system.durable_files import move
 from flame.system.warning import detail, inform
 from flame.telemetry.checksums import checksums_of, write_checksums_of

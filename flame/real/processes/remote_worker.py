@@ -29,7 +29,7 @@ from flame.folders import weights_file
 from flame.launch.folder.stop_requests import on_signals
 from flame.launch.preflight.placement import Seat
 from flame.real.checkpoint_rewind import rewind
-from flame.real.client_memory import Memories
+from flame.real.client_state_store import Memories
 from flame.real.control_messages import Finish
 from flame.real.processes.broker_connection import BrokerAddress, BrokerConnection, parse_broker
 from flame.real.processes.client_host import ProcessSpec, serve

@@ -20,8 +20,8 @@ from pydantic import TypeAdapter
 from flame.config.world import World
 from flame.errors import ConfigError
 from flame.real.processes.broker_connection import BrokerAddress, BrokerConnection, parse_broker
-from flame.real.processes.probe_command import plain
-from flame.real.processes.worker_list import WorkerList
+from flame.real.processes.broker_probe import plain
+from flame.real.processes.worker_registry import WorkerList
 from flame.real.transport.invitations import (
     CallAnswer,
     Dismissal,

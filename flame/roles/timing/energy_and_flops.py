@@ -47,7 +47,8 @@ class Spending:
 
     watts: of all devices, if a system model has them.
     up_bytes: of the usual upload.
-    records_jobs: whether records have what the table of jobs needs (`analysis.costs.job_phases`).
+    records_jobs: whether records have what the table of jobs needs
+        (`analysis.costs.job_timelines`).
     """
 
     def __init__(

@@ -20,7 +20,7 @@ from flame.methods.baselines.scaffold import Scaffold
 from flame.methods.method import Method, Upload
 from flame.policies.rate import CohortRate
 from flame.policies.select import CohortRule
-from flame.system.threads import Background
+from flame.system.thread_pool import Background
 from flame.tensors import vector_loops
 from flame.vectors import Vector, are_sparse, blocks, elementwise, sparse_blocks, sum_of_squares
 

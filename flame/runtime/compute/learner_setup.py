@@ -11,7 +11,6 @@ import numpy as np
 from flame.config.condition import Condition
 from flame.errors import ConfigError
 from flame.hardware.counted_work import CountedWork
-from flame.runtime.compute.answer_checks import check_specs
 from flame.runtime.compute.evaluation import keep_aside
 from flame.runtime.compute.learner import Learner
 from flame.runtime.compute.learner_checks import (
@@ -19,6 +18,7 @@ from flame.runtime.compute.learner_checks import (
     check_private_buffers,
     check_scored_rows,
 )
+from flame.runtime.compute.method_output_checks import check_specs
 from flame.runtime.compute.task_setting import setting_of
 from flame.runtime.storage.trained_model import read_start, spent_before
 from flame.tasks.generators import seeded

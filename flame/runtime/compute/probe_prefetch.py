@@ -10,7 +10,7 @@ from flame.methods.forward_gradient.perturb import BestOf, Guided, MeanOf, Singl
 from flame.methods.forward_gradient.perturb.random_directions import MANY_DRAWS
 from flame.methods.forward_gradient.perturb.rule import Wide
 from flame.methods.method import Method
-from flame.system.threads import Background, thread_count
+from flame.system.thread_pool import Background, thread_count
 from flame.vectors import Layout, from_bfloat16, vector
 
 JOBS = 2

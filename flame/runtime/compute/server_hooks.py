@@ -6,7 +6,7 @@ from functools import partial
 from math import isfinite, nan
 from typing import Any
 
-from flame.config.checks.privacy import noise_seed
+from flame.config.checks.dp_accounting import noise_seed
 from flame.config.condition import Condition
 from flame.core.computations import (
     CalledCombine,

@@ -25,7 +25,7 @@ from flame.core.messages import SERVER, Assign, Cancel, Update
 from flame.core.time import seconds
 from flame.errors import ConfigError, TelemetryError
 from flame.fleet.message_costs import FormCounter
-from flame.real.client_memory import Memories
+from flame.real.client_state_store import Memories
 from flame.real.driver import Pending
 from flame.real.server_side import ServerSnapshot
 from flame.real.transport.session import Dispatches
@@ -44,7 +44,7 @@ from flame.runtime.storage.checkpoint import NAME, Checkpoint, NoCheckpoint
 from flame.runtime.storage.journal import read
 from flame.runtime.storage.memory_spill import Spill
 from flame.runtime.storage.run_files import FilePositions, RunFiles, open_books
-from flame.store.replay_results import CorruptFile, Divergence, same_in_equal_cycles
+from flame.store.replay_outcomes import CorruptFile, Divergence, same_in_equal_cycles
 from flame.store.rundir import RunDir
 from flame.system.durable_files import move
 from flame.system.flame_source import code_digest

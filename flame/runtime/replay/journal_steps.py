@@ -19,10 +19,10 @@ from flame.roles.inbox import RANKS
 from flame.runtime.replay.recorded_results import Recorded, RecordedResults
 from flame.runtime.storage.journal import dump, read
 from flame.store.files.caveats import read_refuted_saving
-from flame.store.replay_results import CorruptJournal, Divergence
+from flame.store.replay_outcomes import CorruptJournal, Divergence
 from flame.system.long_loops import track
 from flame.tasks.task import Facts
-from flame.telemetry.mismatch import LISTED, first_mismatch, in_words, name_of
+from flame.telemetry.record_diff import LISTED, first_mismatch, in_words, name_of
 from flame.vectors import Layout
 
 NOW_LEGAL = "the event is legal now, but was illegal in the run"

@@ -34,7 +34,7 @@ from flame.runtime.replay.recorded_results import (
 from flame.runtime.run_assembly import Roles
 from flame.runtime.storage.memory_spill import Spill
 from flame.runtime.storage.tensor_store import Blobs, PackWriter
-from flame.store.replay_results import Divergence
+from flame.store.replay_outcomes import Divergence
 from flame.tasks.task import Facts
 
 JOURNAL = f"journal/{SERVER}-1.jsonl"

@@ -33,7 +33,7 @@ from flame.runtime.storage.tensor_store import Blobs, LeftOut
 from flame.store.files.counted_work import read_work
 from flame.store.identity import compare
 from flame.store.provenance import Origin, flame_edits, host_differences, origin_of
-from flame.store.replay_results import CorruptFile
+from flame.store.replay_outcomes import CorruptFile
 from flame.store.rundir import RunDir
 from flame.tasks.generators import keep_generators
 from flame.tasks.task import AUTO, PLAIN

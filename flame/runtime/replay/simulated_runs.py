@@ -27,8 +27,8 @@ from flame.runtime.replay.journal_steps import NOW_LEGAL, Stepped, difference, o
 from flame.runtime.replay.recorded_results import EVENTS, Recorded, RecordedResults
 from flame.runtime.run_assembly import Roles
 from flame.runtime.storage.journal import NoJournal, add_requests, is_input
-from flame.store.replay_results import CorruptFile, Divergence
-from flame.telemetry.mismatch import name_of
+from flame.store.replay_outcomes import CorruptFile, Divergence
+from flame.telemetry.record_diff import name_of
 from flame.telemetry.records import LEVELS, AggEval, AggRound, Level, Record
 from flame.telemetry.writer import Line
 

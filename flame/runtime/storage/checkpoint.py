@@ -7,8 +7,8 @@ the run continues as if it hadn't been interrupted.
     signature | FORMAT | where the digests start | pickle | digests of its classes, JSON
 
 Reading a pickle can run any code, so it is signed with a key of the user who wrote it
-(`runtime.storage.file_signatures`). Any version of flame loads it that has the same format and the
-same classes (`first_changed`).
+(`runtime.storage.file_authentication`). Any version of flame loads it that has the same format and
+the same classes (`first_changed`).
 
 A checkpoint is written only when the files that it relies on are on the disk. The tests imitate a
 loss of power by emptying files; no power was cut.
@@ -34,7 +34,7 @@ from pydantic import BaseModel
 
 from flame.config.world import World
 from flame.roles.server import CLOSING
-from flame.runtime.storage.file_signatures import SIGNATURE_BYTES, is_signed, sign
+from flame.runtime.storage.file_authentication import SIGNATURE_BYTES, is_signed, sign
 from flame.runtime.storage.memory_spill import (
     SAVED,
     SPILLED,

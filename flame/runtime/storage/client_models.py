@@ -23,7 +23,7 @@ from flame.core.events import ComputeDone, Event
 from flame.core.tensor import Tensor
 from flame.errors import ConfigError
 from flame.roles.roster import Roster
-from flame.store.files.personal_models import INDEX, stored_models
+from flame.store.files.personal_model_index import INDEX, stored_models
 from flame.tensors import safetensors_codec
 
 CLIENTS = "clients"

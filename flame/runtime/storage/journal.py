@@ -28,7 +28,7 @@ from flame.core.events import ComputeDone, ComputeFailed, Event, StopAsked, Time
 from flame.core.tensor import Tensor
 from flame.migrations.journals import FIRST_SCHEMA, modern_header, modern_steps
 from flame.runtime.storage.tensor_store import PackWriter
-from flame.store.replay_results import CorruptJournal, OtherSchema
+from flame.store.replay_outcomes import CorruptJournal, OtherSchema
 from flame.telemetry.records import Level
 from flame.vectors import Layout
 

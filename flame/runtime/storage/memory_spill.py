@@ -20,7 +20,7 @@ import numpy as np
 
 from flame.core.computations import Result, Worked
 from flame.core.tensor import ITEM_BYTES, Tensor
-from flame.store.replay_results import CorruptFile
+from flame.store.replay_outcomes import CorruptFile
 from flame.system.cores_and_memory import available_memory
 from flame.system.durable_files import replacing_durably
 from flame.tensors.result_digests import hashed_like

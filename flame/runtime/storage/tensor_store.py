@@ -20,7 +20,7 @@ import orjson
 
 from flame.core.tensor import ITEM_BYTES, Tensor
 from flame.migrations.journals import single_blob
-from flame.store.replay_results import CorruptFile
+from flame.store.replay_outcomes import CorruptFile
 from flame.tensors.result_digests import hashed_like
 
 FEWEST = 32

@@ -10,7 +10,7 @@ import numpy as np
 import orjson
 from safetensors import SafetensorError, safe_open
 
-from flame.config.checks.privacy import summary
+from flame.config.checks.dp_accounting import summary
 from flame.config.condition import Condition
 from flame.core.tensor import Tensor
 from flame.errors import ConfigError

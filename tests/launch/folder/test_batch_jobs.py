@@ -22,7 +22,7 @@ from flame.launch.folder import lease
 from flame.launch.folder.lease import Lease
 from flame.launch.folder.leftover_processes import trace
 from flame.launch.run import resume
-from flame.runtime.storage import file_signatures
+from flame.runtime.storage import file_authentication
 from flame.store.rundir import RunDir
 from flame.system import cores_and_memory
 from tests.waiting import COMMAND_S, wait_until
@@ -95,9 +95,9 @@ def test_a_run_of_an_earlier_release_is_kept_while_it_writes(unfinished):
 
 def test_a_key_is_read_without_writing(tmp_path, monkeypatch):
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
-    first = file_signatures._key.__wrapped__()
+    first = file_authentication._key.__wrapped__()
     monkeypatch.setattr(Path, "mkdir", lambda *_, **__: pytest.fail("it wrote to the home"))
-    assert file_signatures._key.__wrapped__() == first
+    assert file_authentication._key.__wrapped__() == first
 
 
 @pytest.mark.slow

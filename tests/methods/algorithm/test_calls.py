@@ -19,7 +19,7 @@ from flame.launch.preflight.estimates.measurements import measure
 from flame.launch.results.progress_text import Applies, ProgressState, columns
 from flame.policies.aggregate import DpMean
 from flame.policies.traits import Trait, declares
-from flame.portal.run_history import History
+from flame.portal.node_records import History
 from flame.roles import scheduler_calls
 from flame.store.rundir import RunDir
 from tests.methods.algorithm.relay import Relay

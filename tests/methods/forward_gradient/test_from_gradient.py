@@ -8,7 +8,7 @@ import torch
 from torch import nn
 
 import flame
-from flame.analysis.slope_errors import slope_differences
+from flame.analysis.directional_derivative_errors import slope_differences
 from flame.core.computations import Work
 from flame.methods.forward_gradient.estimators import CentralDifference, ForwardAd, FromGradient
 from flame.methods.forward_gradient.perturb import MeanOf

@@ -12,7 +12,7 @@ import flame
 from flame.cli.screens.run_progress import Plain
 from flame.config.layers import Layer, Patch, stack
 from flame.config.stop_rules import StopRules
-from flame.costs import PLAIN_NAMES
+from flame.cumulative_costs import PLAIN_NAMES
 from flame.launch.run import RunJob
 from flame.tasks.pytorch.evaluation import batch_loop
 from flame.tasks.task import TaskWarning

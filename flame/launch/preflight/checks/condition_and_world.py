@@ -24,7 +24,7 @@ from flame.config.world import World
 from flame.errors import ConfigError
 from flame.fleet.availability import third_state_note, traces
 from flame.fleet.work_durations import device_delays
-from flame.launch.preflight.fault_plans import plan_of
+from flame.launch.preflight.fault_schedule import plan_of
 from flame.launch.preflight.issue import Issue, unwise
 from flame.launch.preflight.no_wait_runs import check_pacing
 from flame.methods.algorithm import Scheduler
@@ -35,7 +35,7 @@ from flame.runtime.compute.executors import enter_process, fork_server, without_
 from flame.runtime.compute.learner import Learner
 from flame.runtime.compute.task_setting import device_for
 from flame.runtime.latency import latency_of
-from flame.runtime.storage.file_signatures import key_for_children
+from flame.runtime.storage.file_authentication import key_for_children
 from flame.system.call_cache import memoized
 from flame.system.tracebacks import USE_GPU
 from flame.system.warning import Notice, inform, tell

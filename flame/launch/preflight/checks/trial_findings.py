@@ -20,7 +20,7 @@ from flame.core.metric_direction import (
 )
 from flame.errors import ConfigError, unknown
 from flame.fleet.work_durations import traces_of_links
-from flame.launch.preflight.checks.class_audit import hidden_functions, uncalled_functions
+from flame.launch.preflight.checks.user_class_audit import hidden_functions, uncalled_functions
 from flame.launch.preflight.trial.fedavg_comparison import acting_settings
 from flame.launch.preflight.trial.notes import TrialNotes
 from flame.launch.preflight.trial.work_counts import doubts_on_work

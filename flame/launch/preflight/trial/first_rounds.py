@@ -210,7 +210,7 @@ class _Computer:
         is_strict = self.learner.facts.device == "cpu" and not self.notes.rounds
         if is_strict and not isinstance(self.condition.method, Flower):
             with suppress(Exception):  # a further call may fail, and the refusal stands anyway
-                from flame.launch.preflight.trial.differing_lines import differing_lines
+                from flame.launch.preflight.trial.nondeterminism_locator import differing_lines
 
                 what = "\n  ".join([what, *differing_lines(partial(self._timed, request))])
             raise ConfigError(what, PURE)

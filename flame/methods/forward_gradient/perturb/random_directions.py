@@ -12,7 +12,7 @@ from typing import Any, Literal
 import numpy as np
 from numpy.typing import NDArray
 
-from flame.system.threads import parallel_map
+from flame.system.thread_pool import parallel_map
 from flame.tensors.vector_loops import map_spans
 from flame.vectors import NUMPY_THREADS, Vector, blocks
 

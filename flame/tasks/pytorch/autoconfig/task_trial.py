@@ -26,11 +26,11 @@ from flame.system.warning import Doubt, Refusal
 from flame.tasks.device import Device
 from flame.tasks.generators import seeded
 from flame.tasks.pytorch.adapter_checks import dropped_parts
-from flame.tasks.pytorch.autocast import mark_layers
+from flame.tasks.pytorch.algorithm_autocast import mark_layers
 from flame.tasks.pytorch.autoconfig.call_signature import ModelCaller
 from flame.tasks.pytorch.autoconfig.inferred_defaults import PROBED, InferredDefaults
 from flame.tasks.pytorch.autoconfig.loss_checks import broadcast, untrained_weights
-from flame.tasks.pytorch.autoconfig.module_changes import (
+from flame.tasks.pytorch.autoconfig.training_side_effects import (
     ModuleChanges,
     ModuleWatch,
     Unrestorable,

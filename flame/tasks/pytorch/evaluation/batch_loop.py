@@ -22,7 +22,7 @@ import numpy as np
 import torch
 
 from flame.core.computations import Evaluated, without_scores
-from flame.costs import COSTS
+from flame.cumulative_costs import COSTS
 from flame.system.warning import warn_user
 from flame.tasks.pytorch.data.samples import Samples
 from flame.tasks.pytorch.evaluation.criteria import Classes, Metrics, Sums, logits_of, predictions

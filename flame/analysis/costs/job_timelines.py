@@ -4,7 +4,7 @@
 dropped, its client leaves, or the run ends. The waits of `agg_round` are added after them. Busy
 shares, engagements, waste, timelines and `flame.analysis.costs.job_table` all read these jobs.
 
-A job may outlast its slot (`flame.store.client_slots`).
+A job may outlast its slot (`flame.store.slot_timeline`).
 """
 
 from collections import deque

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from flame.config import Condition, World
-from flame.launch.preflight.fault_plans import kills_of, plan_of
+from flame.launch.preflight.fault_schedule import kills_of, plan_of
 
 PLAN = {"crashes": [{"who": "t3", "at_s": 2}, {"who": "broker", "at_s": 1}]}
 REAL = World(kind="real")

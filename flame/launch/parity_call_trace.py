@@ -16,7 +16,7 @@ from flame.launch.progress_ui import Ui
 from flame.launch.run import launching, start
 from flame.runtime.call_log import CallLog
 from flame.runtime.replay import replay
-from flame.store.replay_results import same_in_equal_cycles
+from flame.store.replay_outcomes import same_in_equal_cycles
 from flame.store.rundir import RunDir
 from flame.system.child_debugging import CALL_LOG
 from flame.system.warning import heard_by

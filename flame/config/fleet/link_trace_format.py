@@ -7,8 +7,8 @@ from typing import Literal
 from pydantic import PositiveInt
 
 from flame.data.csv_rows import some_of
-from flame.data.point_files import Points
 from flame.data.text_files import plain_name
+from flame.data.xy_columns import Points
 from flame.errors import ConfigError
 from flame.policies.policy import Frozen
 

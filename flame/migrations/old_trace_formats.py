@@ -11,14 +11,14 @@ import polars as pl
 
 from flame.config.files.fluxtune_devices import has_section
 from flame.config.fleet.faults import Direction
-from flame.config.fleet.link_traces import LATEST_START_S, points_of
-from flame.config.fleet.trace_format import (
+from flame.config.fleet.link_trace_format import (
     TraceFormat,
     bandwidth_places,
     columns_of,
     has_no_bandwidth,
     names_rate,
 )
+from flame.config.fleet.link_traces import LATEST_START_S, points_of
 from flame.config.registry import CLIENT, DELAYS, TRACES, entries_of, numbers_first, read
 from flame.core.link_trace import even_parts
 from flame.core.time import seconds

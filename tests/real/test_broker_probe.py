@@ -11,8 +11,8 @@ from flame.cli import consoles
 from flame.data.corpora.text_tables import corpus
 from flame.errors import ConfigError
 from flame.folders import data_folder
-from flame.real.processes import probe_command
-from flame.real.processes.probe_command import (
+from flame.real.processes import broker_probe
+from flame.real.processes.broker_probe import (
     HostQuery,
     HostReport,
     compare_hosts,
@@ -80,18 +80,18 @@ def test_garbage_is_neither_a_question_nor_an_answer(message: bytes) -> None:
 
 def test_the_text_of_another_host_cannot_change_the_terminal() -> None:
     with (console := consoles.out()).capture() as shown:
-        console.print(probe_command.plain("\x1b[2Jhost\r[red]"))
+        console.print(broker_probe.plain("\x1b[2Jhost\r[red]"))
     assert shown.get() == "?[2Jhost?[red]\n"
-    assert len(probe_command.plain("x" * 10**6)) == probe_command.LONGEST
+    assert len(broker_probe.plain("x" * 10**6)) == broker_probe.LONGEST
 
 
 def test_a_trip_ends_with_its_own_message(monkeypatch: pytest.MonkeyPatch) -> None:
     """Others ask at the same time."""
     heard = iter([Raw("all", b"a question", 0), Raw("me", b"x", 0), None])
     line: Any = SimpleNamespace(name="me", say=lambda *_: None, hear=lambda _: next(heard))
-    assert probe_command._trip(line, b"x") >= 0
+    assert broker_probe._trip(line, b"x") >= 0
     with pytest.raises(ConfigError, match="didn't return within"):
-        probe_command._trip(line, b"x")
+        broker_probe._trip(line, b"x")
 
 
 @pytest.mark.parametrize(
@@ -102,6 +102,6 @@ def test_an_invalid_or_missing_broker_is_refused(
     refused: Any, monkeypatch: pytest.MonkeyPatch, command: str, broker: str
 ) -> None:
     """Neither command has the option `--broker`, so the message must not name it."""
-    monkeypatch.setattr(probe_command, "WAIT_S", 0.1)
+    monkeypatch.setattr(broker_probe, "WAIT_S", 0.1)
     monkeypatch.setenv(KEY, write_key("w1", bytes(KEY_BYTES)))
     assert "--broker " not in refused([*command.split(), broker], broker, "HOST:PORT")

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from flame.runtime.storage import file_signatures
+from flame.runtime.storage import file_authentication
 from flame.runtime.storage.checkpoint import NAME, Checkpoint, NoCheckpoint
 from flame.runtime.storage.journal import JournalPlace
 from flame.runtime.storage.run_files import FilePositions
@@ -27,9 +27,9 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
     """A user without a key."""
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
     monkeypatch.chdir(tmp_path)
-    file_signatures._key.cache_clear()
+    file_authentication._key.cache_clear()
     yield tmp_path
-    file_signatures._key.cache_clear()  # later tests are of another user
+    file_authentication._key.cache_clear()  # later tests are of another user
 
 
 def written(run: Path) -> Checkpoint:
@@ -41,7 +41,7 @@ def written(run: Path) -> Checkpoint:
 
 def test_a_checkpoint_is_read_as_it_was_written(home: Path) -> None:
     mine = written(home)
-    file_signatures._key.cache_clear()
+    file_authentication._key.cache_clear()
     assert Checkpoint.read(home) == mine
     assert (home / "state/flame/key").stat().st_mode & 0o777 == 0o600
 
@@ -56,8 +56,8 @@ def test_the_key_lasts_without_hard_links(home: Path, monkeypatch: pytest.Monkey
 
 def test_nothing_of_a_foreign_checkpoint_is_unpickled(home: Path) -> None:
     written(home)
-    signed = (home / NAME).read_bytes()[: file_signatures.SIGNATURE_BYTES]
-    for start in (b"", signed, bytes(file_signatures.SIGNATURE_BYTES)):
+    signed = (home / NAME).read_bytes()[: file_authentication.SIGNATURE_BYTES]
+    for start in (b"", signed, bytes(file_authentication.SIGNATURE_BYTES)):
         (home / NAME).write_bytes(start + pickle.dumps(Evil()))
         with pytest.raises(NoCheckpoint, match="another user"):
             Checkpoint.read(home)
@@ -81,7 +81,7 @@ def test_each_changed_byte_is_noticed(home: Path) -> None:
 def test_another_user_is_refused(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     written(home)
     monkeypatch.setenv("XDG_STATE_HOME", str(home / "other"))
-    file_signatures._key.cache_clear()
+    file_authentication._key.cache_clear()
     with pytest.raises(NoCheckpoint, match="another user"):
         Checkpoint.read(home)
 
@@ -91,6 +91,6 @@ def test_without_a_home_a_checkpoint_is_valid_in_this_process(
 ) -> None:
     (home / "file").touch()
     monkeypatch.setenv("XDG_STATE_HOME", str(home / "file"))
-    file_signatures._key.cache_clear()
+    file_authentication._key.cache_clear()
     mine = written(home)
     assert Checkpoint.read(home) == mine

@@ -12,7 +12,7 @@ from flame.cli.screens.forecast import show
 from flame.config.testbed import Testbed, Work
 from flame.store.rundir import RunDir
 from flame.testbed.calibration import _as_json, try_on_own_runs
-from flame.testbed.coverage import demand_of, edits, find_gaps, unedited, with_coverage
+from flame.testbed.extrapolation_error import demand_of, edits, find_gaps, unedited, with_coverage
 from flame.testbed.forecast import Forecast, Timing, forecast
 from flame.testbed.forecast_report import ForecastRow
 from tests.refusals import assert_refused

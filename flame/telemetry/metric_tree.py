@@ -12,7 +12,7 @@ from functools import cache
 from math import fsum
 from typing import Any, Literal
 
-from flame.costs import COSTS
+from flame.cumulative_costs import COSTS
 
 Reduction = Literal["mean", "sum", "max", "last", "own"]
 Metrics = dict[str, tuple[float, float]]
@@ -95,7 +95,7 @@ KEYS |= {
 
 
 def amounts_of(source: str, record: Mapping[str, Any]) -> Metrics:
-    """Return the costs that a record has. source: as in `flame.costs`."""
+    """Return the costs that a record has. source: as in `flame.cumulative_costs`."""
     if record.get("counted_bytes") is not None:
         record = {**record, "message_bytes": record["counted_bytes"]}
     amounts = {key: record.get(field) for key, field in _fields_of(source).items()}

@@ -37,14 +37,14 @@ from flame.portal.job_timeline import bars_of, drawn_job, duration_ns
 from flame.portal.table_values import listed_values, needs_all_records
 from flame.portal.telemetry_tail import RewoundError, Tail
 from flame.store.arms import arm_of, world_settings
-from flame.store.client_slots import Slot
 from flame.store.files.caveats import accident_of
 from flame.store.files.counted_work import read_work
 from flame.store.files.final_scores import last_evaluation
 from flame.store.redaction import shown_reason
 from flame.store.rundir import CUT_SHORT, RunDir, Verdict
+from flame.store.slot_timeline import Slot
 from flame.system.quoting import shell_word
-from flame.telemetry.metric_rollup import KEYS, PER_CLASS, Metrics, key_of
+from flame.telemetry.metric_tree import KEYS, PER_CLASS, Metrics, key_of
 
 MOST_ROWS = 8_192
 """Alerts and other events that are kept, and rows of a series that are sent of all children."""

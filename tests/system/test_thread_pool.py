@@ -4,15 +4,15 @@ import sys
 import numpy as np
 import pytest
 
-from flame.system import threads
+from flame.system import thread_pool
 from flame.system.processes import CAN_FORK
-from flame.system.threads import parallel_map
+from flame.system.thread_pool import parallel_map
 from tests.waiting import COMMAND_S
 
 
 @pytest.fixture(autouse=True)
 def with_threads(monkeypatch):
-    monkeypatch.setattr(threads, "_count", lambda process: 3)
+    monkeypatch.setattr(thread_pool, "_count", lambda process: 3)
 
 
 def test_calls_may_use_the_threads_themselves_and_keep_their_order():
@@ -65,7 +65,7 @@ def test_a_caller_that_flushes_denormals_computes_alone():
     if not torch.set_flush_denormal(True):
         pytest.skip("this processor can't")
     try:
-        assert not threads.Background(int).has_thread
+        assert not thread_pool.Background(int).has_thread
     finally:
         torch.set_flush_denormal(False)
-    assert threads.Background(int).has_thread
+    assert thread_pool.Background(int).has_thread

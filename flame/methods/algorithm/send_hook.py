@@ -8,7 +8,7 @@ import torch
 
 from flame.core import tensor as core
 from flame.errors import ConfigError
-from flame.hardware.forms import MessageForm
+from flame.hardware.message_forms import MessageForm
 from flame.methods.algorithm import Algorithm, Message
 from flame.methods.algorithm.deciding_server import Agenda, DecidingServer, SendContext, check_notes
 from flame.methods.algorithm.jobs import Offer

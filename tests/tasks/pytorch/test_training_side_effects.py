@@ -18,7 +18,7 @@ from flame.launch.simulation import executor_of
 from flame.runtime.compute.executors import Inline
 from flame.runtime.compute.pool_size import local_executor
 from flame.runtime.compute.ray_executor import inputs_of
-from flame.tasks.pytorch.autoconfig import module_changes
+from flame.tasks.pytorch.autoconfig import training_side_effects
 from flame.vectors import vector
 from tests.refusals import assert_refused
 from tests.tasks.pytorch.small import refused, warned
@@ -244,7 +244,7 @@ def test_a_frozen_parameter_that_changes_late_ends_the_run():
 
 
 def test_a_large_frozen_model_that_changes_has_to_be_named(monkeypatch):
-    monkeypatch.setattr(module_changes, "COPIED_BYTES", 0)
+    monkeypatch.setattr(training_side_effects, "COPIED_BYTES", 0)
     assert_refused(lambda: learner(task(model=MeanTeacher)), 'shared_buffers = ("teacher",)')
     named = learner(task(model=MeanTeacher, shared_buffers=("teacher",)))
     assert work(named) == work(learner(task(model=MeanTeacher, shared_buffers=("teacher",))))

@@ -13,7 +13,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from flame.config import Condition
-from flame.launch.preflight.estimates.machine_speed import (
+from flame.launch.preflight.estimates.measurements import LearnerFacts
+from flame.launch.preflight.estimates.real_time_feasibility import (
     LOAD,
     Fit,
     JobDuration,
@@ -21,7 +22,6 @@ from flame.launch.preflight.estimates.machine_speed import (
     fit,
     fitting_factor,
 )
-from flame.launch.preflight.estimates.measurements import LearnerFacts
 
 DELAYS = st.lists(st.integers(1, 60), min_size=1, max_size=12)
 JOBS = st.lists(

@@ -29,8 +29,8 @@ from flame.tasks.pytorch.nested_tensors import attribute, digest, tensors
 from flame.tasks.pytorch.objective import Batch
 from flame.tasks.pytorch.stacked_sgd import StackedSgd, may_pad
 from flame.tasks.pytorch.user_calls import UserTask
-from flame.tasks.shared_tensors import were_seen
 from flame.tasks.task import TRIED, UNASKED, Rows, Setting
+from flame.tasks.tensor_reuse_check import were_seen
 from flame.tensors.result_digests import mark_of
 
 WITH_VALIDATION = "-validation"

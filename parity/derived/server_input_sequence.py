@@ -22,7 +22,7 @@ from pydantic import BaseModel
 
 from flame.migrations.added_settings import part_name
 from flame.migrations.end_reasons import comparable_texts
-from flame.store.replay_results import CorruptFile, Divergence
+from flame.store.replay_outcomes import CorruptFile, Divergence
 from flame.telemetry.checksums import intact
 from flame.telemetry.columns import KINDS, level
 from flame.telemetry.records import LEVELS

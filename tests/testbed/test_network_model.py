@@ -4,7 +4,7 @@ import pytest
 
 from flame.config.testbed import Testbed
 from flame.core.time import in_seconds, seconds
-from flame.testbed.network import SharedNetwork
+from flame.testbed.network_model import SharedNetwork
 from tests.testbed.made_up import SEGMENT, slow_start_s
 
 TRIP_S = 0.2
