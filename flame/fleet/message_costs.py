@@ -1,5 +1,5 @@
-"""Finds the counted work of an algorithm's message, by its form (`flame.hardware.message_forms`), and tells
-the algorithm what it would cost.
+"""Finds the counted work of an algorithm's message, by its form (`flame.hardware.message_forms`),
+and tells the algorithm what it would cost.
 
 A form is counted when it first appears for a kind of client. Some values are new in each message,
 and mean nothing for the work, such as a learning rate. Once `SEVERAL` of them have given the same
