@@ -117,9 +117,9 @@ def _suits_pinning(values: Any) -> bool:
 
 def _as_tensor(values: NDArray[Any]) -> "torch.Tensor":
     """Return the same memory, only to be read. `from_numpy` would warn if it is read-only."""
-    import torch
+    from torch.utils.dlpack import from_dlpack
 
-    return torch.from_dlpack(np.require(values, requirements=["C", "A"]))
+    return from_dlpack(np.require(values, requirements=["C", "A"]))
 
 
 def _device_names(count: int) -> list[str]:

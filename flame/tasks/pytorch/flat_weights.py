@@ -49,7 +49,8 @@ def copy_all(targets: Sequence[Tensor], sources: Sequence[Tensor]) -> None:
         by_dtype[pair[0].dtype].append(pair)
     with torch.set_grad_enabled(False):
         for pairs in by_dtype.values():
-            torch._foreach_copy_(*zip(*pairs, strict=True))
+            into, values = zip(*pairs, strict=True)
+            torch._foreach_copy_(into, values)
 
 
 class Parameters:
