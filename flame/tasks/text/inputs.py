@@ -18,7 +18,7 @@ from flame.data.corpora.storage import Prepared
 from flame.errors import ConfigError
 from flame.system.long_loops import track
 from flame.tasks.text.block_tokenizer import TokenizedTexts
-from flame.tasks.text.data.token_shards import MARK
+from flame.tasks.text.data.token_ids import MARK
 from flame.tasks.text.label_words import LabelWords
 from flame.tasks.text.pretrained import Pretrained
 from flame.tasks.text.prompt_template import LABEL, FilledField, PromptTemplate

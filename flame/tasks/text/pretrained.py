@@ -26,7 +26,7 @@ from flame.folders import in_order
 from flame.system.annotations import signature
 from flame.system.file_digests import sha256_of
 from flame.tasks.text.block_tokenizer import TokenizedTexts, tokenize_in_blocks
-from flame.tasks.text.data.token_shards import stored_ids
+from flame.tasks.text.data.token_ids import stored_ids
 
 if TYPE_CHECKING:
     from torch import nn
