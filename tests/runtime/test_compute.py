@@ -68,6 +68,9 @@ class AlwaysFails:
     def run(self, task: Request) -> Result:
         raise MemoryError("full")
 
+    def moved(self) -> dict[str, float]:
+        return {}
+
     def counts(self) -> dict[str, int]:
         return {}
 
@@ -80,6 +83,9 @@ class Environment:
 
     def run(self, task: Request) -> Result:
         raise KeyError(self.value)
+
+    def moved(self) -> dict[str, float]:
+        return {}
 
     def counts(self) -> dict[str, int]:
         return {"made": 1} | ({"path": 1} if "PATH" in os.environ else {})

@@ -32,7 +32,7 @@ def test_threads_treat_overflows_as_their_caller_does():
 
 START = """
 import os, threading
-from flame.system import threads
+from flame.system import thread_pool as threads
 threads._count = lambda process: 2
 """
 IN_A_FORK = """
