@@ -60,7 +60,7 @@ from flame.system.durable_files import write_durably
 from flame.system.machine import is_anothers
 from flame.system.paths import is_file
 from flame.system.quoting import name_part, shell_word
-from flame.tasks.task import PLAIN
+from flame.tasks.task import AUTO, PLAIN
 from flame.telemetry.checksums import intact
 from flame.telemetry.reader import Telemetry
 from flame.user_code.code_copy import (
@@ -257,7 +257,7 @@ class RunDir:
     def repeatable(self) -> Condition:
         """`runnable`, to compute the run again or further. Raises RunDirError if it can't be."""
         if not self.corrections:
-            return self.runnable
+            return self.with_its_kernels
         weights, way_on = (
             self.path / "model.safetensors",
             "It has no weights for `start_from`, so run it anew",
@@ -467,6 +467,18 @@ class RunDir:
         """What its processes have computed with, as `Facts.kernels` names it."""
         recorded = self.telemetry.frame("run_meta")["kernels"].drop_nulls()
         return {text.partition("; ")[2] or PLAIN for text in recorded}
+
+    @property
+    def with_its_kernels(self) -> Condition:
+        """`runnable`, set to torch's own kernels if `auto` has chosen these on a GPU.
+
+        It may choose others there today, with which the run's results would get other bits.
+        """
+        with suppress(TelemetryError):  # whatever needs the records says so
+            gpus = {*self.telemetry.frame("run_meta")["device"].drop_nulls()} - {"cpu"}
+            if gpus and self.runnable.kernels == AUTO and self.used_kernels == {PLAIN}:
+                return self.runnable.model_copy(update={"kernels": PLAIN})
+        return self.runnable
 
     @property
     def verdict(self) -> Verdict | None:

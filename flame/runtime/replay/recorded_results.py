@@ -36,7 +36,6 @@ from flame.store.provenance import Origin, flame_edits, host_differences, origin
 from flame.store.replay_outcomes import CorruptFile
 from flame.store.rundir import RunDir
 from flame.tasks.generators import keep_generators
-from flame.tasks.task import AUTO, PLAIN
 from flame.tensors.result_digests import hashed_like
 
 Recorded = dict[str, Any]
@@ -170,8 +169,6 @@ class RecordedResults:
         device = self._device or device_of(self.run)
         # A recorded step that was wrong in the run would be wrong here in the same way.
         plain = self.condition.model_copy(update={"replay_steps": False})
-        if device != "cpu" and plain.kernels == AUTO and self.run.used_kernels == {PLAIN}:
-            plain = plain.model_copy(update={"kernels": PLAIN})  # what `auto` chose for that run
         try:
             learner = open_learner(
                 plain,
