@@ -32,10 +32,21 @@ from torch import Tensor, nn
 
 import flame
 from flame import networks
-from flame.methods.method import Answer
-from flame.methods.steps.torch_loop import TorchLoop
 from flame.runtime.simulation import Simulation
 from flame.tasks.pytorch.objective import Batch
+
+if flame.__version__.startswith("0.14"):  # the release that the figures compare with
+    from flame.methods.steps.resident import ResidentSteps as TorchLoop
+    from flame.methods.steps.step_loop import Trained
+
+    answer = Trained
+else:
+    from flame.methods.method import Answer
+    from flame.methods.steps.torch_loop import TorchLoop
+
+    def answer(delta: Any, losses: Any, steps: int, x: Any) -> Any:
+        return Answer({"delta": delta}, losses, steps=steps, weights=x)
+
 
 CLIENTS, ROUNDS, LIMIT_S = 40, 6, 600
 
@@ -85,11 +96,11 @@ def noise(size: int) -> Any:
     return 1e-4 * np.random.default_rng(0).standard_normal(size, np.float32)
 
 
-def descend(self: Any, correction: Any, batches: Any, given: Any, x: Any) -> Answer:
+def descend(self: Any, correction: Any, batches: Any, given: Any, x: Any) -> Any:
     sizes = [each.samples.size for each in batches]
     delta = noise(len(x)).copy()
     delta[:100] *= 1 + given.seed % 100
-    return Answer({"delta": delta}, np.ones(sum(sizes), np.float32), steps=len(sizes), weights=x)
+    return answer(delta, np.ones(sum(sizes), np.float32), len(sizes), x)
 
 
 def losses_around(self: Batch, theta: Any, probes: Any, h: float) -> Any:
