@@ -112,7 +112,8 @@ def _suits_pinning(values: Any) -> bool:
     is_plain = type(values) is torch.Tensor and values.layout == torch.strided and values.is_cpu
     if not is_plain or values.requires_grad or values.is_nested:
         return False
-    return bool(values.is_contiguous() and values.nbytes <= PINNED_BATCH)
+    # One that is pinned already gets no copy, and its owner may write to it before the GPU reads.
+    return bool(values.is_contiguous() and values.nbytes <= PINNED_BATCH and not values.is_pinned())
 
 
 def _as_tensor(values: NDArray[Any]) -> "torch.Tensor":
@@ -215,12 +216,6 @@ class Device:
             return nullcontext()
         return torch.random.fork_rng([torch.device(self.name)], device_type=self.kind)
 
-    def generator_state(self) -> "torch.Tensor":
-        """Return the state of a GPU's generator."""
-        import torch
-
-        return cast("torch.Tensor", torch.get_device_module(self.kind).get_rng_state(self.name))
-
     def move(self, values: Any) -> Any:
         """Return a tensor, or anything else with a method `to`, on the device.
 
@@ -239,7 +234,6 @@ class Device:
 
     def copy(self, values: NDArray[Any], into: "torch.Tensor") -> None:
         """Copy values into a tensor on the device."""
-
         with self._timing("to_device"):
             if self.name == "cpu":
                 into.numpy()[:] = values
@@ -268,13 +262,12 @@ class Device:
 
     def _wait(self) -> None:
         """Other streams of a GPU go on."""
-        if self.kind in ("cuda", "mps"):
-            import torch
+        import torch
 
-            if self.kind == "cuda":
-                torch.cuda.current_stream(self.name).synchronize()
-            else:
-                torch.mps.synchronize()
+        if self.kind == "cuda":
+            torch.cuda.current_stream(self.name).synchronize()
+        elif self.kind == "mps":
+            torch.mps.synchronize()
 
     def _timing(self, phase: str) -> AbstractContextManager[None]:
         return self._timed(phase) if self.is_timed or self.name != "cpu" else nullcontext()

@@ -58,6 +58,38 @@ class Paired(Net):
         return self.last(self.norm(self.first(left) + self.first(right)))
 
 
+class Named(Net):
+    def forward(self, left, right):
+        return self.last(self.norm(self.first(left) + self.first(right).tanh()))
+
+
+class Adjacent(Net):
+    def __init__(self):
+        super().__init__()
+        self.register_buffer("edges", (torch.eye(8) + torch.eye(8).roll(1, 0)).to_sparse())
+
+    def forward(self, x):
+        return self.last(torch.mm(self.edges, self.first(x).T).T)
+
+
+class Looking(nn.Module):
+    def __init__(self):
+        super().__init__()
+        self.table, self.last = nn.EmbeddingBag(2, 8, sparse=True), nn.Linear(8, 3)
+
+    def forward(self, x):
+        return self.last(self.table((x > 0).long()))
+
+
+class Shifted(nn.Linear):
+    def __init__(self):
+        super().__init__(6, 3)
+        self.register_buffer("shift", torch.zeros(3))
+
+    def forward(self, x):
+        return nn.functional.linear(x + self.shift.sum(), self.weight, self.bias)
+
+
 class Recurrent(nn.Module):
     def __init__(self, dropout=0.0):
         super().__init__()
@@ -91,6 +123,10 @@ MODELS = {
     "counting": Counting,
     "copying": Copying,
     "paired": Paired,
+    "named": Named,
+    "sparse buffer": Adjacent,
+    "sparse embedding": Looking,
+    "shifted": Shifted,
     "frozen": frozen,
     "lstm": Recurrent,
     "lstm with dropout": lambda: Recurrent(0.3),
@@ -133,6 +169,53 @@ class Lazy(Points):
         return [*zip(*super().train(count), strict=True)]
 
 
+class Sites(flame.Task):
+    """Every second site lists its columns in another order."""
+
+    def model(self):
+        return Named()
+
+    def client_train(self, client):
+        x = torch.randn(14, 6, generator=torch.Generator().manual_seed(client))
+        columns = {"left": x, "right": x.square()}
+        return dict(sorted(columns.items(), reverse=client % 2 == 1)), x[:, :3].argmax(1)
+
+    def test(self):
+        return self.client_train(CLIENTS)
+
+
+strength = 1.0
+
+
+class Rescaling(Net):
+    def forward(self, x):
+        return self.last(self.first(x / strength if self.training else x))
+
+
+class Noisy(Points):
+    """`augment` tells the model how much noise it has added."""
+
+    def model(self):
+        return Rescaling()
+
+    def augment(self, x):
+        global strength  # noqa: PLW0603
+        strength = float(np.random.uniform(0.5, 1))
+        return x + (1 - strength) * torch.randn_like(x)
+
+
+class ServerShifts(Points):
+    kind: str = "shifted"
+    shared_buffers = ("shift",)
+
+
+class SharingSamples(flame.FedAvg):
+    """All clients also train on the first two samples."""
+
+    def batch_rows(self, rows, seed):
+        return (np.append(each, [0, 1]) for each in super().batch_rows(rows, seed))
+
+
 class DefaultFit(flame.Algorithm):
     pass
 
@@ -161,12 +244,16 @@ CAPTURED = {
     "more samples by augment": case(Doubled()),
     "lazy": case(Lazy()),
     "two inputs": case(Points(kind="paired")),
+    "columns in two orders": case(Sites()),
     "frozen layer": case(Points(kind="frozen")),
 }
 NOT_CAPTURED = {
     "branch on a value": case(Points(kind="branching")),
     "python with an effect": case(Points(kind="counting")),
     "a copy that doesn't wait": case(Points(kind="copying")),
+    "a number from augment": case(Noisy()),
+    "sparse buffer": case(Points(kind="sparse buffer")),
+    "sparse embedding": case(Points(kind="sparse embedding"), optimizer=MOMENTUM),
     "rmsprop": case(optimizer="RMSprop", lr=0.001),
     "diloco": case(method={"type": "diloco"}),
 }

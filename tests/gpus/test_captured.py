@@ -16,8 +16,9 @@ from flame.launch.pair import compare
 from flame.runtime.compute.concurrent_gpu_jobs import Overlapping
 from flame.runtime.compute.learner_setup import open_learner
 from flame.store.rundir import RunDir
-from flame.tasks.device import choose_device
+from flame.tasks.device import Device, choose_device
 from flame.tasks.pytorch.cuda_graphs import batches, replicas
+from flame.tasks.torch_mode import determinism
 from tests.gpus import captured, imitated
 from tests.gpus.captured import CASES, examine, train
 from tests.waiting import COMMAND_S
@@ -119,6 +120,48 @@ def test_jobs_that_are_cancelled_or_left_paused_give_their_replicas_back():
         assert executor._paused
     assert learner.task._replicas._count == 0
     assert learner.run(works[5]) == expected[5]
+
+
+@pytest.mark.slow
+def test_a_paused_job_sends_its_own_buffers_though_the_server_has_changed_a_copy():
+    of = captured.case(captured.ServerShifts(), captured.DefaultFit)
+    learner = open_learner(of, device=DEVICE)
+    works = [Work(f"t{n}", 0, 0, n, dict(learner.facts.init)) for n in range(2)]
+    expected = [*map(learner.run, works)]
+    with closing(Overlapping(learner)) as executor:
+        first, second = map(executor.submit, works)
+        first.wait()
+        assert executor._paused
+        learner.task.module(learner.facts.init).shift += 1  # as on `server.model()`
+        assert second.wait().result == expected[1]
+
+
+@pytest.mark.slow
+def test_a_method_may_train_on_samples_that_are_not_the_clients(monkeypatch):
+    of = captured.case(method=captured.SharingSamples)
+    usual = train(of, DEVICE)[0]
+    monkeypatch.setattr(batches, "free", lambda name: 0)
+    assert usual == train(of, DEVICE)[0]
+
+
+@pytest.mark.slow
+def test_without_deterministic_kernels_jobs_do_not_count_as_overlapping():
+    """Else `pool: auto` would start no processes for them."""
+    learner = open_learner(CASES["fedavg"], device=DEVICE)
+    learner.task._replicas.most = None  # as before the first job
+    with learner.threads(), determinism(True, warn_only=True):
+        learner.respond(Work("t0", 0, 0, 0, dict(learner.facts.init)))
+    assert learner.task.jobs_at_once() == 1
+
+
+def test_a_batch_in_pinned_memory_is_read_before_its_owner_can_write_to_it_again(monkeypatch):
+    waits = []
+    monkeypatch.setattr(torch.Tensor, "pin_memory", lambda self: self)
+    monkeypatch.setattr(torch.Tensor, "to", lambda self, device, **how: waits.append(not how))
+    for is_pinned in (False, True):
+        monkeypatch.setattr(torch.Tensor, "is_pinned", lambda self, found=is_pinned: found)
+        Device("cuda:0").move(torch.ones(3))
+    assert waits == [False, True]
 
 
 # ---- whole runs

@@ -5,11 +5,11 @@ goes on, the module and the generators get what those steps have left. So the re
 nothing of the replica, nor of the jobs that have run meanwhile.
 
 A graph is compared with the usual step at its first launch, and if it differs, the run goes on
-without graphs. Later comparisons are those of `flame.tasks.pytorch.kernel_replay.comparison`.
+without graphs. That is on the batch after its capture, so a number that `augment` has changed
+meanwhile shows. Later comparisons are those of `flame.tasks.pytorch.kernel_replay.comparison`.
 """
 
 import sys
-from collections import Counter
 from collections.abc import Callable, Hashable, Iterable
 from functools import cached_property, partial
 from itertools import chain
@@ -23,7 +23,7 @@ from flame.methods.method import Answer, Bag, Given
 from flame.methods.steps.gpu_steps import GpuSteps, StepKind
 from flame.methods.steps.loop_interface import Correction
 from flame.methods.steps.torch_loop import Correcting
-from flame.tasks.generators import keep_generators
+from flame.tasks.generators import generator_states, keep_generators
 from flame.tasks.gpu_wait import PAUSE
 from flame.tasks.pytorch.cuda_graphs.batches import GpuBatch, PlacedBatch
 from flame.tasks.pytorch.cuda_graphs.replicas import Replica, Replicas
@@ -65,7 +65,7 @@ class GpuLoop:
         """Take a step on each batch from x (p,); None for the module's weights."""
         rest = iter(batches)
         first = next(rest)  # it keeps alive what the default stream has made for this job
-        replicas = first.replicas if isinstance(first, GpuBatch) and not first.on_hits else None
+        replicas = first.replicas if isinstance(first, GpuBatch) else None
         if replicas is not None and replicas.has_room:
             with replicas.borrowed() as replica:
                 steps = self._steps_on(replica, replicas, given)
@@ -145,7 +145,7 @@ class CapturedSteps:
         self._parameters, self._replicas, self._key = replica.parameters, replicas, key
         self._steps, self._correct = GpuSteps(replica.parameters, kind, 1.0), correct
         self._graphs: dict[Hashable, Graph] = {}
-        self._uses = Counter[Hashable]()
+        self._seen, self._untried = set[Hashable](), set[Hashable]()
 
     def restart(self, lr: float, given: Given) -> None:
         """Begin a job. The `flat` of the parameters must be its theta."""
@@ -158,6 +158,13 @@ class CapturedSteps:
         form = batch.form
         if (graph := self._graphs.get(form)) is None:
             return self._step_without_graph(form, batch)
+        if form in self._untried:
+            losses, agrees = self._compare(graph, batch)
+            self._untried.remove(form)
+            if not agrees:
+                del self._graphs[form]
+                self._replicas.most = 0
+            return losses
         self._replicas.launches[key := (self._key, form)] += 1
         if not is_due(self._replicas.launches[key]):
             return graph.run(batch)
@@ -172,19 +179,15 @@ class CapturedSteps:
         may_capture = form is not None and self._replicas.most and len(self._graphs) < MOST_GRAPHS
         if not may_capture or sys.gettrace() is not None:  # a debugger should stop in the model
             return usual()
-        if not self._uses[form]:  # libraries set themselves up, which a capture forbids
-            losses, is_right = usual(), True
-        elif self._uses[form] == 1:
-            losses, needs_host = self._stream.watch(usual)
-            is_right = not needs_host
-        else:
-            graph = self._capture(batch.on_device)
-            losses, is_right = self._compare(graph, batch)
-            if is_right:
-                self._graphs[form] = graph
-        self._uses[form] += 1
-        if not is_right:
+        if form not in self._seen:  # libraries set themselves up, which a capture forbids
+            self._seen.add(form)
+            return usual()
+        losses, needs_host = self._stream.watch(usual)
+        if needs_host:
             self._replicas.most = 0
+        else:
+            self._graphs[form] = self._capture(batch.on_device)
+            self._untried.add(form)
         return losses
 
     def _usual_step(self, samples: Samples) -> Tensor:
@@ -210,11 +213,11 @@ class CapturedSteps:
         device, state = self._model.device, [*self._tensors, *self._steps.state_tensors()]
         before = [each.detach().clone() for each in state]
         with device.keep_generator():
-            found, drawn = _bits([graph.run(batch), *state]), device.generator_state()
+            found, drawn = _bits([graph.run(batch), *state]), generator_states(device.name)
         copy_all(state, before)
         losses = self._usual_step(batch.on_device)
         is_equal = torch.equal(found, _bits([losses, *state]))
-        return losses, is_equal and torch.equal(drawn, device.generator_state())
+        return losses, is_equal and drawn == generator_states(device.name)
 
 
 def _bits(parts: Iterable[Tensor]) -> Tensor:

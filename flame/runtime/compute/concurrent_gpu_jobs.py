@@ -27,8 +27,12 @@ class _Job:
     """seconds, moved: as in `Finished`, without the time in which it was paused."""
 
     def __init__(self, learner: Learner, request: Request) -> None:
+        def pause() -> None:
+            getcurrent().parent.switch()
+            learner.task.resume_request()
+
         def run() -> Result:
-            PAUSE.set(getcurrent().parent.switch)
+            PAUSE.set(pause)
             return learner.respond(request)
 
         self.greenlet = greenlet(run)

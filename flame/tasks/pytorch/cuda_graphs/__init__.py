@@ -7,5 +7,5 @@ client trains a replica of the model on a stream of its own, and the host goes o
 That needs one of flame's methods or an algorithm with the default `fit`, trainable weights in
 float32, and a model and loss whose Python may be left out (`kernel_replay.pure_torch_check`). The
 step must not read values on the host, and torch must have deterministic kernels for it. An RNN may
-have no dropout. `flame.methods.steps.gpu_steps` names the optimizers.
+have no dropout, and no tensor may be sparse. `flame.methods.steps.gpu_steps` names the optimizers.
 """

@@ -1,10 +1,9 @@
 """Training batches on a GPU. A client's samples stay there if they are tensors in memory."""
 
 from collections.abc import Hashable, Iterator, Sequence
-from dataclasses import dataclass, field
 from functools import cached_property
 from operator import methodcaller
-from typing import Any
+from typing import Any, NamedTuple
 
 import numpy as np
 import torch
@@ -56,17 +55,17 @@ class PlacedBatch(Batch):
         return self.samples.x, self.y
 
 
-@dataclass
-class ClientSamples:
-    """The samples of a client on the device. rows: their numbers, in ascending order."""
+class ClientSamples(NamedTuple):
+    """The samples of a client on the device.
+
+    rows: their numbers, in ascending order. form: of one. parts: all tensors of x and y.
+    """
 
     rows: Rows
     x: Any
     y: Any
-    parts: list[Tensor] = field(init=False)
-
-    def __post_init__(self) -> None:
-        self.parts = [*tensors((self.x, self.y))]
+    form: Hashable
+    parts: list[Tensor]
 
 
 class ResidentBatch(GpuBatch):
@@ -93,7 +92,7 @@ class ResidentBatch(GpuBatch):
 
     @property
     def form(self) -> Hashable:
-        return self._places.shape, *[(each.dtype, each.shape[1:]) for each in self._source.parts]
+        return self._places.shape, self._source.form
 
     def copy_into(self, targets: Sequence[Tensor]) -> None:
         for target, values in zip(targets, self._source.parts, strict=True):
@@ -114,8 +113,10 @@ class ResidentData:
             self._clients[key] = self._upload(np.unique(rows))
         if (source := self._clients[key]) is None:
             return None
-        places = self._model.device.put(source.rows.searchsorted(np.concatenate(batches)))
-        parts = places.split_with_sizes([*map(len, batches)])
+        places = source.rows.searchsorted(wanted := np.concatenate(batches))
+        if (source.rows.take(places, mode="clip") != wanted).any():  # a method has added others
+            return None
+        parts = self._model.device.put(places).split_with_sizes([*map(len, batches)])
         return (ResidentBatch(self._model, self._parameters, source, each) for each in parts)
 
     def _upload(self, rows: Rows) -> ClientSamples | None:
@@ -126,13 +127,14 @@ class ResidentData:
             self._room = free(self._model.device.name) // SHARE
         first = self._data.read(rows[:1])[:2]
         nbytes = len(rows) * size_of(first)
-        if nbytes > min(self._room, MOST_BYTES) or _form_of(first) is None:
+        if nbytes > min(self._room, MOST_BYTES) or (form := _form_of(first)) is None:
             return None
         samples = self._data.read(rows)
         if samples.gap:  # the error names the row
             return None
         self._room -= nbytes
-        return ClientSamples(rows, self._model.place(samples.x), self._model.place(samples.y))
+        x, y = map(self._model.place, samples[:2])
+        return ClientSamples(rows, x, y, form, [*tensors((x, y))])
 
     def close(self) -> None:
         """Free the memory."""

@@ -25,12 +25,18 @@ SHARE = 4
 """All replicas take at most one part in so many of the free memory, as others may need the GPU."""
 COPIES, WORKSPACE_BYTES = 8, 64 << 20
 """A replica's memory beside its passes: copies of the weights, and the workspace of cuBLAS."""
+EMBEDDINGS = nn.Embedding, nn.EmbeddingBag
 
 
 def can_capture(model: Model) -> bool:
     """Whether the code of a model allows it. Its first steps show the rest."""
     # The scaling of a loss in float16 reads the gradients on the host.
     if model.loss_in_training or model.autocast == torch.float16:
+        return False
+    # Kernels for sparse tensors may wait for the GPU in a way that `Stream.watch` doesn't see.
+    tables = (each for each in model.module.modules() if isinstance(each, EMBEDDINGS))
+    is_dense = all(each.layout == torch.strided for each in _tensors(model.module))
+    if not is_dense or any(each.sparse for each in tables):
         return False
     # cuDNN keeps one state of dropout for all RNNs on a GPU.
     has_rnn_dropout = any(layer.dropout for layer in _rnns(model.module))
@@ -80,18 +86,14 @@ class Replicas:
         weights = size_of([each for each in _tensors(self._model.module) if each not in constants])
         # A replica holds the memory of a pass twice: for its graphs, and for usual steps.
         each = 2 * transient_bytes(device) + COPIES * weights + WORKSPACE_BYTES
-        self.most = min(MOST, free(device) // SHARE // each)
+        self.most = min(MOST, free(device) // SHARE // each) if _is_deterministic() else 0
 
     @property
     def has_room(self) -> bool:
-        """Whether a further job may have one now.
-
-        Without deterministic kernels, no comparison could tell that a graph is right.
-        """
+        """Whether a further job may have one now."""
         if self.failure:
             raise self.failure
-        is_strict = not torch.is_deterministic_algorithms_warn_only_enabled()
-        return is_strict and self._count - len(self._idle) < (self.most or 0)
+        return _is_deterministic() and self._count - len(self._idle) < (self.most or 0)
 
     @contextmanager
     def borrowed(self) -> Iterator[Replica]:
@@ -122,6 +124,11 @@ class Replicas:
         """Free those that aren't in use."""
         self._count -= len(self._idle)
         self._idle.clear()
+
+
+def _is_deterministic() -> bool:
+    """Without such kernels, no comparison could tell that a graph is right."""
+    return not torch.is_deterministic_algorithms_warn_only_enabled()
 
 
 def _rnns(module: nn.Module) -> list[nn.RNNBase]:

@@ -50,6 +50,9 @@ class CapturingTask(TorchTask):
     def jobs_at_once(self) -> int:
         return (self._replicas and self._replicas.most) or 1
 
+    def resume_request(self) -> None:
+        self._copies.clear()  # or a job might send the buffers of the server's copy
+
     def free_device(self) -> None:
         if self._replicas:
             self._replicas.close()
