@@ -15,7 +15,8 @@ NAME = "Pretended GPU"
 GIB = 1 << 30
 IDLE = (
     *("empty_cache", "get_rng_state", "is_current_stream_capturing", "max_memory_reserved"),
-    *("memory_reserved", "reset_peak_memory_stats", "set_device", "set_rng_state", "synchronize"),
+    *("memory_allocated", "memory_reserved", "reset_peak_memory_stats", "set_device"),
+    *("set_rng_state", "synchronize"),
 )
 
 
@@ -24,15 +25,16 @@ def pretend():
         return
     for kind in (torch.Tensor, torch.nn.Module):
         kind.to = _staying_on_the_cpu(kind.to)
-    torch.Tensor.cpu = lambda self: self.clone()
+    torch.Tensor.cpu = torch.Tensor.pin_memory = lambda self: self.clone()
     for name in IDLE:
         setattr(torch.cuda, name, lambda *args, **kwargs: 0)
-    torch.accelerator.synchronize = lambda device=None: None
+    torch.cuda.current_stream = lambda device=None: SimpleNamespace(synchronize=lambda: None)
     torch.cuda.is_available = lambda: True
     torch.cuda.device_count = lambda: 2
     torch.cuda.get_device_name = lambda device=None: NAME
     torch.cuda.get_device_properties = lambda device=None: SimpleNamespace(is_integrated=0)
     torch.cuda.mem_get_info = lambda device=None: (8 * GIB, 8 * GIB)
+    torch.cuda.max_memory_allocated = lambda device=None: 8 * GIB  # so no replica has room
     _give_dropout_another_generator()
     functional.linear = _with_tf32(functional.linear)
 
