@@ -154,6 +154,8 @@ class Task(Policy):
         By default they are unchanged. Use the global generators of torch or NumPy, which are seeded
         for each piece of work. To change the labels too, as MixUp or the flip of a mask does,
         define `augment(self, x, y)`, and return both.
+
+        It gets the batch as you have stored it. If it turns bytes into floats, divide them by 255.
         """
         return x
 

@@ -7,6 +7,8 @@ from torch import nn
 
 import flame
 from flame.counting.job_meter import StayingOnCpu
+from flame.errors import ConfigError
+from flame.runtime.compute.learner_setup import open_learner
 from tests.methods.algorithm.small import Small, X, Y, condition, said
 from tests.refusals import assert_refused
 
@@ -111,3 +113,37 @@ def test_a_study_that_does_not_fit_on_the_disk_is_warned_of(monkeypatch):
     monkeypatch.setattr("flame.launch.preflight.estimates.disk._free", lambda runs: 100)
     with pytest.warns(match=r"may fill this disk.*100 B free.*blobs=0"):
         assert flame.experiment(["fedavg"], seeds=[1], stop={"rounds": 1})
+
+
+class Bytes(flame.Task):
+    divisor: int = 255
+    stride: int = 1
+
+    def model(self):
+        pooled = nn.AdaptiveAvgPool2d(1), nn.Flatten()
+        return nn.Sequential(nn.Conv2d(3, 8, 1, self.stride), *pooled, nn.Linear(8, 2))
+
+    def train(self):
+        return torch.randint(256, (8, 3, 4, 4), dtype=torch.uint8), torch.arange(8) % 2
+
+    def test(self):
+        return torch.full((2, 3, 4, 4), 200, dtype=torch.uint8), torch.arange(2)
+
+    def augment(self, x):
+        return (0.5 * x + 0.5 * x.flip(-1)) / self.divisor
+
+
+def opened(task):
+    return open_learner(
+        flame.Condition(task=task, baseline="fedavg", clients=2, stop={"rounds": 1})
+    ).task
+
+
+def test_pictures_that_augment_leaves_on_the_scale_of_bytes_are_refused():
+    with pytest.raises(ConfigError, match="x / 255"):
+        opened(Bytes(divisor=1))
+
+
+@pytest.mark.parametrize("stride", [1, 2])
+def test_a_convolution_that_would_crash_keeps_its_channels_first(stride):
+    assert opened(Bytes(stride=stride)).model.channels_last == (stride == 1)

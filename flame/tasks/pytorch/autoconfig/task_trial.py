@@ -180,7 +180,8 @@ class Trial:
         self._inference.run(self._rows, self._tried, are_whole=are_whole)
         self._is_settled = True
         score = self._try_all()
-        if any(each.dim() == 4 for each in tensors(first.x)):
+        has_pictures = any(each.dim() == 4 for each in tensors(first.x))
+        if has_pictures and not any(map(_needs_channels_first, self.model.module.modules())):
             self.model.channels_last = True
             try:
                 self._try_all()
@@ -418,3 +419,11 @@ class Trial:
             return None
         differs = f"{said}, and its loss isn't that of the model's `training_step`"
         return (Doubt if self._setting.has_users_method else Refusal)(differs, remedy)
+
+
+def _needs_channels_first(layer: nn.Module) -> bool:
+    """With AVX2, oneDNN's gradient of such a layer writes past its memory in the other layout."""
+    if not isinstance(layer, nn.Conv2d | nn.ConvTranspose2d):
+        return False
+    channels = layer.out_channels if layer.transposed else layer.in_channels
+    return layer.kernel_size == (1, 1) and layer.stride != (1, 1) and 1 < channels < 8
