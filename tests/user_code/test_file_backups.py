@@ -188,6 +188,17 @@ def old(saving):
         write(name, name)
 
 
+def test_a_file_that_windows_copies_over_comes_back(old):
+    def copy_unseen():
+        sys.audit("_winapi.CopyFile2", "config.txt", "best.pt", 0)
+        os.write(handle, b"copy")
+        os.close(handle)
+
+    before, handle = files(), os.open("best.pt", os.O_WRONLY)
+    tried(copy_unseen)
+    assert files() == before
+
+
 def test_logs_of_one_name_and_a_renamed_folder_come_back(old):
     before = files()
     tried(

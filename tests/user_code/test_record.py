@@ -25,7 +25,7 @@ from flame.user_code.inputs.record import NAME, Input, Record, read_record
 from tests.user_code.conftest import forget_modules, model_of
 
 MODULE = """
-import glob, json, os, runpy, signal, sqlite3, subprocess, sys, tempfile, threading, time
+import glob, json, ntpath, os, runpy, signal, sqlite3, subprocess, sys, tempfile, threading, time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from functools import cache
@@ -61,6 +61,7 @@ READERS = {
     "text": "text()",
     "absolute": "text(HERE / 'in/scale.txt')",
     "variable": "float(os.getenv('SCALE', '1'))",
+    "expanded": "float(ntpath.expandvars('%SCALE%').replace('%SCALE%', '1'))",
     "copy": "float(os.environ.copy().get('SCALE', 1))",
     "prefix": "1 / (1 + len([name for name in os.environ if name.startswith('SCALE_')]))",
     "safetensors": "load_file('in/scale.safetensors')['scale'].item()",
@@ -163,7 +164,7 @@ def again(cause="other contents of", **settings):
         return go_on(**settings)
 
 
-@pytest.mark.slow_except("text", "variable", "safetensors")
+@pytest.mark.slow_except("text", "variable", "safetensors", "flag")
 @pytest.mark.parametrize("reader", READERS)
 def test_what_a_late_round_reads_counts_by_its_contents(write, project, reader):
     define(f"return {READERS[reader]}")

@@ -57,6 +57,7 @@ _EVENTS: dict[str, tuple[How | None, ...]] = {
     **dict.fromkeys(("sqlite3.connect", "subprocess.Popen", "os.system"), ("named",)),
     "os.rename": ("removed", "written"),
     "os.symlink": (None, "written"),
+    "_winapi.CopyFile2": ("read", "written"),  # `shutil.copy2` and `Path.copy` open no file there
 }
 """How each uses its first arguments."""
 _WRITES = re.compile(r"save|write|dump|export|sink|^to_", re.I)
@@ -71,6 +72,7 @@ _ENVIRON = {
     id(getattr(os._Environ, name).__code__): name
     for name in ("__getitem__", "__setitem__", "__iter__")
 }
+_READING_FOR_CALLER = ("os", "collections.abc", "posixpath", "ntpath")
 _PASSING_ON = ("python", "library", "data/", "tasks/pytorch/user_calls", "user_code/importer")
 """The owners of frames that work for their caller."""
 _DEBUGGERS = (f"{os.sep}pdb.py", f"{os.sep}pydevd_vars.py")
@@ -347,7 +349,7 @@ def _on_call(code: CodeType, offset: int, callee: Any, first: Any) -> Any:
         return unless_file
     is_of_rust = package == "builtins" and not (hasattr(first, name) or hasattr(builtins, name))
     if package == "PIL" or (package in sys.stdlib_module_names and not is_of_rust):  # audited
-        if name not in _PROBES:
+        if name.removeprefix("_path_") not in _PROBES:  # as `os.path` names them on Windows
             return unless_file
         _tell("probed", _paths_in([first]), sys._getframe(1))
     elif type(callee) is FunctionType and _path_parameters(callee.__code__):
@@ -381,7 +383,7 @@ def _paths_in(values: Iterable[Any]) -> list[str]:
 def _on_environ(method: str, frame: FrameType) -> None:
     """Only the user's own reads count. Libraries read dozens of variables, such as `COLUMNS`."""
     reader = frame.f_back
-    while reader and reader.f_globals.get("__name__") in ("os", "collections.abc", "posixpath"):
+    while reader and reader.f_globals.get("__name__") in _READING_FOR_CALLER:
         reader = reader.f_back
     if reader is None or _owner(code := reader.f_code) != "user":
         return

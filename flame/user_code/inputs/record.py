@@ -106,10 +106,16 @@ def is_ignored(name: str, ignored: Sequence[str]) -> bool:
     return any(fnmatch(f"/{path}/", f"*/{each.removeprefix('$').strip('/')}/*") for each in ignored)
 
 
+def portable(name: str) -> str:
+    """Return a relative path as all systems read it, since a run may be copied to another."""
+    return name if os.sep == "/" or os.path.isabs(name) else name.replace(os.sep, "/")
+
+
 def look_at(how: str, name: str) -> Input:
     """Return the present state of a file, a pattern or a variable."""
     if name.startswith("$"):
         return Input(how, name, digest_of_variable(name[1:], _variable(name[1:])))
+    name = portable(name)
     if how == "pattern":
         found = sorted(os.path.relpath(each, _fixed_part(name)) for each in matches(name))
         return Input(how, name, _digest_of_text(ascii(found).replace("\\\\", "/")))

@@ -53,7 +53,7 @@ class InputRecorder:
     def __call__(self, use: Use) -> None:
         if use.purpose == "rows" and use.how not in WRITING and use.name[0] != "$":
             return
-        is_data, name = use.purpose in ("data", "rows"), use.name
+        is_data, name = use.purpose in ("data", "rows"), inputs.portable(use.name)
         how = "written" if use.how in WRITING else use.how
         if name[0] != "$" and os.getcwd() != self._folder:
             name = os.path.abspath(name)
