@@ -294,7 +294,8 @@ def test_what_is_undone_in_a_file_that_the_code_held_open_is_kept(other, monkeyp
     assert (Path("a/log").read_text(), kept()) == ("a/log", ["a/logtheirstrial\n"])
 
 
-def test_an_inner_trial_is_no_other_program(old):
+def test_an_inner_trial_is_no_other_program(old, monkeypatch):
+    monkeypatch.setattr(file_backups, "BRIEF_S", COMMAND_S)
     before = files()
     with keeping_files():
         tried(lambda: write("best.pt"))
