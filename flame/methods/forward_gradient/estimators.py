@@ -95,10 +95,11 @@ class CentralDifference(Policy):
     """Slopes from two losses.
 
     h: step along v; `auto` is 0.1 / sqrt(p). The error is h^2 L'''(v, v, v) / 6.
-    chunk: probes whose passes share one call of the model (vmap), which is for a GPU; None or 1
-        for a loop. More need more memory, and the last digits of the result depend on it. A
-        modelled device is always charged for single passes. A model that vmap can't batch, such
-        as an LSTM or one with an `if` on a tensor, needs the loop.
+    chunk: probes whose passes share one call of the model (vmap), which is for a GPU; 1 for a
+        loop. None is a loop too, except for `task: text` on a GPU with `kernels: auto`. More need
+        more memory, and the last digits of the result depend on it. A modelled device is always
+        charged for single passes. A model that vmap can't batch, such as an LSTM or one with
+        an `if` on a tensor, needs the loop.
     """
 
     type: Literal["central_difference"] = "central_difference"
@@ -123,7 +124,9 @@ class CentralDifference(Policy):
 
     def _chunk_for(self, objective: Objective) -> int:
         """Return how many probes share a call. Only a torch model has calls to save."""
-        return (self.chunk or 1) if hasattr(objective, "batched_losses_around") else 1
+        if not hasattr(objective, "batched_losses_around"):
+            return 1
+        return self.chunk or int(cast(Any, objective).model.usual_chunk)
 
     def _losses_around(
         self, objective: Objective, theta: Vector, probes: NDArray[np.float64], h: float

@@ -29,7 +29,7 @@ from flame.system.machine import DRIVER
 from flame.system.tracebacks import debugger_has_quit
 from flame.tasks import gradient_cache
 from flame.tasks.device import free, list_devices, release, visible
-from flame.tasks.task import FUSED_POOLING, FUSED_STEPS, LARGE_PRODUCTS, PLAIN
+from flame.tasks.task import BATCHED_PASSES, FUSED_POOLING, FUSED_STEPS, LARGE_PRODUCTS, PLAIN
 
 LEARNER_BYTES = 300 << 20
 """Minimum memory of a process with torch."""
@@ -169,7 +169,7 @@ def _opened(learner: Learner) -> LearnerFacts:
 def _bytes_of(kernels: str) -> int:
     if known := [size for name, size in KERNEL_BYTES.items() if name in kernels]:
         return sum(known)
-    return 0 if kernels in (PLAIN, FUSED_STEPS) else ROUTINES_BYTES
+    return 0 if kernels in (PLAIN, FUSED_STEPS, BATCHED_PASSES) else ROUTINES_BYTES
 
 
 def _with_notes(measured: LearnerFacts, notes: TrialNotes) -> LearnerFacts:
