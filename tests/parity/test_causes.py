@@ -24,6 +24,7 @@ from tests.parity.edits import Edit, cycle_is, id_is
 from tests.parity.made_up import SHAPE, sides
 from tests.parity.printing import text
 from tests.store.other_code import edited_flame
+from tests.waiting import COMMAND_S
 
 
 @pytest.mark.slow
@@ -158,7 +159,7 @@ def test_the_planted_bugs_still_fit_the_source(file):
     for edit in Bug.model_validate(read_file(file)).edits:
         edited = edit.applied_to((ROOT / edit.file).read_text())
         undefined_names = [sys.executable, "-m", "ruff", "check", "--select", "F821", "-"]
-        subprocess.run(undefined_names, input=edited.encode(), check=True, timeout=120)
+        subprocess.run(undefined_names, input=edited.encode(), check=True, timeout=COMMAND_S)
 
 
 @pytest.mark.slow
