@@ -6,7 +6,7 @@ from collections.abc import Iterator
 import pytest
 
 from .laws import Fault
-from .test_laws import faults
+from .sources import faults
 
 EXEMPT = {
     ("flame/errors.py", "split"): "reads the documented `reason; remedy`, and prepared data",

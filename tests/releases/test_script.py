@@ -12,8 +12,7 @@ from tests.archives import unpack
 from tests.releases.commands import command
 from tests.releases.conftest import HERE, WITH_SCRIPT
 from tests.store.other_code import edited_flame
-from tests.user_code.conftest import kernel, project  # noqa: F401
-from tests.user_code.test_other_python import script
+from tests.user_code.conftest import kernel, project, script  # noqa: F401
 
 WEIGHTS = [1.5 * (1 - 0.5**round) for round in range(1, 6)]
 """After each round. The factors are 0.5 and 3, and the gradient is always -1."""

@@ -1,6 +1,5 @@
 """A script's classes under another Python than the one that has stored them."""
 
-import linecache
 import os
 import shutil
 import subprocess
@@ -18,7 +17,7 @@ from flame.user_code.code_copy import EARLIER_SOURCES
 from flame.user_code.script_classes import PickledClasses
 from flame.user_code.value_digests import ValueDigest
 from tests.archives import unpack
-from tests.user_code.conftest import model_of
+from tests.user_code.conftest import model_of, script
 from tests.waiting import EVENT_S
 
 HERE = Path(__file__).parent
@@ -79,14 +78,6 @@ recompiler = Recompiler(pickle.loads(Path("texts").read_bytes()))
 recompiler.finish()
 print(own().result())
 """
-
-
-def script(kernel, text):
-    (path := Path("script.py").absolute()).write_text(text)
-    linecache.checkcache()
-    main = kernel()("")
-    exec(compile(text, path, "exec", dont_inherit=True), vars(main))
-    return main
 
 
 @pytest.mark.parametrize("python", ["python3.14", "python3.15"])
