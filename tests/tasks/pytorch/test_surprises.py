@@ -144,6 +144,28 @@ def test_pictures_that_augment_leaves_on_the_scale_of_bytes_are_refused():
         opened(Bytes(divisor=1))
 
 
+class FloatTests(Bytes):
+    def test(self):
+        x, y = super().test()
+        return x.float(), y
+
+
+class Standardised(Bytes):
+    def augment(self, x):
+        return (x / 255 - 0.5) / 0.05
+
+
+class Flipped(Bytes):
+    def augment(self, x):
+        return x.flip(-1)
+
+
+@pytest.mark.parametrize("task", [FloatTests(divisor=1), Standardised(), Flipped()])
+def test_other_pictures_from_augment_are_taken(task):
+    x, y = task.train()
+    assert opened(task).model.augmented(x, y)[0].equal(task.augment(x))
+
+
 @pytest.mark.parametrize("stride", [1, 2])
 def test_a_convolution_that_would_crash_keeps_its_channels_first(stride):
     assert opened(Bytes(stride=stride)).model.channels_last == (stride == 1)
