@@ -1,5 +1,8 @@
 """Warnings of what flame does otherwise than a user's own loop would."""
 
+import warnings
+from unittest.mock import patch
+
 import numpy as np
 import pytest
 import torch
@@ -164,6 +167,48 @@ class Flipped(Bytes):
 def test_other_pictures_from_augment_are_taken(task):
     x, y = task.train()
     assert opened(task).model.augmented(x, y)[0].equal(task.augment(x))
+
+
+class Unchanged(Bytes):
+    floats: str = ""
+
+    def train(self):
+        x, y = super().train()
+        return x.float() if self.floats == "train" else x, y
+
+    def test(self):
+        x, y = super().test()
+        return x.float() if self.floats == "test" else x, y
+
+    def augment(self, x):
+        return x
+
+
+@pytest.mark.parametrize("floats", ["train", "test"])
+def test_bytes_beside_floats_on_their_scale_are_refused(floats):
+    with pytest.raises(ConfigError, match="divides bytes by 255"):
+        opened(Unchanged(floats=floats))
+
+
+@pytest.mark.parametrize("kept", ["validation", "held_out"])
+def test_bytes_are_not_scored_by_a_model_that_learns_floats_on_their_scale(kept):
+    settings = {"task": FloatTests(divisor=1), "clients": 2, "buffer_size": 2}
+    assert not any("255" in each for each in said("fedavg", 1, **settings))
+    assert any("255" in each for each in said("fedavg", 1, eval={kept: 0.5}, **settings))
+
+
+class Divided(Bytes):
+    def augment(self, x):
+        return x / 255
+
+
+def test_the_check_of_the_scale_costs_a_device_nothing():
+    settings = {"clients": 2, "buffer_size": 2, "hardware": "raspberry_pi_5"}
+    with warnings.catch_warnings(action="ignore"):  # of so tiny a model
+        checked = flame.run(condition("fedavg", 1, task=Divided(), **settings))
+        with patch("flame.tasks.pytorch.model._differ_in_scale", return_value=False):
+            plain = flame.run(condition("fedavg", 1, task=Divided(), **settings), runs="plain")
+    assert checked.virtual_s == plain.virtual_s
 
 
 @pytest.mark.parametrize("stride", [1, 2])

@@ -41,7 +41,7 @@ from flame.tasks.pytorch.data.datasets import TEST, TRAIN, UserData
 from flame.tasks.pytorch.data.graph_masks import unused_mask
 from flame.tasks.pytorch.data.samples import Samples
 from flame.tasks.pytorch.evaluation.batch_loop import evaluate, fast_batch_size
-from flame.tasks.pytorch.model import Model, are_unscaled
+from flame.tasks.pytorch.model import Model
 from flame.tasks.pytorch.nested_tensors import digest, inner_tensors, tensors
 from flame.tasks.pytorch.task import SPAN
 from flame.tasks.pytorch.user_calls import UserTask
@@ -177,8 +177,7 @@ class Trial:
 
     def _run(self, *, are_whole: bool) -> str:
         first, self._is_settled = self.first_samples(), False
-        tested = [samples.x for name, samples in self._tried.items() if "train" not in name]
-        self.model.has_unscaled_tests = any(map(are_unscaled, tensors(tested)))
+        self.model.tested = [each.x for name, each in self._tried.items() if "train" not in name]
         self._inference.run(self._rows, self._tried, are_whole=are_whole)
         self._is_settled = True
         score = self._try_all()
@@ -318,6 +317,7 @@ class Trial:
     def _augmented(self, samples: Samples) -> Samples:
         with self._task.blame("`augment`"):
             x, y = self.model.augmented(samples.x, samples.y)
+        self.model.check_scale(x)
         is_new = isinstance(y, Tensor) and y is not samples.y and y.dim()
         return samples._replace(x=x, y=y, size=len(y) if is_new else samples.size)
 

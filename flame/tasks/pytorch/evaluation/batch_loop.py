@@ -11,7 +11,7 @@ least 32 samples, unless that would exceed 64 MiB.
 
 import sys
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from contextlib import ExitStack, nullcontext, suppress
+from contextlib import ExitStack, suppress
 from dataclasses import is_dataclass, replace
 from itertools import accumulate, pairwise
 from math import exp, isclose, isnan, nan
@@ -27,16 +27,11 @@ from flame.system.warning import warn_user
 from flame.tasks.pytorch.data.samples import Samples
 from flame.tasks.pytorch.evaluation.criteria import Classes, Metrics, Sums, logits_of, predictions
 from flame.tasks.pytorch.evaluation.default_metrics import RUNNING
-from flame.tasks.pytorch.model import Model, returned_loss
+from flame.tasks.pytorch.model import Model, returned_loss, uncounted
 from flame.tasks.pytorch.nested_tensors import is_scripted, map_tensors, size_of, tensors, widened
 from flame.tasks.task import TaskWarning
 from flame.tasks.torch_mode import determinism
 from flame.vectors import mean
-
-try:
-    from torch.utils._python_dispatch import _disable_current_modes as uncounted
-except ImportError:  # it is private, and only runs that count work need it
-    uncounted = nullcontext  # type: ignore[assignment]
 
 MOST_ROWS, BATCH_BYTES = 1024, 64 << 20
 """Limits of a batch whose size isn't set: its rows, and its largest tensor."""
@@ -115,6 +110,7 @@ def scores_of_parts(model: Model, samples: Samples, sizes: Sequence[int]) -> lis
     if criterion is None or model.loss_in_training or samples.gap or not model.joiner.has_rows:
         return None
     model.set_mode(False)
+    model.check_scale(samples.x)
     y = model.place(samples.y)
     outputs = model.outputs(model.place(samples.x), y)
     if not model.metrics:
@@ -188,6 +184,7 @@ def _evaluate(
     weights: list[float] = []
     has_nan = False
     for samples in batches:
+        model.check_scale(samples.x)
         x, y = model.place(samples.x), model.place(samples.y)
         outputs = model.outputs(x, y)
         found = model.losses(outputs, y)
