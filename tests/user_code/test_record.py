@@ -453,5 +453,7 @@ def test_a_run_without_a_record_is_made_once_more_unless_it_is_to_be_kept(write,
     assert library.open_runs().table(metrics=["time"]).notes[0] == REPLACED
     monkeypatch.setenv("INTERRUPT", "1")
     cut = as_of_0_14(go_on(rounds=6, seed=2))
-    assert go_on(rounds=6, seed=2) == cut == go_on(rounds=6, seed=2)
+    assert go_on(rounds=6, seed=2) == cut
     assert RunDir(cut).verdict.verdict == "COMPLETED"
+    with pytest.warns(UserWarning, match="didn't record which files"):  # of its first part
+        assert go_on(rounds=6, seed=2) != cut
