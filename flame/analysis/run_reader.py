@@ -292,7 +292,7 @@ def open_run(run: RunDir, winners: Winners | None = None, *, is_named: bool = Tr
 
 def _has_personal_layers(run: RunDir, curve: pl.DataFrame) -> bool:
     if (lineage := run.lineages.get(run.condition.method.type)) and lineage["type"] == "algorithm":
-        return "personal_layers" in lineage["members"]
+        return {"personal", "personal_layers"} <= {*lineage["members"]}
     method = run.inherited.method
     if getattr(method, "type", None) == "fedbn":  # only a model without norms needs no such scores
         return "held_out" in curve.columns

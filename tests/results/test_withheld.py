@@ -100,6 +100,19 @@ def test_personal_layers_are_scored_only_on_the_clients():
     assert "held-out accuracy at best validation" in table.markdown()
 
 
+class WithBody(flame.Algorithm):
+    personal_layers = ("bias",)
+
+    def combine(self, server, replies):
+        for name, change in server.mean_change(replies).items():
+            if not name.endswith(self.personal_layers):
+                server.weights[name] += change
+
+
+def test_an_algorithm_may_have_its_own_member_called_personal_layers():
+    assert row_of(flame.run(condition(WithBody(), 2)), "score")["score_mean"] > 0
+
+
 class MyRep(FedRep):
     pass
 

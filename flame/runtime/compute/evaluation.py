@@ -129,7 +129,7 @@ def check_adapting(task: OpenTask, condition: Condition, client: str) -> Iterato
 def _has_personal_layers(condition: Condition, task: OpenTask) -> bool:
     method, facts = condition.method, task.facts
     if isinstance(method, Algorithm):
-        return method.personal_layers
+        return method.personal_layers is True  # a user's setting or helper may have this name
     return isinstance(method, Personal) and bool(method.personal(facts.layout) or facts.buffers)
 
 
