@@ -147,6 +147,21 @@ def test_pictures_that_augment_leaves_on_the_scale_of_bytes_are_refused():
         opened(Bytes(divisor=1))
 
 
+class SmallBytes(Bytes):
+    def train(self):
+        x, y = super().train()
+        return x // 15, y
+
+    def test(self):
+        x, y = super().test()
+        return x // 15, y
+
+
+def test_small_bytes_that_augment_leaves_on_their_scale_are_refused():
+    with pytest.raises(ConfigError, match="x / 255"):
+        opened(SmallBytes(divisor=1))
+
+
 class FloatTests(Bytes):
     def test(self):
         x, y = super().test()
@@ -163,7 +178,7 @@ class Flipped(Bytes):
         return x.flip(-1)
 
 
-@pytest.mark.parametrize("task", [FloatTests(divisor=1), Standardised(), Flipped()])
+@pytest.mark.parametrize("task", [FloatTests(divisor=1), Standardised(), Flipped(), SmallBytes()])
 def test_other_pictures_from_augment_are_taken(task):
     x, y = task.train()
     assert opened(task).model.augmented(x, y)[0].equal(task.augment(x))
