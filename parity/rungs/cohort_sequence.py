@@ -89,7 +89,7 @@ IN_TIME = ("stamps", "ledger")
 def cohort_sequence(pair: Pair, window: Window) -> Finding:
     """Each cycle has the same clients, in the same order, and makes the same model.
 
-    This is the claim of the exact tier. Assign ids, staleness, rates, stamps, K, C, the reason of
+    This is the claim of the exact tier. Job ids, staleness, rates, stamps, K, C, the reason of
     the close, the variance and the digests of uploads, model, server's memory and ledger must be
     equal too. Both runs must close the same number of cycles, unless something outside ended one.
 

@@ -20,7 +20,8 @@ def new(
     """Start a project: a model, a method and a test of your own, ready to run."""
     _copy(name)
     consoles.err().print(
-        f"made `{name}`. Next:\n\n    cd {name}\n    flame run {name}\n    pytest\n"
+        f"made `{name}`. Next:\n\n    cd {name}\n    flame run {name}\n"
+        "    pip install pytest\n    pytest\n"
     )
 
 
