@@ -74,6 +74,7 @@ def test_a_run_replays_and_resumes_without_the_script(trusted):
 
 @pytest.mark.slow
 @pytest.mark.warns("was made with other code than today's")
+@pytest.mark.filterwarnings("ignore:.*another kind of host")  # only some machines are another kind
 def test_the_script_keeps_and_resumes_its_runs(trusted, study):
     for path in trusted:
         assert (study.run(path.parent).path, weight(path)) == (path, WEIGHTS[-1])
