@@ -199,10 +199,15 @@ class Unchanged(Bytes):
         return x
 
 
+class SmallUnchanged(Unchanged, SmallBytes):
+    pass
+
+
+@pytest.mark.parametrize("task", [Unchanged, SmallUnchanged])
 @pytest.mark.parametrize("floats", ["train", "test"])
-def test_bytes_beside_floats_on_their_scale_are_refused(floats):
+def test_bytes_beside_floats_on_their_scale_are_refused(task, floats):
     with pytest.raises(ConfigError, match="divides bytes by 255"):
-        opened(Unchanged(floats=floats))
+        opened(task(floats=floats))
 
 
 @pytest.mark.parametrize("kept", ["validation", "held_out"])
