@@ -11,7 +11,7 @@ from flame.migrations import modules as _former
 from flame.system import import_snapshot  # noqa: F401
 from flame.system.root_settings_classes import ROOTS as _ROOTS
 
-__version__ = "0.15.0"
+__version__ = "0.16.0.dev0"
 
 # `__init__.pyi` lists the public names. Each is imported when it is first used.
 _sys.meta_path.insert(0, _former.MovedModules())
