@@ -4,6 +4,9 @@ Its cells stay texts, and a task may return any of its rows and columns, which n
 `448.500` means. So such a cell is rewritten to have one reading: `448500`, or `1,2100` for 1.21.
 But without `decimal`, a `;` or decimal points, `1,210` may be a text or a list, and stays. A task
 that returns it as a number is refused if its other cells leave a doubt.
+
+If the file doesn't settle a cell, its column refuses only those who use it. The cell gets the mark
+`IN_DOUBT`, so that nothing takes it for a number, wherever the frame goes.
 """
 
 from collections.abc import Collection, Sequence
@@ -15,12 +18,17 @@ from flame.errors import ConfigError
 
 OF_OTHER_COUNTRIES = r"\d,\d|\d\.\d{3}\.\d"
 """A file with `,` between its fields and without this has plain decimal points."""
+IN_DOUBT = " (decimal sign unknown)"
 
 
 class WrittenNumbers:
-    """The columns of texts in one file. where: the file in messages."""
+    """The columns of texts in one file. where: the file in messages.
+
+    doubts: the error for each column in which `rewritten` has marked cells.
+    """
 
     def __init__(self, columns: Sequence[pl.Series], separator: str, where: str) -> None:
+        self.doubts: dict[str, ConfigError] = {}
         self._columns = [column.str.strip_chars() for column in columns]
         self._separator, self._where = separator, where
 
@@ -41,7 +49,7 @@ class WrittenNumbers:
     def rewritten(
         self, column: pl.Series, proven: Collection[str], decimal: str | None
     ) -> pl.Series | None:
-        """Return one of `twofold` with one reading; None if it has words. Raises ConfigError."""
+        """Return one of `twofold` with one reading; None if it has words."""
         cells = _distinct(column)
         if not (sign := signs_of(cells)):
             return None
@@ -51,11 +59,12 @@ class WrittenNumbers:
             sign = sign_for(cell, proven, self._separator)
             # Without `;` between the fields, the commas of another column may be those of lists.
             if not sign or (sign == "," and not decimal and self._separator != ";"):
-                raise ConfigError(
+                self.doubts[column.name] = ConfigError(
                     f"{self._where} has `{cell}` in the column `{column.name}`, and doesn't show"
                     " whether that sign sets off decimals or thousands",
                     'give `read_columns` the decimal sign, as `decimal="."` or `decimal=","`',
                 )
+                return column.replace({cell: cell + IN_DOUBT for cell in twofold})
         return column.replace({cell: _with_one_reading(cell, sign) for cell in twofold})
 
 

@@ -8,7 +8,7 @@ import re
 import zlib
 from collections import Counter
 from collections.abc import Callable, Iterator
-from functools import wraps
+from functools import partial, wraps
 from io import BytesIO, TextIOWrapper
 from pathlib import Path
 from typing import IO, Any, cast
@@ -24,7 +24,8 @@ Say = Callable[[str | Doubt], object]
 """Takes a line for the user: progress, or what was left out."""
 PACKED = {b"\x1f\x8b": gzip, b"\xfd7zXZ": lzma} | {b"BZh%d" % level: bz2 for level in range(1, 10)}
 """The first bytes of compressed files, with the module that unpacks them."""
-ZSTANDARD = b"\x28\xb5\x2f\xfd"
+ZSTANDARD = re.compile(rb"\x28\xb5\x2f\xfd|[\x50-\x5f]\x2a\x4d\x18")
+"""The start of a frame, or of a skippable one, with which `pzstd` begins."""
 WRITTEN_BYTES, MEASURED_BYTES = 64 << 20, 1 << 30
 """Far more than any file of settings or of a curve has, and than any trace of devices."""
 SMALLER = "check that it is the file that you mean, or give a part of it"
@@ -79,21 +80,22 @@ def read_bytes(path: Path, limit: int | None = None, *, has_lines: bool = False)
         raise ConfigError(
             f"`{path}` can't be read: {error.strerror}", "check its path and its permissions"
         ) from None
-    packed = PACKED
+    unpack = next((module.open for start, module in PACKED.items() if raw.startswith(start)), None)
     damage: tuple[type[Exception], ...] = OSError, EOFError, ValueError, zlib.error, lzma.LZMAError
-    if raw.startswith(ZSTANDARD):
+    if ZSTANDARD.match(raw):
         from compression import zstd  # some builds of Python lack it
 
-        packed, damage = {ZSTANDARD: zstd}, (*damage, zstd.ZstdError)
-    for start, module in packed.items():
-        if raw.startswith(start):
-            try:
-                with module.open(BytesIO(raw)) as file:
-                    return _read_within(file, path, limit, has_lines)
-            except damage as error:
-                what = f"`{path}` can't be unpacked: {error}"
-                raise ConfigError(what, "copy or download it again") from None
-    return raw
+        window = zstd.DecompressionParameter.window_log_max  # `zstd --long` exceeds its default
+        unpack = partial(zstd.open, options={window: window.bounds()[1]})
+        damage += (zstd.ZstdError,)
+    if unpack is None:
+        return raw
+    try:
+        with unpack(BytesIO(raw)) as file:
+            return _read_within(file, path, limit, has_lines)
+    except damage as error:
+        what = f"`{path}` can't be unpacked: {error}"
+        raise ConfigError(what, "copy or download it again") from None
 
 
 def _read_within(file: IO[bytes], path: Path, limit: int, has_lines: bool) -> bytes:

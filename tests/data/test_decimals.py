@@ -1,11 +1,15 @@
 """The decimal sign of a table holds for any part of it that a task returns."""
 
+import struct
+from compression import zstd
 from pathlib import Path
 
 import pytest
+from polars.exceptions import InvalidOperationError
 
 from flame.data import read_columns
 from flame.tasks.pytorch.data.data_frames import ColumnWithoutNumbers, as_array
+from flame.tasks.pytorch.data.samples import source_of
 from tests.refusals import assert_refused
 
 
@@ -16,7 +20,7 @@ def own_folder(tmp_path, monkeypatch):
 
 def last_price(text, name="t.csv", **options):
     Path(name).write_text(text)
-    return as_array(read_columns(name, **options).frame.select("price").tail(1)).item()
+    return as_array(read_columns(name, "price", **options).frame.select("price").tail(1)).item()
 
 
 @pytest.mark.parametrize(
@@ -82,3 +86,47 @@ def test_each_file_has_its_own_sign_or_else_that_of_the_others():
 def test_a_column_with_words_stays_as_it_is():
     Path("t.csv").write_text("area;version\n4,48;1.100\n4,5;beta\n")
     assert read_columns("t.csv").values("version") == ["1.100", "beta"]
+
+
+@pytest.mark.parametrize("columns", [(), ["age"]])
+@pytest.mark.parametrize(
+    ("name", "text"),
+    [
+        ("t.csv", "age;bmi\n54;27.312\n"),
+        ("t.jsonl", '{"age": "54", "bmi": "27.312", "tags": "1,2"}'),
+    ],
+)
+def test_a_column_in_doubt_refuses_only_its_use(name, text, columns):
+    Path(name).write_text(text)
+    table = read_columns(name, columns)
+    assert table.values("age") == ["54"]
+    assert as_array(table.frame.select("age")).tolist() == [[54]]
+    assert_refused(lambda: table.values("bmi"), "`27.312` in the column `bmi`", "decimal=")
+    returned = table.frame.select("age", "bmi"), table.frame["age"]
+    assert_refused(lambda: source_of(returned, "train", None), "`bmi`", "27.312", "decimal=")
+    with pytest.raises(InvalidOperationError, match="decimal sign"):
+        table.frame["bmi"].cast(float)
+
+
+@pytest.mark.parametrize("words", ["True,False", "TRUE,FALSE", "true, false"])
+def test_truth_values_are_one_and_zero_for_a_model_and_else_stay_text(words):
+    Path("t.csv").write_text(f"age,sex_f,sex_m\n0.5,{words}\n")
+    table = read_columns("t.csv")
+    assert as_array(table.frame).tolist() == [[0.5, 1, 0]]
+    assert as_array(table.frame["sex_f"]).dtype == "int64"
+    assert table.values("sex_f") == words.split(",")[:1]
+
+
+def with_long_window(raw):
+    packer = zstd.ZstdCompressor(options={zstd.CompressionParameter.window_log: 31})
+    return packer.compress(raw) + packer.flush()
+
+
+def after_skippable_frame(raw):
+    return b"\x50\x2a\x4d\x18" + struct.pack("<II", 4, len(packed := zstd.compress(raw))) + packed
+
+
+@pytest.mark.parametrize("pack", [with_long_window, after_skippable_frame])
+def test_zstandard_of_other_tools_is_read(pack):
+    Path("t.csv.zst").write_bytes(pack(b"age,price\n4,5\n"))
+    assert read_columns("t.csv.zst").values("price") == ["5"]

@@ -19,6 +19,7 @@ Conversion = Callable[[Any, Any], tuple[Any, Any]]
 """Changes the types of inputs and labels."""
 MOST_PARTS = 8
 """A longer list holds samples, and not the inputs and labels of all of them."""
+TRUTH_VALUES = {"true": "1", "false": "0"}
 
 
 class ColumnWithoutNumbers(Exception):
@@ -57,7 +58,7 @@ def as_array(values: Any, key: Any = None) -> NDArray[Any]:
 def _written_numbers(columns: Mapping[Any, NDArray[Any]]) -> dict[Any, NDArray[Any]]:
     """Read the named columns of texts, as `read_columns` gives them. A missing value is NaN."""
     texts = {
-        name: [(cell or "").strip() for cell in column]
+        name: [_as_digits((cell or "").strip()) for cell in column]
         for name, column in columns.items()
         if name is not None and all(isinstance(cell, str | None) for cell in column)
     }
@@ -71,6 +72,10 @@ def _written_numbers(columns: Mapping[Any, NDArray[Any]]) -> dict[Any, NDArray[A
         for name, values in read.items()
         if any(value is not None for value in values)
     }
+
+
+def _as_digits(cell: str) -> str:
+    return TRUTH_VALUES.get(cell.lower(), cell)
 
 
 def conversions_for(error: Exception) -> list[Conversion]:

@@ -382,7 +382,7 @@ def _of_arrays(data: Any, name: str) -> Source:
         sign = "give `read_columns` the sign as `decimal=`, or "
         raise Unreadable(
             f"returns {error} from `{name}`, which is no number",
-            (sign if "decimal comma" in str(error) else "")
+            (sign if "decimal " in str(error) else "")
             + "drop the column, fill in missing values, or encode it: inputs with"
             " `pandas.get_dummies`, and labels as 0, 1, 2. For whole texts, define `collate`",
         ) from None
