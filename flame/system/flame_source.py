@@ -13,7 +13,7 @@ from zlib import crc32
 import flame
 from flame.system.machine import changed_ns
 
-PATTERNS = ("**/*.py", "**/*.c", "hardware/devices/*.yaml")
+PATTERNS = ("**/*.py", "hardware/devices/*.yaml")
 """The code, and the devices whose prices it reads."""
 ROOT = Path(flame.__file__).parent
 
@@ -146,5 +146,5 @@ def without_comments(text: bytes) -> bytes:
 
 @lru_cache(maxsize=4096)
 def file_mark(file: str, text: bytes) -> str:
-    code = text if file.endswith(".c") else without_comments(text)
+    code = without_comments(text)
     return name_mark(file) + blake2b(code, digest_size=6).hexdigest()[:CODE_DIGITS]

@@ -43,23 +43,11 @@ def processor_name() -> str:
     return first.get("model name") or ", ".join(of_arm) or platform.processor()
 
 
-def native_target() -> tuple[str, str]:
-    """Return what two hosts must have in common to share a library that one has compiled."""
-    first = _first_core()
-    return platform.system(), first.get("flags") or first.get("Features") or platform.node()
-
-
 def _first_core() -> dict[str, str]:
     with suppress(OSError):
         rows = [line.partition(":") for line in CPU_INFO.read_text(errors="replace").splitlines()]
         return {key.strip(): value.strip() for key, _, value in reversed(rows)}
     return {}
-
-
-def check_compiler(program: str) -> None:
-    """Raise SubprocessError on a Mac without developer tools, where `cc` would open a dialog."""
-    if platform.system() == "Darwin" and program == "cc":
-        subprocess.run(["xcode-select", "-p"], capture_output=True, timeout=ASK_S, check=True)
 
 
 def mapped_files() -> list[range]:

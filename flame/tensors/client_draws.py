@@ -1,40 +1,30 @@
 """Draws for each of many clients at once.
 
 Some selectors need a derived number for every client that exists, in each round. Among a million
-clients, `client_draws.c` makes their runs several times as fast as a loop over hashlib. Both give
-the same bits, so a machine without a C compiler is only slower.
+clients, `numba_hashes` makes their runs several times as fast as hashlib, with the same bits.
 """
 
-import ctypes
 from collections.abc import Iterable
-from ctypes import c_char_p, c_size_t
-from functools import cache, lru_cache
+from functools import lru_cache
 from hashlib import blake2b
-from pathlib import Path
 from threading import local
 
 import numpy as np
-from numpy.ctypeslib import ndpointer
 from numpy.typing import NDArray
 
 from flame.core.client_names import Names
 from flame.core.rng import path_text
-from flame.tensors.c_compiler import compiled_library
+from flame.tensors.numba_start import loops_if_they_pay
 
 MANY = 2048
-"""Number of clients from which the library is used. Fewer never start a compiler."""
-SOURCE = Path(__file__).with_suffix(".c")
+"""The number of clients from which they are many. Fewer never load numba."""
+SAVED_NS = 700
+"""What numba saves for each client, roughly."""
 BLOCK = 128
-"""Bytes that the library can hash."""
+"""The bytes that `numba_hashes` can hash."""
 
 Texts = NDArray[np.bytes_]
 Drawn = NDArray[np.uint64]
-
-_TEXTS, _DRAWN = ndpointer(flags="C"), ndpointer(np.uint64, flags="C")
-_SIGNATURES = {
-    "hash_each": (None, c_char_p, c_size_t, _TEXTS, c_size_t, c_size_t, _DRAWN),
-    "hash_long": (None, c_char_p, _TEXTS, c_size_t, _TEXTS),
-}
 
 
 def as_texts(names: Iterable[str]) -> Texts:
@@ -81,7 +71,12 @@ def derive_by_number(count: int, seed: int, *path: int | str) -> Drawn:
 def hash_each(prefix: bytes, texts: Texts) -> Drawn:
     """Return the 64 bits of BLAKE2b over the prefix and each text (n,)."""
     fits = len(texts) >= MANY and len(prefix) + texts.itemsize <= BLOCK
-    return _hash_each(library() if fits else None, prefix, texts)
+    if fits and (loops := loops_if_they_pay("flame.tensors.numba_hashes", SAVED_NS * len(texts))):
+        found, rows = np.empty(len(texts), np.uint64), np.ascontiguousarray(texts).view(np.uint8)
+        loops.hash_each(np.frombuffer(prefix, np.uint8), rows.reshape(len(texts), -1), found)
+        return found.byteswap()
+    digests = [blake2b(prefix + text, digest_size=8).digest() for text in texts.tolist()]
+    return np.frombuffer(b"".join(digests), ">u8").astype(np.uint64)
 
 
 def shuffle_each(values: NDArray[np.int64], sizes: NDArray[np.int64], keys: Drawn) -> None:
@@ -108,21 +103,3 @@ class _Shuffler(local):
 
 
 shuffled = _Shuffler()
-
-
-def _hash_each(compiled: ctypes.CDLL | None, prefix: bytes, texts: Texts) -> Drawn:
-    if compiled is None:
-        digests = [blake2b(prefix + text, digest_size=8).digest() for text in texts.tolist()]
-        return np.frombuffer(b"".join(digests), ">u8").astype(np.uint64)
-    found, rows = np.empty(len(texts), np.uint64), np.ascontiguousarray(texts)
-    compiled.hash_each(prefix, len(prefix), rows, rows.itemsize, len(rows), found)
-    return found
-
-
-@cache
-def library() -> ctypes.CDLL | None:
-    """Return the library; None if it can't be compiled, or hashes otherwise than hashlib."""
-    compiled = compiled_library(SOURCE, _SIGNATURES)
-    # A processor may order bytes otherwise.
-    tried = b"a prefix of some words", np.array([1, 2, 9, 64, 300]).astype("S3")
-    return compiled if (_hash_each(compiled, *tried) == _hash_each(None, *tried)).all() else None

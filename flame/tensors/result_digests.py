@@ -6,20 +6,16 @@ does. Models keep BLAKE2b, so that their digests can be compared with those of a
 
 from collections.abc import Mapping
 
-import numpy as np
 from blake3 import blake3
 from xxhash import xxh3_128
 
 from flame.core.tensor import Tensor
 from flame.system.thread_pool import Background
-from flame.tensors import client_draws
 
 RESULT_MARK, BLAKE3_MARK = "xx", "r"
 """Begin the digests. Their lengths differ, by which `Tensor` tells the kinds apart."""
 HASHED_FAST = 4 << 10
 """Bytes from which a result is a `ResultTensor`."""
-COMPILED = 4 << 20
-"""Bytes from which a vector is a `LargeTensor`."""
 
 
 class ResultTensor(Tensor):
@@ -43,23 +39,6 @@ class ResultTensor(Tensor):
         hasher = xxh3_128(head)
         hasher.update(self.data)
         return RESULT_MARK + hasher.hexdigest()
-
-
-class LargeTensor(Tensor):
-    """It has the digest of `Tensor`, which `client_draws.c` computes in 0.6 of hashlib's time."""
-
-    __slots__ = ()
-
-    def _hash(self, head: bytes) -> str:
-        if len(head) > client_draws.BLOCK or (compiled := client_draws.library()) is None:
-            return super()._hash(head)
-        first, rest = np.split(np.frombuffer(self.data, np.uint8), [client_draws.BLOCK - len(head)])
-        compiled.hash_long(head + first.tobytes(), rest, len(rest), found := np.empty(16, np.uint8))
-        return found.tobytes().hex()
-
-
-def large_or_plain(dtype: str, shape: tuple[int, ...], data: memoryview) -> Tensor:
-    return (LargeTensor if data.nbytes >= COMPILED else Tensor)(dtype, shape, data)
 
 
 class Blake3Tensor(Tensor):

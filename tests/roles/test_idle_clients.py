@@ -27,7 +27,7 @@ from flame.roles.roster import Profile, Roster, RosterEntry
 from flame.runtime.simulation import Simulation
 from flame.runtime.storage import checkpoint
 from flame.store.rundir import RunDir
-from flame.tensors import client_draws
+from flame.tensors import client_draws, numba_start
 from tests.stage import condition
 
 pytestmark = pytest.mark.slow
@@ -84,6 +84,7 @@ def calls(condition, monkeypatch):
 )
 def test_a_selection_makes_no_call_for_an_idle_client(select, monkeypatch):
     monkeypatch.setattr(client_draws, "MANY", 1)
+    monkeypatch.setattr(numba_start, "WORTH_NS", 0)
     toy = {"task": {"type": "toy", "features": 2, "classes": 2, "samples": 8}, "select": select}
     few, many = (calls(crowd(count, **toy), monkeypatch) for count in (400, 4_000))
     assert many < 1.5 * few
@@ -94,6 +95,7 @@ VARYING = {"select": "async_oort", "speed_variation": {"sd": 0.5}}
 
 def test_oort_prices_no_idle_client_again_when_speeds_vary(monkeypatch):
     monkeypatch.setattr(client_draws, "MANY", 1)
+    monkeypatch.setattr(numba_start, "WORTH_NS", 0)
     few, many = (calls(crowd(count, **VARYING), monkeypatch) for count in (100, 1_000))
     assert many < 1.5 * few
 

@@ -97,7 +97,6 @@ def test_of_flames_own_files_exactly_the_comments_and_docstrings_are_left_out():
     [
         (POLICY, ["real", "sim"]),
         ("flame/hardware/devices/a100.yaml", ["real", "sim"]),
-        ("flame/tensors/client_draws.c", ["real", "sim"]),
         ("flame/runtime/simulation.py", ["sim"]),
         ("flame/real/driver.py", ["real"]),
         ("flame/cli/screens/run_progress.py", []),

@@ -1,8 +1,7 @@
-"""Draws for many clients at once have the bits of single draws, with and without a compiler."""
+"""Draws for many clients at once have the bits of single draws, with and without numba."""
 
-import os
-import shutil
 from hashlib import blake2b
+from math import inf
 
 import numpy as np
 import pytest
@@ -12,7 +11,7 @@ from hypothesis import strategies as st
 from flame.core.client_names import Names
 from flame.core.rng import derive
 from flame.policies.partition.rule import generator, mix_labels
-from flame.tensors import client_draws
+from flame.tensors import client_draws, numba_start
 
 NAME = st.text(st.characters(codec="utf-8", exclude_characters="\0"))
 
@@ -20,10 +19,7 @@ NAME = st.text(st.characters(codec="utf-8", exclude_characters="\0"))
 @pytest.fixture(params=["compiled", "plain"])
 def way(request, monkeypatch):
     monkeypatch.setattr(client_draws, "MANY", 1)
-    if request.param == "plain":
-        monkeypatch.setattr(client_draws, "library", lambda: None)
-    elif shutil.which(os.environ.get("CC") or "cc"):
-        assert client_draws.library() is not None
+    monkeypatch.setattr(numba_start, "WORTH_NS", inf if request.param == "plain" else 0)
 
 
 @pytest.mark.slow
@@ -43,7 +39,7 @@ def test_clients_and_numbers_get_their_own_draws(way, count):
 
 
 def test_texts_of_every_length_up_to_two_blocks(way):
-    texts = [b"", b"\xff", b"abc", b"12345678", b"123456789"]
+    texts = [b"", b"\xff", b"a\0c", b"12345678", b"123456789"]
     for length in range(2 * client_draws.BLOCK):
         prefix = bytes(range(length))
         expected = [blake2b(prefix + text, digest_size=8).hexdigest() for text in texts]

@@ -1,9 +1,9 @@
-"""Compiled loops and threads give the bits of plain NumPy."""
+"""numba's loops and threads give the bits of plain NumPy."""
 
 import gc
 import pickle
 import weakref
-from math import sqrt
+from math import inf, sqrt
 from types import SimpleNamespace
 
 import numpy as np
@@ -13,7 +13,7 @@ import flame
 from flame import vectors
 from flame.roles.updates.running_sums import Sums
 from flame.system import thread_pool
-from flame.tensors import vector_loops
+from flame.tensors import numba_start, vector_loops
 from flame.vectors import BLOCK, same_bytes
 
 SIZE = 8 * BLOCK + 1003
@@ -21,13 +21,10 @@ SIZE = 8 * BLOCK + 1003
 
 @pytest.fixture(autouse=True, params=[(1, True), (3, True), (8, True), (3, False)], ids=str)
 def host(request, monkeypatch):
-    count, has_compiler = request.param
-    if has_compiler and vector_loops.library() is None:
-        pytest.skip("there is no C compiler")
+    count, has_numba = request.param
     monkeypatch.setattr(thread_pool, "_count", lambda process: count)
     monkeypatch.setattr(vector_loops, "SHORTEST", BLOCK)
-    if not has_compiler:
-        monkeypatch.setattr(vector_loops, "library", lambda: None)
+    monkeypatch.setattr(numba_start, "WORTH_NS", 0 if has_numba else inf)
 
 
 def rows(count, size=SIZE):
@@ -69,6 +66,16 @@ def test_means_and_variances_whether_uploads_are_kept_or_summed(count):
             summed = pickle.loads(pickle.dumps(summed))
     assert summed.take_variance() == right_variance(wide)
     assert same_bytes(summed.take_mean(np.dtype("f4"))[0], mean.astype("f4"))
+
+
+def test_infinities_and_nans_stay_in_their_places():
+    uploads = [each.copy() for each in rows(5)]
+    uploads[0][7], uploads[4][7], uploads[2][-1], uploads[3][300] = inf, -inf, np.nan, inf
+    with np.errstate(invalid="ignore"):
+        right = (sum(each.astype(float) * 0.3 for each in uploads) / 5).astype("f4")
+        np.testing.assert_array_equal(vectors.weighted_mean(uploads, [0.3] * 5), right)
+    assert vectors.norm(uploads[3]) == inf
+    assert np.isnan(vectors.norm(uploads[2]))
 
 
 def test_a_sum_lets_go_of_its_vectors_without_a_collection_of_garbage(monkeypatch):

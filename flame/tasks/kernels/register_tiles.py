@@ -5,20 +5,18 @@ needed. `rows` and `width` must be constants. As in numba's arrays, no index is 
 """
 
 from collections.abc import Callable, Iterator
-from contextlib import suppress
-from functools import partial
 from itertools import product
 from pathlib import Path
-from pickle import UnpicklingError
 from typing import Any
 from zlib import crc32
 
 from llvmlite import ir
-from numba import njit, types
+from numba import types
 from numba.core import cgutils
-from numba.core.registry import cpu_target
 from numba.extending import intrinsic, models, register_model
 from numpy.typing import NDArray
+
+from flame.tensors import numba_cache
 
 Array = NDArray[Any]
 Loops = Callable[..., None]
@@ -120,25 +118,10 @@ def _add_pair_products(_: Any, sums: Tile, left: Tile, right: Tile) -> Emitter:
 
 read, write = intrinsic(prefer_literal=True)(_read), intrinsic(_write)
 add_product, add_pair_products = intrinsic(_add_product), intrinsic(_add_pair_products)
-# numba would load its operations for the first kernel. Here, a fork server does so for all runs.
-cpu_target.target_context.refresh()
 
 
 def compiled(function: Loops, signature: str, *constants: int, **options: Any) -> Loops:
-    """Compile loops, or load them from numba's cache. constants: those from outside their file."""
-    # A file of the cache for each shape: in a shared one, two processes can mix up their entries.
-    # numba sees a change of the function's file only, so the name also has a digest of this one.
-    # numba numbers a name's files without a lock, so each kind of processor has names of its own.
-    processor = repr(cpu_target.target_context.codegen().magic_tuple())
-    digest = crc32(Path(__file__).read_bytes() + processor.encode())
-    function.__qualname__ = "_".join(map(str, (function.__name__, *constants, digest)))
-    compiler: Callable[..., Callable[[Loops], Loops]] = partial(
-        njit, f"void({signature})", nogil=True, error_model="numpy", **options
-    )
-    try:
-        with suppress(EOFError, UnpicklingError):  # a crash can leave a file of the cache empty
-            return compiler(cache=True)(function)
-        njit(cache=True)(function).recompile()  # without signatures, this only empties the cache
-        return compiler(cache=True)(function)
-    except OSError, RuntimeError:  # no folder can be written
-        return compiler()(function)
+    """Compile loops that use tiles. constants: those from outside their file."""
+    # numba sees a change of the function's file only, so it also gets a digest of this one.
+    digest = crc32(Path(__file__).read_bytes())
+    return numba_cache.compiled(function, f"void({signature})", *constants, digest, **options)
