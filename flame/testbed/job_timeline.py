@@ -14,6 +14,7 @@ from flame.runtime.compute.learner_setup import open_learner
 from flame.runtime.storage.journal import read
 from flame.store.rundir import RunDir
 from flame.testbed.network_model import FRAMING
+from flame.user_code.write_guards import sparing_files
 
 HEAD_BYTES = 200
 """About the size of an assignment without its tensors."""
@@ -88,7 +89,8 @@ def sizes_of(run: RunDir) -> tuple[dict[str, int], int]:
         header, _ = read(path)
         samples = dict(zip(run.condition.nodes, header["samples"], strict=True))
         return samples, sum(map(prod, header["layout"]["shapes"]))
-    facts = open_learner(run.runnable, hosted=()).facts
+    with sparing_files(run.runnable.task, bool(run.condition.external)):
+        facts = open_learner(run.runnable, hosted=()).facts
     return dict(facts.samples), facts.layout.size
 
 

@@ -4,7 +4,6 @@ from collections.abc import Sequence
 from contextlib import nullcontext
 from dataclasses import dataclass, field
 from enum import Enum, auto
-from functools import partial
 from io import StringIO
 from logging import INFO
 
@@ -95,8 +94,7 @@ def check(plans: Sequence[RunPlan], flags: MakingFlags) -> Findings:
     is_sweep = plan.point is not None
     is_debugged = not is_sweep and has_breakpoints(plan)
     with nullcontext(StringIO()) if is_debugged else debugger.quietly(err) as printed:
-        starts = partial(_will_start, flags)
-        found = examine(plan, *others, sweep=flags.clean, dry=flags.dry_run, will_start=starts)
+        found = examine(plan, *others, sweep=flags.clean, dry=flags.dry_run)
     if is_sweep:
         _show_problems(found, err, flags)
         return found
@@ -112,11 +110,6 @@ def check(plans: Sequence[RunPlan], flags: MakingFlags) -> Findings:
     if plan.sim and not (flags.dry_run or is_refused(found.issues, flags.force)):
         print(printed.getvalue(), end="")  # the run won't repeat the calls that printed this
     return found
-
-
-def _will_start(flags: MakingFlags, found: Findings) -> bool:
-    may_decline = not flags.yes and (flags.is_offer or consoles.can_ask())
-    return not (may_decline or is_refused(found.issues, flags.force))
 
 
 def _show_problems(found: Findings, err: Console, flags: MakingFlags) -> None:

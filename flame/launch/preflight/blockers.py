@@ -106,7 +106,7 @@ def _baseline(
         plan.real is not None
         and plan.real.wait
         and condition.tier == "exact"
-        and measured.fault is None
+        and measured.has_estimates
         and not is_external(condition.system_model)  # its times aren't known yet
     ):
         yield from _fits(condition, measured, plan.real, machine)

@@ -26,7 +26,7 @@ class LazyData(Protocol):
         """Digest all rows of such a function, or those of some clients. Empty if they vary."""
 
 
-def not_yet_hashed(task: OpenTask) -> dict[str, str]:
+def not_yet_hashed(task: OpenTask | LazyData) -> dict[str, str]:
     """Return `Origin.used` for a run that starts."""
     return dict.fromkeys(task.lazy_functions(), "") if isinstance(task, LazyData) else {}
 
@@ -40,7 +40,9 @@ def record_used_data(
     replace(origin_of(run), used=digests, used_clients=clients).write(path)
 
 
-def with_used_data(now: Origin, before: Origin, task: OpenTask, condition: Condition) -> Origin:
+def with_used_data(
+    now: Origin, before: Origin, task: OpenTask | LazyData, condition: Condition
+) -> Origin:
     """Add today's digests of the data that a stored run has hashed."""
     names = [name for name in now.used if before.used.get(name)]
     return replace(now, used={**now.used, **_digests(task, condition, names, before.used_clients)})
@@ -57,7 +59,10 @@ def _used_clients(run: RunDir, condition: Condition) -> list[int] | None:
 
 
 def _digests(
-    task: OpenTask, condition: Condition, names: Sequence[str], clients: Sequence[int] | None
+    task: OpenTask | LazyData,
+    condition: Condition,
+    names: Sequence[str],
+    clients: Sequence[int] | None,
 ) -> dict[str, str]:
     lazy, settings = cast(LazyData, task), condition.eval
     clients = None if condition.fine_tune or settings.unseen else clients

@@ -23,6 +23,7 @@ from flame.launch.final_evaluation import lacks_last_score, score_last_model
 from flame.launch.folder.lease import Holder, holder, is_silent
 from flame.launch.folder.leftover_processes import trace
 from flame.launch.preflight.preparation import PreparedRun, prepare, with_scripts_precision
+from flame.launch.preflight.trial.runner import until_a_write
 from flame.launch.resumption.changed_defaults import with_former_defaults
 from flame.launch.resumption.continuation_rules import other_precision
 from flame.launch.resumption.run_request import RunRequest, StoredRuns
@@ -199,7 +200,11 @@ def judge(
         return Decision.to_replace(run, UNTRUSTED, is_unexpected=True)
     if offer.action == "keep" and open_task and lacks_last_score(run):
         # Its table says so if this fails, as in a folder that is only read.
-        with suppress(OSError, ConfigError, TelemetryError), open_task(request) as prepared:
+        with (
+            suppress(OSError, ConfigError, TelemetryError),
+            open_task(request) as prepared,
+            until_a_write(prepared.condition, "new"),
+        ):
             if score_last_model(run.path, prepared, is_kept=True):
                 return Decision.to_replace(run, "had a last model with NaN outputs")
     accident = accident_of(run) if offer.action == "keep" else None
@@ -248,6 +253,8 @@ def _other_inputs(run: RunDir, request: RunRequest, open_task: OpenTask) -> tupl
     def compared() -> tuple[Differences, str]:
         try:
             with open_task(request) as prepared:
+                if not prepared.open_sparingly():
+                    return prepared.differences_in_data(before), ""
                 found = compare(before, prepared.origin_beside(before))
                 other = REFUSED if is_outdated and prepared.mistakes else ""
         except (ConfigError, TelemetryError) as error:

@@ -73,7 +73,7 @@ def judge(condition: Condition, facts: Facts, notes: TrialNotes) -> list[str | D
         warnings += _doubts_on_class(condition)
     if notes.ignores_rows:
         warnings += ignored_rows(condition)
-    if notes.rounds:
+    if notes.rounds or notes.stopped_at:
         warnings += _doubts_on_algorithm(condition, notes)
     if notes.work is not None:
         warnings += doubts_on_work(condition, notes.work, facts.samples)
@@ -207,12 +207,12 @@ def ignored_rows(condition: Condition) -> Iterator[str | Doubt]:
 
 
 def _doubts_on_algorithm(condition: Condition, notes: TrialNotes) -> Iterator[str]:
-    method = f"`method: {condition.method.type}`"
-    for setting, remedy in _without_effect(condition, notes):
+    method, is_whole = f"`method: {condition.method.type}`", notes.stopped_at is None
+    for setting, remedy in _without_effect(condition, notes) if is_whole else ():
         raise ConfigError(f"{setting} has no effect with {method}", remedy)
-    for setting, why in _without_effect_so_far(condition, notes):
+    for setting, why in _without_effect_so_far(condition, notes) if is_whole else ():
         yield f"{setting} has had no effect in the first rounds of {method}: {why}"
-    if notes.is_fedavg:
+    if notes.is_fedavg and is_whole:
         settings = "`, `".join(acting_settings(condition.method))
         yield (
             f"{method} gave exactly FedAvg's results in a sample of its first rounds; unless it is"

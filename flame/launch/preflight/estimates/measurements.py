@@ -49,6 +49,8 @@ class LearnerFacts:
     """Facts about the learner of a baseline.
 
     fault: why it can't be created; the other fields are then empty.
+    skipped: what wasn't checked, since the user's code would have written a file.
+    has_estimates: whether enough is known all the same to estimate the time and the disk space.
     data, model: digests. score: the name of the task's.
     unit_s, evaluate_s: measured seconds.
     device_bytes, server_bytes: GPU memory of a process that trains, and of the server.
@@ -63,6 +65,8 @@ class LearnerFacts:
     """
 
     fault: ConfigError | None = None
+    skipped: str | None = None
+    has_estimates: bool = True
     notes: tuple[str, ...] = ()
     data: str = ""
     model: str = ""
@@ -115,6 +119,10 @@ def measure(
     is_real = any(world.kind == "real" for world in worlds)
     try:
         with prepare(condition, worlds[0]) as prepared:
+            if not prepared.open_sparingly():
+                why = f"the task would change `{prepared.spared}`"
+                skipped = f"model, data and algorithm weren't checked, since {why}"
+                return LearnerFacts(skipped=skipped, has_estimates=False)
             forks = can_fork(prepared.condition, prepared.learner)
             measured = replace(_opened(prepared.learner), forks=forks)
             if done is not None:
@@ -133,7 +141,7 @@ def measure(
     except ConfigError as error:
         if debugger_has_quit(error.what):  # so try no other baseline
             raise
-        return LearnerFacts(error)
+        return LearnerFacts(error, has_estimates=False)
     release(measured.device)
     return measured
 
@@ -181,6 +189,8 @@ def _with_notes(measured: LearnerFacts, notes: TrialNotes) -> LearnerFacts:
         measured = replace(measured, reusing_s=notes.reusing_s, cached=measured.cached + cached)
     return replace(
         measured,
+        skipped=notes.line_on_files(),
+        has_estimates=not notes.stopped_at or (bool(jobs) and not notes.lacks_counts),
         evaluate_s=notes.evaluate_s,
         device_bytes=notes.device_bytes,
         server_bytes=notes.server_bytes,

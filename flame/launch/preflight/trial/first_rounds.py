@@ -82,10 +82,12 @@ def try_first_rounds(condition: Condition, learner: Learner, notes: TrialNotes) 
 
     with on_trial(condition.method) as guards:
         notes.is_fedavg = bool(acting_settings(condition.method))
-        server = _simulate(condition, learner, notes)
+        try:
+            server = _simulate(condition, learner, notes)
+        finally:  # they count also if the rounds are stopped
+            notes.warnings += guards.warnings
     if guards.has_side_effects:  # then the run's own calls must have them too
         notes.results.discard()
-    notes.warnings += guards.warnings
     notes.reads_goal = guards.reads_goal
     orders = server.orders
     assert isinstance(orders, AlgorithmMessageBuilder)
@@ -128,9 +130,13 @@ def _deciding(condition: Condition) -> str:
     return f"a policy, or the server's step of {method},"
 
 
-def _first_rounds(condition: Condition) -> Condition:
+def has_own_evaluate(condition: Condition) -> bool:
     method = condition.method
-    evaluates = isinstance(method, Algorithm) and type(method).evaluate is not Algorithm.evaluate
+    return isinstance(method, Algorithm) and type(method).evaluate is not Algorithm.evaluate
+
+
+def _first_rounds(condition: Condition) -> Condition:
+    method, evaluates = condition.method, has_own_evaluate(condition)
     changes: dict[str, object] = {
         "stop": StopRules(rounds=1),
         "eval": condition.eval.model_copy(update={"every": int(evaluates)}),
