@@ -5,8 +5,12 @@ from typing import Any
 
 import orjson
 
+import pytest
+
 from bench.faults.explainer import first_step, forge
 from flame.telemetry.checksums import intact, write_checksums
+
+pytestmark = [pytest.mark.slow, pytest.mark.release]
 
 HEADER = b'{"header":{"nodes":["aggregator"]}}\n'
 

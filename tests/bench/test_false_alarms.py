@@ -23,6 +23,8 @@ from bench.faults.false_alarms import (
 from parity.measures import statistics
 from parity.measures.statistics import ks, mean
 
+pytestmark = [pytest.mark.slow, pytest.mark.release]
+
 LAW = {"latency": {"legs_s": [0.0, 0.004, 0.02], "hold_s": [0.0, 0.001, 0.01]}}
 
 
@@ -34,7 +36,6 @@ def pair(tmp_path_factory: pytest.TempPathFactory) -> ComparedPair:
     return compare_pair(file, "sync", 20, 0)
 
 
-@pytest.mark.slow
 def test_a_pair_that_differs_by_chance_passes(pair: ComparedPair) -> None:
     assert summarize(pair.report)["failed"] == {}
     assert pair.recorded

@@ -13,6 +13,8 @@ from flame.runtime.compute.executors import Computed, ComputeThread
 from flame.runtime.compute.learner_setup import open_learner
 from tests.waiting import EVENT_S
 
+pytestmark = [pytest.mark.slow, pytest.mark.release]
+
 HARMED, PLAIN = 7, 8
 """Ids of two assignments. The first one gets the fault."""
 

@@ -7,6 +7,8 @@ import pytest
 
 from bench.original.learning import RECORDED, at_commit, cell, jitter, minutes_to_target, tables
 
+pytestmark = [pytest.mark.slow, pytest.mark.release]
+
 CURVE = pl.DataFrame({"commits": [10, 20, 30], "time_s": [60, 180, 600], "score": [0.5, 0.8, 0.9]})
 
 

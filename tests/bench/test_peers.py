@@ -13,6 +13,8 @@ from bench.peers.tables import PAGE, faults, judge, ratio, with_table
 from bench.peers.turns import Measured, Simulator
 from bench.peers.work import PERCEPTRON, trainable
 
+pytestmark = [pytest.mark.slow, pytest.mark.release]
+
 WORK = replace(PERCEPTRON, clients=2)
 
 
@@ -34,7 +36,6 @@ def test_a_model_is_held_against_what_training_changed(progress, fault):
 
 @pytest.mark.skipif(sys.platform != "linux", reason="the benchmark needs Linux")
 @pytest.mark.parametrize("step", [Simulator.take_turn, Simulator.finish])
-@pytest.mark.slow
 def test_a_simulator_that_has_ended_early_is_named_with_its_log(step, tmp_path):
     with closing(Simulator("cnn", "torch", 1, tmp_path, "missing")) as simulator:
         with pytest.raises(Failed):
@@ -43,7 +44,6 @@ def test_a_simulator_that_has_ended_early_is_named_with_its_log(step, tmp_path):
             step(simulator)
 
 
-@pytest.mark.slow
 def test_an_interval_covers_the_true_ratio_however_the_machine_drifts():
     draws, covered = np.random.default_rng(0), 0
     for _ in range(200):

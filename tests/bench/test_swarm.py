@@ -52,12 +52,14 @@ PLAIN = {
 
 @pytest.mark.slow
 @pytest.mark.real
+@pytest.mark.release
 def test_a_pair_is_tried(tmp_path):
     trial = try_pair(PLAIN, tmp_path)
     assert (trial.did, trial.faults) == (["pair"], {})
 
 
 @pytest.mark.slow
+@pytest.mark.release
 def test_a_state_that_no_checkpoint_has_is_found(tmp_path, monkeypatch):
     calls, view = count(), Dispatcher._view
 
@@ -70,6 +72,7 @@ def test_a_state_that_no_checkpoint_has_is_found(tmp_path, monkeypatch):
 
 
 @pytest.mark.slow
+@pytest.mark.release
 def test_work_of_a_client_that_has_left_is_found(tmp_path, monkeypatch):
     monkeypatch.setattr(Roster, "leave", lambda self, node: None)
     leaving = PLAIN | {"population": {"leaves": {"t1": 0.015, "t2": 0.015}}}
@@ -77,6 +80,7 @@ def test_work_of_a_client_that_has_left_is_found(tmp_path, monkeypatch):
 
 
 @pytest.mark.slow
+@pytest.mark.release
 def test_a_kill_that_loses_the_last_score_is_found(tmp_path, monkeypatch):
     monkeypatch.setattr(lifecycle, "UNSCORED", "unheeded")
     settings = {"eval": {"rows": 16, "final": True}}
@@ -84,6 +88,7 @@ def test_a_kill_that_loses_the_last_score_is_found(tmp_path, monkeypatch):
 
 
 @pytest.mark.slow
+@pytest.mark.release
 def test_a_diff_that_overlooks_a_score_is_found(tmp_path, monkeypatch):
     monkeypatch.setattr(reported, "diff", lambda paths: 0)
     monkeypatch.setattr(reported, "_changed", lambda plain, rng: plain | {"method": {"steps": 2}})
@@ -91,6 +96,7 @@ def test_a_diff_that_overlooks_a_score_is_found(tmp_path, monkeypatch):
 
 
 @pytest.mark.slow
+@pytest.mark.release
 def test_joules_that_nobody_can_have_spent_are_found(tmp_path, monkeypatch):
     monkeypatch.setattr(Spending, "_joules_of", lambda *_: 1e6)
     assert "joules" in try_simulation(PLAIN | {"system_model": {"watts": WATTS}}, tmp_path).faults

@@ -215,6 +215,7 @@ def test_a_worker_that_is_lost_for_good_is_an_intrusion_and_the_run_goes_on() ->
 @pytest.mark.parametrize(
     "mutant", [*MUTANTS, *SIZES], ids=[mutant.name for mutant in [*MUTANTS, *SIZES]]
 )
+@pytest.mark.release
 def test_removing_a_rule_is_noticed(mutant: Mutant) -> None:
     tally = run_pairs(range(mutant.first, MOST), mutant, enough=1)
     assert getattr(tally, mutant.by), (
@@ -245,6 +246,7 @@ def test_a_difference_is_located() -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.release
 def test_the_audit_of_sizes_finds_each_fault() -> None:
     trace = next(trace for trace in simulated() if len(trace.of(AggRound)) > 3)
     assert not list(faults_of_sizes(trace))

@@ -69,6 +69,7 @@ def test_a_command_runs(module):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("module", LEFT_OUT)
+@pytest.mark.release
 def test_a_command_that_is_left_out_can_be_imported(module):
     is_package = ROOT.joinpath("bench", *module.split(".")).is_dir()
     assert import_module(f"bench.{module}{'.__main__' * is_package}").__doc__

@@ -58,6 +58,7 @@ CASES: list[tuple[str, str, Spoil, Condition]] = [
     [case[1:] for case in CASES],
     ids=[f"{name}, {condition.method.type}" for name, _, _, condition in CASES],
 )
+@pytest.mark.release
 def test_the_matching_rung_is_the_root_cause(
     fails: str, spoil: Spoil, condition: Condition, pairs: Pairs, tmp_path: Path, judge: Judge
 ) -> None:
@@ -82,6 +83,7 @@ def test_the_matching_rung_is_the_root_cause(
 
 
 @pytest.mark.parametrize("rung", SHIFTS)
+@pytest.mark.release
 def test_a_statistic_passes_for_equal_distributions_and_fails_for_others(
     rung: str, pairs: Pairs, tmp_path: Path, judge: Judge
 ) -> None:

@@ -223,6 +223,7 @@ SAID: list[tuple[str, Spoil, str, str]] = [
 
 @pytest.mark.slow_except("Lt-<lambda>-FAIL-later than the grace", "U4-void-PASS-")
 @pytest.mark.parametrize(("rung", "spoil", "verdict", "words"), SAID)
+@pytest.mark.release
 def test_a_rung_gives_its_reason(
     rung: str, spoil: Spoil, verdict: str, words: str, good: RunPair, judge: Judge
 ) -> None:
