@@ -4,7 +4,6 @@ from pathlib import Path
 from typing import Any
 
 import orjson
-
 import pytest
 
 from bench.faults.explainer import first_step, forge
