@@ -21,8 +21,8 @@ import polars as pl
 from flame.config import Condition
 from flame.config.free_runs import is_free
 from flame.config.wording.terms import cycle_name, cycle_word
+from flame.errors import public_reason
 from flame.migrations.end_reasons import comparable_reason
-from flame.store.redaction import public_reason
 from flame.store.replay_outcomes import Replayer
 from flame.store.rundir import GOOD, RunDir, RunDirError, Verdict
 from flame.telemetry.columns import KINDS, columns, level

@@ -6,7 +6,6 @@ from typing import Literal
 
 import polars as pl
 
-from flame.store.redaction import public_reason
 from flame.store.rundir import RunDir
 from flame.telemetry.columns import json_texts
 
@@ -16,12 +15,9 @@ def write_tables(
 ) -> list[Path]:
     """Write a file for each kind of record, and for each table in `more`. Returns the files.
 
-    In CSV files, nested values are JSON. Of a crash, they have only the type of its error.
+    In CSV files, nested values are JSON.
     """
     frames = {kind: run.telemetry.frame(kind) for kind in run.telemetry.kinds()} | dict(more)
-    if (end := frames.get("run_end")) is not None:
-        reasons = [public_reason(*row) for row in end["verdict", "reason"].rows()]
-        frames["run_end"] = end.with_columns(pl.Series("reason", reasons))
     out.mkdir(parents=True, exist_ok=True)
     written = []
     for name, frame in frames.items():

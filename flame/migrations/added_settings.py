@@ -12,8 +12,9 @@ from typing import Any
 
 from pydantic import BaseModel
 
+from flame.errors import type_of
 from flame.migrations.correction_switches import STILL_SETTINGS, SWITCHES
-from flame.migrations.end_reasons import comparable_texts
+from flame.migrations.end_reasons import WITH_ERRORS, comparable_texts
 from flame.system.annotations import annotations_of
 
 FIRST_DEFAULTS: dict[str, Any] = {
@@ -297,6 +298,9 @@ def without_added_fields(value: Any, dumped: Any, recorded: Any) -> Any:
         if recorded.get("kind") in ("run_end", "stop"):  # releases word an ending differently
             now, then = comparable_texts(dumped), comparable_texts(recorded)
             dumped = dumped | {name: recorded[name] for name in then if now.get(name) == then[name]}
+        text = WITH_ERRORS.get(recorded.get("kind", ""))
+        if text in recorded and dumped.get(text) == type_of(recorded[text]):
+            dumped = dumped | {text: recorded[text]}
         if recorded.get("kind") == "run_end" and recorded.get("mistimed"):
             dumped = dumped | {"mistimed": recorded["mistimed"]}  # it is among `doubts` now
         if recorded.get("kind") == "run_end" and "doubt_on_turns" not in recorded:

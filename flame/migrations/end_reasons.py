@@ -13,6 +13,8 @@ REWORDED = {
     r"(?s)(\n| \(round |, round |; the last update of ).*": "",
 }
 """The last pattern is the server's state, which the records of both runs have too."""
+WITH_ERRORS = {"run_end": "reason", "intrusion": "what", "stop": "reason", "stop_asked": "why"}
+"""Where a journal has the text of a crash's error. Up to 0.15, the first two records had it too."""
 
 
 def comparable_reason(reason: str) -> str:

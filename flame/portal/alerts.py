@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from math import isfinite
 from typing import Any, NamedTuple
 
-from flame.store.redaction import shown_reason
+from flame.errors import public_reason
 
 WINDOW_NS = 10_000_000_000
 GROWN = 3.0
@@ -166,7 +166,7 @@ class Alerts:
             "DIVERGED": "drift",
             "CRASH": "crash",
         }
-        verdict, reason = record["verdict"], shown_reason(record["verdict"], record["reason"])
+        verdict, reason = record["verdict"], public_reason(record["verdict"], record["reason"])
         if verdict in name:
             yield from self._once(Event(name[verdict], root, f"{verdict}: {reason}; {who}"))
         yield Counted(Event("end", root, f"{verdict}: {reason}"))

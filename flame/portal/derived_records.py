@@ -356,13 +356,13 @@ class Derivation:
         yield from self._event(line, node, "left" if record["planned"] else "client_lost", why)
 
     def _intrusion(self, line: Record, record: Record) -> Iterator[Record]:
-        lost = LOST.match(record["what"])
-        if lost is None:
-            self.lost.pop((record.get("change") or {}).get("node", ""), None)
+        """A request to stop gets no event of its own, since the run's end has its reason."""
+        if lost := LOST.match(record["what"]):
+            self.lost[lost["node"]] = lost["why"]
+            yield from self._event(line, lost["node"], "client_lost", lost["why"])
+        elif change := record.get("change"):
+            self.lost.pop(change["node"], None)
             yield from self._event(line, ROOT, "intrusion", record["what"])
-            return
-        self.lost[lost["node"]] = lost["why"]
-        yield from self._event(line, lost["node"], "client_lost", lost["why"])
 
     def _fault(self, line: Record, record: Record) -> Iterator[Record]:
         event = _fault_event(record)

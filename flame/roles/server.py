@@ -44,7 +44,7 @@ from flame.core.events import (
 from flame.core.messages import Update
 from flame.core.state_machine import IllegalEvent
 from flame.core.time import seconds
-from flame.errors import Misfit
+from flame.errors import Misfit, public_reason
 from flame.fleet.message_costs import FormCounter
 from flame.methods.method import Bag
 from flame.policies.rate import RateView
@@ -418,7 +418,7 @@ class ServerRole(ServerParts):
             self._on_peer_down(PeerDown(change.node, change.why))
 
     def _on_stop_asked(self, event: StopAsked) -> None:
-        self.recorder.intrusion(event.why, [])
+        self.recorder.intrusion(public_reason(event.verdict, event.why), [])
         self._stop(event.verdict, event.why)
 
     # ---- other rows of the inbox

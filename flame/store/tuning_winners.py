@@ -20,7 +20,7 @@ from pydantic import TypeAdapter, ValidationError
 from flame.config.checks.differences import as_counted, flat_settings, flatten, is_below
 from flame.config.files.tuning_grids import SUFFIX
 from flame.config.fingerprint import condition_fp, seedless_fp
-from flame.errors import ConfigError, TelemetryError
+from flame.errors import ConfigError, TelemetryError, type_of
 from flame.policies.setting_aliases import implied_by, stored_path
 from flame.store.arms import is_whole
 from flame.store.curve_file import run_at
@@ -28,7 +28,6 @@ from flame.store.digest_aliases import SameCode
 from flame.store.files.run_marks import mark
 from flame.store.flame_code import FlameCode
 from flame.store.identity import compare_runs
-from flame.store.redaction import type_of
 from flame.store.rundir import RunDir
 from flame.system.durable_files import write_durably
 from flame.system.quoting import name_part

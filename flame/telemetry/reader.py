@@ -21,7 +21,8 @@ from pathlib import Path
 import orjson
 import polars as pl
 
-from flame.errors import TelemetryError
+from flame.errors import TelemetryError, type_of
+from flame.migrations.end_reasons import WITH_ERRORS
 from flame.migrations.telemetry import MARK as OLD_MARK
 from flame.migrations.telemetry import modern_record
 from flame.system.paths import is_file
@@ -77,6 +78,14 @@ class Telemetry:
 
         Raises KeyError for an unknown kind.
         """
+        found = self._stored(kind, *names)
+        if (text := WITH_ERRORS.get(kind, "")) in found.columns and found.height:
+            for verdict, error in self._stored("run_end", "verdict", "reason").rows():
+                if verdict == "CRASH":
+                    found = found.with_columns(found[text].replace(error, type_of(error)))
+        return found
+
+    def _stored(self, kind: str, *names: str) -> pl.DataFrame:
         if self._compacted and kind not in self._caches:
             file = self.path / COMPACTED / f"{kind}.parquet"
             if file.is_file() and file.stat().st_size > SMALL_BYTES:

@@ -20,8 +20,9 @@ from typing import Any, NamedTuple
 import orjson
 from pydantic import BaseModel
 
+from flame.errors import type_of
 from flame.migrations.added_settings import part_name
-from flame.migrations.end_reasons import comparable_texts
+from flame.migrations.end_reasons import WITH_ERRORS, comparable_texts
 from flame.store.replay_outcomes import CorruptFile, Divergence
 from flame.telemetry.checksums import intact
 from flame.telemetry.columns import KINDS, level
@@ -225,7 +226,16 @@ def journal_steps(run: Run, node: str) -> Iterator[dict[str, Any]]:
     path = _journal(run.dir.path, node)
     if path is not None:
         steps = run.replayer.recorded_steps(run.dir.path, path)
-        yield from (step for step in steps if step["node"] == node)
+        yield from (_with_error_type(step) for step in steps if step["node"] == node)
+
+
+def _with_error_type(step: dict[str, Any]) -> dict[str, Any]:
+    """A report may quote a step, and a journal has the text of a crash's error."""
+    parts = [step["event"], *(each.get("record", each) for each in step["effects"] or ())]
+    for part in parts if any(each.get("verdict") == "CRASH" for each in parts) else ():
+        if (text := WITH_ERRORS.get(part["kind"])) in part:
+            part[text] = type_of(part[text])
+    return step
 
 
 def _common_fields(pair: Pair) -> dict[str, set[str]]:

@@ -6,7 +6,7 @@ from math import isclose
 from typing import Any, Literal, NamedTuple
 
 from flame.core.messages import SERVER
-from flame.store.redaction import public_reason
+from flame.errors import public_reason
 from flame.store.replay_outcomes import CorruptFile, Divergence
 from flame.telemetry.record_diff import Mismatch, first_mismatch, in_words
 from parity.derived.policy_changes import condition_in

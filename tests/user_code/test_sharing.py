@@ -17,9 +17,8 @@ from typer.testing import CliRunner
 import flame
 from flame.cli import app
 from flame.config.plug_in_code import with_its_code
-from flame.errors import ConfigError, TelemetryError
+from flame.errors import LEFT_OUT, ConfigError, TelemetryError
 from flame.runtime.compute.executors import fork_server, without_main
-from flame.store.redaction import LEFT_OUT
 from flame.store.rundir import RunDir
 from flame.store.tuning_winners import Winner, Winners
 from flame.user_code import stored_code
@@ -70,6 +69,12 @@ class Failing(flame.Algorithm):
         if server.version == 5:
             raise KeyError(WARD + " is no ward")
         return flame.Message(server.weights)
+
+class FailingClient(flame.Algorithm):
+    def fit(self, client):
+        if client.version == 5:
+            raise KeyError(WARD + " is no ward")
+        return super().fit(client)
 
 class Clinic(flame.Task):
     def model(self):
@@ -174,9 +179,18 @@ def test_no_marker_is_in_a_run_or_in_what_is_made_of_it(clinic, kind):
     assert {form for _, form in found_in("data", *SECRETS)} == {SECRETS[0].encode()}
 
 
-def test_an_error_that_quotes_a_value_stays_in_its_run(clinic):
-    run = run_of(code := clinic("module"), method=code.Failing(), stop={"rounds": 7})
+@pytest.mark.parametrize(
+    ("failing", "is_old"), [("Failing", False), ("FailingClient", False), ("FailingClient", True)]
+)
+def test_an_error_that_quotes_a_value_stays_in_its_run(clinic, monkeypatch, failing, is_old):
+    method = getattr(code := clinic("module"), failing)()
+    with monkeypatch.context() as patch:
+        for module in ("server", "recorder") * is_old:  # releases up to 0.15 recorded the text
+            patch.setattr(f"flame.roles.{module}.public_reason", lambda verdict, reason: reason)
+        run = run_of(code, method=method, stop={"rounds": 7})
     assert SETTING in run.reason
+    assert (SETTING in str([*RunDir(run.path).telemetry.lines()])) == is_old
+    command("replay", run.path)
     command("export", "curve", run.path, "--out", "shared")
     command("export", "trace", run.path, "--out", "shared/trace.json")
     command("portal", "save", run.path, "--out", "shared/portal.html")
@@ -184,7 +198,7 @@ def test_an_error_that_quotes_a_value_stays_in_its_run(clinic):
     for form in ("csv", "parquet", "tensorboard"):
         command("export", form, run.path, "--out", f"shared/{form}")
     code.WARD += " too"
-    other = run_of(code, method=code.Failing(), stop={"rounds": 7})
+    other = run_of(code, method=method, stop={"rounds": 7})
     command("parity", run.path, other.path, *reports, may_fail=True)
     assert {"pair.xml", "pair"} < {file.name for file in Path("shared").iterdir()}
     assert found_in("shared", SETTING) == set()
