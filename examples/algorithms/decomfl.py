@@ -4,7 +4,7 @@ import torch
 
 import flame
 from flame.errors import ConfigError
-from flame.examples.algorithms.directions import move
+from flame.examples.algorithms.directions import move, refuse_unused_settings
 
 
 class DeComFl(flame.Algorithm):
@@ -15,6 +15,7 @@ class DeComFl(flame.Algorithm):
     forward_passes, backward_passes = property(lambda self: 1 + self.probes), 0
 
     def start(self, server):  # the distances along all directions so far; how many each client has
+        refuse_unused_settings(self)
         server.state = {"moves": torch.zeros(0), "known": torch.zeros(server.clients, dtype=int)}
 
     def send(self, server, client):

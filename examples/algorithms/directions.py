@@ -2,6 +2,16 @@
 
 import torch
 
+from flame.errors import ConfigError
+
+
+def refuse_unused_settings(method):
+    """Each job has exactly `steps` steps, and none of them has a gradient to clip."""
+    for name in ("epochs", "seconds", "partial_work", "max_grad_norm"):
+        if getattr(method, name) is not None:
+            what = f"`method.{name}` has no effect with `method: {method.type}`"
+            raise ConfigError(what, "remove it; `method.steps` sets the local work")
+
 
 def move(parameters, first_seed, distances):
     """Move the parameters in place, along the directions of consecutive seeds."""

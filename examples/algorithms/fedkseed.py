@@ -3,7 +3,7 @@
 import torch
 
 import flame
-from flame.examples.algorithms.directions import move
+from flame.examples.algorithms.directions import move, refuse_unused_settings
 
 
 class FedKSeed(flame.Algorithm):
@@ -14,6 +14,7 @@ class FedKSeed(flame.Algorithm):
     forward_passes, backward_passes = 2, 0
 
     def start(self, server):  # the first seed, and how far the model has moved along each direction
+        refuse_unused_settings(self)
         server.state = {"seed": server.seed * self.seeds, "totals": torch.zeros(self.seeds)}
         if self.replay_cost is None and server.profile(0).device:  # 0.25 if all weights train
             trained = sum(map(torch.numel, server.parameters.values()))

@@ -1,6 +1,7 @@
 """FedPer (https://arxiv.org/abs/1912.00818): clients share the body, and each keeps its head.
 
-All heads begin as that of the first model, where the paper draws one for each client.
+All heads begin as that of the first model, where the paper draws one for each client. As in FedRep,
+a client's model is its trained head on the merged body that it was sent.
 """
 
 from fnmatch import fnmatch
@@ -34,4 +35,5 @@ class FedPer(flame.Algorithm):
         client.load(client.state)
         trained = super().fit(client)
         client.state = {name: trained[name] for name in trained if name not in client.received}
+        client.load(client.received)
         return {name: trained[name] for name in client.received}

@@ -4,14 +4,16 @@ The paper's beta is `server_opt.lr`. Only selected clients train, where the pape
 averages some. They weigh by their size, and the authors' weight decay is left to `optimizer`.
 """
 
+from pydantic import PositiveFloat, PositiveInt
+
 import flame
 
 
 class PFedMe(flame.Algorithm):
-    lr: float = 0.01  # of the personal model
-    outer_lr: float = 0.05  # the paper's eta
-    pull: float = 15.0  # its lambda
-    inner_steps: int = 5  # its K
+    lr: PositiveFloat = 0.01  # of the personal model
+    outer_lr: PositiveFloat = 0.05  # the paper's eta
+    pull: PositiveFloat = 15.0  # its lambda
+    inner_steps: PositiveInt = 5  # its K
     personal = True
     scheduled = ("lr", "outer_lr")
 

@@ -39,6 +39,8 @@ class Spry(flame.Algorithm):
                 loss, slope = forward_ad.unpack_dual(client.loss(outputs, y))
             for name, part in own.items():
                 part.grad = None if slope is None else slope * probe[name]
+            if self.max_grad_norm:
+                torch.nn.utils.clip_grad_norm_(own.values(), self.max_grad_norm)
             client.optimizer.step()
             client.log(loss=loss)
         return own

@@ -129,8 +129,8 @@ class OpenedRun(ListedRun):
 
     def lacks_shared_model(self, name: str) -> bool:
         """Whether a score is of a server's model whose personal layers were never trained."""
-        is_of_server = name in ("score", "loss", "peak", "sustained", self.task_score, *MACRO)
-        return is_of_server and self.has_personal_layers
+        of_server = ("score", "loss", "peak", "sustained", "unseen_before", self.task_score, *MACRO)
+        return name in of_server and self.has_personal_layers
 
     def is_blank(self, name: str) -> bool:
         """Whether a table leaves the cell of a column or a measure empty."""

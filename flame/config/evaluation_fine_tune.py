@@ -27,7 +27,7 @@ class FineTune(Frozen):
     lr: its learning rate; None for the method's, without its schedule.
     batch_size: its samples per step, or `full`; None for the method's.
     only: the names of the tensors that train, or patterns such as `fc.*`; empty for all.
-    who: `all` clients, or only those of `eval.unseen`.
+    who: `all` clients, or only those of `eval.unseen`. A baseline's `all` beats a shared `unseen`.
     """
 
     epochs: PositiveInt | None = None

@@ -13,7 +13,7 @@ from typing import Any
 
 import numpy as np
 
-from flame.config.baselines import baseline_fields
+from flame.config.baselines import baseline_fields, under, with_own_tuning
 from flame.config.condition import Condition
 from flame.config.files.sweeps import Point, limit_runs
 from flame.config.layers import (
@@ -51,8 +51,10 @@ def arguments_of(algorithm: Any, shared: Arguments) -> dict[str, Any]:
         raise ConfigError("an experiment has its own `seed`s", "give `seeds=[1, 2, 3]`")
     below, above = spelled_out(as_stored(plain_values(shared))), spelled_out(as_stored(own))
     with suppress(ConfigError):  # a whole condition needs no experiments.yaml
-        if "buffer_size" in below and "buffer_size" in baseline_fields(str(above.get("baseline"))):
-            below = {name: value for name, value in below.items() if name != "buffer_size"}
+        baseline = under(baseline_fields(str(above.get("baseline"))), [below, above])
+        below = with_own_tuning(below, baseline)
+        if "buffer_size" in baseline:
+            below.pop("buffer_size", None)
     arguments = merge(below, above)
     for name in below.keys() & above.keys():
         lower, upper = below[name], above[name]

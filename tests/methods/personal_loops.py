@@ -119,7 +119,8 @@ def shared(names, w, memory, batch):
 
 def keeping(names, w, memory, batch):
     memory.update(sgd(w | {name: memory.get(name, FIRST[name]) for name in names}, batch))
-    return memory | {name: FIRST[name] for name in names}, dict(memory)
+    own = w | {name: memory[name] for name in names}
+    return memory | {name: FIRST[name] for name in names}, own
 
 
 def first_order(w, memory, batch):

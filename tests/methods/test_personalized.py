@@ -1,9 +1,11 @@
 """The personalized baselines against plain loops, and their costs against a count by hand."""
 
+from copy import deepcopy
 from types import SimpleNamespace
 
 import numpy as np
 import pytest
+import torch
 from torch import nn
 
 import flame
@@ -53,6 +55,49 @@ def test_a_baseline_gives_the_models_and_scores_of_a_plain_loop(baseline):
     gaps += [distance(own, weights(run.model(client=c))) for c, own in owns.items() if not steps]
     print(f"{baseline}: {max(gaps):.0e}")
     assert max(gaps) < 1e-12
+
+
+ADAM = {"optimizer": {"type": "Adam", "weight_decay": 0.1}, "max_grad_norm": 0.2}
+
+
+@pytest.mark.slow
+def test_apfl_without_a_mixture_is_local_training_under_any_optimizer_and_a_batch_norm():
+    task, method = plain.Sites(has_norm=True), LOCAL | ADAM
+    alone = simulate("local_only", task=task, method=method)
+    mixed = simulate("apfl", task=task, method=method | {"alpha": 1, "adapts": False})
+    for client in range(plain.CLIENTS):
+        one, other = (run.model(client=client).state_dict() for run in (alone, mixed))
+        assert distance(one, other) < 1e-6  # Adam amplifies the rounding of a bias before a norm
+    assert mixed.held_out() == pytest.approx(alone.held_out(), abs=1e-6)
+
+
+@pytest.mark.slow
+@pytest.mark.warns("cancels in the mean of a single reply")
+def test_per_fedavg_keeps_the_steps_of_its_optimizer():
+    run = simulate("per_fedavg", method=LOCAL | ADAM, clients=1, stop={"rounds": 1})
+    model, batch = deepcopy(plain.NET), plain.data(0)
+    optimizer = torch.optim.Adam(model.parameters(), 0.1, weight_decay=0.1)
+    for _ in range(plain.STEPS):
+        gradient = torch.func.grad(plain.loss)(plain.sgd(weights(model), batch, 1), *batch)
+        for name, weight in model.named_parameters():
+            weight.grad = gradient[name]
+        nn.utils.clip_grad_norm_(model.parameters(), 0.2)
+        optimizer.step()
+    assert distance(weights(model), weights(run.model())) < 1e-12
+
+
+@pytest.mark.parametrize(
+    ("baseline", "name", "value"),
+    [
+        ("apfl", "alpha", 7),
+        ("apfl", "alpha", -0.1),
+        ("per_fedavg", "lr", 0),
+        ("per_fedavg", "outer_lr", -1),
+        *(("pfedme", name, 0) for name in ("lr", "outer_lr", "pull", "inner_steps")),
+    ],
+)
+def test_a_setting_out_of_its_range_is_refused(baseline, name, value):
+    assert_refused(lambda: simulate(baseline, method={name: value}), name)
 
 
 INPUTS, HIDDEN, OUTPUTS, SAMPLES = 512, 256, 128, 64

@@ -40,7 +40,7 @@ def own_folder(tmp_path, monkeypatch):
 
 @pytest.mark.slow_except("fedavg-head")
 @pytest.mark.parametrize(
-    ("baseline", "prefix"), [("fedavg", ""), ("fedavg", "head"), ("fedbn", ""), ("fedper", "")]
+    ("baseline", "prefix"), [("fedavg", ""), ("fedavg", "head"), ("fedper", ""), ("fedper", "head")]
 )
 def test_the_scores_are_those_of_a_plain_loop(baseline, prefix):
     method = LOCAL | {"optimizer": {"type": "SGD", "momentum": 0.5}}
@@ -197,6 +197,36 @@ def test_the_columns_work_in_tables_targets_figures_and_curve_files():
     call("export", "curve", "both", "--out", "curves")
     asked = "--metrics", "unseen,unseen_before,held_out_before", "--format", "csv"
     assert call("table", "curves", *asked) == call("table", "both", *asked)
+
+
+@pytest.mark.slow
+@pytest.mark.warns("no column `unseen`")
+@pytest.mark.parametrize(
+    ("baseline", "prefix"),
+    [
+        ("fedbn", ""),
+        ("fedrep", "body"),
+        ("fedper", "body"),
+        ("lg_fedavg", "head"),
+        ("local_only", "head"),
+    ],
+)
+def test_no_unseen_client_is_scored_with_layers_that_nobody_has_trained(baseline, prefix):
+    tuning = TUNING | {"only": f"{prefix}*"}
+    run = simulate(baseline, task=Sites(has_norm=True), fine_tune=tuning, eval=UNSEEN)
+    last = run.curve().row(-1, named=True)
+    assert {value for name, value in last.items() if "unseen" in name} <= {None}
+    own = (trained(run.model(client=c), *data(c), 3, prefix, lr=0.2) for c in range(CLIENTS))
+    scores = [fit(model, client) for client, model in enumerate(own)]
+    assert run.held_out() == pytest.approx(np.mean(scores), abs=1e-12)
+
+
+@pytest.mark.slow
+def test_a_table_hides_what_unseen_clients_score_before_they_train_their_personal_layers():
+    for baseline, count in ("fedper", 0), ("ditto", 1):
+        run = simulate(baseline, fine_tune={"who": "unseen"}, eval=UNSEEN)
+        table = flame.open_runs(run.path).table(metrics=["unseen", "unseen_before"]).frame
+        assert (table["unseen_mean"].count(), table["unseen_before_mean"].count()) == (1, count)
 
 
 @pytest.mark.warns("no column `unseen`")

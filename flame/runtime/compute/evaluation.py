@@ -25,6 +25,8 @@ from flame.core.rng import derive
 from flame.core.tensor import Tensor
 from flame.errors import ConfigError
 from flame.methods.algorithm import Algorithm
+from flame.methods.baselines.fedbn import FedBn
+from flame.methods.baselines.local_only import LocalOnly
 from flame.methods.baselines.personal import Personal
 from flame.methods.bins import OnBins
 from flame.methods.local_sgd import LocalSgd
@@ -119,11 +121,18 @@ def check_adapting(task: OpenTask, condition: Condition, client: str) -> Iterato
     if condition.fine_tune:
         tuned = [*condition.nodes] * condition.fine_tunes_all + unseen_names(condition.eval.unseen)
         FineTuning(task, condition).check(tuned, client)
-    elif condition.eval.unseen and condition.method.has_personal_models:
-        yield (
-            f"`{condition.name}` has no column `unseen`, since those clients get no personal model;"
-            " give it `fine_tune: {who: unseen}`"
-        )
+    if condition.eval.unseen and (why := _without_unseen_scores(condition, task)):
+        yield f"`{condition.name}` has no column `unseen`, since {why}"
+
+
+def _without_unseen_scores(condition: Condition, task: OpenTask) -> str | None:
+    method, tuning = condition.method, condition.fine_tune
+    trains_all = isinstance(method, LocalOnly) and not (tuning and tuning.only)
+    if isinstance(method, FedBn) and not trains_all and _has_personal_layers(condition, task):
+        return "nobody has trained the personal layers that those clients would get"
+    if method.has_personal_models and not tuning:
+        return "those clients get no personal model; give it `fine_tune: {who: unseen}`"
+    return None
 
 
 def _has_personal_layers(condition: Condition, task: OpenTask) -> bool:
@@ -155,11 +164,10 @@ def evaluate(
         trained_on = map(task.rows, condition.nodes)
         found = _on_clients_data(task, "train_set", trained_on, model)
         evaluated = _with(evaluated, _loss_and_score("train_set", found))
-    is_shared = not condition.method.has_personal_models
-    if condition.fine_tunes_all and is_shared:
+    if condition.fine_tunes_all and not condition.method.has_personal_models:
         with _reading_clients("fine_tune", "null"):
             evaluated = _with_fine_tuned(evaluated, task, condition, model)
-    if settings.unseen and (condition.fine_tune or is_shared):
+    if settings.unseen and not _without_unseen_scores(condition, task):
         with _reading_clients("eval.unseen", "0"):
             evaluated = _with(evaluated, _of_unseen(task, condition, model))
     if condition.fine_tune:  # an algorithm's own `evaluate` goes on from here
@@ -186,6 +194,10 @@ def _of_unseen(task: OpenTask, condition: Condition, model: Model) -> Numbers:
     tested = _scores(task, [*map(task.held_out, clients)], model)
     found: Numbers = {}
     if condition.fine_tune:
+        if _has_personal_layers(condition, task) and FineTuning(task, condition).skips_some(model):
+            what = "`fine_tune.only` leaves out layers that only the other clients have trained"
+            warn_user(f"`{condition.name}` has no column `unseen`, since {what}", TaskWarning)
+            return {}
         found["held_out_before"] = _mean_of_known(tested)
         tested, validated = _fine_tuned_scores(task, condition, clients, model)
     else:

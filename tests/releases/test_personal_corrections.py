@@ -1,0 +1,40 @@
+"""Runs of 0.15 whose personalized baselines were trained or scored unfairly."""
+
+import pytest
+
+from flame.store.rundir import RunDir
+from tests.methods.personal_loops import LOCAL, Sites, simulate
+from tests.releases.rewritten import of_release
+
+pytestmark = pytest.mark.slow
+UNSEEN = {"eval": {"unseen": 1}, "fine_tune": {"who": "unseen"}}
+
+
+@pytest.mark.parametrize(
+    ("baseline", "settings", "rules"),
+    [
+        ("fedper", {}, {"personal_examples"}),
+        ("apfl", {}, set()),
+        ("apfl", {"task": Sites(has_norm=True)}, {"personal_examples"}),
+        ("apfl", {"method": LOCAL | {"optimizer": "Adam"}}, {"personal_examples"}),
+        ("per_fedavg", {"task": Sites(has_norm=True)}, set()),
+        ("per_fedavg", {"method": LOCAL | {"max_grad_norm": 1.0}}, {"personal_examples"}),
+        ("per_fedavg", {"fine_tune": {"steps": 1, "epochs": 5}}, {"baseline_tuning"}),
+        ("fedbabu", UNSEEN, {"baseline_tuning"}),
+        ("fedbabu", {}, set()),
+        ("spry_authors", {"method": {"max_grad_norm": 1.0}}, {"spry_clipping"}),
+        ("spry_authors", {}, set()),
+        pytest.param(
+            "fedbn",
+            UNSEEN | {"task": Sites(has_norm=True)},
+            {"unseen_layers"},
+            marks=pytest.mark.warns("no column `unseen`"),
+        ),
+        ("fedrep", UNSEEN, set()),
+    ],
+)
+def test_which_runs_get_a_note(tmp_path, monkeypatch, baseline, settings, rules):
+    monkeypatch.chdir(tmp_path)
+    run = simulate(baseline, **settings, stop={"rounds": 1})
+    assert not RunDir(run.path).corrections
+    assert RunDir(of_release(run, "0.15.0", ["checked_by"])).corrections == rules
