@@ -6,7 +6,7 @@ from flame.store.rundir import RunDir
 from tests.methods.personal_loops import LOCAL, Sites, simulate
 from tests.releases.rewritten import of_release
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore:`torch.jit.script` is not")]
 UNSEEN = {"eval": {"unseen": 1}, "fine_tune": {"who": "unseen"}}
 
 
