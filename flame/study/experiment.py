@@ -30,6 +30,7 @@ from flame.launch.final_warnings import log_endings
 from flame.launch.preflight.checks.condition_and_world import check_possible
 from flame.launch.preflight.checks.user_class_audit import warn_of_classes
 from flame.launch.progress_ui import Ui
+from flame.launch.results.live.callback_runner import Log, callbacks_of
 from flame.launch.results.notebook import default_ui, run_counter
 from flame.launch.resumption.reuse_decision import UNCHANGED
 from flame.study import study
@@ -59,6 +60,7 @@ def experiment(
     world: World | str = "sim",
     run_set: str = "custom",
     runs: Path | str = "runs",
+    log: Log = None,
     resume: bool = True,
     rerun_outdated: bool = False,
     **settings: Unpack[ConditionArguments],
@@ -74,6 +76,8 @@ def experiment(
         then runs at the best point of its grid. In `override`, it has the name of its table row.
     world: `"sim"`, `"real"`, or a `World`. Real runs go one after another, and tuning is simulated.
     runs: the folder for run directories.
+    log: as in `flame.run`, for each computed run but those of a tuning. With a `Callback` object,
+        the runs go one after another in this process, so that it gets their calls.
     settings: the arguments of a `Condition` that all algorithms share. Their own ones win.
     run_set: the name of the experiment, which becomes part of the directories' names.
     resume: use the earlier runs in `runs`. With `False`, all are computed again, those of a tuning
@@ -86,6 +90,7 @@ def experiment(
     with ShortErrors(), _called_by_script():
         world, folder, ui = as_world(world), Path(runs), _ScriptUi()
         algorithms, seeds = _listed(algorithms, seeds)
+        callbacks_of(log)  # refuses a wrong one before any run
         shared = ConditionArguments(**settings)  # Jedi completes what this call takes
         every = [arguments_of(each, shared) for each in algorithms]
         name = name_part(run_set).replace("_", "-")
@@ -109,7 +114,7 @@ def experiment(
                 for doubt in joined_doubts(winner for _, winner in chosen):
                     warn_user(doubt, ComparisonWarning)
                 arms = arms_at([point for point, _ in chosen])
-            batch = RunBatch(arms, world, folder, rerun_outdated, resume=resume)
+            batch = RunBatch(arms, world, folder, rerun_outdated, resume=resume, log=log)
             study.finish([batch], ui)
         if kept := sum(arm.decision.action == "keep" for arm in ui.arms):
             line = f"flame kept {kept} of {len(ui.arms)} runs from `{folder}`, which {UNCHANGED}"

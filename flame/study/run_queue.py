@@ -15,7 +15,6 @@ from flame.launch.folder.stop_requests import LOOK_S, StopRequest, keeping_signa
 from flame.launch.preflight.preparation import sharing_trials, with_scripts_precision
 from flame.launch.preflight.trial.notes import TrialNotes
 from flame.launch.progress_ui import Ui
-from flame.launch.results.live.callback_runner import Log
 from flame.launch.run import Run, RunJob
 from flame.user_code.module_values import LostValues
 
@@ -29,18 +28,16 @@ class QueuedRun(RunJob):
     """A run that another process may make.
 
     trials: those that the launcher has made of it, as in `SharedTrials`.
-    log: as in `flame.run`.
     """
 
     trials: Mapping[str, TrialNotes] | None = None
-    log: Log = None
 
     def run(self, ui: Ui) -> Run:
         """Make the run for a launcher that acts on the verdict INTERRUPTED itself."""
         with keeping_signals(), ExitStack() as sharing:
             if self.trials:
                 sharing.enter_context(sharing_trials()).notes.update(self.trials)
-            return self.make(ui, self.log)
+            return self.make(ui)
 
 
 class NotBegun(Exception):

@@ -20,6 +20,7 @@ from typing import Any
 import numpy as np
 
 from flame.user_code.code_copy import running_code, running_copies
+from flame.user_code.module_search import SCRIPTS
 
 MOST_OBJECTS, MOST_ITEMS, MOST_NUMBERS = 50_000, 1024, 1 << 16
 """What is larger is taken for data: in all, in a container that is looked into, and in an array."""
@@ -31,8 +32,8 @@ class MemorySnapshot:
 
     def __init__(self, policies: Iterable[object]) -> None:
         code, copies = running_code(), running_copies()
-        self._modules = {*code.modules, *(copy.__module__ for copy in copies.values())}
-        self._not_imported = self._modules - sys.modules.keys()
+        self._modules = {*code.modules, *SCRIPTS, *(each.__module__ for each in copies.values())}
+        self._not_imported = code.modules.keys() - sys.modules.keys()
         self._handlers = {logger: [*logger.handlers] for logger in self._loggers()}
         self._undo: list[Callable[[], object]] = []
         spaces = [vars(sys.modules[name]) for name in code.modules if sys.modules.get(name)]
@@ -55,7 +56,8 @@ class MemorySnapshot:
     def _loggers(self) -> Iterator[logging.Logger]:
         """Leave out those of libraries, which may get their handlers at a late import."""
         for name, logger in [("", logging.root), *logging.root.manager.loggerDict.items()]:
-            is_users = name in self._modules or name.partition(".")[0] not in sys.modules
+            package = name.partition(".")[0]
+            is_users = {name, package} & self._modules or package not in sys.modules
             if is_users and isinstance(logger, logging.Logger):
                 yield logger
 

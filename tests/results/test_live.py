@@ -258,3 +258,35 @@ def test_loggers_begin_their_runs_in_mlflow_one_at_a_time(tmp_path, monkeypatch)
     trackers.MlFlow().on_start(tmp_path, {})
     begin()
     assert could_lock == [False, True]
+
+
+class Curves(flame.Callback):
+    def __init__(self):
+        self.losses = {}
+
+    def on_start(self, run, settings):
+        self.current = self.losses.setdefault(run.name, [])
+
+    def on_evaluation(self, round, metrics):
+        self.current.append(metrics["loss"])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_object", [True, False])
+def test_an_experiment_logs_each_computed_run(tmp_path, monkeypatch, is_object):
+    monkeypatch.setenv("FLAME_CORES", "2")
+    monkeypatch.setattr("flame.launch.preflight.findings.runs_at_once", lambda *_: 2)
+    log = Curves() if is_object else "tensorboard"
+    for _ in range(2):  # the second call keeps both runs
+        results = flame.experiment(["fedavg"], seeds=[1, 2], stop={"rounds": 3}, log=log)
+    if is_object:
+        assert log.losses == {run.path.name: run.curve()["loss"].to_list() for run in results}
+    else:
+        logged = [file.parent.name for file in tmp_path.glob("runs/tensorboard/*/events*")]
+        assert sorted(logged) == sorted(run.path.name for run in results)
+
+
+def test_an_experiment_refuses_an_unknown_logger_before_any_run(tmp_path):
+    with pytest.raises(ConfigError, match="tensorboard"):
+        flame.experiment(["fedavg"], stop={"rounds": 3}, log="tensorbord")
+    assert not (tmp_path / "runs").exists()

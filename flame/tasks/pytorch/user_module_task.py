@@ -22,7 +22,7 @@ from flame.tasks.pytorch.autoconfig.summary_line import summary_of
 from flame.tasks.pytorch.autoconfig.task_trial import Trial
 from flame.tasks.pytorch.cuda_graphs.task import CapturingTask
 from flame.tasks.pytorch.data.data_frames import Conversion, conversions_for, in_turn, with_int64
-from flame.tasks.pytorch.data.datasets import TRAIN, VALIDATION
+from flame.tasks.pytorch.data.datasets import TRAIN, VALIDATION, UserData
 from flame.tasks.pytorch.flat_weights import rest_of_state
 from flame.tasks.pytorch.kernel_replay.recorded_passes import Passes, ReplayableBatch, can_replay
 from flame.tasks.pytorch.nested_tensors import attribute, digest, tensors
@@ -190,12 +190,7 @@ class OpenModule(CapturingTask):
         return {now: former for now, former in pairs if now and former}
 
     def _with_validation(self, others: str | None) -> str | None:
-        if others is None or not self._validation:
-            return others
-        with seeded(0):
-            validation = tensors([*self._trial.data.survey(VALIDATION)])
-            whole = digest([torch.tensor([*others.encode()]), *validation])
-        return mark_of(others) + whole + WITH_VALIDATION
+        return with_validation(self._trial.data, others) if self._validation else others
 
     def site_digests(self) -> dict[str, str]:
         return self._trial.data.site_digests()
@@ -205,6 +200,16 @@ class OpenModule(CapturingTask):
 
     def whole_digest(self, function: str, clients: Sequence[int] | None) -> str:
         return self._trial.data.whole_digest(function, clients)
+
+
+def with_validation(data: UserData, others: str | None) -> str | None:
+    """Add the validation set to a digest of the other data."""
+    if others is None:
+        return None
+    with seeded(0):
+        validation = tensors([*data.survey(VALIDATION)])
+        whole = digest([torch.tensor([*others.encode()]), *validation])
+    return mark_of(others) + whole + WITH_VALIDATION
 
 
 def _may_get_kernels(module: nn.Module, setting: Setting) -> list[nn.Module]:

@@ -127,6 +127,9 @@ def _with_float_labels(x: Any, y: Any) -> tuple[Any, Any]:
     return x, y.float() if isinstance(y, torch.Tensor) else y
 
 
+CONVERSIONS = (_without_float64, with_int64, _with_float_inputs, _with_float_labels)
+
+
 def notes_on_dates(frame: Any, name: str) -> Iterator[str | Doubt]:
     """Yield a mistake for each column of dates or times, which polars turns into numbers."""
     for column, kind in zip(frame.columns, getattr(frame, "dtypes", ()), strict=False):
