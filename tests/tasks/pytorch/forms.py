@@ -158,11 +158,3 @@ class Form:
         cut = 0.5 if self.has_probabilities else 0
         predicted = scores.argmax(-1) if self.labels in BY_CLASS else scores > cut
         return loss, accuracy_score(y[counts], predicted[counts])
-
-    @property
-    def cause(self):
-        """What a warning has to name, for the forms that nothing can decide; else None."""
-        if self.owner != "flame":
-            return None
-        has_floats = self.labels in ("one-hot floats", "binary floats", "several labels")
-        return "probabilities" if self.has_probabilities and has_floats else None

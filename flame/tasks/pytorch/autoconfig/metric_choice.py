@@ -3,12 +3,13 @@
 Of the readings that fit the shapes and the task's declarations, it takes one that the task's loss
 agrees with. If there is none, nothing is called accuracy: the score is the negative loss. A task
 without a loss is trained and scored by the same criterion, so the two can't disagree; there flame
-warns where another reading would fit as well.
+refuses where another reading would fit as well.
 
 Of several outputs it takes `logits`, `out`, `output`, `prediction` or `pred`, else the only one
-with an entry for each class, else the first. Shapes that fit only by broadcasting are refused.
+with an entry for each class. Shapes that fit only by broadcasting are refused.
 """
 
+from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 
 from torch import Tensor
@@ -226,9 +227,10 @@ class Scorer:
         chosen = next(iter(exact), paths[0])
         if len(exact) != 1:
             self._found.warnings.append(
-                f"{' and '.join(map(name_of, paths))} of the model fit the labels, and flame takes"
-                f" {name_of(chosen)} for the `logits`; say which is meant, as in"
-                f" {line('prediction_output', chosen)}"
+                Refusal(
+                    f"{' and '.join(map(name_of, paths))} of the model fit the labels",
+                    f"add {_choices('prediction_output', exact or paths)} to the task",
+                )
             )
         return chosen
 
@@ -247,9 +249,11 @@ class Scorer:
         if last_step(self._probe.tensors[path]).startswith("Convolution"):
             return replace(chosen, axis=1)
         self._found.warnings.append(
-            f"the classes may be on axis 1 or on the last axis of {name_of(path)}, which have the"
-            f" same length; flame assumes {line('class_axis', chosen.axis)}, so add that line or"
-            " the other"
+            Refusal(
+                f"the classes may be on axis 1 or on the last axis of {name_of(path)}, which have"
+                " the same length",
+                f"add {_choices('class_axis', [each.axis for each in by_class])} to the task",
+            )
         )
         return chosen
 
@@ -260,29 +264,26 @@ class Scorer:
         if not isinstance(criterion, Classes | Binary):
             if declared.label_kind is None and any(isinstance(other, Classes) for other in others):
                 warnings.append(
-                    "the labels of each sample add up to 1, but the loss is the squared error; for"
-                    f" a cross-entropy add {line('label_kind', 'classes')}, and else"
-                    f" {line('label_kind', 'values')}"
+                    Refusal(
+                        "the labels of each sample add up to 1, so they may be shares of classes",
+                        f"add {line('label_kind', 'classes')} to the task for a cross-entropy, or"
+                        f" {line('label_kind', 'values')} for the squared error",
+                    )
                 )
             return criterion
         if declared.output_kind is not None:
             return replace(criterion, probabilities=declared.output_kind == "probabilities")
         if not self._probe.is_bounded(path):
             return criterion
-        if self._probe.y.is_floating_point() and declared.label_kind is None:
-            warnings.append(
-                "the model returns probabilities (a sigmoid or softmax) and the labels are floats,"
-                " so the loss is the squared error and the score is r2; for cross-entropy and"
-                f" accuracy add {line('label_kind', kind_of(criterion))}, and else"
-                f" {line('label_kind', 'values')}"
-            )
-            return Regression(ignored=criterion.ignored)
         if not holds_probabilities(self._probe, path, criterion):
+            remedy = f"return logits, or add {line('output_kind', 'logits')}"
+            if any(isinstance(other, Binary) for other in others):
+                remedy = f"add {line('label_kind', 'binary')} to train each output alone, {remedy}"
             warnings.append(
                 Refusal(
                     "the outputs lie between 0 and 1, as after a sigmoid, but the cross-entropy"
                     " takes them for logits",
-                    f"return logits, or add {line('output_kind', 'logits')}",
+                    remedy,
                 )
             )
             return criterion
@@ -296,6 +297,10 @@ def holds_probabilities(probe: Probe, path: Path, criterion: Criterion) -> bool:
         if not ((sums - 1).abs() < 0.02).all():
             return False
     return probe.is_bounded(path)
+
+
+def _choices(name: str, values: Sequence[object]) -> str:
+    return " or ".join(line(name, value) for value in values)
 
 
 def _is_named(path: Path) -> bool:

@@ -182,12 +182,17 @@ class Binary(Criterion):
     probabilities: bool = False
 
     def losses(self, logits: Tensor, y: Tensor) -> Tensor:
-        loss: Any = functional.binary_cross_entropy_with_logits
-        if self.probabilities:
-            loss = functional.binary_cross_entropy
         truth = y.reshape(len(y), -1).to(logits.dtype)
         counts = self._counts(y).reshape(truth.shape)
-        each = loss(logits.reshape(truth.shape), truth.where(counts, 0), reduction="none")
+        logits, truth = logits.reshape(truth.shape), truth.where(counts, 0)
+        if self.probabilities:  # torch fails on NaN, and on a GPU that ends CUDA for the process
+            is_nan = logits.isnan()
+            each = functional.binary_cross_entropy(
+                logits.masked_fill(is_nan, 0), truth, reduction="none"
+            )
+            each = logits.where(is_nan, each)
+        else:
+            each = functional.binary_cross_entropy_with_logits(logits, truth, reduction="none")
         return _over_counted((each * counts).sum(1), counts)
 
     def add(self, sums: Sums | None, logits: Tensor, y: Tensor) -> Sums:
