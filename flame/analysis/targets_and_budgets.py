@@ -1,8 +1,8 @@
-"""What a run has observed of a target or a budget, what it hasn't, and the notes that say so.
+"""Determines when a run reached a target or used up a budget, despite the gaps in its curve.
 
-A curve isn't the whole truth. `eval.every` leaves rounds unscored, and a rule may end the run
-before its limit. Tables, figures, tuning and the portal all ask here between which two costs a run
-got to a target, or why it didn't, so that none of them claims more.
+`eval.every` leaves rounds without an evaluation, and a stop rule may end a run before its limit. So
+tables, figures, tuning and the portal all ask here between which two costs a run got to a target,
+or why it didn't. This file also writes the notes that tell readers of these gaps.
 
 Between two evaluations, the score is taken to lie between theirs, and all rounds to cost the same.
 So only the curve is needed, and curve files give the same answers as their runs. A note says if the
@@ -25,31 +25,31 @@ from flame.cumulative_costs import COSTS
 from flame.store.curve_file import UNFINISHED
 
 Row = Mapping[str, Any]
-"""An evaluation; empty if there is none."""
+"""A row of a learning curve, with one evaluation's score and costs; empty if there is none."""
 Span = tuple[float, float]
-"""The least and the most that a value could be if each round had been scored."""
+"""The least and the most that a value could be if each round had been evaluated."""
 
 CONVERGED, STALLED = "CONVERGED", "STALLED"
 ENDED_BY_RULE = {STALLED: "stalled", STOPPED_EARLY: "stopped", CONVERGED: "stopped"}
-"""Such a run may have reached a target later, so it gets this word, and not "never"."""
+"""What a table shows in place of "never" if a stop rule ended a run before it met the target."""
 ORDERLY = ("COMPLETED", "DID_NOT_CONVERGE", *ENDED_BY_RULE)
 """The verdicts of runs that have neither failed nor been cut short."""
 LIMITED = {"rounds": "commits", "cycles": "commits", "accepts": "uploads", "runtime_s": "time_s"}
-"""The limits of `stop`, each with a column of the curve that never exceeds what it counts."""
+"""For each limit of `stop`, a column of the curve that counts the same thing, or less."""
 PEAKS = {cost.column for cost in COSTS if cost.total == "max"}
 ROUNDING = 1e-9
-"""Costs are sums of floats, so one that equals its limit may seem to exceed it."""
+"""The relative tolerance of comparisons: a sum of floats may seem to exceed an equal limit."""
 
 
 @dataclass(frozen=True, slots=True)
 class ObservedTarget:
-    """When a run got to a target.
+    """What a run's curve shows of when it reached a target score.
 
-    row: the evaluation that showed it; empty if the run missed the target.
-    earliest: the first round that could have shown it if each had been scored; None if none could.
+    row: the evaluation that reached the target; empty if none did.
+    earliest: the first round that could have reached it, had all been evaluated; None if none.
     before, after: the last evaluation up to that round, and the next one.
-    shortfall: the least by which an earlier evaluation after unscored rounds missed the target.
-    fall: the most by which its score got worse from one evaluation to the next.
+    shortfall: the least by which an earlier evaluation after a gap missed the target.
+    fall: the most by which the score got worse from one evaluation to the next.
     """
 
     row: Row
@@ -61,20 +61,20 @@ class ObservedTarget:
 
     @property
     def is_hidden(self) -> bool:
-        """Whether it has missed the target, but may have reached it in unscored rounds."""
+        """Whether no evaluation reached the target, but a round without one may have."""
         return not self.row and self.earliest is not None
 
     @property
     def unscored_share(self) -> float:
-        """The share of its rounds to the target that it may not have needed."""
+        """The share of the rounds to the target that more frequent evaluations might take off."""
         rounds: int = self.row.get("commits", 0)
         return (rounds - self.earliest) / rounds if rounds and self.earliest else 0.0
 
     def span(self, cost: str, *, interpolates: bool = True) -> Span | None:
-        """Return the costs between which it got there; None if it can't have.
+        """Return the least and the most that the target may have cost; None if it wasn't reached.
 
-        interpolates: take the rounds between two evaluations to cost the same. Otherwise they may
-            be free, which is certain but crude.
+        interpolates: whether all rounds between two evaluations are taken to cost the same.
+            Otherwise they may be free, which is certain but crude.
         """
         if self.earliest is None or (self.row and self.row.get(cost) is None):
             return None
@@ -89,12 +89,12 @@ class ObservedTarget:
 
 @dataclass(frozen=True, slots=True)
 class ObservedBudget:
-    """How far a run got within a budget.
+    """What a run's curve shows of how far it got within a budget.
 
-    row: its last evaluation within the budget.
-    after: the next one, if unscored rounds before that may be within the budget; else empty.
+    row: the last evaluation within the budget.
+    after: the next evaluation, if rounds before it may still be within the budget; else empty.
     used: the share of the budget that `row` has used.
-    limits: the budget, by column.
+    limits: the budget, as a limit for each column of the curve.
     """
 
     row: Row
@@ -103,9 +103,9 @@ class ObservedBudget:
     limits: Mapping[str, float]
 
     def span(self, column: str) -> Span | None:
-        """Return between which values a column was when the budget ran out.
+        """Return the bounds of a column's value at the moment when the budget ran out.
 
-        If the first evaluation came too late, that one is all that is known.
+        If even the first evaluation exceeds the budget, both bounds come from it.
         """
         values = (row[column] for row in (self.row, self.after) if row.get(column) is not None)
         ends = [min(value, self.limits.get(column, inf)) for value in values]
@@ -114,11 +114,11 @@ class ObservedBudget:
 
 @dataclass(frozen=True, slots=True)
 class ObservedRun:
-    """The curve of a run, and how it has ended.
+    """The learning curve of a run, and how the run has ended.
 
-    commits: its rounds, also those after the last evaluation.
-    limits: the values of the `LIMITED` settings of its `stop`.
-    has_final_row: `eval.final` has scored its last model, although the curve lacks that.
+    commits: the number of its rounds, with those after the last evaluation.
+    limits: the limits of its `stop` that `LIMITED` names.
+    has_final_row: whether `eval.final` has scored its last model, which the curve doesn't show.
     """
 
     curve: pl.DataFrame
@@ -130,12 +130,12 @@ class ObservedRun:
 
     @property
     def word_for_missed(self) -> str:
-        """Why it shows no cost to a target that it has missed."""
+        """The word that a table shows if this run has missed a target, such as "never"."""
         return ENDED_BY_RULE.get(self.verdict, "not yet" if self.verdict == UNFINISHED else "never")
 
     @property
     def is_stopped(self) -> bool:
-        """Whether `stop.target` or `stop.rule` has ended it before a limit did."""
+        """Whether `stop.target` or `stop.rule` has ended the run before one of its limits did."""
         if self.verdict not in (CONVERGED, STOPPED_EARLY) or not self.curve.height:
             return False
         spent = self.curve.row(-1, named=True) | {"commits": self.commits}
@@ -143,13 +143,13 @@ class ObservedRun:
 
     @property
     def unscored_rounds(self) -> int:
-        """How many rounds its saved model is later than its last score."""
+        """The number of rounds that the run has trained after its last evaluation."""
         if not self.curve.height or self.verdict not in ORDERLY or self.has_final_row:
             return 0
         return self.commits - int(self.curve["commits"][-1])
 
     def of_target(self, target: float, metric: str, sign: int, window: int) -> ObservedTarget:
-        """Return when `window` evaluations in a row of a column first reached `target`."""
+        """Return when the run's metric first met `target` in `window` evaluations in a row."""
         if metric not in self.curve:
             return ObservedTarget({}, None, {}, {})
         curve = learning_curve.trained(self.curve)
@@ -160,7 +160,7 @@ class ObservedRun:
         are_short = (sign * curve[metric] < sign * target).fill_null(True)
         earliest, was_short = window, True
         for at, is_short in zip(rounds, are_short, strict=True):
-            # If no streak counts, one that broke off may have been long enough in unscored rounds.
+            # A streak that was too short may have been long enough with its unscored rounds.
             if at > end or (not row and not was_short and at > earliest):
                 break
             earliest, was_short = at + window if is_short else earliest, is_short
@@ -174,7 +174,7 @@ class ObservedRun:
         return ObservedTarget(row, earliest, *around, shortfall, fall)
 
     def of_budget(self, limits: Mapping[str, float]) -> ObservedBudget:
-        """Return how far it got within limits on columns of its curve, which all hold."""
+        """Return how far the run got before it exceeded any of these limits on its costs."""
         if not self.curve.height:
             return ObservedBudget({}, {}, 0.0, limits)
         within = (pl.col(column) <= limit * (1 + ROUNDING) for column, limit in limits.items())
@@ -185,7 +185,7 @@ class ObservedRun:
         return ObservedBudget(row, after if has_gap else {}, used, limits)
 
     def sustained_span(self) -> Span | None:
-        """Return the span of the sustained score, which is a mean over scored rounds only."""
+        """Return the bounds of the late rounds' mean score, had all of them been evaluated."""
         if not self.curve.height or (shown := learning_curve.sustained_score(self.curve)) is None:
             return None
         rounds, scores = self.curve.select("commits", "score").drop_nulls()
@@ -196,17 +196,17 @@ class ObservedRun:
 
 
 def used_share(spent: Row, limits: Mapping[str, float]) -> float:
-    """Return how much of the tightest limit an evaluation has used."""
+    """Return the largest share of any of the limits that a run had used at an evaluation."""
     return float(max(spent[column] / limit for column, limit in limits.items()))
 
 
 def words_for_missed(words: Iterable[str]) -> str:
-    """Join the words of several seeds: `never or stalled`."""
+    """Join the reasons why several seeds have missed a target, as in `never or stalled`."""
     return " or ".join(sorted({*words}))
 
 
 def mean_span(spans: Iterable[Span | None]) -> Span | None:
-    """Return the span of the mean over seeds; None unless each has one."""
+    """Return the bounds of a mean, given those of each seed; None if a seed has none."""
     every = [*spans]
     known = [span for span in every if span is not None]
     if not known or len(known) < len(every):
@@ -215,7 +215,7 @@ def mean_span(spans: Iterable[Span | None]) -> Span | None:
 
 
 def could_overtake(span: Span | None, leader: Span | None, sign: int) -> bool:
-    """Whether unscored rounds could put a value ahead of the best one. sign: -1 if less wins."""
+    """Whether a value's bounds allow it to beat the best one. sign: -1 if less is better."""
     if span is None or leader is None:
         return False
     best, worst = max(sign * end for end in span), min(sign * end for end in leader)
@@ -228,22 +228,25 @@ def _rows_around(curve: pl.DataFrame, count: int) -> tuple[Row, Row]:
     return before, curve.row(count, named=True) if count < curve.height else {}
 
 
-# ---- The notes of tables and captions on what their runs haven't observed.
+# ---- These notes tell the readers of tables and figures what the runs' curves can't show.
 #
 # Each cause has one note, however many rows it concerns. None of them is a warning, since sparse
 # evaluations and early stops are what the user has asked for.
 
 
 GAPS = "unscored rounds "
-"""How the note on the rounds between evaluations begins."""
+"""The note on rounds without an evaluation begins with these words."""
 OF_THE_ROUNDS, OF_A_BUDGET = 1 / 5, 1 / 10
-"""Unscored rounds are noted if they exceed this share, or if they could change a conclusion."""
+"""Rounds without an evaluation get a note if they exceed these shares, or may change a ranking."""
 
 
 def notes_for_caption(
     runs: Sequence[ObservedRun], reaching: Sequence[ObservedTarget] | None
 ) -> list[str]:
-    """Return the notes of a figure of evaluations. reaching: for costs to a target, else None."""
+    """Return the notes on gaps and early stops for the caption of a figure.
+
+    reaching: when each run reached the target, if the figure shows costs to a target.
+    """
     if reaching is None:
         return [*note_on_last_model(runs), *note_on_stops(runs)]
     short = sum(run.is_stopped and not its.row for run, its in zip(runs, reaching, strict=True))
@@ -252,7 +255,7 @@ def notes_for_caption(
 
 
 def gaps_to_target(runs: Sequence[ObservedTarget]) -> Iterator[str]:
-    """Yield what unscored rounds do to the costs to a target, for `note_on_gaps`."""
+    """Yield phrases on how rounds without an evaluation may distort the costs to a target."""
     if (share := max((run.unscored_share for run in runs), default=0)) > OF_THE_ROUNDS:
         yield (
             f"could hide that a run reached the target in up to {100 * share:.0f} % fewer rounds"
@@ -267,20 +270,20 @@ def gaps_to_target(runs: Sequence[ObservedTarget]) -> Iterator[str]:
 
 
 def gaps_in_budget(runs: Sequence[ObservedBudget]) -> Iterator[str]:
-    """Yield what unscored rounds do to the values within a budget, for `note_on_gaps`."""
+    """Yield a phrase if rounds without an evaluation take a large share of a budget."""
     share = max((1 - run.used for run in runs if run.after), default=0)
     if share > OF_A_BUDGET + ROUNDING:
         yield f"take up to {100 * share:.0f} % of the budget"
 
 
 def note_on_gaps(effects: Iterable[str]) -> Iterator[str]:
-    """Yield one note with all effects of unscored rounds, if they have any."""
+    """Join the phrases on rounds without an evaluation into one note, if there are any."""
     if listed := ", and ".join(dict.fromkeys(effects)):
         yield f"{GAPS}{listed}; a lower `eval.every` evaluates more often"
 
 
 def note_on_stops(runs: Sequence[ObservedRun]) -> Iterator[str]:
-    """Say if final values are of runs that a target or a rule has ended before their limit."""
+    """Yield a note if a target or a stop rule has ended some runs before their limit."""
     if stopped := [run for run in runs if run.is_stopped]:
         rounds = sorted(run.commits for run in stopped)
         after = " to ".join(map(str, dict.fromkeys([rounds[0], rounds[-1]])))
@@ -292,7 +295,7 @@ def note_on_stops(runs: Sequence[ObservedRun]) -> Iterator[str]:
 
 
 def note_on_last_model(runs: Sequence[ObservedRun]) -> Iterator[str]:
-    """Say if final values aren't those of the final model, as `eval.every` skips the last round."""
+    """Yield a note if some runs' last evaluation is of an earlier model than their final one."""
     if early := [run for run in runs if run.unscored_rounds]:
         first = early[0]
         yield (

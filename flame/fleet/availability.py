@@ -1,4 +1,4 @@
-"""When each client of a condition is available: one trace per client, known before the run.
+"""Gives each client a trace, which says when it is online and is known before the run.
 
 Traces belong to the condition, not to the seed, as delays do. They are generated or read from a
 file, in seconds, divided by `time_scale`, and repeat at their end:
@@ -39,28 +39,27 @@ from flame.fleet.phone_trace_generator import first_states_of_phones, phone
 from flame.tensors.client_draws import MANY, derive_around, texts_of
 
 GRID, HORIZON = 600, 536_400
-"""Length of a cell of a synthetic trace, and the time after which generated traces repeat, in
-seconds.
-"""
+"""A synthetic trace has cells of GRID seconds, and generated traces repeat after HORIZON."""
 AWAY = {"syn_10": 0.1, "syn_20": 0.2, "syn_50": 0.5}
-"""Fraction of cells in which a client is away."""
+"""For each synthetic trace, the share of its cells in which a client is offline."""
 LANES = 4
-"""Number of cells decided by one derived number, 16 bits each."""
+"""One random number of 64 bits decides so many cells of a synthetic trace, with 16 bits each."""
 FORCED_START = [[0, 2], [300, 0], [1053, 2], [7162, 0]]
-"""The first events of the 300 recorded phones, whose source forced each to be there until 300 s."""
+"""The 300 recorded phones all begin with these events, which force them online for 300 s."""
 TWO_STATES = "2st"
 """The default of `availability.key`."""
 STATES: Mapping[int, State] = {0: "UN_AVL", 1: "AVL_EVAL", 2: "AVL_TRAIN"}
-"""States of recorded phones."""
+"""The states that the numbers in a recorded phone's trace stand for."""
 
 Events = Iterable[tuple[float, State]]
-"""Times in seconds, and the state that begins there."""
+"""The events of a trace: each a time in seconds, and the state that begins then."""
 
 
 def traces(condition: Condition, until: float = inf) -> Mapping[str, Trace]:
-    """Return the trace of each client, by name.
+    """Return the availability trace of each client, by name.
 
-    until: the last stamp at which they must be right. Nothing later is generated.
+    until: the simulated time in ns up to which the traces are needed. Nothing later is generated.
+
     Raises ConfigError for an invalid file.
     """
     given, nodes = condition.availability, condition.nodes
@@ -72,7 +71,7 @@ def traces(condition: Condition, until: float = inf) -> Mapping[str, Trace]:
 
 
 def unfolding_traces(condition: Condition) -> Mapping[str, AnyTrace]:
-    """Like `traces`, but a generated one is made only as far as a run gets. Empty for `syn_0`."""
+    """Return traces that are generated only as far as a run reads them; none for `syn_0`."""
     given = condition.availability
     if given.trace == "syn_0":
         return {}
@@ -82,10 +81,10 @@ def unfolding_traces(condition: Condition) -> Mapping[str, AnyTrace]:
 
 
 class FirstStates(NamedTuple):
-    """What is known of the clients' traces before they are made, by each client's number.
+    """The beginning of each client's trace, which is cheaper to compute than the whole trace.
 
-    is_available: at the stamp 0.
-    steady_ns: its trace doesn't change before this stamp.
+    is_available: whether the client is online at the start of the run.
+    steady_ns: a simulated time before which the client's state doesn't change.
     """
 
     is_available: NDArray[np.bool_]
@@ -93,14 +92,14 @@ class FirstStates(NamedTuple):
 
 
 def first_states(condition: Condition) -> FirstStates | None:
-    """Return the beginnings of many generated traces; None for few, or for recorded ones."""
+    """Return how all clients' traces begin; None for few clients, or for recorded traces."""
     given = condition.availability
     if condition.clients < MANY or given.trace == "syn_0" or given.path is not None:
         return None
     return _first_states(given, condition.nodes)
 
 
-@lru_cache(1)  # a trial and its run ask for the same
+@lru_cache(1)  # the pre-flight trial and the run need the same states
 def _first_states(given: Availability, nodes: Names) -> FirstStates | None:
     names = texts_of(nodes)
     if given.trace in AWAY:
@@ -113,13 +112,13 @@ def _first_states(given: Availability, nodes: Names) -> FirstStates | None:
         )
         both = np.fromiter(pairs, "?,i8", len(nodes))
         is_available, steady_s = both["f0"], np.minimum(both["f1"], HORIZON)
-    # Stamps are rounded, so the bound stays a little below.
+    # The traces round their times to nanoseconds, so this bound stays a little below them.
     steady_ns = np.minimum(0.999e9 * steady_s / given.time_scale, 2.0**62).astype(np.int64)
     return FirstStates(is_available, steady_ns) if steady_ns.all() else None
 
 
 def third_state_note(condition: Condition) -> str | None:
-    """Say if the state in which a device can only evaluate has no effect, or a doubtful one."""
+    """Return a note if `availability.eval_only` doesn't suit the trace or the method."""
     given = condition.availability
     name = given.key or given.trace
     if "3st" in name and given.eval_only == "offline":
@@ -153,7 +152,7 @@ def _scale(events: Events, end: float, given: Availability) -> Trace:
 
 
 def _in_run(events: Events, given: Availability) -> Iterator[Event]:
-    """Yield events with their stamps, and with the states that they count as."""
+    """Yield a trace's events with their simulated times in ns, and with `eval_only` applied."""
     evaluating: State = "AVL_TRAIN" if given.eval_only == "online" else "AVL_EVAL"
     for at, state in events:
         yield seconds(at / given.time_scale), evaluating if state == "AVL_EVAL" else state
@@ -175,7 +174,10 @@ def _grid(share: float, node: str) -> Events:
 
 
 def _is_away(drawn: Any, cell: int, share: float) -> Any:
-    """Whether a client is away in a cell, given the number of its word; or an array of those."""
+    """Whether a client is offline in a cell of its synthetic trace.
+
+    drawn: the random number that decides this cell; or an array with that of each client.
+    """
     return (drawn >> 16 * (cell % LANES)) & 0xFFFF < round(share * 2**16)
 
 
@@ -209,7 +211,10 @@ def _is_forced(client: Mapping[str, Any]) -> bool:
 
 
 def _last_event(entries: Iterable[Mapping[str, Any]], key: str) -> float:
-    """All clients of the file count, so that no trace depends on the number of clients."""
+    """Return the time of the last event of any client in the file, at which all traces end.
+
+    Clients that the run doesn't use count too, so no trace depends on the number of clients.
+    """
     records = (each for client in entries if isinstance(each := _plain(client.get(key)), list))
     return max((event[0] for each in records for event in each if _is_event(event)), default=0.0)
 
@@ -229,7 +234,7 @@ def _read_trace(client: Mapping[str, Any], given: Availability, end: float | Non
 
 
 def _phone(recorded: Sequence[Sequence[Any]], given: Availability, end: float | None) -> Trace:
-    """Read a list of [t, state], from `skip_s` to `end`, or else to its own last event."""
+    """Build a trace from a phone's [time, state] pairs, up to `end` or else its last event."""
     skip = given.skip_s or 0.0
     end = end or max((at for at, _ in recorded), default=0.0)
     return _scale([(at - skip, STATES[state]) for at, state in recorded], end - skip, given)
@@ -262,7 +267,7 @@ def _intervals(client: Mapping[str, Any], given: Availability) -> Trace:
 
 
 def _plain(value: Any) -> Any:
-    """Return a number, or lists of numbers, without their quotes."""
+    """Convert numbers that a file has as text to floats, also within lists."""
     if isinstance(value, str):
         with suppress(ValueError):
             return float(value)

@@ -1,10 +1,10 @@
-"""Fits a device's prices to measured times of steps.
+"""Fits a device's prices, its seconds for a FLOP, a byte or a call, to measured training steps.
 
 The error of a step is the logarithm of its predicted time over the measured one, so short steps
-count as much as long ones. A few steps can't settle all prices, and a price that is free to be
-anything makes predictions for other models wild. So each price is that of a usual CPU, times three
-factors: one for the device, one for all prices of its unit (FLOPs, bytes or calls), and its own.
-The fit pays for the last two, so a price that no step depends on follows the others.
+count as much as long ones. A few steps can't determine all prices, and an arbitrary price would
+spoil the predictions for other models. So each price is that of a usual CPU, times three factors:
+one for the device, one for all prices of its unit (FLOPs, bytes or calls), and its own. The fit
+penalizes the last two, so a price that no step depends on follows the others.
 """
 
 from collections.abc import Callable, Sequence
@@ -36,18 +36,24 @@ USUAL = DeviceModel(
         "random": OperationPrice(gb_s=0.5),
     },
 )
-"""Round numbers for one core of a CPU. Only their ratios matter."""
+"""The fit starts from these rough prices of one CPU core. Only their ratios matter."""
 NOISE, UNIT_SPREAD = 0.15, 1.0
-"""Standard deviations of logarithms: of a measured time, and of the factor of a unit."""
+"""The assumed standard deviations of the logarithms of a measured time and of a unit's factor."""
 OWN_SPREAD = {FLOPS: 0.1, BYTES: 0.4, CALLS: 0.7}
-"""And of a price's own factor. All kinds multiply on the same circuits, so FLOPs differ little."""
+"""The assumed standard deviation of the logarithm of each price's own factor, by unit.
+
+All kinds of operation multiply on the same circuits, so the prices of FLOPs differ little.
+"""
 SETTLED = 0.05
-"""A price counts as measured if it makes up so much of the time of some step."""
+"""A price counts as measured if it makes up this share of the time of some step."""
 
 
 @dataclass(frozen=True)
 class TimedStep:
-    """family: steps that are alike, such as those of one architecture in several sizes."""
+    """A training step, with its counted operations and its measured time.
+
+    family: names a group of similar steps, such as those of one architecture in several sizes.
+    """
 
     name: str
     family: str
@@ -56,7 +62,7 @@ class TimedStep:
 
 
 def fit_device(name: str, steps: Sequence[TimedStep]) -> DeviceModel:
-    """Return a device whose prices give the times of these steps."""
+    """Return a model of a device whose prices best predict the measured times of these steps."""
     amounts = np.array([[step.counts.amounts.get(key, 0.0) for key in AMOUNTS] for step in steps])
     measured = np.array([step.seconds for step in steps])
     prices = _fitted_prices(amounts, measured)
@@ -69,7 +75,7 @@ def fit_device(name: str, steps: Sequence[TimedStep]) -> DeviceModel:
 
 
 def coverage(device: DeviceModel, steps: Sequence[TimedStep]) -> PriceFit:
-    """Return the range of the steps' times, and the prices that none of them depends on."""
+    """Return the range of the steps' times, and the prices that these steps can't determine."""
     settled = {
         amount
         for step in steps
@@ -82,11 +88,14 @@ def coverage(device: DeviceModel, steps: Sequence[TimedStep]) -> PriceFit:
 
 
 def _fitted_prices(amounts: np.ndarray, measured: np.ndarray) -> np.ndarray:
-    """Return the seconds for one of each amount. amounts: (steps, prices)."""
+    """Return the fitted seconds for one FLOP, byte or call of each kind of operation.
+
+    amounts: how many of each the steps have, (steps, prices).
+    """
     usual = np.array([USUAL.seconds_for_one[amount] for amount in AMOUNTS])
     units = [*OWN_SPREAD]
     unit_of = np.array([units.index(amount.partition(".")[2]) for amount in AMOUNTS])
-    unit_of[AMOUNTS.index("random.bytes")] = units.index(CALLS)  # it waits for no memory
+    unit_of[AMOUNTS.index("random.bytes")] = units.index(CALLS)  # memory doesn't limit draws
     spreads = np.array([*OWN_SPREAD.values()])[unit_of]
 
     is_call = np.array([amount.endswith(CALLS) for amount in AMOUNTS])
@@ -99,7 +108,7 @@ def _fitted_prices(amounts: np.ndarray, measured: np.ndarray) -> np.ndarray:
 
     def residuals(factors: np.ndarray) -> np.ndarray:
         errors = np.log(amounts @ prices(factors) / measured) / NOISE
-        # Far out this grows as the root, so one step that hits a slow kernel doesn't bend the rest.
+        # Large errors are damped, so that one step with a slow kernel can't distort all prices.
         errors = errors * np.sqrt(2 / (1 + np.sqrt(1 + errors**2)))
         return np.concatenate([errors, factors[1:4] / UNIT_SPREAD, factors[4:] / spreads])
 
@@ -109,7 +118,7 @@ def _fitted_prices(amounts: np.ndarray, measured: np.ndarray) -> np.ndarray:
 
 
 def factor_off(device: DeviceModel, step: TimedStep) -> float:
-    """Return the factor between the predicted and the measured time, whichever is larger."""
+    """Return by which factor, at least 1, a step's predicted time misses the measured one."""
     ratio = device.seconds(step.counts) / step.seconds
     return max(ratio, 1 / ratio)
 
@@ -117,7 +126,10 @@ def factor_off(device: DeviceModel, step: TimedStep) -> float:
 def off_when_left_out(
     steps: Sequence[TimedStep], fit: Callable[[str, Sequence[TimedStep]], DeviceModel] = fit_device
 ) -> list[float]:
-    """Return how far off each step is by a fit that hasn't seen its family; none for one family."""
+    """Cross-validate the fit: return each step's `factor_off` under a fit without its family.
+
+    The list is empty if all steps are of one family.
+    """
     families = {step.family for step in steps}
     if len(families) < 2:
         return []

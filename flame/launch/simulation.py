@@ -52,7 +52,7 @@ from flame.system.warning import inform
 from flame.telemetry.records import AggEval, AggRound, StepTiming
 
 SAMPLE_S = 0.25
-"""Seconds between two measurements of a simulation's CPU and memory."""
+"""A simulation measures its use of CPU and memory at most once in so many seconds."""
 
 
 def simulate(
@@ -64,10 +64,10 @@ def simulate(
     has_moved: bool = False,
     earlier_cycles: int = 0,
 ) -> Verdict:
-    """Simulate to the end, and write the verdict.
+    """Simulate a prepared run to its end, and write its model and verdict into its folder.
 
-    has_moved: whether it goes on from its checkpoint on another kind of host.
-    earlier_cycles: how many it had closed when it was cut short.
+    has_moved: whether the run is resumed on another kind of host.
+    earlier_cycles: how many cycles the run had closed when it was interrupted.
     """
     condition, world, learner = prepared.condition, prepared.world, prepared.learner
     reason = _why_not_stacked(condition, world, learner)
@@ -90,13 +90,13 @@ def simulate(
                 simulation = _driver(path, prepared, roles, executor, run_files, watcher)
                 outcome = simulation.run(kept)
                 counts = executor.counts()
-                watcher.cpu.write()  # while the processes of its pool still exist
+                watcher.cpu.write()  # the pool's processes must still exist for this
             timing = StepTiming("loop", outcome.wall_s, counts, asleep_s=outcome.asleep_s)
             for record in filter(None, [timing, watcher.meter.report()]):
                 run_files.sink.write(SERVER, outcome.now, None, record)
             _write_results(path, learner, roles.server, simulation)
             verdict = verdict_of(roles.server, outcome.verdict, outcome.reason, outcome.wall_s)
-    except Exception as error:  # write the reason into the run's directory
+    except Exception as error:  # the run's folder must say why it has failed
         _keep_error(path, "".join(format_exception(error)), error)
         verdict = Verdict("CRASH", describe_error(error))
         if isinstance(error, BrokenExecutor | EOFError | ConnectionError) and (
@@ -120,7 +120,7 @@ def _roles(path: Path, prepared: PreparedRun, kept: SimulationState | None) -> R
 def _executor(path: Path, prepared: PreparedRun) -> Executor:
     world, notes = prepared.world, prepared.notes
     executor = executor_of(path, prepared.condition, world, prepared.learner)
-    if notes and notes.jobs and world.executor is None:  # another may give other bits
+    if notes and notes.jobs and world.executor is None:  # other executors round otherwise
         return ReusingExecutor(executor, notes.results)
     return executor
 
@@ -157,7 +157,7 @@ def _driver(
 
 
 def _write_results(path: Path, learner: Learner, server: ServerRole, ended: Simulation) -> None:
-    """Write the errors of failed computations, and the last models."""
+    """Write the tracebacks of failed computations, and the final models, into the run's folder."""
     if failures := [each for each in ended.failures if each.traceback]:
         _keep_error(path, "".join(each.traceback for each in failures), failures[0].raised)
     write_model(path, learner.facts, server.model.weights, server.accountant, server.model.state)
@@ -173,7 +173,7 @@ def _keep_error(path: Path, traceback: str, error: Exception | None) -> None:
 
 
 def _record_host(path: Path, here: Learner, name: str, host: Host, fallbacks: list[str]) -> None:
-    """Add a host of a Ray cluster to the run's origin if it is of a new kind, and pass on notes."""
+    """Record a new kind of Ray host in the run's origin, and warn if it computes otherwise."""
     for note in fallbacks:
         if note not in here.fallbacks:
             warn_of_run(f"on {name}: {note}")
@@ -195,7 +195,7 @@ def _why_not_stacked(condition: Condition, world: World, learner: Learner) -> st
 
 
 def executor_of(path: Path, condition: Condition, world: World, learner: Learner) -> Executor:
-    """Return what computes. An external executor gets a function that creates a learner."""
+    """Return the executor that computes a simulation's jobs, as its world chooses."""
     make = partial(
         open_learner,
         condition,
@@ -232,7 +232,8 @@ class _Watcher:
             self.ui.evaluated(record)
             return
         self.at, now_s = record.at.after(committed=record.committed), monotonic()
-        # If repeating the cycles since the checkpoint counted, a short limit would never be passed.
+        # Time limits leave out the cycles that a resume repeats, or a short one would never
+        # advance.
         if self._ceilings is not None and self.at.cycle <= self._earlier_cycles:
             self._ceilings.begin_anew()
         if now_s - self._sampled >= SAMPLE_S:

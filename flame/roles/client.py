@@ -1,4 +1,4 @@
-"""The client: receives one assignment at a time, computes, and sends one update.
+"""The client receives one job at a time, computes it, and sends one update.
 
     idle --Assign--> busy --ComputeDone--> idle
                      busy --PeerDown-----> idle (it was lost, and its work with it)
@@ -7,11 +7,11 @@
 
 The update is sent when it is due, however long the computation took: `not_before` on the Compute
 effect holds the result back. So neither an emulated device nor an emulated network needs a sleep.
-The client uses only its time of receipt and the two times in the assignment, and never compares
-clocks of two hosts.
+The client uses only its time of receipt and the two times in the `Assign` message, and never
+compares clocks of two hosts.
 
-The session layer drops duplicates, so a second assignment while the client is busy is an error,
-unless the condition cancels work: then it may have overtaken the `Cancel` of the first.
+The session layer drops duplicate messages, so a second job while the client is busy is an error.
+The exception is a condition that cancels work: its second job may overtake the first's `Cancel`.
 """
 
 from collections.abc import Mapping, Sequence
@@ -52,9 +52,9 @@ def clients(
     level: Level = "full",
     devices: Mapping[str, Profile] | None = None,
 ) -> Mapping[str, "ClientRole"]:
-    """Return all clients of a run. Each is created when it is first used.
+    """Return all clients of a run by name. Each is created when it is first used.
 
-    devices: their profiles, if the process has them already.
+    devices: the clients' device profiles, if the process has built them already.
     """
     devices = devices or profiles(condition, facts.samples, facts.work)
     return Lazy(devices, partial(_client, condition, devices, facts.layout, level))
@@ -67,10 +67,10 @@ def _client(
 
 
 class ClientRole:
-    """One client.
+    """The state machine of one client.
 
-    level: telemetry level; records above it aren't created.
-    layout: tensors that make up theta.
+    layout: the names and shapes of the trainable tensors.
+    level: the telemetry level. The client creates records only at `full`.
     """
 
     __slots__ = (
@@ -103,7 +103,7 @@ class ClientRole:
         self._stopped = False
 
     def describe(self) -> str:
-        """Describe the state in one line, for error messages."""
+        """Describe the client's state in one line, for error messages."""
         state = "idle" if self._assign is None else f"busy, job {self._assign.id}"
         return (
             f"client `{self.profile.node}` ({'stopped' if self._stopped else state}, version"
@@ -151,17 +151,18 @@ class ClientRole:
             self._assign = None
 
     def has_dropped(self, job: int) -> bool:
-        """Whether it would ignore the result of this job."""
+        """Whether this job was cancelled or lost, so that the client ignores its result."""
         return 0 < job <= self._dropped
 
     def drop_weights(self) -> None:
-        """Free weights that no assignment will build on."""
+        """Free the client's copy of the model, when no later download will be relative to it."""
         self._weights = {}
 
     def _update_weights(self, assign: Assign) -> None:
-        """Get the weights of the assignment's version.
+        """Set the client's weights to those of the job's model version.
 
-        After a resend they are there already, and the payload isn't needed.
+        A client that is sent the same version again has its weights already, and ignores the
+        payload.
         """
         payload = assign.payload
         is_own_message = payload.kind == "full" and payload.plan is not None
@@ -188,10 +189,10 @@ class ClientRole:
             ) from None
 
     def _accepted_memory(self, assign: Assign) -> Tensors:
-        """Return the memory that belongs to the last accepted answer.
+        """Return the state that the client kept with its last update that the server accepted.
 
-        The server never used the answers since then, so their memory is dropped. That of later
-        answers stays: a restarted client may get a late copy of an old assignment.
+        The server never used the updates after that one, so their states are dropped. The states of
+        later jobs stay, because a restarted client may get a late copy of an old job.
         """
         kept = self._memory.get(assign.taken, {})
         if assign.taken and not kept and self._condition.remembers:
@@ -289,7 +290,7 @@ class ClientRole:
         ]
 
     def _work_ns(self, assign: Assign) -> int:
-        """Return the modelled time of the work, at the speed of the assignment's cycle."""
+        """Return the simulated computing time of a job, at the client's speed in that cycle."""
         if assign.payload.work_ns is not None:
             return assign.payload.work_ns
         plan, speed = assign.payload.plan, self._condition.speed_variation

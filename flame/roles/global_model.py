@@ -1,4 +1,4 @@
-"""The global model: its weights, the method's memory at the server, and what clients are sent."""
+"""Holds the server's model and the method's state, and builds the clients' downloads."""
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
@@ -36,22 +36,22 @@ from flame.roles.updates.digests import memory_digest
 from flame.vectors import Layout, Vector, distance, norm, tensor, vector
 
 TAKE_ALL = Sgd(lr=1.0)
-"""The server optimizer that leaves the weights as an algorithm has combined them."""
+"""With this server optimizer, the new weights are exactly those that `combine` has made."""
 SPOT_STRIDE = 2_654_435_761
-"""A large prime, so that its multiples reach every coordinate."""
+"""The step between the weights that successive rounds record. As a prime, it reaches them all."""
 
 
 class GlobalModel:
-    """The model of one server.
+    """The server's model, which each commit replaces by its next version.
 
-    weights: `theta` (p,), and `buffers` (b,) where the task has any.
-    memory: what the method keeps at the server.
-    state: the same for an algorithm, whose commits are computations (`request`, `adopt`).
+    weights: the trainable weights `theta` (p,), and `buffers` (b,) if the task has any.
+    memory: the state that the method keeps at the server.
+    state: the state that a `flame.Algorithm` keeps there.
     fault: says what became non-finite in the last commit; None if nothing did.
-    last_spot: G, and theta before and after the last commit, at the coordinate of `spot`.
-    step_norm, norm: of the last commit's change of theta, and of theta after it; None unless the
-        run records them.
-    first_norm: the first norm of theta that wasn't 0, from which its growth counts.
+    last_spot: at one coordinate, the last aggregated update, and the weight before and after it.
+    step_norm, norm: the norms of the last change of the weights, and of the weights after it; None
+        unless the run records them.
+    first_norm: the first norm of the weights that wasn't 0. Their growth is measured against it.
     """
 
     _buffers = Layout((), ())
@@ -84,19 +84,19 @@ class GlobalModel:
         return memory_digest(self.state or self.memory)
 
     def spot(self, delta: Vector, at: Progress) -> float | None:
-        """Return one value of an update, by which `flame check` follows it into the model."""
+        """Return one value of an update, with which `flame check` verifies the aggregation."""
         return _value_at(delta, at) if self._has_spots else None
 
     def _beside(self, at: Progress) -> Bag:
         beside = self._method.beside(self.memory, at)
-        if beside is self.memory:  # nobody chose to replace the model
+        if beside is self.memory:  # by default, the memory mustn't replace the model's arrays
             return {name: values for name, values in beside.items() if name not in self.weights}
         return beside
 
     def _first_beside(self) -> dict[str, Tensor]:
         try:
             beside = self._beside(Progress())
-        except KeyError:  # it reads what only a commit will put into the memory
+        except KeyError:  # the method reads an entry that only the first commit makes
             return {}
         return {name: tensor(values) for name, values in beside.items()}
 
@@ -107,7 +107,7 @@ class GlobalModel:
         return Evaluate(version, dict(self.weights))
 
     def request(self, cycle: Cycle, policies: ActivePolicies, stamp: int) -> Combine:
-        """Return the request to combine the pooled updates, or at first to start the algorithm."""
+        """Return the request to run an algorithm's `combine` on the updates, or its `start`."""
         seed = self._condition.seed
         if policies.accountant is not None and cycle.pool:
             seed = policies.accountant.count_commit()
@@ -133,7 +133,7 @@ class GlobalModel:
         )
 
     def start(self, combined: CombineResult) -> None:
-        """Take over what an algorithm's `start` has made."""
+        """Take over the weights and the state that an algorithm's `start` has made."""
         self.weights, self.state = dict(combined.weights), combined.state
         self.downloads.replace(self.weights)
 
@@ -144,7 +144,7 @@ class GlobalModel:
         cohort: Sequence[AcceptedUpload],
         policies: ActivePolicies,
     ) -> float:
-        """Commit what an algorithm has combined. Returns the norm of G, its step."""
+        """Make the result of `combine` the next model. Returns the norm of the change."""
         at, theta = cycle.progress, vector(self.weights["theta"])
         step = theta - vector(combined.weights["theta"])
         self.weights, self.state = dict(combined.weights), combined.state
@@ -164,9 +164,11 @@ class GlobalModel:
         policies: ActivePolicies,
         seed: Callable[[Assignment], int],
     ) -> float:
-        """Apply the pooled updates: theta <- server_opt(theta, G). Returns the norm of G.
+        """Aggregate the collected updates, and let the server optimizer change the weights.
 
-        seed: returns the seed of the work of a row.
+        seed: returns the seed with which a job was computed.
+
+        Returns the norm of the aggregated update.
         """
         at, pool, method = cycle.progress, as_drawn(cycle.pool), self._method
         theta = vector(self.weights["theta"])
@@ -236,12 +238,15 @@ class GlobalModel:
 
 
 def _value_at(values: Vector, at: Progress) -> float:
-    """Each version has another coordinate, so that a run visits all parts of the model."""
+    """Return one value of a vector, at a coordinate that changes with each model version."""
     return values.item((at.model_version + 1) * SPOT_STRIDE % values.size)
 
 
 def _like_theta(aggregate: Vector, theta: Vector, method: str) -> Vector:
-    """A wider G would widen the model, and with it every message."""
+    """Check the shape of the aggregated update, and convert it to the dtype of the weights.
+
+    A wider dtype would pass to the model, and make every message larger.
+    """
     if np.shape(aggregate) != theta.shape:
         raise ConfigError(
             f"`merge` of `method: {method}` returns a step of the shape {np.shape(aggregate)}",
@@ -250,19 +255,22 @@ def _like_theta(aggregate: Vector, theta: Vector, method: str) -> Vector:
     return np.asarray(aggregate, theta.dtype)
 
 
-# ---- What can be sent to clients: the current weights, and notes on the last commits.
+# ---- A client is sent the current weights, or notes from which it repeats the last commits.
 #
 # The condition's payload rule chooses from these, given the version that a client has. Weights are
-# kept as they travel (`payload.wire_dtype`). A payload is made once for all clients with the same
+# kept in the dtype in which they are sent. A payload is made once for all clients with the same
 # version.
 #
-# Weights of earlier versions are kept until the next step (`drop_old_weights`): one step may commit
-# several versions, and the session layer needs the full weights of each version that it sent a
-# difference for (`weights`).
+# Weights of earlier versions are kept until the next step (`drop_old_weights`): one event may
+# commit several versions, and the session layer needs the full weights of each version that it sent
+# a difference for (`weights`).
 
 
 class Downloads:
-    """weights: `theta`, and the arrays that the method sends with it."""
+    """Builds the payloads with which clients get the current model.
+
+    weights: the first weights `theta`, and the arrays that the method sends with them.
+    """
 
     def __init__(self, condition: Condition, weights: Mapping[str, Tensor], layout: Layout) -> None:
         self.version, self._condition = 0, condition
@@ -275,7 +283,7 @@ class Downloads:
 
     @property
     def notes_commits(self) -> bool:
-        """Whether the payload rule needs to know what each commit was made of."""
+        """Whether the payload rule needs the updates of each commit, so clients can repeat it."""
         return self._rule.keeps > 0
 
     def payload(self, held: int | None) -> Payload:
@@ -287,9 +295,10 @@ class Downloads:
     def put(
         self, at: Progress, uploads: Sequence[MergedUpload], weights: Mapping[str, Tensor]
     ) -> None:
-        """Store the weights after a commit.
+        """Store the new weights after a commit.
 
-        at: progress before it; uploads: what it was made of.
+        at: the run's progress before the commit.
+        uploads: the updates that the commit has aggregated.
         """
         if self.notes_commits:
             self._notes[at.model_version] = self._rule.note(at, uploads, self._terms)
@@ -314,7 +323,10 @@ class Downloads:
         return self._full[self.version]
 
     def notes(self, held: int) -> Sequence[Any] | None:
-        """Return the notes on the commits since version `held`; None if some are no longer kept."""
+        """Return what a client needs to repeat the commits since the version `held`.
+
+        Returns None if some of these commits are no longer kept.
+        """
         wanted = range(held, self.version)
         return (
             [self._notes[version] for version in wanted]

@@ -1,22 +1,23 @@
-"""The inbox: puts arrivals, which come in any order, into one fixed order.
+"""The server's inbox puts events, which arrive in any order, into one fixed order.
 
-Everything that can change a decision is a row with a key (stamp, rank, node, id). The row with the
-smallest key is released once its content has arrived; until then, all others wait. So in stamp
-order the sequence of released rows, and with it every decision, depends only on the condition, not
-on network delays or the speed of the machine.
+Everything that can change a decision is an entry of the inbox, called a *row*. Its key is (stamp,
+rank, node, id): its simulated time, its kind, its client and a number. The row with the smallest
+key is *released* to the server once its content has arrived; until then, all others wait. So the
+sequence of released rows, and with it every decision, depends only on the condition, and not on
+network delays or the speed of the machine.
 
-In arrival order (fidelity tier) a row gets its stamp on arrival: max(frontier, now). Nothing waits,
-and the order is that in which messages arrived.
+With `commit_order: arrival`, a row instead gets its stamp when it arrives: max(frontier, now). No
+row waits then, and the order is that of the messages.
 
-Rules (docs/architecture.md#time-and-order):
-  - ids are compared as numbers, nodes as names; rows of the server itself have the node "";
-  - a row ends when it is released or voided; later arrivals for it are refused;
-  - a row keeps its stamp, unless its round is settled (`flame.roles.timing.actual_job_costs`);
-  - the frontier is the stamp of the last released row, and never decreases.
+The rules are these (docs/architecture.md#time-and-order):
+  - Ids are compared as numbers, and nodes as names. The server's own rows have the node "".
+  - A row ends when it is released or voided. Later arrivals for it are refused.
+  - A row keeps its stamp, unless `flame.roles.timing.actual_job_costs` corrects its round's times.
+  - The *frontier* is the stamp of the last released row, and never decreases.
 
-Each release is followed by one complete decision. Only a busy server puts off its selection, until
-the joins and leaves before its end are released. The row of the time limit stands one nanosecond
-late, so that an update at the very end still counts.
+The server makes one complete decision after each release. Only a busy server puts off its
+selection, until it has seen which clients join and leave while it is busy. The row of the time
+limit is one nanosecond late, so that an update at the very end still counts.
 """
 
 from heapq import heappop, heappush
@@ -25,26 +26,27 @@ from typing import Any, Literal
 from flame.core.events import TimerKey
 
 ANSWER, STOP, FAULT, JOIN, EVAL, TIMER, UPDATE, DEADLINE = range(-1, 7)
-"""Ranks: the order among rows of one stamp. Answers come first, so that a selector that gets them
-without delay selects at the same point as one that doesn't ask. Deadlines come last, so that an
-update at the very deadline still counts.
+"""The kinds of inbox entries, in the order in which those with equal times are handled.
+
+Answers to loss queries come first, so that a selector that gets them without delay selects at the
+same point as one that doesn't ask. Deadlines come last, so an update at the deadline still counts.
 """
 
 RANKS = ("stop", "fault", "join", "evaluation", "timer", "update", "deadline", "answer")
-"""Names of the ranks, for messages. The last one belongs to rank -1."""
+"""The names of the kinds of inbox entries, for error messages. The last one is that of kind -1."""
 
 OWN = ""
-"""The node of the server's own rows."""
+"""The client name of inbox entries that belong to the server itself."""
 
 Handle = tuple[int, str, int]
-"""(rank, node, id): identifies a row, whatever its stamp."""
+"""The kind, client and id of an inbox entry, which identify it even if its time changes."""
 
 Key = TimerKey
-"""(stamp, rank, node, id): orders the rows, and identifies a timer."""
+"""The time, kind, client and id by which inbox entries are sorted. A key also names a timer."""
 
 
 class Inbox:
-    """The rows that one server waits for."""
+    """Holds the events that the server expects, and hands them over in the order of their times."""
 
     def __init__(self, order: Literal["stamp", "arrival"]) -> None:
         self.frontier = 0
@@ -57,12 +59,13 @@ class Inbox:
         return len(self._due)
 
     def key(self, handle: Handle) -> Key | None:
-        """Return the key of an open row; None if there is none."""
+        """Return the sort key of an entry; None if the inbox doesn't hold it."""
         return self._due.get(handle)
 
     def expect(self, key: Key) -> None:
-        """Add a row. Raises ValueError if it is there already, or if its stamp is before the
-        frontier.
+        """Add an entry whose content will arrive later.
+
+        Raises ValueError if the inbox has it already, or has released a later entry.
         """
         if (handle := key[1:]) in self._due:
             raise ValueError(f"row {handle} is already expected")
@@ -73,9 +76,9 @@ class Inbox:
             heappush(self._heap, key)
 
     def arrive(self, handle: Handle, content: Any, now: int) -> bool:
-        """Store the content of a row.
+        """Store the content of an expected entry, such as a client's update.
 
-        Returns False if there is no such row (any more), or if its content has already arrived.
+        Returns False if the inbox doesn't expect the entry, or if its content has already arrived.
         """
         if handle not in self._due or handle in self._arrived:
             return False
@@ -86,28 +89,32 @@ class Inbox:
         return True
 
     def content(self, handle: Handle) -> Any:
-        """Return what has arrived for a row; None if nothing has."""
+        """Return the content that has arrived for an entry; None if none has."""
         return self._arrived.get(handle)
 
     def move(self, key: Key, stamp: int) -> None:
-        """Give the first row of a rank another stamp. The others of that rank stay behind it."""
+        """Give the earliest entry of a kind another time.
+
+        If that time is later, the other entries of its kind are delayed as much, and so stay
+        behind.
+        """
         moved = [key] if stamp <= key[0] else self._keys_of(key[1])
         for old, rank, node, number in moved if stamp != key[0] else ():
             del self._due[rank, node, number]
             self.expect((old + stamp - key[0], rank, node, number))
 
     def void(self, handle: Handle) -> None:
-        """Remove a row. Raises KeyError if there is none."""
+        """Remove an entry without releasing it. Raises KeyError if the inbox doesn't have it."""
         del self._due[handle]
         self._arrived.pop(handle, None)
 
     def keep_only(self, rank: int) -> None:
-        """Void all rows of other ranks."""
+        """Remove all entries except those of one kind."""
         for handle in [handle for handle in self._due if handle[0] != rank]:
             self.void(handle)
 
     def release(self) -> tuple[Key, Any] | None:
-        """Remove and return the first row and its content; None if it hasn't arrived."""
+        """Remove and return the earliest entry with its content; None if that hasn't arrived."""
         key = self.first() if self._arrived else None
         if key is None or (handle := key[1:]) not in self._arrived:
             return None
@@ -117,13 +124,13 @@ class Inbox:
         return key, self._arrived.pop(handle)
 
     def first(self) -> Key | None:
-        """Return the key of the first row, which all others wait for."""
+        """Return the key of the earliest entry, which all others wait for."""
         while self._heap and self._due.get(self._heap[0][1:]) != self._heap[0]:
             heappop(self._heap)
         return self._heap[0] if self._heap else None
 
     def first_of(self, rank: int) -> Key | None:
-        """Return the key of the first row of a rank."""
+        """Return the key of the earliest entry of one kind."""
         first = self.first()
         return first if first and first[1] == rank else min(self._keys_of(rank), default=None)
 
@@ -131,5 +138,5 @@ class Inbox:
         return [key for key in self._due.values() if key[1] == rank]
 
     def can_advance(self) -> bool:
-        """Whether any row is left besides the time limit."""
+        """Whether the inbox expects anything besides the run's time limit."""
         return any(rank != STOP for rank, _, _ in self._due)

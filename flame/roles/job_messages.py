@@ -1,8 +1,8 @@
-"""What each client is sent, and what its answer will cost.
+"""Builds the message of each job, and determines how long the job takes and how large its reply is.
 
-With most methods all clients get the model, and the size and duration of an answer follow from the
-condition, and from how many of their samples have arrived. An algorithm chooses a message for
-each client, and declares its cost.
+With most methods all clients get the model. The size and duration of a reply then follow from the
+condition, and from how many of the client's samples have arrived. A `flame.Algorithm` chooses a
+message for each client, and declares its cost.
 """
 
 from collections.abc import Iterator, Sequence
@@ -43,9 +43,9 @@ STATE_CODED_SIZE = (
 
 
 class MessageBuilder:
-    """Sends the model, as the condition's payload rule chooses.
+    """Builds messages that hold the model, in the form that the condition's payload rule chooses.
 
-    pooled: the number of samples of all clients, if the method works on all of them.
+    pooled: the number of samples of all clients, if the method trains on all of them together.
     """
 
     def __init__(
@@ -62,15 +62,15 @@ class MessageBuilder:
         method = condition.method
         self._fewest_samples = method.batch_size if isinstance(method, OnBins) else 1
         self.vary = self.streaming is not None
-        """Whether the assignments of one client may differ in their cost."""
+        """Whether the jobs of one client may differ in their cost."""
         self.sent_sparse = False
         """Whether a message has had a sparse tensor."""
         self.has_coded_sizes = False
         self.oversized_reply: str | None = None
-        """These two are as in the record `run_end`."""
+        """The record `run_end` describes this field and the one before it."""
 
     def device_at(self, device: Profile, stamp: int) -> Profile:
-        """Return a client's profile for the samples that have arrived at a stamp."""
+        """Return a client's profile for the samples that it has at a simulated time."""
         if self._pooled is not None:
             return self._workloads.profile(device.node, self._pooled)
         if self.streaming is None:
@@ -79,12 +79,12 @@ class MessageBuilder:
         return self._workloads.profile(device.node, samples)
 
     def begin(self, cohort: Sequence[str], goal: int) -> None:
-        """Take note of the clients that the next orders are for, and of their cycle's K."""
+        """Note which clients are selected together, and how many updates their cycle needs."""
 
     def order(self, device: Profile, held: int | None, stamp: int, draw: int = 0) -> Order:
-        """Return what to assign to a client that was last sent the version `held`.
+        """Return the next job's message for a client that was last sent the model version `held`.
 
-        draw: how many assignments of this version it has had.
+        draw: how many jobs with the current version the client has had.
         """
         payload = self._model.downloads.payload(held)
         if self._plans_work:
@@ -95,45 +95,48 @@ class MessageBuilder:
         return Order(payload, self._reply_bytes)
 
     def preview(self, device: Profile, stamp: int) -> Order:
-        """Return what a client would be assigned if it were selected now."""
+        """Return the message that a client would get if it were selected now."""
         return self.order(device, None, stamp)
 
     def _drawn_steps(self, device: Profile, draw: int) -> int | None:
-        """The draw is the same in all arms of a seed, whoever else they select."""
+        """Draw how many steps a client takes under `partial_work`; None without that setting.
+
+        Runs with one seed draw the same number, whichever other clients they select.
+        """
         method, node, samples = self._condition.method, device.node, device.samples
         if not (isinstance(method, LocalSgd) and method.draws_work):
             return None
-        # A first job has no draw in its seed, as in stored runs.
+        # A client's first job of a version leaves `draw` out of its seed, as stored runs did.
         job = node, self._model.downloads.version, *([draw] if draw else [])
         seed = derive(self._condition.seed, "partial_work", *job)
         return method.drawn_steps(samples, self._workloads.unit_s(node, samples), seed)
 
     def whole_model(self) -> Payload:
-        """Return the payload with which a selector asks for losses."""
+        """Return the payload with the whole model, which a selector's loss query sends."""
         return self._model.downloads.payload(None)
 
     def is_whole_model(self, order: Order) -> bool:
-        """Whether a client that has just been asked for its loss has all tensors of an order."""
+        """Whether a job's message has only the model, which a loss query has already delivered."""
         return True
 
     def form_of(self, order: Order) -> MessageForm | None:
-        """Return the form of an algorithm's message."""
+        """Return the shapes in an algorithm's message, which decide its cost; None for a method."""
         return None
 
     def count_with(self, counter: FormCounter) -> None:
-        """Take what counts the work of new messages."""
+        """Set the function that counts the operations of a job with a new kind of message."""
 
     def misfit(self, row: Assignment, reply: Payload) -> Misfit | None:
-        """Say why a run can't go on with this answer; None if it can."""
+        """Return why a client's reply must end the run, with the remedy; None if it is fine."""
         return None
 
     def doubts(self) -> Iterator[str | None]:
-        """Yield what a reader of the run's costs should know about its messages."""
+        """Yield warnings about messages whose simulated costs may be wrong."""
         return iter(())
 
 
 class AlgorithmMessageBuilder(MessageBuilder):
-    """Sends what `Algorithm.send` returns."""
+    """Builds each job's message from what `Algorithm.send` returns."""
 
     def __init__(
         self,
@@ -174,10 +177,11 @@ class AlgorithmMessageBuilder(MessageBuilder):
         self._cohort, self._goal = tuple(map(self._condition.nodes.index, cohort)), goal
 
     def preview(self, device: Profile, stamp: int) -> Order:
-        """The client comes first in the last cohort, since `send` may rank it there.
+        """Return the message that `send` would give a client if it were selected now.
 
-        A scheduler needs no message for a client that it would hold, so another's may stand in.
-        If it does serve that client, `order` raises the error then.
+        The client is put first into the last cohort, since `send` may look for it there. A
+        scheduler's `send` may fail for a client that it would hold back, so the last message stands
+        in then. If the client does get a job, `order` raises that error.
         """
         client = self._condition.nodes.index(device.node)
         others = [each for each in self._cohort if each != client]
@@ -190,7 +194,10 @@ class AlgorithmMessageBuilder(MessageBuilder):
             return self._last
 
     def schedule(self, agenda: "Agenda", goal: int, stamp: int, number: int) -> None:
-        """Let a scheduler fill in its agenda. number: of this call."""
+        """Call the scheduler's `schedule`, which writes its decisions into `agenda`.
+
+        number: counts the calls, so that each has its own seed.
+        """
         seed = derive(self._condition.seed, "schedule", number)
         self._current_sender().schedule(agenda, goal, stamp, seed)
 
@@ -205,7 +212,7 @@ class AlgorithmMessageBuilder(MessageBuilder):
         loop = self._clients.loop_for(node, offer) if self._prices_messages else None
         workloads = self._workloads.of_loop(loop)
         steps = self._drawn_steps(now, draw) if offer.steps is None else offer.steps
-        if loop is not None and self._algorithm.seconds:  # the client knows only its usual speed
+        if loop is not None and self._algorithm.seconds:  # the client can't work these steps out
             steps = steps or self._clients.steps(now, loop)
         duration_ns = workloads.message_ns(now, steps, offer.work)
         plan = Plan(duration_ns, steps, now.samples if self.streaming else None)
@@ -301,7 +308,7 @@ class AlgorithmMessageBuilder(MessageBuilder):
 
 
 def _needs_changes(condition: Condition) -> str | None:
-    """Name a setting that looks at the pseudo-gradients of updates; None if none does."""
+    """Name a setting that needs each update as a change of the whole model; None if none does."""
     for phase in condition.phases.values():
         if phase.rate.wants_running or isinstance(phase.rate, CohortRate):
             return f"`rate: {phase.rate.type}`"

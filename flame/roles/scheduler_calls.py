@@ -1,16 +1,16 @@
-"""Lets a `flame.Scheduler` decide when a cycle closes, who is held back, and what is cancelled.
+"""Lets a `flame.Scheduler` close cycles, hold clients back from selection, and cancel jobs.
 
 `schedule` is called before slots are filled, whenever a job has begun or ended, a cycle has closed,
-or one of its timers has been released. One that has read `server.online` is also called if that has
-changed whenever the server looks. It sees only what released rows have brought, and its timers
-are rows too. So it decides the same in both worlds. Its whole state is in the server, and so in
-each checkpoint.
+or one of the scheduler's timers has fired. A scheduler that has read `server.online` is also called
+when the server finds that changed. The scheduler sees only what the inbox has released, and its
+timers go through the inbox too. So it decides the same in a simulation and in a real run. Its whole
+state is in the server, and so in each checkpoint.
 
-Its timers have the rank of a deadline: an update at the very stamp comes first.
+Its timers count as deadlines, so an update at the very same time comes first.
 
-A *step* is a `server.call` that is no round. It closes a cycle too, which keeps the model.
+A *step* is a `server.call` that is no round. It closes a cycle too, but leaves the model as it is.
 
-A run starves if nobody works and no timer is set. It also does if no cycle closes within
+A run ends as STARVED if no client works and no timer is set. It also does if no cycle closes within
 `limits.max_rejects` replies, if no reply is used within 10 000 calls and 20 more for each of these
 replies, or if steps use 300 times as many replies without a round.
 """
@@ -34,13 +34,22 @@ from flame.roles.timing.energy_and_flops import WaitingClients
 from flame.telemetry.records import Scheduled
 
 CALLS_PER_UPDATE, LEAST_CALLS = 20, 10_000
-"""After so many calls without a close the run is starved: timers and cancelling alone never end."""
+"""These limit how often `schedule` may be called without closing a cycle.
+
+A scheduler that only sets timers and cancels jobs would otherwise run forever.
+"""
 STEPS_PER_UPDATE = 300
-"""By default, a round may then have 3000 exchanges with each client."""
+"""Between two rounds, `server.call` may use this many times `limits.max_rejects` replies.
+
+By default, a round may then have 3000 exchanges with each client.
+"""
 
 
 class Scheduling:
-    """detailed: whether to create records of the level `full`."""
+    """Calls the user's `schedule`, and carries out what it decides.
+
+    detailed: whether to create records of the level `full`.
+    """
 
     def __init__(
         self,
@@ -68,14 +77,17 @@ class Scheduling:
         state.cycle.close_on_request()
 
     def look(self, stamp: int) -> None:
-        """Note when the next jobs will be sent, which is the time that `server.online` is about."""
+        """Note when the next jobs will be sent. `server.online` lists the clients online then."""
         self._sends_at = stamp
         if self._reads_online:
             self._roster.advance(stamp)
 
     @property
     def has_news(self) -> bool:
-        """Whether something has happened since the last call, and the run can still go on."""
+        """Whether `schedule` must be called again, because something has happened since.
+
+        It is False once the scheduler has exceeded its limits.
+        """
         return self._situation() != self._seen and self.why_starved() is None
 
     def why_starved(self) -> str | None:
@@ -91,11 +103,11 @@ class Scheduling:
         return None
 
     def release(self, key: Key) -> bool:
-        """Handle a row of the rank of deadlines. Returns whether it is one of these timers."""
+        """Remove a fired timer. Returns False if it isn't the scheduler's, but another deadline."""
         return key[2] == OWN and self._timers.pop(key[3], None) is not None
 
     def call(self, stamp: int) -> list[Effect]:
-        """Call `schedule`, and carry out all but its closes, which the cycle gets."""
+        """Call `schedule`, and carry out its decisions. Its wishes to combine wait in the cycle."""
         from flame.methods.algorithm.deciding_server import Agenda
 
         arrived = self._take_arrivals()
@@ -125,7 +137,7 @@ class Scheduling:
         if not is_round and (misfit := step_misfit(self._condition)):
             raise misfit.as_error()
         self._cycle.request_close(ids, call)
-        if ids or (is_round and stamp > self._round_stamp):  # else it could go on forever
+        if ids or (is_round and stamp > self._round_stamp):  # empty calls could never end
             self._calls_at_close = self._calls
         if is_round:
             self._replies_in_steps, self._round_stamp = 0, stamp
@@ -135,7 +147,7 @@ class Scheduling:
     def _situation(self) -> tuple[int, ...]:
         roster, cycle = self._roster, self._cycle
         fired = self._timers_set - len(self._timers)
-        # A further call would change the draws of a scheduler that doesn't ask who has left.
+        # Departures count only if the scheduler reads them, as each call changes its random draws.
         members = len(roster.members) + (roster.turnover if self._reads_present else 0)
         beliefs = roster.belief_changes if self._reads_online else 0
         return cycle.progress.cycle, roster.next_id, len(roster.open), members, fired, beliefs
@@ -189,7 +201,7 @@ class Scheduling:
         return effects
 
     def _hold(self, clients: set[int]) -> tuple[list[str], list[str]]:
-        """Returns the clients that are held from now on, and those that no longer are."""
+        """Hold back exactly these clients. Returns the newly held ones, and the released ones."""
         before = set(self._held)
         if clients == before:
             return [], []

@@ -1,17 +1,18 @@
-"""The driver of simulated runs: one process, an event heap and a virtual clock.
+"""The driver of simulated runs, with one process, a heap of future events and a virtual clock.
 
-When work is handed out, the time of its completion is known. So the driver never waits: it takes
-the next entry from the heap, moves the clock there, and steps a state machine. The computation
-itself runs in an executor, ahead of the clock if there is a pool. The driver reads a result when
-the clock reaches it.
+When a job is sent, the time of its completion is known. So the driver never waits: it takes the
+next event from the heap, moves the clock there, and hands the event to the server or a client. The
+computation itself runs in an executor, ahead of the clock if there is a pool of processes. The
+driver reads a result when the clock reaches it.
 
-The clock moves between steps, never during one. Entries for the same time are handled in the order
-in which they were added: those due immediately wait in a queue, behind older entries of the heap
-for the same time. Results come last, so that all work of that time has been submitted before the
-driver waits for one. `ties` shuffles them, to prove that no result depends on that order.
+The clock moves between events, never during one. Events for the same time are handled in the order
+in which they were added: those due immediately wait in a queue, behind older events of the heap for
+the same time. Results come last, so that all jobs of that time have been submitted before the
+driver waits for one. `ties` shuffles such events, to prove that no result depends on their order.
 
-Work that the server has cancelled is charged by the server, and nobody reads its result. So it is
-withdrawn from the executor, and the journal has a failure in its place, which the client ignores.
+The server records the cost of a job that it cancels, and nobody reads that job's result. So the job
+is withdrawn from the executor, and the journal has a failure in its place, which the client
+ignores.
 """
 
 import gc
@@ -56,18 +57,18 @@ from flame.telemetry.records import LEVELS, AggEval, AggRound, Intrusion, Traine
 from flame.telemetry.writer import Sink
 
 GC_THRESHOLD = (50_000, 20, 50)
-"""Thresholds of the garbage collector during a run: collections are made rare."""
+"""With these thresholds, Python's garbage collector runs rarely during a simulation."""
 LAST = 1.0
-"""Second field of a result in the heap, which puts it behind all events of the same time."""
+"""This tie-breaker puts a computation's result behind all other events of the same time."""
 
 
 @dataclass(slots=True)
 class Outcome:
-    """How a run ended.
+    """How a simulation ended.
 
-    now: last simulated time, in ns since ready.
-    wall_s: wall time from ready to the end.
-    asleep_s: as in `StepTiming`.
+    now: the simulated time at its end, in ns.
+    wall_s: the wall time from its first event to its end.
+    asleep_s: the time in which its loop neither ran, nor waited for a processor or a result.
     """
 
     verdict: str
@@ -82,18 +83,19 @@ class Watcher(Protocol):
     """Follows the progress of a run, and may ask for a stop."""
 
     def saw(self, now: int, record: AggRound | AggEval) -> None:
-        """A cycle has closed, or an evaluation was released."""
+        """Take note of the record of a closed cycle, or of an evaluation."""
         ...
 
     def stop_asked(self) -> StopAsked | None:
-        """Return a request to stop, if there is one."""
+        """Return the request to stop the run early, if there is one."""
         ...
 
 
 @dataclass(slots=True)
 class Computation:
-    """A computation that a state machine waits for. ticket: its result; None if it must be
-    submitted again.
+    """A computation that the server or a client waits for.
+
+    ticket: gives its result; None after a resume, when it must be submitted again.
     """
 
     number: int
@@ -101,15 +103,15 @@ class Computation:
     ticket: Ticket | None
 
     def __reduce__(self) -> tuple[Any, ...]:
-        """Drop the ticket, which can't be stored."""
+        """Pickle the computation without its ticket, which belongs to a running executor."""
         return Computation, (self.number, self.task, None)
 
 
 @dataclass(slots=True)
 class SimulationState:
-    """State needed to resume a simulation.
+    """The state from which a simulation can be resumed.
 
-    elapsed_s: wall seconds.
+    elapsed_s: the wall time that the simulation has taken so far.
     hosts: the state of a simulated testbed, if there is one.
     """
 
@@ -125,15 +127,15 @@ class SimulationState:
 
 
 class Simulation:
-    """One simulated run.
+    """Runs the server and the clients of one simulated run.
 
-    keep: is called before the clock moves, with the model version and a function for the state.
-    latency: delays beyond the modelled ones.
-    wire_roundtrip: encode and decode every message.
-    ties: shuffles entries for the same time.
-    spill: takes the memory of clients that RAM has no room for.
-    audit: sees each computation with its number, when it begins, and again with its result.
-    late: hashes new models beside the next jobs. Journal and sink then lag behind the steps.
+    keep: writes a checkpoint if one is due. It gets the model version and a function for the state.
+    latency: adds delays to those that the condition models.
+    wire_roundtrip: whether to encode and decode every message, as a real run does.
+    ties: shuffles the events of the same time.
+    spill: moves clients' states to disk if RAM has no room for them.
+    audit: is called with each computation when it begins, and again with its result.
+    late: hashes new models in a thread. The journal and the records are then written later.
     """
 
     def __init__(
@@ -184,21 +186,20 @@ class Simulation:
         self._ended: Stop | None = None
         self._started = self._awaited_s = 0.0
         self.failures: list[Finished] = []
-        """Of the computations that have failed."""
+        """The outcomes of the computations that have failed."""
         self._finished = Finished(None, None, 0.0)
         self._coded: dict[tuple[str, int], dict[str, float]] = {}
         self._at_work: dict[tuple[str, int], Computation] = {}
 
     @property
     def now(self) -> int:
-        """Simulated time in ns since ready."""
+        """The simulated time since the run's start, in ns."""
         return self._now
 
     def run(self, kept: SimulationState | None = None) -> Outcome:
         """Simulate to the end, from the start or from a stored state.
 
-        Raises IllegalEvent, with step and time, if a state machine got an event that it can't
-        handle.
+        Raises IllegalEvent if the server or a client gets an event that it can't handle.
         """
         if kept is None:
             self.start()
@@ -222,18 +223,17 @@ class Simulation:
         return Outcome(verdict, reason, self._now, wall, self._journal.seq, asleep_s)
 
     def start(self) -> None:
-        """Start the run."""
         self._started = perf_counter()
         self._step(SERVER, Started())
 
     def resume(self, state: SimulationState) -> None:
-        """Take a stored state. The simulation must have been created with its machines."""
+        """Continue from a stored state, whose server and clients the simulation must have."""
         self._heap, self._soon, self._cancelled = state.heap, state.soon, state.cancelled
         self._serial, self._now = state.serial, state.now
         self._started = perf_counter() - state.elapsed_s
 
     def advance(self) -> bool:
-        """Handle the next entry. Returns False if the run has ended."""
+        """Handle the next event. Returns False if the run has ended."""
         if self._ended is not None or not (self._heap or self._soon):
             return False
         if self._soon and not (self._heap and self._heap[0] < (self._now, LAST)):
@@ -250,8 +250,8 @@ class Simulation:
         return True
 
     def state(self) -> SimulationState:
-        """Return the current state. Write it before the next step, as it isn't a copy."""
-        self._catch_up()  # a checkpoint has the lengths of the files
+        """Return the current state. It is no copy, so store it before the next event."""
+        self._catch_up()  # a checkpoint notes the lengths of the files, so they must be complete
         elapsed = perf_counter() - self._started
         return SimulationState(
             self._server,
@@ -278,10 +278,10 @@ class Simulation:
             self._write(SERVER, late)
         self._step(node, event)
         if type(event) is Received and type(event.msg) is Cancel:
-            self._withdraw(node, self._at_work.get((node, event.msg.id)))  # a pool computes ahead
+            self._withdraw(node, self._at_work.get((node, event.msg.id)))  # before a pool begins it
 
     def _withdraw(self, node: str, job: Computation | None) -> bool:
-        """Returns whether the job is left out. A replay follows its journal instead."""
+        """Take a cancelled job back from the executor. Returns whether it won't be computed."""
         if job is None or node == SERVER or not self._clients[node].has_dropped(job.number):
             return False
         return isinstance(job.ticket, TimedTicket) and job.ticket.withdraw()
@@ -306,9 +306,7 @@ class Simulation:
             ON_EFFECT[type(effect)](self, node, effect)
 
     def _encode_messages(self, node: str, effects: Sequence[Effect]) -> list[Effect]:
-        """Encode and decode the messages in these effects, before any record about them is
-        written.
-        """
+        """Return the effects with each message encoded and decoded, as a real run would do."""
         return [
             replace(effect, msg=self._roundtrip(node, effect))
             if isinstance(effect, Send)
@@ -331,7 +329,7 @@ class Simulation:
         record = effect.record
         self._write(node, record)
         if type(record) is Intrusion and (lost := record.change) and record.voided:
-            # For real, the work of a lost client has died with its process.
+            # In a real run, the job of a lost client dies with its process.
             self.schedule(self._now, lost.node, PeerDown(lost.node, lost.why))
 
     def _send(self, node: str, effect: Send) -> None:
@@ -348,7 +346,7 @@ class Simulation:
 
     def _compute(self, node: str, effect: Compute) -> None:
         at = effect.not_before
-        if not isinstance(effect.request, Combine):  # the measured legs include commits
+        if not isinstance(effect.request, Combine):  # measured latencies already have that time
             at += self._latency.beyond(node, effect.job)
         begun = perf_counter()  # an executor may wait for its processes to start
         job = Computation(effect.job, effect.request, self._executor.submit(effect.request))
@@ -367,9 +365,7 @@ class Simulation:
         self._cancelled.add(effect.key)
 
     def _stop(self, node: str, effect: Stop) -> None:
-        """End the run when the server stops. If a client crashes, ask the server to
-        stop.
-        """
+        """End the run when the server stops. If a client crashes, ask the server to stop."""
         if node == SERVER:
             self._ended = self._ended or effect
         elif effect.verdict == "CRASH":
@@ -383,7 +379,7 @@ class Simulation:
             return ComputeFailed(job.number, "dropped")
         finished = self._finished = job.ticket.wait()
         self._awaited_s += perf_counter() - begun
-        if finished.is_from_trial:  # the wall time counts all work, or short runs would look fast
+        if finished.is_from_trial:  # the trial's time counts, or short runs would look fast
             self._started -= finished.seconds
         if finished.result is None:
             self.failures.append(finished)
@@ -397,10 +393,12 @@ class Simulation:
         return done
 
     def schedule(self, at: int, node: str, entry: Event | Computation, tie: float = 0.0) -> None:
-        """Have `node` handle an entry at time `at`. tie: its order among the entries of that time.
+        """Let the server or a client handle an event at the simulated time `at`.
 
-        Every message, timer and job passes through here. So this is the hook for a driver with
-        another model of time, which may move an entry, hold it back or drop it.
+        Every message, timer and job passes through here. So a driver with another model of time
+        overrides this method, to move an event, hold it back or drop it.
+
+        tie: orders the events of the same time.
         """
         if self._ties is not None:
             tie = self._ties.random()
@@ -435,7 +433,7 @@ class Simulation:
 
 @contextmanager
 def _rare_gc() -> Iterator[None]:
-    """Make collections of garbage rare: the loop creates few cycles."""
+    """Let the garbage collector run rarely, since a simulation creates few reference cycles."""
     before = gc.get_threshold()
     gc.set_threshold(*GC_THRESHOLD)
     try:

@@ -1,9 +1,8 @@
-"""The driver of a twin: a simulation in which everything reaches the server when it did in a
-real run.
+"""Drives a twin: a simulation in which each event reaches the server when it did in a real run.
 
-The server's decisions follow from the rows that it releases and from their stamps. So it needs
-to know nothing of this: it gets each row at the recorded stamp, and decides as it always does. No
-content is taken from the real run; every update and evaluation is computed again.
+The server's decisions follow from the order and the times of the entries in its inbox. So the
+server needn't know that it is in a twin: it gets each entry at the recorded time, and decides as it
+always does. No content is taken from the real run; every update and evaluation is computed again.
 """
 
 from dataclasses import dataclass
@@ -23,14 +22,18 @@ from flame.telemetry.checksums import intact
 
 @dataclass(frozen=True, slots=True)
 class RecordedOrder:
-    """The keys of the rows that a real run released, and how to end when none is left."""
+    """The order in which a real run's server handled its events.
+
+    rows: the keys of its inbox entries, in that order.
+    stop: the event that ends the twin after the last entry.
+    """
 
     rows: list[TimerKey]
     stop: StopAsked
 
 
 class Twin(Simulation):
-    """A simulation that follows a recorded order."""
+    """A simulation that handles its events in the order that a real run has recorded."""
 
     def __init__(self, order: RecordedOrder, *parts: Any, **options: Any) -> None:
         super().__init__(*parts, **options)
@@ -46,7 +49,7 @@ class Twin(Simulation):
         return True
 
     def schedule(self, at: int, node: str, entry: Event | Computation, tie: float = 0.0) -> None:
-        """Move an entry to its recorded time, or drop it if the real run never released its row."""
+        """Schedule an event at its recorded time, or drop it if the real run never handled it."""
         row = _row_of(node, entry)
         if row is None:
             super().schedule(at, node, entry, tie)
@@ -59,7 +62,7 @@ class Twin(Simulation):
 
 
 def _row_of(node: str, entry: Event | Computation) -> Handle | None:
-    """Return the row of the inbox to which an entry of the heap belongs; None if to none."""
+    """Return the entry of the server's inbox to which a scheduled event belongs, if any does."""
     match entry:
         case Computation(task=Combine()):
             return None
@@ -75,7 +78,7 @@ def _row_of(node: str, entry: Event | Computation) -> Handle | None:
 
 
 def order_in(run: Path) -> RecordedOrder | None:
-    """Return the order that the run in this directory follows; None if it follows none."""
+    """Return the recorded order that a twin's folder holds; None if the run is no twin."""
     for file in intact(run, ORDER):
         return TypeAdapter(RecordedOrder).validate_json(file.read_bytes())
     return None

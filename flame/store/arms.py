@@ -1,15 +1,18 @@
-"""Which runs are the same experiment. Every command that reuses, shows or removes runs asks here.
+"""Decides which runs are seeds of one arm, and which can stand for another.
 
-    is_whole      only a run that went from its start to one of its stop rules counts; no fork does
-    arm_of        runs are seeds of one arm if they share their condition and `world_settings`
-    can_serve     a run spares a new one if it has the same bits and at least as much telemetry
-    repeat_of     a newer run makes an older one needless only if it can replace it in all of these
+An *arm* is one configuration with all its seeds. Every command that reuses, shows or removes runs
+asks these functions:
 
-Whether the data and the code of a run are still today's is the matter of `identity`,
-and which runs are shown that of `flame.store.reported_runs`.
+    is_whole      A run counts only if it went from its start to one of its stop rules.
+    arm_of        Runs are seeds of one arm if they share their condition and `world_settings`.
+    can_serve     A run spares a new one if it has the same bits and at least as much telemetry.
+    repeat_of     A newer run makes an older one needless only if it can replace it in all of these.
+
+`identity` decides whether a run's data and code are still today's, and `reported_runs` which runs
+are shown.
 
 `--latency`, `--faults` and `--no-wait` make another arm, and in arrival order so do `--workers`,
-`--remote` and `--broker`. To serve, a run also needs the same `draw` and `--allow-rounding`.
+`--remote` and `--broker`. To be reused, a run also needs the same `draw` and `--allow-rounding`.
 """
 
 from collections.abc import Hashable, Iterable, Sequence
@@ -23,17 +26,17 @@ from flame.store.rundir import CUT_SHORT, RunDir
 from flame.system.warning import warn_user
 
 OF_AN_ARM = ("latency", "faults", "unplanned", "wait")
-"""Fields of the world that make another experiment of a condition."""
+"""Runs of one condition belong to different arms if their worlds differ in these fields."""
 OF_THE_TESTBED = ("broker", "workers", "remote")
-"""They do so too in a real run whose updates count as they arrive."""
+"""These fields of the world separate arms only in real runs whose updates count as they arrive."""
 LIKE_A_SEED = ("draw", "allow_rounding")
-"""They change the bits but not the experiment, so the seeds of an arm may differ in them."""
+"""These fields of the world change only a run's bits, so the seeds of an arm may differ in them."""
 LEVELS = get_args(World.model_fields["level"].annotation)
-"""From the most telemetry to the least."""
+"""The levels of telemetry, from the most detailed one to the least."""
 
 
 class ArmKey(NamedTuple):
-    """What all seeds of an arm share. world: their `world_settings` as text."""
+    """The key that all seeds of an arm share. world: their `world_settings` as text."""
 
     condition_fp: str
     seedless_fp: str
@@ -61,12 +64,12 @@ def is_whole(run: RunDir) -> bool:
 
 
 def world_settings(run: RunDir) -> dict[str, Any]:
-    """Return what makes a run another experiment besides its condition, as `world.latency`."""
+    """Return the settings of a run's world that can change its results, as `world.latency`."""
     return _settings(run.world, run.condition.tier)
 
 
 def is_plain(run: RunDir) -> bool:
-    """Whether the run is what its condition gives without any flag but `--mode`."""
+    """Whether a run's world has the default in every setting that can change its results."""
     return world_settings(run) == _settings(World(kind=run.world.kind), run.condition.tier)
 
 
@@ -76,7 +79,7 @@ def arm_of(run: RunDir) -> ArmKey:
 
 
 def in_one_world_each(runs: Sequence[RunDir]) -> list[RunDir]:
-    """Keep one arm of each condition: the plain one, or else that of its newest run."""
+    """Keep each condition's runs of one world: the default one, or else its newest run's."""
     chosen: dict[tuple[str, str], ArmKey] = {}
     for run in sorted(runs, key=lambda run: (is_plain(run), run.label)):
         arm = arm_of(run)
@@ -85,7 +88,7 @@ def in_one_world_each(runs: Sequence[RunDir]) -> list[RunDir]:
 
 
 def can_serve(run: RunDir, asked: World) -> bool:
-    """Whether the run, once it is finished, stands for one of its condition in the asked world."""
+    """Whether a stored run, once finished, can be reused for its condition in the asked world."""
     tier = run.condition.tier
     has_same_bits = _of_the_bits(run.world, tier) == _of_the_bits(asked, tier)
     has_telemetry = LEVELS.index(run.world.level) <= LEVELS.index(asked.level)
@@ -93,7 +96,10 @@ def can_serve(run: RunDir, asked: World) -> bool:
 
 
 def repeat_of(run: RunDir) -> Hashable:
-    """Return what repeats share besides their identity. Raises TelemetryError."""
+    """Return the settings of the world that a run must share with another to replace it.
+
+    Raises TelemetryError.
+    """
     world = run.world
     bits = orjson.dumps(_of_the_bits(world, run.condition.tier))
     stored = world.level, world.journal, world.blob_space, world.checkpoint, world.client_models_gb
@@ -101,7 +107,7 @@ def repeat_of(run: RunDir) -> Hashable:
 
 
 def warn_of_other_worlds(runs: Iterable[RunDir]) -> None:
-    """Warn if runs that are shown as comparable have other `world_settings`."""
+    """Warn if runs that are compared were made in worlds that can give different results."""
     first_of: dict[str, RunDir] = {}
     for run in runs:
         first = first_of.setdefault(run.world.kind, run)

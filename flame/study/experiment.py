@@ -1,4 +1,4 @@
-"""`flame.experiment`: several algorithms and seeds from Python, side by side and perhaps tuned."""
+"""`flame.experiment` runs several algorithms and seeds side by side, and may tune them first."""
 
 import warnings
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -126,7 +126,7 @@ def experiment(
 
 @contextmanager
 def _called_by_script() -> Iterator[None]:
-    """Leave the script its generators and its mode of torch, and say each kind of warning once."""
+    """Restore the script's random generators and torch's mode afterwards; repeat no warning."""
     with keep_generators(), with_gradients(), heard_by(tell, kind_of), one_call(), without_flags():
         yield
 
@@ -147,7 +147,7 @@ def _searches(
     every: Sequence[Mapping[str, Any]],
     seeds: Sequence[int],
 ) -> list[Search]:
-    """Return the grid of each algorithm. arms, every: one run and the arguments of each."""
+    """Return the tuning grid of each algorithm. arms, every: a run and the arguments of each."""
     names = [arm.condition.name for arm in arms]
     section = parse_tune(as_lists(plain_values(tune)), names, "tune")
     section = section.reporting(seeds, is_one_job=len(seeds) == 1)
@@ -160,7 +160,7 @@ def _searches(
 
 
 def _signature() -> Signature:
-    """Name each setting for `help()` and notebooks."""
+    """Return a signature that lists each setting, for `help()` and notebooks."""
     *own, others = signature(experiment).parameters.values()
     _, *settings, _ = signature(Condition.__init__).parameters.values()
     shared = [each for each in settings if each.name != "seed"]
@@ -178,7 +178,7 @@ def _resolved(run_set: str, arguments: Mapping[str, Any], point: Point, seed: in
 
 
 def _check(arms: Sequence[PlannedRun], world: World) -> None:
-    """Raise what can be known before any run starts."""
+    """Raise ConfigError for the mistakes in an experiment that show before any run starts."""
     if not arms:
         raise ConfigError("the experiment has no runs", "give at least one algorithm and one seed")
     first_of: dict[str, PlannedRun] = {}
@@ -200,7 +200,10 @@ def _check_shared(
 
 
 class _ScriptUi(study.StudyUi):
-    """Warns where the command would refuse. arms: all runs, with those of tuning."""
+    """Shows an experiment in a script, and only warns where `flame run` would ask or refuse.
+
+    arms: all runs of the experiment, with those of its tuning.
+    """
 
     def __init__(self) -> None:
         self.arms: list[PlannedRun] = []
@@ -242,12 +245,12 @@ class _ScriptUi(study.StudyUi):
 
     def ended(self, batch: RunBatch, arm: PlannedRun) -> None:
         self._count_run()
-        while self._relayed.warnings:  # here, since only this thread has the user's line below it
+        while self._relayed.warnings:  # only this thread can name the user's line
             tell(self._relayed.warnings.pop(0))
 
 
 class _Warnings(Ui):
-    """Collects the warnings of all runs."""
+    """Collects the warnings of the runs that other processes make."""
 
     def __init__(self) -> None:
         self.warnings: list[Notice] = []
@@ -258,7 +261,7 @@ class _Warnings(Ui):
 
 
 def _relay_warnings(send: Callable[[UiCall], None]) -> Ui:
-    """Let a run warn as it would in the user's program, but through that, which repeats nothing."""
+    """Send the warnings of a run's process to the user's program, which shows each only once."""
 
     def show(message: Warning | str, category: type[Warning], *_: Any, **__: Any) -> None:
         # The caller may not be able to import a class that other code has defined.

@@ -56,16 +56,18 @@ from flame.user_code.code_copy import running_code
 from flame.user_code.module_values import lost_values
 
 LAST_SECONDS = 5.0
-"""How long a process may take to end after its launcher has exited."""
+"""A process is ended by force so many seconds after its launcher has exited."""
 
 FINISH_WAIT = 30.0
 """How long the server waits at the end for the workers to exit."""
 
 
 def server_main(spec: ProcessSpec, pipe: PipeEnd) -> None:
-    """Run the server's process."""
+    """Run the server of a real run in this process, and write the run's model and verdict."""
     with _Child(spec, SERVER, pipe) as child, heard_by(child.report):
-        if lost := lost_values():  # only a new process can tell, and the workers are like this one
+        # Only a new process shows which of the user's values can't be sent. The workers get the
+        # same ones, so the server checks for all.
+        if lost := lost_values():
             raise lost
         condition = spec.condition
         cache, device = spec.world.prefix_cache, spec.seat(SERVER).device
@@ -145,7 +147,7 @@ def server_main(spec: ProcessSpec, pipe: PipeEnd) -> None:
 
 
 def _with_all_data(spec: ProcessSpec, work: CountedWork | None) -> Learner:
-    """The server's own learner has only the test data."""
+    """Return a learner with the clients' data too. The server's own has only the test data."""
     with keep_generators():
         return open_learner(
             spec.condition, prefix_cache=False, shared=spec.run / SPILLED, work=work
@@ -155,7 +157,10 @@ def _with_all_data(spec: ProcessSpec, work: CountedWork | None) -> Learner:
 def _count_alone(
     counter: FormCounter, compute: ComputeThread, side: ServerSide, *job: Any
 ) -> LoopCounts | str:
-    """Count between two evaluations, and don't blame the workers for the silence meanwhile."""
+    """Count a job's operations while no evaluation runs.
+
+    The server reads no heartbeats meanwhile, so it mustn't take the workers for lost afterwards.
+    """
     with compute.turn:
         counted = counter(*job)
     side.forgive_silence()
@@ -165,7 +170,7 @@ def _count_alone(
 def _invitations(
     spec: ProcessSpec, mine: Presence, snapshot: ServerSnapshot | None
 ) -> dict[str, Invitation]:
-    """Return the invitations for the workers on other hosts."""
+    """Return the settings and digests with which each worker on another host joins the run."""
     condition, world = spec.condition.model_dump(mode="json"), spec.world.model_dump(mode="json")
     place = (snapshot.pending.now, snapshot.dispatches.newest) if snapshot else None
     work = read_work(spec.run, is_counted=spec.condition.counts_work)
@@ -187,7 +192,7 @@ def _invitations(
 
 
 def worker_main(spec: ProcessSpec, name: str, life: int, nodes: list[str], pipe: PipeEnd) -> None:
-    """Run a worker's process, with the clients `nodes`."""
+    """Run a worker's process, which hosts the clients that `nodes` names."""
     with _Child(spec, name, pipe) as child, heard_by(child.report):
         learner = open_learner(
             spec.condition,
@@ -204,7 +209,7 @@ def worker_main(spec: ProcessSpec, name: str, life: int, nodes: list[str], pipe:
 
 
 class _Child:
-    """Sets up a process: group, signals, log file, pipe."""
+    """Sets up a real run's process: its process group, signals, log file and pipe."""
 
     def __init__(self, spec: ProcessSpec, name: str, pipe: PipeEnd) -> None:
         self.mailbox: SimpleQueue[Any] = SimpleQueue()
@@ -212,7 +217,7 @@ class _Child:
         self._orphaned, self._sending = False, Lock()
 
     def __enter__(self) -> "_Child":
-        # A daemon may not start the workers of a `DataLoader`. They end with this process group.
+        # A daemon couldn't start a `DataLoader`'s workers. These still end with the process group.
         current_process().daemon = False
         fork_by_default()
         os.environ.clear()
@@ -246,7 +251,7 @@ class _Child:
     def report(self, message: Any) -> None:
         """Send a message to the launcher."""
         try:
-            with self._sending:  # the thread that computes may warn
+            with self._sending:  # the computing thread may send a warning at the same time
                 self._pipe.send(message)
         except OSError:
             self.mailbox.put(Orphaned())

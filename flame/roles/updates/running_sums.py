@@ -1,10 +1,10 @@
-"""Running sums that replace the uploads of a cycle, so that large ones needn't wait in memory.
+"""Sums a cycle's updates as they arrive, so that large ones needn't wait in memory.
 
-They add in the same order as `weighted_mean` and `half_variance`, and give the same bits. Long
-ones are added beside the next job, and the next use of the sums waits for that.
+The sums add in the same order as `weighted_mean` and `half_variance`, and give the same bits. Long
+vectors are added in a thread beside the next job, and the next use of the sums waits for that.
 
-Uploads are kept instead if they are at most six, at most 16 with 256 MiB in all, or within 4 MiB;
-and if their number can vary, or the condition has `changes`.
+The updates are kept instead if they are at most six, at most 16 with 256 MiB in all, or within 4
+MiB; and if their number can vary, or the condition has `changes`.
 """
 
 from functools import partial
@@ -25,19 +25,19 @@ from flame.tensors import vector_loops
 from flame.vectors import Vector, are_sparse, blocks, elementwise, sparse_blocks, sum_of_squares
 
 LARGE = 1 << 20
-"""Number of values in the uploads of a cycle from which they are summed as they come."""
+"""A cycle's updates are summed as they come only if they have at least so many values in all."""
 COPIES = 6
-"""The three sums, in float64, take as much memory as so many uploads."""
+"""The three sums, in float64, take as much memory as so many updates."""
 FEW, FEW_KEPT = 16, 64
-"""So few uploads are kept until they have FEW_KEPT times LARGE values: that is faster than sums."""
+"""Up to FEW updates are kept, which is faster, unless they have FEW_KEPT times LARGE values."""
 TOGETHER, MOST_WAITING = 4, 1 << 25
-"""So many uploads are added in one pass over the sums, if no more values than these must wait."""
+"""One pass adds up to TOGETHER updates; fewer, once they have over MOST_WAITING values."""
 SUMMED: dict[object, tuple[str, ...]] = {Method.merge: (), Scaffold.merge: ("change",)}
-"""The ways to merge that need only the mean of `delta`, and the sums of these other arrays."""
+"""The `merge` functions that can work on sums, and the arrays that they need beside `delta`."""
 
 
 def sums_for(condition: Condition, size: int) -> "Sums | None":
-    """Return sums if they save memory for so many parameters, and nothing needs single uploads."""
+    """Return running sums for a model of this size; None if the updates are better kept."""
     is_useful = (
         size * condition.buffer_size >= LARGE * (FEW_KEPT if condition.buffer_size <= FEW else 1)
         and condition.buffer_size > COPIES
@@ -55,14 +55,17 @@ def sums_for(condition: Condition, size: int) -> "Sums | None":
 
 
 class Sums:
-    """The sums of one cycle after the other, each of at most `goal` uploads."""
+    """The running sums of a cycle's updates: their weighted sum, and the plain sum of each half.
+
+    goal: the number of updates that close a cycle.
+    """
 
     def __init__(self, method: Method, goal: int) -> None:
         self._method, self._goal = method, goal
         self._shares: list[float] = []
         self._sums: dict[str, Vector] = {}
         self._waiting: list[tuple[Vector, float, str]] = []
-        """The uploads that aren't added yet, each with its weight and the name of its half."""
+        """The updates that aren't added yet, each with its weight and its half of the cycle."""
         self._adding: Background[dict[str, Vector]] | None = None
 
     def __getstate__(self) -> dict[str, Any]:
@@ -70,7 +73,7 @@ class Sums:
         return vars(self)
 
     def add(self, upload: Upload) -> None:
-        """Add an upload, and take its vector from it."""
+        """Add an update to the sums, and remove its vector from `upload` to free the memory."""
         self._finish_adding()
         delta, share = upload.delta, self._method.share(upload)
         half = "first" if len(self._shares) < self._goal // 2 else "second"
@@ -125,9 +128,9 @@ class Sums:
         return self._sums[name]
 
     def take_variance(self) -> float | None:
-        """Return V of the cycle. This uses up its sums, so call it once.
+        """Return the `half_variance` of the cycle's updates. Call it once, as it uses up two sums.
 
-        None if clients have left it short, since its halves were cut for `goal` uploads.
+        Returns None if the cycle has fewer than `goal` updates, for which its halves were cut.
         """
         self._add_all()
         first, second = self._sums.pop("first"), self._sums.pop("second", None)
@@ -143,7 +146,7 @@ class Sums:
         return sum_of_squares(lambda a, b: a / half - b / rest, first, second) / (2 * first.size)
 
     def take_mean(self, dtype: DTypeLike) -> tuple[Vector, dict[str, Vector]]:
-        """Return G (p,) and the sums of the other arrays, and begin the next cycle."""
+        """Return the weighted mean update (p,) and the sums of the other arrays, and start anew."""
         self._add_all()
         sums, shares = self._sums, sum(self._shares) or 1.0
         self._sums, self._shares = {}, []

@@ -1,4 +1,4 @@
-"""Creates the `Learner` of a condition: opens its task, and checks that the two fit."""
+"""Creates the `Learner` of a condition: loads its model and data, and checks the method on them."""
 
 from collections.abc import Sequence
 from dataclasses import replace
@@ -39,12 +39,12 @@ def open_learner(
     work: CountedWork | None = None,
     matmul_precision: str | None = None,
 ) -> Learner:
-    """Return a learner whose task is open and has passed the checks.
+    """Load and check a condition's model and data, and return the learner that computes on them.
 
-    task: an opened task to reuse, for a condition that differs only in its policies.
-    hosted: as in `Setting`.
+    task: a loaded task to reuse, for a condition that differs only in its policies.
+    hosted: the clients whose data this process loads; None for all.
     shared: a folder through which the processes of a run share frozen weights.
-    work: as the run has counted it.
+    work: the operations of a job, if the run has counted them.
     matmul_precision: as in `World`.
 
     Raises ConfigError if data, model or device is missing or doesn't match, ArithmeticError if the
@@ -86,7 +86,7 @@ def _check(learner: Learner) -> None:
 
 
 def count_labels(learner: Learner) -> None:
-    """Add the counts to the facts if the system model wants them. Raises ConfigError."""
+    """Count each client's samples by class, if the system model wants that. Raises ConfigError."""
     if not getattr(learner.condition.system_model, "wants_labels", False):
         return
     with seeded(0):  # a dataset may draw while it reads

@@ -1,4 +1,4 @@
-"""The computations of an algorithm's server: `start`, `combine` and `evaluate`."""
+"""Runs the server's functions of a `flame.Algorithm`: `start`, `combine` and `evaluate`."""
 
 from collections.abc import Mapping
 from dataclasses import replace
@@ -39,7 +39,7 @@ from flame.vectors import vector
 
 
 class ServerHooks:
-    """Runs the server's functions of the condition's algorithm on an opened task."""
+    """Calls the algorithm's server functions in the process that has loaded the model and data."""
 
     def __init__(
         self,
@@ -57,12 +57,12 @@ class ServerHooks:
         self._wire, self._tools = wire, Tools.of(task, condition.task)
 
     def combine(self, request: Combine) -> CombineResult:
-        """Call `start`, `combine`, or the method of a `server.call`."""
+        """Call the algorithm's `start` or `combine`, or the function that a `server.call` names."""
         condition, version = self._condition, request.progress.model_version
         step, arguments, place = request.function, (), [version]
         if isinstance(request, CalledCombine):  # a version may have many calls
             arguments, place = request.call.arguments, [version, request.progress.iteration]
-        # A secret seed is made only here, because requests are recorded.
+        # The secret seed of privacy noise is made only here, because requests are recorded.
         contents = ((reply.rate, digest_of(reply.sent).encode()) for reply in request.replies)
         rules = method.Server(
             vector(request.given["theta"]),
@@ -101,9 +101,9 @@ class ServerHooks:
         )
 
     def evaluate(self, request: EvaluateServer, evaluated: Evaluated) -> Evaluated:
-        """Add what `evaluate` returns to the evaluation of the server's weights."""
+        """Add the metrics of the algorithm's own `evaluate` to flame's evaluation of the model."""
         tested = ScoredRows()
-        with keep_generators():  # both calls get the same random numbers
+        with keep_generators():  # the validation below gets the same random numbers
             own = self._own_numbers(request, tested)
         name = self._task.facts.score
         if "validation_score" in evaluated.metrics:
@@ -119,7 +119,7 @@ class ServerHooks:
         score = own.pop("score", None)
         if score is None:
             score = own.pop(name, None)
-        elif name != "score":  # by this metric, readers tell that the score is the algorithm's own
+        elif name != "score":  # this entry tells readers that the algorithm replaced the score
             own.setdefault(name, evaluated.score)
         loss = own.pop("loss", None)
         metrics = {name: value if isfinite(value) else None for name, value in own.items()}
@@ -139,7 +139,7 @@ class ServerHooks:
         }
 
     def _own_numbers(self, request: EvaluateServer, rows: ScoredRows) -> dict[str, float]:
-        """Each call gets a new server, so that it can't see what another has changed."""
+        """Call the algorithm's `evaluate`, on a new `server` that no earlier call has changed."""
         server = self._server(
             request.weights, request.state, request.version, request.stamp, scored=rows
         )
@@ -152,7 +152,7 @@ class ServerHooks:
         return own
 
     def frozen(self, state: Stored) -> dict[str, Tensor]:
-        """Return the frozen weights in the server's state, to add to those of its model."""
+        """Return the frozen weights that the server's state holds, for its model to use."""
         found = whole(state, self._wire.frozen)
         return {FROZEN + name: values for name, values in found.items()}
 
