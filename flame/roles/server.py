@@ -1,24 +1,26 @@
-"""The server: a state machine that runs unchanged in both worlds.
+"""The server, a state machine that runs unchanged in a simulation and in a real run.
 
-How it works. Each event puts its content into the inbox, except for intrusions, which act at once.
-The inbox releases one row at a time. The machine handles that row completely, fills the free slots,
-and only then asks for the next row. So the decisions depend only on the order of released rows.
+Each event puts its content into the inbox, except for Ctrl-C, the limit on wall time and a lost
+worker, which act at once. The inbox releases one entry, or *row*, at a time. The server handles
+that entry completely, selects clients for the free slots, and only then asks for the next one. So
+its decisions depend only on the order of the released entries.
 
     gathering --Started--> running --a stop rule holds--> closing --last eval--> stopped
                            running --intrusion, stuck, diverged----------------> stopped
 
-  gathering   nothing is sent before all clients are there (stamp 0)
-  running     updates are accepted or rejected, weighted and pooled; `goal` accepted updates close a
-              cycle; the commit rules decide; free slots are filled again
-  closing     no new work and no more updates; only running evaluations are waited for
-  stopped     every event is ignored
+  gathering   Nothing is sent until all clients are there, which is the simulated time 0.
+  running     Updates are accepted or rejected, weighted and collected. Once there are enough, the
+              cycle closes, the commit rules decide on a new model, and slots are filled again.
+  closing     The server sends no jobs and takes no updates, but waits for running evaluations.
+  stopped     Every event is ignored.
 
-The commit of a `flame.Algorithm` is a computation, and so is its start. Until the result is there,
-no row is released and no loss of a client is handled, so the order of decisions stays the same.
+The `start` and `combine` of a `flame.Algorithm` are computed outside this machine. Until their
+result is there, no entry is released and no lost client is handled, so the order of decisions stays
+the same.
 
-The machine has no timeout of its own for late messages: it waits for the first row as long as it
-takes. The driver detects lost clients and reports them as `PeerDown`, which voids their rows, and
-as `PeerUp` if they come back.
+The server has no timeout of its own for late messages: it waits for the first entry as long as it
+takes. The driver detects lost clients and reports them as `PeerDown`, which removes their entries,
+and as `PeerUp` if they come back.
 """
 
 from collections import deque
@@ -86,13 +88,13 @@ GATHERING, RUNNING, CLOSING, STOPPED = "gathering", "running", "closing", "stopp
 
 
 class ServerRole(ServerParts):
-    """Holds the model, assigns work, accepts updates and commits them.
+    """Holds the model, sends jobs to clients, and aggregates their updates.
 
     One round is `_refill`, then `_release_update` and `_accept` for each update, then `_close`,
     `_after_close` and `_open_cycle`. `ServerParts` builds all that they use.
 
-    level: telemetry level; records above it aren't created.
-    unplanned: what happened to the clients of another run, to repeat it at the same points.
+    level: the telemetry level; more detailed records aren't created.
+    unplanned: when another run lost and regained clients, to repeat that at the same points.
     misfit: why an update has ended the run, if one has.
     """
 
@@ -115,10 +117,10 @@ class ServerRole(ServerParts):
     def step(self, now: int, event: Event) -> list[Effect]:
         """Handle one event and return its effects.
 
-        Afterwards `released` holds the keys of the inbox rows that were handled.
+        Afterwards `released` holds the keys of the inbox entries that were handled.
         """
         self._now, self.released = now, []
-        self.out.clear()  # a step that has raised leaves its effects
+        self.out.clear()  # an event that raised an error has left its effects here
         self.model.downloads.drop_old_weights()
         handle = ON_EVENT.get(type(event))
         if handle is None:
@@ -132,7 +134,7 @@ class ServerRole(ServerParts):
         return self.out.take()
 
     def _drain(self) -> None:
-        """Handle the rows of the inbox in their order, as far as they have arrived."""
+        """Handle the entries of the inbox in their order, as far as they have arrived."""
         while self.phase in (RUNNING, CLOSING) and not self.commits.is_combining:
             if self._postponed:
                 event = self._postponed.popleft()
@@ -148,10 +150,10 @@ class ServerRole(ServerParts):
             self.released.append(key)
             self._releases += 1
             if self.phase == RUNNING:
-                self._ask_rule(key[0])  # the steps until now lack what this row spends
+                self._ask_rule(key[0])  # before this entry's costs are added
             ON_RELEASE[key[1]](self, key, content)
             if key[1:] == FIRST_EVALUATION and self.inbox.can_advance():
-                continue  # the selector isn't asked once more than without this evaluation
+                continue  # scoring the untrained model mustn't cause a further selection
             self._end_round_early(key[0])
             self._go_on()
 
@@ -161,7 +163,7 @@ class ServerRole(ServerParts):
         """Select clients for the free slots, and send them the model."""
         stamp = self.time.free_at
         if self.membership.changes_by(stamp):
-            return  # the release of that change comes back here
+            return  # a client joins or leaves first, and the slots are filled after that
         self.out += self.dispatcher.fill(self._now, stamp)
         self.out += self.stragglers.watch()
 
@@ -235,7 +237,10 @@ class ServerRole(ServerParts):
             self._after_close(close, stamp)
 
     def _after_close(self, close: Close, ready: int) -> None:
-        """Record, evaluate, and open the next cycle. ready: when the new model exists."""
+        """Record a closed cycle, evaluate its model, and open the next cycle.
+
+        ready: the simulated time at which the new model exists.
+        """
         self.watchdog.since_close = 0
         replies_ns = self.time.of(close.cohort, is_step=self.cycle.is_step)
         close.server_ns += replies_ns
@@ -260,9 +265,9 @@ class ServerRole(ServerParts):
             self._close_down(end)
 
     def _open_cycle(self, last: Close | None = None) -> None:
-        """Start a cycle. Only here do policies change and are K and C sampled.
+        """Start a cycle. Only here can the policies, `buffer_size` and `concurrency` change.
 
-        Assignments in flight continue, even if C has fallen.
+        Running jobs continue, even if they are now more than `concurrency`.
         """
         self.policies.open(self.cycle.progress.cycle)
         stamp = self.time.free_at
@@ -275,7 +280,7 @@ class ServerRole(ServerParts):
         )
         self.cycle.open(goal, concurrency, quota, len(self.roster.open))
 
-    # ---- between two rows
+    # ---- between two entries of the inbox
 
     def _go_on(self) -> None:
         if self.phase == RUNNING and not self.commits.is_combining:
@@ -421,7 +426,7 @@ class ServerRole(ServerParts):
         self.recorder.intrusion(public_reason(event.verdict, event.why), [])
         self._stop(event.verdict, event.why)
 
-    # ---- other rows of the inbox
+    # ---- other entries of the inbox
 
     def _release_eval(self, key: Key, result: Evaluated) -> None:
         self.recorder.evaluated(key, result)
@@ -432,7 +437,7 @@ class ServerRole(ServerParts):
             self._close_down(end)
 
     def _release_timer(self, key: Key, content: None) -> None:
-        """Handle either kind of timer: the wake-up of the dispatcher, or a slot to abandon."""
+        """Handle a timer: either a client may be back online, or a late job loses its slot."""
         if key[2] == OWN:
             self.dispatcher.clear_wake()
             return
@@ -455,7 +460,7 @@ class ServerRole(ServerParts):
         )
 
     def _close_down(self, ending: Ending) -> None:
-        """Accept nothing more, and stop when the running evaluations are done."""
+        """Accept no more updates, and end the run once its running evaluations are done."""
         self.phase, self._ending = CLOSING, ending
         self.inbox.keep_only(EVAL)
 
@@ -467,18 +472,16 @@ class ServerRole(ServerParts):
     # ---- for drivers
 
     def find_fault(self, node: str, update: Update) -> str | None:
-        """Say what is wrong with a client's answer to its open assignment; None if nothing is, or
-        if it has none.
-        """
+        """Say what is wrong with a client's update; None if nothing is, or its job isn't open."""
         row = self.roster.open.get(update.id)
         return None if row is None or row.node != node else self.intake.find_fault(row, update)
 
     def count_with(self, counter: FormCounter) -> None:
-        """Count new forms of messages with this. Without it, a run has only the stored ones."""
+        """Set the function that counts the operations of a job with a new kind of message."""
         self.orders.count_with(counter)
 
     def describe(self) -> str:
-        """Describe the state in one line, for error messages."""
+        """Describe the server's state in one line, for error messages."""
         return f"server ({self.phase}, {self.cycle.progress}, {self.roster.in_flight} in flight)"
 
 
