@@ -143,6 +143,15 @@ def free(name: str) -> int:
     return int(torch.cuda.mem_get_info(name)[0])
 
 
+def usable_bytes(name: str) -> int:
+    """Return the memory that this process can still use on a GPU of CUDA, with torch's cache."""
+    import torch
+
+    cuda = torch.cuda
+    limit = cuda.get_per_process_memory_fraction(name) * cuda.mem_get_info(name)[1]
+    return int(min(free(name) + cuda.memory_reserved(name), limit)) - cuda.memory_allocated(name)
+
+
 def peak(name: str) -> int:
     """Return the maximum GPU memory of this process in bytes; 0 on the CPU."""
     if name == "cpu":

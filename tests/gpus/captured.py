@@ -204,6 +204,45 @@ class Noisy(Points):
         return x + (1 - strength) * torch.randn_like(x)
 
 
+class Constant(Noisy):
+    def augment(self, x):
+        return x + 0.1 * torch.randn_like(x)
+
+
+def is_marked(x):
+    """Whether a batch is one of the few on which `strength` changes, as with occasional MixUp."""
+    return len(x) == 4 and torch.rand(()) < 0.04
+
+
+class SometimesNoisy(Noisy):
+    def augment(self, x):
+        global strength  # noqa: PLW0603
+        strength = 0.5 if is_marked(x) else 1.0
+        return x
+
+
+class Sharpening(Net):
+    def __init__(self):
+        super().__init__()
+        self.sharpness = 1.0
+
+    def forward(self, x):
+        return self.last(self.first(x * self.sharpness))
+
+
+built = []
+
+
+class SetsAttribute(Points):
+    def model(self):
+        built[:] = [Sharpening()]
+        return built[0]
+
+    def augment(self, x):
+        built[0].sharpness = 2.0 if is_marked(x) else 1.0
+        return x
+
+
 class ServerShifts(Points):
     kind: str = "shifted"
     shared_buffers = ("shift",)
@@ -242,6 +281,7 @@ CAPTURED = {
     "default fit": case(method=DefaultFit),
     "augmented": case(Augmented()),
     "more samples by augment": case(Doubled()),
+    "a global number that stays": case(Constant()),
     "lazy": case(Lazy()),
     "two inputs": case(Points(kind="paired")),
     "columns in two orders": case(Sites()),

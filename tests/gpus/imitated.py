@@ -50,7 +50,8 @@ class Stream:
     def capture(self, step):
         with torch.random.fork_rng([]), Recorder() as recorder:
             result = step()
-        assert not recorder.reads_values, "a real capture would fail"
+        if recorder.reads_values:
+            raise RuntimeError("CUDA error: operation not permitted when stream is capturing")
         for memory, values in recorder.before.values():
             memory.copy_(values)
         return recorder.launch, result
@@ -74,7 +75,8 @@ def imitated_gpu(free=1 << 40):
         patch.object(task, "WITH_STREAMS", {"cpu"}),
         patch.multiple(torch.cpu, create=True, **generator),
         patch.object(Device, "keep_generator", lambda self: torch.random.fork_rng([])),
-        patch.multiple(replicas, Stream=Stream, transient_bytes=len, free=lambda name: free),
-        patch.object(batches, "free", lambda name: free),
+        patch.multiple(replicas, Stream=Stream, transient_bytes=len, reset_peak=len),
+        patch.object(replicas, "usable_bytes", lambda name: free),
+        patch.object(batches, "usable_bytes", lambda name: free),
     ):
         yield

@@ -34,6 +34,7 @@ def pretend():
     torch.cuda.get_device_name = lambda device=None: NAME
     torch.cuda.get_device_properties = lambda device=None: SimpleNamespace(is_integrated=0)
     torch.cuda.mem_get_info = lambda device=None: (8 * GIB, 8 * GIB)
+    torch.cuda.get_per_process_memory_fraction = lambda device=None: 1.0
     torch.cuda.max_memory_allocated = lambda device=None: 8 * GIB  # so no replica has room
     _give_dropout_another_generator()
     functional.linear = _with_tf32(functional.linear)

@@ -3,6 +3,7 @@
 import os
 import subprocess
 import sys
+import weakref
 from contextlib import closing, nullcontext
 from itertools import count
 from pathlib import Path
@@ -11,12 +12,13 @@ import pytest
 import torch
 
 import flame
-from flame.core.computations import Work
+from flame.core.computations import Evaluate, Work
 from flame.launch.pair import compare
 from flame.runtime.compute.concurrent_gpu_jobs import Overlapping
 from flame.runtime.compute.learner_setup import open_learner
 from flame.store.rundir import RunDir
-from flame.tasks.device import Device, choose_device
+from flame.system.warning import heard_by
+from flame.tasks.device import Device, choose_device, release
 from flame.tasks.pytorch.cuda_graphs import batches, replicas
 from flame.tasks.torch_mode import determinism
 from tests.gpus import captured, imitated
@@ -62,22 +64,105 @@ def test_a_step_that_needs_its_python_is_not_captured(name):
 def test_a_full_gpu_gets_neither_replicas_nor_samples_and_has_the_same_bits(monkeypatch):
     usual = train(CASES["fedavg"], DEVICE)[0]
     for module in (replicas, batches):
-        monkeypatch.setattr(module, "free", lambda name: 1000)
+        monkeypatch.setattr(module, "usable_bytes", lambda name: 1000)
     assert train(CASES["fedavg"], DEVICE) == (usual, 0, 1)
 
 
+def train_and_listen(of):
+    heard = []
+    with heard_by(heard.append):
+        return train(of, DEVICE)[0], [each.text for each in heard]
+
+
 @pytest.mark.slow
-def test_a_job_whose_replica_finds_no_memory_goes_on_without(monkeypatch):
-    usual, capture = train(CASES["fedavg"], DEVICE)[0], replicas.Stream.capture
-    captures = count()
+@pytest.mark.parametrize(
+    ("owner", "name", "error"),
+    [
+        (replicas, "copy_module", torch.OutOfMemoryError("CUDA out of memory")),
+        ("Stream", "capture", torch.OutOfMemoryError("CUDA out of memory")),
+        ("Stream", "capture", RuntimeError("CUDA error: out of memory")),
+        ("Stream", "watch", KeyError("a fault of flame's")),
+    ],
+)
+def test_after_an_error_on_a_replica_the_run_goes_on_without(monkeypatch, owner, name, error):
+    owner = replicas.Stream if owner == "Stream" else owner
+    usual, works, calls = train(CASES["fedavg"], DEVICE)[0], getattr(owner, name), count()
 
-    def fail_later(stream, step):
-        if next(captures) >= 3:
+    def fail_later(*args):
+        if next(calls) >= 2:
+            raise error
+        return works(*args)
+
+    monkeypatch.setattr(owner, name, fail_later)
+    results, [said] = train_and_listen(CASES["fedavg"])
+    assert results == usual
+    assert str(error) in said
+
+
+@pytest.mark.slow
+def test_a_capture_that_meets_an_unseen_wait_ends_no_run(monkeypatch):
+    of = CASES["branch on a value"]
+    usual = train(of, DEVICE)[0]
+    with monkeypatch.context() as patched:
+        patched.setattr(replicas.Stream, "watch", lambda stream, step: (step(), False))
+        results, [said] = train_and_listen(of)
+    assert results == usual
+    assert "without CUDA graphs" in said
+    release(DEVICE)
+    assert examine(CASES["fedavg"], DEVICE)["equals no graphs"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_evaluation", [False, True])
+def test_a_request_that_lacks_memory_waits_until_the_replicas_are_gone(monkeypatch, is_evaluation):
+    learner = open_learner(CASES["fedavg"], device=DEVICE)
+    works = [Work(f"t{n % 4}", 0, 0, n, dict(learner.facts.init)) for n in range(14)]
+    large = Evaluate(0, dict(learner.facts.init)) if is_evaluation else works[-1]
+    expected, respond, new = learner.run(large), learner.respond, replicas.Replicas._new
+    alive = weakref.WeakSet()
+
+    def with_little_memory(request):
+        if request is large and alive:
             raise torch.OutOfMemoryError("CUDA out of memory")
-        return capture(stream, step)
+        return respond(request)
 
-    monkeypatch.setattr(replicas.Stream, "capture", fail_later)
-    assert train(CASES["fedavg"], DEVICE)[0] == usual
+    monkeypatch.setattr(replicas.Replicas, "_new", lambda self: alive.add(it := new(self)) or it)
+    monkeypatch.setattr(learner, "respond", with_little_memory)
+    with closing(Overlapping(learner)) as executor:
+        tickets = [*map(executor.submit, works[:-1])]
+        tickets[0].wait(), tickets[1].wait()
+        assert len(executor._paused) > 1
+        assert executor.submit(large).wait().result == expected
+        assert all(each.wait().result for each in tickets)
+        assert executor.counts()["graph_errors"] == 1
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("task", [captured.SometimesNoisy(), captured.SetsAttribute()])
+def test_a_number_that_augment_seldom_changes_is_not_frozen(task):
+    of = captured.case(task)
+    results, said = train_and_listen(of)
+    assert results == train(of, DEVICE, replay_steps=False)[0]
+    assert any("whose value has changed" in each for each in said)
+
+
+@needs_cuda
+def test_the_number_of_replicas_ignores_earlier_work_and_heeds_a_limit():
+    def most():
+        learner = open_learner(CASES["fedavg"], device=DEVICE)
+        learner.run(Work("t0", 0, 0, 0, dict(learner.facts.init)))
+        return learner.task.jobs_at_once()
+
+    total = torch.cuda.mem_get_info(DEVICE)[1]
+    torch.empty(total // 6, dtype=torch.uint8, device=DEVICE)
+    assert most() == replicas.MOST
+    release(DEVICE)
+    limit = torch.cuda.memory_allocated(DEVICE) + replicas.SHARE * 4 * replicas.WORKSPACE_BYTES
+    torch.cuda.set_per_process_memory_fraction(limit / total, DEVICE)
+    try:
+        assert most() < 4
+    finally:
+        torch.cuda.set_per_process_memory_fraction(1.0, DEVICE)
 
 
 def with_graphs_that_stop(monkeypatch, after):
@@ -140,7 +225,7 @@ def test_a_paused_job_sends_its_own_buffers_though_the_server_has_changed_a_copy
 def test_a_method_may_train_on_samples_that_are_not_the_clients(monkeypatch):
     of = captured.case(method=captured.SharingSamples)
     usual = train(of, DEVICE)[0]
-    monkeypatch.setattr(batches, "free", lambda name: 0)
+    monkeypatch.setattr(batches, "usable_bytes", lambda name: 0)
     assert usual == train(of, DEVICE)[0]
 
 

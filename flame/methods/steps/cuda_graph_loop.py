@@ -5,12 +5,14 @@ goes on, the module and the generators get what those steps have left. So the re
 nothing of the replica, nor of the jobs that have run meanwhile.
 
 A graph is compared with the usual step at its first launch, and if it differs, the run goes on
-without graphs. That is on the batch after its capture, so a number that `augment` has changed
-meanwhile shows. Later comparisons are those of `flame.tasks.pytorch.kernel_replay.comparison`.
+without graphs. Later comparisons are those of `flame.tasks.pytorch.kernel_replay.comparison`. After
+any other error on a replica, such as a capture that fails, the executor computes the job again, and
+it then trains the task's own module.
 """
 
 import sys
 from collections.abc import Callable, Hashable, Iterable
+from contextlib import nullcontext
 from functools import cached_property, partial
 from itertools import chain
 from typing import Any, NamedTuple, cast
@@ -18,7 +20,6 @@ from typing import Any, NamedTuple, cast
 import torch
 from torch import Tensor
 
-from flame.errors import ConfigError
 from flame.methods.method import Answer, Bag, Given
 from flame.methods.steps.gpu_steps import GpuSteps, StepKind
 from flame.methods.steps.loop_interface import Correction
@@ -29,7 +30,7 @@ from flame.tasks.pytorch.cuda_graphs.batches import GpuBatch, PlacedBatch
 from flame.tasks.pytorch.cuda_graphs.replicas import Replica, Replicas
 from flame.tasks.pytorch.data.samples import Samples
 from flame.tasks.pytorch.flat_weights import Parameters, copy_all
-from flame.tasks.pytorch.kernel_replay.comparison import WITHOUT_REPLAYS, is_due, wrong_replay
+from flame.tasks.pytorch.kernel_replay.comparison import is_due, wrong_replay
 from flame.tasks.pytorch.nested_tensors import map_tensors, tensors
 from flame.vectors import Vector
 
@@ -70,10 +71,8 @@ class GpuLoop:
             with replicas.borrowed() as replica:
                 steps = self._steps_on(replica, replicas, given)
                 return self._descend_on(replica, steps, chain([first], rest), given, x)
-        trained = self._on_module.descend(self._correction, chain([first], rest), given, x)
-        if replicas is not None and replicas.most is None:
-            replicas.measure()
-        return trained
+        with replicas.measuring() if replicas and replicas.most is None else nullcontext():
+            return self._on_module.descend(self._correction, chain([first], rest), given, x)
 
     def _steps_on(self, replica: Replica, replicas: Replicas, given: Given) -> "CapturedSteps":
         key: Hashable = repr(self._kind)
@@ -155,7 +154,8 @@ class CapturedSteps:
 
     def step(self, batch: GpuBatch) -> Tensor:
         """Take a step, and return the losses (b,)."""
-        form = batch.form
+        form = batch.form  # this reads and augments the samples, which may change a number
+        self._replicas.check_values()
         if (graph := self._graphs.get(form)) is None:
             return self._step_without_graph(form, batch)
         if form in self._untried:
@@ -197,15 +197,8 @@ class CapturedSteps:
 
     def _capture(self, like: Samples) -> Graph:
         samples = map_tensors(torch.clone, like)
-        try:
-            with self._steps.capturing():
-                launch, losses = self._stream.capture(partial(self._usual_step, samples))
-        except torch.OutOfMemoryError:
-            raise
-        except RuntimeError as error:  # it may have spoilt CUDA's state in this process
-            what = f"the model's training step can't be captured as a CUDA graph: {error}"
-            self._replicas.failure = ConfigError(what, WITHOUT_REPLAYS)
-            raise self._replicas.failure from error
+        with self._steps.capturing():
+            launch, losses = self._stream.capture(partial(self._usual_step, samples))
         return Graph(launch, [*tensors(samples)], losses)
 
     def _compare(self, graph: Graph, batch: GpuBatch) -> tuple[Tensor, bool]:

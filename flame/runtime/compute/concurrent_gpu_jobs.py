@@ -8,6 +8,7 @@ the simulation continues, so the GPU also works while the server does.
 from collections import Counter
 from contextvars import copy_context
 from time import perf_counter
+from traceback import clear_frames
 
 from greenlet import getcurrent, greenlet
 
@@ -49,8 +50,13 @@ class Overlapping(Inline):
 
     def finish(self, needed: Deferred) -> None:
         task = self._learner.task
-        if not isinstance(needed.task, Work) or (task.jobs_at_once() == 1 and not self._paused):
+        if task.jobs_at_once() == 1 and not self._paused:
             super().finish(needed)
+            return
+        if not isinstance(needed.task, Work):
+            super().finish(needed)
+            if needed.finished and (error := needed.finished.raised):
+                self._try_alone(needed, error)
             return
         waiting = self._in_order(needed)
         next(waiting)
@@ -63,7 +69,8 @@ class Overlapping(Inline):
                 self._advance(each)
                 if each not in self._paused:  # it has left nothing to the GPU, so nothing is gained
                     break
-            self._advance(next(iter(self._paused)))
+            if self._paused:  # after an error, all have ended
+                self._advance(next(iter(self._paused)))
         self._forget_finished()
 
     def _advance(self, deferred: Deferred) -> None:
@@ -74,8 +81,8 @@ class Overlapping(Inline):
         try:
             with learner.threads():
                 result = job.greenlet.switch()
-        except Exception:  # user code may raise anything; a usual attempt reports it
-            deferred.finished = attempt(learner, deferred.task, is_inline=True)
+        except Exception as error:  # user code may raise anything; a usual attempt reports it
+            self._try_alone(deferred, error)
             return
         job.seconds += perf_counter() - started
         job.moved.update(learner.moved())
@@ -83,6 +90,15 @@ class Overlapping(Inline):
             deferred.finished = Finished(result, None, job.seconds, dict(job.moved))
         else:
             self._paused[deferred] = job
+
+    def _try_alone(self, deferred: Deferred, error: Exception) -> None:
+        """Compute a failed request again, once the other jobs have given their memory back."""
+        self._learner.task.stop_overlapping(error)
+        clear_frames(error.__traceback__)  # they hold a replica, and the tensors of its pass
+        while self._paused:
+            self._advance(next(iter(self._paused)))
+        self._learner.task.free_device()
+        deferred.finished = attempt(self._learner, deferred.task, is_inline=True)
 
     def close(self) -> None:
         while self._paused:

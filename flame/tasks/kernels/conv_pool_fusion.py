@@ -21,7 +21,7 @@ from torch.nn import functional
 
 from flame.tasks.kernels.conv_pool import ConvPool, kernel_for, plain_conv, prove, running_recording
 from flame.tasks.kernels.frozen_layers import LayerKernel, keep_kernel_from_copies
-from flame.tasks.pytorch.kernel_replay.pure_torch_check import has_only_torch
+from flame.tasks.pytorch.kernel_replay.pure_torch_check import PureTorchCheck
 from flame.tasks.pytorch.nested_tensors import map_tensors, tensors
 
 LARGEST = 1 << 16
@@ -78,7 +78,7 @@ def _only_pooled(
             keep_kernel_from_copies(part)
             if part in tried:
                 vars(part)["_conv_forward"] = tried[part]
-            elif "_call_impl" not in vars(part) and has_only_torch(part):
+            elif "_call_impl" not in vars(part) and PureTorchCheck(part).has_only_torch():
                 vars(part)["_call_impl"] = Scope(part)
         with torch.no_grad():
             forward()

@@ -9,7 +9,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from flame.tasks.device import free
+from flame.tasks.device import usable_bytes
 from flame.tasks.pytorch.cuda_graphs.replicas import Replicas
 from flame.tasks.pytorch.data.samples import Samples
 from flame.tasks.pytorch.flat_weights import Parameters
@@ -124,7 +124,7 @@ class ResidentData:
         if self._model.augment or rows[-1] // SPAN != dataset or not self._data.form(dataset):
             return None
         if self._room is None:
-            self._room = free(self._model.device.name) // SHARE
+            self._room = usable_bytes(self._model.device.name) // SHARE
         first = self._data.read(rows[:1])[:2]
         nbytes = len(rows) * size_of(first)
         if nbytes > min(self._room, MOST_BYTES) or (form := _form_of(first)) is None:

@@ -11,10 +11,12 @@ import torch
 from torch import Tensor, nn
 
 from flame.errors import ConfigError
-from flame.tasks.device import free
-from flame.tasks.pytorch.cuda_graphs.streams import Stream, transient_bytes
+from flame.system.tracebacks import describe_error
+from flame.system.warning import inform
+from flame.tasks.device import usable_bytes
+from flame.tasks.pytorch.cuda_graphs.streams import Stream, reset_peak, transient_bytes
 from flame.tasks.pytorch.flat_weights import Parameters
-from flame.tasks.pytorch.kernel_replay.pure_torch_check import TORCHVISION, may_leave_out
+from flame.tasks.pytorch.kernel_replay.pure_torch_check import PureTorchCheck
 from flame.tasks.pytorch.model import Model
 from flame.tasks.pytorch.module_snapshot import copy_module
 from flame.tasks.pytorch.nested_tensors import size_of
@@ -28,8 +30,8 @@ COPIES, WORKSPACE_BYTES = 8, 64 << 20
 EMBEDDINGS = nn.Embedding, nn.EmbeddingBag
 
 
-def can_capture(model: Model) -> bool:
-    """Whether the code of a model allows it. Its first steps show the rest."""
+def can_capture(model: Model, code: PureTorchCheck) -> bool:
+    """Whether the layers and the code of a model allow it. Its first steps show the rest."""
     # The scaling of a loss in float16 reads the gradients on the host.
     if model.loss_in_training or model.autocast == torch.float16:
         return False
@@ -40,7 +42,7 @@ def can_capture(model: Model) -> bool:
         return False
     # cuDNN keeps one state of dropout for all RNNs on a GPU.
     has_rnn_dropout = any(layer.dropout for layer in _rnns(model.module))
-    return not has_rnn_dropout and may_leave_out(model.module, model.loss, TORCHVISION)
+    return not has_rnn_dropout and code.may_leave_out(model.loss)
 
 
 class Replica:
@@ -70,46 +72,70 @@ class Replicas:
     most: how many fit; None until a job has shown what it needs.
     launches: for each kind of graph, in all replicas.
     failure: ends the run, also if the job is tried again.
+    has_given_up: whether an error has ended their use.
     """
 
     _latest: ClassVar["weakref.ref[Replicas] | None"] = None
 
-    def __init__(self, model: Model) -> None:
+    def __init__(self, model: Model, code: PureTorchCheck) -> None:
         self._model, self._idle, self._count = model, list[Replica](), 0
+        self._code, self.has_given_up = code, False
         self.most: int | None = None
         self.launches = Counter[Hashable]()
         self.failure: ConfigError | None = None
 
-    def measure(self) -> None:
-        """Decide how many there may be, after a job on the task's own module."""
+    @contextmanager
+    def measuring(self) -> Iterator[None]:
+        """Decide how many there may be, by the memory of a job on the task's own module."""
         device, constants = self._model.device.name, {*_constants(self._model)}
+        reset_peak(device)
+        yield
         weights = size_of([each for each in _tensors(self._model.module) if each not in constants])
         # A replica holds the memory of a pass twice: for its graphs, and for usual steps.
         each = 2 * transient_bytes(device) + COPIES * weights + WORKSPACE_BYTES
-        self.most = min(MOST, free(device) // SHARE // each) if _is_deterministic() else 0
+        self.most = min(MOST, usable_bytes(device) // SHARE // each) if self._may_train() else 0
 
     @property
     def has_room(self) -> bool:
         """Whether a further job may have one now."""
         if self.failure:
             raise self.failure
-        return _is_deterministic() and self._count - len(self._idle) < (self.most or 0)
+        return self._count - len(self._idle) < (self.most or 0) and self._may_train()
+
+    def _may_train(self) -> bool:
+        # Without deterministic kernels, no comparison could tell that a graph is right.
+        is_deterministic = not torch.is_deterministic_algorithms_warn_only_enabled()
+        return is_deterministic and not self._code.changed_value()
+
+    def check_values(self) -> None:
+        """Raise RuntimeError if graphs or replicas hold a value that has changed since."""
+        if name := self._code.changed_value():
+            raise RuntimeError(f"the training step reads `{name}`, whose value has changed")
 
     @contextmanager
     def borrowed(self) -> Iterator[Replica]:
         """Lend a replica. Its work is done at the end, so that its inputs may be freed."""
-        replica = self._idle.pop() if self._idle else self._new()
         try:
-            yield replica
-        except torch.OutOfMemoryError:  # the job is tried again, on the task's own module
-            self.most = 0
+            replica = self._idle.pop() if self._idle else self._new()
+            try:
+                yield replica
+            finally:
+                self._idle.append(replica)
+                replica.stream.wait()
+                replica.parameters.release()
+        except Exception as error:  # the job is tried again, on the task's own module
+            self.give_up(error)
             raise
         finally:
-            replica.stream.wait()
-            replica.parameters.release()
-            self._idle.append(replica)
             if not self.most:
                 self.close()
+
+    def give_up(self, error: Exception) -> None:
+        """Lend no more replicas, and say why."""
+        if self.most and not self.failure:
+            self.has_given_up = True
+            inform(f"flame goes on without CUDA graphs after this error: {describe_error(error)}")
+        self.most = 0
 
     def _new(self) -> Replica:
         # torch has 32 streams, so an earlier task's graphs may share theirs with the new ones.
@@ -124,11 +150,6 @@ class Replicas:
         """Free those that aren't in use."""
         self._count -= len(self._idle)
         self._idle.clear()
-
-
-def _is_deterministic() -> bool:
-    """Without such kernels, no comparison could tell that a graph is right."""
-    return not torch.is_deterministic_algorithms_warn_only_enabled()
 
 
 def _rnns(module: nn.Module) -> list[nn.RNNBase]:

@@ -3,7 +3,7 @@
 import gc
 import warnings
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Any
 
 import torch
@@ -56,10 +56,19 @@ class Stream:
             try:
                 return graph.replay, step()
             finally:
-                graph.capture_end()
+                self._end_capture(graph)
         finally:
             if collects:
                 gc.enable()
+
+    def _end_capture(self, graph: torch.cuda.CUDAGraph) -> None:
+        try:
+            graph.capture_end()
+        except RuntimeError:
+            # torch 2.11 goes on recording allocations, and then fails when it next frees its cache.
+            with suppress(RuntimeError):
+                torch._C._cuda_endAllocateToPool(self._stream.device_index, self._pool)
+            raise
 
     def watch(self, step: Callable[[], Tensor]) -> tuple[Tensor, bool]:
         """Take a step. Also returns whether it has used values of the host, which a graph can't."""
@@ -76,6 +85,11 @@ class Stream:
     def wait(self) -> None:
         """Wait until its work is done."""
         self._stream.synchronize()
+
+
+def reset_peak(device: str) -> None:
+    """Let `transient_bytes` begin anew."""
+    torch.cuda.reset_peak_memory_stats(device)
 
 
 def transient_bytes(device: str) -> int:

@@ -6,8 +6,12 @@ from dataclasses import replace
 from flame.tasks.device import WITH_STREAMS
 from flame.tasks.pytorch.cuda_graphs.batches import GpuBatch, ResidentData
 from flame.tasks.pytorch.cuda_graphs.replicas import Replicas, can_capture
+from flame.tasks.pytorch.kernel_replay.pure_torch_check import PureTorchCheck
 from flame.tasks.pytorch.task import TorchTask
 from flame.tasks.task import AUTO, FUSED_STEPS, Objective, Rows, Setting
+
+TORCHVISION = ("torchvision.models.", "torchvision.ops.")
+"""The layers of its classifiers call methods of their own, but keep nothing either."""
 
 
 class CapturingTask(TorchTask):
@@ -30,8 +34,9 @@ class CapturingTask(TorchTask):
             all_train = len([*model.module.parameters()]) == len(parameters.tensors)
             if not (setting.has_default_fit and all_train) or model.autocast:
                 return
-        if setting.replay_steps and self.is_repeatable and can_capture(model):
-            self._replicas = Replicas(model)
+        code = PureTorchCheck(model.module, TORCHVISION)
+        if setting.replay_steps and self.is_repeatable and can_capture(model, code):
+            self._replicas = Replicas(model, code)
 
     def client_objectives(self, rows: Rows, batches: Sequence[Rows]) -> Iterator[Objective]:
         if self._resident is None or "objective" in vars(self):  # a view that counts or stacks
@@ -49,6 +54,14 @@ class CapturingTask(TorchTask):
 
     def jobs_at_once(self) -> int:
         return (self._replicas and self._replicas.most) or 1
+
+    def stop_overlapping(self, error: Exception) -> None:
+        if self._replicas:
+            self._replicas.give_up(error)
+
+    def counts(self) -> dict[str, int]:
+        has_given_up = self._replicas and self._replicas.has_given_up
+        return super().counts() | ({"graph_errors": 1} if has_given_up else {})
 
     def resume_request(self) -> None:
         self._copies.clear()  # or a job might send the buffers of the server's copy

@@ -24,7 +24,7 @@ from flame.tasks.pytorch.data.samples import InMemory, Samples
 from flame.tasks.pytorch.evaluation.criteria import IGNORED, Classes
 from flame.tasks.pytorch.flat_weights import Parameters
 from flame.tasks.pytorch.kernel_replay.comparison import is_due, wrong_replay
-from flame.tasks.pytorch.kernel_replay.pure_torch_check import may_leave_out
+from flame.tasks.pytorch.kernel_replay.pure_torch_check import PureTorchCheck
 from flame.tasks.pytorch.model import Model, run_backward
 from flame.tasks.pytorch.objective import Batch, Replayed
 from flame.tasks.pytorch.task import Data
@@ -46,7 +46,7 @@ def can_replay(model: Model, parameters: Parameters) -> bool:
     convolutions = (each for each in model.module.modules() if isinstance(each, nn.Conv2d))
     if not all("_conv_forward" in vars(each) for each in convolutions):
         return False  # torch's own take most of the time, and can't write into given memory
-    return may_leave_out(model.module, model.loss)
+    return PureTorchCheck(model.module).may_leave_out(model.loss)
 
 
 class RecordedPass:
