@@ -93,7 +93,7 @@ class PassCounter:
     def _note_pass(self, module: nn.Module, args: Any, named: Any, outputs: Any) -> None:
         if torch.compiler.is_compiling() or self._is_in_model or _current_gradient() >= 0:
             return  # within a gradient, a checkpoint repeats a pass
-        shape, is_mapped = _first_shape((args, named)), torch._C._are_functorch_transforms_active()
+        shape, is_mapped = _first_shape(*args, named), torch._C._are_functorch_transforms_active()
         has_rows = bool(shape) and shape[1:].numel() in self._row_sizes and not is_mapped
         made = ModelPass(len(self.made), int(shape[0]) if has_rows else None, self.moment)
         self.made.append(made)
@@ -132,7 +132,9 @@ def _current_gradient() -> int:
     return torch._C._current_graph_task_id()
 
 
-def _first_shape(inputs: Any) -> torch.Size:
+def _first_shape(*inputs: Any) -> torch.Size:
+    if type(first := inputs[0]) is Tensor and not first.is_nested:  # in a tenth of the time
+        return first.shape
     return next((each.shape for each in tensors(inputs) if not each.is_nested), torch.Size())
 
 

@@ -45,8 +45,9 @@ class TorchMethod(LocalSgd):
             vars(client).update(given=given, batches=lambda: client._batches_of(given))
             with client._counting_passes():
                 self.fit(client)
-            x, losses, steps, memory, metrics = client._results(copy=True)
-        trained = Answer({"delta": given.theta - x}, losses, steps=steps)
+            losses, steps, memory, metrics = client._results()
+            delta = client._task.parameters.subtracted_from(given.theta)
+        trained = Answer({"delta": delta}, losses, steps=steps)
         answer = self.answer(task, given, trained, memory)
         passes = client._count_passes(self.forward_passes + 1, steps)
         return replace(answer, metrics=metrics, passes=passes, effort=client.effort())

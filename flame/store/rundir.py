@@ -54,6 +54,7 @@ from flame.migrations.conditions import (
 )
 from flame.migrations.corrections import corrections_of
 from flame.migrations.first_release import is_of_first_release
+from flame.migrations.former_kernels import had_unfused_fit
 from flame.migrations.old_trace_formats import may_be_cut, with_former_skip
 from flame.store.parent_classes import Lineage, with_parents
 from flame.system.durable_files import write_durably
@@ -476,7 +477,8 @@ class RunDir:
         """
         with suppress(TelemetryError):  # whatever needs the records says so
             gpus = {*self.telemetry.frame("run_meta")["device"].drop_nulls()} - {"cpu"}
-            if gpus and self.runnable.kernels == AUTO and self.used_kernels == {PLAIN}:
+            was_plain = self.used_kernels == {PLAIN} or had_unfused_fit(self.runnable, self.release)
+            if gpus and self.runnable.kernels == AUTO and was_plain:
                 return self.runnable.model_copy(update={"kernels": PLAIN})
         return self.runnable
 

@@ -31,7 +31,7 @@ def main(device="auto", *options):
     workloads = f"{TESTS}/tasks/pytorch/test_on_device.py::test_training_stays_on_the_device"
     shown = ["--verbosity=1", "--no-header", "-W", "ignore::pytest.PytestAssertRewriteWarning"]
     has_graphs = device != "pretended" and found[0].startswith("cuda")
-    graphs = [f"{TESTS}/gpus/test_captured.py"] if has_graphs else []
+    graphs = [f"{TESTS}/gpus/test_{name}.py" for name in ("captured", "own_fit") if has_graphs]
     code = pytest.main([*shown, f"{TESTS}/gpus/commands.py", workloads, *graphs, *options])
     if found == ["cpu"]:
         print("No GPU was checked: everything was computed on the CPU.")

@@ -1,5 +1,6 @@
 """Small models that train with and without graphs, and with one and many clients at a time."""
 
+import os
 from contextlib import closing
 from dataclasses import replace
 from unittest.mock import patch
@@ -13,9 +14,14 @@ from flame import networks
 from flame.core.computations import Evaluate, Work
 from flame.runtime.compute.concurrent_gpu_jobs import Overlapping
 from flame.runtime.compute.learner_setup import open_learner
+from flame.tasks.device import choose_device
 from flame.tasks.pytorch.cuda_graphs import replicas
 from flame.vectors import tensor, vector
+from tests.gpus import imitated
 
+ASKED = os.environ.get("FLAME_TEST_DEVICE", "pretended")
+IS_REAL = ASKED != "pretended" and choose_device(ASKED).startswith("cuda")
+DEVICE = choose_device(ASKED) if IS_REAL else imitated.NAME
 CLIENTS, ROUNDS = 4, 3
 
 
@@ -162,6 +168,12 @@ class Augmented(Points):
 class Doubled(Points):
     def augment(self, x, y):
         return torch.cat([x, x + 0.1 * torch.randn_like(x)]), y.repeat(2)
+
+
+class PartlyLabelled(Points):
+    def train(self, count=None):
+        x, y = super().train(count)
+        return x, y.where(torch.arange(len(y)) % 5 > 0, -100)
 
 
 class Lazy(Points):

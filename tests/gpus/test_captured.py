@@ -4,7 +4,7 @@ import os
 import subprocess
 import sys
 import weakref
-from contextlib import closing, nullcontext
+from contextlib import closing
 from itertools import count
 from pathlib import Path
 
@@ -18,23 +18,15 @@ from flame.runtime.compute.concurrent_gpu_jobs import Overlapping
 from flame.runtime.compute.learner_setup import open_learner
 from flame.store.rundir import RunDir
 from flame.system.warning import heard_by
-from flame.tasks.device import Device, choose_device, release
+from flame.tasks.device import Device, release
 from flame.tasks.pytorch.cuda_graphs import batches, replicas
 from flame.tasks.torch_mode import determinism
-from tests.gpus import captured, imitated
-from tests.gpus.captured import CASES, examine, train
+from tests.gpus import captured
+from tests.gpus.captured import CASES, DEVICE, IS_REAL, examine, train
 from tests.waiting import COMMAND_S
 
-ASKED = os.environ.get("FLAME_TEST_DEVICE", "pretended")
-IS_REAL = ASKED != "pretended" and choose_device(ASKED).startswith("cuda")
-DEVICE = choose_device(ASKED) if IS_REAL else imitated.NAME
+pytestmark = pytest.mark.usefixtures("gpu")
 needs_cuda = pytest.mark.skipif(not IS_REAL, reason="needs CUDA")
-
-
-@pytest.fixture(autouse=True)
-def gpu():
-    with nullcontext() if IS_REAL else imitated.imitated_gpu():
-        yield
 
 
 def cases(everywhere, on_cuda):

@@ -4,7 +4,7 @@ The optimizers are torch's fused ones. The rate is a tensor, so that a schedule 
 Jobs without a graph take this step too, and so have the same bits.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any, NamedTuple
 
@@ -34,6 +34,29 @@ def has_gpu_steps(parameters: Parameters, optimizer: Optimizer) -> bool:
     return parameters.has_gpu_steps and is_known and CHOOSE_KERNELS.isdisjoint(options)
 
 
+class FusedOptimizer:
+    """One of torch's fused optimizers, which also takes sparse and late gradients."""
+
+    def __init__(self, chosen: Optimizer, lr: float, weights: Sequence[Tensor]) -> None:
+        options = {**chosen.options, "fused": True}
+        optimizer = create_optimizer(chosen.type, options, lr, weights, {})
+        self._weights, self._step = weights, optimizer.step
+        self.state, self.param_groups = optimizer.state, optimizer.param_groups
+        if options.get("momentum"):  # else torch fails if a tensor gets its first gradient late
+            for each in weights:
+                self.state[each]["momentum_buffer"] = torch.zeros_like(each)
+
+    def zero_grad(self) -> None:
+        for each in self._weights:
+            each.grad = None
+
+    def step(self) -> None:
+        for each in self._weights:
+            if (gradient := each.grad) is not None and gradient.is_sparse:
+                each.grad = gradient.to_dense()
+        self._step()
+
+
 class GpuSteps(TorchLoop):
     """Steps from a fresh optimizer."""
 
@@ -46,12 +69,8 @@ class GpuSteps(TorchLoop):
         chosen = kind.optimizer
         if chosen.is_plain and not kind.rounds_as_torch:
             return
-        options = {**chosen.options, "fused": True}
-        self._optimizer = create_optimizer(chosen.type, options, lr, self._moving, {})
+        self._optimizer = FusedOptimizer(chosen, lr, self._moving)
         self._optimizer.param_groups[0]["lr"] = rate  # the constructor would read it on the host
-        if options.get("momentum"):  # else torch fails if a tensor gets its first gradient late
-            for each in self._moving:
-                self._optimizer.state[each]["momentum_buffer"] = torch.zeros_like(each)
 
     def state_tensors(self) -> list[Tensor]:
         """Return what the optimizer changes beside the parameters."""

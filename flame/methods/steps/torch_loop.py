@@ -95,8 +95,7 @@ class TorchLoop:
                 gradient *= self._lr  # nobody reads it after this step
                 own -= gradient
         if parameters.has_gpu_steps and not self._copies:
-            parameters.upload(given.theta)
-            delta = parameters.device.get(parameters.change())
+            delta = parameters.subtracted_from(given.theta)
             return Answer({"delta": delta}, losses.as_vector(parameters), steps=steps)
         x = parameters.read(copy=self._copies)
         sent = {"delta": given.theta - x}

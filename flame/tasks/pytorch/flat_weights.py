@@ -42,6 +42,11 @@ def suits_fused_step(tensor: Tensor) -> bool:
     return is_plain(tensor.data) and tensor.dtype == torch.float32 and tensor.is_contiguous()
 
 
+def suits_gpu_step(tensor: Tensor) -> bool:
+    """Whether a parameter may take the fused steps of a GPU."""
+    return type(tensor) is nn.Parameter and tensor.dtype == torch.float32 and tensor.is_contiguous()
+
+
 def copy_all(targets: Sequence[Tensor], sources: Sequence[Tensor]) -> None:
     """Copy tensors into others. Those of one dtype take a single kernel on a GPU."""
     by_dtype = defaultdict[torch.dtype, list[tuple[Tensor, Tensor]]](list)
@@ -84,10 +89,7 @@ class Parameters:
 
     def use_gpu_steps(self) -> bool:
         """Allow the fused steps of a GPU, if all tensors suit. Returns whether they do."""
-        self.has_gpu_steps = all(
-            type(each) is nn.Parameter and each.dtype == torch.float32 and each.is_contiguous()
-            for each in self.tensors
-        )
+        self.has_gpu_steps = all(map(suits_gpu_step, self.tensors))
         return self.has_gpu_steps
 
     def split(self, flat: Tensor) -> list[Tensor]:
@@ -127,6 +129,13 @@ class Parameters:
     def change(self) -> Tensor:
         """Return `flat` minus the parameters (p,), on a GPU."""
         return self.flat - _flatten(self.tensors, self.layout)
+
+    def subtracted_from(self, theta: Vector) -> Vector:
+        """Return theta (p,) minus the parameters. A GPU subtracts them itself."""
+        if not self.has_gpu_steps:
+            return theta - self.read(copy=False)
+        self.upload(theta)
+        return self.device.get(self.change())
 
     def set_apart(self, values: Tensor) -> None:
         """Set the parameters on a GPU to a vector (p,) that is there, and leave `flat` as it is."""

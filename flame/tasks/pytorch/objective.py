@@ -1,6 +1,7 @@
 """Losses, gradients and slopes of a batch."""
 
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -11,7 +12,7 @@ from torch.func import jvp, vmap
 
 from flame.errors import ConfigError
 from flame.tasks.pytorch.data.samples import Samples
-from flame.tasks.pytorch.evaluation.criteria import predictions
+from flame.tasks.pytorch.evaluation.criteria import Classes, predictions
 from flame.tasks.pytorch.flat_weights import Parameters
 from flame.tasks.pytorch.model import Model, Way, run_backward
 from flame.tasks.pytorch.nested_tensors import map_tensors
@@ -33,6 +34,16 @@ class Replayed(NamedTuple):
     losses: list[float]
     gradient: Vector
     parts: list[Tensor]
+
+
+def without_mask(model: Model) -> Model | None:
+    """Return the model with a loss that doesn't look for the label -100, which saves kernels.
+
+    It has the same bits for batches without that label. None if the loss does more.
+    """
+    if model.loss is None and type(model.criterion) is Classes and model.criterion == Classes():
+        return replace(model, criterion=Classes(all_count=True))
+    return None
 
 
 class Batch(TorchObjective):
@@ -67,6 +78,10 @@ class Batch(TorchObjective):
         if self._x is None:
             self._x = self.model.place(self.samples.x)
         return self._x
+
+    def model_for(self, y: Any) -> Model:
+        """Return the model that computes the loss of these labels fastest."""
+        return self.model
 
     # ---- with the parameters that the module has
 

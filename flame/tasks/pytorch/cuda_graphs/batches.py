@@ -12,10 +12,11 @@ from torch import Tensor
 from flame.tasks.device import usable_bytes
 from flame.tasks.pytorch.cuda_graphs.replicas import Replicas
 from flame.tasks.pytorch.data.samples import Samples
+from flame.tasks.pytorch.evaluation.criteria import IGNORED
 from flame.tasks.pytorch.flat_weights import Parameters
 from flame.tasks.pytorch.model import Model
 from flame.tasks.pytorch.nested_tensors import map_tensors, size_of, tensors
-from flame.tasks.pytorch.objective import Batch
+from flame.tasks.pytorch.objective import Batch, without_mask
 from flame.tasks.pytorch.task import SPAN, Data
 from flame.tasks.task import Rows
 
@@ -59,6 +60,7 @@ class ClientSamples(NamedTuple):
     """The samples of a client on the device.
 
     rows: their numbers, in ascending order. form: of one. parts: all tensors of x and y.
+    unmasked: the model with a loss that doesn't look for ignored labels; None if y may have some.
     """
 
     rows: Rows
@@ -66,6 +68,7 @@ class ClientSamples(NamedTuple):
     y: Any
     form: Hashable
     parts: list[Tensor]
+    unmasked: Model | None
 
 
 class ResidentBatch(GpuBatch):
@@ -89,6 +92,11 @@ class ResidentBatch(GpuBatch):
 
     def inputs(self) -> Any:
         return self.samples.x
+
+    def model_for(self, y: Any) -> Model:
+        if (unmasked := self._source.unmasked) is None or y is not self.y:
+            return self.model
+        return self.model if y.is_inference() or y._version else unmasked  # `fit` may write to y
 
     @property
     def form(self) -> Hashable:
@@ -134,7 +142,10 @@ class ResidentData:
             return None
         self._room -= nbytes
         x, y = map(self._model.place, samples[:2])
-        return ClientSamples(rows, x, y, form, [*tensors((x, y))])
+        unmasked = without_mask(self._model)
+        if unmasked and (samples.y == IGNORED).any():
+            unmasked = None
+        return ClientSamples(rows, x, y, form, [*tensors((x, y))], unmasked)
 
     def close(self) -> None:
         """Free the memory."""

@@ -10,9 +10,7 @@ comparisons are those of `comparison`.
 import sys
 from collections import Counter
 from collections.abc import Hashable
-from dataclasses import replace
 from functools import cached_property
-from typing import Any
 
 import numpy as np
 import torch
@@ -21,12 +19,12 @@ from torch import Tensor, nn
 
 from flame.tasks.generators import generator_states, keep_generators, seeded
 from flame.tasks.pytorch.data.samples import InMemory, Samples
-from flame.tasks.pytorch.evaluation.criteria import IGNORED, Classes
+from flame.tasks.pytorch.evaluation.criteria import IGNORED
 from flame.tasks.pytorch.flat_weights import Parameters
 from flame.tasks.pytorch.kernel_replay.comparison import is_due, wrong_replay
 from flame.tasks.pytorch.kernel_replay.pure_torch_check import PureTorchCheck
 from flame.tasks.pytorch.model import Model, run_backward
-from flame.tasks.pytorch.objective import Batch, Replayed
+from flame.tasks.pytorch.objective import Batch, Replayed, without_mask
 from flame.tasks.pytorch.task import Data
 from flame.tasks.task import Rows
 
@@ -95,11 +93,8 @@ class Passes:
         self.gradients, self._gradient = parameters.split(flat), flat.numpy()
         self._uses, self._room = Counter[Hashable](), ALL_BYTES
         self._recorded: dict[Hashable, RecordedPass | None] = {}
-        self._needs_all_labels = model.loss is None and _has_one_label_each(model.criterion)
-        self.model = model
-        if self._needs_all_labels:
-            assert isinstance(model.criterion, Classes)
-            self.model = replace(model, criterion=replace(model.criterion, all_count=True))
+        self.model = without_mask(model) or model
+        self._needs_all_labels = self.model is not model
 
     def replay(self, rows: Rows, data: InMemory) -> Replayed | None:
         """Return the losses and the gradient at the module's parameters; None to compute them.
@@ -158,11 +153,6 @@ class Passes:
                 and _are_equal(self._gradient, gradient)
                 and generator_states() == states
             )
-
-
-def _has_one_label_each(criterion: Any) -> bool:
-    """Whether the loss leaves out exactly the samples whose label is -100."""
-    return type(criterion) is Classes and criterion == Classes()
 
 
 def _are_equal(one: ArrayLike, other: ArrayLike) -> bool:
