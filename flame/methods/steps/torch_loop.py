@@ -1,4 +1,4 @@
-"""The local step of every torch task: clip, correct, and call the optimizer.
+"""The local training loop of every torch task. Each step clips, corrects and applies a gradient.
 
 The step is taken on the module's own parameters, so it has their device and their dtype. As in
 torch, a parameter that the loss didn't depend on has no gradient, and neither weight decay nor
@@ -28,12 +28,12 @@ from flame.vectors import Vector
 
 
 class TorchLoop:
-    """An optimizer on the module's own parameters.
+    """Trains a module's own parameters with an optimizer.
 
-    state: of the optimizer, as `state` returned it.
+    state: the optimizer's state at the start, as the method `state` has returned it.
     moving: names of the tensors that take steps; None for all.
-    only_delta: neither the new x nor the state will be used.
-    rounds_as_torch: a plain step has the bits of `torch.optim.SGD`, and not those of NumPy.
+    only_delta: whether the caller needs neither the trained weights nor the optimizer's state.
+    rounds_as_torch: whether a step of plain SGD has the bits of `torch.optim.SGD`, or of NumPy.
     """
 
     def __init__(
@@ -72,7 +72,7 @@ class TorchLoop:
         given: Given,
         x: Vector | None,
     ) -> Answer:
-        """Take a step on each batch from x (p,); None for the module's weights."""
+        """Take a step on each batch, from the weights x (p,), or if that is None the module's."""
         parameters = self._parameters
         correct = Correcting(parameters, correction, given) if correction else None
         if x is not None:
@@ -102,7 +102,7 @@ class TorchLoop:
         return Answer(sent, losses.as_vector(parameters), steps=steps, weights=x)
 
     def step_on_module(self, replayed: Replayed | None, correct: "Correcting | None") -> None:
-        """Clip, correct and use the gradients that the parameters have, or those of a replay."""
+        """Take one step with the parameters' gradients, or with those of a replayed pass."""
         tensors = self._parameters.tensors
         for tensor, gradient in zip(tensors, replayed.parts, strict=True) if replayed else ():
             tensor.grad = gradient
@@ -118,12 +118,12 @@ class TorchLoop:
         return state_of(self._optimizer, self._moving) if self._optimizer else {}
 
     def clip(self, most: float) -> None:
-        """Tensors that don't move are as if frozen, so their gradients don't count."""
+        """Clip the gradients of the tensors that take steps. The others don't count in the norm."""
         clip_gradients(self._moving, most)
 
     def step(self) -> None:
         """Move the parameters along the gradients that they have."""
-        with torch.set_grad_enabled(False):  # in a third of the time of `no_grad`
+        with torch.set_grad_enabled(False):  # this takes a third of the time of `no_grad`
             if self._optimizer:
                 self._optimizer_step()
             elif self._bare:
@@ -142,7 +142,7 @@ class TorchLoop:
 
 
 class _Losses:
-    """Those on the host are numbers: a small tensor for each step would fragment the heap."""
+    """Collects the losses of a job. On the CPU they are floats, as tiny tensors fragment memory."""
 
     def __init__(self) -> None:
         self._numbers: list[float] = []
@@ -164,9 +164,9 @@ class _Losses:
 
 
 class Correcting:
-    """Applies a `correct_gradient` in each step of one assignment.
+    """Applies a method's `correct_gradient`, such as FedProx's term, in each step of one job.
 
-    suits_vectors: whether it gives the same bits in NumPy as in torch, as flame's own do.
+    suits_vectors: whether the correction gives the same bits in NumPy as in torch, as flame's do.
     """
 
     def __init__(self, parameters: Parameters, correct: Correction, given: Given) -> None:
@@ -207,12 +207,15 @@ class Correcting:
 
     @staticmethod
     def form_of(given: Given) -> Hashable:
-        """Return what is equal for the assignments between which `renew` can change."""
+        """Return the names and dtypes of a job's vectors, which must stay equal for `renew`."""
         bags = _vectors_of(given)
         return tuple(tuple((name, each.dtype) for name, each in bag.items()) for bag in bags)
 
     def renew(self, given: Given, theta: Tensor) -> None:
-        """Correct for another assignment, in the same memory. theta: its own, on the device."""
+        """Copy another job's vectors into the tensors that the correction reads.
+
+        theta: that job's first weights, which are on the device already.
+        """
         put = self._parameters.device.put
         for on_device, bag in zip(self._vectors, _vectors_of(given), strict=True):
             for name, values in bag.items():
@@ -225,7 +228,7 @@ class Correcting:
 
     @cached_property
     def _givens(self) -> list[Given]:
-        """For each tensor its part of all that was given."""
+        """For each parameter tensor, the job's input with that tensor's part of each vector."""
         parameters, given = self._parameters, self._given
 
         def parts(bag: dict[str, Tensor]) -> list[Any]:
@@ -238,7 +241,7 @@ class Correcting:
 
 
 def _vectors_of(given: Given) -> list[Bag]:
-    """Return theta, and the arrays like it that the server has sent and the client has kept."""
+    """Return a job's vectors of the model's size: theta, the server's, and the client's own."""
     return [
         {name: values for name, values in bag.items() if values.shape == given.theta.shape}
         for bag in ({"theta": given.theta}, given.server, given.memory)
@@ -246,9 +249,9 @@ def _vectors_of(given: Given) -> list[Bag]:
 
 
 class VectorStep:
-    """The step of `TorchLoop` as a function of x (p,) and a gradient (p,).
+    """Takes the step of `TorchLoop` on NumPy vectors: from weights (p,) and a gradient (p,).
 
-    The module only lends its parameters for each call, so several clients may take turns.
+    Each call loads its weights into the module anew, so several clients may take turns.
     """
 
     def __init__(self, parameters: Parameters, steps: TorchLoop) -> None:
@@ -283,7 +286,7 @@ def _as_gradients(parameters: Parameters, gradient: Vector) -> list[Tensor]:
 
 
 def _changed(gradient: Tensor | None, corrected: Tensor) -> Tensor | None:
-    """Return the corrected gradient. A missing or sparse one stays so if it has the same values."""
+    """Return the corrected gradient, but keep a missing or sparse one if its values are equal."""
     if gradient is None:
         return corrected if corrected.any() else None
     if gradient.is_sparse and torch.equal(gradient.to_dense(), corrected):
@@ -306,11 +309,11 @@ def clip_gradients(tensors: Collection[Tensor], most: float) -> None:
 
 
 LONG = 1 << 16
-"""Tensors with fewer values take their step in one call, which holds all their products at once."""
+"""Tensors with fewer values take their step together, in one call that needs more memory."""
 
 
 def take_plain_step(parameters: Sequence[Tensor], lr: float) -> None:
-    """x <- x - lr g, for the parameters that have a gradient. Call it without gradient mode.
+    """Take the step x <- x - lr g on the parameters that have a gradient. Call it under `no_grad`.
 
     The product is rounded before it is subtracted, as in NumPy.
     """
