@@ -42,7 +42,7 @@ def seconds(model: nn.Module, x: torch.Tensor, trains: bool) -> float:
 
 
 def row(plain: nn.Module, shape: tuple[int, ...]) -> str:
-    x, fused = as_pictures(torch.randn(BATCH, *shape), channels_last=True), deepcopy(plain)
+    x, fused = as_pictures(torch.randn(BATCH, *shape), None, channels_last=True), deepcopy(plain)
     if not (count := fuse(fused, lambda: fused(x[:2]))):
         return "0 | the same code | the same code"
     step, evaluation = (

@@ -25,9 +25,9 @@ class Task(Policy):
                 return x, y
 
     Data are arrays or tensors (x, y) with a row per sample, a dataset of torch or Hugging Face, or
-    a loader. Datasets are read a batch at a time. Pictures (n, c, h, w) may stay bytes (uint8): the
-    model gets them as floats in [0, 1]. The generators of Python, NumPy and torch are seeded for
-    each call, and alike for `train` and `test`. docs/tasks.md has the details.
+    a loader. Datasets are read a batch at a time. Pictures may stay bytes (uint8): the model gets
+    all bytes with four axes divided by 255. The generators of Python, NumPy and torch are seeded
+    for each call, and alike for `train` and `test`. docs/tasks.md has the details.
 
     autocast: run the model under `torch.autocast` with this dtype. `float16` also scales the loss.
         It also applies when an algorithm calls the model, a part of it, or a copy.
@@ -59,6 +59,11 @@ class Task(Policy):
     """The axis of the predictions that has the classes."""
     loss_reduction: ClassVar[Literal["mean", "sum"]]
     """How the task's loss of a batch comes from those of its samples."""
+    scale_bytes: ClassVar[bool]
+    """Whether inputs of bytes with four axes are divided by 255. If not, the model gets the bytes,
+    or floats with their values if it fails on bytes. Without this line flame divides, but refuses
+    bytes of only 0 and 1, pictures that differ by less than 1/30 at the first layer with weights,
+    and scored bytes where the test set has floats outside 0 to 1."""
     lower_is_better: ClassVar[bool | Mapping[str, bool]]
     """Whether the score is an error, so that tuning, targets, peaks and stalls look for less. A
     dict says it of each metric that it names. By default, a score is an error if its name ends in
@@ -155,7 +160,8 @@ class Task(Policy):
         for each piece of work. To change the labels too, as MixUp or the flip of a mask does,
         define `augment(self, x, y)`, and return both.
 
-        It gets the batch as you have stored it. If it turns bytes into floats, divide them by 255.
+        It gets the batch as you have stored it. If it turns bytes into floats, divide them by 255,
+        unless the task has `scale_bytes = False`.
         """
         return x
 

@@ -43,6 +43,18 @@ def tensors(nested: Any) -> Iterator[Tensor]:
         yield from tensors([getattr(nested, each.name) for each in fields(nested)])
 
 
+def paired_tensors(first: Any, second: Any) -> Iterator[tuple[Tensor, Tensor]]:
+    """Yield the tensors of two batches: those of dicts by their keys, and others by position."""
+    if isinstance(first, Mapping) and isinstance(second, Mapping):
+        for key in first.keys() & second.keys():
+            yield from paired_tensors(first[key], second[key])
+    elif isinstance(first, tuple | list) and isinstance(second, tuple | list):
+        for pair in zip(first, second, strict=False):
+            yield from paired_tensors(*pair)
+    else:
+        yield from zip(tensors(first), tensors(second), strict=False)
+
+
 def items_of(nested: Any) -> Iterable[tuple[Any, Any]]:
     """Return the keys and values of a container, in the order of `map_tensors`."""
     if is_dataclass(nested) and not isinstance(nested, type):

@@ -54,6 +54,9 @@ class OpenModule(CapturingTask):
         summary = summary_of(self.model, self.facts.layout.size, score)
         if is_converted:
             summary += "; reads the data as float32"
+        if trial.has_bytes:
+            is_divided = self.model.byte_divisor == 255
+            summary += "; divides bytes by 255" if is_divided else "; doesn't divide bytes"
         self.facts = replace(self.facts, score=score, rest=rest, summary=summary)
         if setting.needs_last_layer:
             self._find_last_layer()
@@ -179,6 +182,7 @@ class OpenModule(CapturingTask):
         data = self._trial.data
         for number in data.at_hand() if self._validation else ():
             yield from data.overlap(number, VALIDATION, "tuning on them isn't fair")
+        yield from self._trial.doubts_on_scored_rows(self._validation)
 
     def contents(self) -> str | None:
         return self._with_validation(self._trial.data.contents())

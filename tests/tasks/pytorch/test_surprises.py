@@ -214,7 +214,7 @@ def test_bytes_beside_floats_on_their_scale_are_refused(task, floats):
 def test_bytes_are_not_scored_by_a_model_that_learns_floats_on_their_scale(kept):
     settings = {"task": FloatTests(divisor=1), "clients": 2, "buffer_size": 2}
     assert not any("255" in each for each in said("fedavg", 1, **settings))
-    assert any("255" in each for each in said("fedavg", 1, eval={kept: 0.5}, **settings))
+    assert "`scale_bytes = False`" in said("fedavg", 1, eval={kept: 0.5}, **settings)[0]
 
 
 class Divided(Bytes):

@@ -18,6 +18,7 @@ OTHERS = {
     "prediction_output": "the position or the name of an output, or a tuple of them",
     "ignored_label": "a number",
     "class_axis": "the number of an axis, such as 1 or -1",
+    "scale_bytes": "True or False",
 }
 
 
@@ -31,6 +32,7 @@ class Declared:
     ignored_label: float | None = None
     class_axis: int | None = None
     loss_reduction: str | None = None
+    scale_bytes: bool | None = None
 
 
 def declarations_of(task: UserTask) -> Declared:
@@ -57,7 +59,7 @@ def _is_valid(name: str, value: Any) -> bool:
         return isinstance(value, tuple) and all(isinstance(key, int | str) for key in value)
     if name == "class_axis":
         return isinstance(value, int) and value != 0
-    return isinstance(value, int | float)
+    return isinstance(value, bool if name == "scale_bytes" else int | float)
 
 
 def line(name: str, value: Any) -> str:

@@ -44,7 +44,7 @@ from flame.tasks.pytorch.evaluation.criteria import (
 )
 from flame.tasks.pytorch.evaluation.default_metrics import Defaults
 from flame.tasks.pytorch.evaluation.output_concatenation import Joiner
-from flame.tasks.pytorch.model import Model, returned_loss
+from flame.tasks.pytorch.model import Model, are_bytes, returned_loss
 from flame.tasks.pytorch.nested_tensors import at_path, tensors
 from flame.tasks.pytorch.task import SPAN
 from flame.tasks.pytorch.user_calls import UserTask
@@ -253,11 +253,9 @@ class InferredDefaults:
                 model.training_criterion = replace(criterion, probabilities=False)
 
     def _check_bytes(self, samples: Samples) -> None:
-        def has_pictures(batch: Any) -> bool:
-            return any(part.dtype == torch.uint8 and part.dim() == 4 for part in tensors(batch))
-
-        are_bytes = has_pictures(samples.x) and has_pictures(samples.y)
-        if are_bytes and not self.model.criterion and self._labels.odd:
+        both = all(any(map(are_bytes, tensors(each))) for each in (samples.x, samples.y))
+        is_divided = self.model.byte_divisor == 255
+        if both and is_divided and not self.model.criterion and self._labels.odd:
             self._others.append(
                 "inputs and labels are pictures of bytes. The model gets inputs between 0 and 1,"
                 " but `loss` gets the labels up to 255; divide them there, or give floats"

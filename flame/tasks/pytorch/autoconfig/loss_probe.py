@@ -107,13 +107,13 @@ class Probe:
         Small random logits may lie there too, so the weights are pushed both ways.
         """
         output = self.tensors[path]
-        if is_hollow(output) or _leaves_unit(output):  # a priced model's zeros tell nothing
+        if is_hollow(output) or leaves_unit(output):  # a priced model's zeros tell nothing
             return False
         pairs = zip(*self._directions(output), strict=True)
         pushes = [(weight, gradient) for weight, gradient in pairs if gradient is not None]
         is_shown = not pushes
         for pushed in (each for step in (PUSH, -PUSH) for each in self._pushed(path, pushes, step)):
-            if _leaves_unit(pushed):
+            if leaves_unit(pushed):
                 return False
             is_shown = True
         return is_shown
@@ -217,7 +217,8 @@ def _finite(slopes: Tensor | None) -> Tensor | None:
     return slopes if slopes is None or is_hollow(slopes) or slopes.isfinite().all() else None
 
 
-def _leaves_unit(values: Tensor) -> bool:
+def leaves_unit(values: Tensor) -> bool:
+    """Whether a value is outside the range from 0 to 1, by more than rounding."""
     return bool(((values < 0) | (values > 1.001)).any())
 
 

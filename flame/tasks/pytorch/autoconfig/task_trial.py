@@ -9,9 +9,10 @@ size, and refused only if it fails there too.
 """
 
 import warnings
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace
+from functools import partial
 from math import isclose, isnan, nan
 from typing import Any, cast
 
@@ -27,7 +28,9 @@ from flame.tasks.device import Device
 from flame.tasks.generators import seeded
 from flame.tasks.pytorch.adapter_checks import dropped_parts
 from flame.tasks.pytorch.algorithm_autocast import mark_layers
+from flame.tasks.pytorch.autoconfig.byte_scale import doubt_on_scored_bytes, doubts_on_division
 from flame.tasks.pytorch.autoconfig.call_signature import ModelCaller
+from flame.tasks.pytorch.autoconfig.declarations import declarations_of
 from flame.tasks.pytorch.autoconfig.inferred_defaults import PROBED, InferredDefaults
 from flame.tasks.pytorch.autoconfig.loss_checks import broadcast, untrained_weights
 from flame.tasks.pytorch.autoconfig.training_side_effects import (
@@ -37,11 +40,11 @@ from flame.tasks.pytorch.autoconfig.training_side_effects import (
     listed,
 )
 from flame.tasks.pytorch.data.data_frames import Conversion
-from flame.tasks.pytorch.data.datasets import TEST, TRAIN, UserData
+from flame.tasks.pytorch.data.datasets import SURVEYED, TEST, TRAIN, UserData
 from flame.tasks.pytorch.data.graph_masks import unused_mask
 from flame.tasks.pytorch.data.samples import Samples
 from flame.tasks.pytorch.evaluation.batch_loop import evaluate, fast_batch_size
-from flame.tasks.pytorch.model import Model
+from flame.tasks.pytorch.model import Model, are_bytes
 from flame.tasks.pytorch.nested_tensors import digest, inner_tensors, tensors
 from flame.tasks.pytorch.task import SPAN
 from flame.tasks.pytorch.user_calls import UserTask
@@ -87,9 +90,11 @@ class Trial:
         autocast = HALVES.get(str(task.task.autocast))
         if autocast:
             mark_layers(module)
-        self.model = Model(module, Device(), autocast=autocast, **own)
+        self._scale_bytes = declarations_of(task).scale_bytes
+        divisor = 1 if self._scale_bytes is False else 255
+        self.model = Model(module, Device(), autocast=autocast, byte_divisor=divisor, **own)
         self._caller = ModelCaller(task, self.model, getattr(setting.partition, "by", None))
-        self.data = UserData(task, setting, self._caller.inputs, conversion)
+        self.data = UserData(task, setting, self._caller.inputs, conversion, divisor)
         with seeded(task.seed):
             self._rows = {
                 self.data.source(each).name: self._telling_rows(each)
@@ -103,6 +108,12 @@ class Trial:
             }
         self._has_labels = next(iter(labels.values()))[0] is not None
         self._inference = InferredDefaults(task, self._caller, self.data, labels)
+        if self._scale_bytes is False:
+            self.model.byte_divisor = None
+            try:
+                self._caller.find_call(*next(iter(self._tried.items())), self._has_labels)
+            except ConfigError:  # a layer with weights takes no bytes
+                self.model.byte_divisor = 1
         if any(map(nn.parameter.is_lazy, [*module.parameters(), *module.buffers()])):
             # Here they get the same values for every device.
             self._caller.find_call(*next(iter(self._tried.items())), self._has_labels)
@@ -111,6 +122,8 @@ class Trial:
         self.changes, self.size = ModuleChanges(), TRIED
         self._found: list[str | Doubt | None] = []
         self._doubt_on_step: str | Doubt | None = None
+        self.has_bytes = False
+        """Whether pictures of bytes get as far as the model."""
 
     def run(self) -> str:
         """Return the name of the score. Raises ConfigError."""
@@ -124,6 +137,7 @@ class Trial:
             raise
         self._find_broadcasts()
         self._find_loss_weights()
+        self._find_bytes()
         self._find_changes(watch)
         self.restart = watch.restart(self.changes)
         return score
@@ -177,7 +191,9 @@ class Trial:
 
     def _run(self, *, are_whole: bool) -> str:
         first, self._is_settled = self.first_samples(), False
-        self.model.tested = [each.x for name, each in self._tried.items() if "train" not in name]
+        self.model.tested = next(
+            (each.x for at, each in self._tried.items() if "train" not in at), None
+        )
         self._inference.run(self._rows, self._tried, are_whole=are_whole)
         self._is_settled = True
         score = self._try_all()
@@ -266,6 +282,14 @@ class Trial:
         drawn = number * SPAN + np.random.default_rng(0).permutation(source.distinct(size))
         return np.array([*dict.fromkeys([*telling[::-1], *drawn])][:size])
 
+    def _batches(self, name: str) -> Iterator[Samples]:
+        """Yield the tried samples of a dataset, and then others."""
+        yield self._tried[name]
+        source = self.data.source(number := int(self._rows[name][0]) // SPAN)
+        rows, size = number * SPAN + source.distinct(SURVEYED), 1 if source.is_ragged else self.size
+        for start in range(0, len(rows), size):
+            yield self._read(name, np.resize(rows[start : start + size], size))
+
     def _read(self, name: str, rows: Rows) -> Samples:
         with self._task.blame(f"`{name}`"):
             return self.data.read(rows)
@@ -314,10 +338,34 @@ class Trial:
                 outputs, y = self._caller.outputs(name, samples), self.model.place(samples.y)
                 self._found.append(untrained_weights(self.model, self._task.task, outputs, y))
 
+    def _find_bytes(self) -> None:
+        for name, samples in self._tried.items():
+            if "train" in name and self.model.augment and not self._setting.scores_training_rows:
+                continue  # the model gets these rows only from `augment`
+            self.has_bytes |= any(map(are_bytes, tensors(samples.x)))
+            if self._scale_bytes is None:
+                with seeded(0):
+                    self._found += doubts_on_division(
+                        self.model, name, partial(self._batches, name)
+                    )
+
+    def doubts_on_scored_rows(self, validation: Sequence[Rows]) -> Iterator[Refusal]:
+        """Compare the rows that are scored beside the test set with it."""
+        setting, tested = self._setting, tensors(self.model.tested)
+        if self._scale_bytes is not None or all(each.dim() != 4 for each in tested):
+            return
+        own = [*validation]
+        if setting.hosted is None:
+            own.append(self.data.held_out(setting.clients[0]))
+        scored = [self.data.read(np.resize(rows[:1], self.size)) for rows in filter(len, own)]
+        for samples in scored + [self.first_samples()] * setting.scores_training_rows:
+            yield from doubt_on_scored_bytes(samples.x, self._batches([*self._tried][-1]))
+
     def _augmented(self, samples: Samples) -> Samples:
         with self._task.blame("`augment`"):
             x, y = self.model.augmented(samples.x, samples.y)
         self.model.check_scale(x)
+        self.has_bytes |= any(map(are_bytes, tensors(x)))
         is_new = isinstance(y, Tensor) and y is not samples.y and y.dim()
         return samples._replace(x=x, y=y, size=len(y) if is_new else samples.size)
 
