@@ -22,9 +22,12 @@ import numpy as np
 from flame.user_code.code_copy import running_code, running_copies
 from flame.user_code.module_search import SCRIPTS
 
-MOST_OBJECTS, MOST_ITEMS, MOST_NUMBERS = 50_000, 1024, 1 << 16
-"""What is larger is taken for data: in all, in a container that is looked into, and in an array."""
+MOST_OBJECTS, MOST_ITEMS, MOST_SIZE, MOST_BYTES = 20_000, 1024, 1 << 16, 16 << 20
+"""The limits that keep data out: the objects in all, those that are followed in one container, the
+size of a container or an array, and the bytes of all arrays.
+"""
 _PLAIN = (int, float, bool, str, bytes, type(None))
+_NAMESPACES = (SimpleNamespace, Namespace)
 
 
 class MemorySnapshot:
@@ -36,13 +39,15 @@ class MemorySnapshot:
         self._not_imported = code.modules.keys() - sys.modules.keys()
         self._handlers = {logger: [*logger.handlers] for logger in self._loggers()}
         self._undo: list[Callable[[], object]] = []
+        self._room = MOST_BYTES
         spaces = [vars(sys.modules[name]) for name in code.modules if sys.modules.get(name)]
         waiting, seen = deque([*policies, *copies.values(), *spaces]), dict[int, Any]()
         while waiting and len(seen) < MOST_OBJECTS:
             if type(value := waiting.popleft()) not in _PLAIN and id(value) not in seen:
                 seen[id(value)] = value
-                with suppress(Exception):  # such as an empty cell, or a tensor without values
+                with suppress(Exception):  # such as an empty cell, or a tensor on a GPU
                     waiting.extend(self._note(value))
+                    waiting.extend(self._note_attributes(value))
 
     def restore(self) -> None:
         for undo in self._undo:
@@ -64,6 +69,8 @@ class MemorySnapshot:
     def _note(self, value: Any) -> Iterator[Any]:
         """Note how a value gets its contents back, and yield those that have contents too."""
         kind, later = type(value), self._undo.append
+        if issubclass(kind, dict | list | set | deque) and len(value) > MOST_SIZE:
+            return
         if issubclass(kind, dict):
             later(partial(_set_all, value, saved := _items(value), kind.__setitem__, kind.pop))
             yield from islice((saved[key] for key in saved if key != "__builtins__"), MOST_ITEMS)
@@ -85,23 +92,29 @@ class MemorySnapshot:
             yield value.cell_contents
         elif kind in (staticmethod, classmethod):
             yield value.__wrapped__
-        elif undo := _undo_for_library(value):
-            later(undo)
-        if kind.__module__ in self._modules or kind in (SimpleNamespace, Namespace):
+        else:
+            self._undo += filter(None, [self._undo_for_array(value) or _undo_for_state(value)])
+
+    def _note_attributes(self, value: Any) -> Iterator[Any]:
+        if (kind := type(value)).__module__ in self._modules or kind in _NAMESPACES:
             yield from (kind, getattr(value, "__dict__", None))
             for slot in (each for base in kind.__mro__ for each in vars(base).values()):
                 if type(slot) is MemberDescriptorType:
-                    later(partial(slot.__set__, value, slot.__get__(value)))
+                    self._undo.append(partial(slot.__set__, value, slot.__get__(value)))
                     yield slot.__get__(value)
 
-
-def _undo_for_library(value: Any) -> Callable[[], object] | None:
-    """Of arrays, generators of random numbers, and functions with a cache."""
-    kind, torch = type(value), sys.modules.get("torch")
-    if torch and kind is torch.Tensor and value.is_cpu:
-        kind, value = np.ndarray, value.detach().numpy()
-    if kind is np.ndarray and value.size <= MOST_NUMBERS:
+    def _undo_for_array(self, value: Any) -> Callable[[], object] | None:
+        if (torch := sys.modules.get("torch")) and type(value) is torch.Tensor:
+            value = value.detach().numpy()
+        if type(value) is not np.ndarray or value.size > MOST_SIZE or value.nbytes > self._room:
+            return None
+        self._room -= value.nbytes
         return partial(np.copyto, value, value.copy())
+
+
+def _undo_for_state(value: Any) -> Callable[[], object] | None:
+    """Of generators of random numbers, and of functions with a cache."""
+    kind, torch = type(value), sys.modules.get("torch")
     if kind is np.random.Generator:
         return partial(setattr, value.bit_generator, "state", value.bit_generator.state)
     if kind is np.random.RandomState or (torch and kind is torch.Generator):
